@@ -127,9 +127,10 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 
 # ---- tests
 # What they compare with lies in the source tree.
-set_source_files_properties(admin/compatibility_test.cc config/config_test.cc PROPERTIES
+set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-capstan_tests(server admin/compatibility_test.cc config/config_test.cc testing/transaction_simulation_test.cc
+capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
+    testing/transaction_simulation_test.cc
     BATCH testing/group_simulation_test.cc testing/feed_simulation_test.cc testing/sharded_simulation_test.cc
           execution/executor_test.cc commands/data/streams/stream_test.cc
           testing/follower_read_simulation_test.cc

@@ -222,8 +222,9 @@ void CommandChecks::reject(Connection& connection, std::string_view message, con
   std::string aborted;
   if (spec != nullptr && spec->is(kRunsTransaction)) {
     aborted = message.starts_with("ERR ") ? message.substr(4) : message;
-    aborted.insert(0, "EXECABORT Transaction discarded because of: ");
-    if (!message.starts_with("TRYAGAIN")) message = aborted;  // clients decide on a retry by the first word
+    aborted.insert(0, kExecAbortPrefix);
+    // Clients decide on a retry by the first word.
+    if (classify_error(message).cause != ErrorClass::Cause::kInterrupted) message = aborted;
     session.leave_multi();
     session.watched.clear();
   } else if (session.has(kInMulti)) {

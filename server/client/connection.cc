@@ -204,7 +204,7 @@ void Connection::end_reply_slowly() {
 // Takes a retryable error back out of the output, so that it can be held.
 void Connection::end_error() {
   const std::string_view error = output_.view().substr(reply_begin_);
-  if (!holds_immediate_errors() || !RetryableErrors::is_retryable(error, retry_guard())) return;
+  if (!holds_immediate_errors() || !classify_reply(error).is_retried(retry_guard())) return;
   host_.clients().reply_scratch().append(error);
   output_.truncate(reply_begin_);
   end_reply_slowly();
@@ -269,7 +269,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
-  if (ended_ && RetryableErrors::is_retryable(reply, RetryGuard::kUnavailable)) session.set(kClosing);
+  if (ended_ && classify_reply(reply).is_retried(RetryGuard::kUnavailable)) session.set(kClosing);
   retryable_.answer(target.retry, number, reply, retry_guard(), !target.discard);
   target.ready = !target.retry.held;
   if (retryable_.any_held()) host_.clients().resume_later(*this);

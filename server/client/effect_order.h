@@ -10,6 +10,7 @@
 #include <string_view>
 #include <vector>
 
+#include "server/process/error_table.h"
 #include "server/table/level.h"
 
 namespace capstan {
@@ -59,9 +60,9 @@ class EffectOrder {
   // The commands that were held behind a timeout have waited as long. Those for the same shard get the same error at
   // once, or each would wait for its own timeout in turn. `held_bytes`: the input that is waiting.
   void note_reply(const Step& step, std::string_view reply, size_t held_bytes) {
-    if (!holding_ || step.target >= kSeveralShards || !reply.starts_with("-CLUSTERDOWN ") || !refusal(step).empty())
+    if (!holding_ || step.target >= kSeveralShards || classify_reply(reply).cause != ErrorClass::Cause::kShardDown)
       return;
-    refusals_.push_back({step, std::string(reply), held_bytes});
+    if (refusal(step).empty()) refusals_.push_back({step, std::string(reply), held_bytes});
   }
   bool has_refusals() const { return !refusals_.empty(); }
   // The reply for such a command; empty for any other.

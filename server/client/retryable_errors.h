@@ -11,15 +11,9 @@
 #include <string_view>
 #include <utility>
 
-namespace capstan {
+#include "server/process/error_table.h"
 
-// The errors that must not reach a client if a retry could repeat a write. Each value includes the previous one.
-enum class RetryGuard : uint8_t {
-  kNone,
-  kUnavailable,  // CLUSTERDOWN and TRYAGAIN, when a shard answers them later
-  kRefusals,     // also LOADING and READONLY, errors that are answered at once, and partly applied commands
-  kAll,          // also NOREPLICAS
-};
+namespace capstan {
 
 class RetryableErrors {
  public:
@@ -38,13 +32,6 @@ class RetryableErrors {
   };
   enum class Verdict : uint8_t { kUnchanged, kRelease, kReleaseAsUncertain };
 
-  static bool is_retryable(std::string_view reply, RetryGuard guard) {
-    if (!reply.starts_with('-') || guard == RetryGuard::kNone) return false;
-    const std::string_view code = reply.substr(1, reply.find(' ') - 1);
-    if (code == "CLUSTERDOWN" || code == "TRYAGAIN") return true;
-    if (code == "LOADING" || code == "READONLY") return guard >= RetryGuard::kRefusals;
-    return code == "NOREPLICAS" && guard == RetryGuard::kAll;
-  }
   static std::string as_uncertain(const Command& command, std::string_view error) {
     const std::string cause(error.substr(error.find(' ')));
     if (is_kept_write(error)) return "-UNCERTAIN" + cause;
@@ -65,7 +52,7 @@ class RetryableErrors {
   void answer(Command& command, uint64_t place, std::string_view reply, RetryGuard guard, bool may_hold) {
     if (command.pending_write && !is_refusal(reply, guard)) last_write_place_ = std::max(last_write_place_, place);
     command.pending_write = false;
-    command.held = may_hold && is_retryable(reply, guard);
+    command.held = may_hold && classify_reply(reply).is_retried(guard);
     if (command.held) ++held_;
   }
 
@@ -85,10 +72,10 @@ class RetryableErrors {
  private:
   // The write ran, and then missed its quorum.
   static bool is_kept_write(std::string_view error) {
-    return error.starts_with("-NOREPLICAS ") && error.find(" replicas acknowledged") != std::string_view::npos;
+    return classify_reply(error).effect == ErrorClass::Effect::kApplied;
   }
   static bool is_refusal(std::string_view reply, RetryGuard guard) {
-    return is_retryable(reply, guard) && !is_kept_write(reply);
+    return classify_reply(reply).is_retried(guard) && !is_kept_write(reply);
   }
 
   bool next_command_writes_ = false;

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/process/error_table.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/quorums/shard_quorums.h"
 
@@ -15,12 +16,6 @@ constexpr std::string_view kNotAgreed =
 constexpr std::string_view kNotConfirmed = "TRYAGAIN the shard's replicas did not answer in time";
 constexpr std::string_view kNotStored =
     "UNCERTAIN the hint could not be written to the disk in time: the command may still take effect";
-
-std::string error_reply(resp::Protocol protocol, std::string_view message) {
-  resp::OutputBuffer out;
-  resp::Writer(out, protocol).error(message);
-  return std::string(out.view());
-}
 
 }  // namespace
 
@@ -158,9 +153,9 @@ void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally
     if (shard.clustered() && !shard.quorums()->has_stored(reply.round)) return give_up(shard, reply, kNotStored);
     // The transaction took effect, so its commands that need no shard must still run.
     Transaction* const transaction = reply.task ? reply.task->as<Transaction>() : nullptr;
-    (transaction != nullptr ? transaction->instead : reply.bytes) = error_reply(
-        reply.origin.protocol, "NOREPLICAS " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
-                                   " replicas acknowledged; the write is kept and will spread");
+    (transaction != nullptr ? transaction->instead : reply.bytes) =
+        encode_error("NOREPLICAS " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
+                     " replicas acknowledged; the write is kept and will spread");
   }
   send(shard, reply);
 }
@@ -189,7 +184,7 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
 }
 
 void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view message) {
-  if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, error_reply(reply.origin.protocol, message), 0);
+  if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, encode_error(message), 0);
   // A blocking command that found nothing goes on at the next leader.
   const ReplyGate& gate = reply.completion.gate;
   if (reply.task->has_blocked() && !gate.wrote && !shard.replica().leads_in(gate.term)) {

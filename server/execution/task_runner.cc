@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "server/execution/transaction_runner.h"
+#include "server/process/error_table.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/key_digests.h"
@@ -223,7 +224,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
       const std::string_view reply = out.view().substr(before);
       host_.account(task, call, watch.lap_ns(), reply);
       // Clients retry after this error, so the rest of a transaction must not take effect.
-      if (reply.starts_with("-CLUSTERDOWN"))
+      if (classify_reply(reply).cause == ErrorClass::Cause::kShardDown)
         outcome = Error{ErrorCode::kInvalid, std::string(reply.substr(1, reply.find('\r') - 1))};
       if (task.as<Transaction>()) task.as<Transaction>()->reply_ends.push_back(out.size());
     });

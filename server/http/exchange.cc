@@ -6,6 +6,7 @@
 
 #include "resp/writer.h"
 #include "server/json/scanner.h"
+#include "server/process/error_table.h"
 
 namespace capstan::http {
 namespace {
@@ -17,11 +18,6 @@ void set_bytes(Json& object, const char* name, const char* encoding_name, std::s
   }
   object[name] = std::move(bytes);
 }
-
-constexpr std::pair<std::string_view, int> kErrorStatuses[] = {
-    {"ERR", 400},    {"EXECABORT", 400}, {"NOAUTH", 401},    {"WRONGPASS", 401}, {"DENIED", 403},
-    {"NOPERM", 403}, {"CONFLICT", 409},  {"WRONGTYPE", 409}, {"MISMATCH", 412},  {"UNCERTAIN", 504},
-};
 
 }  // namespace
 
@@ -47,20 +43,16 @@ ApiResult api_error(int status, std::string_view code, std::string_view message,
 }
 
 ApiResult api_error(const Json& reply) {
-  constexpr std::string_view kAborted = "EXECABORT Transaction discarded because of: NOREPLICAS";
   std::string_view text = error_text(reply);
-  if (text.starts_with(kAborted)) text.remove_prefix(kAborted.rfind(' ') + 1);
+  if (text.starts_with(kExecAbortPrefix) && text.substr(kExecAbortPrefix.size()).starts_with("NOREPLICAS"))
+    text.remove_prefix(kExecAbortPrefix.size());
   const std::string_view code = text.substr(0, text.find(' '));
   const std::string_view message = text.substr(std::min(code.size() + 1, text.size()));
-  // Proxies and clients retry a 503, so it is only for requests that had no effect.
-  if (code == "NOREPLICAS" && message.find("acknowledged") != std::string_view::npos)
-    return api_error(504, code, message, true);
-  if (message.starts_with("the command was executed")) return api_error(413, "TOO_LARGE", message, true);
-  int status = 503;
-  for (const auto& [known, its_status] : kErrorStatuses) {
-    if (code == known) status = its_status;
-  }
-  return api_error(status, status == 400 ? "BAD_REQUEST" : code, message, status == 504 ? Json() : Json(false));
+  const ErrorClass& error = classify_error(text);
+  const int status = error.http_status;
+  const Json applied =
+      error.effect == ErrorClass::Effect::kUnknown ? Json() : Json(error.effect == ErrorClass::Effect::kApplied);
+  return api_error(status, status == 400 ? "BAD_REQUEST" : status == 413 ? "TOO_LARGE" : code, message, applied);
 }
 
 void set_key(Json& object, std::string key) { set_bytes(object, "key", "key_encoding", std::move(key)); }

@@ -19,9 +19,6 @@ constexpr std::string_view kStatefulCommands[] = {
     "client|capa", "client|no-evict", "client|no-touch", "client|reply", "client|setname", "client|tracking", "monitor",
     "readonly",    "readwrite",       "replconf",        "sync"};
 
-constexpr std::string_view kTemporaryErrors[] = {"BUSY", "CLUSTERDOWN", "CORRUPT",  "LOADING", "MISCONF", "NOREPLICAS",
-                                                 "OOM",  "OVERLOADED",  "READONLY", "STALE",   "TRYAGAIN"};
-
 std::string take_argument(Json& argument) {
   if (argument.is_string()) return std::move(argument.get_ref<std::string&>());
   if (argument.is_number_integer()) return argument.dump();
@@ -69,15 +66,11 @@ const char* stateless_alternative(const CommandSpec& spec, WordViews words) {
 }  // namespace
 
 ApiResult command_error(const Json& reply) {
-  constexpr std::string_view kAborted = "EXECABORT Transaction discarded because of: ";
-  const auto is_temporary = [](std::string_view error) {
-    return std::ranges::count(kTemporaryErrors, error.substr(0, error.find(' '))) > 0;
-  };
   std::string_view text = error_text(reply);
-  const std::string_view cause = text.starts_with(kAborted) ? text.substr(kAborted.size()) : "";
-  if (is_temporary(cause) || cause.starts_with("NOPERM ")) text = cause;
+  const std::string_view cause = text.starts_with(kExecAbortPrefix) ? text.substr(kExecAbortPrefix.size()) : "";
+  if (classify_error(cause).is_temporary_refusal() || cause.starts_with("NOPERM ")) text = cause;
   ApiResult error = api_error(error_reply(text));
-  if (error.status == 503 && !is_temporary(text)) error.status = 400;
+  if (error.status == 503 && !classify_error(text).is_temporary_refusal()) error.status = 400;
   return error;
 }
 

@@ -262,7 +262,7 @@ void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
 void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes) {
   const resp::Reply reply = resp::first_reply(bytes);
   if (bytes.starts_with('-')) {
-    const bool transient = reply.text.starts_with("TRYAGAIN") || reply.text.starts_with("UNCERTAIN");
+    const bool transient = classify_error(reply.text).cause == ErrorClass::Cause::kInterrupted;
     if (transient && attempts > 1) return submit(name, shard, attempts - 1);
     skipped_[position(shard)] = skips_failures_;
     (skips_failures_ ? skipped_error_ : error_) = reply.text;

@@ -1,8 +1,8 @@
 #include "server/scripting/interpreter.h"
 
+#include "server/process/error_table.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/reply_conversion.h"
-#include "server/table/no_replicas.h"
 
 namespace capstan::scripting {
 namespace {

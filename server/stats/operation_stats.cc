@@ -3,13 +3,12 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "server/process/error_table.h"
 
 namespace capstan {
 
 void OperationStats::note_outcome(PendingOperation& operation, std::string_view reply) {
-  for (const std::string_view code : {"-CLUSTERDOWN", "-NOREPLICAS", "-STALE", "-TRYAGAIN", "-UNCERTAIN"}) {
-    if (reply.starts_with(code)) unavailable_[operation.level].add();
-  }
+  if (classify_reply(reply).is_unavailability()) unavailable_[operation.level].add();
   if (!operation.span) return;
   operation.span->note_reply(reply);
   spans_.push_back({std::move(operation.span)});

@@ -7,7 +7,7 @@
 #include "base/random.h"
 #include "resp/number.h"
 #include "resp/writer.h"
-#include "server/table/no_replicas.h"
+#include "server/process/error_table.h"
 
 namespace capstan {
 namespace {
@@ -27,6 +27,8 @@ Header header_of(std::string_view bytes) {
   std::from_chars(bytes.data() + 1, bytes.data() + end, header.number);
   return header;
 }
+
+bool is_uncertain(std::string_view reply) { return classify_reply(reply).effect == ErrorClass::Effect::kUnknown; }
 
 bool is_null(std::string_view reply) { return reply == "$-1\r\n" || reply == "_\r\n" || reply == "*-1\r\n"; }
 
@@ -87,15 +89,15 @@ bool Gather::add(uint32_t part, std::string_view reply, uint64_t weight) {
 
 void Gather::write(resp::OutputBuffer& out) const {
   CHECK(waiting_ == 0);
-  // Of several errors the one that says least: that a part had no effect is not to hide that another may have had one.
+  // An error without an effect must not hide that another part may have had one, or has missed its quorum.
   const PartReply* error = nullptr;
   for (const PartReply& reply : replies_) {
     if (reply.bytes[0] != '-' && join_ == Join::kAnySuccess) return out.append(reply.bytes);
     if (reply.bytes[0] != '-') continue;
-    const bool kept = reply.bytes.starts_with("-NOREPLICAS") &&
-                      !std::string_view(reply.bytes).substr(1).starts_with(kNoReplicasError) &&
-                      !(error != nullptr && error->bytes.starts_with("-UNCERTAIN"));
-    if (error == nullptr || kept || reply.bytes.starts_with("-UNCERTAIN")) error = &reply;
+    const bool outranks =
+        is_uncertain(reply.bytes) || (error != nullptr && !is_uncertain(error->bytes) &&
+                                      classify_reply(reply.bytes).cause == ErrorClass::Cause::kQuorum);
+    if (error == nullptr || outranks) error = &reply;
   }
   if (error != nullptr) return out.append(error->bytes);
   switch (join_) {

@@ -29,12 +29,6 @@ void send_from(Worker& zero, unsigned to, const LaterReply& later, std::string r
   zero.post(to, [later, reply = std::move(reply)](Worker&) { later.send(reply); });
 }
 
-std::string error_reply(const Error& error) {
-  resp::OutputBuffer out;
-  resp::Writer(out, resp::Protocol::kResp2).error(error.message);
-  return std::string(out.view());
-}
-
 // ---- GET
 
 Outcome get(Call& call) {
@@ -54,7 +48,7 @@ void publish(Worker& zero, Settings settings, const std::optional<acl::Author>& 
   set_log_level(settings.log_level);
   set_background_purge(settings.background_purge);
   const auto reply = [&zero, to, later](const Result<>& result) {
-    send_from(zero, to, later, result ? std::string(resp::kOk) : error_reply(result.error()));
+    send_from(zero, to, later, result ? std::string(resp::kOk) : encode_error(result.error().message));
   };
   zero.node().publish(zero, std::make_shared<const Settings>(std::move(settings)),
                       [reply, sets_password](Worker& done) {
@@ -89,12 +83,12 @@ Outcome set(Call& call) {
   worker.post(0, [to = worker.index(), later, author = call.session->host.access().author(*call.session),
                   pairs = OwnedArguments(call.args.subspan(2))](Worker& zero) {
     Result<Settings> settings = change_settings(*zero.node().settings(), pairs.words());
-    if (!settings) return send_from(zero, to, later, error_reply(settings.error()));
+    if (!settings) return send_from(zero, to, later, encode_error(settings.error().message));
     if (const Result<> applied = apply_tls_changes(*settings, pairs.words()); !applied)
-      return send_from(zero, to, later, error_reply(applied.error()));
+      return send_from(zero, to, later, encode_error(applied.error().message));
     const uint32_t possible = clients_possible(*settings, zero.slot_table().open_ids().size());
     if (possible < settings->max_clients && settings->max_clients != zero.settings().max_clients) {
-      return send_from(zero, to, later, error_reply(too_many_clients(possible)));
+      return send_from(zero, to, later, encode_error(too_many_clients(possible).message));
     }
     std::optional<acl::Author> sets_password;
     for (size_t i = 0; i < pairs.words().size(); i += 2) {
@@ -121,7 +115,7 @@ Outcome rewrite(Call& call) {
     if (done) done = zero.node().users().rewrite_configuration();
     if (!done) log_warning("CONFIG REWRITE: " + done.error().message);
     std::string reply(resp::kOk);
-    if (!done) reply = error_reply({ErrorCode::kIo, "ERR Rewriting config file: " + done.error().message});
+    if (!done) reply = encode_error("ERR Rewriting config file: " + done.error().message);
     send_from(zero, to, later, std::move(reply));
   });
   return Outcome::kLater;

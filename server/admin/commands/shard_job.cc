@@ -53,11 +53,7 @@ void ShardJob::finish(std::string_view reply) {
   later_.send(reply);
 }
 
-void ShardJob::fail(std::string_view error) {
-  resp::OutputBuffer out;
-  resp::Writer(out, later_.protocol()).error(error);
-  finish(out.view());
-}
+void ShardJob::fail(std::string_view error) { finish(encode_error(error)); }
 
 DumpedPiece::DumpedPiece(const resp::Reply& reply) {
   const std::vector<resp::Reply> items = resp::array_items(reply);

@@ -8,6 +8,7 @@
 #include "server/commands/data/common/scan_across_shards.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/strings/set_options.h"
+#include "server/process/error_table.h"
 #include "server/process/text.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
@@ -21,12 +22,6 @@ namespace {
 using WordList = std::vector<std::string_view>;
 
 bool is_error_reply(std::string_view reply) { return reply.starts_with('-'); }
-
-std::string error_reply_of(std::string_view message) {
-  resp::OutputBuffer out;
-  resp::Writer(out, resp::Protocol::kResp2).error(message);
-  return std::string(out.view());
-}
 
 PlannedCommand with_words(PlannedCommand command, const CommandSpec& spec, Router::Words words) {
   command.spec = &spec;
@@ -188,7 +183,7 @@ bool CommandPlanner::start_split(const PlannedCommand& command, std::string& rep
   const CommandSpec& spec = *command.spec;
   Result<Router::Route> route = router_.route(spec, command.words, Router::Reach::kOneShard);
   if (!route) {
-    reply = error_reply_of(route.error().message);
+    reply = encode_error(route.error().message);
     return true;
   }
   narrow(command, route->parts);
@@ -300,7 +295,7 @@ bool CommandPlanner::start_rename(const PlannedCommand& command, std::string& re
   call(command, kLockKeys, command.words.subspan(1, 1));
   const std::optional<Presence> presence = probe_keys(command, command.database);
   if (presence == Presence::kNoSource) {
-    reply = error_reply_of("ERR no such key");
+    reply = encode_error("ERR no such key");
   } else if (presence == Presence::kBoth && command.spec->name == "renamenx") {
     reply = resp::kZero;
   } else {
@@ -428,7 +423,7 @@ bool CommandPlanner::take_copies(std::span<const Source> sources, std::vector<Gu
   for (const Source& source : sources) {
     const std::string& copy = rounds_.result(source.ticket).reply;
     if (is_error_reply(copy)) {
-      reply = copy == kReplyOverLimit ? error_reply_of(kCopyTooLargeError) : copy;
+      reply = copy == kReplyOverLimit ? encode_error(kCopyTooLargeError) : copy;
       return false;
     }
     guests.push_back({source.name, copy.substr(1)});
@@ -436,7 +431,7 @@ bool CommandPlanner::take_copies(std::span<const Source> sources, std::vector<Gu
   }
   size_t bytes = 0;
   for (const GuestKey& guest : guests) bytes += guest.copy.size();
-  if (bytes > kMaxCopiedBytes) reply = error_reply_of(kCopyTooLargeError);
+  if (bytes > kMaxCopiedBytes) reply = encode_error(kCopyTooLargeError);
   return bytes <= kMaxCopiedBytes;
 }
 

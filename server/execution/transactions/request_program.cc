@@ -2,6 +2,7 @@
 
 #include "server/execution/task_replies.h"
 #include "server/execution/transaction_runner.h"
+#include "server/process/error_table.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -9,15 +10,6 @@
 #include "server/table/reply_limit.h"
 
 namespace capstan {
-namespace {
-
-void set_error(Remembered& result, std::string_view message) {
-  resp::OutputBuffer out;
-  resp::Writer(out, resp::Protocol::kResp2).error(message);
-  result = {.reply = std::string(out.view())};
-}
-
-}  // namespace
 
 bool is_nothing_found(std::string_view reply) { return reply == "*-1\r\n" || reply == "$-1\r\n" || reply == "_\r\n"; }
 
@@ -50,7 +42,7 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
     if (!fresh || !*fresh) return fresh.has_value();
   }
   if (!request.error_to_remember.empty()) {
-    set_error(request.result, request.error_to_remember);
+    request.result = {.reply = encode_error(request.error_to_remember)};
   } else if (const std::optional<bool> unchanged = watched_keys_unchanged(task); !unchanged) {
     return false;
   } else if (!*unchanged) {
@@ -97,7 +89,7 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
   if (request.task->spanning->tentative && is_nothing_found(request.result.reply) &&
       supports(home_.protocol_version(), Capability::kRepeatedWaits))
     request.result.reply = kWaitHasEnded;
-  if (recall.kind == Kind::kRefused) set_error(request.result, recall.error);
+  if (recall.kind == Kind::kRefused) request.result = {.reply = encode_error(recall.error)};
   return recall.kind == Kind::kNew;
 }
 

@@ -7,9 +7,9 @@
 #include <string_view>
 
 #include "server/config/min_replicas_options.h"
+#include "server/process/error_table.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
-#include "server/table/no_replicas.h"
 
 namespace capstan {
 

@@ -7,6 +7,7 @@
 #include <string>
 
 #include "server/commands/data/dump/import_marks.h"
+#include "server/process/error_table.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/commands/remembered_replies.h"
@@ -41,8 +42,6 @@ struct CheckedRequest {
 
   bool has(uint32_t flag) const { return (flags & flag) != 0; }
 };
-
-inline constexpr std::string_view kExecAbortPrefix = "EXECABORT Transaction discarded because of: ";
 
 // The reason why a request does not run now.
 struct Objection {

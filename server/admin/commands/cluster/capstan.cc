@@ -68,10 +68,7 @@ Outcome transfer(Call& call) {
                                            later = LaterReply(*call.session)](Worker& owner) {
     const Result<> asked = owner.transfer(shard, to);
     owner.post(self, [later, error = asked ? std::string() : asked.error().message](Worker&) {
-      resp::OutputBuffer out;
-      resp::Writer writer(out, later.protocol());
-      error.empty() ? writer.ok() : writer.error(error);
-      later.send(out.view());
+      later.send(error.empty() ? resp::kOk : encode_error(error));
     });
   });
   return Outcome::kLater;

@@ -21,10 +21,7 @@ Outcome start_standby_job(Call& call, std::function<void(StandbyJob&)> start) {
   worker.post(0, [begin = std::move(start), origin = worker.index(), client = session.id, consistency,
                   later = LaterReply(session)](Worker& zero) {
     const auto reply = [&zero, origin, later](const std::string& error) {
-      resp::OutputBuffer out;
-      resp::Writer writer(out, later.protocol());
-      error.empty() ? writer.ok() : writer.error(error);
-      zero.post(origin, [later, bytes = std::string(out.view())](Worker&) { later.send(bytes); });
+      zero.post(origin, [later, error](Worker&) { later.send(error.empty() ? resp::kOk : encode_error(error)); });
     };
     begin(*std::make_shared<StandbyJob>(zero, client, consistency, reply));
   });

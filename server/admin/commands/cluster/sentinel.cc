@@ -63,10 +63,7 @@ Outcome sentinel_failover(Call& call) {
   Worker& worker = worker_of(*call.session);
   worker.post(0, [home = worker.index(), later = LaterReply(*call.session)](Worker& owner) {
     owner.post(home, [later, begun = begin_failover(owner)](Worker&) {
-      resp::OutputBuffer out;
-      resp::Writer writer(out, later.protocol());
-      begun ? writer.ok() : writer.error(begun.error().message);
-      later.send(out.view());
+      later.send(begun ? resp::kOk : encode_error(begun.error().message));
     });
   });
   return Outcome::kLater;

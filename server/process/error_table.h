@@ -1,0 +1,61 @@
+// What each error reply means: its cause, whether the command took effect, and which clients retry it. Replies travel
+// between workers and nodes as RESP, so they are classified by their text. A test compares the table with
+// docs/errors.md.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+
+namespace capstan {
+
+// The refusal of min-replicas-to-write.
+inline constexpr std::string_view kNoReplicasError = "NOREPLICAS Not enough good replicas to write.";
+inline constexpr std::string_view kExecAbortPrefix = "EXECABORT Transaction discarded because of: ";
+
+// How much a connection assumes that its client retries by itself. Each value includes the previous one.
+enum class RetryGuard : uint8_t {
+  kNone,
+  kUnavailable,  // errors that a shard answers later
+  kRefusals,     // also errors that are answered at once, and partly applied commands
+  kAll,
+};
+
+struct ErrorClass {
+  enum class Cause : uint8_t {
+    kRequest,      // the command or its data: a repetition fails in the same way
+    kServerState,  // memory, disk or role
+    kReplicas,     // too few replicas are up to date
+    kQuorum,       // too few replicas have answered
+    kShardDown,    // the shard has no leader, or no reachable replica
+    kInterrupted,  // by a change of leader or a lock: an immediate repetition may succeed
+  };
+  enum class Effect : uint8_t { kNone, kApplied, kUnknown };
+
+  std::string_view first_words;  // the code, and more if the code has several meanings
+  int http_status = 503;         // proxies and clients retry a 503, so it is only for errors without an effect
+  Cause cause = Cause::kRequest;
+  RetryGuard retried_from = RetryGuard::kNone;  // kNone: no client retries the error by itself
+  Effect effect = Effect::kNone;
+  std::string_view marker = {};  // further text that the error must contain
+
+  bool is_retried(RetryGuard guard) const { return retried_from != RetryGuard::kNone && guard >= retried_from; }
+  bool is_temporary_refusal() const { return cause != Cause::kRequest && effect == Effect::kNone; }
+  bool is_unavailability() const { return cause >= Cause::kReplicas; }
+};
+
+// The class of the errors that the table lacks, and of the replies that are no errors.
+inline constexpr ErrorClass kUnlistedError;
+
+std::span<const ErrorClass> error_table();
+// Returns the first row that matches. `message` begins with its code.
+const ErrorClass& classify_error(std::string_view message);
+inline const ErrorClass& classify_reply(std::string_view reply) {
+  return reply.starts_with('-') ? classify_error(reply.substr(1)) : kUnlistedError;
+}
+
+// Returns the message as a reply, which is the same in RESP2 and RESP3.
+std::string encode_error(std::string_view message);
+
+}  // namespace capstan
