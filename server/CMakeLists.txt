@@ -150,7 +150,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           eval/dependencies_test.cc eval/key_operations_test.cc eval/key_view_test.cc eval/key_writer_test.cc
           eval/lock_table_test.cc eval/row_reader_test.cc eval/string_operations_test.cc eval/write_set_test.cc
           shard/bulk/bulk_intents_test.cc
-          execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc
+          execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc execution/timer_test.cc
     BATCH commands/data/common/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc
           node/worker/shard_lifecycle_test.cc node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
           replication/transfer/rebuild_buckets_test.cc replication/transfer/rebuild_test.cc

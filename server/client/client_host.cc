@@ -100,9 +100,10 @@ void ClientHost::receive_batches() {
   mailbox_.receive(Receiver{*this});
 }
 
-void ClientHost::submit(unsigned worker, std::unique_ptr<Task> task) {
+void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
+  const unsigned worker = owner(task->shard);
   if (worker == index()) return executor_.submit(std::move(task));
-  post(worker, [task = std::move(task)](ClientHost& owner) mutable { owner.executor_.submit(std::move(task)); });
+  post(worker, [task = std::move(task)](ClientHost& other) mutable { other.executor_.submit(std::move(task)); });
 }
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
@@ -147,11 +148,6 @@ void ClientHost::note_positions(const Task& task) {
     };
     owner(shard) == index() ? note(*this) : post(owner(shard), note);
   }
-}
-
-void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
-  const unsigned worker = owner(task->shard);
-  submit(worker, std::move(task));
 }
 
 void ClientHost::reroute(std::unique_ptr<Task> task) {

@@ -90,8 +90,6 @@ class ClientHost final : public ReplySink {
   void post(unsigned worker, F action) {
     mailbox_.post(worker, [&receiver = shared_.host(worker), run = std::move(action)]() mutable { run(receiver); });
   }
-  // Hands a task to the worker that owns its shard; it may run before this returns if that is this one.
-  void submit(unsigned worker, std::unique_ptr<Task> task);
   // Handles the commands, replies and actions that other workers have sent.
   void receive_batches();
 

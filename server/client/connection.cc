@@ -20,7 +20,8 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort
       host_(host),
       descriptor_(descriptor),
       channel_(descriptor, port.tls ? host.settings().tls_contexts->clients.get() : nullptr,
-               cluster::Channel::Side::kAccepting) {
+               cluster::Channel::Side::kAccepting),
+      pipeline_timer_(host.executor().timers()) {
   session.listener = port.kind;
   session.tls = port.tls;
   read_event_ = event_new(host.base(), descriptor, EV_READ | EV_PERSIST, &Connection::on_readable, this);
@@ -31,7 +32,6 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort
 Connection::~Connection() {
   event_free(read_event_);
   if (write_event_ != nullptr) event_free(write_event_);
-  if (pipeline_timer_ != nullptr) event_free(pipeline_timer_);
   channel_.notify_close();
 }
 
@@ -297,18 +297,14 @@ bool Connection::holds_immediate_errors() const {
 // A pipeline that is longer than a packet arrives in pieces, and its writes may be in a later one.
 bool Connection::waits_for_rest_of_pipeline() {
   constexpr size_t kPacketBytes = 1024;
-  constexpr timeval kWait{0, 100'000};
-  if (pipeline_timer_ != nullptr && evtimer_pending(pipeline_timer_, nullptr) != 0) return true;
+  constexpr int64_t kWaitMs = 100;
+  if (pipeline_timer_.is_pending()) return true;
   if (request_bytes_ < kPacketBytes || retry_guard() < RetryGuard::kRefusals) return false;
-  if (pipeline_timer_ == nullptr) pipeline_timer_ = evtimer_new(host_.base(), &Connection::on_pipeline_waited, this);
-  CHECK(pipeline_timer_ != nullptr && evtimer_add(pipeline_timer_, &kWait) == 0);
+  pipeline_timer_.start(kWaitMs, [this] {
+    request_bytes_ = 0;
+    host_.clients().resume_later(*this);
+  });
   return true;
-}
-
-void Connection::on_pipeline_waited(evutil_socket_t, short, void* self) {
-  auto* const connection = static_cast<Connection*>(self);
-  connection->request_bytes_ = 0;
-  connection->host_.clients().resume_later(*connection);
 }
 
 void Connection::release_retryable_errors() {

@@ -23,6 +23,7 @@
 #include "server/client/retryable_errors.h"
 #include "server/client/session.h"
 #include "server/client/waiting_command.h"
+#include "server/execution/timer.h"
 #include "server/stats/operation_stats.h"
 #include "server/table/gather.h"
 
@@ -192,7 +193,6 @@ class Connection {
   RetryGuard retry_guard() const;
   bool holds_immediate_errors() const;
   bool waits_for_rest_of_pipeline();
-  static void on_pipeline_waited(evutil_socket_t, short, void* self);
   void release_retryable_errors();
   void keep(Place& place, std::string_view reply);
 
@@ -202,7 +202,7 @@ class Connection {
   Gateway* gateway_ = nullptr;
   event* read_event_;
   event* write_event_ = nullptr;
-  event* pipeline_timer_ = nullptr;
+  Timer pipeline_timer_;
   bool reading_ = false;
   bool ended_ = false;        // the client sends no more
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped

@@ -574,7 +574,7 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
     const uint64_t place = open_place(connection, *request.spec, request.words);
     auto task = begin_task(connection, request, id, request.words, session.origin(place));
     task->caller = AccessControl::script_caller(session);
-    return host_.submit(host_.owner(id), std::move(task));
+    return host_.submit_to_owner(std::move(task));
   }
   Shard* const shard = host_.executor().shard(id);
   if (shard != nullptr && !request.consistency.needs_task() && connection.session.audited.empty() &&
@@ -593,7 +593,7 @@ void Dispatcher::send_spanning(Connection& connection, const Request& request, S
   task->spans = true;
   if (session.names_caller && task->invokes_script()) task->caller = AccessControl::script_caller(session);
   if (may_block(*request.spec, request.words)) return host_.spanning_waits().begin(std::move(task));
-  host_.submit(host_.owner(home), std::move(task));
+  host_.submit_to_owner(std::move(task));
 }
 
 void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts) {
@@ -622,7 +622,7 @@ void Dispatcher::send_part(Connection& connection, const Request& request, Shard
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
   const unsigned owner = host_.owner(shard);
   if (may_block(*request.spec, words) || owner == host_.index() || request.consistency.needs_task()) {
-    return host_.submit(owner, begin_task(connection, request, shard, words, origin));
+    return host_.submit_to_owner(begin_task(connection, request, shard, words, origin));
   }
   host_.mailbox().outgoing(owner).add_command({origin, request.spec, shard, 0, request.consistency}, words);
   host_.stats().counters().forwarded_commands.add();

@@ -74,12 +74,9 @@ void ScriptServices::script_denied(const acl::ScriptCaller& caller, const acl::D
 void ScriptServices::spread_script(std::string_view source) {
   if (host_.slot_table().size() == 1) return;
   host_.post(host_.index(), [text = std::string(source)](ClientHost& host) {
-    const std::string_view words[] = {"script", "load", text};
-    const Consistency strong{{.timeout_ms = host.settings().strong_timeout_ms}};
-    for (const ShardId shard : host.slot_table().ids()) {
-      host.submit_to_owner(
-          make_task({{host.index()}}, shard, strong, command_by_full_name("script|load"), OwnedArguments(words)));
-    }
+    const ShardCalls calls(host);
+    for (const ShardId shard : host.slot_table().ids())
+      host.submit_to_owner(calls.command(shard, {"script", "load", text}));
   });
 }
 

@@ -112,7 +112,7 @@ void SpanningWaits::send_probes(Wait& wait) {
       origin.spanning_waits().on_probe_answered(done, reply);
     };
     wait.probes.insert(shard);
-    host_.submit(host_.owner(shard), std::move(probe));
+    host_.submit_to_owner(std::move(probe));
   }
 }
 

@@ -51,7 +51,7 @@ bool WritePause::holds(const CommandSpec& spec, std::span<const std::string_view
 
 void WritePause::reset() {
   only_reads_.clear();
-  ++resets_;
+  calls_.cancel();
 }
 
 // Code that is unknown, or whose look-up fails, counts as a write.
@@ -62,16 +62,12 @@ bool WritePause::stored_code_only_reads(bool is_function, std::string_view name,
   if (!is_new) return known->second;
   const std::vector<std::string_view> words = is_function ? std::vector<std::string_view>{"function", "list"}
                                                           : std::vector<std::string_view>{"script", "show", name};
-  auto task = make_task({{host_.index()}}, shard, {{.timeout_ms = host_.settings().strong_timeout_ms}},
-                        command_by_full_name(is_function ? "function|list" : "script|show"), OwnedArguments(words));
-  task->on_done = [this, key = known->first, resets = resets_](ClientHost& host, Task&, std::string_view bytes) {
+  calls_.send(calls_.command(shard, words), [this, key = known->first](Task&, std::string_view bytes) {
     const resp::Reply reply = resp::first_reply(bytes);
-    if (resets != resets_ || reply.is_error()) return;
+    if (reply.is_error()) return;
     only_reads_[key] = key.first ? lists_no_writes(reply, key.second) : declares_no_writes(reply.text);
-    if (only_reads_[key]) host.clients().resume_postponed();
-  };
-  host_.post(host_.index(),
-             [task = std::move(task)](ClientHost& host) mutable { host.submit_to_owner(std::move(task)); });
+    if (only_reads_[key]) host_.clients().resume_postponed();
+  });
   return false;
 }
 

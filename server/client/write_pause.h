@@ -7,11 +7,9 @@
 #include <string>
 #include <string_view>
 
-#include "server/table/command.h"
+#include "server/client/shard_calls.h"
 
 namespace capstan {
-
-class ClientHost;
 
 class WritePause {
  public:
@@ -28,7 +26,7 @@ class WritePause {
   ClientHost& host_;
   // By "is a function" and name. False until the look-up is answered.
   std::map<std::pair<bool, std::string>, bool> only_reads_;
-  uint64_t resets_ = 0;
+  ShardCalls calls_{host_};
 };
 
 }  // namespace capstan

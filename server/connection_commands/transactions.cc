@@ -91,7 +91,7 @@ Outcome run_on_shard(Call& call, const Router::Route& route, std::vector<Transac
   std::unique_ptr<Task> task = exec_task(call, route, std::move(queue));
   task->on_done = finish_shard_part;
   if (host.executor().shard(shard) == nullptr) {
-    host.submit(host.owner(shard), std::move(task));
+    host.submit_to_owner(std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer replies;
@@ -182,10 +182,9 @@ Outcome run_mixed(Call& call, const Router::Route& route, std::vector<Transactio
     finishing->instead = transaction.instead;
     begin_finishing(origin, done.reply_to, std::move(finishing));
   };
-  const unsigned owner = host.owner(route.shard);
   // Later in this turn, or at the owner: the place of the reply is not open yet.
   host.post(host.index(),
-            [owner, task = std::move(task)](ClientHost& self) mutable { self.submit(owner, std::move(task)); });
+            [task = std::move(task)](ClientHost& self) mutable { self.submit_to_owner(std::move(task)); });
   return Outcome::kLater;
 }
 
@@ -257,7 +256,7 @@ Outcome watch_in_several_shards(Call& call) {
       Session* const watching = connection == nullptr ? nullptr : &connection->session;
       origin.deliver(done.reply_to, end_watch(watching, answers->digests, answers->error), 0);
     };
-    host.submit(host.owner(shard), std::move(task));
+    host.submit_to_owner(std::move(task));
   }
   return Outcome::kLater;
 }
@@ -279,7 +278,7 @@ Outcome watch(Call& call) {
     origin.deliver(done.reply_to, end_watch(watching, *done.as<DigestRequest>(), error), 0);
   };
   if (host.executor().shard(*shard) == nullptr) {
-    host.submit(host.owner(*shard), std::move(task));
+    host.submit_to_owner(std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer error;

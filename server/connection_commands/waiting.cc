@@ -1,7 +1,5 @@
 // WAIT, WAITAOF and WAITSETTLED: reply when the connection's writes are as safe as was asked for, or when the time is
 // over.
-#include <event2/event.h>
-
 #include <algorithm>
 #include <map>
 #include <memory>
@@ -9,6 +7,7 @@
 
 #include "resp/number.h"
 #include "server/client/connection.h"
+#include "server/client/shard_calls.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
@@ -35,29 +34,17 @@ std::optional<int64_t> timeout_argument(Call& call, size_t index) {
   return std::nullopt;
 }
 
-// Waits for a time. What the reply is then, the derived class knows.
+// A command that asks the shards until it is satisfied, times out or is unblocked. Subclasses write the reply.
 class Waiting : public BlockedCommand {
  public:
-  Waiting(Session& session, int64_t timeout_ms) : session_(session), later_(session) {
-    if (timeout_ms == 0) return;
-    timer_ = evtimer_new(session.host.base(), &Waiting::on_timeout, this);
-    const timeval time{timeout_ms / 1000, timeout_ms % 1000 * 1000};
-    CHECK(timer_ != nullptr && event_add(timer_, &time) == 0);
+  Waiting(const Call& call, int64_t timeout_ms) : session_(*call.session), spec_(*call.spec) {
+    if (timeout_ms != 0) timeout_.start(timeout_ms, [this] { end(); });
   }
-  ~Waiting() override {
-    if (timer_ != nullptr) event_free(timer_);
-  }
-  Waiting(const Waiting&) = delete;
-  Waiting& operator=(const Waiting&) = delete;
 
   void unblock(bool with_error, Unblocked done) override {
     resp::OutputBuffer out;
     resp::Writer writer(out, later_.protocol());
-    if (with_error) {
-      writer.error("UNBLOCKED client unblocked via CLIENT UNBLOCK");
-    } else {
-      write(writer);
-    }
+    with_error ? writer.error(kUnblockedReply.substr(1)) : write(writer);
     const LaterReply later = later_;
     session_.blocked.reset();  // and with it this
     later.send(out.view());
@@ -70,12 +57,14 @@ class Waiting : public BlockedCommand {
   }
   virtual void write(resp::Writer& writer) = 0;
 
- private:
-  static void on_timeout(evutil_socket_t, short, void* self) { static_cast<Waiting*>(self)->end(); }
-
   Session& session_;
-  LaterReply later_;
-  event* timer_ = nullptr;
+  const CommandSpec& spec_;
+  Worker& worker_ = worker_of(session_);
+  ShardCalls calls_{session_.host};
+
+ private:
+  const LaterReply later_{session_};
+  Timer timeout_{worker_.executor().timers()};
 };
 
 // How many other nodes certainly hold all that this connection has been answered for, on their disks: of a majority all
@@ -101,39 +90,10 @@ void write_copies(resp::Writer& writer, Form form, const Copies& copies) {
   writer.integer(copies.replicas);
 }
 
-class WaitForCopies;
-
-// What has been found out. Shared with those who are asked; touched on the session's worker alone.
-struct Progress {
-  WaitForCopies* waiting = nullptr;
-  unsigned unsynced = 0;                     // workers whose journal is not known to be synced yet
-  std::map<ShardId, HoldersRequest> shards;  // as their leaders know it
-  size_t unanswered = 0;                     // of the shards that were asked last
-};
-
 class WaitForCopies : public Waiting {
  public:
-  WaitForCopies(Session& session, int64_t timeout_ms, Form form, const Copies& wanted, const CommandSpec& spec)
-      : Waiting(session, timeout_ms),
-        worker_(worker_of(session)),
-        client_(session.id),
-        form_(form),
-        wanted_(wanted),
-        spec_(spec),
-        progress_(std::make_shared<Progress>()) {
-    progress_->waiting = this;
-    found_.replicas = certain_replicas(session);
-    again_ = evtimer_new(
-        worker_.base(), [](evutil_socket_t, short, void* self) { static_cast<WaitForCopies*>(self)->ask_leaders(); },
-        this);
-    CHECK(again_ != nullptr);
-  }
-  ~WaitForCopies() override {
-    progress_->waiting = nullptr;
-    event_free(again_);
-  }
-
-  void begin() {
+  WaitForCopies(const Call& call, int64_t timeout_ms, Form form, const Copies& wanted)
+      : Waiting(call, timeout_ms), form_(form), wanted_(wanted) {
     if (form_ == Form::kPair) ask_for_sync();
     if (found_.replicas < wanted_.replicas && worker_.node().peers() != nullptr) ask_leaders();
   }
@@ -142,78 +102,50 @@ class WaitForCopies : public Waiting {
   void write(resp::Writer& writer) override { write_copies(writer, form_, found_); }
 
  private:
-  static constexpr timeval kPause{0, 5'000};
+  static constexpr int64_t kPauseMs = 5;
   static constexpr int64_t kPatienceMs = 1000;
 
   // Every worker's journal: the connection may have written to the shards of any.
   void ask_for_sync() {
-    progress_->unsynced = worker_.node().workers();
     for (unsigned i = 0; i < worker_.node().workers(); ++i) {
-      worker_.post(i, [progress = progress_, to = worker_.index()](Worker& worker) {
-        worker.when_synced([progress, to](Worker& synced) {
-          synced.post(to, [progress](Worker&) {
-            if (--progress->unsynced == 0 && progress->waiting != nullptr) progress->waiting->synced();
-          });
-        });
+      worker_.post(i, [done = syncs_.expect([](Worker&) {}), origin = worker_.index()](Worker& worker) {
+        worker.when_synced([done, origin](Worker& synced) { synced.post(origin, done); });
       });
     }
+    syncs_.when_answered([this] {
+      found_.local = true;
+      if (has_enough()) end();
+    });
   }
 
-  // Of all shards: the connection may have written to any.
+  // Asks all shards, because the connection may have written to any.
   void ask_leaders() {
     const SlotTable& table = worker_.slot_table();
-    std::erase_if(progress_->shards, [&table](const auto& known) { return !table.contains(known.first); });
-    progress_->unanswered = table.size();
+    std::erase_if(shards_, [&table](const auto& known) { return !table.contains(known.first); });
+    const RequestOrigin origin{{worker_.index(), 0, session_.id, 0}};
     for (const ShardId shard : table.ids()) {
-      auto task = std::make_unique<Task>();
-      task->reply_to = {worker_.index(), 0, client_, 0};
-      task->shard = shard;
-      task->spec = &spec_;
-      task->consistency.timeout_ms = kPatienceMs;
-      task->payload = HoldersRequest{progress_->shards[shard].index, 0};
-      task->on_done = [progress = progress_](ClientHost&, Task& done, std::string_view) {
-        progress->shards[done.shard] = *done.as<HoldersRequest>();
-        if (--progress->unanswered == 0 && progress->waiting != nullptr) progress->waiting->counted();
-      };
-      worker_.host().submit(worker_.host().owner(shard), std::move(task));
+      calls_.send(make_task(origin, shard, {{.timeout_ms = kPatienceMs}}, spec_, HoldersRequest{shards_[shard].index}),
+                  [this](Task& done, std::string_view) { shards_[done.shard] = *done.as<HoldersRequest>(); });
     }
+    calls_.when_answered([this] {
+      const auto least = std::ranges::min_element(shards_, {}, [](const auto& each) { return each.second.holders; });
+      found_.replicas = std::max<int64_t>(found_.replicas, least->second.holders);
+      has_enough() ? end() : pause_.start(kPauseMs, [this] { ask_leaders(); });
+    });
   }
 
-  void synced() {
-    found_.local = true;
-    end_if_enough();
-  }
+  bool has_enough() const { return (found_.local || !wanted_.local) && found_.replicas >= wanted_.replicas; }
 
-  void counted() {
-    const auto least =
-        std::min_element(progress_->shards.begin(), progress_->shards.end(),
-                         [](const auto& a, const auto& b) { return a.second.holders < b.second.holders; });
-    found_.replicas = std::max<int64_t>(found_.replicas, least->second.holders);
-    if (!end_if_enough()) CHECK(event_add(again_, &kPause) == 0);
-  }
-
-  // True: this is no more.
-  bool end_if_enough() {
-    if ((wanted_.local && !found_.local) || found_.replicas < wanted_.replicas) return false;
-    end();
-    return true;
-  }
-
-  Worker& worker_;
-  const uint64_t client_;
   const Form form_;
   const Copies wanted_;
-  const CommandSpec& spec_;
-  Copies found_;
-  std::shared_ptr<Progress> progress_;
-  event* again_ = nullptr;
+  Copies found_{false, certain_replicas(session_)};
+  std::map<ShardId, HoldersRequest> shards_;  // the leaders' last answers
+  ShardCalls syncs_{session_.host};
+  Timer pause_{worker_.executor().timers()};
 };
 
 Outcome wait_for(Call& call, int64_t timeout_ms, Form form, const Copies& wanted) {
-  auto waiting = std::make_unique<WaitForCopies>(*call.session, timeout_ms, form, wanted, *call.spec);
-  WaitForCopies& begun = *waiting;
-  call.session->blocked = std::move(waiting);
-  begun.begin();
+  call.session->blocked = std::make_unique<WaitForCopies>(call, timeout_ms, form, wanted);
   return Outcome::kLater;
 }
 
@@ -277,11 +209,8 @@ Outcome waitaof(Call& call) {
 // A STRONG request waits at the leader for the client's weak writes, and one without keys then settles all of them.
 class WaitForSettling : public Waiting {
  public:
-  WaitForSettling(Session& session, int64_t timeout_ms, const CommandSpec& spec)
-      : Waiting(session, timeout_ms),
-        worker_(worker_of(session)),
-        origin_(session.origin(0)),
-        spec_(spec),
+  WaitForSettling(const Call& call, int64_t timeout_ms)
+      : Waiting(call, timeout_ms),
         // The client's later commands queue behind a request, so it must not outlast the wait by much.
         attempt_ms_(timeout_ms == 0 ? kLongestAttemptMs : std::min(timeout_ms, kLongestAttemptMs)),
         unsettled_shards_(worker_.slot_table().size()) {
@@ -294,28 +223,26 @@ class WaitForSettling : public Waiting {
  private:
   static constexpr int64_t kLongestAttemptMs = 1000;
 
+  // Runs on the shard's worker, which knows the client's weak writes.
+  static void submit_if_unsettled(ClientHost& owner, std::unique_ptr<Task> task) {
+    if (owner.executor().shard(task->shard) != nullptr)
+      task->freshness.seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
+    if (!task->freshness.seen) return owner.finish_task(std::move(task), {});
+    owner.executor().submit(std::move(task));
+  }
+
   void ask(ShardId shard) {
-    std::unique_ptr<Task> task = make_task(origin_, shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest());
-    task->on_done = [this, alive = std::weak_ptr<bool>(alive_)](ClientHost&, Task& done, std::string_view error) {
-      if (alive.expired()) return;
+    const auto on_reply = [this](Task& done, std::string_view error) {
       if (error.find(kLostWritesError) != error.npos) return end();
       if (!error.empty()) return ask(done.shard);
       if (--unsettled_shards_ == 0) end();
     };
-    worker_.post(worker_.host().owner(shard), [task = std::move(task)](Worker& owner) mutable {
-      if (owner.executor().shard(task->shard) != nullptr)
-        task->freshness.seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
-      if (!task->freshness.seen) return owner.host().finish_task(std::move(task), {});
-      owner.executor().submit(std::move(task));
-    });
+    calls_.send(make_task(session_.origin(0), shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest()), on_reply,
+                &submit_if_unsettled);
   }
 
-  Worker& worker_;
-  const RequestOrigin origin_;
-  const CommandSpec& spec_;
   const int64_t attempt_ms_;
   uint32_t unsettled_shards_;
-  const std::shared_ptr<bool> alive_ = std::make_shared<bool>();
 };
 
 Outcome waitsettled(Call& call) {
@@ -326,7 +253,7 @@ Outcome waitsettled(Call& call) {
     call.reply().integer(settled ? 1 : 0);
     return Outcome::kDone;
   }
-  call.session->blocked = std::make_unique<WaitForSettling>(*call.session, *timeout_ms, *call.spec);
+  call.session->blocked = std::make_unique<WaitForSettling>(call, *timeout_ms);
   return Outcome::kLater;
 }
 

@@ -386,8 +386,9 @@ void Executor::run_queue(const ClientShard& key) {
 
 int64_t Executor::next_timeout_ms() const {
   if (blocked_.any_ready()) return 0;
-  return std::min({blocked_.next_deadline_ms(), blocked_.next_claim_ms(), transactions_->next_run_ms(),
-                   follower_reads_.next_request_ms(), follows_transfer_ ? next_report_ms_ : INT64_MAX});
+  return std::min({timers_.next_due_ms(), blocked_.next_deadline_ms(), blocked_.next_claim_ms(),
+                   transactions_->next_run_ms(), follower_reads_.next_request_ms(),
+                   follows_transfer_ ? next_report_ms_ : INT64_MAX});
 }
 
 void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
@@ -523,6 +524,7 @@ std::optional<cluster::TransferReport> Executor::report_on_transfer() {
 
 bool Executor::run_ready() {
   shards_.wake_due();
+  timers_.run_due(host_.turn.monotonic_now_ms());
   const auto run_key = [this](const ClientShard& key) { run_queue(key); };
   if (reply_window().has_resumable()) reply_window().resume(run_key);
   queues_.drain_ready(run_key);

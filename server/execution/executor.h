@@ -18,6 +18,7 @@
 #include "server/execution/follower_reads.h"
 #include "server/execution/read_grants.h"
 #include "server/execution/shutdown_barrier.h"
+#include "server/execution/timer.h"
 
 namespace capstan {
 
@@ -41,6 +42,7 @@ class Executor {
   const ShardSet& shards() const { return shards_; }
   // Returns nullptr if this worker has no such shard.
   Shard* shard(ShardId id) { return shards_.find(id); }
+  TimerQueue& timers() { return timers_; }
   SessionTracker& sessions() { return sessions_; }
   FollowerReads& follower_reads() { return follower_reads_; }
   TransactionManager& transactions() { return *transactions_; }
@@ -93,7 +95,7 @@ class Executor {
   // These end the command of a local client, or another node's call, unless it has been served.
   void unblock(uint64_t client, ShardId shard, Unblock how);
   void unblock_call(unsigned node, uint64_t call, Unblock how) { blocking_.unblock_call(node, call, how); }
-  // When the next one times out, or a transaction or a transfer goes on, on the monotonic clock; INT64_MAX: never.
+  // When the next one times out, or a timer, transaction or transfer is due, on the monotonic clock; INT64_MAX: never.
   int64_t next_timeout_ms() const;
 
   // --- other nodes
@@ -133,7 +135,7 @@ class Executor {
   TransferDriver& transfer_driver() { return *transfer_driver_; }
 
   // --- the loop
-  // Before the journal is written: runs the tasks that are ready. Returns can_go_on().
+  // Before the journal is written: runs the timers that are due and the tasks that are ready. Returns can_go_on().
   bool run_ready();
   bool can_go_on() const;
   // A reply or a follower's acknowledgement waits for the journal to be synced.
@@ -180,6 +182,7 @@ class Executor {
   bool is_overdue(const Task& task) const { return waited_ms(task) > task.patience_ms(); }
 
   const ExecutorHost host_;
+  TimerQueue timers_;
   ShardSet shards_;
   SlotGate gate_;
   ClientQueues queues_;

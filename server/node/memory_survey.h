@@ -8,11 +8,9 @@
 #include <string>
 #include <vector>
 
-#include "base/ids.h"
+#include "server/client/shard_calls.h"
 
 namespace capstan {
-
-class Worker;
 
 // Belongs to one worker, and keeps itself alive until it is done.
 class MemorySurvey : public std::enable_shared_from_this<MemorySurvey> {
@@ -26,7 +24,7 @@ class MemorySurvey : public std::enable_shared_from_this<MemorySurvey> {
   using Done = std::function<void(const Findings&)>;
 
   // Asks again for up to timeout_ms, while a replica is measuring its keys or one of the `required` shards is silent.
-  MemorySurvey(Worker& worker, uint64_t client, std::vector<ShardId> required, int64_t timeout_ms, Done done);
+  MemorySurvey(ClientHost& host, uint64_t client, std::vector<ShardId> required, int64_t timeout_ms, Done done);
 
   void start();
 
@@ -37,13 +35,11 @@ class MemorySurvey : public std::enable_shared_from_this<MemorySurvey> {
     std::vector<ShardId> shards;
   };
 
-  void ask(ShardId shard, const std::vector<std::string>& nodes);
-  void receive(ShardId shard, const std::string& node, std::string_view bytes);
-  void end_call();
+  void receive(const std::string& node, const Task& task, std::string_view bytes);
   Findings findings() const;
 
-  Worker& worker_;
-  const uint64_t client_;
+  ClientHost& host_;
+  ShardCalls calls_;
   const std::vector<ShardId> required_;
   const int64_t deadline_ms_;
   const Done done_;
@@ -51,7 +47,6 @@ class MemorySurvey : public std::enable_shared_from_this<MemorySurvey> {
   std::map<std::string, NodeUsage> nodes_;
   std::map<ShardId, uint64_t> shard_bytes_;  // the most that a replica has reported
   bool measured_ = true;
-  size_t open_calls_ = 0;
 };
 
 }  // namespace capstan

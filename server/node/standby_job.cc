@@ -52,6 +52,7 @@ Consistency consistency_of_step(std::string_view name, Consistency consistency) 
 StandbyJob::StandbyJob(Worker& worker, uint64_t client, Consistency consistency, Done done)
     : worker_(worker),
       client_(client),
+      calls_(worker.host(), client),
       consistency_(std::move(consistency)),
       done_(std::move(done)),
       all_(worker.slot_table().ids()),
@@ -147,7 +148,7 @@ void StandbyJob::check_memory() {
   std::erase_if(reachable, [this](ShardId shard) { return skipped_[position(shard)]; });
   const int64_t timeout_ms =
       consistency_.timeout_ms >= 0 ? consistency_.timeout_ms : worker_.settings().strong_timeout_ms;
-  std::make_shared<MemorySurvey>(worker_, client_, std::move(reachable), timeout_ms, judge)->start();
+  std::make_shared<MemorySurvey>(worker_.host(), client_, std::move(reachable), timeout_ms, judge)->start();
 }
 
 // Once shard 0 is fenced, no further copy can be decided. Whether a complete one was, only all shards together know.
@@ -218,25 +219,22 @@ StandbyJob::Stage StandbyJob::stage(void (StandbyJob::*method)()) {
 StandbyJob::Stage StandbyJob::sync() {
   return [this] {
     if (worker_.node().peers() != nullptr) return next();
-    open_calls_ = worker_.node().workers();
+    const auto keep_alive = [self = shared_from_this()](Worker&) {};
     for (unsigned i = 0; i < worker_.node().workers(); ++i) {
-      worker_.post(i, [self = shared_from_this(), origin = worker_.index()](Worker& worker) {
-        worker.when_synced(
-            [self, origin](Worker& synced) { synced.post(origin, [self](Worker&) { self->end_call(); }); });
+      worker_.post(i, [done = calls_.expect(keep_alive), origin = worker_.index()](Worker& worker) {
+        worker.when_synced([done, origin](Worker& synced) { synced.post(origin, done); });
       });
     }
+    calls_.when_answered([this] { next(); });
   };
 }
 
 StandbyJob::Stage StandbyJob::step(std::string_view name, const Shards& shards) {
   return [this, name, shards] {
-    open_calls_ = 1;
     for (const ShardId shard : shards) {
-      if (skipped_[position(shard)]) continue;
-      ++open_calls_;
-      submit(name, shard, kStepAttempts);
+      if (!skipped_[position(shard)]) submit(name, shard, kStepAttempts);
     }
-    end_call();
+    calls_.when_answered([this] { error_.empty() ? next() : fail(error_); });
   };
 }
 
@@ -248,15 +246,11 @@ void StandbyJob::submit(std::string_view name, ShardId shard, int attempts) {
   if (name == kOldStatusStep) words = {"changefeed", "status", ""};
   if (name == kOldPromoteStep) words = {"capstan", "promote"};
   if (name == kOldPromoteStep && options_.force) words.emplace_back("force");
-  const CommandSpec& spec = command_by_full_name(std::string(words[0]) + '|' + std::string(words[1]));
-  auto task = make_task({{worker_.index(), 0, client_, 0}}, shard, consistency_of_step(name, consistency_), spec,
-                        OwnedArguments(words));
-  if (task->consistency.write.is_set()) attempts = 1;  // a repetition would write nothing, and so wait for no replica
-  worker_.dispatcher().consistency_rules().complete(task->consistency, spec.flags);
-  task->on_done = [self = shared_from_this(), name, shard, attempts](ClientHost&, Task&, std::string_view reply) {
+  const Consistency consistency = consistency_of_step(name, consistency_);
+  if (consistency.write.is_set()) attempts = 1;  // a repetition would write nothing, and so wait for no replica
+  calls_.send(calls_.command(shard, words, consistency), [=, self = shared_from_this()](Task&, std::string_view reply) {
     self->receive(name, shard, attempts, reply);
-  };
-  worker_.host().submit(worker_.host().owner(shard), std::move(task));
+  });
 }
 
 void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes) {
@@ -272,15 +266,10 @@ void StandbyJob::receive(std::string_view name, ShardId shard, int attempts, std
     statuses_[position(shard)] = from_bytes<StandbyStatus>(reply.text).value();
     if (name == "install" && has_batches_left(statuses_[position(shard)])) return submit(name, shard, kStepAttempts);
   }
-  end_call();
 }
 
 size_t StandbyJob::position(ShardId shard) const {
   return static_cast<size_t>(std::lower_bound(all_.begin(), all_.end(), shard) - all_.begin());
-}
-
-void StandbyJob::end_call() {
-  if (--open_calls_ == 0) error_.empty() ? next() : fail(error_);
 }
 
 // ---- in the background

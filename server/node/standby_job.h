@@ -10,7 +10,7 @@
 #include <vector>
 
 #include "server/backup/format/standby_messages.h"
-#include "server/table/level.h"
+#include "server/client/shard_calls.h"
 
 namespace capstan {
 
@@ -51,7 +51,6 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   void submit(std::string_view name, ShardId shard, int attempts);
   void receive(std::string_view name, ShardId shard, int attempts, std::string_view bytes);
   size_t position(ShardId shard) const;
-  void end_call();
   Stage sync();
   Stage stage(void (StandbyJob::*method)());
 
@@ -67,6 +66,7 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
 
   Worker& worker_;
   const uint64_t client_;
+  ShardCalls calls_;
   const Consistency consistency_;
   const Done done_;
   const Shards all_;  // ascending
@@ -76,7 +76,6 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   std::vector<backup::StandbyStatus> statuses_;  // by position in all_
   std::vector<bool> skipped_;                    // likewise
   uint64_t copy_ = 0;
-  size_t open_calls_ = 0;
   PromoteOptions options_;
   bool checks_memory_ = false;
   bool suspends_eviction_ = false;

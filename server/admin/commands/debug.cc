@@ -7,6 +7,7 @@
 #include <memory>
 #include <string>
 
+#include "resp/reply_items.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
@@ -60,12 +61,7 @@ void describe_object(ClientHost& host, Task& task, std::string_view replies) {
   resp::OutputBuffer out;
   resp::Writer writer(out, task.protocol);
   const std::vector<size_t>& ends = task.as<Transaction>()->reply_ends;
-  const auto value = [&](size_t i) {  // of a one-line or bulk reply
-    const size_t begin = i == 0 ? 0 : ends[i - 1];
-    std::string_view reply = replies.substr(begin, ends[i] - begin);
-    if (reply[0] == '$') reply = reply.substr(reply.find('\n'));
-    return std::string(reply.substr(1, reply.rfind('\r') - 1));
-  };
+  const auto value = [&](size_t i) { return std::string(resp::first_reply(replies.substr(ends[i - 1])).text); };
   if (task.as<Transaction>()->refused) {
     writer.raw(replies);
   } else if (replies.starts_with(":0")) {
@@ -80,24 +76,15 @@ void describe_object(ClientHost& host, Task& task, std::string_view replies) {
 Outcome object(Call& call) {
   Session& session = *call.session;
   const std::string_view key = call.args[2];
-  auto task = std::make_unique<Task>();
-  task->reply_to = session.reply_address;
-  task->shard = session.host.router().shard_of(key);
-  task->protocol = session.protocol;
-  task->spec = &command_by_full_name("exec");
-  task->database = session.database;
-  task->payload = Transaction();
+  auto task = make_task({session.reply_address, session.database, session.protocol}, call.router->shard_of(key), {},
+                        command_by_full_name("exec"), Transaction());
   auto& commands = task->as<Transaction>()->commands;
   commands.push_back(shard_command(session.database, "exists", {"exists", key}));
   commands.push_back(shard_command(session.database, "object|encoding", {"object", "encoding", key}));
   commands.push_back(shard_command(session.database, "memory|usage", {"memory", "usage", key}));
   commands.push_back(shard_command(session.database, "object|idletime", {"object", "idletime", key}));
   task->on_done = describe_object;
-  const unsigned owner = session.host.owner(task->shard);
-  // Later in this turn, or at the owner: the place of the reply is not open yet.
-  worker_of(session).post(session.host.index(), [owner, task = std::move(task)](Worker& self) mutable {
-    self.host().submit(owner, std::move(task));
-  });
+  session.host.submit_to_owner(std::move(task));
   return Outcome::kLater;
 }
 

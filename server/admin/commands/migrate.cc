@@ -10,6 +10,7 @@
 #include "server/client/client_host.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/config/tls_contexts.h"
+#include "server/http/event_owner.h"
 #include "server/http/stream.h"
 #include "server/rdb/checksum.h"
 #include "server/table/key_positions.h"

@@ -4,48 +4,26 @@
 #include "server/client/client_host.h"
 
 namespace capstan {
-namespace {
-
-void run_job_step(evutil_socket_t, short, void* step) {
-  std::exchange(*static_cast<std::function<void()>*>(step), nullptr)();
-}
-
-}  // namespace
 
 ShardJob::ShardJob(Session& session)
     : session_(session),
       later_(session),
       consistency_(session.effective),
-      timer_(evtimer_new(session.host.base(), run_job_step, &next_), event_free) {
-  CHECK(timer_ != nullptr);
-}
+      calls_(session.host, session.id),
+      timer_(session.host.executor().timers()) {}
 
 void ShardJob::unblock(bool, Unblocked done) {
   fail("UNBLOCKED the command was interrupted");
   done(true);
 }
 
-void ShardJob::schedule(Step step, int64_t delay_ms) {
-  next_ = std::move(step);
-  const timeval delay{delay_ms / 1000, delay_ms % 1000 * 1000};
-  CHECK(event_add(timer_.get(), &delay) == 0);
-}
-
 void ShardJob::run_on_shard(ShardId shard, Database database, std::initializer_list<std::string_view> words,
                             ReplyStep step) {
-  event_del(timer_.get());
-  ClientHost& host = session_.host;
-  const CommandSpec& spec = command_by_full_name(*words.begin());
-  std::vector<std::string_view> arguments(words);
-  if (spec.name != arguments[0]) arguments.insert(arguments.begin() + 1, spec.name);  // of a subcommand
-  auto task =
-      make_task({{host.index(), 0, session_.id, 0}, database}, shard, consistency_, spec, OwnedArguments(arguments));
-  host.dispatcher().consistency_rules().complete(task->consistency, spec.flags);
-  task->on_done = [this, alive = std::weak_ptr(alive_), then = std::move(step)](ClientHost&, Task&,
-                                                                                std::string_view reply) {
-    if (!alive.expired()) schedule([then, bytes = std::string(reply)] { then(resp::first_reply(bytes)); });
+  timer_.stop();
+  auto on_reply = [this, then = std::move(step)](Task&, std::string_view reply) {
+    schedule([then, bytes = std::string(reply)] { then(resp::first_reply(bytes)); });
   };
-  host.submit(host.owner(shard), std::move(task));
+  calls_.send(calls_.command(shard, words, consistency_, database), std::move(on_reply));
 }
 
 void ShardJob::finish(std::string_view reply) {

@@ -6,7 +6,8 @@
 
 #include "resp/reply_items.h"
 #include "server/client/session.h"
-#include "server/http/event_owner.h"
+#include "server/client/shard_calls.h"
+#include "server/execution/timer.h"
 
 namespace capstan {
 
@@ -17,12 +18,11 @@ class ShardJob : public BlockedCommand {
   void unblock(bool with_error, Unblocked done) final;
 
  protected:
-  using Step = std::function<void()>;
   using ReplyStep = std::function<void(const resp::Reply&)>;
 
   // Replaces any step that is scheduled.
-  void schedule(Step step, int64_t delay_ms = 0);
-  // Runs the command, whose first word is its full name, at the level of the job. Errors go to `step` too.
+  void schedule(Action step, int64_t delay_ms = 0) { timer_.start(delay_ms, std::move(step)); }
+  // Runs the command at the level of the job. Errors go to `step` too.
   void run_on_shard(ShardId shard, Database database, std::initializer_list<std::string_view> words, ReplyStep step);
   // Both destroy the job.
   void finish(std::string_view reply);
@@ -33,9 +33,8 @@ class ShardJob : public BlockedCommand {
  private:
   const LaterReply later_;
   const Consistency consistency_;
-  EventOwner<event> timer_;
-  Step next_;
-  const std::shared_ptr<bool> alive_ = std::make_shared<bool>();  // replies may come after the job has ended
+  ShardCalls calls_;
+  Timer timer_;
 };
 
 // A reply of RDB.READ that is neither null nor an error.

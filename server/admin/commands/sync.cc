@@ -38,7 +38,7 @@ class RdbExport final : public ShardJob {
   void advance() {
     if (session_.connection.output_bytes() > kWindowBytes) return schedule([this] { advance(); }, 2);
     if (sent_ < unsent_.size()) return send_some();
-    if (!started_) return request({"function|dump"}, &RdbExport::on_functions);
+    if (!started_) return request({"function", "dump"}, &RdbExport::on_functions);
     if (spool_ != nullptr && key_cursor_ == "0") return read_spool();
     if (!large_keys_.empty()) return request({"rdb.read", large_keys_.back(), key_cursor_}, &RdbExport::on_piece);
     if (std::exchange(database_done_, false)) ++database_;

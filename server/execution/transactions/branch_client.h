@@ -1,6 +1,6 @@
 // Sends requests to participants, or the steps of a split or merge, and hands their replies to callbacks. A request
 // travels as a Task, so it finds its shard's worker and leader, waits and times out like a command. Belongs to the
-// worker.
+// worker. Unlike with ShardCalls, a reply from this worker skips the mailbox, so several rounds fit one loop iteration.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

@@ -2,17 +2,18 @@
 
 #include "resp/reply.h"
 #include "server/client/client_host.h"
-#include "server/node/replica_nodes.h"
+#include "server/client/shard_calls.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
 namespace {
 
-// Filled on the client's worker.
+// The callbacks of its calls keep it alive.
 struct ReplicaViews {
-  LaterReply reply;
-  std::vector<resp::OutputBuffer> by_replica;
-  size_t answered = 0;
+  explicit ReplicaViews(ClientHost& host) : calls(host) {}
+
+  ShardCalls calls;
+  std::map<std::string, resp::OutputBuffer> by_node;
   bool over_limit = false;
 };
 
@@ -46,35 +47,20 @@ void write_replica_view(resp::Writer& writer, std::string_view node, bool failed
 }
 
 std::unique_ptr<Task> replica_view_task(const RequestOrigin& origin, ShardId shard, std::string_view key) {
-  constexpr int64_t kTimeoutMs = 2000;
   Transaction reads;
   for (const std::string_view name : {"type", "version", "pttl", "siblings"}) {
     const std::string_view words[] = {name, key};
     reads.commands.push_back({&command_by_full_name(name), origin.database, OwnedArguments(words)});
   }
-  const BasicConsistency local{.level = Level::kLocal, .timeout_ms = kTimeoutMs};
-  return make_task(origin, shard, {local}, command_by_full_name("exec"), std::move(reads));
+  return make_task(origin, shard, {}, command_by_full_name("exec"), std::move(reads));
 }
 
-void ask_replicas(ClientHost& owner, const RequestOrigin& origin, ShardId shard, std::string_view key,
-                  LaterReply reply) {
-  const std::vector<std::string> nodes = replica_nodes(owner, shard);
-  auto views = std::make_shared<ReplicaViews>(ReplicaViews{reply, std::vector<resp::OutputBuffer>(nodes.size())});
-  for (size_t i = 0; i < nodes.size(); ++i) {
-    std::unique_ptr<Task> task = replica_view_task(origin, shard, key);
-    task->on_done = [views, i, node = nodes[i]](ClientHost&, Task& done, std::string_view replies) {
-      resp::Writer writer(views->by_replica[i], done.protocol);
-      write_replica_view(writer, node, done.as<Transaction>()->refused, replies);
-      views->over_limit |= replies.ends_with(kReplyOverLimit);
-      if (++views->answered < views->by_replica.size()) return;
-      if (views->over_limit) return views->reply.send(kReplyOverLimit);
-      resp::OutputBuffer all;
-      resp::Writer(all, done.protocol).array(views->answered);
-      for (const resp::OutputBuffer& view : views->by_replica) all.append(view.view());
-      views->reply.send(all.view());
-    };
-    owner.executor().submit_to(nodes[i], std::move(task));
-  }
+void send_replica_views(const ReplicaViews& views, const LaterReply& later) {
+  if (views.over_limit) return later.send(kReplyOverLimit);
+  resp::OutputBuffer all;
+  resp::Writer(all, later.protocol()).array(views.by_node.size());
+  for (const auto& [node, view] : views.by_node) all.append(view.view());
+  later.send(all.view());
 }
 
 }  // namespace
@@ -82,10 +68,15 @@ void ask_replicas(ClientHost& owner, const RequestOrigin& origin, ShardId shard,
 Outcome capstan_key(Call& call) {
   Session& session = *call.session;
   const ShardId shard = session.host.router().shard_of(call.args[2]);
-  session.host.post(
-      session.host.owner(shard),
-      [origin = session.origin(session.reply_address.place), shard, key = std::string(call.args[2]),
-       reply = LaterReply(session)](ClientHost& owner) { ask_replicas(owner, origin, shard, key, reply); });
+  const auto views = std::make_shared<ReplicaViews>(session.host);
+  const auto make =
+      std::bind_front(replica_view_task, session.origin(session.reply_address.place), shard, std::string(call.args[2]));
+  views->calls.send_to_replicas(shard, make, [views](const std::string& node, Task& done, std::string_view replies) {
+    resp::Writer writer(views->by_node[node], done.protocol);
+    write_replica_view(writer, node, done.as<Transaction>()->refused, replies);
+    views->over_limit |= replies.ends_with(kReplyOverLimit);
+  });
+  views->calls.when_answered([&all = *views, later = LaterReply(session)] { send_replica_views(all, later); });
   return Outcome::kLater;
 }
 
