@@ -6,6 +6,8 @@
 #include <string_view>
 #include <utility>
 
+#include "server/config/settings.h"
+#include "server/process/error_table.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -15,8 +17,18 @@ class ClientLibrary {
   enum class Kind : uint8_t { kOther, kGoRedis, kGlide, kStackExchange };
 
   Kind kind() const { return kind_; }
-  // go-redis does since 9.18.
-  bool retries_noreplicas() const { return kind_ == Kind::kGoRedis && !before_9_18_; }
+  // go-redis retries more errors than the others, and since 9.18 also NOREPLICAS.
+  RetryGuard retry_guard() const {
+    if (kind_ != Kind::kGoRedis) return RetryGuard::kUnavailable;
+    return before_9_18_ ? RetryGuard::kRefusals : RetryGuard::kAll;
+  }
+  // go-redis resends a command that is unanswered after 3 s. So the default timeout must end first, even if forwarded.
+  void fit_timeout(BasicConsistency& consistency, const Settings& settings) const {
+    constexpr int64_t kDefaultTimeoutMs = 5000;
+    constexpr int64_t kGoRedisTimeoutMs = 2000;
+    if (kind_ == Kind::kGoRedis && consistency.timeout_ms < 0 && settings.strong_timeout_ms == kDefaultTimeoutMs)
+      consistency.timeout_ms = kGoRedisTimeoutMs;
+  }
 
   // The arguments of CLIENT SETINFO. Frameworks append to the library's name, so only its start counts.
   void note_info(std::string_view attribute, std::string_view value) {

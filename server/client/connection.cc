@@ -285,8 +285,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
 
 RetryGuard Connection::retry_guard() const {
   if (gateway_ != nullptr) return RetryGuard::kNone;
-  if (session.library.retries_noreplicas() || host_.settings().retry_safe_errors) return RetryGuard::kAll;
-  return session.library.kind() == ClientLibrary::Kind::kGoRedis ? RetryGuard::kRefusals : RetryGuard::kUnavailable;
+  return host_.settings().retry_safe_errors ? RetryGuard::kAll : session.library.retry_guard();
 }
 
 // An error inside MULTI aborts the transaction, which may then be repeated.

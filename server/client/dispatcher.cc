@@ -38,15 +38,6 @@ size_t size_of_words(std::span<const std::string_view> words) {
   return bytes;
 }
 
-// go-redis resends a command that is unanswered after 3 s. So the default timeout must end first, even when forwarded.
-void fit_timeout(BasicConsistency& consistency, const Session& session) {
-  constexpr int64_t kDefaultTimeoutMs = 5000;
-  constexpr int64_t kGoRedisTimeoutMs = 2000;
-  if (session.library.kind() != ClientLibrary::Kind::kGoRedis || consistency.timeout_ms >= 0) [[likely]]
-    return;
-  if (session.host.settings().strong_timeout_ms == kDefaultTimeoutMs) consistency.timeout_ms = kGoRedisTimeoutMs;
-}
-
 bool is_fast_level(const Consistency& level) { return level.is_basic() && !level.trace.is_set(); }
 
 // A number below 1000 and its line end, taken off the front; 0 if that is not what is there.
@@ -228,7 +219,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   const BasicConsistency& default_level =
       connection.session.has(kOwnLevel) ? connection.session.consistency : host_.settings().levels.fallback();
   BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
-  fit_timeout(consistency, connection.session);
+  connection.session.library.fit_timeout(consistency, host_.settings());
   rules_.complete(consistency, spec.flags);
   const ShardId shard = parsed.shard->id();
   if (!admit_to_shard(connection, spec, shard, consistency)) return false;
@@ -443,7 +434,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   request.consistency =
       spec.is(kRunsTransaction) ? checks_.level_of_transaction(session, request) : checks_.level_of(session, request);
   const bool reads_digests = spec.is(kWatchesKeys) || (spec.is(kRunsTransaction) && !session.watched.empty());
-  fit_timeout(request.consistency, session);
+  session.library.fit_timeout(request.consistency, host_.settings());
   rules_.complete(request.consistency,
                   CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
   const bool on_connection = spec.scope == Scope::kConnection;

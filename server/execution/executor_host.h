@@ -69,6 +69,24 @@ class TurnContext {
     call.scripts = scripts_;
     return call;
   }
+  // The call for a command of the task's transaction or script.
+  Call make_call(const Task& task, const CommandSpec& spec, std::span<const std::string_view> words, Database database,
+                 resp::Writer& writer) {
+    Call call = make_call(spec, words, database, writer, nullptr);
+    call.confined = task.confined;
+    call.no_touch = task.no_touch;
+    call.caller = task.caller.get();
+    call.client = task.reply_to.client;
+    call.importer = task.consistency.importer;
+    return call;
+  }
+  // The call for a task that is a single command.
+  Call make_call(Task& task, resp::Writer& writer) {
+    Call call = make_call(task, *task.spec, task.words(), task.database, writer);
+    call.state = &task.state;
+    if (task.consistency.id) call.once = &*task.consistency.id;
+    return call;
+  }
 
  private:
   void begin() {

@@ -81,13 +81,7 @@ CommandResult TaskRunner::run_payload(Task& task, Shard& shard, resp::OutputBuff
 
 CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer = task.reply_writer(out);
-  Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
-  if (task.consistency.id) call.once = &*task.consistency.id;
-  call.confined = task.confined;
-  call.no_touch = task.no_touch;
-  call.caller = task.caller.get();
-  call.client = task.reply_to.client;
-  call.importer = task.consistency.importer;
+  Call call = host_.turn.make_call(task, writer);
   Stopwatch watch;
   const size_t before = out.size();
   // No other command may take the element first, so a woken command cannot wait for rows.
@@ -101,9 +95,8 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
 
 Outcome TaskRunner::read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out) {
   resp::Writer writer = task.reply_writer(out);
-  Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
+  Call call = host_.turn.make_call(task, writer);
   call.now_ms = now_ms;
-  call.no_touch = task.no_touch;
   Stopwatch watch;
   const size_t before = out.size();
   const Outcome outcome = shard.commands().read_at_follower(call);
@@ -114,9 +107,8 @@ Outcome TaskRunner::read_at_follower(Task& task, Shard& shard, int64_t now_ms, r
 // Runs a blocking command, and takes its effect back. Of a write, only an error is worth replying.
 CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer = task.reply_writer(out);
-  Call call = host_.turn.make_call(*task.spec, task.words(), task.database, writer, &task.state);
+  Call call = host_.turn.make_call(task, writer);
   call.bulk_threshold = 0;
-  call.no_touch = task.no_touch;
   call.translate(shard.database_map(Level::kStrong));
   ShardTransaction trial = shard.transaction(Level::kStrong);
   if (shard.bulk_guard().blocks(*task.spec, call, true)) return Outcome::kWait;

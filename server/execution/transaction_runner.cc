@@ -172,13 +172,7 @@ void TransactionRunner::run_commands() {
 }
 
 Call TransactionRunner::make_call(const TransactionCommand& command) {
-  Call call = host_.turn.make_call(*command.spec, command.arguments.words(), command.database, writer_, nullptr);
-  call.confined = task_.confined;
-  call.no_touch = task_.no_touch;
-  call.caller = task_.caller.get();
-  call.client = task_.reply_to.client;
-  call.importer = task_.consistency.importer;
-  return call;
+  return host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);
 }
 
 }  // namespace capstan

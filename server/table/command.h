@@ -104,49 +104,51 @@ enum CommandFlag : uint32_t {
 
 // Properties by which the server treats a command specially. COMMAND does not show them. Code outside a command's own
 // file tests these, and never the command's name.
-enum CommandTrait : uint32_t {
+enum CommandTrait : uint64_t {
   // --- on a shard
   // It has its intended effect without the stored value, so a node without a replica may take it. See is_conditional.
-  kBlindWrite = 1u << 0,
+  kBlindWrite = 1ul << 0,
   // It needs only the existence and type of keys, and so does not wait while a bulk write is applied.
-  kIgnoresElements = 1u << 1,
+  kIgnoresElements = 1ul << 1,
   // It is about the keys of all shards. The redirect port limits it to the shards that the node leads.
-  kSpansKeyspace = 1u << 2,
-  kResolvesSiblings = 1u << 3,  // its arguments name a clock that the replica must have applied
-  kRunsDuringImport = 1u << 4,  // although the shard's data is incomplete
-  kChangesImportMarks = 1u << 5,
-  kSpansDatabases = 1u << 27,  // with kSpansKeyspace: of all databases
-  kSwapsDatabases = 1u << 31,  // it runs only as a transaction with locks, so at STRONG, even on one shard
+  kSpansKeyspace = 1ul << 2,
+  kResolvesSiblings = 1ul << 3,  // its arguments name a clock that the replica must have applied
+  kRunsDuringImport = 1ul << 4,  // although the shard's data is incomplete
+  kChangesImportMarks = 1ul << 5,
+  kSpansDatabases = 1ul << 6,  // with kSpansKeyspace: of all databases
+  kSwapsDatabases = 1ul << 7,  // it runs only as a transaction with locks, so at STRONG, even on one shard
 
   // --- with keys in several shards. By default a command runs at its destination, on copies of the other keys.
-  kMovesKey = 1u << 22,       // from the first key to the second
-  kMovesElement = 1u << 23,   // the same for an element at an end of a list, or the member in the last argument
-  kPopsFirstKey = 1u << 24,   // it uses only the first of its keys that exists
-  kSetsPairs = 1u << 25,      // of keys and values: all, or none if a condition fails for any key
-  kReadsPatterns = 1u << 28,  // its options BY and GET name keys by a pattern
-  kInvokesScript = 1u << 26,  // it may call any command
-  kNamesScript = 1u << 30,    // with kInvokesScript: by its SHA-1
-  kNamesFunction = 1u << 19,  // with kInvokesScript
-  kShowsVersion = 1u << 29,   // in its reply. A transaction with locks knows a new version only at its commit.
+  kMovesKey = 1ul << 8,          // from the first key to the second
+  kKeepsDestination = 1ul << 9,  // with kMovesKey: it replies 0 if the second key exists
+  kCopiesKey = 1ul << 10,        // from the first key to the second, with the options DB and REPLACE
+  kMovesElement = 1ul << 11,     // it moves an element at an end of a list, or the member in the last argument
+  kPopsFirstKey = 1ul << 12,     // it uses only the first of its keys that exists
+  kSetsPairs = 1ul << 13,        // of keys and values: all, or none if a condition fails for any key
+  kReadsPatterns = 1ul << 14,    // its options BY and GET name keys by a pattern
+  kInvokesScript = 1ul << 15,    // it may call any command
+  kNamesScript = 1ul << 16,      // with kInvokesScript: by its SHA-1
+  kNamesFunction = 1ul << 17,    // with kInvokesScript
+  kShowsVersion = 1ul << 18,     // in its reply. A transaction with locks knows a new version only at its commit.
 
   // --- transactions
-  kBeginsTransaction = 1u << 6,
-  kRunsTransaction = 1u << 7,  // it counts as all the queued commands together
-  kWatchesKeys = 1u << 8,
-  kUncounted = 1u << 9,  // it stands in for a queued command, and has no row and no statistics
+  kBeginsTransaction = 1ul << 19,
+  kRunsTransaction = 1ul << 20,  // it counts as all the queued commands together
+  kWatchesKeys = 1ul << 21,
+  kUncounted = 1ul << 22,  // it stands in for a queued command, and has no row and no statistics
 
   // --- on a connection
-  kLevelPrefix = 1u << 10,  // another command may follow its arguments
-  kSelectsDatabase = 1u << 11,
-  kSubscribes = 1u << 12,
-  kUnsubscribes = 1u << 13,
-  kTakesPatterns = 1u << 14,       // of channels
-  kNamesLibrary = 1u << 15,        // its arguments identify the client library, even if the command is refused
-  kChoosesCaching = 1u << 16,      // for the next command of a tracking client
-  kKeepsCachingChoice = 1u << 17,  // for the command after it; subcommands inherit this
-  kOnSentinelPort = 1u << 18,      // that port may have no password, so it must not touch data or other clients
-  kServerState = 1u << 20,      // it waits for the connection's earlier commands; the table sets it for group "server"
-  kPeersMayForward = 1u << 21,  // to a shard, although its scope is the connection
+  kLevelPrefix = 1ul << 23,  // another command may follow its arguments
+  kSelectsDatabase = 1ul << 24,
+  kSubscribes = 1ul << 25,
+  kUnsubscribes = 1ul << 26,
+  kTakesPatterns = 1ul << 27,       // of channels
+  kNamesLibrary = 1ul << 28,        // its arguments identify the client library, even if the command is refused
+  kChoosesCaching = 1ul << 29,      // for the next command of a tracking client
+  kKeepsCachingChoice = 1ul << 30,  // for the command after it; subcommands inherit this
+  kOnSentinelPort = 1ul << 31,      // that port may have no password, so it must not touch data or other clients
+  kServerState = 1ul << 32,      // it waits for the connection's earlier commands; the table sets it for group "server"
+  kPeersMayForward = 1ul << 33,  // to a shard, although its scope is the connection
 };
 
 // Positions of keys as Redis' COMMAND reports them: first, last (negative: from the end), step; first 0: no keys there.
@@ -265,7 +267,7 @@ struct CommandSpec {
   std::string_view name;  // lower case; of a subcommand only its own word
   int arity = 0;          // as Redis: negative means "at least"; counts the name (and for subcommands both words)
   uint32_t flags = 0;
-  uint32_t traits = 0;
+  uint64_t traits = 0;
   KeyPositions keys;
   Scope scope = Scope::kConnection;
   CommandFunction run = nullptr;  // nullptr for a container of subcommands
@@ -300,11 +302,11 @@ struct CommandSpec {
   std::string_view (*exact_key_use)(std::span<const std::string_view> args) = nullptr;
 
   // Whether the command has any of these traits.
-  constexpr bool is(uint32_t any_of) const { return (traits & any_of) != 0; }
+  constexpr bool is(uint64_t any_of) const { return (traits & any_of) != 0; }
 };
 
 // For rows that a function builds.
-constexpr CommandSpec with_traits(uint32_t traits, CommandSpec row, ArgumentTest is_conditional = nullptr) {
+constexpr CommandSpec with_traits(uint64_t traits, CommandSpec row, ArgumentTest is_conditional = nullptr) {
   row.traits |= traits;
   row.is_conditional = is_conditional;
   return row;

@@ -9,7 +9,7 @@ BOOST_AUTO_TEST_SUITE(command_traits_test)
 namespace {
 
 // The full names of the commands with any of these traits. Subcommands come last.
-std::string commands_with(uint32_t traits) {
+std::string commands_with(uint64_t traits) {
   std::string names;
   for (size_t i = 0; i < command_count(); ++i) {
     if (command_by_number(i).is(traits)) names += (names.empty() ? "" : " ") + command_full_name(command_by_number(i));

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/random.h"
 #include "resp/number.h"
+#include "resp/reply_items.h"
 #include "resp/writer.h"
 #include "server/process/error_table.h"
 
@@ -30,38 +31,7 @@ Header header_of(std::string_view bytes) {
 
 bool is_uncertain(std::string_view reply) { return classify_reply(reply).effect == ErrorClass::Effect::kUnknown; }
 
-bool is_null(std::string_view reply) { return reply == "$-1\r\n" || reply == "_\r\n" || reply == "*-1\r\n"; }
-
 }  // namespace
-
-size_t reply_length(std::string_view bytes) {
-  size_t at = 0;
-  for (size_t values = 1; values > 0; --values) {
-    const std::string_view rest = bytes.substr(at);
-    const Header header = header_of(rest);
-    at += header.size;
-    switch (rest[0]) {
-      case '$':
-      case '=':
-        if (header.number >= 0) at += static_cast<size_t>(header.number) + 2;
-        break;
-      case '*':
-      case '~':
-      case '>':
-        if (header.number > 0) values += static_cast<size_t>(header.number);
-        break;
-      case '%':
-        values += 2 * static_cast<size_t>(header.number);
-        break;
-      case '|':  // attributes come before the value they belong to
-        values += 2 * static_cast<size_t>(header.number) + 1;
-        break;
-      default:
-        break;
-    }
-  }
-  return at;
-}
 
 std::string continue_cursor(SlotRange slots, std::string_view reply) {
   constexpr std::string_view kFinished = "*2\r\n$1\r\n0\r\n";
@@ -145,7 +115,7 @@ void Gather::write_array(resp::OutputBuffer& out) const {
     std::string_view rest = reply.bytes;
     rest.remove_prefix(header_of(rest).size);
     for (const uint32_t key : reply.keys) {
-      const size_t length = reply_length(rest);
+      const size_t length = resp::first_reply(rest).bytes.size();
       if (elements.size() <= key) elements.resize(key + 1);
       elements[key] = rest.substr(0, length);
       rest.remove_prefix(length);
@@ -166,11 +136,12 @@ void Gather::write_concat(resp::OutputBuffer& out) const {
 
 void Gather::write_pick(resp::OutputBuffer& out) const {
   uint64_t total = 0;
-  for (const PartReply& reply : replies_) total += is_null(reply.bytes) ? 0 : std::max<uint64_t>(reply.weight, 1);
+  for (const PartReply& reply : replies_)
+    total += resp::first_reply(reply.bytes).is_null ? 0 : std::max<uint64_t>(reply.weight, 1);
   if (total == 0) return out.append(replies_[0].bytes);
   uint64_t at = Random(random_).below(total);
   for (const PartReply& reply : replies_) {
-    const uint64_t weight = is_null(reply.bytes) ? 0 : std::max<uint64_t>(reply.weight, 1);
+    const uint64_t weight = resp::first_reply(reply.bytes).is_null ? 0 : std::max<uint64_t>(reply.weight, 1);
     if (at < weight) return out.append(reply.bytes);
     at -= weight;
   }

@@ -14,9 +14,6 @@
 
 namespace capstan {
 
-// Length of the first whole reply in bytes that are well-formed RESP.
-size_t reply_length(std::string_view bytes);
-
 // Takes SCAN's reply from the shard that owns `slots`. If that shard is finished, the cursor at which the following
 // slots begin replaces its cursor 0. Other replies are left alone.
 std::string continue_cursor(SlotRange slots, std::string_view reply);

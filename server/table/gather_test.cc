@@ -3,6 +3,7 @@
 #include <boost/test/unit_test.hpp>
 
 #include "base/random.h"
+#include "resp/reply_items.h"
 #include "resp/writer.h"
 
 BOOST_AUTO_TEST_SUITE(gather_test)
@@ -97,7 +98,7 @@ BOOST_AUTO_TEST_CASE(the_length_of_every_kind_of_reply) {
        {"+OK\r\n", "-ERR x\r\n", ":1\r\n", "$-1\r\n", "$0\r\n\r\n", "$4\r\n\r\n\r\n\r\n", "*-1\r\n", "*0\r\n",
         "*2\r\n*1\r\n:1\r\n$1\r\na\r\n", "%1\r\n+a\r\n~2\r\n:1\r\n:2\r\n", "_\r\n", "#t\r\n", ",1.5\r\n",
         "=5\r\ntxt:a\r\n", "|1\r\n+a\r\n+b\r\n:1\r\n"}) {
-    BOOST_CHECK_EQUAL(reply_length(std::string(reply) + ":99\r\n"), reply.size());
+    BOOST_CHECK_EQUAL(resp::first_reply(std::string(reply) + ":99\r\n").bytes.size(), reply.size());
   }
 }
 

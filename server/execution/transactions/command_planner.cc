@@ -148,7 +148,7 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
   if (spec.is(kSetsPairs)) return start_set_pairs(command, reply);
   if (spec.is(kPopsFirstKey)) return start_pop(command, reply);
   if (spec.is(kMovesKey)) return start_rename(command, reply);
-  if (spec.name == "copy") return start_copy(command, reply);
+  if (spec.is(kCopiesKey)) return start_copy(command, reply);
   if (spec.is(kMovesElement)) return start_move(command, reply);
   return spec.keys.streams != 0 ? read_streams(command, reply) : start_at_destination(command, reply);
 }
@@ -296,7 +296,7 @@ bool CommandPlanner::start_rename(const PlannedCommand& command, std::string& re
   const std::optional<Presence> presence = probe_keys(command, command.database);
   if (presence == Presence::kNoSource) {
     reply = encode_error("ERR no such key");
-  } else if (presence == Presence::kBoth && command.spec->name == "renamenx") {
+  } else if (presence == Presence::kBoth && command.spec->is(kKeepsDestination)) {
     reply = resp::kZero;
   } else {
     return presence && start_move(command, reply);

@@ -172,14 +172,9 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   for (const std::string_view word : command.words) words.push_back(home->evaluation().keep(word));
   resp::OutputBuffer out;
   resp::Writer writer = task.reply_writer(out);
-  Call call = turn_.make_call(*command.spec, words, command.database, writer, nullptr);
+  Call call = turn_.make_call(task, *command.spec, words, command.database, writer);
   call.router = &router_;
   call.now_ms = header_.timestamp.ms();
-  call.caller = task.caller.get();
-  call.client = task.reply_to.client;
-  call.importer = task.consistency.importer;
-  call.confined = task.confined;
-  call.no_touch = task.no_touch;
   PausingScript script(turn_.scripts(), host_);
   const auto run_command = [&](Call& inner) { return call_from_script(script, inner); };
   const auto pause = [&] { return script.while_paused([this] { return host_.yield(); }); };

@@ -61,7 +61,7 @@ constexpr CommandSpec branch_row(std::string_view name, int arity, uint32_t flag
   return {.name = name,
           .arity = arity,
           .flags = flags,
-          .traits = run == only_lock ? uint32_t{kIgnoresElements} : 0,
+          .traits = run == only_lock ? uint64_t{kIgnoresElements} : 0,
           .keys = {1, arity < 0 ? -1 : 1, 1},
           .scope = Scope::kShard,
           .run = run};
