@@ -17,4 +17,11 @@ RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
 
 void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }
 
+void LaterReply::compose(absl::FunctionRef<void(resp::Writer&)> write) const {
+  resp::OutputBuffer out;
+  resp::Writer writer(out, protocol_);
+  write(writer);
+  send(out.view());
+}
+
 }  // namespace capstan

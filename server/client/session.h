@@ -3,6 +3,7 @@
 #pragma once
 
 #include <absl/functional/any_invocable.h>
+#include <absl/functional/function_ref.h>
 
 #include <cstdint>
 #include <memory>
@@ -159,6 +160,9 @@ class LaterReply {
   resp::Protocol protocol() const { return protocol_; }
   // A whole reply.
   void send(std::string_view bytes) const;
+  // Sends the reply that `write` writes in the client's protocol.
+  void compose(absl::FunctionRef<void(resp::Writer&)> write) const;
+  void send_count(uint64_t count) const { send(':' + std::to_string(count) + "\r\n"); }
 
  private:
   ClientHost* host_;

@@ -39,9 +39,7 @@ Outcome get_token(Call& call) {
           [token, later](Worker&) {
             Token all;
             for (const Token& part : *token) all.insert(all.end(), part.begin(), part.end());
-            resp::OutputBuffer out;
-            resp::Writer(out, later.protocol()).bulk(encode_token(all));
-            later.send(out.view());
+            later.compose([&](resp::Writer& writer) { writer.bulk(encode_token(all)); });
           });
   return Outcome::kLater;
 }

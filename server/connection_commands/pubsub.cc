@@ -146,11 +146,7 @@ Outcome publish_message(Call& call, bool sharded) {
     call.reply().integer(static_cast<int64_t>(published.receivers));
     return Outcome::kDone;
   }
-  published.pending->on_done = [later = LaterReply(*call.session)](size_t messages) {
-    resp::OutputBuffer out;
-    resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(messages));
-    later.send(out.view());
-  };
+  published.pending->on_done = [later = LaterReply(*call.session)](size_t messages) { later.send_count(messages); };
   return Outcome::kLater;
 }
 
@@ -167,10 +163,7 @@ Outcome reply_from_counts(Call& call, TopicKind kind, bool by_name, Write write)
   SubscriberCounts::Query query{kind, by_name, {}};
   for (const std::string_view word : call.args.subspan(2)) query.words.emplace(word);
   const auto send = [later = LaterReply(*call.session), write](const TopicCounts& counts) {
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    write(writer, counts);
-    later.send(out.view());
+    later.compose([&](resp::Writer& writer) { write(writer, counts); });
   };
   SubscriberCounts& counter = worker_of(*call.session).subscriber_counts();
   call.session->listener == ListenerKind::kPlain ? counter.count_in_cluster(query, send)

@@ -84,25 +84,31 @@ void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
   host.deliver(task.reply_to, out.view(), 0);
 }
 
-// All commands need the shard: one task. Where it can run at once, the reply is written in place.
-Outcome run_on_shard(Call& call, const Router::Route& route, std::vector<TransactionCommand> queue) {
-  const ShardId shard = route.shard;
-  ClientHost& host = call.session->host;
-  std::unique_ptr<Task> task = exec_task(call, route, std::move(queue));
-  task->on_done = finish_shard_part;
-  if (host.executor().shard(shard) == nullptr) {
+// If the task ends at once on this worker, `reply_now` takes its reply, and its on_done is not called.
+Outcome run_or_submit(ClientHost& host, std::unique_ptr<Task> task,
+                      absl::FunctionRef<void(const Task&, std::string_view)> reply_now) {
+  if (host.executor().shard(task->shard) == nullptr) {
     host.submit_to_owner(std::move(task));
     return Outcome::kLater;
   }
-  resp::OutputBuffer replies;
-  CommandResult result = host.executor().try_now(*task, replies);
+  resp::OutputBuffer reply;
+  CommandResult result = host.executor().try_now(*task, reply);
   if (result.outcome == Outcome::kDone) {
-    write_outcome(call.reply(), *task, replies.view());
-    feed_monitors(*call.session, *task);
+    reply_now(*task, reply.view());
     return Outcome::kDone;
   }
-  host.executor().proceed(std::move(task), std::move(result), replies.view());
+  host.executor().proceed(std::move(task), std::move(result), reply.view());
   return Outcome::kLater;
+}
+
+// All commands need the shard, so they are one task.
+Outcome run_on_shard(Call& call, const Router::Route& route, std::vector<TransactionCommand> queue) {
+  std::unique_ptr<Task> task = exec_task(call, route, std::move(queue));
+  task->on_done = finish_shard_part;
+  return run_or_submit(call.session->host, std::move(task), [&call](const Task& done, std::string_view replies) {
+    write_outcome(call.reply(), done, replies);
+    feed_monitors(*call.session, done);
+  });
 }
 
 void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_ptr<FinishingTransaction> finishing) {
@@ -277,18 +283,9 @@ Outcome watch(Call& call) {
     Session* const watching = connection == nullptr ? nullptr : &connection->session;
     origin.deliver(done.reply_to, end_watch(watching, *done.as<DigestRequest>(), error), 0);
   };
-  if (host.executor().shard(*shard) == nullptr) {
-    host.submit_to_owner(std::move(task));
-    return Outcome::kLater;
-  }
-  resp::OutputBuffer error;
-  CommandResult result = host.executor().try_now(*task, error);
-  if (result.outcome == Outcome::kDone) {
-    call.reply().raw(end_watch(&session, *task->as<DigestRequest>(), error.view()));
-    return Outcome::kDone;
-  }
-  host.executor().proceed(std::move(task), std::move(result), error.view());
-  return Outcome::kLater;
+  return run_or_submit(host, std::move(task), [&](const Task& done, std::string_view error) {
+    call.reply().raw(end_watch(&session, *done.as<DigestRequest>(), error));
+  });
 }
 
 Outcome unwatch(Call& call) {

@@ -178,10 +178,7 @@ Outcome tell_synced(Call& call) {
           },
           [unsynced, later, certain](Worker&) {
             const bool synced = std::find(unsynced->begin(), unsynced->end(), 1) == unsynced->end();
-            resp::OutputBuffer out;
-            resp::Writer writer(out, later.protocol());
-            write_copies(writer, Form::kPair, {synced, certain});
-            later.send(out.view());
+            later.compose([&](resp::Writer& writer) { write_copies(writer, Form::kPair, {synced, certain}); });
           });
   return Outcome::kLater;
 }

@@ -131,13 +131,14 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
   environment.call.importer = task.consistency.importer;
   if (shard.notices().active()) set_tracking_client(request.header, shard);
   CommandResult result = shard.participant().handle(request, environment, out);
-  if (result.outcome != Outcome::kDone) return result;
-  if (task.consistency.write.is_set()) {
-    result.outcome = Outcome::kHeld;
-  } else if (!result.events.empty()) {
-    pending_.publish_at_once(result);
-  }
+  hold_or_publish(task, result);
   return result;
+}
+
+// A write with a quorum waits for it. Any other task that is done publishes its notifications now.
+void TaskRunner::hold_or_publish(const Task& task, CommandResult& result) {
+  if (result.outcome == Outcome::kDone && task.consistency.write.is_set()) result.outcome = Outcome::kHeld;
+  if (result.outcome == Outcome::kDone && !result.events.empty()) pending_.publish_at_once(result);
 }
 
 void TaskRunner::set_tracking_client(const TransactionHeader& header, Shard& shard) const {
@@ -163,12 +164,7 @@ CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBu
 CommandResult TaskRunner::run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out) {
   CommandResult result = TransactionRunner(host_, task, shard, out).run();
   const Transaction& transaction = *task.as<Transaction>();
-  if (result.outcome != Outcome::kDone || transaction.aborted || transaction.refused) return result;
-  if (task.consistency.write.is_set()) {
-    result.outcome = Outcome::kHeld;
-  } else if (!result.events.empty()) {
-    pending_.publish_at_once(result);
-  }
+  if (!transaction.aborted && !transaction.refused) hold_or_publish(task, result);
   return result;
 }
 

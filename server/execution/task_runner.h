@@ -37,6 +37,7 @@ class TaskRunner {
   CommandResult run_command(Task& task, Shard& shard, resp::OutputBuffer& out);
   CommandResult run_probe(Task& task, Shard& shard, resp::OutputBuffer& out);
   CommandResult run_branch_request(Task& task, Shard& shard, resp::OutputBuffer& out);
+  void hold_or_publish(const Task& task, CommandResult& result);
   void set_tracking_client(const TransactionHeader& header, Shard& shard) const;
   CommandResult run_transaction(Task& task, Shard& shard, resp::OutputBuffer& out);
   CommandResult read_digests(Task& task, Shard& shard);

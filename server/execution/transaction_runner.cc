@@ -126,7 +126,7 @@ std::optional<Outcome> TransactionRunner::obstacle() {
     if (shard_.bulk_guard().blocks(KeyRef(stored, key.name), task_.level() == Level::kStrong)) return Outcome::kWait;
   }
   for (const TransactionCommand& command : transaction_.commands) {
-    Call call = make_call(command);
+    Call call = host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);
     if (const std::optional<Outcome> wait = shard_transaction_.announce(call)) return wait;
   }
   return shard_transaction_.needs_rows() ? std::optional(Outcome::kFetch) : std::nullopt;
@@ -156,7 +156,7 @@ void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> ev
 
 void TransactionRunner::run_commands() {
   for (const TransactionCommand& command : transaction_.commands) {
-    Call call = make_call(command);
+    Call call = host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);
     const size_t before = out_.size();
     Stopwatch watch;
     // Further reads would only load values for a reply that is dropped.
@@ -169,10 +169,6 @@ void TransactionRunner::run_commands() {
     if (out_.view().substr(before) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
     transaction_.reply_ends.push_back(out_.size());
   }
-}
-
-Call TransactionRunner::make_call(const TransactionCommand& command) {
-  return host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);
 }
 
 }  // namespace capstan

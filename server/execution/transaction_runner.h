@@ -38,7 +38,6 @@ class TransactionRunner {
   void run_commands();
   void discard_replies();
   CommandResult fail(const std::string& error);
-  Call make_call(const TransactionCommand& command);
 
   const ExecutorHost& host_;
   Task& task_;

@@ -136,9 +136,7 @@ Outcome client_list(Call& call) {
             if (ids.empty()) {
               for (const auto& [number, line] : all) text.append(line).append("\n");
             }
-            resp::OutputBuffer out;
-            resp::Writer(out, later.protocol()).verbatim("txt", text);
-            later.send(out.view());
+            later.compose([&](resp::Writer& writer) { writer.verbatim("txt", text); });
           });
   return Outcome::kLater;
 }
@@ -208,16 +206,8 @@ Outcome kill(Call& call) {
       worker_of(*call.session),
       [filter, me = call.session->id](Worker& worker, const Answer& answer) { kill_here(worker, *filter, me, answer); },
       [later, old_form](int64_t killed) {
-        resp::OutputBuffer out;
-        resp::Writer writer(out, later.protocol());
-        if (!old_form) {
-          writer.integer(killed);
-        } else if (killed > 0) {
-          writer.ok();
-        } else {
-          writer.error(kNoSuchClient);
-        }
-        later.send(out.view());
+        if (!old_form) return later.send_count(killed);
+        later.send(killed > 0 ? resp::kOk : encode_error(kNoSuchClient));
       });
   return Outcome::kLater;
 }

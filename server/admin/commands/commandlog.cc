@@ -65,11 +65,10 @@ std::optional<CommandLogKind> log_kind_argument(Call& call) {
 Outcome reply_log_entries(Call& call, CommandLogKind kind, size_t most) {
   const LaterReply later(*call.session);
   gather_entries(worker_of(*call.session), kind, most, [later](const Entries& entries) {
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    writer.array(entries.size());
-    for (const CommandLogEntry& entry : entries) write_log_entry(writer, entry);
-    later.send(out.view());
+    later.compose([&](resp::Writer& writer) {
+      writer.array(entries.size());
+      for (const CommandLogEntry& entry : entries) write_log_entry(writer, entry);
+    });
   });
   return Outcome::kLater;
 }
@@ -79,10 +78,7 @@ Outcome reply_log_length(Call& call, CommandLogKind kind) {
   const auto count = std::make_shared<std::atomic<size_t>>(0);
   const auto add = [count, kind](Worker& worker) { *count += worker.stats().command_log(kind).entries().size(); };
   worker_of(*call.session).on_every_worker(add, [later, count, kind](Worker& worker) {
-    resp::OutputBuffer out;
-    const size_t kept = std::min<size_t>(*count, worker.settings().command_log(kind).max_entries);
-    resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(kept));
-    later.send(out.view());
+    later.send_count(std::min<size_t>(*count, worker.settings().command_log(kind).max_entries));
   });
   return Outcome::kLater;
 }

@@ -70,10 +70,9 @@ std::function<void(ReportedRole)> report_sender(const Session& session, const Re
       const Topology topology = topology_of(worker, statuses(report), client.tls);
       const std::string text = text_of(
           {worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client, role, standalone});
-      resp::OutputBuffer out;
-      resp::Writer writer(out, later.protocol());
-      client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
-      later.send(out.view());
+      later.compose([&](resp::Writer& writer) {
+        client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
+      });
     });
   };
 }

@@ -44,10 +44,7 @@ Outcome reply_with_events(Call& call, WriteEvents write) {
         for (const Events& part : *parts) {
           for (const auto& [name, event] : part) merge(all[name], event);
         }
-        resp::OutputBuffer out;
-        resp::Writer writer(out, later.protocol());
-        write(writer, all);
-        later.send(out.view());
+        later.compose([&](resp::Writer& writer) { write(writer, all); });
       });
   return Outcome::kLater;
 }
@@ -146,9 +143,7 @@ Outcome latency_reset(Call& call) {
           [reset_events, later](Worker&) {
             std::set<std::string> all;
             for (const auto& part : *reset_events) all.insert(part.begin(), part.end());
-            resp::OutputBuffer out;
-            resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(all.size()));
-            later.send(out.view());
+            later.send_count(all.size());
           });
   return Outcome::kLater;
 }

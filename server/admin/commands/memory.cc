@@ -98,10 +98,7 @@ void write_memory_stats(resp::Writer& writer, const NodeReport& report, const Me
 Outcome stats(Call& call) {
   const LaterReply later(*call.session);
   gather_report(worker_of(*call.session), [later](Worker&, const NodeReport& report) {
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    write_memory_stats(writer, report, memory_use());
-    later.send(out.view());
+    later.compose([&](resp::Writer& writer) { write_memory_stats(writer, report, memory_use()); });
   });
   return Outcome::kLater;
 }

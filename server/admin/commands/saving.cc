@@ -49,14 +49,7 @@ Outcome save(Call& call) {
   const LaterReply later(*call.session);
   begin_checkpoint(worker_of(*call.session), [later](Worker& worker, const Result<>& result) {
     end_save(worker, result);
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    if (result) {
-      writer.ok();
-    } else {
-      writer.error("ERR the checkpoint failed: " + result.error().message);
-    }
-    later.send(out.view());
+    later.send(result ? resp::kOk : encode_error("ERR the checkpoint failed: " + result.error().message));
   });
   return Outcome::kLater;
 }

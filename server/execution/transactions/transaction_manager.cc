@@ -212,12 +212,11 @@ void TransactionManager::retry(std::unique_ptr<SpanningRequest> request) {
 
 void TransactionManager::reply(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator) {
   Task& task = *request->task;
-  resp::OutputBuffer missed_quorum;
-  if (!coordinator.error().empty()) resp::Writer(missed_quorum, task.protocol).error(coordinator.error());
-  std::string_view bytes = missed_quorum.empty() ? request->result.reply : missed_quorum.view();
+  const std::string missed_quorum = coordinator.error().empty() ? "" : encode_error(coordinator.error());
+  std::string_view bytes = missed_quorum.empty() ? request->result.reply : missed_quorum;
   if (Transaction* const transaction = task.as<Transaction>()) {
     take_result(*transaction, request->result);
-    if (!missed_quorum.empty()) transaction->instead = missed_quorum.view();
+    if (!missed_quorum.empty()) transaction->instead = missed_quorum;
     bytes = request->result.reply;
   }
   if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();

@@ -95,11 +95,7 @@ Outcome countkeysinslot(Call& call) {
     const Keyspace* const keyspace = keyspace_of(owner, slot);
     const uint64_t keys =
         keyspace == nullptr ? 0 : keyspace->slots().at(stored_database(owner, slot, database), slot).keys;
-    owner.post(home, [keys, later](Worker&) {
-      resp::OutputBuffer out;
-      resp::Writer(out, later.protocol()).integer(static_cast<int64_t>(keys));
-      later.send(out.view());
-    });
+    owner.post(home, [keys, later](Worker&) { later.send_count(keys); });
   };
   worker_of(*call.session).post(owner_of(call, slot), count);
   return Outcome::kLater;
@@ -114,11 +110,10 @@ struct SlotQuestion {
 
 void answer(const std::shared_ptr<SlotQuestion>& question) {
   const std::vector<std::string>& keys = question->walk.keys();
-  resp::OutputBuffer out;
-  resp::Writer writer(out, question->later.protocol());
-  writer.array(keys.size());
-  for (const std::string& key : keys) writer.bulk(key);
-  question->later.send(out.view());
+  question->later.compose([&](resp::Writer& writer) {
+    writer.array(keys.size());
+    for (const std::string& key : keys) writer.bulk(key);
+  });
 }
 
 // On the worker of the slot's shard, turn by turn.

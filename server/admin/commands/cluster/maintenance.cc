@@ -39,18 +39,14 @@ struct MaintenanceCommand {
 };
 
 void send_maintenance_reply(const MaintenanceCommand& command) {
-  resp::OutputBuffer out;
-  resp::Writer writer(out, command.later.protocol());
-  if (command.error.empty()) {
+  if (!command.error.empty()) return command.later.send(encode_error(command.error));
+  command.later.compose([&](resp::Writer& writer) {
     writer.map(command.fields.size());
     for (const MaintenanceField& field : command.fields) {
       writer.bulk(field.name);
       writer.integer(static_cast<int64_t>(field.sum));
     }
-  } else {
-    writer.error(command.error);
-  }
-  command.later.send(out.view());
+  });
 }
 
 void maintain_next_shard(Worker& worker, const std::shared_ptr<MaintenanceCommand>& command) {

@@ -34,18 +34,16 @@ void send_repair_reply(const RepairCommand& command) {
       {"repaired-keys", total.repaired_keys},
       {"transferred-bytes", total.bytes},
   };
-  resp::OutputBuffer out;
-  resp::Writer writer(out, command.later.protocol());
-  if (total.error.empty()) {
+  if (!total.error.empty())
+    return command.later.send(
+        encode_error("TRYAGAIN shard " + std::to_string(command.shards[command.finished - 1]) + ": " + total.error));
+  command.later.compose([&](resp::Writer& writer) {
     writer.map(std::size(fields));
     for (const auto& [name, value] : fields) {
       writer.bulk(name);
       writer.integer(static_cast<int64_t>(value));
     }
-  } else {
-    writer.error("TRYAGAIN shard " + std::to_string(command.shards[command.finished - 1]) + ": " + total.error);
-  }
-  command.later.send(out.view());
+  });
 }
 
 void repair_next_shard(Worker& worker, const std::shared_ptr<RepairCommand>& command) {

@@ -57,10 +57,10 @@ std::unique_ptr<Task> replica_view_task(const RequestOrigin& origin, ShardId sha
 
 void send_replica_views(const ReplicaViews& views, const LaterReply& later) {
   if (views.over_limit) return later.send(kReplyOverLimit);
-  resp::OutputBuffer all;
-  resp::Writer(all, later.protocol()).array(views.by_node.size());
-  for (const auto& [node, view] : views.by_node) all.append(view.view());
-  later.send(all.view());
+  later.compose([&](resp::Writer& writer) {
+    writer.array(views.by_node.size());
+    for (const auto& each : views.by_node) writer.raw(each.second.view());
+  });
 }
 
 }  // namespace

@@ -34,11 +34,10 @@ Outcome capstan_transactions(Call& call) {
       for (const TransactionEntry& entry : worker.transactions.entries) entries.push_back(&entry);
     }
     std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
-    resp::OutputBuffer out;
-    resp::Writer writer(out, later.protocol());
-    writer.array(entries.size());
-    for (const TransactionEntry* const entry : entries) write_transaction_entry(*entry, writer);
-    later.send(out.view());
+    later.compose([&](resp::Writer& writer) {
+      writer.array(entries.size());
+      for (const TransactionEntry* const entry : entries) write_transaction_entry(*entry, writer);
+    });
   });
   return Outcome::kLater;
 }
