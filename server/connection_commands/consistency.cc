@@ -3,8 +3,8 @@
 #include <memory>
 
 #include "quorum/quorums/token.h"
+#include "server/admin/every_worker.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 #include "server/table/level.h"
 
@@ -27,20 +27,13 @@ Outcome reset_level(Call& call) {
 
 // What this node's clients can have seen of each shard covers all that this connection has.
 Outcome get_token(Call& call) {
-  auto token = std::make_shared<std::vector<Token>>(call.node->workers());
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [token](Worker& worker) {
-            for (const auto& shard : worker.executor().shards()) {
-              (*token)[worker.index()].emplace_back(shard->id(), worker.executor().sessions().seen_by_clients(*shard));
-            }
-          },
-          [token, later](Worker&) {
-            Token all;
-            for (const Token& part : *token) all.insert(all.end(), part.begin(), part.end());
-            later.compose([&](resp::Writer& writer) { writer.bulk(encode_token(all)); });
-          });
+  const auto add = [](Worker& worker, Token& part) {
+    for (const auto& shard : worker.executor().shards())
+      part.emplace_back(shard->id(), worker.executor().sessions().seen_by_clients(*shard));
+  };
+  collect_from_workers<Token>(worker_of(*call.session), add, [later = LaterReply(*call.session)](const Token& all) {
+    later.compose([&](resp::Writer& writer) { writer.bulk(encode_token(all)); });
+  });
   return Outcome::kLater;
 }
 

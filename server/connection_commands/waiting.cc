@@ -6,11 +6,11 @@
 #include <vector>
 
 #include "resp/number.h"
+#include "server/admin/every_worker.h"
 #include "server/client/connection.h"
 #include "server/client/shard_calls.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker.h"
 
 namespace capstan {
 namespace {
@@ -168,18 +168,14 @@ Outcome wait(Call& call) {
 
 // What is so far, without waiting.
 Outcome tell_synced(Call& call) {
-  auto unsynced = std::make_shared<std::vector<char>>(call.node->workers());
   const LaterReply later(*call.session);
   const int64_t certain = certain_replicas(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [unsynced](Worker& worker) {
-            (*unsynced)[worker.index()] = worker.journal().synced() < worker.journal().end();
-          },
-          [unsynced, later, certain](Worker&) {
-            const bool synced = std::find(unsynced->begin(), unsynced->end(), 1) == unsynced->end();
-            later.compose([&](resp::Writer& writer) { write_copies(writer, Form::kPair, {synced, certain}); });
-          });
+  const auto add = [](Worker& worker, std::vector<unsigned>& unsynced) {
+    if (worker.journal().synced() < worker.journal().end()) unsynced.push_back(worker.index());
+  };
+  collect_from_workers<std::vector<unsigned>>(worker_of(*call.session), add, [later, certain](const auto& unsynced) {
+    later.compose([&](resp::Writer& writer) { write_copies(writer, Form::kPair, {unsynced.empty(), certain}); });
+  });
   return Outcome::kLater;
 }
 

@@ -2,6 +2,7 @@
 #include <absl/strings/escaping.h>
 #include <openssl/rand.h>
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
@@ -20,17 +21,12 @@ const acl::Users& users_of(const Call& call) { return call.session->host.access(
 // Runs `action` on worker 0. On success the reply is `*count`, or OK without one.
 Outcome with_user_store(Call& call, std::function<void(UserStore&, const UserStore::Done&)> action,
                         const std::shared_ptr<int64_t>& count = nullptr) {
-  Worker& worker = worker_of(*call.session);
-  worker.post(0,
-              [run = std::move(action), count, to = worker.index(), later = LaterReply(*call.session)](Worker& zero) {
-                run(zero.node().users(), [&zero, count, to, later](const Result<>& result) {
-                  resp::OutputBuffer out;
-                  resp::Writer writer(out, later.protocol());
-                  !result ? writer.error(result.error().message) : count ? writer.integer(*count) : writer.ok();
-                  zero.post(to, [later, bytes = std::string(out.view())](Worker&) { later.send(bytes); });
-                });
-              });
-  return Outcome::kLater;
+  return on_first_worker(call, [run = std::move(action), count](Node& node, const SendReply& send) {
+    run(node.users(), [send, count](const Result<>& result) {
+      if (!result || !count) return send_outcome(send, result);
+      send([&](resp::Writer& writer) { writer.integer(*count); });
+    });
+  });
 }
 
 acl::Author author_of(const Call& call) { return call.session->host.access().author(*call.session); }

@@ -7,11 +7,11 @@
 #include "resp/number.h"
 #include "server/admin/commands/client_filter.h"
 #include "server/admin/commands/tracking.h"
+#include "server/admin/every_worker.h"
 #include "server/client/client_name.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -112,32 +112,26 @@ Outcome client_list(Call& call) {
   Result<ClientFilter> parsed = ClientFilter::parse(call.args.subspan(2), *call.session, ClientFilter::Purpose::kList);
   if (!parsed) return reply_error(call, parsed.error().message);
   const auto filter = std::make_shared<const ClientFilter>(std::move(*parsed));
-  using Lines = std::vector<std::pair<uint64_t, std::string>>;
-  auto lines = std::make_shared<std::vector<Lines>>(call.node->workers());
+  using Lines = std::map<uint64_t, std::string>;
   const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [lines, filter](Worker& worker) {
-            worker.clients().for_each([&](Connection& connection) {
-              if (!filter->matches(connection.session)) return;
-              (*lines)[worker.index()].emplace_back(connection.session.id, connection.describe());
-            });
-          },
-          [lines, later, filter](Worker&) {
-            const std::vector<int64_t>& ids = filter->listed_ids();
-            std::map<uint64_t, std::string> all;
-            for (Lines& part : *lines) all.insert(part.begin(), part.end());
-            std::string text;
-            // As asked for, also twice; else all.
-            for (const int64_t number : ids) {
-              if (const auto found = all.find(static_cast<uint64_t>(number)); found != all.end())
-                text.append(found->second).append("\n");
-            }
-            if (ids.empty()) {
-              for (const auto& [number, line] : all) text.append(line).append("\n");
-            }
-            later.compose([&](resp::Writer& writer) { writer.verbatim("txt", text); });
-          });
+  const auto add = [filter](Worker& worker, Lines& lines) {
+    worker.clients().for_each([&](Connection& connection) {
+      if (filter->matches(connection.session)) lines.emplace(connection.session.id, connection.describe());
+    });
+  };
+  collect_from_workers<Lines>(worker_of(*call.session), add, [later, filter](const Lines& all) {
+    const std::vector<int64_t>& ids = filter->listed_ids();
+    std::string text;
+    // As asked for, also twice; else all.
+    for (const int64_t number : ids) {
+      if (const auto found = all.find(static_cast<uint64_t>(number)); found != all.end())
+        text.append(found->second).append("\n");
+    }
+    if (ids.empty()) {
+      for (const auto& [number, line] : all) text.append(line).append("\n");
+    }
+    later.compose([&](resp::Writer& writer) { writer.verbatim("txt", text); });
+  });
   return Outcome::kLater;
 }
 
@@ -215,11 +209,7 @@ Outcome kill(Call& call) {
 // ---- PAUSE, UNBLOCK
 
 Outcome pause_everywhere(Call& call, int64_t until_ms, bool all) {
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker([until_ms, all](Worker& worker) { worker.clients().pause(until_ms, all); },
-                       [later](Worker&) { later.send(resp::kOk); });
-  return Outcome::kLater;
+  return change_every_worker(call, [until_ms, all](Worker& worker) { worker.clients().pause(until_ms, all); });
 }
 
 Outcome pause(Call& call) {

@@ -4,9 +4,9 @@
 #include <memory>
 
 #include "resp/number.h"
+#include "server/admin/every_worker.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -16,24 +16,6 @@ constexpr uint32_t kFlags = kAdmin | kLoading | kStale;
 constexpr int64_t kDefaultCount = 10;
 
 using Entries = std::vector<CommandLogEntry>;
-
-// Calls done with the newest entries of all workers, newest first: at most `count`, and the log's length.
-void gather_entries(Worker& caller, CommandLogKind kind, size_t count, std::function<void(const Entries&)> done) {
-  auto parts = std::make_shared<std::vector<Entries>>(caller.node().workers());
-  caller.on_every_worker(
-      [parts, kind, count](Worker& worker) {
-        const auto& entries = worker.stats().command_log(kind).entries();
-        (*parts)[worker.index()].assign(entries.begin(),
-                                        entries.begin() + static_cast<ptrdiff_t>(std::min(count, entries.size())));
-      },
-      [parts, kind, count, done = std::move(done)](Worker& worker) {
-        Entries all;
-        for (const Entries& part : *parts) all.insert(all.end(), part.begin(), part.end());
-        std::sort(all.begin(), all.end(), [](const auto& a, const auto& b) { return a.id > b.id; });
-        all.resize(std::min<size_t>({all.size(), count, worker.settings().command_log(kind).max_entries}));
-        done(all);
-      });
-}
 
 void write_log_entry(resp::Writer& writer, const CommandLogEntry& entry) {
   writer.array(6);
@@ -64,7 +46,14 @@ std::optional<CommandLogKind> log_kind_argument(Call& call) {
 
 Outcome reply_log_entries(Call& call, CommandLogKind kind, size_t most) {
   const LaterReply later(*call.session);
-  gather_entries(worker_of(*call.session), kind, most, [later](const Entries& entries) {
+  const auto add_newest = [kind, most](Worker& worker, Entries& newest) {
+    const auto& all = worker.stats().command_log(kind).entries();
+    newest.assign(all.begin(), all.begin() + static_cast<ptrdiff_t>(std::min(most, all.size())));
+  };
+  Worker& caller = worker_of(*call.session);
+  collect_from_workers<Entries>(caller, add_newest, [=, &caller](Entries& entries) {
+    std::ranges::sort(entries, std::greater(), &CommandLogEntry::id);
+    entries.resize(std::min<size_t>({entries.size(), most, caller.settings().command_log(kind).max_entries}));
     later.compose([&](resp::Writer& writer) {
       writer.array(entries.size());
       for (const CommandLogEntry& entry : entries) write_log_entry(writer, entry);
@@ -84,11 +73,7 @@ Outcome reply_log_length(Call& call, CommandLogKind kind) {
 }
 
 Outcome reset_log(Call& call, CommandLogKind kind) {
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker([kind](Worker& worker) { worker.stats().command_log(kind).clear(); },
-                       [later](Worker&) { later.send(resp::kOk); });
-  return Outcome::kLater;
+  return change_every_worker(call, [kind](Worker& worker) { worker.stats().command_log(kind).clear(); });
 }
 
 Outcome slowlog_get(Call& call) {

@@ -7,6 +7,8 @@
 #include <string>
 
 #include "resp/limits.h"
+#include "server/admin/commands/cluster/map_replies.h"
+#include "server/admin/every_worker.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
 #include "server/config/config_rewrite.h"
@@ -14,7 +16,6 @@
 #include "server/config/tls_contexts.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
-#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/process/memory_use.h"
 #include "server/table/owned_arguments.h"
@@ -106,28 +107,20 @@ Outcome set(Call& call) {
 
 // The one command that writes a file on a worker: it is rare, and short.
 Outcome rewrite(Call& call) {
-  Worker& worker = worker_of(*call.session);
-  if (worker.settings().config_file.empty())
+  if (call.session->host.settings().config_file.empty())
     return reply_error(call, "ERR The server is running without a config file");
-  const LaterReply later(*call.session);
-  worker.post(0, [to = worker.index(), later](Worker& zero) {
-    Result<> done = rewrite_config_file(*zero.node().settings(), environ);
-    if (done) done = zero.node().users().rewrite_configuration();
+  return on_first_worker(call, [](Node& node, const SendReply& send) {
+    Result<> done = rewrite_config_file(*node.settings(), environ);
+    if (done) done = node.users().rewrite_configuration();
     if (!done) log_warning("CONFIG REWRITE: " + done.error().message);
-    std::string reply(resp::kOk);
-    if (!done) reply = encode_error("ERR Rewriting config file: " + done.error().message);
-    send_from(zero, to, later, std::move(reply));
+    send([&](resp::Writer& out) { done ? out.ok() : out.error("ERR Rewriting config file: " + done.error().message); });
   });
-  return Outcome::kLater;
 }
 
 // ---- RESETSTAT
 
 Outcome resetstat(Call& call) {
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker([](Worker& worker) { worker.reset_statistics(); }, [later](Worker&) { later.send(resp::kOk); });
-  return Outcome::kLater;
+  return change_every_worker(call, [](Worker& worker) { worker.reset_statistics(); });
 }
 
 Outcome help(Call& call) {

@@ -8,10 +8,10 @@
 #include <string>
 
 #include "resp/reply_items.h"
+#include "server/admin/every_worker.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 #include "server/shard/bulk/bulk_applier.h"
 
@@ -37,14 +37,9 @@ Outcome sleep(Call& call) {
 
 Outcome switch_on_every_shard(Call& call, void (*set)(Shard&, bool on)) {
   const bool on = std::strtol(std::string(call.args[2]).c_str(), nullptr, 10) != 0;
-  const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [set, on](Worker& worker) {
-            for (const auto& shard : worker.executor().shards()) set(*shard, on);
-          },
-          [later](Worker&) { later.send(resp::kOk); });
-  return Outcome::kLater;
+  return change_every_worker(call, [set, on](Worker& worker) {
+    for (const auto& shard : worker.executor().shards()) set(*shard, on);
+  });
 }
 
 void set_active_expiry(Shard& shard, bool on) { shard.set_active_expiry(on); }

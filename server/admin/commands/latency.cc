@@ -4,10 +4,10 @@
 #include <memory>
 #include <set>
 
+#include "server/admin/every_worker.h"
 #include "server/admin/node_report.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
-#include "server/node/worker/worker.h"
 #include "server/table/command_info.h"
 
 namespace capstan {
@@ -127,24 +127,16 @@ Outcome latency_doctor(Call& call) {
 }
 
 Outcome latency_reset(Call& call) {
-  auto reset_events = std::make_shared<std::vector<std::set<std::string>>>(call.node->workers());
-  const std::vector<std::string> names(call.args.begin() + 2, call.args.end());
+  using Names = std::set<std::string>;
+  const auto clear = [names = Names(call.args.begin() + 2, call.args.end())](Worker& worker, Names& gone) {
+    LatencyMonitor& monitor = worker.stats().latency_monitor();
+    for (const auto& [name, event] : monitor.events()) {
+      if (names.empty() || names.contains(name)) gone.insert(name);
+    }
+    for (const std::string& name : gone) monitor.clear(name);
+  };
   const LaterReply later(*call.session);
-  worker_of(*call.session)
-      .on_every_worker(
-          [reset_events, names](Worker& worker) {
-            LatencyMonitor& monitor = worker.stats().latency_monitor();
-            std::set<std::string>& gone = (*reset_events)[worker.index()];
-            for (const auto& [name, event] : monitor.events()) {
-              if (names.empty() || std::find(names.begin(), names.end(), name) != names.end()) gone.insert(name);
-            }
-            for (const std::string& name : gone) monitor.clear(name);
-          },
-          [reset_events, later](Worker&) {
-            std::set<std::string> all;
-            for (const auto& part : *reset_events) all.insert(part.begin(), part.end());
-            later.send_count(all.size());
-          });
+  collect_from_workers<Names>(worker_of(*call.session), clear, [later](Names& all) { later.send_count(all.size()); });
   return Outcome::kLater;
 }
 

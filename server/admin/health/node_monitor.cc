@@ -1,5 +1,6 @@
 #include "server/admin/health/node_monitor.h"
 
+#include "server/admin/every_worker.h"
 #include "server/admin/health/activity.h"
 #include "server/admin/health/diagnosis.h"
 #include "server/admin/health/facts.h"
@@ -9,13 +10,8 @@ namespace capstan::health {
 namespace {
 
 void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, const std::function<void(Rows)>& done) {
-  auto parts = std::make_shared<std::vector<Rows>>(caller.node().workers());
-  caller.on_every_worker([=](Worker& worker) { (*parts)[worker.index()] = report(worker, count); },
-                         [=](Worker&) {
-                           Rows rows;
-                           for (Rows& part : *parts) std::ranges::move(part, std::back_inserter(rows));
-                           done(std::move(rows));
-                         });
+  collect_from_workers<Rows>(
+      caller, [=](Worker& worker, Rows& rows) { rows = report(worker, count); }, done);
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-// What the commands on the cluster map and the shards' layout share. Both belong to worker 0.
+// Helpers for the commands on state that belongs to worker 0: the cluster map, the shards' layout, users and settings.
 #pragma once
 
 #include <functional>

@@ -9,6 +9,6 @@
 namespace capstan {
 
 // write(topology, writer) writes one reply, later, on the connection's worker. If it writes none, none is sent.
-Outcome reply_from_topology(Call& call, std::function<void(const Topology&, resp::Writer&)> write);
+Outcome reply_from_topology(Call& call, const std::function<void(const Topology&, resp::Writer&)>& write);
 
 }  // namespace capstan
