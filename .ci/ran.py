@@ -4,7 +4,7 @@
 usage: ran.py tests.xml
 
 Every x_test.cc anywhere under folder/ must have been run as the test folder/x_test, or be disabled there (CMakeLists.txt
-says why). Ends with "N passed, N failed".
+says why). Ends with "N skipped, N passed, N failed".
 """
 import pathlib
 import sys
@@ -30,8 +30,8 @@ def main():
     failures += [f"{name}: not run by CTest" for name in sorted(test_files() - outcome.keys())]
     for line in failures:
         print(line)
-    passed = list(outcome.values()).count("run")
-    print(f"{passed} passed, {len(failures)} failed")
+    skipped, passed = (list(outcome.values()).count(status) for status in ("disabled", "run"))
+    print(f"{skipped} skipped, {passed} passed, {len(failures)} failed")
     return 1 if failures or not passed else 0
 
 

@@ -148,4 +148,4 @@ def pytest_terminal_summary(terminalreporter, config):
     for report in passed + failed + skipped if config.option.verbose > 0 or config.option.deep else failed:
         for _, note in getattr(report, "user_properties", ()):
             write("note " + note)
-    write("seed %d: %d passed, %d failed" % (config.option.seed, len(passed), len(failed + errors)))
+    write(f"seed {config.option.seed}: {len(skipped)} skipped, {len(passed)} passed, {len(failed + errors)} failed")

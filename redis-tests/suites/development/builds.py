@@ -24,6 +24,9 @@ def build(context):
 def broken(context):
     assert False, "the compiler failed"
 
+def test_skipped(context):
+    context.require_deep()
+
 def test_plain(context):
     log("test")
 
@@ -50,5 +53,5 @@ def test_builds_precede_all_tests(context):
         command = [sys.executable, "-m", "pytest", "-n", "2", "--server=" + context.program, "--skip", "sample/left"]
         environment = {**os.environ, "PYTHONPATH": os.path.join(ROOT, "redis-tests")}
         said = subprocess.run(command, cwd=folder, env=environment, capture_output=True, text=True).stdout
-        assert ": 2 passed, 1 failed" in said and "the compiler failed" in said, said
+        assert ": 1 skipped, 2 passed, 1 failed" in said and "the compiler failed" in said, said
         assert (folder / "events").read_text().split() == ["begin", "end", "begin", "end", "test", "test"]

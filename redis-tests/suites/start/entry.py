@@ -304,10 +304,10 @@ def test_a_pattern_selects_tests(context):
         for name, program in (("sample/good_test", "true"), ("sample/bad_test", "false")):
             file.write('add_test([=[%s]=] "%s")\n' % (name, shutil.which(program)))
     said = here.succeeds("test", "sample/good", "bad_options_*_up")
-    assert "entry.py::bad_options_of_up" in said and said.endswith("\n2 passed, 0 failed\n"), said
-    assert here.refuses("test", "sample/").endswith("\n1 passed, 1 failed\n")
+    assert "entry.py::bad_options_of_up" in said and said.endswith("\n0 skipped, 2 passed, 0 failed\n"), said
+    assert here.refuses("test", "sample/").endswith("\n0 skipped, 1 passed, 1 failed\n")
     assert 'no test has "misspelt"' in here.refuses("test", "misspelt")
     assert "--deep" in here.refuses("test", "--fast")
     here.hide_programs("apt-get", "dpkg-query", "sidekiq")
-    assert here.succeeds("test", "sample/good_test").endswith("\n1 passed, 0 failed\n")
+    assert here.succeeds("test", "sample/good_test").endswith("\n0 skipped, 1 passed, 0 failed\n")
     assert "ruby-sidekiq" in here.refuses("test", "bad_options_*_up")
