@@ -173,3 +173,12 @@ def build_with_defaults(context):
 @needs_build(build_with_defaults)
 def test_install_from_a_clone(context):
     install_from_clone("clone")
+
+
+def test_the_server_contains_no_mutants(context):
+    """Only the simulator may have the deliberate bugs that test its oracles."""
+    context.require_capstan()
+    symbols = output("nm", "--demangle", context.program).splitlines()
+    assert any("capstan::" in symbol for symbol in symbols), "the server is stripped"
+    mutants = [symbol for symbol in symbols if "mutant" in symbol.lower()]
+    assert not mutants, mutants
