@@ -2,7 +2,7 @@
 
     # a comment
     == title of a case               every case begins with empty databases and new connections
-    needs: lpush hset                only run where the server under test knows these commands; before the first case,
+    needs: lpush hset                skipped on a Redis or Valkey without these commands; before the first case,
                                      it is said of them all
     protocols: 2                     default: 2 and 3
     places: single shards            in newer/ and valkey/; default: single, follower and shards

@@ -246,3 +246,13 @@ def command_names(client):
     if reply.is_error:
         raise AssertionError("COMMAND LIST answers " + str(reply))
     return {name.lower().decode() for name in reply.plain()}
+
+
+def require_commands(server, names):
+    """Fails if Capstan lacks one of these commands. Skips the test if Redis or Valkey does."""
+    if not names:
+        return
+    with server.connect() as client:
+        missing = set(names) - command_names(client)
+    if missing:
+        raise (Skip if server.is_redis else AssertionError)("the server has no " + ", ".join(sorted(missing)))

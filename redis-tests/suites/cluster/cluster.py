@@ -12,7 +12,7 @@ from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, 
 from testbed.cluster_load import Book, Readers, fill
 from compare.cases import DIRECTIVES, all_cases, read_differences
 from compare.engine import Comparison
-from testbed.harness import command_names, info, wait_for
+from testbed.harness import info, wait_for
 from testbed.resp import encode, show
 
 
@@ -291,15 +291,13 @@ def test_a_follower_answers_as_redis_does(context):
     cluster = context.cluster(directives={**DIRECTIVES, **CALM})
     follower = cluster.others(cluster.wait_for_leader())[0]
     comparison = Comparison(follower, read_differences())
-    with follower.connect() as client:
-        commands = command_names(client)
     mismatches = []
     for case in all_cases():
         waits = any(step.words[0].upper() == b"WAIT" for step in case.steps)  # for replicas, which redis-server has not
         says_mode = any(step.words[0].upper() == b"HELLO" for step in case.steps)  # standalone or cluster
         if any(b"allkeys-lfu" in step.words for step in case.steps):  # CONFIG SET does not reach the leader
             continue
-        if case.file in KEYSPACE_CASES and commands.issuperset(case.needs) and not waits and not says_mode:
+        if case.file in KEYSPACE_CASES and not waits and not says_mode:
             for protocol in case.protocols if context.deep else case.protocols[:1]:
                 mismatches += comparison.run(case, protocol)
     assert comparison.compared > 500, comparison.compared

@@ -7,7 +7,7 @@ from testbed.cluster_load import transferring
 
 from suites.compatibility.differential import LIMITS, Pair, Strings, compare_hyperloglogs, run_rounds
 from suites.compatibility.differential_collections import LargeHashes, Lists, Sets, SmallHashes
-from suites.compatibility.differential_sorted_sets import MEASURED, SetPair, compare_places, generator_for
+from suites.compatibility.differential_sorted_sets import MEASURED, SetGenerator, SetPair, compare_places
 
 ROUNDS = 4  # so that leaders are stopped and killed
 
@@ -59,7 +59,7 @@ def compared(make_pair, protocol):
 
 
 def sorted_sets(context, server, reference, protocol):
-    return SetPair(server, reference, protocol, MEASURED), generator_for(context, server)
+    return SetPair(server, reference, protocol, MEASURED), SetGenerator(context.random)
 
 
 def of(kind):

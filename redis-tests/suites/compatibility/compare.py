@@ -8,7 +8,7 @@ from compare.engine import Comparison, PipelinedSide
 from compare.normalise import deep
 from compare.recording import newer_commands, recorded_commands
 from compare.versions import in_older_words
-from testbed.harness import Skip, command_names, info, wait_for
+from testbed.harness import Skip, command_names, require_commands, info, wait_for
 from testbed.resp import show
 
 # Commands whose tests are not in the *.cases files, with the suite that has them.
@@ -94,9 +94,7 @@ def missing_for(case):
 
 def run_case(case):
     def run(context):
-        missing = missing_for(case)
-        if missing:
-            raise Skip("the server has no " + ", ".join(missing))
+        require_commands(shared["comparison"].server, case.needs)
         shared["comparison"].check(case)
 
     return run

@@ -5,7 +5,7 @@ import functools
 from compare.cases import DIRECTIVES, ENVIRONMENT, NEWER_SOURCES, cases_of, read_differences
 from compare.engine import Comparison
 from testbed.cluster import CALM
-from testbed.harness import Skip, command_names
+from testbed.harness import Skip, require_commands
 
 shared = {}
 
@@ -30,16 +30,9 @@ def servers_of(place):
     return context.server({**DIRECTIVES, **shards}, environment=ENVIRONMENT), []
 
 
-@functools.cache
-def commands_of(server):
-    with server.connect() as client:
-        return command_names(client)
-
-
 def check(case, place, _context):
     server, other_nodes = servers_of(place)
-    if missing := set(case.needs) - commands_of(server):
-        raise Skip("the server has no " + ", ".join(sorted(missing)))
+    require_commands(server, case.needs)
     Comparison(server, shared["differences"][case.source], other_nodes).check(case)
     shared["passed"] += 1
 

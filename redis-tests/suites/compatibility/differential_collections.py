@@ -1,6 +1,6 @@
 """Random command sequences over hashes, lists and sets, sent alike to the server under test and to redis-server."""
 
-from testbed.harness import Skip, command_names, durable
+from testbed.harness import durable
 
 from suites.compatibility.differential import MEASURED, Generator, run_sequences
 
@@ -30,7 +30,6 @@ class Collections(Generator):
 class SmallHashes(Collections):
     """Few fields, short values."""
 
-    needs = "hset hsetnx hmset hincrby hincrbyfloat hrandfield"
     # How many fields HRANDFIELD draws is certain, not which. The order is that of their coming, but for a field that a
     # transaction removes and sets again, which keeps its place here; hashes.cases has the order.
     measured = {**MEASURED, "HRANDFIELD": "shape", "HGETALL": "pairs", "HKEYS": "unordered", "HVALS": "unordered"}
@@ -83,7 +82,6 @@ class LargeHashes(SmallHashes):
 class Lists(Collections):
     # Commands that change nothing (LTRIM l 0 -1) touch a key for Redis; docs/compatibility.md, `WATCH`.
     watches = False
-    needs = "lpush rpush lpushx rpushx lpos linsert lmove rpoplpush lmpop"
     lengths = Collections.lengths * 3 + [400]
 
     def element(self):
@@ -145,7 +143,6 @@ class Lists(Collections):
 class Sets(Collections):
     """Without SPOP, which leaves another set on each server."""
 
-    needs = "sadd srem smove sunionstore"
     lengths = Collections.lengths * 2 + [700]
     listing = ["SMEMBERS", "SINTER", "SUNION", "SDIFF"]
     measured = {**MEASURED, "SRANDMEMBER": "shape", **dict.fromkeys(listing, "unordered")}
@@ -179,10 +176,6 @@ class Sets(Collections):
 
 def sequences(kind, protocol):
     def run(context):
-        with context.server().connect() as client:
-            missing = set(kind.needs.split()) - command_names(client)
-        if missing:
-            raise Skip("the server has no " + ", ".join(sorted(missing)))
         run_sequences(context, kind, protocol, rounds=30 if context.deep else 6, length=2000 if context.deep else 1200)
 
     return run

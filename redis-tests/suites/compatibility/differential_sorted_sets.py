@@ -1,7 +1,6 @@
 """Random commands on sets, sorted sets and places, sent alike to the server under test and to redis-server."""
 
 from compare.normalise import equal
-from testbed.harness import Skip, command_names
 from suites.compatibility.differential import Generator, Pair, reopen, run_rounds, two_servers
 
 SETS = ["s1", "s2", "", "big set", "bigger set"]
@@ -26,17 +25,13 @@ READERS = {b"string": ["GET"], b"set": ["SMEMBERS"], b"zset": ["ZRANGE", "0", "-
 class SetGenerator(Generator):
     """Valid and slightly invalid command lines over a few sets and sorted sets, two of them large."""
 
-    def __init__(self, random, known):
+    def __init__(self, random):
         super().__init__(random)
-        self.known = known
         own = [name for name in sorted(vars(SetGenerator)) if name.startswith("make_")]
         self.makers = [getattr(self, name) for name in own * 3 + SHARED_MAKERS]
 
     def command(self):
-        while True:
-            words = self.random.choice(self.makers)()
-            if words[0].lower() in self.known:
-                break
+        words = self.random.choice(self.makers)()
         if self.random.randrange(20) == 0 and words[0] not in RANDOM and LEX not in words:
             self.spoil(words)
         if words[0] in ("ZRANK", "ZREVRANK"):
@@ -247,14 +242,9 @@ class SetPair(Pair):
                     self.call([[name, key, *more]], connection=9)
 
 
-def generator_for(context, server):
-    with server.connect() as client:
-        return SetGenerator(context.random, command_names(client))
-
-
 def run_sequences(context, protocol, rounds, length):
     servers = two_servers(context)
-    run_rounds(context, SetPair(*servers, protocol, MEASURED), generator_for(context, servers[0]), rounds, length)
+    run_rounds(context, SetPair(*servers, protocol, MEASURED), SetGenerator(context.random), rounds, length)
 
 
 def test_random_sequences_resp2(context):
@@ -263,13 +253,6 @@ def test_random_sequences_resp2(context):
 
 def test_random_sequences_resp3(context):
     run_sequences(context, 3, rounds=30 if context.deep else 4, length=2000 if context.deep else 1000)
-
-
-def require_commands(server, *names):
-    with server.connect() as client:
-        missing = set(names) - command_names(client)
-    if missing:
-        raise Skip("the server has no " + ", ".join(sorted(missing)))
 
 
 LARGE = 5000
@@ -314,7 +297,6 @@ def test_thousands_of_members(context):
     """Before and after a crash: many ties, members in no order."""
     server, reference = two_servers(context)
     lines = [line.split() for line in ON_LARGE_SETS.strip().split("\n")]
-    require_commands(server, "zadd", *(words[0].lower() for words in lines))
     pair = SetPair(server, reference, 3, MEASURED)
     numbers = list(range(LARGE))
     context.random.shuffle(numbers)
@@ -345,7 +327,6 @@ def scan(client, name, between):
 def check_scan(context, name, add, remove):
     """A scan finds every member that is there from its begin to its end, whatever else comes and goes."""
     server = context.server()
-    require_commands(server, name.lower(), add[0].lower())
     with server.connect() as client:
         staying = [b"m%d" % number for number in range(LARGE)]
         passing = [b"passing%d" % number for number in range(LARGE // 5)]
@@ -375,7 +356,6 @@ def place(random, latitude):
 
 def test_random_places(context):
     servers = two_servers(context)
-    require_commands(servers[0], "geoadd", "geosearch", "geodist")
     compare_places(context.random, servers, 3000 if context.deep else 400)
 
 

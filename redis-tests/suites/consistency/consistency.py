@@ -1,6 +1,6 @@
 """Commands and options that are ours: CONSISTENCY in all its forms, READONLY, VERSION, IFEQ, IFVERSION, WAITAOF."""
 
-from testbed.harness import Skip, command_names, wait_for
+from testbed.harness import wait_for
 from testbed.resp import show
 
 LEVELS = ["STRONG", "EVENTUAL", "LOCAL"]
@@ -476,8 +476,6 @@ def test_waitaof(context):
     context.require_capstan()
     server = context.server({"appendfsync": "everysec"})
     with server.connect() as client:
-        if "waitaof" not in command_names(client):
-            raise Skip("the server has no WAITAOF")
         expect(client, "+OK", "SET", "k", "v")
         reply = client.call("WAITAOF", "1", "0", "10000")
         assert reply.plain() == [1, 0], "WAITAOF 1 0 answered %s: the write is not on disk" % show(reply)

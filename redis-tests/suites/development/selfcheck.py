@@ -6,7 +6,7 @@ import threading
 from compare.cases import Case, parse_step
 from compare.engine import Comparison
 from compare.record import record_case
-from testbed.harness import durable, wait_for
+from testbed.harness import durable, require_commands, wait_for
 from testbed.load import Load
 from suites.clients.malformed import Bystander, refused
 
@@ -171,3 +171,8 @@ def expect_failure(function, text):
         assert text in str(failure), failure
         return
     raise AssertionError("nothing was noticed")
+
+
+def test_a_command_that_capstan_lacks_is_a_failure(context):
+    context.require_capstan()
+    expect_failure(lambda: require_commands(context.server(), ["get", "nosuch"]), "the server has no nosuch")

@@ -4,7 +4,7 @@ import itertools
 
 from compare.cases import split_words
 from compare.versions import in_older_words
-from testbed.harness import Skip, command_names, info, wait_for
+from testbed.harness import info, wait_for
 from testbed.resp import show
 
 DIRECTIVE = "notify-keyspace-events"
@@ -387,10 +387,9 @@ shared = {}
 def setup(context):
     shared["servers"] = context.server(), context.reference_server()
     with shared["servers"][0].connect() as client:
-        shared["commands"] = command_names(client)
         # Where the directive is only accepted and has no effect, its value is not looked at.
         refusal = client.call("CONFIG", "SET", DIRECTIVE, "?")
-        shared["known"] = refusal.is_error and b"Invalid event class" in refusal.value
+        assert refusal.is_error and b"Invalid event class" in refusal.value, refusal
 
 
 class Listener:
@@ -430,23 +429,12 @@ class Listener:
             events.append(reply.kind + b" ".join(item.value for item in reply.value[2:]).decode())
 
 
-def require_notifications():
-    if not shared["known"]:
-        raise Skip("the server has no keyspace notifications")
-
-
 def listeners(flags, protocol=2):
-    require_notifications()
     return [Listener(server, flags, protocol) for server in shared["servers"]]
 
 
 def runnable(lines):
-    """The commands that the server under test has, as lists of words."""
-    commands = [split_words(line) for line in lines if line.strip()]
-    found = [words for words in commands if words[0].decode().lower() in shared["commands"]]
-    if not found:
-        raise Skip("the server has none of these commands")
-    return found
+    return [split_words(line) for line in lines if line.strip()]
 
 
 def expect_same(got, expected, what):
@@ -511,7 +499,6 @@ def test_flags_in_their_normal_form(context):
 
 
 def test_flags_given_at_start(context):
-    require_notifications()
     servers = context.server({DIRECTIVE: "eAEx"}), context.reference_server({DIRECTIVE: "eAEx"})
     got, expected = (server.call("CONFIG", "GET", DIRECTIVE).plain() for server in servers)
     expect_same(got, expected, "CONFIG GET")
@@ -563,7 +550,6 @@ def test_transactions_that_do_nothing(context):
 def test_every_shard_notifies(context):
     """From when CONFIG SET is answered until it is answered again."""
     context.require_capstan()
-    require_notifications()
     server = context.server({"shards": "4", "io-threads": "2"})
     keys = {b"key:%d" % number for number in range(50)}
     with server.connect() as client, server.connect() as subscriber:
@@ -596,9 +582,6 @@ def test_pops_that_waited(context):
         ("BZPOPMIN z 0", "ZADD z 1 a 2 b"),
         ("BZPOPMAX z2 0", "ZADD z2 1 a"),
     ]
-    pairs = [pair for pair in pairs if all(line.split()[0].lower() in shared["commands"] for line in pair)]
-    if not pairs:
-        raise Skip("the server has no pops that wait")
     ours, reference = listeners("KEA")
     with ours, reference:
         for pair in pairs:

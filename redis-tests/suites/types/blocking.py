@@ -3,7 +3,7 @@
 import contextlib
 import socket
 
-from testbed.harness import Skip, command_names, durable, info, wait_for
+from testbed.harness import durable, info, wait_for
 from testbed.resp import encode, show
 
 from suites.consistency.concurrency import in_parallel
@@ -16,15 +16,10 @@ FOREVER = "0"
 def setup(context):
     # Several workers where the server has them: those who wait and those who push are then on different ones.
     shared["server"] = context.server({"io-threads": "3"})
-    with shared["server"].connect() as client:
-        shared["commands"] = command_names(client)
 
 
-def empty_server(*needed):
+def empty_server():
     """The server, empty, where nobody waits."""
-    for name in ("blpop", "blmove", *needed):
-        if name not in shared["commands"]:
-            raise Skip("the server has no " + name)
     server = shared["server"]
     wait_until_blocked(server, 0)
     server.call("FLUSHALL")
@@ -134,7 +129,7 @@ def test_the_key_pushed_to_first_in_a_transaction(context):
 
 
 def test_blmpop_takes_what_is_there(context):
-    server = empty_server("blmpop")
+    server = empty_server()
     with waiting(server, "BLMPOP 0 2 a b LEFT COUNT 3", "BLMPOP 0 1 b RIGHT") as clients:
         do(server, "RPUSH b 1 2 3 4 5")
         expect_value(clients[0], [b"b", [b"1", b"2", b"3"]])
@@ -143,7 +138,7 @@ def test_blmpop_takes_what_is_there(context):
 
 
 def test_sorted_sets(context):
-    server = empty_server("bzpopmin", "bzpopmax", "bzmpop", "zadd")
+    server = empty_server()
     commands = ["BZPOPMIN z 0", "BZPOPMAX y z 0", "BZMPOP 0 1 z MIN COUNT 2", "BZPOPMIN z 0"]
     with waiting(server, *commands) as clients:
         assert do(server, "ZADD z 1 a 2 b 3 c 4 d") == [4]
@@ -201,7 +196,7 @@ def test_a_chain_of_moves(context):
 
 
 def test_a_circle_of_moves(context):
-    server = empty_server("brpoplpush")
+    server = empty_server()
     with waiting(server, "BLMOVE a b LEFT RIGHT 0", "BRPOPLPUSH b a 0") as clients:
         do(server, "RPUSH a x")
         expect_value(clients[0], b"x")
@@ -331,7 +326,7 @@ WAYS = [
 
 
 def test_every_way_into_an_awaited_key(context):
-    server = empty_server("sort", "lmove", "rpoplpush")
+    server = empty_server()
     for way in WAYS:
         with waiting(server, "BLPOP l 0") as (client,):
             do(server, *way)
@@ -342,7 +337,7 @@ def test_every_way_into_an_awaited_key(context):
 
 def test_what_does_not_serve(context):
     """Other types, other databases, commands that find no list."""
-    server = empty_server("lpushx", "linsert")
+    server = empty_server()
     with waiting(server, "BLPOP l 0", "BLMOVE l m LEFT LEFT 0") as clients:
         do(server, "SET l text", "DEL l", "SADD l a", "APPEND m x", "DEL l m", "LPUSHX l a", "LINSERT l BEFORE a b")
         do(server, "SELECT 1", "RPUSH l a", "RPUSH m a")
@@ -351,7 +346,7 @@ def test_what_does_not_serve(context):
 
 
 def test_lists_and_sorted_sets_of_one_name(context):
-    server = empty_server("zadd", "bzpopmin")
+    server = empty_server()
     with waiting(server, "BZPOPMIN k 0", "BLPOP k 0", "BZPOPMIN k 0") as clients:
         do(server, "RPUSH k a")
         expect(clients[1], "k", "a")
