@@ -37,6 +37,8 @@ def pytest_addoption(parser):
     add("--only", action="append", default=[], metavar="NAME", help="run tests whose suite/name starts with this glob")
     add("--skip", action="append", default=[], metavar="NAME", help="leave such tests out")
     add("--deep", action="store_true", help="longer random runs, with a new seed")
+    add("--io-threads", type=int, help="for every test that does not set this directive")
+    add("--stall-timeout", type=int, help="for every cluster test that does not set this directive")
     add("--seed", type=int, help="of the tests' random choices")
 
 

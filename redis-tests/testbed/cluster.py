@@ -191,7 +191,7 @@ class Cluster:
         self.network.close()
 
     def end_of_log(self):
-        return "\n".join("-- %s --\n%s" % (node, node.log()[-1500:]) for node in self.nodes)
+        return "\n".join("-- %s --\n%s" % (node, node.end_of_log()) for node in self.nodes)
 
     # -- processes -----------------------------------------------------------------------------------------------
 

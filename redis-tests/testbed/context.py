@@ -2,11 +2,16 @@
 
 import contextlib
 import random
+import zlib
 
 from testbed.certificates import Authority
 from testbed.cluster import Cluster
 from testbed.entry_tree import Tree
 from testbed.harness import SMALL_SEGMENTS, Server, Skip, is_redis
+
+# A test's name selects one of these pairs of io-threads and stall-timeout. None keeps the server's default, and
+# 0 replaces a silent leader sooner.
+SETUPS = [(2, None), (2, None), (1, None), (1, 0), (1, 0), (1, 0)]
 
 
 class Context:
@@ -22,6 +27,9 @@ class Context:
         self.random = random.Random("%s %s" % (self.seed, name))
         self.notes = []
         self._small_segments = small_segments and not self.is_redis
+        io_threads, stall_timeout = SETUPS[zlib.crc32(name.encode()) % len(SETUPS)]
+        self._io_threads = options.io_threads or io_threads
+        self._stall_timeout = stall_timeout if options.stall_timeout is None else options.stall_timeout
         self._resources = []
 
     def _keep(self, resource, start):
@@ -30,15 +38,17 @@ class Context:
             resource.start()
         return resource
 
-    def _with_segments(self, directives):
-        """A test that sets journal-limit counts in segments of the default size."""
+    def _with_setup(self, directives):
+        """Adds to the test's directives. A test that sets journal-limit counts in segments of the default size."""
         directives = dict(directives)
+        if not self.is_redis:
+            directives.setdefault("io-threads", self._io_threads)
         small = self._small_segments and "journal-limit" not in directives
         return {**SMALL_SEGMENTS, **directives} if small else directives
 
     def server(self, directives=(), program=None, start=True, **more):
         if program in (None, self.program):
-            directives = self._with_segments(directives)
+            directives = self._with_setup(directives)
         return self._keep(Server(program or self.program, directives, start=False, **more), start)
 
     def reference_server(self, directives=(), **more):
@@ -47,10 +57,14 @@ class Context:
     def cluster(self, nodes=3, directives=(), start=True, **more):
         """A cluster of the program under test, with its preferred leaders if it is started."""
         self.require_capstan()
-        directives = {"stall-timeout": "0", **self._with_segments(directives)}  # a paused leader is replaced soon
-        cluster = self._keep(Cluster(self.program, nodes, directives, start=False, **more), start)
+        cluster = self._keep(Cluster(self.program, nodes, self._with_setup(directives), start=False, **more), False)
+        # A proxy acknowledges TCP segments on a cut link, so every failover would take the whole stall-timeout.
+        stall_timeout = (self._stall_timeout or 0) if cluster.network.kind == "proxies" else self._stall_timeout
+        if stall_timeout is not None:
+            for node in cluster.nodes:
+                node.directives.setdefault("stall-timeout", stall_timeout)
         if start:
-            cluster.place_leaders()
+            cluster.start().place_leaders()
             cluster.wait_for_leader()
         return cluster
 

@@ -210,7 +210,8 @@ class Server:
             return ""
 
     def end_of_log(self):
-        return self.log()[-1500:]
+        setup = {name: self.directives.get(name, "default") for name in ("io-threads", "stall-timeout")}
+        return "%s\n%s" % (setup, self.log()[-1500:])
 
     def wait_exit(self, timeout=20.0):
         """Waits until the process ends by itself; returns its exit code."""

@@ -7,7 +7,7 @@ from testbed.harness import wait_for
 from suites.cluster.cluster_gossip import edit_command_line, view, wait_until_linked
 
 DEADLINE_S = 120.0
-DEFAULTS = {"stall-timeout": "3000"}  # which the harness would lower
+DEFAULTS = {"stall-timeout": "3000"}  # which the harness may lower
 
 
 def wan_cluster(context, sites):
