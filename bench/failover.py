@@ -24,68 +24,41 @@ import os
 import pathlib
 import statistics
 import sys
-import threading
 import time
 
 import servers
 from testbed.cluster import Cluster, error_word, strong
 from testbed.harness import wait_for
-from testbed.resp import Closed
+from testbed.load import Load
 
 LEASE_MS = 75
 
 
-class Writer(threading.Thread):
-    """A client of one node. `acknowledged` are pairs: when a write was sent, and when it was acknowledged."""
+class TimedLoad(Load):
+    """One client per node. `acknowledged` has a list of pairs for each: when a write was sent, and when it was answered."""
 
-    def __init__(self, node, number):
-        super().__init__(daemon=True)
-        self.node, self.key = node, f"writer:{number}"
-        self.stopping = False
-        self.acknowledged = []
+    def __init__(self, nodes):
+        super().__init__()
+        self.acknowledged = [[] for _ in nodes]
         self.errors = collections.Counter()
+        for number, node in enumerate(nodes):
+            self.client([node], self.write, number, timeout=10)
 
-    def run(self):
-        while not self.stopping:
-            try:
-                with self.node.connect(timeout=10) as client:
-                    while not self.stopping:
-                        self.write(client)
-            except (OSError, Closed):
-                time.sleep(0.001)  # the node is down
-
-    def write(self, client):
+    def write(self, client, number):
         sent = time.monotonic()
-        reply = client.call(*strong(5000, "SET", self.key, "x"))
+        reply = client.call(*strong(5000, "SET", f"writer:{number}", "x"))
         if reply.is_error:
             self.errors[error_word(reply)] += 1
         else:
-            self.acknowledged.append((sent, time.monotonic()))
-
-
-class Writers:
-    def __init__(self, nodes):
-        self.threads = [Writer(node, number) for number, node in enumerate(nodes)]
-
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        self.wait_until_acknowledged(time.monotonic())
-        return self
-
-    def __exit__(self, *_):
-        for thread in self.threads:
-            thread.stopping = True
-        for thread in self.threads:
-            thread.join()
+            self.acknowledged[number].append((sent, time.monotonic()))
 
     def wait_until_acknowledged(self, since):
         """Until each has had a write acknowledged that was sent later than that."""
-        wait_for(lambda: all(t.acknowledged and t.acknowledged[-1][0] > since for t in self.threads), "all clients write", 60)
+        self.wait_until(lambda: all(times and times[-1][0] > since for times in self.acknowledged), "all clients write")
 
     def first_acknowledged(self, since):
         """When the first write that was sent later was acknowledged."""
-        return min(done for t in self.threads for sent, done in t.acknowledged if sent > since)
+        return min(done for times in self.acknowledged for sent, done in times if sent > since)
 
 
 def in_step(cluster):
@@ -111,7 +84,8 @@ def wait_in_step(cluster):
 def lose(cluster, how):
     """Milliseconds until writes are accepted again, once."""
     leader = wait_in_step(cluster)
-    with Writers(cluster.others(leader)) as writers:
+    with TimedLoad(cluster.others(leader)) as writers:
+        writers.wait_until_acknowledged(0)
         began = time.monotonic()
         {"kill": leader.kill, "stop": leader.pause, "cut": lambda: cluster.isolate(leader)}[how]()
         lost = time.monotonic()
@@ -128,9 +102,9 @@ def lost_leaders(name, how, aim, directives, options):
     return result
 
 
-def pause_of(writer, since, until):
+def pause_of(times, since, until):
     """The longest time without an acknowledgement, in ms."""
-    moments = [since, *(done for _, done in writer.acknowledged if since < done < until), until]
+    moments = [since, *(done for _, done in times if since < done < until), until]
     return max(b - a for a, b in zip(moments, moments[1:])) * 1000
 
 
@@ -140,16 +114,16 @@ def rolling_restarts(options):
         for turn in range(options.restarts * len(cluster.nodes)):
             wait_in_step(cluster)
             node = cluster.nodes[turn % len(cluster.nodes)]
-            with Writers(cluster.others(node)) as writers:
+            with TimedLoad(cluster.others(node)) as writers:
+                writers.wait_until_acknowledged(0)
                 began = time.monotonic()
                 assert node.terminate() == 0
                 node.start()
                 wait_in_step(cluster)
                 ended = time.monotonic()
                 writers.wait_until_acknowledged(ended)
-            pauses.append(max(pause_of(writer, began, ended) for writer in writers.threads))
-            for writer in writers.threads:
-                errors.update(writer.errors)
+            pauses.append(max(pause_of(times, began, ended) for times in writers.acknowledged))
+            errors.update(writers.errors)
     print(f"rolling restarts: median pause {statistics.median(pauses):.0f} ms, worst {max(pauses):.0f} ms, errors "
           f"{dict(errors) or 'none'}", file=sys.stderr)
     return {"pauses_ms": pauses, "errors": dict(errors)}

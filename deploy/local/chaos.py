@@ -6,13 +6,13 @@ import os
 import random
 import shutil
 import sys
-import threading
 import time
 from collections.abc import Callable, Iterator
 
 from testbed import directories
 from testbed.cluster import Cluster, Node, local
 from testbed.harness import wait_for
+from testbed.load import Load
 from testbed.resp import Closed
 from suites.consistency import cluster_histories as histories
 from suites.recovery.cluster_rebuild import lose_disk, votes
@@ -74,25 +74,22 @@ SCENARIOS: dict[str, list[Fault]] = {
 }
 
 
-class Probe(threading.Thread):
+class Probe:
     """Adds unique members to its level's set through one node, whenever that node runs."""
 
-    def __init__(self, node: Node, level: str, pipeline: int, stopping: threading.Event) -> None:
-        super().__init__(daemon=True)
-        self.node, self.level, self.pipeline, self.stopping = node, level, pipeline, stopping
+    def __init__(self, node: Node, level: str, pipeline: int) -> None:
+        self.node, self.level, self.pipeline = node, level, pipeline
         self.sent = 0
         self.acknowledged: set[bytes] = set()
         self.available_s = self.total_s = 0.0
+        self.sampled_at = time.monotonic()
 
-    def run(self) -> None:
-        began = time.monotonic()
-        while not self.stopping.wait(0.05):
-            share = self.write() if self.node.is_up() else None
-            now = time.monotonic()
-            if share is not None:
-                self.available_s += share * (now - began)
-                self.total_s += now - began
-            began = now
+    def sample(self) -> None:
+        share = self.write() if self.node.is_up() else None
+        began, self.sampled_at = self.sampled_at, time.monotonic()
+        if share is not None:
+            self.available_s += share * (self.sampled_at - began)
+            self.total_s += self.sampled_at - began
 
     def write(self) -> float:
         """Returns the share of the writes that were acknowledged."""
@@ -111,24 +108,20 @@ class Probe(threading.Thread):
 
 @contextlib.contextmanager
 def probing(cluster: Cluster, pipeline: int) -> Iterator[list[Probe]]:
-    stopping = threading.Event()
-    probes = [Probe(node, level, pipeline, stopping) for node in cluster.nodes for level in LEVELS]
+    load = Load()
+    probes = [Probe(node, level, pipeline) for node in cluster.nodes for level in LEVELS]
     for probe in probes:
-        probe.start()
-    try:
+        load.repeat(probe.sample, pause_s=0.05)
+    with load:
         yield probes
-    finally:
-        stopping.set()
-        for probe in probes:
-            probe.join()
 
 
-def inject_faults(cluster: Cluster, options: argparse.Namespace) -> histories.Load:
+def inject_faults(cluster: Cluster, options: argparse.Namespace) -> histories.HistoryLoad:
     """Runs one fault per round, beside the STRONG clients whose history is checked."""
     choose = random.Random(options.seed)
     scenario = SCENARIOS[options.scenario]
     faults: list[Fault] = []
-    load = histories.Load(cluster, choose)
+    load = histories.HistoryLoad(cluster, choose)
     with load:
         for load.round in range(1, options.rounds + 1):
             faults = faults or choose.sample(scenario, len(scenario))

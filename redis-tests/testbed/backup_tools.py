@@ -1,17 +1,16 @@
 """What the tests of backups and standby clusters share: running capstan-admin, a workload, and a dump to compare."""
 
-import contextlib
 import datetime
 import json
 import os
 import random
 import subprocess
 import tempfile
-import threading
 import time
 
 from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, error_word, local
 from testbed.harness import free_port, info, wait_for
+from testbed.load import Load
 from testbed.resp import Closed
 
 PATIENCE_S = 4 * DEADLINE_S
@@ -190,20 +189,6 @@ def write_randomly(node, draw, count, level="STRONG"):
             client.pipeline([each for each in commands if level == "STRONG" or each[0] not in ("XGROUP", "XREADGROUP")])
 
 
-@contextlib.contextmanager
 def repeatedly(context, step):
     """Calls step(random) on a thread. Its node may die."""
-    stop, draw = threading.Event(), random.Random(context.random.random())
-
-    def loop():
-        while not stop.wait(0.01):
-            with contextlib.suppress(OSError, Closed):
-                step(draw)
-
-    thread = threading.Thread(target=loop)
-    thread.start()
-    try:
-        yield
-    finally:
-        stop.set()
-        thread.join()
+    return Load().repeat(step, random.Random(context.random.random()), pause_s=0.01, ignore=(OSError, Closed))

@@ -1,11 +1,11 @@
 """Transfers between accounts in several shards. Whatever fails, the total never changes."""
 
 import random
-import threading
-from typing import Any, Callable
+from typing import Callable
 
 from testbed.cluster import APPLIED, DEADLINE_S, outcome
-from testbed.harness import Server, wait_for
+from testbed.harness import Server
+from testbed.load import Load
 from testbed.resp import Closed, Connection, Reply
 
 ACCOUNTS = ["account:%d" % number for number in range(8)]
@@ -43,51 +43,27 @@ def audit(client: Connection, *_: str) -> Reply:
     return reply
 
 
-class Bank:
+class Bank(Load):
     """Two clients per kind of request, which go to any of the servers and outlast their failures."""
 
     KINDS = (by_multi, by_script, by_watch, audit)
+    deadline_s = DEADLINE_S
 
     def __init__(self, servers: list[Server], seed: float) -> None:
+        super().__init__()
         self._servers = servers
-        self._stopping = False
-        self._failures: list[BaseException] = []
         self._done = dict.fromkeys(self.KINDS, 0)
-        self._threads = [
-            threading.Thread(target=self._work, args=(kind, random.Random(seed + number)))
-            for number, kind in enumerate(self.KINDS * 2)
-        ]
-
-    def __enter__(self) -> "Bank":
-        for thread in self._threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: Any) -> None:
-        self._stopping = True
-        for thread in self._threads:
-            thread.join()
-        assert not self._failures, self._failures
+        for number, kind in enumerate(self.KINDS * 2):
+            self.repeat(self._work, kind, random.Random(seed + number), ignore=(OSError, Closed))
 
     def wait_for_progress(self, requests: int = 10) -> None:
-        goals = {kind: done + requests for kind, done in self._done.items()}
-
-        def reached() -> bool:
-            return bool(self._failures) or all(self._done[kind] >= goal for kind, goal in goals.items())
-
-        wait_for(reached, "every kind of request succeeds", DEADLINE_S)
+        self.wait_for_growth(self._done.values, requests, "requests of every kind succeed")
 
     def _work(self, kind: Callable[[Connection, str, str], Reply], draw: random.Random) -> None:
-        while not self._stopping:
-            try:
-                with draw.choice(self._servers).connect(timeout=DEADLINE_S) as client:
-                    for _ in range(10):
-                        reply = kind(client, *draw.sample(ACCOUNTS, 2))
-                        self._done[kind] += outcome(reply) == APPLIED and not reply.is_null
-            except TimeoutError as failure:
-                self._failures.append(failure)
-            except (OSError, Closed):
-                pass
-            except BaseException as failure:
-                self._failures.append(failure)
-                return
+        try:
+            with draw.choice(self._servers).connect(timeout=DEADLINE_S) as client:
+                for _ in range(10):
+                    reply = kind(client, *draw.sample(ACCOUNTS, 2))
+                    self._done[kind] += outcome(reply) == APPLIED and not reply.is_null
+        except TimeoutError as late:
+            raise AssertionError(f"{kind.__name__} got no reply") from late

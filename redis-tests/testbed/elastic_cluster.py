@@ -3,13 +3,12 @@
 import collections
 import itertools
 import random
-import threading
-import time
 from typing import Any
 
 from testbed import linearizability
-from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, error_word, outcome, wait_until_right
-from testbed.harness import Server, free_port, wait_for
+from testbed.cluster import APPLIED, DEADLINE_S, error_word, outcome, strong, wait_until_right
+from testbed.harness import Server, free_port
+from testbed.load import Load
 from testbed.resp import Closed, Connection
 
 MOVE_DEADLINE_S = 180.0
@@ -106,43 +105,26 @@ class ElasticCluster:
         return list(self.map(next(iter(self.members)))["shards"])
 
 
-class MixedLoad:
+class MixedLoad(Load):
     """Clients on random nodes. They write new keys at each level, and read and write STRONG registers."""
 
     LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
+    deadline_s = MOVE_DEADLINE_S
 
-    def __init__(self, cluster: ElasticCluster) -> None:
+    def __init__(self, cluster: ElasticCluster, seed: int) -> None:
+        super().__init__()
         self.cluster = cluster
         self.acknowledged: dict[str, list[str]] = {level: [] for level in self.LEVELS}
         self.history: list[linearizability.Operation] = []
-        self.failures: list[Exception] = []
         self.numbers = itertools.count()
-        self.stopping = threading.Event()
-        self.threads = [threading.Thread(target=self._run, args=(number,), daemon=True) for number in range(4)]
+        for client in range(4):
+            self.repeat(self._visit, client, random.Random(f"{seed} {client}"), pause_s=0.01, ignore=(OSError, Closed))
 
-    def __enter__(self) -> "MixedLoad":
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_: object) -> None:
-        self.stopping.set()
-        for thread in self.threads:
-            thread.join()
-
-    def _run(self, client: int) -> None:
-        choose = random.Random(f"{self.cluster.context.seed} {client}")
-        while not self.stopping.wait(0.01):
-            try:
-                with choose.choice(list(self.cluster.members.values())).connect(timeout=DEADLINE_S) as connection:
-                    for level in self.LEVELS:
-                        self._write(connection, level)
-                        self._use_register(connection, client, choose)
-            except (OSError, Closed):
-                continue
-            except Exception as failure:  # check() reports it
-                self.failures.append(failure)
-                return
+    def _visit(self, client: int, choose: random.Random) -> None:
+        with choose.choice(list(self.cluster.members.values())).connect(timeout=DEADLINE_S) as connection:
+            for level in self.LEVELS:
+                self._write(connection, level)
+                self._use_register(connection, client, choose)
 
     def _write(self, connection: Connection, level: str) -> None:
         key = f"{level}:{next(self.numbers)}"
@@ -154,25 +136,13 @@ class MixedLoad:
         number = next(self.numbers)
         key = b"register:%d:%d" % (number // 400, choose.randrange(4))  # fresh keys keep the search short
         command = choose.choice([("GET", key), ("SET", key, b"%d" % number)])
-        began, fate = time.monotonic(), UNKNOWN
-        try:
-            reply = connection.call("CONSISTENCY", "STRONG", "TIMEOUT", 500, *command)
-            fate = outcome(reply)
-        finally:
-            if fate == APPLIED:
-                self.history.append(linearizability.Operation(client, began, time.monotonic(), command, reply.plain()))
-            elif fate != REFUSED and command[0] == "SET":
-                self.history.append(linearizability.Operation(client, began, linearizability.NEVER, command))
+        linearizability.record(self.history, client, command, lambda: connection.call(*strong(500, *command)))
 
     def wait_for_more(self) -> None:
-        goal = {level: len(keys) + 10 for level, keys in self.acknowledged.items()}
-        wait_for(lambda: self.failures or all(len(self.acknowledged[level]) >= goal[level] for level in goal),
-                 "writes are acknowledged at all levels", MOVE_DEADLINE_S)
-        assert not self.failures, self.failures
+        self.wait_for_growth(lambda: map(len, self.acknowledged.values()), 10, "writes at every level")
 
     def check(self) -> None:
         """Each acknowledged write took effect exactly once, on every node, and the registers are linearizable."""
-        assert not self.failures, self.failures
         keys = [key for written in self.acknowledged.values() for key in written]
 
         def wrong() -> list[str]:

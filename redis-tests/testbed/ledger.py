@@ -10,7 +10,6 @@ import dataclasses
 import itertools
 import math
 import random
-import threading
 import time
 from collections.abc import Iterator, Sequence
 from typing import Any
@@ -18,7 +17,8 @@ from typing import Any
 from testbed.backup_tools import PATIENCE_S, READERS
 from testbed.cluster import MAYBE_APPLIED, NOT_APPLIED, error_word
 from testbed.harness import Server, wait_for
-from testbed.resp import Closed, Connection, Reply, to_bytes
+from testbed.load import Load, NextNode
+from testbed.resp import Connection, Reply, to_bytes
 
 Command = tuple[Any, ...]
 Name = tuple[int, str]  # a database, and a key without its lane's tag
@@ -235,37 +235,24 @@ def read_everything(server: Server) -> State:
 # -- writing ---------------------------------------------------------------------------------------------------------
 
 
-class Writer(threading.Thread):
+class LedgerLoad(Load):
     """Extends a ledger on any of the servers, and executes each transaction once however they fail."""
 
+    deadline_s = PATIENCE_S
+
     def __init__(self, ledger: Ledger, servers: Sequence[Server]) -> None:
-        super().__init__(daemon=True)
-        self.ledger, self.servers = ledger, servers
+        super().__init__()
+        self.ledger = ledger
         self.rounds = 0  # in which every lane's transaction was acknowledged
-        self.failure: Exception | None = None
-        self.stopping = threading.Event()
+        self.client(servers, self._step, servers[0].is_redis, itertools.count(1), pause_s=0.02)
 
     def wait_for_progress(self, rounds: int = 2) -> None:
-        goal = self.rounds + rounds
-        wait_for(lambda: self.failure or self.rounds >= goal, "the source takes writes", PATIENCE_S)
-        assert not self.failure, f"the writer failed: {self.failure!r}"
+        self.wait_for_growth(lambda: [self.rounds], rounds, "rounds of writes at the source")
 
-    def stop(self) -> None:
-        self.stopping.set()
-        self.join()
-
-    def run(self) -> None:
-        try:
-            for server in itertools.cycle(self.servers):
-                with contextlib.suppress(OSError, Closed), server.connect(timeout=5) as client:
-                    for _ in range(10):
-                        if self.stopping.wait(0.02):
-                            return
-                        self._write_round(client, server.is_redis)
-                if self.stopping.wait(0.02):
-                    return
-        except Exception as failure:
-            self.failure = failure
+    def _step(self, client: Connection, is_redis: bool, steps: Iterator[int]) -> None:
+        self._write_round(client, is_redis)
+        if next(steps) % 10 == 0:
+            raise NextNode
 
     def _write_round(self, client: Connection, is_redis: bool) -> None:
         lanes = self.ledger.lanes
@@ -319,12 +306,7 @@ class Writer(threading.Thread):
 
 
 @contextlib.contextmanager
-def writing(ledger: Ledger, servers: Sequence[Server]) -> Iterator[Writer]:
-    writer = Writer(ledger, servers)
-    writer.start()
-    try:
-        writer.wait_for_progress()
-        yield writer
-    finally:
-        writer.stop()
-    assert not writer.failure, f"the writer failed: {writer.failure!r}"
+def writing(ledger: Ledger, servers: Sequence[Server]) -> Iterator[LedgerLoad]:
+    with LedgerLoad(ledger, servers) as load:
+        load.wait_for_progress()
+        yield load

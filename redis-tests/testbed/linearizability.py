@@ -7,9 +7,11 @@ after it began, or never.
 """
 
 import bisect
+import time
 from dataclasses import dataclass
 
-from testbed.command_model import apply, choices, keys_of, normal
+from testbed.cluster import APPLIED, UNKNOWN, outcome
+from testbed.command_model import apply, choices, is_read, keys_of, normal
 
 NEVER = float("inf")
 
@@ -21,6 +23,21 @@ class Operation:
     end: float  # NEVER: no reply came
     command: tuple  # of words; of a transaction "MULTI" and its commands
     reply: object = None  # Reply.plain(); None also for a null
+
+
+def record(history, client, command, call):
+    """Returns the reply of call(), which sends `command`. The history gets the operation unless it was refused, or is
+    a read with an unknown result."""
+    begin, fate = time.monotonic(), UNKNOWN
+    try:
+        reply = call()
+        fate = outcome(reply)
+        return reply
+    finally:
+        if fate == APPLIED:
+            history.append(Operation(client, begin, time.monotonic(), command, reply.plain()))
+        elif fate == UNKNOWN and not is_read(command):
+            history.append(Operation(client, begin, NEVER, command))
 
 
 def partitions(history):

@@ -1,160 +1,101 @@
-"""Writers that keep book: after a crash they say which acknowledged write is missing and which one is half there.
+"""Clients that run in the background while a test injects faults. Subclasses supply the commands and the oracle.
 
-Each writer numbers its writes 1, 2, 3, … and sends them in pipelines. Number n does one of three things, told by n
-alone, so that the state after the first n writes is known:
-    SET to one of its keys, with a value that names writer, key and number and ends in a pattern of its own
-    INCR of its counter
-    MULTI, SET left, SET right, EXEC: both keys get the number, or neither
+    with Load().client(cluster.nodes, lambda connection: replies.append(connection.call("INCR", "n"))) as load:
+        load.wait_for_growth(lambda: [len(replies)], 100, "replies")
 """
 
-import random
+import contextlib
+import itertools
 import threading
 
-from testbed.resp import Closed, encode
+from testbed.harness import wait_for
+from testbed.resp import Closed
 
-KEYS_PER_WRITER = 40
-
-
-def value_of(writer, key, number):
-    """A value that can be told from every other; its length varies from 30 to 4,000 bytes."""
-    size = random.Random("%s %s" % (writer, number)).choice([10, 50, 200, 1000, 4000])
-    return b"%d/%d/%d/" % (writer, key, number) + (b"%d." % number) * (size // len(b"%d." % number) + 1)
+RETRY_PAUSE_S = 0.01
 
 
-class Writer(threading.Thread):
-    """One connection that writes until the server dies or it is told to stop."""
-
-    def __init__(self, server, identity, batch=50):
-        super().__init__(daemon=True)
-        self.server = server
-        self.identity = identity
-        self.batch = batch
-        self.sent = 0
-        self.acknowledged = 0
-        self.stopping = threading.Event()
-        self.failure = None
-
-    # what number n is
-
-    def kind(self, number):
-        return "counter" if number % 5 == 0 else "pair" if number % 5 == 1 else "value"
-
-    def key_index(self, number):
-        return (number * 7919) % KEYS_PER_WRITER
-
-    def command(self, number):
-        kind, name = self.kind(number), b"{w%d}" % self.identity
-        if kind == "counter":
-            return [encode("INCR", name + b":counter")]
-        if kind == "pair":
-            return [
-                encode("MULTI"),
-                encode("SET", name + b":left", b"%d" % number),
-                encode("SET", name + b":right", b"%d" % number),
-                encode("EXEC"),
-            ]
-        index = self.key_index(number)
-        return [encode("SET", name + b":%d" % index, value_of(self.identity, index, number))]
-
-    def run(self):
-        try:
-            with self.server.connect() as client:
-                while not self.stopping.is_set():
-                    self.one_batch(client)
-        except (Closed, OSError):
-            pass
-        except Exception as failure:  # reported by the test that started the thread
-            self.failure = failure
-
-    def one_batch(self, client):
-        first = self.sent + 1
-        commands = [self.command(number) for number in range(first, first + self.batch)]
-        self.sent += self.batch
-        client.send_raw(b"".join(part for parts in commands for part in parts))
-        for number, parts in enumerate(commands, first):
-            for _ in parts:
-                reply = client.read()
-            if reply.is_error:
-                raise AssertionError("write %d answered %s" % (number, reply))
-            self.acknowledged = number
-
-    # what must be there
-
-    def surviving(self, client):
-        """The last number whose effect is there; fails when the state is not that after exactly that many writes."""
-        name = b"{w%d}" % self.identity
-        keys = [name + b":%d" % index for index in range(KEYS_PER_WRITER)]
-        values = [reply.value for reply in client.call("MGET", *keys).value]
-        counter, left, right = (
-            reply.value for reply in client.call("MGET", name + b":counter", name + b":left", name + b":right").value
-        )
-        assert left == right, "writer %d: a transaction is half there: %r, %r" % (self.identity, left, right)
-        numbers = [int(left or 0), int(counter or 0) * 5]
-        for index, value in enumerate(values):
-            if value is not None:
-                writer, key, number = (int(part) for part in value.split(b"/")[:3])
-                wanted = value_of(self.identity, index, number)
-                assert value == wanted, "writer %d: a damaged value of %d bytes" % (self.identity, len(value))
-                numbers.append(number)
-        last = max(numbers)
-        self.expect_state_after(last, values, counter, left)
-        return last
-
-    def expect_state_after(self, last, values, counter, left):
-        name = "writer %d after write %d: " % (self.identity, last)
-        newest = {}
-        for number in range(max(1, last - 5 * KEYS_PER_WRITER), last + 1):
-            kind = self.kind(number)
-            newest[self.key_index(number) if kind == "value" else kind] = number
-        assert int(counter or 0) == last // 5, name + "the counter is %r" % counter
-        assert int(left or 0) == newest.get("pair", 0), name + "the pair is %r" % left
-        for index, value in enumerate(values):
-            if index in newest:
-                number = int(value.split(b"/")[2]) if value else 0
-                assert number == newest[index], name + "key %d holds write %d, not %d" % (index, number, newest[index])
-
-    def check(self, client):
-        """Compares what is there with what was acknowledged; a later start goes on from what is there."""
-        if self.failure:
-            raise self.failure
-        last = self.surviving(client)
-        assert last >= self.acknowledged, "writer %d: acknowledged up to %d, there up to %d" % (
-            self.identity,
-            self.acknowledged,
-            last,
-        )
-        assert last <= self.sent, "writer %d: %d was never sent" % (self.identity, last)
-        return last
+class NextNode(Exception):
+    """A step raises this to reconnect its client to the next node."""
 
 
 class Load:
-    """Several writers; each life of the server continues where the state left off."""
+    """Runs its threads during a `with` block. A thread's exception is raised by the next wait, or at the end."""
 
-    def __init__(self, server, writers=4, batch=50):
-        self.server = server
-        self.positions = [0] * writers
-        self.batch = batch
-        self.writers = []
+    deadline_s = 60.0
 
-    def start(self):
-        self.writers = [Writer(self.server, identity, self.batch) for identity in range(len(self.positions))]
-        for writer, position in zip(self.writers, self.positions):
-            writer.sent = writer.acknowledged = position
-            writer.start()
+    def __init__(self):
+        self.stopping = threading.Event()
+        self._failures = []
+        self._threads = []
 
-    def acknowledged(self):
-        return sum(writer.acknowledged for writer in self.writers)
+    def thread(self, body, *arguments):
+        """Adds a thread that calls body(*arguments) once."""
+        def run():
+            try:
+                body(*arguments)
+            except Exception as failure:
+                self._failures.append(failure)
 
-    def failed(self):
-        return any(writer.failure for writer in self.writers)
+        self._threads.append(threading.Thread(target=run, daemon=True))
+        return self
 
-    def join(self):
-        for writer in self.writers:
-            writer.stopping.set()
-        for writer in self.writers:
-            writer.join()
+    def repeat(self, step, *arguments, pause_s=0, ignore=()):
+        """Adds a thread that repeats step(*arguments), also after the exceptions in `ignore`."""
+        def run():
+            while not self.stopping.wait(pause_s):
+                with contextlib.suppress(*ignore):
+                    step(*arguments)
 
-    def check(self):
-        with self.server.connect() as client:
-            self.positions = [writer.check(client) for writer in self.writers]
-        return sum(self.positions)
+        return self.thread(run)
+
+    def client(self, nodes, step, *arguments, first=0, timeout=5.0, pause_s=0, prelude=()):
+        """Adds a client that repeats step(connection, *arguments). It starts at node number `first`, and moves to the
+        next node when its connection fails or times out. Each connection begins with the command `prelude`."""
+        route = itertools.islice(itertools.cycle(nodes), first, None)
+
+        def visit():
+            with next(route).connect(timeout=timeout) as connection:
+                if prelude:
+                    reply = connection.call(*prelude)
+                    assert not reply.is_error, reply
+                while not self.stopping.wait(pause_s):
+                    step(connection, *arguments)
+
+        return self.repeat(visit, pause_s=RETRY_PAUSE_S, ignore=(OSError, Closed, NextNode))
+
+    def back_off(self):
+        self.stopping.wait(RETRY_PAUSE_S)
+
+    def __enter__(self):
+        self.stopping.clear()
+        for thread in self._threads:
+            thread.start()
+        return self
+
+    def __exit__(self, kind, *_):
+        self.stop()
+        if self._failures and kind is None:
+            raise self._failures[0]
+
+    def stop(self):
+        self.stopping.set()
+        while self._threads:
+            self._threads.pop().join()
+
+    def summary(self):
+        """Describes the clients' state when a wait times out."""
+        return ""
+
+    def wait_until(self, condition, what, interval=0.01):
+        try:
+            wait_for(lambda: self._failures or condition(), what, self.deadline_s, interval)
+        except AssertionError as late:
+            raise AssertionError(f"{late}\n{self.summary()}") from late
+        if self._failures:
+            raise self._failures[0]
+
+    def wait_for_growth(self, counts, more, what, interval=0.01):
+        """Waits until each of the numbers that counts() returns has grown by `more`."""
+        before = list(counts())
+        self.wait_until(lambda: all(now >= old + more for now, old in zip(counts(), before)),
+                        f"{more} more {what}", interval)

@@ -10,13 +10,12 @@ import binascii
 import contextlib
 import itertools
 import random
-import threading
-from concurrent.futures import ThreadPoolExecutor
 from typing import Any, Iterable, Iterator, Optional
 
 from testbed.cluster import NotNow, wait_until_right
 from testbed.elastic_cluster import MOVE_DEADLINE_S, fields
 from testbed.harness import Server, wait_for
+from testbed.load import Load
 from testbed.resp import Closed, to_bytes
 
 SLOTS = 16384
@@ -100,28 +99,15 @@ def merge_all(server: Server, others: Iterable[Server] = ()) -> None:
         merge(server, 0, shard, others)
 
 
-@contextlib.contextmanager
-def held_in_copying(server: Server, shard: int = 0) -> Iterator[None]:
+def held_in_copying(server: Server, shard: int = 0) -> Load:
     """Reads a snapshot of the shard as a backup does. A transfer from or to it then stays in the phase copying, until
     three seconds after the block."""
-    stopping = threading.Event()
-
     def read() -> None:
         with contextlib.suppress(OSError, Closed):
             server.call("CHANGEFEED", "READ", "#%d" % shard, SNAPSHOT_START, 0, 1)
 
-    def go_on_reading() -> None:
-        while not stopping.wait(0.05):
-            read()
-
     read()
-    reader = threading.Thread(target=go_on_reading)
-    reader.start()
-    try:
-        yield
-    finally:
-        stopping.set()
-        reader.join()
+    return Load().repeat(read, pause_s=0.05)
 
 
 def wait_until_copied(server: Server) -> dict[str, Any]:
@@ -138,24 +124,17 @@ def wait_until_copied(server: Server) -> dict[str, Any]:
 @contextlib.contextmanager
 def resharding(server: Server, draw: random.Random, most: int = 4) -> Iterator[list[int]]:
     """Splits and merges at random all the time. Yields a list that gets the number of shards after each change."""
-    stopping = threading.Event()
     counts: list[int] = []
 
     def change_shards() -> None:
-        while not stopping.is_set():
-            slots = slots_by_shard(server)
-            if len(slots) > draw.randrange(1, most):
-                kept, merged = draw.sample(draw.choice(list(itertools.pairwise(slots))), 2)
-                merge(server, kept, merged)
-            else:
-                shard = max(slots, key=lambda each: len(slots[each]))
-                split(server, shard, draw.choice((None, draw.choice(slots[shard][1:]))))
-            counts.append(len(slots_by_shard(server)))
+        slots = slots_by_shard(server)
+        if len(slots) > draw.randrange(1, most):
+            kept, merged = draw.sample(draw.choice(list(itertools.pairwise(slots))), 2)
+            merge(server, kept, merged)
+        else:
+            shard = max(slots, key=lambda each: len(slots[each]))
+            split(server, shard, draw.choice((None, draw.choice(slots[shard][1:]))))
+        counts.append(len(slots_by_shard(server)))
 
-    with ThreadPoolExecutor(1) as pool:
-        changing = pool.submit(change_shards)
-        try:
-            yield counts
-        finally:
-            stopping.set()
-    changing.result()
+    with Load().repeat(change_shards):
+        yield counts

@@ -55,7 +55,7 @@ def test_from_one_to_three_to_five_to_three_nodes_under_load(context):
         interrupted.extend(move["phase"] for move in cluster.moves(name))
         cluster[name].crash()
 
-    with MixedLoad(cluster) as load:
+    with MixedLoad(cluster, context.seed) as load:
         for new, seed in (("n2", "n1"), ("n3", "n2"), ("n4", "n1"), ("a5", "n4")):
             load.wait_for_more()
             cluster.join(new, seed)

@@ -8,14 +8,12 @@ is not known of one round does not make the search through the next one long.
 import collections
 import itertools
 import math
-import threading
 import time
 
-from testbed.cluster import APPLIED, REFUSED, UNKNOWN, outcome, strong
+from testbed.cluster import APPLIED, REFUSED, outcome, strong
 from testbed.command_model import COLLECTIONS, is_read, on_collections, send, whole
-from testbed.harness import wait_for
-from testbed.linearizability import NEVER, Operation, check, shortest, show
-from testbed.resp import Closed, show as show_reply
+from testbed.linearizability import NEVER, Operation, check, record, shortest, show
+from testbed.load import Load, NextNode
 
 REPLY_TIMEOUT_S = 3.0
 COMMAND_TIMEOUT_MS = 1000
@@ -28,23 +26,19 @@ def keys_of_round(number, names=("register", "counter", "log", "left", "right", 
     return {name: "%s:{round %d}" % (name, number) for name in names}
 
 
-class Client(threading.Thread):
-    """Sends one command after the other to a node, and to the next one after a lost connection, as another client."""
+class Client:
+    """Sends one command after the other, and records its history."""
 
-    numbers = itertools.count(1)
     tokens = itertools.count(1)
 
-    def __init__(self, load, nodes, random):
-        super().__init__(daemon=True)
+    def __init__(self, load, number, random):
         self.load = load
-        self.nodes = itertools.cycle(nodes)
         self.random = random
-        self.number = next(self.numbers)
+        self.number = number
         self.begun = self.acknowledged = 0
         self.history = []  # Operations
         self.refused = []  # commands
         self.seen = b"0"  # in the register
-        self.failure = None
         self.latest = collections.deque(maxlen=4)  # what it did last, for who asks why nothing goes on
 
     def command(self):
@@ -69,83 +63,42 @@ class Client(threading.Thread):
             ]
         )
 
-    def run(self):
-        try:
-            for node in self.nodes:
-                try:
-                    with node.connect(timeout=REPLY_TIMEOUT_S) as connection:
-                        self.latest.append("at %s" % node)
-                        reply = connection.call("CONSISTENCY", "STRONG", "TIMEOUT", COMMAND_TIMEOUT_MS)
-                        assert not reply.is_error, show_reply(reply)
-                        while self.wait_for_turn():
-                            self.one(connection)
-                        return
-                except (Closed, OSError):
-                    if self.load.stopping.wait(0.01):
-                        return
-        except Exception as failure:  # reported by the test that started the thread
-            self.failure = failure
-
     def __str__(self):
         return "client %d, %d of %d begun: %s" % (self.number, self.begun, self.load.allowed, "; ".join(self.latest))
 
-    def wait_for_turn(self):
-        while self.begun >= self.load.allowed and not self.load.stopping.is_set():
-            self.load.stopping.wait(0.005)
-        return not self.load.stopping.is_set()
-
     def one(self, connection):
-        command, begin, fate, reply = self.command(), time.monotonic(), UNKNOWN, None
+        if self.begun >= self.load.allowed:
+            return self.load.back_off()
+        command = self.command()
         self.begun += 1
-        try:
-            reply = send(connection, command)
-            fate = outcome(reply)
-        finally:
-            took_ms = 1000 * (time.monotonic() - begin)
-            self.latest.append("%s: %s, %d ms" % (command[0], show_reply(reply) if reply else "no reply", took_ms))
-            if fate == APPLIED:
-                self.acknowledged += 1
-                self.history.append(Operation(self.number, begin, time.monotonic(), command, reply.plain()))
-            elif fate == REFUSED:
-                self.refused.append(command)
-                self.load.stopping.wait(0.01)
-            else:
-                if not is_read(command):
-                    self.history.append(Operation(self.number, begin, NEVER, command))
-                self.number = next(self.numbers)
-        if fate == REFUSED and self.random.random() < MOVES_ON:
-            raise Closed("goes on to the next node")
+        self.latest.append("%s at %s" % (command[0], connection.peer))
+        reply = record(self.history, self.number, command, lambda: send(connection, command))
+        self.latest[-1] += ": %s" % reply
+        fate = outcome(reply)
+        self.acknowledged += fate == APPLIED
+        if fate == REFUSED:
+            self.refused.append(command)
+            self.load.back_off()
+            if self.random.random() < MOVES_ON:
+                raise NextNode
         if fate == APPLIED and command[0] == "GET" and command[1].startswith("register"):
             self.seen = reply.value or b"0"
 
 
-class Load:
+class HistoryLoad(Load):
     """The clients, and what they may do: so many commands each, on the keys of the round."""
 
     def __init__(self, cluster, random):
+        super().__init__()
         self.round = 0
         self.allowed = 0
-        self.stopping = threading.Event()
-        nodes = cluster.nodes
-        turned = [nodes[n % len(nodes) :] + nodes[: n % len(nodes)] for n in range(CLIENTS)]
-        self.clients = [Client(self, each, type(random)(random.random())) for each in turned]
+        self.clients = [Client(self, number + 1, type(random)(random.random())) for number in range(CLIENTS)]
+        level = strong(COMMAND_TIMEOUT_MS)
+        for number, client in enumerate(self.clients):
+            self.client(cluster.nodes, client.one, first=number, timeout=REPLY_TIMEOUT_S, prelude=level)
 
-    def __enter__(self):
-        for client in self.clients:
-            client.start()
-        return self
-
-    def __exit__(self, kind, *_):
-        self.stopping.set()
-        for client in self.clients:
-            client.join()
-        if kind is None:
-            self.raise_failure()
-
-    def raise_failure(self):
-        for client in self.clients:
-            if client.failure:
-                raise client.failure
+    def summary(self):
+        return "\n".join(map(str, self.clients))
 
     def acknowledged(self):
         return sum(client.acknowledged for client in self.clients)
@@ -162,12 +115,7 @@ class Load:
         """Until more commands than a single client may send have succeeded."""
         goal = self.acknowledged() + COMMANDS
         self.allow_more()
-        failed = lambda: any(client.failure for client in self.clients)  # noqa: E731
-        try:
-            wait_for(lambda: failed() or self.acknowledged() >= goal, "%d commands succeed %s" % (COMMANDS, what), 60.0)
-        except AssertionError as late:
-            raise AssertionError("%s\n%s" % (late, "\n".join(str(client) for client in self.clients))) from None
-        self.raise_failure()
+        self.wait_until(lambda: self.acknowledged() >= goal, "%d commands succeed %s" % (COMMANDS, what))
 
     def history(self):
         return [operation for client in self.clients for operation in client.history]
@@ -284,7 +232,7 @@ FAULTS = [
 def torment(context, cluster, rounds):
     """Rounds of faults under load; the load, whose history is complete, and the story."""
     story, faults = [], []
-    with Load(cluster, context.random) as load:
+    with HistoryLoad(cluster, context.random) as load:
         try:
             for load.round in range(1, rounds + 1):
                 faults = faults or context.random.sample(FAULTS, len(FAULTS))

@@ -7,11 +7,11 @@ import random
 import threading
 import time
 
-from testbed.cluster import DEADLINE_S, NOT_APPLIED, error_word, local
-from testbed.harness import wait_for
+from testbed.cluster import NOT_APPLIED, error_word, local
 from testbed.linearizability import NEVER
+from testbed.load import Load, NextNode
 from testbed.mixed_register import INCREMENT_BITS, Access, is_linearizable
-from testbed.resp import Closed, show
+from testbed.resp import show
 
 from suites.consistency import cluster_histories as faults
 from suites.consistency.cluster_conflicts import exchange_writes, wait_until_upgraded
@@ -25,7 +25,7 @@ SKEWS_MS = [0, 300, -300, 5000, -5000]  # within max-clock-skew, and beyond it
 STRONG_CLIENTS = 3
 COMMANDS_PER_STEP = 250  # acknowledged at STRONG
 MAX_COMMANDS = 30_000  # of one client, in one round
-PAUSE_S = 0.002  # after a weak write or an error, so that STRONG commands get their share of each value
+PAUSE_S = 0.002  # after a weak write, so that STRONG commands get their share of each value
 
 # How each type reads, assigns, deletes and increments a number.
 TYPES = [
@@ -71,45 +71,23 @@ class Register:
             self.history.append(Access(begin, end, number_in(reply) - operand if reply else None, adds=operand))
 
 
-class MixedLoad:
+class RegisterLoad(Load):
     """One weak client per node and a few STRONG ones. They share a register until its increments are used up."""
 
     def __init__(self, cluster, dice, rounds):
+        super().__init__()
         self.registers = [Register(0)]
         self.acknowledged = collections.Counter()
-        self.failures = []
-        self.limit = MAX_COMMANDS * rounds
         self.lock = threading.Lock()
-        self.stopping = threading.Event()
         plans = [([node], WEAK_LEVELS) for node in cluster.nodes] + [(cluster.nodes, [("STRONG",)])] * STRONG_CLIENTS
-        self.threads = [threading.Thread(target=self.run, args=(*p, random.Random(dice.random()))) for p in plans]
+        for number, (nodes, levels) in enumerate(plans):
+            budget = itertools.repeat(True, MAX_COMMANDS * rounds)
+            self.client(nodes, self.send_one, levels, budget, random.Random(dice.random()), first=number, timeout=3.0)
 
-    def __enter__(self):
-        for thread in self.threads:
-            thread.start()
-        return self
-
-    def __exit__(self, *_):
-        self.stopping.set()
-        for thread in self.threads:
-            thread.join()
-        assert not self.failures, self.failures
-
-    def run(self, nodes, levels, dice):
-        turns = itertools.takewhile(lambda _: not self.stopping.is_set(), range(self.limit))
-        for _ in turns:
-            try:
-                with dice.choice(nodes).connect(timeout=3.0) as client:
-                    for _ in turns:
-                        if not self.send_one(client, dice.choice(levels), dice):
-                            break
-            except (Closed, OSError):
-                pass
-            except Exception as failure:  # reported by the test's thread
-                return self.failures.append(failure)
-            self.stopping.wait(10 * PAUSE_S)
-
-    def send_one(self, client, level, dice):
+    def send_one(self, client, levels, budget, dice):
+        if not next(budget, False):
+            return self.stopping.wait()
+        level = dice.choice(levels)
         is_strong = level[0] == "STRONG"
         with self.lock:
             if self.registers[-1].increments == INCREMENT_BITS:
@@ -130,11 +108,12 @@ class MixedLoad:
             register.acknowledged_adds.append(operand)
         if not is_strong:
             self.stopping.wait(dice.choice([0, 2 * PAUSE_S]))
-        return not error
+        if error:
+            self.back_off()
+            raise NextNode
 
     def wait_for_progress(self, when):
-        goal = self.acknowledged["STRONG"] + COMMANDS_PER_STEP
-        wait_for(lambda: self.failures or self.acknowledged["STRONG"] >= goal, "progress " + when, 2 * DEADLINE_S)
+        self.wait_for_growth(lambda: [self.acknowledged["STRONG"]], COMMANDS_PER_STEP, "STRONG commands " + when)
 
 
 def skew_clocks(context, cluster):
@@ -172,7 +151,7 @@ def run(context, nodes):
     wait_until_upgraded(cluster.start())
     expect_skewed_clocks(cluster)
     plan = context.random.choices(faults.FAULTS, k=30) if context.deep else FAULTS[nodes]
-    with MixedLoad(cluster, context.random, len(plan)) as load:
+    with RegisterLoad(cluster, context.random, len(plan)) as load:
         for fault in plan:
             load.wait_for_progress("before " + fault.__name__)
             fault(cluster, context.random)

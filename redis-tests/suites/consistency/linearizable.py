@@ -1,28 +1,20 @@
 """Histories of concurrent clients are linearizable, also over kill −9 (model, "Levels": STRONG)."""
 
-import itertools
 import random
-import threading
-import time
 
 from testbed.command_model import on_collections, send
-from testbed.harness import durable, wait_for
-from testbed.linearizability import NEVER, Operation, check, show
-from testbed.resp import Closed
+from testbed.harness import durable
+from testbed.linearizability import NEVER, Operation, check, record, show
+from testbed.load import Load
 
 
-class Client(threading.Thread):
-    """Sends one command after the other, and writes down what came when; after a lost connection it is another client."""
+class Client:
+    """Sends one command after the other, and records its history."""
 
-    numbers = itertools.count()
-
-    def __init__(self, server, seed):
-        super().__init__(daemon=True)
-        self.server = server
+    def __init__(self, number, seed):
+        self.number = number
         self.random = random.Random(seed)
         self.history = []
-        self.stopping = threading.Event()
-        self.failure = None
 
     def command(self):
         value = b"%d" % self.random.randrange(1_000_000)
@@ -51,30 +43,10 @@ class Client(threading.Thread):
                 return operation.reply
         return b"0"
 
-    def run(self):
-        try:
-            while not self.stopping.is_set():
-                self.number = next(self.numbers)
-                try:
-                    with self.server.connect() as client:
-                        while not self.stopping.is_set():
-                            self.one(client)
-                except (Closed, OSError):
-                    self.stopping.wait(0.01)
-        except Exception as failure:  # reported by the test that started the thread
-            self.failure = failure
-
     def one(self, client):
         command = self.command()
-        begin = time.monotonic()
-        try:
-            reply = send(client, command)
-        except (Closed, OSError):
-            self.history.append(Operation(self.number, begin, NEVER, command))
-            raise
-        if reply.is_error:
-            raise AssertionError("%s answered %s" % (command, reply))
-        self.history.append(Operation(self.number, begin, time.monotonic(), command, reply.plain()))
+        reply = record(self.history, self.number, command, lambda: send(client, command))
+        assert not reply.is_error, "%s answered %s" % (command, reply)
 
 
 def operations_of(clients):
@@ -83,25 +55,15 @@ def operations_of(clients):
 
 def history_under_kills(context, server, kills, operations):
     """What some clients saw while the server was killed so often, with so many commands between."""
-    clients = [Client(server, "%s %d" % (context.random.random(), number)) for number in range(6)]
+    clients = [Client(number, "%s %d" % (context.random.random(), number)) for number in range(6)]
+    load = Load()
     for client in clients:
-        client.start()
-    for round_number in range(kills + 1):
-        goal = operations * (round_number + 1)
-        wait_for(
-            lambda: len(operations_of(clients)) >= goal or any(client.failure for client in clients),
-            "%d commands" % goal,
-            60.0,
-        )
-        if round_number < kills:
-            server.kill()
-            server.start()
-    for client in clients:
-        client.stopping.set()
-    for client in clients:
-        client.join()
-        if client.failure:
-            raise client.failure
+        load.client([server], client.one, timeout=30.0)
+    with load:
+        for round_number in range(kills + 1):
+            load.wait_for_growth(lambda: [len(operations_of(clients))], operations, "commands")
+            if round_number < kills:
+                server.crash()
     return operations_of(clients)
 
 

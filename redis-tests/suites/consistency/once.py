@@ -1,9 +1,10 @@
 """CONSISTENCY STRONG ID: a command takes effect at most once, and answers the same when it comes again."""
 
-import threading
+import itertools
 
 from testbed.cluster import APPLIED, CALM, DEADLINE_S, outcome
 from testbed.harness import durable, info, wait_for
+from testbed.load import Load
 from testbed.resp import Closed, show
 
 shared = {}
@@ -322,30 +323,20 @@ def test_it_survives_a_kill(context):
         expect(once(client, "k", 100, "INCR", "n"), b":100\r\n")
 
 
-class Counter(threading.Thread):
+class Counter:
     """Increments a counter of its own, each time until it is answered, at whatever node."""
 
-    def __init__(self, nodes, name, stopping):
-        super().__init__(daemon=True)
-        self.nodes, self.name, self.stopping = nodes, name, stopping
-        self.done = self.repeated = 0
-        self.failure = None
+    def __init__(self, nodes, name):
+        self.nodes, self.name = itertools.cycle(nodes), name
+        self.done = self.attempts = 0
 
-    def run(self):
-        try:
-            attempts = 0
-            while not self.stopping.is_set():
-                reply = None
-                while reply is None:
-                    reply = self.attempt(self.nodes[attempts % len(self.nodes)])
-                    attempts += 1
-                self.done += 1
-                assert reply.value == self.done, "%s instead of %d" % (show(reply), self.done)
-            self.repeated = attempts - self.done
-        except Exception as failure:  # told by the test
-            self.failure = failure
+    def increment(self):
+        reply = wait_for(lambda: self.attempt(next(self.nodes)), "an increment is answered", 60.0, 0)
+        self.done += 1
+        assert reply.value == self.done, "%s instead of %d" % (show(reply), self.done)
 
     def attempt(self, node):
+        self.attempts += 1
         try:
             with node.connect(timeout=5.0) as client:
                 reply = once(client, self.name, self.done + 1, "INCR", "counter:" + self.name)
@@ -357,24 +348,21 @@ class Counter(threading.Thread):
 def test_leaders_are_lost(context):
     """Clients that repeat what they do not know the outcome of count right."""
     cluster = context.cluster()
-    stopping = threading.Event()
-    counters = [Counter(cluster.nodes[n % 3 :] + cluster.nodes[: n % 3], "c%d" % n, stopping) for n in range(6)]
+    load = Load()
+    counters = [Counter(cluster.nodes[n % 3 :] + cluster.nodes[: n % 3], "c%d" % n) for n in range(6)]
     for counter in counters:
-        counter.start()
-    for round in range(4):
-        goal = [counter.done + 20 for counter in counters]
-        wait_for(lambda: all(c.failure or c.done >= g for c, g in zip(counters, goal)), "all go on", 60.0)
-        leader = cluster.wait_for_leader()
-        leader.kill()
-        cluster.wait_for_leader()
-        leader.start()
-    stopping.set()
+        load.repeat(counter.increment)
+    with load:
+        for _ in range(4):
+            load.wait_for_growth(lambda: [counter.done for counter in counters], 20, "increments")
+            leader = cluster.wait_for_leader()
+            leader.kill()
+            cluster.wait_for_leader()
+            leader.start()
     for counter in counters:
-        counter.join()
-        assert counter.failure is None, counter.failure
         assert cluster.insist(cluster.nodes[0], "GET", "counter:" + counter.name).value == b"%d" % counter.done
     context.note("once: %d increments, %d attempts more" % (
-        sum(c.done for c in counters), sum(c.repeated for c in counters)))
+        sum(c.done for c in counters), sum(c.attempts - c.done for c in counters)))
 
 
 def test_an_abort_that_nobody_agreed_on(context):

@@ -6,8 +6,8 @@ import threading
 from compare.cases import Case, parse_step
 from compare.engine import Comparison
 from compare.record import record_case
-from testbed.harness import durable, require_commands, wait_for
-from testbed.load import Load
+from testbed.crash_load import CrashLoad
+from testbed.harness import durable, require_commands
 from suites.clients.malformed import Bystander, refused
 
 
@@ -108,20 +108,16 @@ def test_comparison_notices_what_is_far(context):
 
 def test_load_notices_lost_writes(context):
     server = context.reference_server()  # keeps nothing
-    load = Load(server)
-    load.start()
-    wait_for(lambda: load.acknowledged() > 1000, "1,000 writes")
-    server.kill()
-    load.join()
+    with CrashLoad(server) as load:
+        load.wait_for_more(1000)
+        server.kill()
     server.start()
     expect_failure(load.check, "acknowledged up to")
 
 
 def loaded(context):
-    load = Load(context.reference_server(durable("redis-server", "always")), writers=1)
-    load.start()
-    wait_for(lambda: load.acknowledged() > 1000, "1,000 writes", 60.0)
-    load.join()
+    with CrashLoad(context.reference_server(durable("redis-server", "always")), writers=1) as load:
+        load.wait_for_more(1000)
     load.check()
     return load
 

@@ -2,10 +2,9 @@
 
 import contextlib
 import itertools
-import time
 
 from testbed import linearizability
-from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, wait_until_right
+from testbed.cluster import APPLIED, DEADLINE_S, local, outcome, wait_until_right
 from testbed.elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, MixedLoad
 from testbed.harness import Skip, wait_for
 from testbed.namespaces import Namespaces, NetworkFailed
@@ -42,8 +41,8 @@ class CuttableCluster(ElasticCluster):
 class LoadWithTransactions(MixedLoad):
     """Its STRONG history has transactions on several keys, and it deletes keys at every level."""
 
-    def __init__(self, cluster):
-        super().__init__(cluster)
+    def __init__(self, cluster, seed):
+        super().__init__(cluster, seed)
         self.deleted = []
 
     def _write(self, connection, level):
@@ -57,14 +56,8 @@ class LoadWithTransactions(MixedLoad):
         number = next(self.numbers)
         keys = [b"list:%d:%d" % (number // 60, index) for index in choose.sample(range(4), 3)]
         commands = [choose.choice([("RPUSH", key, b"%d" % number), ("LRANGE", key, 0, -1)]) for key in keys]
-        began, fate = time.monotonic(), UNKNOWN
-        try:
-            reply = connection.pipeline([["MULTI"], *commands, ["CONSISTENCY", "STRONG", "TIMEOUT", 500, "EXEC"]])[-1]
-            fate = outcome(reply)
-        finally:
-            if fate != REFUSED:
-                end = (time.monotonic(), reply.plain()) if fate == APPLIED else (linearizability.NEVER, None)
-                self.history.append(linearizability.Operation(client, began, end[0], ("MULTI", *commands), end[1]))
+        lines = [["MULTI"], *commands, ["CONSISTENCY", "STRONG", "TIMEOUT", 500, "EXEC"]]
+        linearizability.record(self.history, client, ("MULTI", *commands), lambda: connection.pipeline(lines)[-1])
 
     def check(self):
         super().check()
@@ -136,7 +129,7 @@ def travel(context, nodes, shards):
         single = cluster.place(context.server(cluster.directives, start=False), "n1").start()
         fill(single)
         cluster.members["n1"] = single
-        with LoadWithTransactions(cluster) as load:
+        with LoadWithTransactions(cluster, context.seed) as load:
             load.wait_for_more()
             split(single, 0)
             single.kill()

@@ -1,7 +1,7 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
-from testbed.harness import durable, wait_for
-from testbed.load import Load
+from testbed.crash_load import CrashLoad
+from testbed.harness import durable
 from testbed.resp import show
 
 from suites.consistency import concurrency
@@ -96,12 +96,10 @@ def test_kill_under_load(context):
     context.require_capstan()
     server = context.server({**durable(context.program, "everysec"), **SHARDED})
     for threads in ("2", "1", "3"):  # a journal's shards belong to other workers in the next start
-        load = Load(server)
-        load.start()
-        goal = load.acknowledged() + context.random.randrange(500, 4000)
-        wait_for(lambda: load.acknowledged() >= goal or load.failed(), "%d writes are acknowledged" % goal, 60.0, 0.001)
-        server.kill()
-        load.join()
+        with CrashLoad(server) as load:
+            goal = context.random.randrange(500, 4000)
+            load.wait_for_more(goal)
+            server.kill()
         server.directives["io-threads"] = threads
         server.start()
         assert load.check() >= goal

@@ -36,7 +36,7 @@ def restart_with(cluster, load, name, secrets):
 
 def rotate_under_load(tls, context):
     cluster = ElasticCluster(context, {"cluster-relay": "no", **transport(context, tls)}).found([""] * 3, shards=1)
-    with MixedLoad(cluster) as load:
+    with MixedLoad(cluster, context.seed) as load:
         restart_with(cluster, load, "n2", BOTH)  # it accepts one link and makes the other
         cluster.members["n4"] = cluster.joiner("n4", "n1", BOTH).start()
         cluster.settle()

@@ -2,20 +2,19 @@
 
 import signal
 
+from testbed.crash_load import CrashLoad
 from testbed.harness import Skip, durable, wait_for
-from testbed.load import Load
 
 
 def crash_under_load(context, server, rounds, stop=None):
     """Loads the server and kills it, round by round; returns how many writes there are in the end."""
-    load = Load(server)
+    load = CrashLoad(server)
     total = 0
     for _ in range(rounds):
-        load.start()
-        goal = load.acknowledged() + context.random.randrange(500, 6000)
-        wait_for(lambda: load.acknowledged() >= goal or load.failed(), "%d writes are acknowledged" % goal, 60.0, 0.001)
-        (stop or server.kill)()
-        load.join()
+        with load:
+            goal = context.random.randrange(500, 6000)
+            load.wait_for_more(goal)
+            (stop or server.kill)()
         server.start()
         total = load.check()
     return total
@@ -53,11 +52,9 @@ def test_terminate_under_load(context):
 def test_kill_again_during_recovery(context):
     """A start that is killed, at any moment, harms nothing."""
     server = context.server(durable(context.program, "always"))
-    load = Load(server)
-    load.start()
-    wait_for(lambda: load.acknowledged() >= 10000 or load.failed(), "10,000 writes", 60.0, 0.001)
-    server.kill()
-    load.join()
+    with CrashLoad(server) as load:
+        load.wait_for_more(10000)
+        server.kill()
     for attempt in range(6):
         server.spawn()
         try:

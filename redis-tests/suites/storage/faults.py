@@ -8,9 +8,9 @@ import shutil
 import subprocess
 
 from testbed.cluster_load import Book
+from testbed.crash_load import CrashLoad
 from testbed.directories import refused_start
 from testbed.harness import Skip, durable, wait_for
-from testbed.load import Load
 from testbed.resp import Closed, encode
 
 SMALL_SEGMENTS = False  # disk sizes and amounts written here assume the default
@@ -176,12 +176,10 @@ def touch(path):
 def test_failed_fsync_stops_the_node(context):
     """What an fsync did not keep is never acknowledged: the node stops; nothing acknowledged is lost."""
     server, trigger = server_with_fsync(context, "FSYNC_FAILS_WHEN", durable(context.program, "always"))
-    load = Load(server)
-    load.start()
-    wait_for(lambda: load.acknowledged() > 2000 or load.failed(), "2,000 writes", 30.0)
-    touch(trigger)
-    code = server.wait_exit(30.0)
-    load.join()
+    with CrashLoad(server) as load:
+        load.wait_for_more(2000)
+        touch(trigger)
+        code = server.wait_exit(30.0)
     assert code != 0, "a failed fsync is not a clean end"
     assert re.search(r"fsync|fdatasync|sync", server.log()), "the log does not say why:\n" + server.log()[-1500:]
     os.remove(trigger)

@@ -1,12 +1,13 @@
 """Blocking commands in a cluster: it makes no difference at which node a client waits, nor which node leads."""
 
 import collections
+import contextlib
 import itertools
-import threading
 
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, outcome, strong
 from testbed.harness import info, wait_for
-from testbed.resp import Closed, show
+from testbed.load import Load
+from testbed.resp import show
 
 shared = {}
 REPLY_TIMEOUT_S = 10.0
@@ -176,7 +177,7 @@ def test_client_unblock_while_leadership_moves(context):
     assert client.read().raw == b"*-1\r\n"
 
 
-class Queue:
+class Queue(Load):
     """Producers and consumers at all nodes of a cluster, who keep book of what they know.
 
     An element whose push was acknowledged comes out exactly once; but each pop of which nobody knows what became of it
@@ -186,88 +187,61 @@ class Queue:
     KEYS = ("queue", "moved")
 
     def __init__(self, cluster, producers=3, consumers=6):
+        super().__init__()
         self.cluster = cluster
         self.numbers = itertools.count()
         self.pushed = {fate: collections.deque() for fate in (APPLIED, REFUSED, UNKNOWN)}
         self.popped = collections.deque()
         self.lost_pops = collections.deque()
         self.errors = collections.Counter()
-        self.no_more, self.stopping = threading.Event(), threading.Event()
-        self.failure = None
-        self.producers = [self.thread(self.push, self.no_more, n) for n in range(producers)]
-        self.consumers = [self.thread(self.pop, self.stopping, n) for n in range(consumers)]
+        self.producers = Load()
+        for number in range(producers):
+            self.producers.client(cluster.nodes, self.push, first=number, timeout=REPLY_TIMEOUT_S)
+        for number in range(consumers):
+            self.client(cluster.nodes, self.pop, number, first=number, timeout=REPLY_TIMEOUT_S)
 
-    def thread(self, body, end, number):
-        nodes = itertools.cycle(self.cluster.nodes[number % 3 :] + self.cluster.nodes[: number % 3])
-
-        def run():
-            try:
-                for node in nodes:
-                    if end.is_set():
-                        return
-                    try:
-                        with node.connect(timeout=REPLY_TIMEOUT_S) as client:
-                            body(client, end, number)
-                    except (OSError, Closed):
-                        end.wait(0.02)
-            except Exception as failure:  # reported when the threads end
-                self.failure = failure
-
-        return threading.Thread(target=run, daemon=True)
-
-    def push(self, client, end, _):
-        while not end.is_set():
-            element, fate = b"%d" % next(self.numbers), UNKNOWN
-            try:
-                reply = client.call(*strong(1000, "RPUSH", "queue", element))
-                fate = outcome(reply)
-                self.errors["push " + error_word(reply)] += fate != APPLIED
-            finally:
-                self.pushed[fate].append(element)
-            if fate == REFUSED:
-                end.wait(0.01)
+    def push(self, client):
+        element, fate = b"%d" % next(self.numbers), UNKNOWN
+        try:
+            reply = client.call(*strong(1000, "RPUSH", "queue", element))
+            fate = outcome(reply)
+            self.errors["push " + error_word(reply)] += fate != APPLIED
+        finally:
+            self.pushed[fate].append(element)
+        if fate == REFUSED:
+            self.back_off()
 
     # Of some elements that take a detour only the last part of the way counts.
-    def pop(self, client, end, number):
-        while not end.is_set():
-            command = ("BLPOP", "moved", "queue", "0.3")
-            if number % 3 == 0:
-                command = ("BLMOVE", "queue", "moved", "LEFT", "RIGHT", "0.3")
-            fate, reply = UNKNOWN, None
-            try:
-                reply = client.call(*command)
-                fate = outcome(reply)
-                self.errors["pop " + error_word(reply)] += fate != APPLIED
-            finally:
-                if fate == UNKNOWN:
-                    self.lost_pops.append(command)
-            if fate == REFUSED:
-                end.wait(0.01)
-            elif fate == APPLIED and command[0] == "BLPOP" and not reply.is_null:
-                self.popped.append(reply.value[1].value)
+    def pop(self, client, number):
+        command = ("BLPOP", "moved", "queue", "0.3")
+        if number % 3 == 0:
+            command = ("BLMOVE", "queue", "moved", "LEFT", "RIGHT", "0.3")
+        fate, reply = UNKNOWN, None
+        try:
+            reply = client.call(*command)
+            fate = outcome(reply)
+            self.errors["pop " + error_word(reply)] += fate != APPLIED
+        finally:
+            if fate == UNKNOWN:
+                self.lost_pops.append(command)
+        if fate == REFUSED:
+            self.back_off()
+        elif fate == APPLIED and command[0] == "BLPOP" and not reply.is_null:
+            self.popped.append(reply.value[1].value)
 
-    def __enter__(self):
-        for thread in self.producers + self.consumers:
-            thread.start()
-        return self
-
-    def __exit__(self, kind, *_):
-        self.no_more.set()
-        for thread in self.producers:
-            thread.join()
-        if kind is None:
-            wait_for(self.is_empty, "all elements are taken; " + self.summary(), 60.0, 0.1)
-        self.stopping.set()
-        for thread in self.consumers:
-            thread.join()
+    @contextlib.contextmanager
+    def running(self):
+        with self:
+            with self.producers:
+                yield self
+            self.wait_until(self.is_empty, "all elements are taken", 0.1)
 
     def is_empty(self):
         reply = self.cluster.up()[0].ask("EXISTS", *self.KEYS)
-        return self.failure or (reply is not None and reply.value == 0)
+        return reply is not None and reply.value == 0
 
     def wait_for_more(self, count):
-        goal = len(self.popped) + count
-        wait_for(lambda: self.failure or len(self.popped) >= goal, "%d more are taken: %s" % (count, self.summary()), 60)
+        self.wait_for_growth(lambda: [len(self.popped)], count, "elements are taken")
 
     def summary(self):
         pushed = ["%d pushes %s" % (len(elements), fate) for fate, elements in self.pushed.items()]
@@ -280,8 +254,6 @@ class Queue:
         )
 
     def check(self):
-        if self.failure:
-            raise self.failure
         twice = [element for element, count in collections.Counter(self.popped).items() if count > 1]
         assert not twice, "%d came out twice: %s; %s" % (len(twice), twice[:5], self.summary())
         popped = set(self.popped)
@@ -297,7 +269,7 @@ class Queue:
 
 def test_nothing_is_lost_when_leaders_are_transferred(context):
     cluster = empty_cluster(context)
-    with Queue(cluster) as queue:
+    with Queue(cluster).running() as queue:
         queue.wait_for_more(100)
         for node in cluster.nodes * 2:
             transfer(cluster, "queue", node)
@@ -309,7 +281,7 @@ def test_nothing_is_lost_when_leaders_are_transferred(context):
 def test_nothing_is_lost_when_leaders_are_killed(context):
     context.require_capstan()
     cluster = context.cluster()
-    with Queue(cluster) as queue:
+    with Queue(cluster).running() as queue:
         queue.wait_for_more(100)
         for _ in range(4):
             leader = cluster.wait_for_leader()
@@ -324,7 +296,7 @@ def test_nothing_is_lost_when_leaders_are_killed(context):
 def test_nothing_is_lost_when_leaders_are_paused(context):
     context.require_capstan()
     cluster = context.cluster()
-    with Queue(cluster) as queue:
+    with Queue(cluster).running() as queue:
         for _ in range(3):
             queue.wait_for_more(100)
             leader = cluster.wait_for_leader()

@@ -1,10 +1,7 @@
 """A cluster of each release is upgraded one node at a time, under STRONG and LOCAL load."""
 
-import concurrent.futures
-import contextlib
 import functools
 import itertools
-import threading
 
 from testbed.bank import Bank, open_accounts
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
@@ -13,10 +10,10 @@ from testbed.data_files import inspect
 from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
 from testbed.import_tools import with_trailer
+from testbed.load import Load
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
 from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 from testbed.resharding import split
-from testbed.resp import Closed
 
 from suites.recovery.cluster_rebuild import lose_disk, votes
 from suites.types.module_types import module_value
@@ -31,35 +28,26 @@ NEEDS_VERSION_2 = [
 ]
 
 
-class LocalWriters:
+class LocalWriters(Load):
     """One client per node appends unique elements to a shared list at LOCAL, and records each outcome."""
 
+    deadline_s = DEADLINE_S
+
     def __init__(self, nodes):
+        super().__init__()
         self.outcomes = {}
         self.acknowledged = dict.fromkeys(nodes, 0)
-        self.stopping = threading.Event()
-        self.pool = concurrent.futures.ThreadPoolExecutor(len(nodes))
-        self.clients = [self.pool.submit(self.run, node) for node in nodes]
+        for node in nodes:
+            self.client([node], self.append, node, itertools.count(), timeout=DEADLINE_S, pause_s=0.002)
 
-    def close(self):
-        self.stopping.set()
-        self.pool.shutdown()
-        for client in self.clients:
-            client.result()
-
-    def run(self, node):
-        numbers = itertools.count()
-        while not self.stopping.wait(0.01):
-            with contextlib.suppress(OSError, Closed), node.connect() as client:
-                while not self.stopping.wait(0.002):
-                    element = b"%s:%d" % (node.name.encode(), next(numbers))
-                    self.outcomes[element] = UNKNOWN
-                    self.outcomes[element] = outcome(client.call(*local("RPUSH", "appended", element)))
-                    self.acknowledged[node] += self.outcomes[element] == APPLIED
+    def append(self, client, node, numbers):
+        element = b"%s:%d" % (node.name.encode(), next(numbers))
+        self.outcomes[element] = UNKNOWN
+        self.outcomes[element] = outcome(client.call(*local("RPUSH", "appended", element)))
+        self.acknowledged[node] += self.outcomes[element] == APPLIED
 
     def wait_for_more(self, count):
-        for node, before in list(self.acknowledged.items()):
-            wait_for(lambda: self.acknowledged[node] >= before + count, "%s takes LOCAL writes" % node, DEADLINE_S)
+        self.wait_for_growth(self.acknowledged.values, count, "LOCAL writes at every node")
 
     def complaints(self):
         lists = [node.call(*local("LRANGE", "appended", 0, -1)).plain() for node in self.acknowledged]
@@ -125,7 +113,7 @@ def wait_for_version(cluster, version=NEWEST_VERSION):
 def upgrade_under_load(context, release, shards, stop):
     cluster = released_cluster(context, release, shards)
     order = context.random.sample(cluster.nodes, 3)
-    with Book(cluster.nodes, 3) as book, Readers(cluster) as readers, contextlib.closing(LocalWriters(order)) as weak:
+    with Book(cluster.nodes, 3) as book, Readers(cluster) as readers, LocalWriters(order) as weak:
 
         def let_every_node_lead():
             for leader in cluster.nodes:
@@ -190,7 +178,7 @@ def test_after_nodes_have_joined_and_left(context):
     context.program = today
     cluster.join("n5", "n1")
     cluster.settle()
-    with MixedLoad(cluster) as load:
+    with MixedLoad(cluster, context.seed) as load:
         for name in ("n4", "n1", "n3"):
             assert [protocol_version(node) for node in cluster.members.values()] == [2] * 4
             cluster[name].terminate()
