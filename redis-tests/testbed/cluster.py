@@ -10,17 +10,20 @@
 Whatever waits here waits for a condition, with a deadline.
 """
 
+import itertools
 import os
 import signal
 
-from testbed.harness import Server, Skip, wait_for
+from testbed.harness import Server, Skip, free_port, wait_for
 from testbed.namespaces import Namespaces, NetworkFailed
-from testbed.proxies import Proxies
+from testbed.proxies import Loopback, Proxies
 from testbed.resp import Closed, Connection, show
 
 DEADLINE_S = 30.0  # for what takes an election or a recovery, many times what it should
+MOVE_DEADLINE_S = 180.0
 POLL_TIMEOUT_S = 2.0  # of a question to a node that may be in no state to answer
 KEYS_PER_READ = 500
+SECRET = "secret open-sesame"
 
 # What an error says about the command: docs/errors.md.
 NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "STALE")
@@ -30,6 +33,16 @@ APPLIED, REFUSED, UNKNOWN = "applied", "refused", "unknown"
 
 class NotNow(AssertionError):
     """A node answers that it cannot say at the moment."""
+
+
+def decoded(value):
+    if isinstance(value, list):
+        return [decoded(each) for each in value]
+    return value.decode() if isinstance(value, bytes) else value
+
+
+def fields(flat):
+    return dict(zip(decoded(flat[::2]), decoded(flat[1::2])))
 
 
 def error_word(reply):
@@ -69,6 +82,8 @@ def make_network(names, needs=(), kind=None):
     says which to take where the caller does not.
     """
     kind = kind or os.environ.get("REDIS_TESTS_NETWORK")
+    if kind == Loopback.kind:
+        return Loopback(names)
     if kind != Proxies.kind:
         try:
             network = Namespaces(names)
@@ -81,30 +96,47 @@ def make_network(names, needs=(), kind=None):
     return Proxies(names)
 
 
-class Node(Server):
-    """One process of a cluster."""
+def address(host, port, peer_port):
+    return "%s:%d" % (host, port) + (" cluster-port %d" % peer_port if peer_port else "")
 
-    def __init__(self, program, name, network, directives, replicas=1):
-        directives = {"protected-mode": "no", **dict(directives)}  # clients come from another address
+
+def bootstrap_lines(network, me, names, zones=()):
+    """The `cluster` directives with which node `me` starts a new cluster of these nodes."""
+    lines = ["me " + me]
+    for name, zone in itertools.zip_longest(names, zones):
+        where = address(network.host(name), network.port(name), network.peer_port(me, name))
+        lines.append("node %s %s" % (name, where) + (" zone " + zone if zone else ""))
+    return lines
+
+
+def as_arguments(lines):
+    return [word for line in lines for word in ("--cluster", line)]
+
+
+class Node(Server):
+    """One process on a network. `lines` are its `cluster` directives; without any it is a single server."""
+
+    def __init__(self, program, name, network, directives):
         super().__init__(program, directives, wrap=network.wrap(name), start=False)
+        if network.kind != Loopback.kind:
+            self.directives.setdefault("protected-mode", "no")  # clients may come from another address
         self.name = name
         self.network = network
-        self.replicas = replicas
         self.host = network.host(name)
-        self.port = network.port(name)
+        self.peer_port = None
+        self.lines = []
+        self.replicas = None  # the server's default
         self.is_paused = False
 
     def __repr__(self):
         return self.name
 
+    def address(self):
+        return address(self.host, self.port, self.peer_port)
+
     def command_line(self):
-        line = super().command_line() + ["--cluster", "me " + self.name, "--cluster", "replicas %d" % self.replicas]
-        for name in self.network.names:
-            words = ["node", name, "%s:%d" % (self.network.host(name), self.network.port(name))]
-            if peer_port := self.network.peer_port(self.name, name):
-                words += ["cluster-port", str(peer_port)]
-            line += ["--cluster", " ".join(words)]
-        return line
+        replicas = ["replicas %s" % self.replicas] if self.replicas else []
+        return super().command_line() + as_arguments(self.lines + replicas)
 
     def is_up(self):
         return self.is_running() and not self.is_paused
@@ -161,15 +193,22 @@ def local(*command):
 
 class Cluster:
     """Nodes n1, n2, …, with one network. `needs`: of the network, "loss", "delay" or "rate". `replicas`: of each shard; None: on
-    every node one."""
+    every node one, 0: as in `lines`, which are further `cluster` directives. `spare`: namespaces for nodes that join."""
 
-    def __init__(self, program, nodes=3, directives=(), needs=(), network=None, start=True, replicas=None):
-        names = ["n%d" % number for number in range(1, nodes + 1)]
+    def __init__(self, program, nodes=3, directives=(), needs=(), network=None, start=True, replicas=None,
+                 lines=(), zones=(), spare=0):
+        names = ["n%d" % number for number in range(1, nodes + spare + 1)]
+        self.program, self.directives = program, dict(directives)
         self.network = make_network(names, needs, network)
         self.cuts = set()
-        self.nodes = []
+        self.members = {}  # by name
+        self._created = []  # also the nodes that have left, or have never joined
         try:
-            self.nodes = [Node(program, name, self.network, directives, replicas or nodes) for name in names]
+            for name in names[:nodes]:
+                node = self.members[name] = self._create(name)
+                node.port, node.peer_port = self.network.port(name), self.network.peer_port(name, name)
+                node.lines = [*bootstrap_lines(self.network, name, names[:nodes], zones), *lines]
+                node.replicas = nodes if replicas is None else replicas
             if start:
                 self.start()
         except BaseException:
@@ -183,26 +222,38 @@ class Cluster:
         self.close()
 
     def __getitem__(self, name):
-        return next(node for node in self.nodes if node.name == name)
+        return self.members[name]
+
+    @property
+    def nodes(self):
+        return list(self.members.values())
+
+    def _create(self, name):
+        self._created.append(Node(self.program, name, self.network, self.directives))
+        return self._created[-1]
 
     def close(self):
-        for node in self.nodes:
+        for node in self._created:
             node.close()
         self.network.close()
 
     def end_of_log(self):
-        return "\n".join("-- %s --\n%s" % (node, node.end_of_log()) for node in self.nodes)
+        return "\n".join("-- %s --\n%s" % (node, node.end_of_log()) for node in self._created)
 
     # -- processes -----------------------------------------------------------------------------------------------
 
     def start(self):
         """Starts all nodes that do not run, and waits until they have a leader."""
+        self.launch().wait_for_leader()
+        return self
+
+    def launch(self):
+        """Starts all nodes that do not run. Unlike start(), it writes no key."""
         down = [node for node in self.nodes if not node.is_running()]
         for node in down:
             node.spawn()
         for node in down:
             node.wait_ready()
-        self.wait_for_leader()
         return self
 
     def kill_all(self):
@@ -218,6 +269,56 @@ class Cluster:
 
     def others(self, *nodes):
         return [node for node in self.nodes if node not in nodes]
+
+    # -- membership ----------------------------------------------------------------------------------------------
+
+    def joiner(self, name, seed, secret=SECRET):
+        """Returns an unstarted node with new ports. It learns the number of shards from the member `seed`."""
+        node = self._create(name)
+        node.directives.pop("shards", None)
+        node.peer_port = free_port()
+        node.lines = ["me %s cluster-port %d" % (name, node.peer_port), "join " + self[seed].address(), secret]
+        return node
+
+    def join(self, name, seed):
+        self.members[name] = self.joiner(name, seed).start(MOVE_DEADLINE_S)
+        return self[name]
+
+    def retry(self, name, *command):
+        """Repeats a command after any error, unlike insist(), and returns the decoded value."""
+        replies = []
+
+        def errors():
+            replies.append(self[name].call(*command))
+            return [replies[-1].value.decode()] if replies[-1].is_error else []
+
+        wait_until_right(errors, f"{name} accepts {command[:6]}", MOVE_DEADLINE_S)
+        return decoded(replies[-1].plain())
+
+    def left(self, name):
+        """Waits until a node that was told to leave has stopped by itself."""
+        assert self[name].wait_exit(MOVE_DEADLINE_S) == 0, self[name].log()[-2000:]
+        return self.members.pop(name)
+
+    def map(self, name):
+        found = fields(self.retry(name, "CAPSTAN", "MAP"))
+        return {**found, **{part: [fields(each) for each in found[part]] for part in ("nodes", "shards")}}
+
+    def moves(self, name):
+        return [fields(move) for move in self.retry(name, "CAPSTAN", "MOVES")]
+
+    def wait_for_moves(self):
+        """Waits until all nodes agree on the members and nothing moves. Returns the shards of the map."""
+
+        def unfinished():
+            for name in self.members:
+                listed = [fields(node)["name"] for node in self.retry(name, "CAPSTAN", "NODES")]
+                if (moves := self.moves(name)) or listed != sorted(self.members):
+                    return [f"{name} lists {listed}", *map(str, moves)]
+            return [] if len({self.map(name)["epoch"] for name in self.members}) == 1 else ["the epochs differ"]
+
+        wait_until_right(unfinished, "the moves end", MOVE_DEADLINE_S)
+        return list(self.map(next(iter(self.members)))["shards"])
 
     # -- the network ---------------------------------------------------------------------------------------------
 
@@ -287,9 +388,6 @@ class Cluster:
 
     def place_leaders(self):
         """Gives each shard to its preferred leader. Otherwise it would move there by itself, five seconds into a test."""
-        def by_name(pairs):
-            return dict(zip(pairs[::2], pairs[1::2]))
-
         def ask(node, subcommand):
             reply = node.call("CAPSTAN", subcommand)
             if reply.is_error:
@@ -297,11 +395,11 @@ class Cluster:
             return reply.plain()
 
         def misplaced():
-            running = {node.name.encode(): node for node in self.up()}
-            preferred = {row[b"shard"]: row[b"target"][0]
-                         for row in map(by_name, by_name(ask(self.up()[0], "MAP"))[b"shards"])}
-            shards = {row[b"id"] for node in running.values() for row in map(by_name, ask(node, "SHARDS"))
-                      if preferred[row[b"id"]] in running and row[b"leader"] != preferred[row[b"id"]]}
+            running = {node.name: node for node in self.up()}
+            preferred = {row["shard"]: row["target"][0]
+                         for row in map(fields, fields(ask(self.up()[0], "MAP"))["shards"])}
+            shards = {row["id"] for node in running.values() for row in map(fields, ask(node, "SHARDS"))
+                      if preferred[row["id"]] in running and row["leader"] != preferred[row["id"]]}
             for shard in shards:
                 running[preferred[shard]].ask("CAPSTAN", "TRANSFER", shard, preferred[shard])
             return ["shard %d" % shard for shard in shards]

@@ -5,7 +5,7 @@ import random
 import zlib
 
 from testbed.certificates import Authority
-from testbed.cluster import Cluster
+from testbed.cluster import SECRET, Cluster
 from testbed.entry_tree import Tree
 from testbed.harness import SMALL_SEGMENTS, Server, Skip, is_redis
 
@@ -66,6 +66,21 @@ class Context:
         if start:
             cluster.start().place_leaders()
             cluster.wait_for_leader()
+        return cluster
+
+    def elastic_cluster(self, nodes, directives=(), *lines, shards=4, first=None, start=True, **more):
+        """An empty cluster with default timers, which nodes can join. n1 takes over the stopped server `first`."""
+        self.require_capstan()
+        directives = {"shards": shards, **self._with_setup(directives)}
+        more = {"network": "loopback", "replicas": 0, "lines": [SECRET, *lines], **more}
+        cluster = self._keep(Cluster(self.program, nodes, directives, start=False, **more), False)
+        if first:
+            self._resources.remove(first)
+            self._resources.append(first)  # its directory is deleted after n1 has ended
+            node = cluster["n1"]
+            node.directory, node.directives, node.config_file = first.directory, first.directives, first.config_file
+        if start:
+            cluster.launch().wait_for_moves()
         return cluster
 
     def authority(self, name):

@@ -22,13 +22,39 @@ CHUNKS_UNDER_WAY = 64
 RETRANSMISSION_S = 0.2
 
 
-class Proxies:
+class Loopback:
+    """Named nodes that reach each other directly. This network cannot be cut."""
+
+    kind = "loopback"
+
+    def __init__(self, names):
+        self.names = list(names)
+        self._ports = {name: free_port() for name in self.names}
+        self._peer_ports = {name: free_port() for name in self.names}
+
+    def host(self, _name):
+        return HOST
+
+    def port(self, name):
+        return self._ports[name]
+
+    def peer_port(self, _viewer, name):
+        return self._peer_ports[name]
+
+    def wrap(self, _name):
+        return []
+
+    def close(self):
+        pass
+
+
+class Proxies(Loopback):
     """A network of named nodes. `cuts` are pairs (from, to): what the one sends does not reach the other."""
 
     kind = "proxies"
 
     def __init__(self, names):
-        self.names = list(names)
+        super().__init__(names)
         self.cuts = set()
         self.percent = 0
         self.delay_ms = 0
@@ -36,8 +62,6 @@ class Proxies:
         self._random = random.Random()
         self.tap = None  # is called with each piece, in the proxies' thread
         self.rewrite = None  # is called with each piece, and returns the bytes to deliver instead
-        self._ports = {name: free_port() for name in self.names}
-        self._peer_ports = {name: free_port() for name in self.names}
         self._proxy_ports = {}
         self._changed = asyncio.Event()
         self._tasks = set()  # a loop alone does not keep its tasks alive
@@ -53,21 +77,8 @@ class Proxies:
     def _run(self, task):
         return asyncio.run_coroutine_threadsafe(task, self._loop).result(30.0)
 
-    # -- where nodes are -----------------------------------------------------------------------------------------
-
-    def host(self, name):
-        del name
-        return HOST
-
-    def port(self, name):
-        return self._ports[name]
-
     def peer_port(self, viewer, name):
         return self._proxy_ports.get((viewer, name)) or self._peer_ports[name]
-
-    def wrap(self, name):
-        del name
-        return []
 
     # -- what is wrong with the network --------------------------------------------------------------------------
 

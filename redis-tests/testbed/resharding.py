@@ -12,8 +12,7 @@ import itertools
 import random
 from typing import Any, Iterable, Iterator, Optional
 
-from testbed.cluster import NotNow, wait_until_right
-from testbed.elastic_cluster import MOVE_DEADLINE_S, fields
+from testbed.cluster import MOVE_DEADLINE_S, NotNow, fields, wait_until_right
 from testbed.harness import Server, wait_for
 from testbed.load import Load
 from testbed.resp import Closed, to_bytes

@@ -9,7 +9,6 @@ from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attemp
                                   succeed, wait_archived)
 from testbed.cluster import local
 from testbed.data_files import maintain
-from testbed.elastic_cluster import ElasticCluster
 from testbed.harness import wait_for
 from suites.backup.backup import archive, back_up, files, restore
 from suites.storage.damage import damage_values, filled_server
@@ -193,12 +192,12 @@ def test_the_identity_outlives_the_nodes(context):
         back_up(context, single, place)
         back_up(context, single.crash(), place)
         single.kill()
-        cluster = ElasticCluster(context).found([""], first=single)
-        back_up(context, single, place)
+        cluster = context.elastic_cluster(1, first=single)
+        back_up(context, cluster["n1"], place)
         for name in ("n2", "n3"):
             cluster.join(name, "n1")
-        cluster.settle()
-        cluster.insist("n3", *local("SET", "weak", 1))
+        cluster.wait_for_moves()
+        cluster.retry("n3", *local("SET", "weak", 1))
         cluster.members.pop("n1").kill()
         back_up(context, cluster["n2"], place)
         fill(cluster["n2"], "last")

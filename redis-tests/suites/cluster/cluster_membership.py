@@ -2,9 +2,9 @@
 
 import shutil
 
-from testbed.cluster import DEADLINE_S, local
-from testbed.elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, MixedLoad, fields
-from testbed.harness import wait_for
+from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, fields, local
+from testbed.harness import free_port, wait_for
+from testbed.mixed_load import MixedLoad
 from testbed.resp import show
 from suites.cluster.admin_tool import until_ok
 
@@ -13,12 +13,12 @@ PATIENT = {"strong-timeout": "60000"}  # so that a change is never UNCERTAIN
 
 
 def fill(cluster, name):
-    cluster.insist(name, "CONSISTENCY", "STRONG", "W", "ALL", "MSET", *(word for key in KEYS for word in (key, key)))
+    cluster.retry(name, "CONSISTENCY", "STRONG", "W", "ALL", "MSET", *(word for key in KEYS for word in (key, key)))
 
 
 def has_all_keys(cluster):
     for name in cluster.members:
-        assert cluster.insist(name, "MGET", *KEYS) == KEYS
+        assert cluster.retry(name, "MGET", *KEYS) == KEYS
 
 
 def refuses(server, reason, *command):
@@ -47,7 +47,7 @@ def test_from_one_to_three_to_five_to_three_nodes_under_load(context):
     single = context.server({"shards": 4, **PATIENT})
     assert single.call("MSET", *(word for key in KEYS for word in (key, key))).value == b"OK"
     single.kill()
-    cluster = ElasticCluster(context, {"io-threads": "2", **PATIENT}).found([""], first=single)
+    cluster = context.elastic_cluster(1, {"io-threads": "2", **PATIENT}, first=single)
     interrupted = []
 
     def crash_during_moves(*names):
@@ -61,15 +61,15 @@ def test_from_one_to_three_to_five_to_three_nodes_under_load(context):
             cluster.join(new, seed)
             crash_during_moves(*cluster.members)
             if len(cluster.members) % 2:
-                cluster.settle()
+                cluster.wait_for_moves()
         for old in ("n1", "n2", "n3"):
             if old == "n3":
                 cluster.join("n6", "a5")
             load.wait_for_more()
-            cluster.insist("n4", "CAPSTAN", "LEAVE", old)
+            cluster.retry("n4", "CAPSTAN", "LEAVE", old)
             crash_during_moves("n4", "a5")
             gone = cluster.left(old)
-        assert all(sorted(shard["voters"]) == ["a5", "n4", "n6"] for shard in cluster.settle())
+        assert all(sorted(shard["voters"]) == ["a5", "n4", "n6"] for shard in cluster.wait_for_moves())
         load.wait_for_more()
     load.check()
     has_all_keys(cluster)
@@ -89,56 +89,55 @@ def test_a_single_node_that_lost_its_journal_tail_becomes_a_cluster(context):
         single.start()
     single.terminate()
     del single.directives["journal-damage"]
-    cluster = ElasticCluster(context, PATIENT).found([""], first=single)
+    cluster = context.elastic_cluster(1, PATIENT, first=single)
     cluster.join("n2", "n1")
-    cluster.settle()
-    assert cluster.insist("n2", *local("INCR", "counter")) == 4
-    cluster.insist("n2", "SREM", "set", "a")
+    cluster.wait_for_moves()
+    assert cluster.retry("n2", *local("INCR", "counter")) == 4
+    cluster.retry("n2", "SREM", "set", "a")
     until_ok(context, cluster["n1"], "leave", "n1")
     cluster.left("n1")
     cluster["n2"].crash()
-    assert cluster.insist("n2", "GET", "counter") == "4"
-    assert sorted(cluster.insist("n2", "SMEMBERS", "set")) == ["b", "c"]
+    assert cluster.retry("n2", "GET", "counter") == "4"
+    assert sorted(cluster.retry("n2", "SMEMBERS", "set")) == ["b", "c"]
 
 
 def test_move_rebalance_and_the_number_of_replicas(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 4, shards=2)
+    cluster = context.elastic_cluster(4, PATIENT, shards=2)
     fill(cluster, "n1")
-    ring = cluster.settle()[0]["replicas"]
+    ring = cluster.wait_for_moves()[0]["replicas"]
     (spare,) = set(cluster.members) - set(ring)
     refuses(cluster["n1"], "no such shard", "MOVE", 2, ring[0], spare)
     refuses(cluster["n1"], "has no replica", "MOVE", 0, spare, ring[0])
     refuses(cluster["n1"], "already has", "MOVE", 0, ring[0], ring[1])
     refuses(cluster["n1"], "no node n9", "LEAVE", "n9")
     refuses(cluster["n1"], "syntax", "LEAVE", "n2", "NOW")
-    cluster.insist(spare, "CAPSTAN", "MOVE", 0, ring[0], spare)
-    assert cluster.settle()[0]["replicas"] == [spare, *ring[1:]]
+    cluster.retry(spare, "CAPSTAN", "MOVE", 0, ring[0], spare)
+    assert cluster.wait_for_moves()[0]["replicas"] == [spare, *ring[1:]]
     wait_for(lambda: "is deleted here" in cluster[ring[0]].log(), "the old replica is deleted", DEADLINE_S)
     until_ok(context, cluster["n1"], "rebalance")
-    assert cluster.settle()[0]["replicas"] == ring
+    assert cluster.wait_for_moves()[0]["replicas"] == ring
     for count in (1, 4):
-        cluster.insist("n2", "CAPSTAN", "CONFIG", "SET", "replicas", count)
-        assert [len(shard["voters"]) for shard in cluster.settle()] == [count] * 2
+        cluster.retry("n2", "CAPSTAN", "CONFIG", "SET", "replicas", count)
+        assert [len(shard["voters"]) for shard in cluster.wait_for_moves()] == [count] * 2
         has_all_keys(cluster)
-    for server in cluster.members.values():
-        server.kill()
+    cluster.kill_all()
     cluster[spare].start()
-    assert cluster.insist(spare, *local("MGET", *KEYS)) == KEYS  # from its stored map, without a majority
+    assert cluster.retry(spare, *local("MGET", *KEYS)) == KEYS  # from its stored map, without a majority
 
 
 def test_a_dead_node_is_replaced(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 3, "name orders", shards=2)
+    cluster = context.elastic_cluster(3, PATIENT, "name orders", shards=2)
     fill(cluster, "n1")
     fails_to_start(cluster.joiner("n4", "n1", "secret wrong"), "secret")
     fails_to_start(cluster.joiner("n2", "n1"), "already has a node n2")
     kill(cluster, "n3", "n1")
     refuses(cluster["n1"], "FORCE", "LEAVE", "n3")
     refuses(cluster["n1"], "majority", "LEAVE", "n2", "FORCE")
-    cluster.insist("n1", "CAPSTAN", "LEAVE", "n3", "FORCE")
+    cluster.retry("n1", "CAPSTAN", "LEAVE", "n3", "FORCE")
     cluster["n3"].spawn()
     cluster.left("n3")  # it finds out that it was removed
     replacement = cluster.join("n3", "n2")
-    assert [len(shard["voters"]) for shard in cluster.settle()] == [3, 3]
+    assert [len(shard["voters"]) for shard in cluster.wait_for_moves()] == [3, 3]
     for server in (replacement, cluster["n1"]):  # one has `cluster join`, the other an outdated node list
         server.kill()
         shutil.rmtree(server.directory)
@@ -151,9 +150,9 @@ def test_a_dead_node_is_replaced(context):
 
 
 def test_a_member_restarts_at_another_address(context):
-    cluster = ElasticCluster(context, PATIENT).found([""], shards=1)
+    cluster = context.elastic_cluster(1, PATIENT, shards=1)
     before = cluster.join("n2", "n1")
-    cluster.settle()
+    cluster.wait_for_moves()
     before.kill()
     moved = cluster.members["n2"] = cluster.joiner("n2", "n1")
     moved.directory = before.directory
@@ -164,59 +163,58 @@ def test_a_member_restarts_at_another_address(context):
 
 
 def test_a_leaving_node_delivers_its_hints_first(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 3, "replicas 1", shards=8)
-    shards = cluster.settle()
+    cluster = context.elastic_cluster(3, PATIENT, "replicas 1", shards=8)
+    shards = cluster.wait_for_moves()
     (keeper,) = shards[0]["replicas"]
     shard = next(each for each in shards if each["replicas"] != [keeper])
     (home,) = shard["replicas"]
     (leaver,) = set(cluster.members) - {keeper, home}
-    key = next(key for key in KEYS if cluster.insist(home, "CLUSTER", "KEYSLOT", key) // 2048 == shard["shard"])
+    key = next(key for key in KEYS if cluster.retry(home, "CLUSTER", "KEYSLOT", key) // 2048 == shard["shard"])
     for each in shards:
         if each["replicas"] == [leaver]:
-            cluster.insist(keeper, "CAPSTAN", "MOVE", each["shard"], leaver, keeper)
-    cluster.settle()
+            cluster.retry(keeper, "CAPSTAN", "MOVE", each["shard"], leaver, keeper)
+    cluster.wait_for_moves()
     kill(cluster, home, leaver)
-    cluster.insist(leaver, "CONSISTENCY", "EVENTUAL", "SET", key, "hinted")
-    cluster.insist(keeper, "CAPSTAN", "LEAVE", leaver)
-    assert cluster.insist(leaver, "CAPSTAN", "HINTS")
+    cluster.retry(leaver, "CONSISTENCY", "EVENTUAL", "SET", key, "hinted")
+    cluster.retry(keeper, "CAPSTAN", "LEAVE", leaver)
+    assert cluster.retry(leaver, "CAPSTAN", "HINTS")
     assert [node["state"] for node in cluster.map(keeper)["nodes"] if node["name"] == leaver] == ["leaving"]
     cluster[home].start()
     cluster.left(leaver)
-    assert cluster.insist(keeper, "GET", key) == "hinted"
+    assert cluster.retry(keeper, "GET", key) == "hinted"
 
 
 def replace_all_members_while_a_node_holds_a_hint(context):
     """Returns the cluster, with n3 as its only running member, and the name of the stopped node."""
-    cluster = ElasticCluster(context, PATIENT).found([""] * 2, "replicas 1", shards=1)
-    (home,) = cluster.settle()[0]["replicas"]
+    cluster = context.elastic_cluster(2, PATIENT, "replicas 1", shards=1)
+    (home,) = cluster.wait_for_moves()[0]["replicas"]
     (holder,) = set(cluster.members) - {home}
     kill(cluster, home, holder)
-    cluster.insist(holder, "CONSISTENCY", "EVENTUAL", "SET", "key", "hinted")
+    cluster.retry(holder, "CONSISTENCY", "EVENTUAL", "SET", "key", "hinted")
     assert cluster[holder].terminate() == 0
     cluster[home].start()
     cluster.join("n3", home)
-    cluster.insist(home, "CAPSTAN", "MOVE", 0, home, "n3")
-    cluster.insist(home, "CAPSTAN", "LEAVE", home)
+    cluster.retry(home, "CAPSTAN", "MOVE", 0, home, "n3")
+    cluster.retry(home, "CAPSTAN", "LEAVE", home)
     cluster.left(home)
-    assert cluster.insist("n3", "GET", "key") is None
+    assert cluster.retry("n3", "GET", "key") is None
     return cluster, holder
 
 
 def expect_hint_delivered(cluster, holder):
-    wait_for(lambda: cluster.insist("n3", "GET", "key") == "hinted", "the hint is delivered", MOVE_DEADLINE_S)
-    wait_for(lambda: not cluster.insist(holder, "CAPSTAN", "HINTS"), "the hint is deleted", MOVE_DEADLINE_S)
-    cluster.settle()
+    wait_for(lambda: cluster.retry("n3", "GET", "key") == "hinted", "the hint is delivered", MOVE_DEADLINE_S)
+    wait_for(lambda: not cluster.retry(holder, "CAPSTAN", "HINTS"), "the hint is deleted", MOVE_DEADLINE_S)
+    cluster.wait_for_moves()
 
 
 def test_a_node_finds_the_new_members_by_its_join_lines(context):
     """It has a new address as well, so that they cannot find it."""
     cluster, holder = replace_all_members_while_a_node_holds_a_hint(context)
-    lines = cluster[holder].directives["cluster"][::2]
-    moved = context.server(PATIENT, start=False)
-    moved.directory = cluster[holder].directory
-    lines = [line for line in lines if not line.startswith("node " + holder)]
-    lines += ["node %s %s" % (holder, cluster.address(moved)), "join " + cluster.address(cluster["n3"])]
-    cluster.members[holder] = cluster.configure(moved, *lines).start()
+    moved = cluster[holder]
+    moved.port, moved.peer_port = free_port(), free_port()
+    moved.lines = [line for line in moved.lines if not line.startswith("node " + holder)]
+    moved.lines += ["node %s %s" % (holder, moved.address()), "join " + cluster["n3"].address()]
+    moved.start()
     expect_hint_delivered(cluster, holder)
 
 
@@ -227,67 +225,65 @@ def test_the_new_members_find_a_node_that_knows_none_of_them(context):
 
 
 def test_cluster_wide_settings(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 3, shards=1)
+    cluster = context.elastic_cluster(3, PATIENT, shards=1)
     refuses(cluster["n1"], "not a cluster-wide setting", "CONFIG", "SET", "port", 1)
     refuses(cluster["n1"], "consistency", "CONFIG", "SET", "sloppy", "no", "consistency", "sometimes")
     refuses(cluster["n1"], "no number", "CONFIG", "SET", "replicas", 0)
     refuses(cluster["n1"], "no node is in data centre mars", "CONFIG", "SET", "voter-dcs", "mars")
     refuses(context.server(), "single node", "CONFIG", "SET", "sloppy", "no")
     cluster["n3"].kill()
-    cluster.insist("n1", "CAPSTAN", "CONFIG", "SET", "consistency", "local", "eventual-write-quorum", "ALL")
-    cluster.insist("n1", "CONSISTENCY", "STRONG", "FLUSHALL")
+    cluster.retry("n1", "CAPSTAN", "CONFIG", "SET", "consistency", "local", "eventual-write-quorum", "ALL")
+    cluster.retry("n1", "CONSISTENCY", "STRONG", "FLUSHALL")
     cluster["n3"].start()
     cluster.join("n4", "n3")
-    for server in cluster.members.values():
+    for server in cluster.nodes:
         wait_for(lambda: setting(server, "consistency") == "local", "the setting arrives", DEADLINE_S)
-    cluster.insist("n2", "CONFIG", "SET", "consistency", "eventual")
-    cluster.insist("n2", "CAPSTAN", "CONFIG", "SET", "resolve", "score:* max")
-    cluster.insist("n2", "CAPSTAN", "CONFIG", "UNSET", "eventual-write-quorum")
+    cluster.retry("n2", "CONFIG", "SET", "consistency", "eventual")
+    cluster.retry("n2", "CAPSTAN", "CONFIG", "SET", "resolve", "score:* max")
+    cluster.retry("n2", "CAPSTAN", "CONFIG", "UNSET", "eventual-write-quorum")
     assert (setting(cluster["n1"], "consistency"), setting(cluster["n2"], "consistency")) == ("local", "eventual")
-    for server in cluster.members.values():
-        server.kill()
+    cluster.kill_all()
     alone = cluster["n2"].start()
     assert (setting(alone, "consistency"), setting(alone, "eventual-write-quorum")) == ("local", "quorum")
     assert "max" in setting(alone, "resolve")
-    stored = fields(cluster.insist("n2", "CAPSTAN", "CONFIG", "GET", "*"))
+    stored = fields(cluster.retry("n2", "CAPSTAN", "CONFIG", "GET", "*"))
     assert stored == {"consistency": "local", "replicas": "3", "resolve": "score:* max"}
-    cluster.insist("n2", "CONFIG", "SET", "strong-timeout", 100)
+    cluster.retry("n2", "CONFIG", "SET", "strong-timeout", 100)
     refuses(alone, "CLUSTERDOWN", "CONFIG", "SET", "sloppy", "no")
 
 
 def test_two_data_centres(context):
     policy = ("replicas east 2 west 1", "voter-dcs east", "leader-zone east/b")
-    cluster = ElasticCluster(context, PATIENT).found(["east/a", "east/b", "west/a", "west/b"], *policy, shards=3)
-    for shard in cluster.settle():
+    cluster = context.elastic_cluster(4, PATIENT, *policy, shards=3, zones=["east/a", "east/b", "west/a", "west/b"])
+    for shard in cluster.wait_for_moves():
         assert sorted(shard["voters"]) == ["n1", "n2"] and len(shard["replicas"]) == 3, shard
 
     def leaders():
-        return {fields(shard)["leader"] for shard in cluster.insist("n1", "CAPSTAN", "SHARDS")}
+        return {fields(shard)["leader"] for shard in cluster.retry("n1", "CAPSTAN", "SHARDS")}
 
     wait_for(lambda: leaders() == {"n2"}, "the preferred zone leads", MOVE_DEADLINE_S, 0.1)
     fill(cluster, "n4")
     refuses(cluster["n1"], "no voter is in leader-zone", "CONFIG", "SET", "voter-dcs", "west")
-    cluster.insist("n3", "CAPSTAN", "CONFIG", "SET", "replicas", "east 2 west 2",
-                   "voter-dcs", "west", "leader-zone", "")
-    assert all(sorted(shard["voters"]) == ["n3", "n4"] for shard in cluster.settle())
+    cluster.retry("n3", "CAPSTAN", "CONFIG", "SET", "replicas", "east 2 west 2",
+                  "voter-dcs", "west", "leader-zone", "")
+    assert all(sorted(shard["voters"]) == ["n3", "n4"] for shard in cluster.wait_for_moves())
     for name in ("n1", "n2"):
         cluster.members.pop(name).kill()
     has_all_keys(cluster)
-    cluster.insist("n3", "CONSISTENCY", "EVENTUAL", "W", "LOCAL_QUORUM", "SET", "k", "v")
+    cluster.retry("n3", "CONSISTENCY", "EVENTUAL", "W", "LOCAL_QUORUM", "SET", "k", "v")
     assert cluster["n3"].call("CONSISTENCY", "STRONG", "W", 3, "TIMEOUT", 500, "SET", "k", "v").is_error
 
 
 def test_force_new_cluster(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 3, shards=2)
+    cluster = context.elastic_cluster(3, PATIENT, shards=2)
     fill(cluster, "n1")
-    for server in cluster.members.values():
-        server.kill()
+    cluster.kill_all()
     survivor = cluster["n3"]
     survivor.directives["force-new-cluster"] = []
     survivor.start()
     del survivor.directives["force-new-cluster"]
     assert "may be lost" in survivor.log() and "n1 is removed" in survivor.log()
-    cluster.insist("n3", "SET", "after", "1")
+    cluster.retry("n3", "SET", "after", "1")
     for name in ("n1", "n2"):
         cluster[name].spawn()
     fenced = {name: cluster.left(name) for name in ("n1", "n2")}
@@ -295,18 +291,18 @@ def test_force_new_cluster(context):
     for name, server in fenced.items():
         shutil.rmtree(server.directory)
         cluster.members[name] = server.start()
-    assert [len(shard["voters"]) for shard in cluster.settle()] == [3, 3]
+    assert [len(shard["voters"]) for shard in cluster.wait_for_moves()] == [3, 3]
     cluster.members.pop("n3").kill()
     has_all_keys(cluster)
-    assert cluster.insist("n1", "GET", "after") == "1"
+    assert cluster.retry("n1", "GET", "after") == "1"
 
 
 def test_an_old_majority_cannot_return_under_names_that_were_reused(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 3, shards=1)
+    cluster = context.elastic_cluster(3, PATIENT, shards=1)
     fill(cluster, "n1")
     survivor = cluster["n3"]
     survivor.kill()
-    cluster.insist("n1", "SET", KEYS[0], "diverged")
+    cluster.retry("n1", "SET", KEYS[0], "diverged")
     old = [cluster.members.pop(name) for name in ("n1", "n2")]
     for server in old:
         server.kill()
@@ -321,14 +317,14 @@ def test_an_old_majority_cannot_return_under_names_that_were_reused(context):
     fails_to_start(survivor, "the previous start had this flag too")
     del survivor.directives["force-new-cluster"]
     survivor.start()
-    cluster.settle()
+    cluster.wait_for_moves()
     has_all_keys(cluster)
 
 
 def test_force_new_cluster_with_two_survivors(context):
-    cluster = ElasticCluster(context, PATIENT).found([""] * 5, "replicas 2", shards=8)
+    cluster = context.elastic_cluster(5, PATIENT, "replicas 2", shards=8)
     fill(cluster, "n1")
-    kept = [bool({"n1", "n2"} & set(shard["replicas"])) for shard in cluster.settle()]
+    kept = [bool({"n1", "n2"} & set(shard["replicas"])) for shard in cluster.wait_for_moves()]
     assert any(kept) and not all(kept)
     for name in ("n3", "n4", "n5"):
         cluster.members.pop(name).kill()
@@ -338,7 +334,7 @@ def test_force_new_cluster_with_two_survivors(context):
     fails_to_start(survivor, "Name all surviving nodes")
     survivor.directives["force-new-cluster=n1,n2"] = survivor.directives.pop("force-new-cluster")
     assert "all data is lost in shards" in survivor.start().log()
-    assert all(sorted(shard["voters"]) == ["n1", "n2"] for shard in cluster.settle())
-    expected = [key if kept[cluster.insist("n1", "CLUSTER", "KEYSLOT", key) // 2048] else None for key in KEYS]
-    assert cluster.insist("n2", "MGET", *KEYS) == expected
+    assert all(sorted(shard["voters"]) == ["n1", "n2"] for shard in cluster.wait_for_moves())
+    expected = [key if kept[cluster.retry("n1", "CLUSTER", "KEYSLOT", key) // 2048] else None for key in KEYS]
+    assert cluster.retry("n2", "MGET", *KEYS) == expected
     fill(cluster, "n2")

@@ -7,7 +7,7 @@ import threading
 import time
 
 from testbed.cluster import Cluster, Node, make_network
-from testbed.harness import Server, Skip, wait_for
+from testbed.harness import Skip, wait_for
 from testbed.namespaces import Namespaces, NetworkFailed
 from testbed.proxies import Proxies
 
@@ -240,18 +240,12 @@ def check_delay(context, meeting, a, b, c):
     del context, c
 
 
-class Alone(Node):
-    """A server that knows of no cluster, in a node's place."""
-
-    command_line = Server.command_line
-
-
 def alone(context, kind):
     try:
         network = make_network(["n1"], kind=kind)
     except NetworkFailed as reason:
         raise Skip(str(reason)) from None
-    return network, Alone(context.program, "n1", network, {})
+    return network, Node(context.program, "n1", network, {})
 
 
 def test_processes(context):

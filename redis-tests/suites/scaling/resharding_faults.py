@@ -1,12 +1,11 @@
 """Splits and merges while nodes join, leave, crash, lose their disks and are cut off."""
 
-import contextlib
 import itertools
 
 from testbed import linearizability
-from testbed.cluster import APPLIED, DEADLINE_S, local, outcome, wait_until_right
-from testbed.elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, MixedLoad
+from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, local, outcome, wait_until_right
 from testbed.harness import Skip, wait_for
+from testbed.mixed_load import MixedLoad
 from testbed.namespaces import Namespaces, NetworkFailed
 from testbed.released_data import describe, differences, wait_until_equal, write_conflicts
 from testbed.resharding import (
@@ -18,24 +17,6 @@ from suites.recovery.cluster_rebuild import lose_disk
 from suites.scaling.resharding import KEYS, expect_keys, fill, wait_for_folders
 
 DIRECTIVES = {"io-threads": 2, "strong-timeout": 10_000}
-
-
-class CuttableCluster(ElasticCluster):
-    """Each node has a network namespace."""
-
-    def __init__(self, context, network):
-        super().__init__(context, {**DIRECTIVES, "protected-mode": "no"})
-        self.network = network
-
-    def place(self, server, name):
-        server.host, server.wrap = self.network.host(name), self.network.wrap(name)
-        return server
-
-    def joiner(self, name, seed):
-        return self.place(super().joiner(name, seed), name)
-
-    def isolate(self, name):
-        self.network.cut({pair for other in self.members if other != name for pair in ((name, other), (other, name))})
 
 
 class LoadWithTransactions(MixedLoad):
@@ -63,7 +44,7 @@ class LoadWithTransactions(MixedLoad):
         super().check()
         assert self.deleted
         for name in self.cluster.members:
-            wait_for(lambda: self.cluster.insist(name, *local("EXISTS", *self.deleted)) == 0, "no deleted key returns")
+            wait_for(lambda: self.cluster.retry(name, *local("EXISTS", *self.deleted)) == 0, "no deleted key returns")
 
 
 class Journey:
@@ -77,7 +58,7 @@ class Journey:
         self.interrupted = set()
 
     def change(self, *command):
-        first, nodes = self.cluster["n1"], list(self.cluster.members.values())
+        first, nodes = self.cluster["n1"], self.cluster.nodes
         self.load.wait_for_more()
         begin(first, *command)
         running = wait_for_phase(first, next(self.phases))
@@ -87,7 +68,7 @@ class Journey:
         for node in victims:
             node.start()
         self.interrupted.add(running and running["phase"])
-        self.cluster.settle()
+        self.cluster.wait_for_moves()
 
     def split_widest(self):
         slots = slots_by_shard(self.cluster["n1"])
@@ -101,11 +82,11 @@ class Journey:
         """A node that has no replica of the source takes blind writes, so the transfer has to wait for it."""
         slots = slots_by_shard(self.cluster["n1"])
         kept, source = list(slots)[-2:]
-        (replicas,) = [shard["replicas"] for shard in self.cluster.settle() if shard["shard"] == source]
+        (replicas,) = [shard["replicas"] for shard in self.cluster.wait_for_moves() if shard["shard"] == source]
         name = self.random.choice(sorted(self.cluster.members.keys() - set(replicas)))
         other = self.cluster[replicas[0]]
-        self.cluster.isolate(name)
-        self.cluster.insist(replicas[0], "CAPSTAN", "CONFIG", "SET", "sloppy", "yes")  # shard 0 has a leader
+        self.cluster.isolate(self.cluster[name])
+        self.cluster.retry(replicas[0], "CAPSTAN", "CONFIG", "SET", "sloppy", "yes")  # shard 0 has a leader
         for number, key in enumerate(keys_in(slots[source], 20, "blind:%s" % merges)):
             wait_for(lambda: outcome(self.cluster[name].call(*local("TIMEOUT", 200, "INCR", key))) == APPLIED,
                      "%s takes a blind write" % name, DEADLINE_S)
@@ -114,50 +95,50 @@ class Journey:
                 begin(other, *(("MERGE", kept, source) if merges else ("SPLIT", source)))
         self.load.wait_for_more()
         assert transfer(other)["phase"] in PHASES[:2], transfer(other)
-        self.cluster.network.cut(set())
-        self.cluster.settle()
+        self.cluster.heal()
+        self.cluster.wait_for_moves()
 
 
 def travel(context, nodes, shards):
     names = ["n%d" % number for number in range(1, nodes + 1)]
     try:
-        network = Namespaces(names)
+        cluster = context.elastic_cluster(1, DIRECTIVES, shards=1, start=False, network=Namespaces.kind,
+                                          spare=nodes - 1)
     except NetworkFailed as reason:
         raise Skip("needs network namespaces: %s" % reason) from None
-    with contextlib.closing(network):
-        cluster = CuttableCluster(context, network)
-        single = cluster.place(context.server(cluster.directives, start=False), "n1").start()
-        fill(single)
-        cluster.members["n1"] = single
-        with LoadWithTransactions(cluster, context.seed) as load:
-            load.wait_for_more()
-            split(single, 0)
-            single.kill()
-            cluster.found([""], first=single)
-            journey = Journey(context, cluster, load)
-            for name in names[1:]:
-                cluster.join(name, "n1")
-                if context.deep:
-                    journey.split_widest()
-            cluster.settle()
-            journey.change_while_cut_off(merges=False)
-            while len(slots_by_shard(single)) < shards:
-                journey.split_widest()
-            assert len(cluster.settle()) == shards
+    single = cluster["n1"]
+    lines, single.lines = single.lines, []
+    fill(single.start())
+    with LoadWithTransactions(cluster, context.seed) as load:
+        load.wait_for_more()
+        split(single, 0)
+        single.kill()
+        single.lines = lines
+        cluster.launch().wait_for_moves()
+        journey = Journey(context, cluster, load)
+        for name in names[1:]:
+            cluster.join(name, "n1")
             if context.deep:
-                journey.change_while_cut_off(merges=True)
-            for name in names[3:]:
-                cluster.insist("n1", "CAPSTAN", "LEAVE", name)
-                leaving = cluster.members.pop(name)
-                journey.merge_any()
-                assert leaving.wait_exit(MOVE_DEADLINE_S) == 0
-            while len(slots_by_shard(single)) > 1:
-                journey.merge_any()
-            load.wait_for_more()
-        load.check()
-        for node in cluster.members.values():
-            expect_keys(node)
-        wait_for_folders(cluster.members.values(), 0)
+                journey.split_widest()
+        cluster.wait_for_moves()
+        journey.change_while_cut_off(merges=False)
+        while len(slots_by_shard(single)) < shards:
+            journey.split_widest()
+        assert len(cluster.wait_for_moves()) == shards
+        if context.deep:
+            journey.change_while_cut_off(merges=True)
+        for name in names[3:]:
+            cluster.retry("n1", "CAPSTAN", "LEAVE", name)
+            leaving = cluster.members.pop(name)
+            journey.merge_any()
+            assert leaving.wait_exit(MOVE_DEADLINE_S) == 0
+        while len(slots_by_shard(single)) > 1:
+            journey.merge_any()
+        load.wait_for_more()
+    load.check()
+    for node in cluster.nodes:
+        expect_keys(node)
+    wait_for_folders(cluster.nodes, 0)
     context.note("%d transactions, %d writes, %d deletions; crashes in %s" % (
         len(load.history), sum(map(len, load.acknowledged.values())), len(load.deleted), journey.interrupted))
 
@@ -198,10 +179,10 @@ def test_resolve_with_a_context_from_before_a_split_keeps_the_moved_siblings(con
 
 
 def test_a_split_names_the_node_that_it_waits_for(context):
-    cluster = ElasticCluster(context, DIRECTIVES).found([""] * 3, shards=1)
+    cluster = context.elastic_cluster(3, DIRECTIVES, shards=1)
     name, down = list(cluster.members)[:2]
     cluster[down].kill()
-    cluster.insist(name, "CAPSTAN", "SPLIT", 0)
+    cluster.retry(name, "CAPSTAN", "SPLIT", 0)
     wait_for(lambda: transfer(cluster[name])["waiting-for"] == [down], "MOVES names the node", DEADLINE_S)
 
 
@@ -212,54 +193,53 @@ def expect_own_replicas(cluster):
 
 
 def test_nodes_that_were_down_replaced_or_new_get_the_shards(context):
-    cluster = ElasticCluster(context, DIRECTIVES).found([""] * 3, shards=2)
+    cluster = context.elastic_cluster(3, DIRECTIVES, shards=2)
     first = cluster["n1"]
     fill(first)
     cluster["n3"].kill()
-    cluster.insist("n1", "CAPSTAN", "CONFIG", "SET", "sloppy", "yes")  # shard 0 has a leader
+    cluster.retry("n1", "CAPSTAN", "CONFIG", "SET", "sloppy", "yes")  # shard 0 has a leader
     begin(first, "MERGE", 0, 1)
     wait_for(lambda: transfer(first)["waiting-for"] == ["n3"], "the merge waits for n3", DEADLINE_S)
     expect_keys(first)
     cluster["n3"].start()
-    cluster.settle()
+    cluster.wait_for_moves()
 
     begin(first, "SPLIT", 0)
     wait_for_phase(first, "copying")
     lose_disk(cluster["n2"])
     cluster["n2"].start()
-    cluster.settle()
+    cluster.wait_for_moves()
     split(first, 2)
     lose_disk(cluster["n3"])
     cluster["n3"].start()
-    cluster.settle()
+    cluster.wait_for_moves()
     expect_own_replicas(cluster)
 
     begin(first, "SPLIT", 0)
     cluster.join("n4", "n2")
-    cluster.settle()
+    cluster.wait_for_moves()
     assert slots_by_shard(cluster["n4"]) == slots_by_shard(first) and len(slots_by_shard(first)) == 4
     expect_own_replicas(cluster)
     expect_keys(cluster["n4"])
 
 
 def force_new_cluster(cluster, survivor):
-    for server in cluster.members.values():
-        server.kill()
+    cluster.kill_all()
     cluster.members = {survivor: cluster[survivor]}
     node = cluster[survivor]
     node.directives["force-new-cluster"] = []
     node.start()
     del node.directives["force-new-cluster"]
-    cluster.settle()
+    cluster.wait_for_moves()
     return node
 
 
 def test_force_new_cluster_after_a_split_and_a_merge(context):
     context.require_deep()
-    cluster = ElasticCluster(context, DIRECTIVES).found([""] * 3, shards=2)
+    cluster = context.elastic_cluster(3, DIRECTIVES, shards=2)
     fill(cluster["n1"])
     split(cluster["n1"], 1)
-    merge(cluster["n1"], 0, 1, cluster.members.values())
+    merge(cluster["n1"], 0, 1, cluster.nodes)
     expect_own_replicas(cluster)
     expected = slots_by_shard(cluster["n1"])
     survivor = force_new_cluster(cluster, "n3")
@@ -267,14 +247,14 @@ def test_force_new_cluster_after_a_split_and_a_merge(context):
     expect_keys(survivor)
     split(survivor, 2)
     cluster.join("n4", "n3")
-    cluster.settle()
+    cluster.wait_for_moves()
     expect_own_replicas(cluster)
 
 
 def test_force_new_cluster_in_each_phase(context):
     context.require_deep()
     for phase, command in itertools.product(PHASES, (("SPLIT", 1), ("MERGE", 0, 1))):
-        cluster = ElasticCluster(context, DIRECTIVES).found([""] * 3, shards=2)
+        cluster = context.elastic_cluster(3, DIRECTIVES, shards=2)
         name = context.random.choice(list(cluster.members))
         fill(cluster[name])
         expect_own_replicas(cluster)
@@ -289,14 +269,13 @@ def test_force_new_cluster_in_each_phase(context):
 def test_a_dead_node_is_removed_during_a_transfer(context):
     context.require_deep()
     for phase, command in itertools.product(PHASES, (("SPLIT", 1), ("MERGE", 0, 1))):
-        cluster = ElasticCluster(context, DIRECTIVES).found([""] * 4, shards=2)
+        cluster = context.elastic_cluster(4, DIRECTIVES, shards=2)
         name, dead = context.random.sample(list(cluster.members), 2)
         fill(cluster[name])
         begin(cluster[name], *command)
         wait_for_phase(cluster[name], phase)
         cluster.members.pop(dead).kill()
-        cluster.insist(name, "CAPSTAN", "LEAVE", dead, "FORCE")
-        cluster.settle()
+        cluster.retry(name, "CAPSTAN", "LEAVE", dead, "FORCE")
+        cluster.wait_for_moves()
         expect_own_replicas(cluster)
-        for node in cluster.members.values():
-            node.kill()
+        cluster.kill_all()

@@ -6,9 +6,8 @@ import re
 import subprocess
 import threading
 
-from testbed.cluster import CALM, DEADLINE_S
+from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, fields
 from testbed.data_files import incompressible, inspect
-from testbed.elastic_cluster import MOVE_DEADLINE_S, ElasticCluster, fields
 from testbed.harness import info, wait_for
 from testbed.http_client import http_server
 from testbed.resharding import (MIDDLE, SLOTS, begin, held_in_copying, keys_in, merge, slots_by_shard, split, transfer,
@@ -269,29 +268,29 @@ def test_reshard_a_single_node(context):
 
 def test_a_cluster(context):
     """With replicas on three of five nodes."""
-    cluster = ElasticCluster(context, {**CALM, "io-threads": 2}).found([""] * 5, shards=1)
-    (placed,) = cluster.settle()
+    cluster = context.elastic_cluster(5, {**CALM, "io-threads": 2}, shards=1)
+    (placed,) = cluster.wait_for_moves()
     holder = cluster[placed["replicas"][0]]
     other = next(server for name, server in cluster.members.items() if name not in placed["replicas"])
-    cluster.insist("n1", "SET", "key:0", VALUE)
+    cluster.retry("n1", "SET", "key:0", VALUE)
     fill(holder, 3000)
     assert wait_for_keys(other, 3000)[0]["bytes"] > 3_000_000
     wait_for_load(holder, ("CONSISTENCY", "LOCAL", "GET", "k"), lambda rows: rows[0]["commands-per-second"] > 0, other)
 
-    cluster.insist("n2", "CAPSTAN", "CONFIG", "SET", "shard-split-size", "3mb")
+    cluster.retry("n2", "CAPSTAN", "CONFIG", "SET", "shard-split-size", "3mb")
     wait_for(lambda: len(shards(other)) == 2, "the shard is split", MOVE_DEADLINE_S)
-    cluster.insist("n2", "CAPSTAN", "CONFIG", "SET", "shard-split-size", "0")
+    cluster.retry("n2", "CAPSTAN", "CONFIG", "SET", "shard-split-size", "0")
 
     done = report(context, other, "reshard", "--shards", "5")
     for names in ([row["leader"]] for row in done["shards"]), (row["replicas"] for row in done["shards"]):
         shares = collections.Counter(name for each in names for name in each)
         assert len(shares) == 5 and len(set(shares.values())) == 1, done
-    starts = [entry[0] for entry in cluster.insist("n1", "CLUSTER", "SLOTS")]
+    starts = [entry[0] for entry in cluster.retry("n1", "CLUSTER", "SLOTS")]
     assert starts == [slots[0] for slots in slots_by_shard(other).values()]
-    merge(other, 0, list(slots_by_shard(other))[1], cluster.members.values())
-    assert sorted(collections.Counter(name for shard in cluster.settle() if shard["slots"]
+    merge(other, 0, list(slots_by_shard(other))[1], cluster.nodes)
+    assert sorted(collections.Counter(name for shard in cluster.wait_for_moves() if shard["slots"]
                                       for name in shard["replicas"]).values()) == [2, 2, 2, 3, 3]
-    for server in cluster.members.values():
+    for server in cluster.nodes:
         assert len(wait_for_keys(server, 3000)) == 4
     assert len(wait_for(lambda: (repaired := report(context, other, "repair"))["ok"] and repaired["shards"],
                         "the repair is complete", DEADLINE_S)) == 4

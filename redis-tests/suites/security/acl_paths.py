@@ -10,8 +10,7 @@ from compare.recording import recorded_commands
 from compare.versions import IN_OTHER_CATEGORIES, in_older_words, is_newer
 from testbed.acl_users import basic, login, ok
 from testbed.backup_tools import address, attempt
-from testbed.cluster import CALM
-from testbed.elastic_cluster import ElasticCluster, fields
+from testbed.cluster import CALM, fields
 from testbed.harness import command_names, wait_for
 from testbed.http_client import http_server, openapi
 from testbed.resp import encode
@@ -57,15 +56,15 @@ def command_table(server):
 
 
 def setup(context):
-    cluster = ElasticCluster(context, {**CALM, "io-threads": 2}).found(["", ""], "replicas 1", shards=1)
+    cluster = context.elastic_cluster(2, {**CALM, "io-threads": 2}, "replicas 1", shards=1)
     for name in cluster.members:
-        cluster.insist(name, "FUNCTION", "LOAD", "REPLACE", LIBRARY)
+        cluster.retry(name, "FUNCTION", "LOAD", "REPLACE", LIBRARY)
     shared.update(cluster=cluster, commands=command_table(cluster["n1"]))
     assert len(shared["commands"]) > 340
 
 
 def set_rules(name, rules):
-    shared["cluster"].insist(name, "ACL", "SETUSER", "walker", "reset", "on", ">secret", *rules.split())
+    shared["cluster"].retry(name, "ACL", "SETUSER", "walker", "reset", "on", ">secret", *rules.split())
 
 
 def expect(client, lines, beginning):

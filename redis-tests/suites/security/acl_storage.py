@@ -13,7 +13,6 @@ import redis
 
 from testbed.acl_users import accepts, login, ok
 from testbed.cluster import DEADLINE_S
-from testbed.elastic_cluster import ElasticCluster
 from testbed.harness import ServerFailed, free_port, wait_for
 from testbed.resp import Closed, Connection
 
@@ -164,13 +163,14 @@ def test_a_growing_cluster_shares_its_users(context):
     first, _ = with_file(context, "")
     ok(first.start(), "ACL SETUSER early on >secret +blpop ~*")
     first.terminate()
-    cluster = ElasticCluster(context, {"io-threads": 2}).found([""], "replicas 1", shards=1, first=first)
+    cluster = context.elastic_cluster(1, {"io-threads": 2}, "replicas 1", shards=1, first=first)
+    first = cluster["n1"]
     for name in ("n2", "n3"):
         assert accepts(cluster.join(name, "n1"), "early")
-    cluster.settle()
-    servers = cluster.members.values()
+    cluster.wait_for_moves()
+    servers = cluster.nodes
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        list(pool.map(lambda name: cluster.insist(name, "ACL", "SETUSER", name, "on", ">secret"), cluster.members))
+        list(pool.map(lambda name: cluster.retry(name, "ACL", "SETUSER", name, "on", ">secret"), cluster.members))
     for name in cluster.members:
         wait_for_user(servers, name)
     for line in ("CAPSTAN CONFIG GET *", "CAPSTAN MAP", "CONFIG GET *", "INFO everything"):
@@ -179,7 +179,7 @@ def test_a_growing_cluster_shares_its_users(context):
     with login(cluster["n3"], "early") as blocked:
         blocked.send("BLPOP", "list", 0)
         ok(first, "CONFIG REWRITE")
-        cluster.insist("n2", "ACL", "DELUSER", "early")
+        cluster.retry("n2", "ACL", "DELUSER", "early")
         assert blocked.is_closed(DEADLINE_S)
     wait_for_user(servers, "early", False)
     for server in servers:
@@ -190,8 +190,8 @@ def test_a_growing_cluster_shares_its_users(context):
 
 
 def test_isolated_and_emptied_nodes_stay_closed(context):
-    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
-    n1, n2, n3 = servers = cluster.members.values()
+    cluster = context.elastic_cluster(3, shards=1)
+    n1, n2, n3 = servers = cluster.nodes
     path = pathlib.Path(n1.root, "users.acl")
     path.touch()
     n1.directives["aclfile"] = path
@@ -222,8 +222,8 @@ def test_isolated_and_emptied_nodes_stay_closed(context):
 
 
 def test_a_deleted_user_cannot_return_through_a_node_that_was_down(context):
-    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
-    n1, n2, n3 = servers = cluster.members.values()
+    cluster = context.elastic_cluster(3, shards=1)
+    n1, n2, n3 = servers = cluster.nodes
     create = ["ACL", "SETUSER", "gone", "on", ">secret", "+@all"]
     wait_for(lambda: not n1.call(*create).is_error, "the user is stored", DEADLINE_S)
     wait_for_user(servers, "gone")

@@ -3,9 +3,9 @@
 import functools
 import pathlib
 
-from testbed.cluster import DEADLINE_S
-from testbed.elastic_cluster import SECRET, ElasticCluster, MixedLoad
+from testbed.cluster import DEADLINE_S, SECRET
 from testbed.harness import wait_for
+from testbed.mixed_load import MixedLoad
 from testbed.released_server import SECOND, needs_release, released_server
 from suites.cluster.cluster_gossip import wait_until_linked
 from suites.cluster.cluster_relay import cut_link, wait_for_relay
@@ -29,17 +29,17 @@ def restart_with(cluster, load, name, secrets):
     node = cluster[name]
     assert node.terminate() == 0
     load.wait_for_more()
-    node.directives["cluster"] = [secrets if line.startswith("secret") else line for line in node.directives["cluster"]]
+    node.lines = [secrets if line.startswith("secret") else line for line in node.lines]
     node.start()
-    cluster.insist(name, "CONSISTENCY", "STRONG", "W", "ALL", "SET", "restarted", name)
+    cluster.retry(name, "CONSISTENCY", "STRONG", "W", "ALL", "SET", "restarted", name)
 
 
 def rotate_under_load(tls, context):
-    cluster = ElasticCluster(context, {"cluster-relay": "no", **transport(context, tls)}).found([""] * 3, shards=1)
+    cluster = context.elastic_cluster(3, {"cluster-relay": "no", **transport(context, tls)}, shards=1)
     with MixedLoad(cluster, context.seed) as load:
         restart_with(cluster, load, "n2", BOTH)  # it accepts one link and makes the other
         cluster.members["n4"] = cluster.joiner("n4", "n1", BOTH).start()
-        cluster.settle()
+        cluster.wait_for_moves()
         for name in ("n1", "n3"):
             restart_with(cluster, load, name, BOTH)
         for name in ("n2", "n4", "n1", "n3"):
@@ -53,7 +53,7 @@ def rotate_under_load(tls, context):
         outsider.spawn()
         assert outsider.wait_exit() == 1 and "check the cluster secret" in outsider.log()
     stale = cluster["n1"]
-    stale.directives["cluster"] = [SECRET if line == NEW else line for line in stale.directives["cluster"]]
+    stale.lines = [SECRET if line == NEW else line for line in stale.lines]
     stale.restart()
     wait_for(lambda: "n1, but does not know the cluster's secret" in cluster["n2"].log(), "n1 is refused", DEADLINE_S)
 

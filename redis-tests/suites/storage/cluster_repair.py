@@ -6,9 +6,8 @@ import contextlib
 import itertools
 import threading
 
-from testbed.cluster import APPLIED, CALM, DEADLINE_S, error_word, local, outcome
+from testbed.cluster import APPLIED, CALM, DEADLINE_S, error_word, fields, local, outcome
 from testbed.cluster_load import Book, fill
-from testbed.elastic_cluster import ElasticCluster, fields
 from testbed.harness import wait_for
 from testbed.resp import show
 from suites.recovery.cluster_rebuild import info
@@ -144,17 +143,17 @@ def test_the_majority_wins_in_each_bucket(context):
 
 def test_a_replica_that_does_not_vote_is_repaired_and_decides_between_two_voters(context):
     policy = ("replicas east 2 west 1", "voter-dcs east")
-    cluster = ElasticCluster(context, DIRECTIVES).found(["east/a", "east/b", "west/a"], *policy, shards=1)
-    assert sorted(cluster.settle()[0]["voters"]) == ["n1", "n2"]
-    cluster.insist("n1", "CONSISTENCY", "STRONG", "W", "ALL", "SET", "k", "v")
+    cluster = context.elastic_cluster(3, DIRECTIVES, *policy, shards=1, zones=["east/a", "east/b", "west/a"])
+    assert sorted(cluster.wait_for_moves()[0]["voters"]) == ["n1", "n2"]
+    cluster.retry("n1", "CONSISTENCY", "STRONG", "W", "ALL", "SET", "k", "v")
     for name in ("n3", "n1", "n2"):
-        wait_for(lambda: fields(cluster.insist("n1", "CAPSTAN", "REPAIR"))["compared-replicas"] == 3,
+        wait_for(lambda: fields(cluster.retry("n1", "CAPSTAN", "REPAIR"))["compared-replicas"] == 3,
                  "all replicas are compared", DEADLINE_S)
         diverge(cluster[name], "k")
-        report = fields(cluster.insist("n3", "CAPSTAN", "REPAIR"))
+        report = fields(cluster.retry("n3", "CAPSTAN", "REPAIR"))
         assert (report["compared-replicas"], report["unresolved-buckets"]) == (3, 0), report
         assert info(cluster[name], "anti_entropy_repaired_keys") == 1
-        assert [cluster.insist(each, *local("GET", "k")) for each in cluster.members] == ["v"] * 3
+        assert [cluster.retry(each, *local("GET", "k")) for each in cluster.members] == ["v"] * 3
 
 
 def check_background_repair_under_load(context, nodes):

@@ -7,7 +7,6 @@ import shutil
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.data_files import (PAGE_BYTES, data_file, flip, incompressible, inspect, lmdb_field, lose_write, maintain,
                                 overwrite)
-from testbed.elastic_cluster import ElasticCluster
 from testbed.harness import ServerFailed, wait_for
 from testbed.released_data import SCENARIOS, directives
 from suites.consistency.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
@@ -412,20 +411,20 @@ def test_no_decision_overrules_a_replica_that_is_down(context):
 
 
 def test_a_loss_can_be_accepted_once_the_missing_node_is_removed(context):
-    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
-    cluster.insist("n1", "SET", "key", "only-copy")
-    for node in cluster.members.values():
+    cluster = context.elastic_cluster(3, shards=1)
+    cluster.retry("n1", "SET", "key", "only-copy")
+    for node in cluster.nodes:
         eventually(node, "CONSISTENCY LOCAL GET key", b"only-copy")
         wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
-    for node in cluster.members.values():
+    for node in cluster.nodes:
         node.terminate()
         flip(data_file(node), b"only-copy")
     staying = [cluster["n1"].start(), cluster["n2"].start()]
     for node in staying:
         wait_for(lambda: lmdb_field(node, "lost_ranges") == 1, "the damage is found", DEADLINE_S)
     wait_until_answers(staying[0], "ACCEPT-LOSS", "CAPSTAN LEAVE n3 FORCE")
-    cluster.insist("n1", "CAPSTAN", "LEAVE", "n3", "FORCE")
-    assert cluster.insist("n1", "CAPSTAN", "SCRUB", "ACCEPT-LOSS") == ["shards", 1, "accepted-ranges", 1]
+    cluster.retry("n1", "CAPSTAN", "LEAVE", "n3", "FORCE")
+    assert cluster.retry("n1", "CAPSTAN", "SCRUB", "ACCEPT-LOSS") == ["shards", 1, "accepted-ranges", 1]
     decide(staying[1], "ACCEPT-LOSS")
     wait_until_reads(staying, ["key"], [None])
 
@@ -448,14 +447,14 @@ def test_accepting_a_loss_brings_no_deleted_key_back(context):
 
 
 def test_a_move_keeps_the_replica_that_has_the_only_copy(context):
-    cluster = ElasticCluster(context).found(["", "", ""], shards=1)
-    cluster.insist("n1", "SET", "key", "only-copy")
-    for node in cluster.members.values():
+    cluster = context.elastic_cluster(3, shards=1)
+    cluster.retry("n1", "SET", "key", "only-copy")
+    for node in cluster.nodes:
         eventually(node, "CONSISTENCY LOCAL GET key", b"only-copy")
         wait_for(lambda: os.path.exists(node.directory + "/shards/protocol"), "the version is agreed", DEADLINE_S)
     leaving, staying = cluster["n3"], [cluster["n1"], cluster["n2"]]
     leaving.terminate()
-    cluster.insist("n1", "SET", "missed", 1)
+    cluster.retry("n1", "SET", "missed", 1)
     for node in staying:
         eventually(node, "CONSISTENCY LOCAL GET missed", b"1")
     for node in staying:
@@ -466,7 +465,7 @@ def test_a_move_keeps_the_replica_that_has_the_only_copy(context):
     # Their pauses between repairs are by then longer than a move.
     wait_for(lambda: all(node.log().count("repairing 1 buckets") >= 3 for node in staying), "both retry", DEADLINE_S)
     leaving.start()
-    cluster.insist("n1", "CAPSTAN", "LEAVE", "n3")
+    cluster.retry("n1", "CAPSTAN", "LEAVE", "n3")
     cluster.left("n3")
     wait_until_reads(staying, ["key"], [b"only-copy"])
 

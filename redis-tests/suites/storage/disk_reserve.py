@@ -9,7 +9,6 @@ import tempfile
 from testbed.backup_tools import address, attempt, output, succeed
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.data_files import incompressible
-from testbed.elastic_cluster import ElasticCluster
 from testbed.harness import wait_for
 from testbed.resharding import begin, held_in_copying, slots_by_shard, wait_for_phase, wait_for_transfer
 from suites.consistency.cluster_restarts import shard_field
@@ -131,18 +130,20 @@ def fill_and_flush_cluster(context, *small):
 
 
 def test_a_replica_outside_voter_dcs_receives_the_deletions_that_free_it(context):
-    cluster = ElasticCluster(context, {**CALM, "io-threads": 1})
-    remote = context.server({**cluster.directives, "shards": 1, "disk-reserve": "1mb"}, start=False)
+    cluster = context.elastic_cluster(2, {**CALM, "io-threads": 1}, "replicas east 1 west 1", "voter-dcs east",
+                                      zones=["west/a", "east/a"], shards=1, start=False)
+    remote = cluster["n1"]
+    remote.directives["disk-reserve"] = "1mb"
     with small_disks(remote):
-        cluster.found(["west/a", "east/a"], "replicas east 1 west 1", "voter-dcs east", shards=1, first=remote)
+        cluster.launch().wait_for_moves()
         for key in range(5000):
-            cluster.insist("n2", "CONSISTENCY", "STRONG", "W", "ALL", "SET", key, VALUE)
+            cluster.retry("n2", "CONSISTENCY", "STRONG", "W", "ALL", "SET", key, VALUE)
             flushed = key % 20 == 0 and not remote.call("SAVE").is_error
             if flushed and shutil.disk_usage(remote.directory).free < 6 << 20:
                 break
         remote.call("CONFIG", "SET", "disk-reserve", "64mb")
         expect_problem(context, remote, "disk-full", "except to delete")
-        cluster.insist("n2", "FLUSHALL")
+        cluster.retry("n2", "FLUSHALL")
         wait_for(lambda: remote.call(*local("DBSIZE")).value == 0, "the deletion arrives", DEADLINE_S)
         expect_end(remote, "disk-full")
 

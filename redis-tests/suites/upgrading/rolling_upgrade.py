@@ -7,10 +7,10 @@ from testbed.bank import Bank, open_accounts
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
 from testbed.cluster_load import Book, Readers
 from testbed.data_files import inspect
-from testbed.elastic_cluster import ElasticCluster, MixedLoad
 from testbed.harness import info, wait_for
 from testbed.import_tools import with_trailer
 from testbed.load import Load
+from testbed.mixed_load import MixedLoad
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
 from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 from testbed.resharding import split
@@ -170,24 +170,24 @@ def mixed_versions_exchange_every_type(release, context):
 def test_after_nodes_have_joined_and_left(context):
     """The configuration files then name too few nodes, or too many. The members of the map decide the version."""
     today, context.program = context.program, released_server(SECOND)
-    cluster = ElasticCluster(context, {"strong-timeout": "60000"}).found([""] * 3, shards=2)
+    cluster = context.elastic_cluster(3, {"strong-timeout": "60000"}, shards=2)
     cluster.join("n4", "n1")
-    cluster.insist("n1", "CAPSTAN", "LEAVE", "n2")
+    cluster.retry("n1", "CAPSTAN", "LEAVE", "n2")
     cluster.left("n2")
-    cluster.settle()
-    context.program = today
+    cluster.wait_for_moves()
+    cluster.program = today
     cluster.join("n5", "n1")
-    cluster.settle()
+    cluster.wait_for_moves()
     with MixedLoad(cluster, context.seed) as load:
         for name in ("n4", "n1", "n3"):
-            assert [protocol_version(node) for node in cluster.members.values()] == [2] * 4
+            assert [protocol_version(node) for node in cluster.nodes] == [2] * 4
             cluster[name].terminate()
             cluster[name].program = today
             cluster[name].start()
-            cluster.insist(name, "CONSISTENCY", "STRONG", "W", "ALL", "SET", "upgraded", name)
+            cluster.retry(name, "CONSISTENCY", "STRONG", "W", "ALL", "SET", "upgraded", name)
             load.wait_for_more()
     load.check()
-    for node in cluster.members.values():
+    for node in cluster.nodes:
         wait_for(lambda: protocol_version(node) == NEWEST_VERSION, "the version rises", DEADLINE_S)
 
 
