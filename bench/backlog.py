@@ -20,6 +20,7 @@ import time
 
 import servers  # first: it adds redis-tests to the module path
 from testbed.cluster import Cluster, Node, local
+from testbed.harness import wait_for
 from comparison import CLIENTS, VALUE_BYTES, positive_integer
 
 MEMORY_TARGET_MB, PAUSE_TARGET_MS = 100, 500
@@ -63,10 +64,10 @@ def heal(cluster: Cluster, isolated: Node) -> tuple[float, float, int]:
             began = time.monotonic()
             cluster.heal()
             for node in cluster.nodes:
-                servers.wait_until(lambda: node.call(*local("EXISTS", "end-of-backlog")).value == 1, DEADLINE_S,
-                                   f"{node} has the backlog")
+                wait_for(lambda: node.call(*local("EXISTS", "end-of-backlog")).value == 1,
+                         f"{node} has the backlog", DEADLINE_S)
             spread_s = time.monotonic() - began
-            servers.wait_until(lambda: isolated.role() == "master", DEADLINE_S, f"{isolated} leads again")
+            wait_for(lambda: isolated.role() == "master", f"{isolated} leads again", DEADLINE_S)
             time.sleep(AFTERMATH_S)
         finally:
             stop.set()

@@ -13,6 +13,7 @@ import time
 
 import redis_benchmark
 import servers
+from testbed.harness import wait_for
 
 ADMIN = pathlib.Path(servers.CAPSTAN).with_name("capstan-admin")
 
@@ -22,7 +23,7 @@ def timed_row(name: str, *arguments: object) -> str:
     tool = servers.Process(name, [ADMIN, *arguments])
     _, status, usage = os.wait4(tool.pid, 0)
     if status != 0:
-        sys.exit((tool.directory / "server.log").read_text())
+        sys.exit(tool.log())
     return f"| {name} | {time.monotonic() - start:.1f} | {usage.ru_maxrss / 1024:.0f} |"
 
 
@@ -32,9 +33,9 @@ def throughput_row(server: servers.Server, backup: list[object], test: str, pipe
     for _ in range(3):
         alone.append(redis_benchmark.run(server, ("-t", test), pipeline, requests, keys)["rps"] / 1000)
         tool = servers.Process("backup", [ADMIN, *backup])
-        servers.wait_until(lambda: int(server.info("feed_subscribers")), 30, "the backup starts")
+        wait_for(lambda: int(server.info("feed_subscribers")), "the backup starts", 30)
         during.append(redis_benchmark.run(server, ("-t", test), pipeline, requests, keys)["rps"] / 1000)
-        if tool.process.poll() is not None:
+        if not tool.is_running():
             sys.exit("the backup ended during the measurement: use more --keys")
         tool.stop()
     before, after = statistics.median(alone), statistics.median(during)
@@ -58,7 +59,7 @@ def feed_rows(server: servers.Server, address: str, pipeline: int, keys: int) ->
         admin("changes", "--stop")
         place = servers.SCRATCH / f"archive-{pipeline}-{turn}"
         tool = servers.Process("archive", [ADMIN, "archive", "--from", address, "--to", place, "--load-percent", 100])
-        servers.wait_until(lambda: any(place.glob("*.manifest")), 120, "the first backup ends")
+        wait_for(lambda: any(place.glob("*.manifest")), "the first backup ends", 120)
         archived.append(rate())
         tool.stop()
         admin("archive", "--stop")

@@ -12,6 +12,7 @@ import time
 from typing import Any
 
 import servers
+from testbed.harness import wait_for
 
 Command = tuple[Any, ...]
 PATIENT = ("--strong-timeout", "120000")
@@ -51,7 +52,7 @@ def probe(server: servers.Server, done: threading.Event) -> tuple[list[float], i
 
 
 def leader_changes(group: servers.Group) -> int:
-    return (group.front.directory / "server.log").read_text().count(": led by ")
+    return group.front.log().count(": led by ")
 
 
 def measure(group: servers.Group, name: str, command: Command, count: Command, expected: int) -> str:
@@ -64,7 +65,7 @@ def measure(group: servers.Group, name: str, command: Command, count: Command, e
             group.front.command(*command)
             replied = time.monotonic() - began
             for member in group.members:
-                servers.wait_until(lambda: member.command("CONSISTENCY", "LOCAL", *count) == expected, 120, name)
+                wait_for(lambda: member.command("CONSISTENCY", "LOCAL", *count) == expected, name, 120)
             readable = time.monotonic() - began
         finally:
             done.set()

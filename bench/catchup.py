@@ -27,6 +27,7 @@ import sys
 import time
 
 import servers
+from testbed.harness import wait_for
 
 VALUE_BYTES = 64
 IN_STEP_S = 0.1
@@ -66,7 +67,7 @@ def raft(server, field):
 
 
 def votes(server):
-    log = (server.directory / "server.log").read_text(errors="replace")
+    log = server.log()
     return "cluster: this node votes" in log.rsplit("ready to accept connections", 1)[-1]
 
 
@@ -75,10 +76,10 @@ def wait_in_step(leader, follower):
     while True:
         goal = raft(leader, "commit")
         asked = time.monotonic()
-        servers.wait_until(lambda: raft(follower, "applied") >= goal, 600, "the follower has caught up")
+        wait_for(lambda: raft(follower, "applied") >= goal, "the follower has caught up", 600)
         if time.monotonic() - asked < IN_STEP_S:
             break
-    servers.wait_until(lambda: votes(follower), 600, "the follower votes")
+    wait_for(lambda: votes(follower), "the follower votes", 600)
     return time.monotonic()
 
 

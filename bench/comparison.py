@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 
 import servers
+from testbed.harness import wait_for
 
 CLIENTS, VALUE_BYTES = 50, 64
 IDLE_SAMPLE_S, IDLE_CORES, IDLE_DEADLINE_S = 0.1, 0.2, 120
@@ -54,7 +55,7 @@ class Side:
         figures = servers.generate(
             self.group.front, *load.arguments(), "--keys", load.keys or options.keys, "--value-size", VALUE_BYTES,
             "--seconds", options.seconds, *(["--wait-replicas", self.wait] if self.wait else []))
-        servers.wait_until(self.is_idle, IDLE_DEADLINE_S, f"{self.group.label} finishes its background work")
+        wait_for(self.is_idle, f"{self.group.label} finishes its background work", IDLE_DEADLINE_S)
         return {**figures, "cpu_us": (self.group.cpu_s() - cpu_before) / figures["operations"] * 1e6}
 
     def is_idle(self) -> bool:

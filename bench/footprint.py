@@ -14,6 +14,7 @@ from collections.abc import Callable
 
 import peers
 import servers
+from testbed.harness import wait_for
 from testbed.resp import encode
 
 Command = tuple[object, ...]
@@ -43,7 +44,7 @@ def measure(server: servers.Server, requests: bytes, keys: int) -> tuple[int, in
     if (found := server.command("DBSIZE")) != keys:
         raise RuntimeError(f"{server.label} has {found} of {keys} keys")
     memory = server.memory()[1]
-    servers.wait_until(lambda: server.info("aof_rewrite_in_progress") != "1", 120, "the file is rewritten")
+    wait_for(lambda: server.info("aof_rewrite_in_progress") != "1", "the file is rewritten", 120)
     server.stop()
     disk = server.disk_bytes()
     server.discard()

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 
 import servers
+from testbed.harness import wait_for
 
 VALUE_BYTES = 64
 TIMEOUT_S = 300
@@ -59,7 +60,7 @@ def measure(keys: int, shards: int) -> tuple[list[Period], float]:
         group.members.append(joiner)
 
         def wait_for_moves() -> None:
-            servers.wait_until(lambda: not joiner.command("CAPSTAN", "MOVES"), TIMEOUT_S, "the moves end")
+            wait_for(lambda: not joiner.command("CAPSTAN", "MOVES"), "the moves end", TIMEOUT_S)
 
         periods.append(load_during("replicas move", front, keys, wait_for_moves))
         periods.append(load_during("four nodes", front, keys, lambda: time.sleep(2.5)))

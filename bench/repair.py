@@ -15,6 +15,7 @@ import sys
 import time
 
 import servers
+from testbed.harness import wait_for
 
 VALUE_BYTES = 64
 TARGET_PERCENT = 3
@@ -39,8 +40,8 @@ def field(server: servers.Server, name: str, *command: str) -> int:
 
 
 def verify(leader: servers.Server, follower: servers.Server, keys: list[str]) -> None:
-    servers.wait_until(lambda: field(leader, "compared-replicas", "CAPSTAN", "REPAIR") == 3, TIMEOUT_S,
-                       "all replicas are compared")
+    wait_for(lambda: field(leader, "compared-replicas", "CAPSTAN", "REPAIR") == 3,
+             "all replicas are compared", TIMEOUT_S)
     values = follower.command("CONSISTENCY", "LOCAL", "MGET", *keys)
     if None in values or values != leader.command("MGET", *keys):
         raise RuntimeError("the follower's keys differ from the leader's")
@@ -63,7 +64,7 @@ def catch_up(leader: servers.Server, follower: servers.Server, keys: list[str]) 
         leader.command("SET", key, "y" * VALUE_BYTES)
     follower.start()
     began = time.monotonic()
-    servers.wait_until(lambda: int(follower.info("state_transfers")), TIMEOUT_S, "the state transfer ends")
+    wait_for(lambda: int(follower.info("state_transfers")), "the state transfer ends", TIMEOUT_S)
     return Result("restart behind the log", int(follower.info("state_transfer_bytes")), time.monotonic() - began)
 
 

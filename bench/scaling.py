@@ -16,6 +16,7 @@ import time
 from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import servers
+from testbed.harness import wait_for
 from testbed.populations import POPULATIONS, Population, Site
 from scaling_cases import FAMILIES, Family
 
@@ -123,7 +124,7 @@ def fill_concurrently(group: servers.Group, family: Family) -> None:
         writer.stop()
     for member in group.members:
         member.start()
-    servers.wait_until(lambda: all(map(servers.serves, group.members)), 60, "every node takes STRONG writes")
+    wait_for(lambda: all(map(servers.serves, group.members)), "every node takes STRONG writes", 60)
     for member in group.members:
         Client(servers.Group(member.label, [member]), "LOCAL").total_cpu_s()
 

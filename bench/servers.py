@@ -7,12 +7,16 @@ import os
 import pathlib
 import shutil
 import signal
-import socket
 import subprocess
 import sys
 import time
 
+from testbed import harness
+from testbed.cluster import as_arguments, bootstrap_lines
+from testbed.harness import free_port, wait_for
 from testbed.memory_limit import MemoryLimit
+from testbed.proxies import Loopback
+from testbed.resp import Closed, Connection
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 BIN = pathlib.Path(os.environ.get("CAPSTAN_BIN", ROOT / "build/release/bin"))
@@ -22,6 +26,7 @@ SCRATCH = ROOT / f"build/bench-{os.getpid()}"
 RESULTS = ROOT / "build/bench-results"
 TICKS = os.sysconf("SC_CLK_TCK")
 MIB = 1 << 20
+PATIENCE_S = 600
 
 # The same durability on both sides; but with "none" Redis keeps no file at all.
 REDIS_DURABILITY = {
@@ -32,14 +37,14 @@ REDIS_DURABILITY = {
 }
 CAPSTAN_DURABILITY = {"everysec": "everysec", "always": "always", "no": "no", "none": "no"}
 
-_running = []
+_started = []
 _limits = []
 
 
 def _end_everything():
     for number in (signal.SIGTERM, signal.SIGHUP, signal.SIGINT):
         signal.signal(number, signal.SIG_IGN)
-    for server in list(_running):
+    for server in _started:
         server.kill()
     for limit in _limits:
         limit.close()
@@ -54,25 +59,6 @@ for _signal in (signal.SIGTERM, signal.SIGHUP):
 _libc = ctypes.CDLL(None)
 
 
-def _prepare_child():
-    _libc.prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG: it dies with this script, even if that is killed
-
-
-def free_port():
-    with socket.socket() as probe:
-        probe.bind(("127.0.0.1", 0))
-        return probe.getsockname()[1]
-
-
-def wait_until(condition, seconds, what):
-    deadline = time.monotonic() + seconds
-    while not (value := condition()):
-        if time.monotonic() > deadline:
-            raise TimeoutError(f"{what}: not within {seconds} s")
-        time.sleep(0.01)
-    return value
-
-
 def limited_to(limit_bytes):
     """A limit for the memory of the servers that are started with it."""
     _limits.append(MemoryLimit(limit_bytes))
@@ -83,60 +69,30 @@ class ReplyError(Exception):
     """An error reply."""
 
 
-def command(port, *words, timeout=600):
-    """Sends one command on a connection of its own and returns the reply (RESP2)."""
-    with socket.create_connection(("127.0.0.1", port), timeout) as connection:
-        encoded = [str(word).encode() for word in words]
-        connection.sendall(b"*%d\r\n" % len(encoded) + b"".join(b"$%d\r\n%s\r\n" % (len(w), w) for w in encoded))
-        with connection.makefile("rb") as stream:
-            return _reply(stream)
-
-
-def _reply(stream):
-    line = stream.readline()
-    if not line.endswith(b"\r\n"):
-        raise ConnectionError("the server closed the connection")
-    kind, text = line[:1], line[1:-2]
-    if kind == b"-":
-        raise ReplyError(text.decode(errors="replace"))
-    if kind == b":":
-        return int(text)
-    if kind == b"$":
-        return None if int(text) < 0 else stream.read(int(text) + 2)[:-2]
-    if kind == b"*":
-        return None if int(text) < 0 else [_reply(stream) for _ in range(int(text))]
-    return text
-
-
 def own_cpu_s(pid):
     """CPU seconds that a running process, not its children, has used so far; /proc has only the kernel's ticks."""
     return time.clock_gettime(~pid << 3 | 2)  # the clock that clock_getcpuclockid(3) names
 
 
-class Process:
+class Process(harness.Process):
     """A running program with a directory of its own. `line` is the whole command line; `limit` is a MemoryLimit."""
 
-    def __init__(self, label, line, *, directory=None, limit=None):
-        self.label, self.line, self.limit = label, [str(word) for word in line], limit
-        self.directory = pathlib.Path(directory or SCRATCH / f"{label.replace(' ', '-')}-{free_port()}")
-        self.launch()
+    def __init__(self, label, line, *, limit=None):
+        self.label, self.program, self.line, self.limit = label, line[0], [str(word) for word in line], limit
+        self.root = self.directory = SCRATCH / f"{label.replace(' ', '-')}-{len(_started)}"
+        self.log_path = self.directory / "server.log"
+        self.start()
 
-    def launch(self, *arguments):
+    def command_line(self):
+        return [*(self.limit.wrap if self.limit else []), *self.line]
+
+    def before_exec(self):
+        _libc.prctl(1, signal.SIGKILL)  # PR_SET_PDEATHSIG: it dies with this script, even if that is killed
+
+    def start(self):
         self.directory.mkdir(parents=True, exist_ok=True)
-        wrap = self.limit.wrap if self.limit else []
-        with open(self.directory / "server.log", "ab") as log:
-            self.process = subprocess.Popen([*wrap, *self.line, *arguments], stdin=subprocess.DEVNULL, stdout=log, stderr=log,
-                                            preexec_fn=_prepare_child, cwd=self.directory)
-        _running.append(self)
-
-    def check_alive(self):
-        if self.process.poll() is not None:
-            log = (self.directory / "server.log").read_text(errors="replace")
-            raise RuntimeError(f"{self.label} ended with status {self.process.returncode}:\n{log[-2000:]}")
-
-    @property
-    def pid(self):
-        return self.process.pid
+        self.spawn()
+        _started.append(self)
 
     def cpu_s(self):
         """CPU seconds used so far; children that it has waited for (Redis' AOF rewrites) count, in the kernel's ticks."""
@@ -145,8 +101,7 @@ class Process:
 
     def memory(self):
         """RSS and RssAnon in bytes."""
-        status = dict(line.split(":", 1) for line in pathlib.Path(f"/proc/{self.pid}/status").read_text().splitlines())
-        return tuple(int(status[name].split()[0]) * 1024 for name in ("VmRSS", "RssAnon"))
+        return self.rss_bytes(), self.rss_bytes("RssAnon:")
 
     def written_bytes(self):
         """Bytes handed to the disk so far (children that ended are counted by the kernel, running ones are not)."""
@@ -159,17 +114,7 @@ class Process:
 
     def stop(self):
         """A clean shutdown; keeps the directory."""
-        self._end(signal.SIGTERM)
-
-    def kill(self):
-        self._end(signal.SIGKILL)
-
-    def _end(self, how):
-        if self.process.poll() is None:
-            self.process.send_signal(how)
-            self.process.wait(timeout=600)
-        if self in _running:
-            _running.remove(self)
+        self.terminate(PATIENCE_S)
 
     def discard(self):
         self.kill()
@@ -178,32 +123,36 @@ class Process:
 
 class Server(Process):
     """A running server that speaks RESP. `label` names it in results; `binary` and `arguments` start it, with --port and
-    --dir added; without `port` it has another free one at each start."""
+    --dir added."""
 
     def __init__(self, label, binary, arguments, *, port=None, **options):
-        self.arguments, self.fixed_port = [str(a) for a in arguments], port
+        self.arguments, self.port = [str(a) for a in arguments], port or free_port()
         super().__init__(label, [binary], **options)
 
-    def launch(self, *_):
-        self.start()
+    def command_line(self):
+        own = ["--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.directory)]
+        return [*super().command_line(), *own, *self.arguments]
 
-    def start(self, timeout_s=600):
+    def start(self):
         """Starts it, on the directory it had before if it ran before; returns the seconds until it answered PING."""
-        self.port = self.fixed_port or free_port()
         began = time.monotonic()
-        super().launch("--port", str(self.port), "--bind", "127.0.0.1", "--dir", str(self.directory), *self.arguments)
-        wait_until(self._answers, timeout_s, f"{self.label} answers PING")
+        super().start()
+        wait_for(self._answers, f"{self.label} answers PING", PATIENCE_S)
         return time.monotonic() - began
 
     def _answers(self):
         self.check_alive()
         try:
             return self.command("PING") == b"PONG"
-        except (OSError, ReplyError):  # not listening yet, or loading its data
+        except (OSError, Closed, ReplyError):  # not listening yet, or loading its data
             return False
 
     def command(self, *words):
-        return command(self.port, *words)
+        with Connection(self.port, timeout=PATIENCE_S) as client:
+            reply = client.call(*words)
+        if reply.is_error:
+            raise ReplyError(reply.value.decode(errors="replace"))
+        return reply.plain()
 
     def knows(self, *words):
         """Whether the command exists here."""
@@ -248,20 +197,18 @@ def redis_replicated(peer, durability, replicas):
     group = Group(peer.name, [master])
     for _ in range(replicas):
         group.members.append(redis(peer, durability, "--replicaof", "127.0.0.1", str(master.port)))
-    wait_until(lambda: all(r.info("master_link_status") == "up" for r in group.members[1:]), 60, "the replicas are in step")
+    wait_for(lambda: all(r.info("master_link_status") == "up" for r in group.members[1:]), "the replicas are in step", 60)
     return group
 
 
 def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN):
     """A cluster, its leader (of all shards, or of the first) at the front; commits are on the disks of a majority. Leaders
     have moved to where they belong, which they do some five seconds after the nodes have met."""
-    ports = [(free_port(), free_port()) for _ in range(nodes)]
-    topology = []
-    for number, (port, peers) in enumerate(ports, 1):
-        topology += ["--cluster", f"node n{number} 127.0.0.1:{port} cluster-port {peers}"]
-    group = Group(label, [Server(f"{label} n{number}", binary, ["--cluster", f"me n{number}", *topology, *arguments], port=port)
-                          for number, (port, _) in enumerate(ports, 1)])
-    wait_until(lambda: all(serves(member) for member in group.members), 60, "every node takes STRONG writes")
+    network = Loopback(f"n{number}" for number in range(1, nodes + 1))
+    flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) for name in network.names}
+    group = Group(label, [Server(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))
+                          for name in network.names])
+    wait_for(lambda: all(serves(member) for member in group.members), "every node takes STRONG writes", 60)
     leaders, since = None, time.monotonic()
     while time.monotonic() - since < 8:
         if (now := leaders_of(group)) != leaders:
@@ -274,7 +221,7 @@ def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN):
 def serves(server):
     try:
         return server.command("CONSISTENCY", "STRONG", "TIMEOUT", 1000, "SET", "probe", "1") == b"OK"
-    except (OSError, ReplyError):
+    except (OSError, Closed, ReplyError):
         return False
 
 

@@ -18,6 +18,7 @@ import time
 
 import move
 import servers
+from testbed.harness import wait_for
 
 TIMEOUT_S = 1200
 REPORT_S = 30
@@ -51,7 +52,7 @@ def memory_growth(group: servers.Group, stop: threading.Event) -> int:
 
 def split(server: servers.Server) -> None:
     server.command("CAPSTAN", "SPLIT", 0)
-    servers.wait_until(lambda: not server.command("CAPSTAN", "MOVES"), TIMEOUT_S, "the split ends")
+    wait_for(lambda: not server.command("CAPSTAN", "MOVES"), "the split ends", TIMEOUT_S)
 
 
 def measure(keys: int) -> list[str]:

@@ -30,6 +30,7 @@ import sys
 
 import peers
 import servers
+from testbed.harness import wait_for
 
 KEYS, VALUE_BYTES = 100_000, 64
 WRITES = ("set", "incr")
@@ -130,7 +131,7 @@ def etcd_cluster():
             "--listen-peer-urls", cluster_url, "--initial-advertise-peer-urls", cluster_url]))
     endpoints = ",".join(f"http://127.0.0.1:{client}" for _, client, _ in ports)
     group = servers.Group("etcd", members)
-    servers.wait_until(lambda: etcdctl(endpoints, "endpoint", "health").returncode == 0, 60, "etcd is healthy")
+    wait_for(lambda: etcdctl(endpoints, "endpoint", "health").returncode == 0, "etcd is healthy", 60)
     return group, endpoints
 
 

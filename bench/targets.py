@@ -16,6 +16,7 @@ import comparison
 import peers
 import servers
 from comparison import Figures, Load, Report, Row, Side
+from testbed.harness import wait_for
 
 # The load, and the target for the throughput. No p99 may exceed the peer's.
 ONE_NODE = {"get": (Load("GET", 16), None), "set": (Load("SET", 16), 1.5), "incr": (Load("INCR", 16), 1.5),
@@ -31,7 +32,7 @@ class SocketBaseline(servers.Process):
         self.port = servers.free_port()
         program = servers.ROOT / "build/release/bin/capstan-socket-baseline"
         super().__init__("socket calls only", [program, self.port, comparison.VALUE_BYTES])
-        servers.wait_until(self.listens, 10, "the baseline listens")
+        wait_for(self.listens, "the baseline listens", 10)
 
     def listens(self) -> bool:
         self.check_alive()

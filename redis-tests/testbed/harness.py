@@ -80,7 +80,76 @@ def is_redis(program):
     return os.path.basename(program).startswith(("redis-", "valkey-"))
 
 
-class Server:
+class Process:
+    """A child process. A subclass supplies `program`, command_line(), the working directory `root` and `log_path`."""
+
+    process = None
+    environment = {}
+    before_exec = None  # runs in the child
+
+    def spawn(self):
+        """Starts the process without waiting for it to serve."""
+        with open(self.log_path, "ab") as log:
+            self.process = subprocess.Popen(
+                self.command_line(),
+                stdin=subprocess.DEVNULL,
+                stdout=log,
+                stderr=log,
+                cwd=self.root,
+                preexec_fn=self.before_exec,
+                env={**os.environ, **self.environment},
+            )
+
+    def check_alive(self):
+        if self.process.poll() is not None:
+            code = self.process.returncode
+            raise ServerFailed("%s ended with %d at start:\n%s" % (self.program, code, self.log()[-3000:]))
+
+    @property
+    def pid(self):
+        """The server's process id; a wrapper's as well, since wrappers exec."""
+        return self.process.pid
+
+    def is_running(self):
+        return self.process is not None and self.process.poll() is None
+
+    def kill(self):
+        """kill −9: nothing that the process still had in its own memory survives."""
+        self.process.kill()  # unlike os.kill, it allows for another thread that has just reaped the process
+        self.process.wait()
+
+    def terminate(self, timeout=60.0):
+        """SIGTERM, the way an init system stops a server; returns the exit code."""
+        if self.is_running():
+            os.kill(self.pid, signal.SIGTERM)
+        return self.process.wait(timeout)
+
+    def log(self):
+        try:
+            with open(self.log_path, "rb") as log:
+                return log.read().decode("utf-8", "replace")
+        except FileNotFoundError:
+            return ""
+
+    def wait_exit(self, timeout=20.0):
+        """Waits until the process ends by itself; returns its exit code."""
+        try:
+            return self.process.wait(timeout)
+        except subprocess.TimeoutExpired:
+            raise AssertionError("the server still runs; its log:\n" + self.log()[-2000:]) from None
+
+    def rss_bytes(self, field="VmRSS:"):
+        with open("/proc/%d/status" % self.pid, encoding="ascii") as status:
+            for line in status:
+                if line.startswith(field):
+                    return int(line.split()[1]) * 1024
+        raise AssertionError("no " + field)
+
+    def peak_rss_bytes(self):
+        return self.rss_bytes("VmHWM:")
+
+
+class Server(Process):
     """One server process. `directives` are pairs or a dict, given as --name value (value may be a list of words).
 
     `wrap` is a command line that ends in exec'ing its arguments; `environment` is added to the process'.
@@ -102,7 +171,6 @@ class Server:
         self.wrap = list(wrap)
         self.environment = environment or {}
         self.port = free_port()
-        self.process = None
         self.log_path = os.path.join(self.root, "log")
         os.makedirs(self.directory, exist_ok=True)
         if start:
@@ -121,18 +189,6 @@ class Server:
             line.extend(str(word) for word in (value if isinstance(value, (list, tuple)) else [value]))
         return line
 
-    def spawn(self):
-        """Starts the process without waiting for it to serve."""
-        with open(self.log_path, "ab") as log:
-            self.process = subprocess.Popen(
-                self.command_line(),
-                stdin=subprocess.DEVNULL,
-                stdout=log,
-                stderr=log,
-                cwd=self.root,
-                env={**os.environ, **self.environment},
-            )
-
     def start(self, timeout=START_DEADLINE_S):
         self.spawn()
         self.wait_ready(timeout)
@@ -142,34 +198,13 @@ class Server:
         wait_for(lambda: self._answers(), "%s answers PING\n%s" % (self.program, self.log()[-2000:]), timeout)
 
     def _answers(self):
-        if self.process.poll() is not None:
-            code = self.process.returncode
-            raise ServerFailed("%s ended with %d at start:\n%s" % (self.program, code, self.log()[-3000:]))
+        self.check_alive()
         try:
             with Connection(self.port, self.host, timeout=5.0, tls=self.tls) as client:
                 reply = client.call("PING")
                 return reply.value == b"PONG" or reply.value.startswith(b"NOAUTH")  # not LOADING, BUSY …
         except (OSError, Closed):
             return False
-
-    @property
-    def pid(self):
-        """The server's process id; a wrapper's as well, since wrappers exec."""
-        return self.process.pid
-
-    def is_running(self):
-        return self.process is not None and self.process.poll() is None
-
-    def kill(self):
-        """kill −9: nothing that the process still had in its own memory survives."""
-        self.process.kill()  # unlike os.kill, it allows for another thread that has just reaped the process
-        self.process.wait()
-
-    def terminate(self, timeout=60.0):
-        """SIGTERM, the way an init system stops a server; returns the exit code."""
-        if self.is_running():
-            os.kill(self.pid, signal.SIGTERM)
-        return self.process.wait(timeout)
 
     def restart(self, timeout=START_DEADLINE_S):
         """Stops cleanly and starts again on the same directory."""
@@ -202,33 +237,9 @@ class Server:
         with self.connect() as client:
             return client.call(*args)
 
-    def log(self):
-        try:
-            with open(self.log_path, "rb") as log:
-                return log.read().decode("utf-8", "replace")
-        except FileNotFoundError:
-            return ""
-
     def end_of_log(self):
         setup = {name: self.directives.get(name, "default") for name in ("io-threads", "stall-timeout")}
         return "%s\n%s" % (setup, self.log()[-1500:])
-
-    def wait_exit(self, timeout=20.0):
-        """Waits until the process ends by itself; returns its exit code."""
-        try:
-            return self.process.wait(timeout)
-        except subprocess.TimeoutExpired:
-            raise AssertionError("the server still runs; its log:\n" + self.log()[-2000:]) from None
-
-    def rss_bytes(self, field="VmRSS:"):
-        with open("/proc/%d/status" % self.pid, encoding="ascii") as status:
-            for line in status:
-                if line.startswith(field):
-                    return int(line.split()[1]) * 1024
-        raise AssertionError("no " + field)
-
-    def peak_rss_bytes(self):
-        return self.rss_bytes("VmHWM:")
 
 
 def info(client, section="everything"):
