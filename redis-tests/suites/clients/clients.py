@@ -7,6 +7,7 @@ import os
 import pty
 import re
 import select
+import select
 import struct
 import subprocess
 import termios
@@ -226,6 +227,7 @@ def test_redis_cli_monitor(context):
     try:
         assert process.stdout.readline() == b"OK\n"
         server.call("SET", "seen", "by monitor")
+        assert select.select([process.stdout], [], [], 30)[0], "MONITOR has missed the command"
         assert b'"SET" "seen" "by monitor"' in process.stdout.readline()
     finally:
         process.kill()

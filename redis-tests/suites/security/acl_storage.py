@@ -136,7 +136,8 @@ def test_log_secrets_and_limits(context):
         ok(server, "CONSISTENCY LOCAL ACL DRYRUN app CONSISTENCY LOCAL AUTH secret")
         assert admin.acl_getuser("app")["passwords"] == [HASH] and not accepts(server, "nobody")
         with login(server, "app") as client:
-            client.pipeline([("GET", "b"), ("GET", "b"), ("EVAL", "redis.call('del', 'a')", 0), ("MULTI",), ("PING",)])
+            client.pipeline([("GET", "b"), ("GET", "b"), ("EVAL", "redis.call('del', 'a')", 0)])
+            client.pipeline([("MULTI",), ("PING",)])  # after the script, which may run on another worker
         names = ("count", "reason", "context", "object", "username")
         assert [" ".join(str(entry[name]) for name in names) for entry in admin.acl_log()] == [
             "1 command multi ping app", "1 command lua del app", "2 key toplevel b app", "1 auth toplevel AUTH nobody"]

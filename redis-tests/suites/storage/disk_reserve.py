@@ -182,6 +182,7 @@ def test_a_restore_that_does_not_fit_ends_and_a_smaller_one_works(context):
         restore = ("restore", "--to", address(target), "--replace", "--from")
         assert "MISCONF" in attempt(context, *restore, place + "/1500")["error"]
         assert not target.call("CAPSTAN", "PROMOTE", "FORCE").is_error and not target.call("FLUSHALL").is_error
+        wait_for(lambda: shutil.disk_usage(target.directory).free > 32 << 20, "the space is returned", DEADLINE_S)
         expect_writes(target, 5)
         succeed(context, *restore, place + "/10")
         assert "MISCONF" in attempt(context, *restore, place + "/1500")["error"]
