@@ -139,27 +139,6 @@ bool join_amend(Versions& versions, const ElementEffect& amend, const RecordHead
   return join_deadline(*version, amend.deadline) || changed;
 }
 
-// Both have a version of this dot: of each log's amendments the later, and the value that R amended last.
-Version join_amendments(const Version& a, const Version& b) {
-  Version out = a;
-  add_dots(out.bound, b.bound);
-  out.deadline = std::max(a.deadline, b.deadline);
-  bool newer_value = false;
-  for (const Amendment& theirs : b.amendments) {
-    auto at = std::lower_bound(out.amendments.begin(), out.amendments.end(), theirs.log, kAmendmentByLog);
-    if (at == out.amendments.end() || at->log != theirs.log) {
-      out.amendments.insert(at, theirs);
-    } else if (at->last < theirs.last) {
-      *at = theirs;
-    } else {
-      continue;
-    }
-    newer_value |= theirs.log.agreed();
-  }
-  if (newer_value) out.value = b.value;
-  return out;
-}
-
 }  // namespace
 
 bool join_element(Versions& versions, const ElementEffect& effect, const RecordHead& head, Replay replay) {
@@ -180,25 +159,6 @@ bool join_removal(Versions& versions, const Clock& context) {
   versions.erase(gone, versions.end());
   remove_broken_bindings(versions);
   return changed;
-}
-
-Versions join_answers(const Versions& a, const Clock& a_clock, const Versions& b, const Clock& b_clock) {
-  Versions out;
-  auto x = a.begin();
-  auto y = b.begin();
-  while (x != a.end() || y != b.end()) {
-    if (y == b.end() || (x != a.end() && x->dot < y->dot)) {
-      if (!b_clock.covers(x->dot)) out.push_back(*x);
-      ++x;
-    } else if (x == a.end() || y->dot < x->dot) {
-      if (!a_clock.covers(y->dot)) out.push_back(*y);
-      ++y;
-    } else {
-      out.push_back(join_amendments(*x++, *y++));
-    }
-  }
-  remove_broken_bindings(out);
-  return out;
 }
 
 void add_dots(std::vector<Dot>& dots, const std::vector<Dot>& more) {

@@ -24,11 +24,6 @@ bool join_element(Versions& versions, const ElementEffect& effect, const RecordH
 // remove(key) and clear(db), for each element of the key: drops what the context covers. True if versions changed.
 bool join_removal(Versions& versions, const Clock& context);
 
-// The join of two replicas' versions of one element under their clocks, for the *answer* to a read of R replicas; never
-// stored. A version in only one is kept exactly when the other's clock does not cover its dot; of one log's
-// contribution the later is kept.
-Versions join_answers(const Versions& a, const Clock& a_clock, const Versions& b, const Clock& b_clock);
-
 // Adds dots to a list, which ends up ascending and without duplicates.
 void add_dots(std::vector<Dot>& dots, const std::vector<Dot>& more);
 

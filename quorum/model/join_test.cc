@@ -4,6 +4,8 @@
 #include <boost/test/unit_test.hpp>
 #include <string>
 
+#include "quorum/testing/oracle/join_answers.h"
+
 namespace capstan {
 
 namespace {

@@ -206,22 +206,6 @@ uint64_t KeyState::digest(uint64_t key_hash) const {
   return sum;
 }
 
-KeyState join_answers(const KeyState& a, const Clock& a_clock, const KeyState& b, const Clock& b_clock) {
-  static const Versions kNone;
-  KeyState out;
-  const auto add = [&](const ElementState& element, Versions versions) {
-    if (!versions.empty()) out.elements_.push_back({element.kind, element.id, std::move(versions)});
-  };
-  for (const ElementState& mine : a.elements_) {
-    const ElementState* const theirs = b.find(mine.kind, mine.id);
-    add(mine, join_answers(mine.versions, a_clock, theirs ? theirs->versions : kNone, b_clock));
-  }
-  for (const ElementState& theirs : b.elements_) {
-    if (a.find(theirs.kind, theirs.id) == nullptr) add(theirs, join_answers(kNone, a_clock, theirs.versions, b_clock));
-  }
-  return out;
-}
-
 bool operator==(const KeyState& a, const KeyState& b) {
   return a.elements_.size() == b.elements_.size() &&
          std::all_of(a.elements_.begin(), a.elements_.end(), [&](const ElementState& element) {

@@ -1,6 +1,6 @@
 // One key, decoded: its elements with their versions, in insertion order (so that small hashes and sets list as Redis
-// lists them; the order is local and no part of the state). For keys in LMDB's inline form, for answers of several
-// replicas, and for the tests' reference state. Pure; owned by whoever holds it.
+// lists them; the order is local and no part of the state). For keys in LMDB's inline form, and for the tests'
+// reference state. Pure; owned by whoever holds it.
 #pragma once
 
 #include <algorithm>
@@ -75,7 +75,6 @@ class KeyState {
   FieldDeadlines field_deadlines() const;
   uint64_t digest(uint64_t key_hash) const;
 
-  friend KeyState join_answers(const KeyState& a, const Clock& a_clock, const KeyState& b, const Clock& b_clock);
   // Equal as sets of elements, whatever their order.
   friend bool operator==(const KeyState& a, const KeyState& b);
 

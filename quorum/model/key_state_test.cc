@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "quorum/model/element_value.h"
+#include "quorum/testing/oracle/join_answers.h"
 #include "quorum/testing/random_record.h"
 
 namespace capstan {

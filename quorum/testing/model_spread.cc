@@ -3,6 +3,7 @@
 
 #include "quorum/model/mutant.h"
 #include "quorum/testing/model_world.h"
+#include "quorum/testing/oracle/join_answers.h"
 
 namespace capstan {
 

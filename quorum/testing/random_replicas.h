@@ -8,6 +8,7 @@
 #include "base/random.h"
 #include "quorum/model/mutant.h"
 #include "quorum/model/resolve.h"
+#include "quorum/testing/oracle/join_answers.h"
 #include "quorum/testing/oracle/state.h"
 
 namespace capstan::random_replicas {
