@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/commands/data/common/arguments.h"
+#include "server/commands/data/strings/set_options.h"
 #include "server/rdb/format.h"
 #include "server/rdb/import_state.h"
 
@@ -54,14 +55,6 @@ bool* condition_named(std::string_view word, ExpireOptions& options) {
   return same_word(word, "lt") ? &options.if_less : nullptr;
 }
 
-std::optional<TimeForm> time_form_named(std::string_view word) {
-  if (same_word(word, "ex")) return TimeForm{.seconds = true, .absolute = false};
-  if (same_word(word, "px")) return TimeForm{.seconds = false, .absolute = false};
-  if (same_word(word, "exat")) return TimeForm{.seconds = true, .absolute = true};
-  if (same_word(word, "pxat")) return TimeForm{.seconds = false, .absolute = true};
-  return std::nullopt;
-}
-
 std::optional<FieldAccessRequest> parse_field_access(Call& call, bool sets) {
   using Condition = FieldAccessRequest::Condition;
   const std::string_view flag = sets ? "KEEPTTL" : "PERSIST";
@@ -70,7 +63,7 @@ std::optional<FieldAccessRequest> parse_field_access(Call& call, bool sets) {
     const std::string_view word = call.args[i];
     if (same_word(word, "fields")) {
       if (!read_field_block(call, i, sets ? 2 : 1, "ERR invalid number of fields", request.fields)) return std::nullopt;
-    } else if (const auto form = time_form_named(word); form || same_word(word, sets ? "keepttl" : "persist")) {
+    } else if (const auto form = time_option(word); form || same_word(word, sets ? "keepttl" : "persist")) {
       if (request.at_ms || request.has_flag) {
         return refuse_fields(
             call, std::string("ERR Only one of EX, PX, EXAT, PXAT or ").append(flag) + " arguments can be specified");
@@ -137,7 +130,7 @@ bool hsetex_is_conditional(std::span<const std::string_view> args) {
       const int64_t count = resp::parse_integer(args[i + 1]).value_or(0);
       if (count < 1 || count > INT32_MAX) return true;
       i += 2 * static_cast<size_t>(count);
-    } else if (!time_form_named(args[i])) {
+    } else if (!time_option(args[i])) {
       return true;
     }
   }
