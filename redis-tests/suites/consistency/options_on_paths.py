@@ -62,7 +62,9 @@ class Request:
         self.client = stack.enter_context(connect(node, REDIRECT, 3) if path.redirects else node.connect(protocol=3))
         self.source, self.target = ("{%s}:%d:" % (tag, next(numbers)) for tag in path.tags)
         self.stream = self.target + "stream"
-        shared["cluster"].insist(node, "CONSISTENCY", "STRONG", "W", "ALL", "RPUSH", self.source, "first", "second")
+        shared["cluster"].insist(node, "RPUSH", self.source, "", "second")
+        # A link that the previous test has cut may still break, and W ALL then fails at once.
+        shared["cluster"].retry("n2", "CONSISTENCY", "STRONG", "W", "ALL", "LSET", self.source, 0, "first")
 
     def __repr__(self):
         return "%s on %s" % (self.path.send.__name__, self.path.tags)
