@@ -80,7 +80,7 @@ std::unique_ptr<Task> CallBatchReader::next() {
   static_cast<BasicConsistency&>(task->consistency) = consistency_;
   task->shard = shard_;
   task->spec = spec_;
-  task->payload = OwnedArguments(arguments_);
+  task->payload.emplace<OwnedArguments>(arguments_);
   task->remote.emplace().batched = true;
   return task;
 }

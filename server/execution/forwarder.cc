@@ -39,9 +39,10 @@ ProtocolVersion needed_protocol(const Task& task) {
 
 // A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
 Outcome Forwarder::forward_or_wait(const Task& task) const {
-  const Shard& shard = shards_[task.shard];
-  const bool stays = task.level() == Level::kStrong ? shards_.leads(task.shard) : shard.serves(task.level());
-  return stays || !shard.clustered() ? Outcome::kWait : Outcome::kForward;
+  if (!host_.turn.settings().cluster) return Outcome::kWait;
+  const Level level = task.level();
+  const bool stays = level == Level::kStrong ? shards_.leads(task.shard) : shards_[task.shard].serves(level);
+  return stays ? Outcome::kWait : Outcome::kForward;
 }
 
 std::optional<unsigned> Forwarder::destination(Task& task) const {
@@ -67,7 +68,8 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   if (task->argument_bytes > kMaxForwardedBytes) {
     return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
   }
-  const ProtocolVersion version = shards_[task->shard].protocol_version();
+  Shard& shard = shards_[task->shard];
+  const ProtocolVersion version = shard.protocol_version();
   if (const ProtocolVersion needed = version < kNewestProtocol ? needed_protocol(*task) : version; needed > version) {
     const std::string_view error =
         "ERR this command cannot be forwarded until all nodes are upgraded to protocol version ";
@@ -83,9 +85,9 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   if (task->trace) [[unlikely]] {
     task->consistency.trace = task->trace->enter("forward", SpanKind::kClient).context();
-    task->consistency.trace.sampled = supports(shards_[task->shard].protocol_version(), Capability::kTracing);
+    task->consistency.trace.sampled = supports(version, Capability::kTracing);
   }
-  shards_[task->shard].share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
+  shard.share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
   MessageBuffer& out = host_.peers.buffer_for(node);
   if (!supports(version, Capability::kBatches) || !batch_call(id, *task, out))
     encode_call(id, *task, now_ms, out.messages());
