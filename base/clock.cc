@@ -14,6 +14,7 @@ int (*read_clock)(clockid_t, timespec*) = clock_gettime;
 
 int read_simulated_clock(clockid_t id, timespec* time) {
   time->tv_nsec = id == CLOCK_REALTIME ? simulated_time->wall_ns : simulated_time->steady_ns;
+  if (id == CLOCK_MONOTONIC_COARSE) time->tv_nsec = simulated_time->coarse_ns += SimulatedTime::kCoarseStepNs;
   return 0;
 }
 
@@ -33,6 +34,7 @@ const SimulatedTime* simulate_time(const SimulatedTime* time) {
 int64_t wall_ms() { return read_ns(CLOCK_REALTIME) / 1'000'000; }
 int64_t wall_us() { return read_ns(CLOCK_REALTIME) / 1'000; }
 int64_t monotonic_ns() { return read_ns(CLOCK_MONOTONIC); }
+int64_t coarse_ms() { return read_ns(CLOCK_MONOTONIC_COARSE) / 1'000'000; }
 int64_t boot_ns() { return read_ns(CLOCK_BOOTTIME); }
 
 }  // namespace capstan

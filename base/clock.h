@@ -13,6 +13,8 @@ int64_t wall_us();
 int64_t monotonic_ns();
 // The same, and it goes on while the system sleeps: for promises to others (consensus/group.h).
 int64_t boot_ns();
+// A cheap monotonic clock with steps of a few milliseconds, which times scripts.
+int64_t coarse_ms();
 // Its start lies so far back that whatever began before this machine was started has a time, too, above 0.
 inline int64_t monotonic_ms() { return (int64_t{1} << 40) + monotonic_ns() / 1'000'000; }
 

@@ -130,10 +130,7 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
-    testing/transaction_simulation_test.cc
-    BATCH testing/group_simulation_test.cc testing/feed_simulation_test.cc testing/sharded_simulation_test.cc
-          execution/executor_test.cc commands/data/streams/stream_test.cc
-          testing/follower_read_simulation_test.cc
+    BATCH execution/executor_test.cc commands/data/streams/stream_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc
@@ -160,7 +157,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc
           execution/transactions/transaction_queue_test.cc shard/transactions/branch_messages_test.cc
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
-    BATCH testing/resharding_simulation_test.cc execution/transfer/slot_use_test.cc
+    BATCH execution/transfer/slot_use_test.cc
           execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
           backup/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc)
 if(CAPSTAN_TESTS)
@@ -169,7 +166,21 @@ if(CAPSTAN_TESTS)
   capstan_batch(capstan-server-testing testing)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-server-testing PUBLIC capstan-server capstan-lmdb-store-testing capstan-quorum-oracle)
-  target_link_libraries(server-tests PRIVATE capstan-server-testing capstan-server-mutants capstan-cluster-mutants)
+  target_link_libraries(server-tests PRIVATE capstan-server-testing)
+
+  add_library(capstan-simulation)
+  capstan_batch(capstan-simulation testing/simulation testing/simulation/machines testing/simulation/connections)
+  target_compile_options(capstan-simulation PRIVATE $<$<CONFIG:Release>:-O1>)
+  target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
+  capstan_tests(simulation
+      BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc
+            testing/simulation/follower_read_simulation_test.cc testing/simulation/group_simulation_test.cc
+            testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
+            testing/simulation/transaction_simulation_test.cc)
+  target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
+  if(NOT CAPSTAN_SANITIZE)
+    target_link_libraries(simulation-tests PRIVATE PkgConfig::JEMALLOC)
+  endif()
 
   add_library(capstan-fuzz)
   capstan_batch(capstan-fuzz testing/fuzz)

@@ -158,10 +158,6 @@ int64_t Links::round_trip_us(std::string_view node) const {
   return connected(node) ? find(node)->link->round_trip_us() : 0;
 }
 
-uint64_t Links::process_of(std::string_view node) const {
-  return connected(node) ? find(node)->link->peer_process() : 0;
-}
-
 void Links::reset(std::string_view node, const std::string& why) {
   if (connected(node)) find(node)->link->close(Error{ErrorCode::kInvalid, why});
 }

@@ -26,6 +26,7 @@
 #include "cluster/net/address.h"
 #include "cluster/net/link.h"
 #include "cluster/net/listener.h"
+#include "cluster/net/peer_links.h"
 #include "cluster/net/relay.h"
 #include "cluster/net/tls_context.h"
 #include "resp/output_buffer.h"
@@ -47,87 +48,41 @@ struct LinksOptions {
   std::function<bool()> computing;
 };
 
-// A caller that has proved the secret, but need not be a member (guest_call.h).
-struct Guest {
-  std::string name;
-  std::string host;  // the address that it connected from
-};
-using GuestReply = Result<std::vector<std::string>>;
 class GuestCall;
 class KeepaliveThread;
 
-class Links : private Link::Owner {
+class Links final : public PeerLinks, private Link::Owner {
  public:
-  struct Callbacks {
-    // A connection is there: messages may be sent and will come. Alternates with `down`, per node.
-    std::function<void(const std::string& node)> up;
-    // It broke, or a newer one took its place: told at once. Not told by the destructor.
-    std::function<void(const std::string& node)> down;
-    // The words live during the call.
-    std::function<void(const std::string& node, std::span<const std::string_view> words)> message;
-    // One line for the log, of what an operator may want to know. Not repeated while nothing changes. May be empty.
-    std::function<void(const std::string& what)> report;
-    // Returns the reply to a guest's request, which is never empty. An empty reply, or no callback, disconnects the
-    // guest.
-    std::function<std::vector<std::string>(const Guest& guest, std::span<const std::string_view> request)> guest;
-    // The node is still connected, but its keepalives have stopped (LinkLimits::freeze_ms). May be empty.
-    std::function<void(const std::string& node)> frozen;
-    // The node reports a long computation (LinksOptions::computing). Repeated while that lasts. May be empty.
-    std::function<void(const std::string& node)> computing;
-  };
-
   // The seed is for jitter alone. Precondition: nodes.me is in the list.
   Links(Nodes nodes, LinksOptions options, Callbacks callbacks, uint64_t seed);
   ~Links() override;
   Links(const Links&) = delete;
   Links& operator=(const Links&) = delete;
 
-  // Listens on the cluster port and begins to connect. The base has to outlive this. Resolves the own host and may wait
-  // for that. kExists: the port is in use; kNotFound, kIo: no such address here.
-  Result<> start(event_base* base);
-
-  // Adds a peer or changes its address; an established link stays. Ignores this node itself.
-  void add_peer(const Node& node);
-  // Sends what the socket takes of the queued messages, closes the link, and refuses the node from now on.
-  void remove_peer(std::string_view name);
-  // Sets the address that a peer has announced. Attempts to connect alternate between it and the listed one.
-  void set_announced(std::string_view name, std::optional<Endpoint> endpoint);
-  // For connections from now on.
-  void set_tls(std::shared_ptr<const TlsContext> tls) { options_.tls = std::move(tls); }
-  // Whether this node asks for relays and serves as one. All nodes must support Capability::kRelays.
-  void set_relaying(bool enabled) { relaying_ = enabled; }
-  // The node that carries the link; empty if the link is direct or down.
-  std::string_view relay_of(std::string_view node) const;
-  // Why handshakes with a node that answers keep failing; empty if they do not. The node has not proved its name.
-  std::string_view refusal_of(std::string_view node) const;
-  // This node and its current peers.
-  const Nodes& nodes() const { return nodes_; }
-  // Makes a guest call. `done` is called from flush(). Precondition: started.
+  Result<> start(event_base* base) override;
+  void add_peer(const Node& node) override;
+  void remove_peer(std::string_view name) override;
+  void set_announced(std::string_view name, std::optional<Endpoint> endpoint) override;
+  void set_tls(std::shared_ptr<const TlsContext> tls) override { options_.tls = std::move(tls); }
+  void set_relaying(bool enabled) override { relaying_ = enabled; }
+  std::string_view relay_of(std::string_view node) const override;
+  std::string_view refusal_of(std::string_view node) const override;
+  const Nodes& nodes() const override { return nodes_; }
   void call(const std::string& host, uint16_t cluster_port, std::vector<std::string> request,
-            std::function<void(const GuestReply&)> done);
-
-  bool connected(std::string_view node) const;
-  // Where a message for the node is to be appended, whole, before the next call of begin() or flush(). nullptr: not
-  // connected, or more waits than may (the next flush() breaks that connection). Urgent ones may overtake others
-  // (link.h).
-  resp::OutputBuffer* begin(std::string_view node, Link::Lane lane = Link::Lane::kOrdered);
-  // Sends what was appended: once per turn of the loop, after every turn, also for what links do by themselves.
-  void flush();
+            std::function<void(const GuestReply&)> done) override;
+  bool connected(std::string_view node) const override;
+  resp::OutputBuffer* begin(std::string_view node, Link::Lane lane = Link::Lane::kOrdered) override;
+  void flush() override;
+  bool crowded(std::string_view node) const override;
+  int64_t round_trip_us(std::string_view node) const override;
+  void reset(std::string_view node, const std::string& why) override;
+  uint64_t own_process() const override { return process_; }
   // Bytes that wait to be sent; 0 if not connected. Who has much to send holds back while it is high.
   size_t backlog(std::string_view node) const;
-  bool crowded(std::string_view node) const;
-  // 0 if the node is not connected or the round trip has not been measured.
-  int64_t round_trip_us(std::string_view node) const;
-  // Breaks the connection to a node whose messages make no sense; it is made anew.
-  void reset(std::string_view node, const std::string& why);
-
-  // An identity that changes with each start of a node's process: the own one, and that of a connected node (0: none).
-  uint64_t own_process() const { return process_; }
-  uint64_t process_of(std::string_view node) const;
-  // Accepted connections that have not proved who they are, and guests.
-  size_t unproven() const { return strangers_.size(); }
 
  private:
+  friend struct LinksProbe;
+
   // A series of failed handshakes.
   struct Refusals {
     std::string reason;

@@ -22,6 +22,15 @@
 
 namespace capstan::cluster {
 
+struct LinksProbe {
+  uint64_t process_of(std::string_view node) const {
+    return links.connected(node) ? links.find(node)->link->peer_process() : 0;
+  }
+  size_t unproven() const { return links.strangers_.size(); }
+
+  const Links& links;
+};
+
 namespace {
 
 constexpr uint16_t kFirstClusterPort = 17001;
@@ -306,17 +315,17 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(a_message_larger_than_the_backlog_arrives_and_othe
 BOOST_AUTO_TEST_CASE_TEMPLATE(a_node_that_dies_is_missed_at_once_and_found_again, World, Worlds) {
   World world;
   world.two_nodes();
-  const uint64_t process = world["n1"].links.process_of("n2");
+  const uint64_t process = LinksProbe{world["n1"].links}.process_of("n2");
   BOOST_TEST(process == world["n2"].links.own_process());
   world.remove("n2");
   BOOST_TEST_REQUIRE(world.loop.until([&] { return !world["n1"].links.connected("n2"); }));
   BOOST_TEST((world["n1"].events == Texts{"up n2", "down n2"}));
   BOOST_TEST(!world["n1"].send("n2", {"m"}));
-  BOOST_TEST(world["n1"].links.process_of("n2") == 0u);
+  BOOST_TEST(LinksProbe{world["n1"].links}.process_of("n2") == 0u);
   world.add("n2", 2);
   world.connect_all();
   BOOST_TEST((world["n1"].events == Texts{"up n2", "down n2", "up n2"}));
-  BOOST_TEST(world["n1"].links.process_of("n2") != process);
+  BOOST_TEST(LinksProbe{world["n1"].links}.process_of("n2") != process);
   // The side that waits for connections sees the same.
   world.remove("n1");
   BOOST_TEST_REQUIRE(world.loop.until([&] { return !world["n2"].links.connected("n1"); }));
@@ -436,7 +445,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(a_newer_connection_takes_the_place_of_an_older_one
   Member& first = world.add("n1", 2);
   BOOST_TEST_REQUIRE(world.loop.until([&] { return first.links.connected("n2") && second.events.size() == 3; }));
   BOOST_TEST((second.events == Texts{"up n1", "down n1", "up n1"}));
-  BOOST_TEST(second.links.process_of("n1") == first.links.own_process());
+  BOOST_TEST(LinksProbe{second.links}.process_of("n1") == first.links.own_process());
   first.send("n2", {"m"});
   BOOST_TEST_REQUIRE(world.loop.until([&] { return second.messages.size() == 1; }));
 }
@@ -450,7 +459,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(garbage_disturbs_nobody, World, Worlds) {
     BOOST_TEST_REQUIRE(world.loop.until([&] { return stranger.write(bytes); }));
     BOOST_TEST_REQUIRE(world.loop.until([&] { return stranger.is_closed(); }));
   }
-  BOOST_TEST(world["n1"].links.unproven() == 0u);
+  BOOST_TEST(LinksProbe{world["n1"].links}.unproven() == 0u);
   // Once, not for each: anybody can make them.
   const std::string what =
       World::options().tls == nullptr ? "it sent bytes that are no RESP array" : "it does not speak TLS";
@@ -475,10 +484,10 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(silent_strangers_are_bounded_and_keep_no_node_out,
   std::vector<std::unique_ptr<Stranger>> strangers;
   for (int i = 0; i < 20; ++i) strangers.push_back(std::make_unique<Stranger>());
   BOOST_TEST_REQUIRE(world.loop.until([&] {
-    BOOST_TEST_REQUIRE(third.links.unproven() <= 8u);
+    BOOST_TEST_REQUIRE(LinksProbe{third.links}.unproven() <= 8u);
     return std::all_of(strangers.begin(), strangers.begin() + 12, [](const auto& s) { return s->is_closed(); });
   }));
-  BOOST_TEST(third.links.unproven() == 8u);
+  BOOST_TEST(LinksProbe{third.links}.unproven() == 8u);
   renamed.me = "n2";
   world.add(world.loop, renamed);
   world.connect_all();

@@ -76,6 +76,7 @@ inline constexpr const char* kCannotOverwrite =
 // system drops the lock when the process ends, however it ends).
 class DirectoryLock {
  public:
+  DirectoryLock() = default;  // locks nothing
   DirectoryLock(DirectoryLock&& other) noexcept;
   DirectoryLock& operator=(DirectoryLock&&) = delete;
   ~DirectoryLock();
@@ -83,7 +84,7 @@ class DirectoryLock {
  private:
   friend Result<DirectoryLock> lock_directory(const std::string& directory);
   explicit DirectoryLock(int descriptor) : descriptor_(descriptor) {}
-  int descriptor_;
+  int descriptor_ = -1;
 };
 
 // kExists when another process (or this one) holds it.

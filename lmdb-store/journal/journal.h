@@ -82,6 +82,8 @@ class Journal {
   Position synced() const { return syncer_.synced(); }
   // How long the last fdatasync took, in nanoseconds; 0 before the first. Any thread.
   int64_t last_sync_ns() const { return syncer_.last_sync_ns(); }
+  // Whether waiting in sync() is cheaper than request_sync().
+  bool syncs_quickly() const { return last_sync_ns() < options_.quick_sync_ns; }
 
   // Entries of this shard below `position`, of this and earlier starts, are not needed any more (they are in a durable
   // flush and may be cut). They may still be seen by a recovery.

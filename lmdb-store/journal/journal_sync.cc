@@ -61,9 +61,11 @@ Result<> JournalSync::sync() {
 void JournalSync::request() {
   hand_over();
   if (!options_.background) {
-    sync_handed_over();
-    if (options_.on_event) options_.on_event();
-    return;
+    const auto run = [this] {
+      sync_handed_over();
+      if (options_.on_event) options_.on_event();
+    };
+    return options_.defer_sync ? options_.defer_sync(run) : run();
   }
   if (!thread_.joinable()) thread_ = std::thread([this] { thread_main(); });
   {

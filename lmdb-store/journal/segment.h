@@ -43,6 +43,10 @@ struct JournalOptions {
   // Set on a copy-on-write file system, where even a prepared segment may need space: whether the disk is nearly full.
   // The process then ends with a message if a write or sync still runs out of space.
   std::function<bool()> space_is_low = {};
+  // Without threads: runs a requested sync later. Empty: it runs at once.
+  std::function<void(std::function<void()>)> defer_sync = {};
+  // See Journal::syncs_quickly().
+  int64_t quick_sync_ns = 1'000'000;
 
   uint64_t smallest_segment() const { return std::min(min_segment_bytes, segment_bytes); }
 };

@@ -108,6 +108,7 @@ void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
   if (to.worker != index()) return send_to_worker(to, reply, weight);
+  if (observer != nullptr) observer->delivered(to, reply);
   Connection* const connection = clients_.find(to.client);
   if (connection != nullptr) return connection->deliver(to.place, to.part, reply, weight);
   if (to.client == ScriptServices::kClient) scripts_.deliver(to.place, reply);
@@ -185,6 +186,7 @@ void ClientHost::collect_unsettled_writes(uint64_t client, bool session, absl::A
 void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }
 
 void ClientHost::task_blocked(const Task& task) {
+  if (observer != nullptr) observer->blocked(task.shard, task.reply_to.client);
   if (task.blocking->probe_waited_ms && task.spec->keys.streams != 0) {
     post(task.reply_to.worker,
          [client = task.reply_to.client, words = OwnedArguments(task.words()), point = task.awaited().resume_point](

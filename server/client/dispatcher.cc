@@ -369,6 +369,8 @@ template <typename Run>
     return host_.executor().proceed(std::move(task), std::move(result), {});
   }
   const std::string_view reply = out.view().substr(before);
+  if (host_.observer != nullptr) [[unlikely]]
+    host_.observer->evaluated(shard.id(), session.id, reply);
   if (result.outcome == Outcome::kDone) [[likely]] {
     host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
     close_if_over_limit(connection, reply);

@@ -39,6 +39,8 @@ class SharedClientState {
   AuditLog& audit() { return audit_; }
 
   uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
+  // The simulator's ids are unique in the whole cluster.
+  void set_next_client_id(uint64_t id) { next_client_id_ = id; }
   uint64_t next_log_id(CommandLogKind kind) {
     return next_log_ids_[static_cast<size_t>(kind)].fetch_add(1, std::memory_order_relaxed);
   }

@@ -105,6 +105,20 @@ class TurnContext {
   int64_t monotonic_now_ms_ = 0;
 };
 
+// Lets the simulator follow requests. The high bits of another node's client name that node.
+class RequestObserver {
+ public:
+  // A transaction's record is not committed yet.
+  virtual void evaluated(ShardId shard, uint64_t client, std::string_view reply) = 0;
+  virtual void forwarded(ShardId shard, uint64_t client, unsigned node) = 0;
+  virtual void blocked(ShardId shard, uint64_t client) = 0;
+  // A reply that did not come at once, or a part of one, has reached its connection.
+  virtual void delivered(const ReplyAddress& to, std::string_view reply) = 0;
+
+ protected:
+  ~RequestObserver() = default;
+};
+
 // Takes the outcomes of the commands of this node's clients.
 class ReplySink {
  public:
@@ -125,8 +139,10 @@ class ReplySink {
   virtual void task_blocked(const Task& task) = 0;
   // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.
   virtual std::shared_ptr<const bool> publish_events(std::span<const Event> events) = 0;
-  // A task's command has run, on behalf of any client.
-  virtual void note_evaluated(ShardId, uint64_t /*client*/, std::string_view /*reply*/) {}
+  void note_evaluated(ShardId shard, uint64_t client, std::string_view reply) const {
+    if (observer != nullptr) [[unlikely]]
+      observer->evaluated(shard, client, reply);
+  }
   // Records a command in the statistics, unless its client is on another worker, which counts it when the reply comes.
   virtual void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                        std::string_view reply, uint64_t client, unsigned client_worker) = 0;
@@ -138,6 +154,8 @@ class ReplySink {
   virtual void count_weak_transaction() {}
   // Adds a span that lasts until the current journal batch is synced.
   virtual void trace_sync(const TraceContext& /*parent*/) {}
+
+  RequestObserver* observer = nullptr;
 
  protected:
   ~ReplySink() = default;

@@ -92,6 +92,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   if (!supports(version, Capability::kBatches) || !batch_call(id, *task, out))
     encode_call(id, *task, now_ms, out.messages());
   host_.sink.count_forwarded();
+  if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
   const int64_t deadline_ms = now_ms + call_patience_ms(*task);
   task->forwarded = true;
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;

@@ -11,7 +11,6 @@
 #include <cerrno>
 #include <csignal>
 #include <cstring>
-#include <random>
 
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
@@ -28,9 +27,8 @@ namespace capstan {
 namespace {
 
 std::string random_hex(size_t digits) {
-  std::random_device device;
   std::string text;
-  for (size_t i = 0; i < digits; ++i) text.push_back("0123456789abcdef"[device() & 15]);
+  for (size_t i = 0; i < digits; ++i) text.push_back("0123456789abcdef"[current_platform().random_word() & 15]);
   return text;
 }
 
@@ -88,8 +86,9 @@ std::vector<std::string> node_names(const Settings& settings) {
 
 }  // namespace
 
-Node::Node(SettingsSnapshot settings)
-    : settings_(std::move(settings)),
+Node::Node(SettingsSnapshot settings, NodeEnvironment& environment)
+    : environment_(environment),
+      settings_(std::move(settings)),
       started_ms_(wall_ms()),
       run_id_(random_hex(40)),
       client_state_(this, settings_->io_threads),
@@ -108,10 +107,10 @@ Node::~Node() {
   }
 }
 
-Result<std::unique_ptr<Node>> Node::open(SettingsSnapshot settings) {
+Result<std::unique_ptr<Node>> Node::open(SettingsSnapshot settings, NodeEnvironment& environment) {
   Result<SettingsSnapshot> complete = complete_cluster_settings(std::move(settings));
   if (!complete) return complete.error();
-  std::unique_ptr<Node> node(new Node(std::move(*complete)));
+  std::unique_ptr<Node> node(new Node(std::move(*complete), environment));
   const Result<> started = node->start();
   if (!started) return started.error();
   return node;
@@ -141,9 +140,10 @@ Result<> Node::start() {
   Result<std::unique_ptr<TraceExporter>> exporter = TraceExporter::start(*settings_);
   if (!exporter) return exporter.error();
   trace_exporter_ = std::move(*exporter);
-  read_pool_ = std::make_unique<lmdb_store::ReadPool>(settings_->read_threads);
-  flush_thread_ = std::make_unique<lmdb_store::FlushThread>();
-  const ShardResources resources{*directory_, *read_pool_, *flush_thread_, std::make_shared<MemoryBudget>()};
+  read_pool_ = environment_.make_read_pool(settings_->read_threads);
+  flush_thread_ = environment_.make_flush_thread();
+  const ShardResources resources{*directory_, *read_pool_, *flush_thread_, std::make_shared<MemoryBudget>(),
+                                 environment_};
   for (unsigned i = 0; i < settings_->io_threads; ++i) {
     workers_.push_back(std::make_unique<Worker>(*this, i, settings_, resources));
   }
@@ -211,6 +211,7 @@ Result<> Node::open_journals() {
     }
     // What a flush releases is what the next one's journal needs: nothing is deleted and zero-filled again.
     options.spare_segments = static_cast<uint32_t>(settings_->journal_limit / options.segment_bytes);
+    environment_.tune(options);
     Result<std::unique_ptr<lmdb_store::Journal>> journal =
         lmdb_store::Journal::open(files, settings_->directory, worker->index(), options, recovery.value());
     if (!journal) return journal.error();
@@ -299,8 +300,7 @@ Result<> Node::listen_unix() {
   return {};
 }
 
-int Node::run(NodeObserver& observer) {
-  observer_ = &observer;
+int Node::run() {
   std::signal(SIGPIPE, SIG_IGN);
   event* const terminate = evsignal_new(workers_[0]->base(), SIGTERM, &on_signal, this);
   event* const interrupt = evsignal_new(workers_[0]->base(), SIGINT, &on_signal, this);

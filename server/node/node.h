@@ -33,11 +33,14 @@ class Listener;
 class Node {
  public:
   // Locks the data directory, recovers the shards from the journals, binds the sockets. Nothing is served yet.
-  static Result<std::unique_ptr<Node>> open(SettingsSnapshot settings);
+  // The environment outlives the node.
+  static Result<std::unique_ptr<Node>> open(SettingsSnapshot settings, NodeEnvironment& environment);
   ~Node();
 
+  // Before the workers run.
+  void set_observer(NodeObserver& observer) { observer_ = &observer; }
   // Serves until shutdown; the process's exit status. Called once, on the main thread, which becomes worker 0's.
-  int run(NodeObserver& observer);
+  int run();
 
   unsigned workers() const { return static_cast<unsigned>(workers_.size()); }
   Worker& worker(unsigned index) { return *workers_[index]; }
@@ -84,6 +87,7 @@ class Node {
   // When the last save ended well; before the first, when the server started.
   int64_t last_save_ms() const { return last_save_ms_.load(); }
 
+  NodeEnvironment& environment() { return environment_; }
   DataDirectory& directory() { return *directory_; }
   const lmdb_store::JournalRecovery& journal_recovery() const { return recovery_; }
 
@@ -95,7 +99,7 @@ class Node {
   bool flush_at_end() const { return flush_at_end_.load(std::memory_order_relaxed); }
 
  private:
-  explicit Node(SettingsSnapshot settings);
+  Node(SettingsSnapshot settings, NodeEnvironment& environment);
   Result<> start();
   static void retire_groups(Worker& caller, const std::function<void(Worker&)>& done);
   Result<cluster::ShardLayout> open_directory();
@@ -107,6 +111,7 @@ class Node {
   Result<> listen_tcp(const std::string& address, uint16_t port_number, absl::FunctionRef<void(Worker&, int)> take);
   Result<> listen_unix();
 
+  NodeEnvironment& environment_;
   mutable std::mutex settings_mutex_;
   SettingsSnapshot settings_;
   int64_t started_ms_ = 0;

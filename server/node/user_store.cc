@@ -165,10 +165,10 @@ Result<> UserStore::configuration_is_current() {
   configured_ = current();
   if (node_.peers() != nullptr || !stored_) return {};
   Result<> removed = node_.directory().forget(kUsersManifestName);
-  if (removed) removed = lmdb_store::posix_file_system().unlink(directory() + '/' + kUsersFile);
+  if (removed) removed = current_platform().files().unlink(directory() + '/' + kUsersFile);
   if (!removed) return removed;
   stored_.reset();
-  return lmdb_store::posix_file_system().sync_directory(directory());
+  return current_platform().files().sync_directory(directory());
 }
 
 void UserStore::load_acl_file(const acl::Author& author, const Done& done) {

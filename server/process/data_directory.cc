@@ -1,34 +1,27 @@
 #include "server/process/data_directory.h"
 
-#include <sys/stat.h>
-#include <unistd.h>
-
 #include <algorithm>
-#include <filesystem>
 #include <utility>
 
 #include "base/number_text.h"
 #include "lmdb-store/journal/segment.h"
 #include "server/process/log.h"
+#include "server/process/platform.h"
 #include "server/process/rejoin.h"
 
 namespace capstan {
 namespace {
 
 using lmdb_store::FileSystem;
-using lmdb_store::posix_file_system;
 
 constexpr std::string_view kMarkerSuffix = ".required";
 constexpr std::string_view kFlushMarkerPrefix = "flushed-";
 constexpr char kMarkerSlash = '+';
 
-bool path_exists(const std::string& path) { return ::access(path.c_str(), F_OK) == 0; }
+bool path_exists(const std::string& path) { return current_platform().size_of(path).has_value(); }
 
 // LMDB would take an empty file for a new store.
-bool has_content(const std::string& path) {
-  struct stat status {};
-  return ::stat(path.c_str(), &status) == 0 && status.st_size > 0;
-}
+bool has_content(const std::string& path) { return current_platform().size_of(path) > 0u; }
 
 std::string remedy(bool clustered, bool can_give_up_journal) {
   if (clustered) return "start with an empty directory to rejoin the cluster as a new member";
@@ -53,7 +46,7 @@ bool journal_is_newer_than(const std::vector<std::string>& markers, const std::s
     const std::optional<uint32_t> number = lmdb_store::segment_number(name.substr(0, name.rfind(kMarkerSuffix)));
     last_marked = std::max(last_marked, number.value_or(0));
   }
-  const Result<std::vector<std::string>> names = posix_file_system().list(directory + "/journal/0");
+  const Result<std::vector<std::string>> names = current_platform().files().list(directory + "/journal/0");
   return names && std::any_of(names->begin(), names->end(), [last_marked](const std::string& name) {
            return lmdb_store::segment_number(name).value_or(0) > last_marked + 1;
          });
@@ -91,7 +84,7 @@ class SegmentTracker final : public FileSystem {
     return is_segment(path) ? directory_.forget(path.substr(prefix_bytes_)) : Result<>();
   }
 
-  FileSystem& files_ = posix_file_system();
+  FileSystem& files_ = current_platform().files();
   const DataDirectory& directory_;
   const size_t prefix_bytes_;
 };
@@ -102,13 +95,13 @@ Result<> create_durable_directory(const std::string& path) {
   const std::string parent = parent_path(path);
   if (path_exists(path) || parent == path) return {};
   Result<> done = create_durable_directory(parent);
-  if (done) done = posix_file_system().make_directory(path);
-  return done ? posix_file_system().sync_directory(parent) : done;
+  if (done) done = current_platform().files().make_directory(path);
+  return done ? current_platform().files().sync_directory(parent) : done;
 }
 
 Result<Manifest> Manifest::read(const std::string& directory) {
   Manifest manifest;
-  Result<std::vector<std::string>> markers = posix_file_system().list(directory + "/manifest");
+  Result<std::vector<std::string>> markers = current_platform().files().list(directory + "/manifest");
   if (!markers && markers.error().code == ErrorCode::kNotFound) return manifest;
   if (!markers) return markers.error();
   const bool rolled_back = journal_is_newer_than(*markers, directory);
@@ -138,7 +131,7 @@ DataDirectory::DataDirectory(std::string path, const Options& options, lmdb_stor
 
 Result<std::unique_ptr<DataDirectory>> DataDirectory::open(const std::string& path, const Options& options) {
   if (Result<> made = create_durable_directory(path); !made) return made.error();
-  Result<lmdb_store::DirectoryLock> lock = lmdb_store::lock_directory(path);
+  Result<lmdb_store::DirectoryLock> lock = current_platform().lock(path);
   if (!lock) return lock.error();
   std::unique_ptr<DataDirectory> directory(new DataDirectory(path, options, std::move(*lock)));
   Result<> done = set_outdated_data_aside(path);
@@ -183,19 +176,19 @@ void DataDirectory::record_flushed(ShardId shard, lmdb_store::Position position)
   if (position == flushed(shard)) return;
   const std::string path = flush_marker_path(shard, position);
   const bool recorded = flushed(shard) == 0
-                            ? posix_file_system().open(path, FileSystem::Open::kCreate).ok()
-                            : posix_file_system().rename(flush_marker_path(shard, flushed(shard)), path).ok();
+                            ? current_platform().files().open(path, FileSystem::Open::kCreate).ok()
+                            : current_platform().files().rename(flush_marker_path(shard, flushed(shard)), path).ok();
   if (recorded) flushed(shard) = position;
 }
 
 void DataDirectory::record(const std::string& name) const {
-  static_cast<void>(posix_file_system().open(marker_path(name), FileSystem::Open::kCreate));
+  static_cast<void>(current_platform().files().open(marker_path(name), FileSystem::Open::kCreate));
 }
 
 Result<> DataDirectory::forget(const std::string& name) const {
   if (!path_exists(marker_path(name))) return {};
-  const Result<> removed = posix_file_system().unlink(marker_path(name));
-  return removed ? posix_file_system().sync_directory(path_ + "/manifest") : removed;
+  const Result<> removed = current_platform().files().unlink(marker_path(name));
+  return removed ? current_platform().files().sync_directory(path_ + "/manifest") : removed;
 }
 
 void DataDirectory::record_stores() const {
@@ -227,7 +220,7 @@ Result<> DataDirectory::check_manifest() {
 // A first start creates the shards from the last to shard 0, and then the journal.
 Result<> DataDirectory::expect_initial_shards(ShardId count) {
   for (ShardId id = 0; id < count; ++id) shards_.insert(id);
-  const Result<std::vector<std::string>> names = posix_file_system().list(path_ + "/shards");
+  const Result<std::vector<std::string>> names = current_platform().files().list(path_ + "/shards");
   if (!names) return names.error();
   int64_t found = 0;
   for (const std::string& name : *names) {
@@ -249,7 +242,7 @@ Result<> DataDirectory::expect_initial_shards(ShardId count) {
 // A crash may have interrupted a deletion. A shard that has no files yet gets them when it opens.
 Result<> DataDirectory::keep_shards(const std::vector<ShardId>& ids) {
   shards_.insert(ids.begin(), ids.end());
-  const Result<std::vector<std::string>> names = posix_file_system().list(path_ + "/shards");
+  const Result<std::vector<std::string>> names = current_platform().files().list(path_ + "/shards");
   if (!names) return names.error();
   for (const std::string& name : *names) {
     const int64_t id = parse_integer(name).value_or(-1);
@@ -273,13 +266,14 @@ void DataDirectory::delete_shard(ShardId id) {
   const lmdb_store::Position position = std::exchange(flushed(id), 0);
   const std::lock_guard lock(mutex_);
   shards_.erase(id);
-  deletions_.emplace_back([this, name, marker = flush_marker_path(id, position)] {
-    static_cast<void>(posix_file_system().unlink(marker));
-    std::error_code error;
+  const auto remove_files = [this, name, marker = flush_marker_path(id, position)] {
+    static_cast<void>(current_platform().files().unlink(marker));
     if (forget(name + "/data.mdb") && forget(name + "/hints/data.mdb"))
-      std::filesystem::remove_all(path_ + "/" + name, error);
+      current_platform().remove_tree(path_ + "/" + name);
     if (path_exists(path_ + "/" + name)) log_warning("cannot delete " + path_ + "/" + name);
-  });
+  };
+  if (!current_platform().has_threads()) return remove_files();
+  deletions_.emplace_back(remove_files);
 }
 
 Result<> DataDirectory::require_journal() {

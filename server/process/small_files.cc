@@ -20,12 +20,12 @@ Result<> replace_file(const std::string& directory, std::string_view name, const
 }
 
 Result<std::optional<std::string>> read_file(const std::string& directory, std::string_view name) {
-  const Result<std::vector<std::string>> names = lmdb_store::posix_file_system().list(directory);
+  const Result<std::vector<std::string>> names = current_platform().files().list(directory);
   if (!names) return names.error();
   if (std::find(names->begin(), names->end(), name) == names->end()) return std::optional<std::string>();
   const std::string path = directory + "/" + std::string(name);
   Result<std::unique_ptr<lmdb_store::File>> file =
-      lmdb_store::posix_file_system().open(path, lmdb_store::FileSystem::Open::kExisting);
+      current_platform().files().open(path, lmdb_store::FileSystem::Open::kExisting);
   if (!file) return file.error();
   Result<uint64_t> size = (*file)->size();
   if (!size) return size.error();

@@ -6,13 +6,13 @@
 #include <string_view>
 
 #include "base/result.h"
-#include "lmdb-store/io/file.h"
+#include "server/process/platform.h"
 
 namespace capstan {
 
 // Atomic, and durable when it returns.
 Result<> replace_file(const std::string& directory, std::string_view name, const std::string& text,
-                      lmdb_store::FileSystem& files = lmdb_store::posix_file_system());
+                      lmdb_store::FileSystem& files = current_platform().files());
 // Returns nullopt if the file does not exist. Reads at most 1 MiB.
 Result<std::optional<std::string>> read_file(const std::string& directory, std::string_view name);
 

@@ -16,7 +16,7 @@ PausingScript::PausingScript(ScriptEngine& engine, PausingHost& host)
     : engine_(engine),
       host_(host),
       own_(engine.lend()),
-      started_ms_(scripting::coarse_ms()),
+      started_ms_(coarse_ms()),
       limit_ms_(engine.limits().total_time_ms) {}
 
 PausingScript::~PausingScript() { engine_.take_back(std::move(own_)); }
@@ -44,7 +44,7 @@ bool PausingScript::pause() {
 // What leave_home() frees is the script's own memory, so it must not be counted as that of others.
 bool PausingScript::while_paused(absl::FunctionRef<bool()> wait) {
   host_.leave_home();
-  const int64_t paused_at_ms = scripting::coarse_ms();
+  const int64_t paused_at_ms = coarse_ms();
   if (!progress_ && paused_at_ms - started_ms_ >= ScriptEngine::kFirstSliceMs) {
     progress_ = std::make_shared<ScriptEngine::Progress>();
     progress_->started_ms = started_ms_;
@@ -54,7 +54,7 @@ bool PausingScript::while_paused(absl::FunctionRef<bool()> wait) {
   if (progress_) host_.extend_deadline();
   const int64_t allocated_before = thread_allocated_bytes();
   const bool goes_on = wait();
-  const int64_t now_ms = scripting::coarse_ms();
+  const int64_t now_ms = coarse_ms();
   paused_ms_ += now_ms - paused_at_ms;
   const int64_t deadline_ms = started_ms_ + std::min(limit_ms_ + paused_ms_, kWallTimeFactor * limit_ms_);
   own_->interpreter().sandbox().continue_until(now_ms + kPausingSliceMs, deadline_ms,

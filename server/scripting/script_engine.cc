@@ -5,7 +5,6 @@
 namespace capstan {
 namespace {
 
-using scripting::coarse_ms;
 using scripting::Exceeded;
 
 // Enough for a new client to connect and send SCRIPT KILL, and for a round of Raft messages.

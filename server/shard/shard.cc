@@ -359,7 +359,7 @@ Result<> Shard::set_preference_list(PreferenceList nodes) {
     shard.quorums->set_nodes(std::move(nodes));
     return {};
   }
-  ShardPlatform& platform = shard.services.platform;
+  Platform& platform = shard.services.platform;
   Result<std::unique_ptr<HintStore>> hints = HintStore::open(platform, shard.directory + "/hints");
   if (!hints) return hints.error();
   ShardQuorums::Services services{*this,

@@ -27,6 +27,7 @@
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "server/backup/feed_stats.h"
+#include "server/process/platform.h"
 #include "server/replication/shard_status.h"
 #include "server/shard/change_notices.h"
 #include "server/shard/commands/command_runner.h"
@@ -34,7 +35,6 @@
 #include "server/shard/replica/replica_control.h"
 #include "server/shard/replica/replica_driver.h"
 #include "server/shard/replica/replica_view.h"
-#include "server/shard/shard_platform.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan {
@@ -87,7 +87,7 @@ class Shard {
     std::function<void(const consensus::Message&)> send = {};
     // Returns the buffer for messages to that node, or nullptr if it is not connected.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node = {};
-    ShardPlatform& platform = system_platform();
+    Platform& platform = current_platform();
   };
 
   // --- starting and stopping

@@ -163,7 +163,8 @@ class PidFile {
 
 int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settings) {
   for (const std::string& warning : warnings) log_warning(warning);
-  const Result<std::unique_ptr<Node>> node = Node::open(settings);
+  NodeEnvironment environment;
+  const Result<std::unique_ptr<Node>> node = Node::open(settings, environment);
   if (!node) {
     // Whoever reads only the log, and whoever sees only the terminal, shall know.
     if (!settings->log_file.empty()) log_warning(node.error().message);
@@ -173,7 +174,8 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
   const PidFile pid_file(settings->pid_file);
   if (settings->supervised) notify_supervisor();
   health::NodeMonitor monitor(*node.value());
-  return node.value()->run(monitor);
+  node.value()->set_observer(monitor);
+  return node.value()->run();
 }
 
 // Removes --force-new-cluster[=name,…] from the words, and returns the names.

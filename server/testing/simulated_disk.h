@@ -7,11 +7,11 @@
 
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/testing/journal_testing.h"
-#include "server/shard/shard_platform.h"
+#include "server/process/small_files.h"
 
 namespace capstan {
 
-class SimulatedDisk final : public ShardPlatform {
+class SimulatedDisk final : public Platform {
  public:
   explicit SimulatedDisk(uint64_t seed) : random_(seed), journals_(random_.next()) {
     journals_.options.segment_bytes = uint64_t{256} << 10;
@@ -30,8 +30,25 @@ class SimulatedDisk final : public ShardPlatform {
   lmdb_store::FaultFileSystem& files() override { return journals_.files; }
   Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) override {
     if (Result<> made = files().make_directory(directory); !made) return made.error();
+    // The data directory's manifest looks for this file.
+    if (!files().exists(directory + "/data.mdb")) {
+      if (Result<> made = replace_file(directory, "data.mdb", "in memory", files()); !made) return made.error();
+    }
     return std::unique_ptr<lmdb_store::Store>(std::make_unique<OpenStore>(stores_[directory]));
   }
+  std::optional<uint64_t> size_of(const std::string& path) override {
+    if (!files().exists(path)) return std::nullopt;
+    const auto file = files().open(path, lmdb_store::FileSystem::Open::kExisting);
+    return file ? (*file)->size().value() : 0;
+  }
+  void remove_tree(const std::string& path) override {
+    const Result<std::vector<std::string>> names = files().list(path);
+    for (const std::string& name : names ? *names : std::vector<std::string>()) remove_tree(path + '/' + name);
+    CHECK((names ? files().remove_directory(path) : files().unlink(path)).ok());
+    stores_.erase(path);
+  }
+  Result<lmdb_store::DirectoryLock> lock(const std::string&) override { return lmdb_store::DirectoryLock(); }
+  bool has_threads() const override { return false; }
   uint64_t random_word() override { return random_.next(); }
   std::string boot_identity() override { return std::to_string(boots_); }
 

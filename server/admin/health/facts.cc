@@ -46,7 +46,7 @@ void add_cluster_facts(Node& node, Facts& facts) {
   facts.map = node.peers()->membership().agent().map();
   facts.clock_leads = node.layouts().loads().clock_leads();
   facts.nodes_with_other_policies = node.peers()->compatibility().nodes_with_other_policies();
-  const cluster::Links& links = node.peers()->links();
+  const cluster::PeerLinks& links = node.peers()->links();
   for (const cluster::Node& peer : links.nodes().all) {
     if (const std::string_view why = links.refusal_of(peer.name); !why.empty()) facts.refusals[peer.name] = why;
   }

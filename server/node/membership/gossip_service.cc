@@ -22,7 +22,7 @@ std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed,
 
 }  // namespace
 
-GossipService::GossipService(Node& node, cluster::Links& links, uint64_t seed)
+GossipService::GossipService(Node& node, cluster::PeerLinks& links, uint64_t seed)
     : node_(node),
       links_(links),
       swim_(

@@ -27,7 +27,7 @@ inline constexpr std::string_view kGossipMessage = "gossip";
 class GossipService {
  public:
   // The members are the peers of `links`.
-  GossipService(Node& node, cluster::Links& links, uint64_t seed);
+  GossipService(Node& node, cluster::PeerLinks& links, uint64_t seed);
 
   void tick();
   // Announces changed settings at once. Also call it when the protocol version has changed.
@@ -48,7 +48,7 @@ class GossipService {
   void apply_changes(const cluster::Node& peer, const MemberView& before, const MemberView& now);
 
   Node& node_;
-  cluster::Links& links_;
+  cluster::PeerLinks& links_;
   cluster::Swim swim_;
   bool enabled_ = false;  // the cluster's protocol version has gossip
   GossipTraffic traffic_;

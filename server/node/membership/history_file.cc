@@ -56,11 +56,11 @@ void HistoryFile::note_progress(uint64_t disk, const cluster::RunProgress& progr
 
 bool HistoryFile::save_in_background() {
   if (saved_.valid()) {
-    if (saved_.wait_for(std::chrono::seconds(0)) != std::future_status::ready) return false;
+    if (saved_.wait_for(std::chrono::seconds(0)) == std::future_status::timeout) return false;
     if (!saved_.get()) changed_ = true;
   }
   if (std::exchange(changed_, false)) {
-    saved_ = std::async(std::launch::async,
+    saved_ = std::async(current_platform().has_threads() ? std::launch::async : std::launch::deferred,
                         [this, bytes = encode()] { return replace_file(directory_, kHistoryName, bytes).ok(); });
   }
   return true;

@@ -1,7 +1,5 @@
 #include "server/node/membership/map_startup.h"
 
-#include <unistd.h>
-
 #include <algorithm>
 #include <chrono>
 #include <thread>
@@ -33,7 +31,7 @@ Shard& shard_of(Node& node, ShardId id) { return node.owner(id).executor().shard
 
 // The directory may not have been created yet.
 Result<std::optional<std::string>> read_node_file(const Settings& settings, std::string_view name) {
-  if (::access(shards_directory(settings).c_str(), F_OK) != 0) return std::optional<std::string>();
+  if (!current_platform().size_of(shards_directory(settings))) return std::optional<std::string>();
   return read_file(shards_directory(settings), name);
 }
 
@@ -278,7 +276,7 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
   }
   if (Result<> complete = check_replicas(node, *map, disk); !complete) return complete.error();
   if (!settings->forced_survivors) {
-    ::unlink((shards_directory(*settings) + '/' + std::string(kForcedFile)).c_str());
+    static_cast<void>(current_platform().files().unlink(shards_directory(*settings) + '/' + std::string(kForcedFile)));
     return map;
   }
   const Result<> forced = *map ? force_map(node, **map) : cannot_start("the directory has no data of a cluster");

@@ -58,7 +58,7 @@ Result<> adopt_on_worker(Worker& worker, const cluster::MapSnapshot& map, consen
 
 }  // namespace
 
-Membership::Membership(Node& node, cluster::Nodes& nodes, cluster::Links& links, consensus::PeerId disk)
+Membership::Membership(Node& node, cluster::Nodes& nodes, cluster::PeerLinks& links, consensus::PeerId disk)
     : node_(node),
       nodes_(nodes),
       links_(links),

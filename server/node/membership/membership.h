@@ -15,7 +15,7 @@ class Node;
 class Membership {
  public:
   // It keeps `nodes` up to date. The references outlive the object.
-  Membership(Node& node, cluster::Nodes& nodes, cluster::Links& links, consensus::PeerId disk);
+  Membership(Node& node, cluster::Nodes& nodes, cluster::PeerLinks& links, consensus::PeerId disk);
 
   // Before the workers run. A map after the first is already stored.
   Result<> start(std::optional<cluster::ClusterMap> map);
@@ -40,7 +40,7 @@ class Membership {
 
   Node& node_;
   cluster::Nodes& nodes_;
-  cluster::Links& links_;
+  cluster::PeerLinks& links_;
   const consensus::PeerId disk_;
   const cluster::Nodes configured_;
   MapAgent agent_;

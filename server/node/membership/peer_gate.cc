@@ -21,7 +21,7 @@ PeerGate::PeerGate(Node& node)
 
 PeerGate::~PeerGate() = default;
 
-cluster::Links::Callbacks PeerGate::wrap(cluster::Links::Callbacks inner) {
+cluster::PeerLinks::Callbacks PeerGate::wrap(cluster::PeerLinks::Callbacks inner) {
   inner_ = inner;
   inner.up = [this](const std::string& name) { on_up(name); };
   inner.down = [this](const std::string& name) { on_down(name); };
@@ -29,7 +29,7 @@ cluster::Links::Callbacks PeerGate::wrap(cluster::Links::Callbacks inner) {
   return inner;
 }
 
-Result<> PeerGate::start(cluster::Links& links, uint64_t disk, bool trusted) {
+Result<> PeerGate::start(cluster::PeerLinks& links, uint64_t disk, bool trusted) {
   links_ = &links;
   disk_ = disk;
   return history_->begin_run(node_.journal_recovery(), trusted);

@@ -29,9 +29,9 @@ class PeerGate {
   ~PeerGate();
 
   // Returns the callbacks to give to the links.
-  cluster::Links::Callbacks wrap(cluster::Links::Callbacks inner);
+  cluster::PeerLinks::Callbacks wrap(cluster::PeerLinks::Callbacks inner);
   // After recovery and before the links start. `trusted`: this directory is the best copy there is, however old.
-  Result<> start(cluster::Links& links, uint64_t disk, bool trusted);
+  Result<> start(cluster::PeerLinks& links, uint64_t disk, bool trusted);
   // Before messages for the peer are appended to `out`.
   void report_progress(const std::string& name, resp::OutputBuffer& out);
   // Whether this node or the peer is outdated, so that only weak writes pass.
@@ -57,8 +57,8 @@ class PeerGate {
   const cluster::RunProgress& own_progress();
 
   Node& node_;
-  cluster::Links::Callbacks inner_;
-  cluster::Links* links_ = nullptr;
+  cluster::PeerLinks::Callbacks inner_;
+  cluster::PeerLinks* links_ = nullptr;
   uint64_t disk_ = 0;
   const std::unique_ptr<HistoryFile> history_;
   std::unique_ptr<WriteHandover> handover_;  // once this node is known to be outdated

@@ -1,9 +1,7 @@
-// The other nodes of the cluster, as this node's process sees them: the links to them, what is said there to whom, and
-// how the nodes of a new cluster agree who they are (cluster/membership/founding.h). What this node is, is in a file of
-// the data directory, beside the shards that it is about.
+// Decides when another node counts as connected: its link is up, its directory and protocol version are accepted, and
+// its incarnation is known. It also drives the bootstrap of a new cluster (cluster/membership/founding.h).
 //
-// Nodes are numbered by their position in cluster::Nodes. Belongs to worker 0, whose loop the
-// links turn with, but for what says that any thread may call it.
+// Nodes are numbered by their position in cluster::Nodes. Belongs to worker 0, unless a method says otherwise.
 #pragma once
 
 #include <cstdint>
@@ -55,10 +53,10 @@ class Peers {
   // Whole messages; lost if the node is not connected.
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   // Once per turn, after what the turn had to say.
-  void flush() { links_.flush(); }
-  const cluster::Links& links() const { return links_; }
+  void flush() { links_->flush(); }
+  const cluster::PeerLinks& links() const { return *links_; }
   PeerGate& gate() { return gate_; }
-  void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_.set_tls(std::move(tls)); }
+  void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_->set_tls(std::move(tls)); }
   GossipService& gossip() { return gossip_; }
   // A few times per second.
   void look_at_backlogs();
@@ -67,21 +65,16 @@ class Peers {
   // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
   void admitted();
 
+  // --- for peer_messages.h, on worker 0
+  // Whether messages from the node's replicas must be ignored.
+  bool is_fenced(unsigned node);
+  // Resets the link.
+  void reject_message(unsigned node, const Error& error);
+  Result<> take_founding(unsigned node, std::span<const std::string_view> words);
+  Result<> take_map(unsigned node, std::span<const std::string_view> words);
+  PeerCompatibility& compatibility() { return compatibility_; }
+
  private:
-  // What happens to a known message whose version word differs.
-  enum class OtherVersion : uint8_t { kIgnore, kResetLink };
-  // A message is <name> <version> and further words; the handler gets all of them.
-  struct MessageType {
-    std::string_view name;
-    std::string_view version;
-    ProtocolVersion since;  // senders must wait until the cluster uses it; receivers always accept the message
-    Result<> (Peers::*handler)(unsigned node, std::span<const std::string_view> words);
-    OtherVersion other_version;
-  };
-
-  // Returns nullptr if the name is unknown.
-  static const MessageType* find_message_type(std::string_view name);
-
   Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, std::string directory,
         cluster::Identity identity, ProtocolVersion version);
 
@@ -90,31 +83,7 @@ class Peers {
   Result<> take_version(unsigned node, std::span<const std::string_view> words);
   void accept_peer(unsigned node);
   void on_down(unsigned node);
-  void reject_message(unsigned node, const Error& error);
   void on_message(unsigned node, std::span<const std::string_view> words);
-  Result<> take_message(unsigned node, std::span<const std::string_view> words);
-  Result<> take_raft_batch(unsigned node, std::span<const std::string_view> words);
-  Result<> take_raft(unsigned node, std::span<const std::string_view> words);
-  Result<> take_for_replica(unsigned node, std::span<const std::string_view> words);
-  Result<> take_call(unsigned node, std::span<const std::string_view> words);
-  Result<> take_answer(unsigned node, std::span<const std::string_view> words);
-  Result<> take_batch(unsigned node, std::span<const std::string_view> words);
-  // An error of `receive` resets the link, on whichever worker it runs.
-  using Receive = Result<> (*)(Worker&, unsigned node, std::span<const std::string_view> words);
-  Result<> pass_to_worker(unsigned index, Receive receive, unsigned node, std::span<const std::string_view> words);
-  Result<> take_unblock(unsigned node, std::span<const std::string_view> words);
-  Result<> take_publication(unsigned node, std::span<const std::string_view> words);
-  Result<> take_gossip(unsigned node, std::span<const std::string_view> words);
-  Result<> take_subscribers(unsigned node, std::span<const std::string_view> words);
-  Result<> take_survey(unsigned node, std::span<const std::string_view> words);
-  Result<> take_failover(unsigned node, std::span<const std::string_view> words);
-  Result<> take_role(unsigned node, std::span<const std::string_view> words);
-  Result<> take_transfer(unsigned node, std::span<const std::string_view> words);
-  Result<> take_leads(unsigned node, std::span<const std::string_view> words);
-  Result<> take_policies(unsigned node, std::span<const std::string_view> words);
-  Result<> take_founding(unsigned node, std::span<const std::string_view> words);
-  Result<> take_load(unsigned node, std::span<const std::string_view> words);
-  Result<> take_map(unsigned node, std::span<const std::string_view> words);
   std::vector<std::string> answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request);
   bool founds_with(unsigned node) const { return founds_ && node < configured_.all.size(); }
   void save_founding();
@@ -135,8 +104,8 @@ class Peers {
   std::vector<consensus::PeerId> lives_;  // as the workers were told
   unsigned admitted_workers_ = 0;
   cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
-  cluster::Links links_;
-  GossipService gossip_{node_, links_, links_.own_process()};
+  const std::unique_ptr<cluster::PeerLinks> links_;
+  GossipService gossip_{node_, *links_, links_->own_process()};
   const std::unique_ptr<Membership> membership_;
   int64_t next_map_tick_ms_ = 0;
 };

@@ -87,15 +87,20 @@ Result<> ShardLifecycle::open(ShardId id) {
   return added;
 }
 
+Shard::Options ShardLifecycle::options_of(ShardId id) const {
+  Shard::Options options = shard_options(host_.settings(), host_.slot_table(), id);
+  options.memory = resources_.memory;
+  resources_.environment.tune(options);
+  return options;
+}
+
 Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
   Executor& executor = host_.executor();
   Shard::Services services{resources_.read_pool, resources_.flush_thread, completions_,
                            [this, id](const consensus::Message& message) { send_raft_(id, message); },
                            [&executor](std::string_view node) { return executor.shards().to_node(node); }};
-  Shard::Options options = shard_options(host_.settings(), host_.slot_table(), id);
-  options.memory = resources_.memory;
   const std::string directory = host_.settings().directory + "/shards/" + std::to_string(id);
-  Result<std::unique_ptr<Shard>> opened = Shard::open(id, directory, std::move(services), options);
+  Result<std::unique_ptr<Shard>> opened = Shard::open(id, directory, std::move(services), options_of(id));
   if (!opened) return opened;
   Shard& shard = **opened;
   if (Result<> own = check_owner(shard, executor.gate().layout(), host_.slot_table(), directory); !own)
@@ -105,6 +110,7 @@ Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
   shard.configure_eviction(host_.settings().eviction);
   shard.configure_min_replicas(host_.settings().min_replicas);
   if (protocol_version_) shard.set_protocol_version(*protocol_version_);
+  resources_.environment.shard_opened(shard);
   return opened;
 }
 
@@ -213,7 +219,14 @@ void ShardLifecycle::close_all(bool flush) {
 // ---- settings
 
 void ShardLifecycle::adopt_settings() {
-  for (const auto& shard : host_.executor().shards()) reconfigure_shard(*shard, host_.settings(), host_.slot_table());
+  for (const auto& shard : host_.executor().shards()) {
+    const Shard::Options options = options_of(shard->id());
+    shard->set_tail_may_be_lost(options.tail_may_be_lost);
+    if (options.group) shard->set_group_limits(*options.group);
+    shard->configure_eviction(host_.settings().eviction);
+    shard->configure_min_replicas(host_.settings().min_replicas);
+    shard->keyspace().memory().set_limits(options.keyspace.cache_bytes, options.keyspace.dirty_bytes);
+  }
 }
 
 void ShardLifecycle::set_protocol_version(ProtocolVersion version) {

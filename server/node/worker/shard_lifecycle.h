@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "server/client/client_host.h"
+#include "server/node/node_environment.h"
 #include "server/process/data_directory.h"
 
 namespace capstan {
@@ -21,6 +22,7 @@ struct ShardResources {
   lmdb_store::ReadPool& read_pool;
   lmdb_store::FlushThread& flush_thread;
   std::shared_ptr<MemoryBudget> memory;
+  NodeEnvironment& environment;
 };
 
 // What a deleted shard had counted. The node's totals include it, so that they never fall.
@@ -62,6 +64,7 @@ class ShardLifecycle {
   void set_protocol_version(ProtocolVersion version);
 
  private:
+  Shard::Options options_of(ShardId id) const;
   Result<std::unique_ptr<Shard>> open_store(ShardId id);
   Result<> add_running(std::unique_ptr<Shard> shard);
   void follow_layout();

@@ -111,11 +111,13 @@ struct OneWorker {
   lmdb_store::FlushThread flush_thread{lmdb_store::WithoutThreads{}};
   std::shared_ptr<MemoryBudget> memory = std::make_shared<MemoryBudget>();
   std::unique_ptr<lmdb_store::Journal> journal;
+  NodeEnvironment environment;
   SharedClientState shared{nullptr, 1};
   PeerStates peers{{"n1", "n2", "n3"}};
   PeerOutbox outbox{peers};
   ClientHost host{shared, 0, base.get(), settings, outbox};
-  ShardLifecycle lifecycle{host, {*directory, read_pool, flush_thread, memory}, completions, [](auto&&...) {}};
+  ShardLifecycle lifecycle{
+      host, {*directory, read_pool, flush_thread, memory, environment}, completions, [](auto&&...) {}};
   int ends[2] = {};
 };
 

@@ -77,13 +77,4 @@ Shard::Options shard_options(const Settings& settings, const SlotTable& table, S
   return options;
 }
 
-void reconfigure_shard(Shard& shard, const Settings& settings, const SlotTable& table) {
-  shard.set_tail_may_be_lost(settings.append_fsync != Fsync::kAlways);
-  if (const auto group = group_options(settings, table, shard.id())) shard.set_group_limits(*group);
-  shard.configure_eviction(settings.eviction);
-  shard.configure_min_replicas(settings.min_replicas);
-  const lmdb_store::Keyspace::Options memory = memory_options(settings, table, shard.id());
-  shard.keyspace().memory().set_limits(memory.cache_bytes, memory.dirty_bytes);
-}
-
 }  // namespace capstan

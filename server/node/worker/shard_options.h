@@ -9,7 +9,5 @@ namespace capstan {
 
 // A spare shard gets little memory, because no client reads its keys.
 Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id);
-// Passes on the options that can change while the shard is open.
-void reconfigure_shard(Shard& shard, const Settings& settings, const SlotTable& table);
 
 }  // namespace capstan

@@ -7,15 +7,13 @@
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"
+#include "server/node/worker/deadline_timer.h"
 #include "server/process/log.h"
 #include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
 
 namespace capstan {
 namespace {
-
-// fdatasync is called by the worker itself while the last one took less.
-constexpr int64_t kQuickSyncNs = 1'000'000;
 
 event_base* new_event_base() {
   event_config* const config = event_config_new();
@@ -40,8 +38,6 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings, const Shar
   if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(publication_relay_);
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
-  const timeval interval{0, kTickMs * 1000};
-  CHECK(event_add(wake_event_, nullptr) == 0 && event_add(tick_event_, &interval) == 0);
 }
 
 Worker::~Worker() {
@@ -58,18 +54,21 @@ Result<> Worker::start(std::unique_ptr<lmdb_store::Journal> journal, bool tail_c
 // ---- the loop
 
 void Worker::run() {
+  const timeval interval{0, kTickMs * 1000};
+  CHECK(event_add(wake_event_, nullptr) == 0 && event_add(tick_event_, &interval) == 0);
+  DeadlineTimer timer(base());
   while (!finishing_) {
-    const bool wait = !more_to_do_ && host_.mailbox().begin_sleep();
-    event_base_loop(base(), wait ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
-    host_.mailbox().end_sleep();
-    end_turn();
+    begin_turn(!more_to_do_ && host_.mailbox().begin_sleep());
+    if (const int64_t deadline_ns = end_turn(); !more_to_do_) timer.wake_by(deadline_ns);
   }
   executor().transactions().stop();
   close_shards();
   release_held();
 }
 
-void Worker::end_turn() {
+void Worker::begin_turn(bool waits) {
+  event_base_loop(base(), waits ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
+  host_.mailbox().end_sleep();
   stats().counters().turns.add();
   journal_->watch_space();
   disk_watch_.turn(*journal_, host_.turn(), executor().shards(), node_.workers());
@@ -81,6 +80,9 @@ void Worker::end_turn() {
   more_to_do_ = executor().run_ready();
   host_.mailbox().run_posted();
   end_group_turns();
+}
+
+int64_t Worker::end_turn() {
   const bool needs_sync = !make_durable();
   groups_written();
   serve_sync_waiters();
@@ -92,25 +94,27 @@ void Worker::end_turn() {
   // What background work has to say to other workers leaves in the next turn.
   more_to_do_ |= clients().has_work() || host_.mailbox().has_work();
   clients().free_retired();
-  arm_timer();
+  const int64_t deadline_ns = more_to_do_ ? 0 : next_deadline();
+  more_to_do_ = deadline_ns == 0;
   host_.turn().scripts().end_turn();
   host_.turn().end();
+  return deadline_ns;
 }
 
-// For what has to be done at its time. A worker with groups turns at least once per heartbeat: a group that was not
-// turned for longer takes that for a standstill of the process, and does not campaign (Group::tick).
-void Worker::arm_timer() {
+// In a cluster the loop runs at least once per heartbeat. After a longer gap a Raft group assumes that the process was
+// suspended, and does not campaign (Group::tick).
+int64_t Worker::next_deadline() {
   const int64_t timeout_ms = executor().next_timeout_ms();
-  if (more_to_do_ || (node_.peers() == nullptr && timeout_ms == INT64_MAX)) return;
+  if (node_.peers() == nullptr && timeout_ms == INT64_MAX) return INT64_MAX;
   int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
   if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
   const int64_t now = boot_ns();
   const int64_t deadline = std::min(now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline());
-  more_to_do_ = deadline <= now;
+  if (deadline <= now) return 0;
   // The more shards there are, the more deadlines share a wake-up.
   const int64_t shards = std::ssize(executor().shards().observe());
   const int64_t step = std::clamp<int64_t>(shards, 2, 16) * consensus::kMillisecond / 4;
-  if (!more_to_do_) timer_.wake_by((deadline / step + 1) * step);
+  return (deadline / step + 1) * step;
 }
 
 void Worker::on_wake(evutil_socket_t, short, void* self) { static_cast<Worker*>(self)->host_.mailbox().clear_wake(); }
@@ -184,7 +188,7 @@ bool Worker::sync_now_or_soon(lmdb_store::Position before) {
   // Commit indexes are written without a sync of their own.
   constexpr uint64_t kFewBytes = 4096;
   const lmdb_store::Position synced_to = journal_->synced();
-  if (synced_to >= sync_requested_ && synced_to + kFewBytes >= before && journal_->last_sync_ns() < kQuickSyncNs) {
+  if (synced_to >= sync_requested_ && synced_to + kFewBytes >= before && journal_->syncs_quickly()) {
     const Result<> synced = journal_->sync();
     if (!synced) fail_stop(synced.error());
     return true;
@@ -251,15 +255,6 @@ void Worker::on_every_worker(const std::function<void(Worker&)>& fn, const std::
 void Worker::send_raft(ShardId shard, const consensus::Message& message) {
   Shard& sender = executor().shards()[shard];
   outbox_.send_raft(sender.replica().node_of(message.to), shard, message, sender.protocol_version());
-}
-
-Result<> Worker::receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words) {
-  if (repairs_.receive(words) || executor().shard(shard) == nullptr) return {};
-  if (words[0] == kTrackingMessage) {
-    host_.tracking().relay().receive(node, shard, words);
-    return {};
-  }
-  return executor().on_replica_message(node, shard, words);
 }
 
 // Replicas whose disks were lost are replaced by those who lead.

@@ -20,7 +20,6 @@
 #include "server/node/sentinel/leader_watch.h"
 #include "server/node/sentinel/subscriber_counts.h"
 #include "server/node/standby_job.h"
-#include "server/node/worker/deadline_timer.h"
 #include "server/node/worker/disk_watch.h"
 #include "server/node/worker/peer_outbox.h"
 #include "server/node/worker/publication_relay.h"
@@ -45,6 +44,14 @@ class Worker {
   Result<> start(std::unique_ptr<lmdb_store::Journal> journal, bool tail_cut);
   // The thread's function: returns after finish(), its shards flushed and its journal synced.
   void run();
+
+  // --- the steps of run(), which the simulator calls itself
+  // Reads the sockets, evaluates commands and sends Raft entries. With `waits`, it first sleeps until an event.
+  void begin_turn(bool waits);
+  // Writes the journal and sends replies. Returns the boot_ns() at which the next iteration is due; 0: at once.
+  int64_t end_turn();
+  // Every kTickMs, before an iteration.
+  void tick();
 
   // --- for everybody on this worker's thread
   unsigned index() const { return host_.index(); }
@@ -75,14 +82,16 @@ class Worker {
   void post(unsigned worker, F action) {
     host_.mailbox().post(worker, [&receiver = worker_at(worker), run = std::move(action)]() mutable { run(receiver); });
   }
+  template <typename F>
+  void post_to_all(const F& action) {
+    for (unsigned i = 0; i < host_.workers(); ++i) post(i, action);
+  }
   // Runs fn on every worker, then done on this one.
   void on_every_worker(const std::function<void(Worker&)>& fn, const std::function<void(Worker&)>& done);
   // Calls done, on this worker, when all that it has evaluated so far is durable.
   void when_synced(Callback done);
 
   // --- Raft groups
-  // A message about quorums, writer logs, state transfers or repair.
-  Result<> receive_for_replica(unsigned node, ShardId shard, std::span<const std::string_view> words);
   // Has the shard's leader hand it over to that node; whoever leads is asked. Errors are ready to be replied.
   Result<> transfer(ShardId shard, std::string_view to);
   // Hands over what its shards lead, as far as others can take it, then calls done.
@@ -105,8 +114,6 @@ class Worker {
   static void on_wake(evutil_socket_t, short, void* self);
   static void on_tick(evutil_socket_t, short, void* self);
   Worker& worker_at(unsigned index);
-  void tick();
-  void end_turn();
   // Writes and, if need be, syncs the journal. False: replies of this turn have to wait for a sync.
   bool make_durable();
   bool sync_now_or_soon(lmdb_store::Position before);
@@ -115,7 +122,7 @@ class Worker {
   // Of a turn: before and after the journal is written.
   void end_group_turns();
   void groups_written();
-  void arm_timer();
+  int64_t next_deadline();
   void mend_groups();
   void flush_to_peers();
   void release_held();
@@ -127,7 +134,6 @@ class Worker {
   const std::unique_ptr<event_base, void (*)(event_base*)> base_;
   event* wake_event_ = nullptr;
   event* tick_event_ = nullptr;
-  DeadlineTimer timer_{base()};
   std::unique_ptr<lmdb_store::Journal> journal_;
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;

@@ -54,12 +54,6 @@ std::string location_of_error(lua_State* lua) {
 
 }  // namespace
 
-int64_t coarse_ms() {
-  timespec now{};
-  clock_gettime(CLOCK_MONOTONIC_COARSE, &now);
-  return int64_t{now.tv_sec} * 1000 + now.tv_nsec / 1'000'000;
-}
-
 Sandbox::Sandbox() : lua_(lua_newstate(&Sandbox::allocate, this)) {
   CHECK(lua_ != nullptr);
   seed_random(static_cast<uint32_t>(monotonic_ns()));

@@ -9,13 +9,11 @@
 #include <string>
 #include <string_view>
 
+#include "base/clock.h"
 #include "base/result.h"
 #include "server/scripting/script_limits.h"
 
 namespace capstan::scripting {
-
-// A monotonic clock that is cheap enough to read at every Lua call. It advances in steps of a few milliseconds.
-int64_t coarse_ms();
 
 class Sandbox {
  public:

@@ -33,7 +33,7 @@ void HintStore::Totals::add(const Dot& dot, uint64_t size) {
   bytes += kHintKeyBytes + size;
 }
 
-Result<std::unique_ptr<HintStore>> HintStore::open(ShardPlatform& platform, std::string directory) {
+Result<std::unique_ptr<HintStore>> HintStore::open(Platform& platform, std::string directory) {
   std::unique_ptr<HintStore> hints(new HintStore(platform, std::move(directory)));
   const auto listed = platform.files().list(hints->directory_);
   if (listed.ok() || listed.error().code != ErrorCode::kNotFound) {

@@ -10,13 +10,13 @@
 #include "base/result.h"
 #include "lmdb-store/backend/store.h"
 #include "quorum/quorums/hint_messages.h"
-#include "server/shard/shard_platform.h"
+#include "server/process/platform.h"
 
 namespace capstan {
 
 class HintStore {
  public:
-  static Result<std::unique_ptr<HintStore>> open(ShardPlatform& platform, std::string directory);
+  static Result<std::unique_ptr<HintStore>> open(Platform& platform, std::string directory);
 
   // The last durable record of each log.
   const Clock& ends() const { return totals_.ends; }
@@ -43,14 +43,14 @@ class HintStore {
     void add(const Dot& dot, uint64_t size);
   };
 
-  HintStore(ShardPlatform& platform, std::string directory) : platform_(platform), directory_(std::move(directory)) {}
+  HintStore(Platform& platform, std::string directory) : platform_(platform), directory_(std::move(directory)) {}
   Result<> load();
   Result<> count();
   Result<> salvage();
   Result<> write_batch(const Clock& obsolete);
   static Result<> erase(lmdb_store::WriteBatch& batch, const Clock& obsolete, Totals& totals);
 
-  ShardPlatform& platform_;
+  Platform& platform_;
   const std::string directory_;
   std::unique_ptr<lmdb_store::Store> store_;  // nullptr: there has never been a hint
   Totals totals_;

@@ -1,0 +1,62 @@
+#include "server/process/platform.h"
+
+#include <sys/stat.h>
+
+#include <filesystem>
+#include <fstream>
+#include <random>
+
+#include "lmdb-store/backend/lmdb_environment.h"
+
+namespace capstan {
+namespace {
+
+class SystemPlatform final : public Platform {
+ public:
+  lmdb_store::FileSystem& files() override { return lmdb_store::posix_file_system(); }
+
+  std::optional<uint64_t> size_of(const std::string& path) override {
+    struct stat status {};
+    return ::stat(path.c_str(), &status) == 0 ? std::optional<uint64_t>(status.st_size) : std::nullopt;
+  }
+
+  void remove_tree(const std::string& path) override {
+    std::error_code ignored;
+    std::filesystem::remove_all(path, ignored);
+  }
+
+  Result<lmdb_store::DirectoryLock> lock(const std::string& path) override { return lmdb_store::lock_directory(path); }
+  bool has_threads() const override { return true; }
+
+  Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) override {
+    auto environment = lmdb_store::LmdbEnvironment::open(directory, {});
+    if (!environment) return environment.error();
+    return std::unique_ptr<lmdb_store::Store>(std::move(*environment));
+  }
+
+  uint64_t random_word() override {
+    std::random_device source;
+    return uint64_t{source()} << 32 | source();
+  }
+
+  // Where the system has no boot id, every start counts as a boot.
+  std::string boot_identity() override {
+    std::ifstream file("/proc/sys/kernel/random/boot_id");
+    std::string line;
+    if (!std::getline(file, line) || line.empty()) line = std::to_string(random_word());
+    return line;
+  }
+};
+
+Platform* replacement_platform = nullptr;
+
+}  // namespace
+
+void replace_platform(Platform* platform) { replacement_platform = platform; }
+
+Platform& current_platform() {
+  static SystemPlatform platform;
+  return replacement_platform != nullptr ? *replacement_platform : platform;
+}
+
+}  // namespace capstan

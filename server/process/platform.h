@@ -1,0 +1,37 @@
+// The files, stores and randomness that the server takes from its machine. The simulator replaces them, as it replaces
+// the clocks of base/clock.h. The path of a command makes no call here. Any thread.
+#pragma once
+
+#include <memory>
+#include <optional>
+#include <string>
+
+#include "lmdb-store/backend/store.h"
+#include "lmdb-store/io/file.h"
+
+namespace capstan {
+
+class Platform {
+ public:
+  virtual ~Platform() = default;
+
+  virtual lmdb_store::FileSystem& files() = 0;
+  // Returns nullopt if there is no such file or directory.
+  virtual std::optional<uint64_t> size_of(const std::string& path) = 0;
+  virtual void remove_tree(const std::string& path) = 0;
+  virtual Result<lmdb_store::DirectoryLock> lock(const std::string& directory) = 0;
+  // Creates the directory and the store if they do not exist.
+  virtual Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) = 0;
+  virtual uint64_t random_word() = 0;
+  // Changes with every boot of the system, which tells a crash of the system from a crash of the process.
+  virtual std::string boot_identity() = 0;
+  // False: the caller does its background work itself.
+  virtual bool has_threads() const = 0;
+};
+
+// POSIX files, LMDB and the system's entropy, unless they are replaced.
+Platform& current_platform();
+// For the whole process, which must have one thread. nullptr selects the system's.
+void replace_platform(Platform* platform);
+
+}  // namespace capstan

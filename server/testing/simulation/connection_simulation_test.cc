@@ -1,0 +1,127 @@
+// Pipelines keep their order, time stands still in a script, and the consistency options hold on every path, under
+// faults, splits and merges. Mutants show that the simulator would notice otherwise.
+#include <boost/test/unit_test.hpp>
+#include <cstdio>
+#include <cstdlib>
+#include <string>
+
+#include "base/random_testing.h"
+#include "server/shard/transactions/transaction_mutant.h"
+#include "server/testing/simulation/connections/connection_simulator.h"
+#include "server/testing/simulation/connections/scenarios.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(connection_simulation_test)
+
+namespace {
+
+using Plan = ConnectionSimulator::Plan;
+
+constexpr int kMilliseconds = 3000;
+
+const Plan kPlans[] = {
+    {.pipelines = true},
+    {.scenarios = {scenarios::keys_expire_on_time, scenarios::keys_expire_during_a_script,
+                   scenarios::fields_expire_during_a_script, scenarios::options_show_a_weak_write,
+                   scenarios::timeouts_end_requests, scenarios::waits_take_one_job,
+                   scenarios::retries_get_the_first_reply, scenarios::tracking_skips_own_writes,
+                   scenarios::failed_sorts_keep_siblings}},
+    {.scenarios = {scenarios::flushall_is_atomic, scenarios::flushall_is_atomic}},
+};
+
+// Returns the traces.
+std::vector<uint64_t> simulate(uint64_t seed, Findings& sum) {
+  BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
+  std::vector<uint64_t> traces;
+  for (const Plan& plan : kPlans) {
+    traces.push_back(ConnectionSimulator(seed, plan, sum).run(kMilliseconds));
+    BOOST_CHECK_MESSAGE(sum.violation.empty(), "seed " << seed << ": " << sum.violation);
+    sum.violation.clear();
+  }
+  return traces;
+}
+
+void print(const Findings& sum) {
+  for (const auto& [promise, count] : sum.checked) std::printf("%8lu  %s\n", count, promise.c_str());
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
+  constexpr size_t kPromises = 22;
+  Findings sum;
+  with_new_seeds(9, [&sum](uint64_t seed) { simulate(seed, sum); });
+  print(sum);
+  BOOST_TEST((kSanitized || sum.checked.size() == kPromises), "a promise was never checked");
+}
+
+// Runs CAPSTAN_SEED, or seed 1 twice. CAPSTAN_STORY prints the events.
+BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
+  const char* const asked = std::getenv("CAPSTAN_SEED");
+  Findings sum;
+  const std::vector<uint64_t> traces = simulate(asked == nullptr ? 1 : std::stoull(asked), sum);
+  print(sum);
+  if (asked == nullptr && !kSanitized) BOOST_TEST(simulate(1, sum) == traces, "a seed repeats its run");
+}
+
+// The remaining tests take many seeds.
+#ifndef CAPSTAN_SANITIZED
+
+namespace {
+
+void expect_broken(const std::string& promise, const Plan& plan) {
+  constexpr uint64_t kMostRuns = 60;
+  for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {
+    Findings findings;
+    ConnectionSimulator(seed, plan, findings).run(kMilliseconds);
+    if (!findings.violation.starts_with(promise)) continue;
+    BOOST_TEST_MESSAGE("seed " << seed << ": " << findings.violation);
+    return;
+  }
+  BOOST_ERROR("the mutant is not caught");
+}
+
+void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std::string& promise) {
+  const ActiveMutant switched_on(mutant);
+  expect_broken(promise, {.scenarios = std::vector(6, scenario)});
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(mutant_orders_a_pipeline_only_within_each_shard) {
+  for (const char* const promise : {"requests take effect in order", "a broken connection leaves a prefix"})
+    expect_broken(promise, {.pipelines = true, .order_across_shards = false});
+}
+
+BOOST_AUTO_TEST_CASE(mutant_lets_keys_expire_during_a_script) {
+  expect_caught(TransactionMutant::kIgnoresTimeWindows, scenarios::keys_expire_during_a_script,
+                "a script sees expiring keys");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_shows_a_script_expired_fields) {
+  expect_caught(TransactionMutant::kIgnoresTimeWindows, scenarios::fields_expire_during_a_script,
+                "a script sees expiring fields");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_ignores_session_across_shards) {
+  expect_caught(TransactionMutant::kIgnoresSession, scenarios::options_show_a_weak_write, "SESSION");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_refuses_a_wait_whose_home_has_changed) {
+  expect_caught(TransactionMutant::kTakesClaimForReply, scenarios::waits_take_one_job, "a wait with an ID");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_decides_the_siblings_of_a_failed_sort) {
+  expect_caught(TransactionMutant::kCopyDecidesSiblings, scenarios::failed_sorts_keep_siblings, "a failed SORT");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_refuses_a_retry_after_a_split) {
+  expect_caught(TransactionMutant::kConfinesRetries, scenarios::retries_get_the_first_reply, "a retry");
+}
+
+#endif
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

@@ -1,0 +1,44 @@
+// Checks what a client is promised on its connection, on a single node or a cluster with one to three workers per node,
+// under crashes, failovers, partitions, splits and merges. A seed repeats its run.
+//
+//   PipelineWorkload ─────┬─→ SimulatedCluster ─→ Findings
+//   Actor, per scenario ──┘
+#pragma once
+
+#include "server/testing/simulation/connections/actor.h"
+#include "server/testing/simulation/connections/pipeline_workload.h"
+
+namespace capstan {
+
+class ConnectionSimulator final : private SimulationObserver {
+ public:
+  struct Plan {
+    bool pipelines = false;
+    std::vector<Actor::Scenario> scenarios;
+    bool order_across_shards = true;  // the directive pipeline-order
+  };
+
+  // The run is added to `findings`, which outlives the simulator.
+  ConnectionSimulator(uint64_t seed, const Plan& plan, Findings& findings);
+  ~ConnectionSimulator() override;
+
+  // Faults and requests for so long; then everything is healed, and all requests must end. Returns the cluster's trace.
+  uint64_t run(int milliseconds);
+
+ private:
+  void failed(uint64_t client) override;
+  bool step_actors(bool repeat);
+  void crash(SimulatedNode& node);
+  void disturb();
+  void reshard(SimulatedNode& node);
+  void heal();
+
+  Random random_;
+  Findings& findings_;
+  SimulatedCluster cluster_;
+  std::optional<PipelineWorkload> pipelines_;
+  std::deque<Actor> actors_;
+  consensus::Time heal_at_ = 0;
+};
+
+}  // namespace capstan
