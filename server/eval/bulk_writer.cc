@@ -103,7 +103,7 @@ void BulkWriter::stage(Evaluation& evaluation) {
   if (buffer_.empty()) room_in_chunk_ = 0;
 }
 
-// BulkGuard looks for a pending intent only where a staging key has been applied.
+// LockGate looks for a pending intent only where a staging key has been applied.
 bool BulkWriter::prepare_commit(Evaluation& evaluation) {
   if (staged_ == 0 && buffer_.size() < kUnstagedChunks && !is_full()) return true;
   if (buffer_.empty()) return evaluation.keys().is_applied(staging_);

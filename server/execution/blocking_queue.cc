@@ -63,7 +63,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     const bool competes = (task->spec->flags & kWrite) != 0;
     if (competes && woke_probe) {
       blocked_.defer(key);
-      shard.bulk_guard().expect_later_retry(host_.turn.now_ms());
+      shard.lock_gate().expect_later_retry(host_.turn.now_ms());
       continue;
     }
     Awaited& state = task->awaited();

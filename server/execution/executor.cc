@@ -223,7 +223,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
 // The shard serves the task's level. Returns nullopt if the task may be evaluated now.
 [[gnu::always_inline]] inline std::optional<Outcome> Executor::admit(Task& task, Shard& shard,
                                                                      resp::OutputBuffer& out) {
-  if (shard.bulk_guard().blocks_all() && (task.flags() & kChangeFeed) == 0) [[unlikely]] {
+  if (shard.lock_gate().blocks_all() && (task.flags() & kChangeFeed) == 0) [[unlikely]] {
     task.restart_long_read();
     return is_overdue(task) ? refuse_task(task, out, "LOADING the standby is installing a new copy") : Outcome::kWait;
   }
@@ -248,7 +248,7 @@ Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations
   if (task.branch_request() != nullptr) return Outcome::kWait;  // it has its own patience
   if (!reservations && waited_ms(task) >= kReserveAfterMs)
     reservations = std::make_unique<LockOwner>(LockAge{(host_.turn.now_ms() - waited_ms(task)) * 1000});
-  const bool by_branch = shard.bulk_guard().take_branch_conflict(reservations.get());
+  const bool by_branch = shard.lock_gate().take_branch_conflict(reservations.get());
   if (!by_branch && !task.remote && shard.bulk_applier().makes_progress())
     task.parked_since_ms = host_.turn.monotonic_now_ms();
   if (is_overdue(task)) {
@@ -264,9 +264,9 @@ Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations
 bool Executor::lets_waiters_pass(Task& task, Shard& shard) {
   BranchRequest& request = *task.branch_request();
   const int64_t now_ms = host_.turn.now_ms();
-  if (request.calls.empty() || !shard.bulk_guard().is_contended(now_ms) || std::exchange(request.has_yielded, true))
+  if (request.calls.empty() || !shard.lock_gate().is_contended(now_ms) || std::exchange(request.has_yielded, true))
     return false;
-  if (shard.bulk_guard().should_retry(now_ms)) retry_locked_out();
+  if (shard.lock_gate().should_retry(now_ms)) retry_locked_out();
   return true;
 }
 
@@ -342,7 +342,7 @@ void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
 void Executor::wait(const ClientShard& key, Outcome why) {
   if (why == Outcome::kWait || why == Outcome::kForward) {
     // A single node has no timer that wakes queues, and the reply window resumes its own.
-    BulkGuard& guard = shards_[key.shard].bulk_guard();
+    LockGate& guard = shards_[key.shard].lock_gate();
     if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all() || follows_transfer_) queues_.sleep(key);
     return;
   }
@@ -566,7 +566,7 @@ bool Executor::turn(int64_t now_ms) {
     }
     const bool overloaded = shard.overloaded();
     parked |= overloaded;
-    if (shard.bulk_guard().should_retry(now_ms)) {
+    if (shard.lock_gate().should_retry(now_ms)) {
       retry_locked_out();
       has_more = true;
     }

@@ -5,7 +5,7 @@
 
 #include "base/clock.h"
 #include "server/execution/transfer/slot_gate.h"
-#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/lock_gate.h"
 
 namespace capstan {
 
@@ -13,7 +13,7 @@ namespace capstan {
 bool ReadGrants::may_grant(Shard& shard) const {
   constexpr size_t kMaxHeld = 4096;
   if (!shard.replica().can_propose() || gate_.guards(shard.id()) || held_.size() >= kMaxHeld) return false;
-  return !shard.bulk_guard().active() || is_mutant(FollowerReadMutant::kIgnoresLocks);
+  return !shard.lock_gate().active() || is_mutant(FollowerReadMutant::kIgnoresLocks);
 }
 
 void ReadGrants::on_request(unsigned node, Shard& shard, uint64_t round) {

@@ -6,9 +6,9 @@
 #include "server/execution/transaction_runner.h"
 #include "server/process/error_table.h"
 #include "server/process/stopwatch.h"
-#include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/key_digests.h"
 #include "server/shard/commands/record_committer.h"
+#include "server/shard/lock_gate.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/shard/transactions/participant.h"
 #include "server/table/run_command.h"
@@ -111,7 +111,7 @@ CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer
   call.bulk_threshold = 0;
   call.translate(shard.database_map(Level::kStrong));
   ShardTransaction trial = shard.transaction(Level::kStrong);
-  if (shard.bulk_guard().blocks(*task.spec, call, true)) return Outcome::kWait;
+  if (shard.lock_gate().blocks(*task.spec, call, true)) return Outcome::kWait;
   CHECK(trial.begin(host_.turn.now_ms(), false).ok());
   const Outcome outcome = trial.run(call);
   trial.discard();
@@ -173,7 +173,7 @@ CommandResult TaskRunner::read_digests(Task& task, Shard& shard) {
   shard.digests().forget_missing_rows();
   for (WatchedKey& key : task.as<DigestRequest>()->keys) {
     const Database stored = shard.database_map(task.level()).stored(key.database);
-    if (shard.bulk_guard().blocks(KeyRef(stored, key.name), task.level() == Level::kStrong)) return Outcome::kWait;
+    if (shard.lock_gate().blocks(KeyRef(stored, key.name), task.level() == Level::kStrong)) return Outcome::kWait;
     const std::optional<uint64_t> digest =
         shard.digests().visible(KeyRef(key.database, key.name), task.level(), host_.turn.now_ms());
     complete &= digest.has_value();

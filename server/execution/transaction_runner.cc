@@ -4,9 +4,9 @@
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
-#include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/key_digests.h"
 #include "server/shard/commands/min_replicas.h"
+#include "server/shard/lock_gate.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -123,7 +123,7 @@ std::optional<bool> TransactionRunner::watched_keys_unchanged() {
 std::optional<Outcome> TransactionRunner::obstacle() {
   for (const WatchedKey& key : transaction_.watched) {
     const Database stored = shard_.database_map(task_.level()).stored(key.database);
-    if (shard_.bulk_guard().blocks(KeyRef(stored, key.name), task_.level() == Level::kStrong)) return Outcome::kWait;
+    if (shard_.lock_gate().blocks(KeyRef(stored, key.name), task_.level() == Level::kStrong)) return Outcome::kWait;
   }
   for (const TransactionCommand& command : transaction_.commands) {
     Call call = host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);

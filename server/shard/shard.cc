@@ -42,7 +42,7 @@ struct Shard::Impl : ShardState {
   Options options;
   CommandParts parts{*this, services.platform.files(), directory};
   Participant participant{parts};
-  BulkApplier bulk_applier{*this, parts.records, parts.bulk_guard};
+  BulkApplier bulk_applier{*this, parts.records, parts.lock_gate};
   ActiveExpiry expiry{*this, parts.records, parts.catalog};
   Evictor evictor{*this, parts.records, parts.catalog, services.to_node, options.memory};
   bool may_evict_first = false;
@@ -155,7 +155,7 @@ void Shard::destroy(std::unique_ptr<Shard> shard, std::function<void()> done) {
 
 ShardTransaction Shard::transaction(Level level) { return {parts_, level}; }
 KeyDigests& Shard::digests() { return parts_.digests; }
-BulkGuard& Shard::bulk_guard() { return parts_.bulk_guard; }
+LockGate& Shard::lock_gate() { return parts_.lock_gate; }
 Participant& Shard::participant() { return impl_->participant; }
 bool Shard::lacks_min_replicas() const { return parts_.min_replicas.refuses_writes(); }
 void Shard::add_observer(RecordObserver& observer) { parts_.observers.add(observer); }

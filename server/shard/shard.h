@@ -40,7 +40,7 @@
 namespace capstan {
 
 class BulkApplier;
-class BulkGuard;
+class LockGate;
 class KeyDigests;
 class MemoryBudget;
 class Participant;
@@ -129,7 +129,7 @@ class Shard {
   // Of the applied state, for Join::kPick. `database` is the client's number.
   uint64_t keys_in(Database database) { return state_.shown_keys(database_map(Level::kLocal).stored(database)); }
   KeyDigests& digests();
-  BulkGuard& bulk_guard();
+  LockGate& lock_gate();
   Participant& participant();
   // Whether min-replicas-to-write refuses the writes of clients.
   bool lacks_min_replicas() const;

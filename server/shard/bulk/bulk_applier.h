@@ -15,7 +15,7 @@ namespace capstan {
 class BulkApplier {
  public:
   // The references outlive the object.
-  BulkApplier(ShardState& shard, RecordCommitter& records, BulkGuard& guard)
+  BulkApplier(ShardState& shard, RecordCommitter& records, LockGate& guard)
       : shard_(shard), records_(records), guard_(guard) {}
 
   // Returns true if it has written a record.
@@ -35,7 +35,7 @@ class BulkApplier {
 
   ShardState& shard_;
   RecordCommitter& records_;
-  BulkGuard& guard_;
+  LockGate& guard_;
   Evaluation& evaluation_ = records_.evaluation();
   std::vector<std::string> round_;  // staging keys that have not had their turn
   std::deque<uint64_t> in_flight_;  // Raft indexes

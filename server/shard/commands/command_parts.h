@@ -25,14 +25,14 @@ struct CommandParts {
   KeyCatalog catalog{shard, observers};
   ChangeNotices notices{shard, observers};
   Evaluation evaluation{*shard.keyspace};
-  BulkGuard bulk_guard{shard, evaluation.locks()};
-  RecordCommitter records{shard, evaluation, feed, bulk_guard, observers};
+  LockGate lock_gate{shard, evaluation.locks()};
+  RecordCommitter records{shard, evaluation, feed, lock_gate, observers};
   MissingRows missing_rows{shard};
-  KeyDigests digests{shard, bulk_guard, missing_rows, evaluation.numbers()};
+  KeyDigests digests{shard, lock_gate, missing_rows, evaluation.numbers()};
   ReadAccounting reads{shard.stats, catalog};
   RememberedReplies replies{evaluation};
   MinReplicas min_replicas{shard};
-  ShardChecks checks{{shard, records, feed, bulk_guard, catalog, replies, min_replicas}};
+  ShardChecks checks{{shard, records, feed, lock_gate, catalog, replies, min_replicas}};
 };
 
 }  // namespace capstan

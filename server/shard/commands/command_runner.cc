@@ -156,7 +156,7 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
     return run_data_command(spec, call);
   }
   const bool is_script = (spec.flags & kScripting) != 0;
-  BulkGuard& guard = parts_.bulk_guard;
+  LockGate& guard = parts_.lock_gate;
   if (!guard.active()) return is_script ? evaluate_script(call, record) : run_data_command(spec, call);
   // The command may reach a locked key that its arguments do not name.
   const size_t reply_start = call.reply().position();
@@ -203,7 +203,7 @@ Outcome CommandRunner::run_nested(Call& call) {
   if (call.from_script && parts_.notices.active() && (spec.flags & kReadonly) != 0)
     for_each_key(spec, call.args, [&](size_t i) { parts_.notices.read_by_script(call.args[i]); });
   const size_t reply_start = call.reply().position();
-  const Outcome outcome = parts_.bulk_guard.active() ? parts_.bulk_guard.run(spec, call) : run_data_command(spec, call);
+  const Outcome outcome = parts_.lock_gate.active() ? parts_.lock_gate.run(spec, call) : run_data_command(spec, call);
   parts_.reads.count(call);
   if (call.importer != 0) [[unlikely]]
     note_import_result(spec, call, reply_start);

@@ -20,7 +20,7 @@ class CommandRunner {
   //   kHeld   The reply is written, but has to be held until the fate of the result's completion is known.
   //   kFetch  Rows are missing. Call Shard::fetch(), then run the command again.
   //   kAgain  The command works in slices, or waits for one that does. Run it again in the next loop iteration.
-  //   kWait   A key is locked. BulkGuard::should_retry() tells when to run the command again.
+  //   kWait   A key is locked. LockGate::should_retry() tells when to run the command again.
   //   kBlock  A blocking command has found no element.
   //   kSpan   A script has to run as a transaction with locks.
   CommandResult run(Call& call, Level level);

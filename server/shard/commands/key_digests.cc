@@ -30,7 +30,7 @@ std::optional<uint64_t> KeyDigests::stored(const KeyRef& key, Level level, int64
 }
 
 std::optional<uint64_t> KeyDigests::applied(const KeyRef& key) try {
-  if (bulk_guard_.blocks(key, false)) return std::nullopt;
+  if (lock_gate_.blocks(key, false)) return std::nullopt;
   const lmdb_store::FoundRow found = shard_.keyspace->rows().find(key.database, key.name, key.hash);
   if (found.presence == lmdb_store::Presence::kUnknown) return std::nullopt;
   return (found.row ? shard_.keyspace->reader().digest(*found.row, key.hash) : 0) ^ numbers_.at(false).fingerprint();

@@ -4,16 +4,16 @@
 
 #include <optional>
 
-#include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/missing_rows.h"
+#include "server/shard/lock_gate.h"
 
 namespace capstan {
 
 class KeyDigests {
  public:
   // The references outlive the object.
-  KeyDigests(ShardState& shard, BulkGuard& bulk_guard, MissingRows& missing_rows, DatabaseNumbers& numbers)
-      : shard_(shard), bulk_guard_(bulk_guard), missing_rows_(missing_rows), numbers_(numbers) {}
+  KeyDigests(ShardState& shard, LockGate& lock_gate, MissingRows& missing_rows, DatabaseNumbers& numbers)
+      : shard_(shard), lock_gate_(lock_gate), missing_rows_(missing_rows), numbers_(numbers) {}
 
   // For WATCH: of the key as a command at that level would see it; 0 if it is missing or has expired. Returns nullopt
   // if the row has to be fetched first. The key has the client's database number.
@@ -28,7 +28,7 @@ class KeyDigests {
   std::optional<uint64_t> stored(const KeyRef& key, Level level, int64_t now_ms);
 
   ShardState& shard_;
-  BulkGuard& bulk_guard_;
+  LockGate& lock_gate_;
   MissingRows& missing_rows_;
   DatabaseNumbers& numbers_;
 };

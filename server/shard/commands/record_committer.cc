@@ -46,8 +46,8 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
     discard();
     return {};
   }
-  if (bulk_guard_.active() && !record.from_feed) [[unlikely]]
-    bulk_guard_.cancel_overwritten(effects);
+  if (lock_gate_.active() && !record.from_feed) [[unlikely]]
+    lock_gate_.cancel_overwritten(effects);
   if (!effects.record().clears.empty()) [[unlikely]]
     spoil_hidden_copy(shard_, effects);
   observers_.announce_proposal(effects.record(), record.by_write);

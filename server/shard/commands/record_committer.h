@@ -7,9 +7,9 @@
 #include <utility>
 #include <vector>
 
-#include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/command_result.h"
 #include "server/shard/commands/record_observers.h"
+#include "server/shard/lock_gate.h"
 #include "server/shard/shard_state.h"
 #include "server/table/level.h"
 
@@ -38,9 +38,9 @@ struct OpenRecord {
 class RecordCommitter {
  public:
   // The references outlive the object.
-  RecordCommitter(ShardState& shard, Evaluation& evaluation, const backup::ChangeFeed& feed, BulkGuard& bulk_guard,
+  RecordCommitter(ShardState& shard, Evaluation& evaluation, const backup::ChangeFeed& feed, LockGate& lock_gate,
                   RecordObservers& observers)
-      : shard_(shard), feed_(feed), bulk_guard_(bulk_guard), observers_(observers), evaluation_(evaluation) {}
+      : shard_(shard), feed_(feed), lock_gate_(lock_gate), observers_(observers), evaluation_(evaluation) {}
 
   // Call it before the first record. A single node has one log for all levels.
   void set_logs(std::shared_ptr<ReplicationLog> strong, std::shared_ptr<ReplicationLog> weak) {
@@ -48,7 +48,7 @@ class RecordCommitter {
     weak_log_ = std::move(weak);
   }
   Evaluation& evaluation() { return evaluation_; }
-  BulkGuard& guard() { return bulk_guard_; }
+  LockGate& guard() { return lock_gate_; }
   // Precondition: the shard serves STRONG.
   const Clock& next_strong_context() { return strong_log_->next_context(); }
 
@@ -93,7 +93,7 @@ class RecordCommitter {
 
   ShardState& shard_;
   const backup::ChangeFeed& feed_;
-  BulkGuard& bulk_guard_;
+  LockGate& lock_gate_;
   RecordObservers& observers_;
   Evaluation& evaluation_;
   std::shared_ptr<ReplicationLog> strong_log_;

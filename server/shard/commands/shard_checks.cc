@@ -61,7 +61,7 @@ std::optional<Objection> LongRead::object(const Context& on, const CheckedReques
 }
 
 std::optional<Objection> Standby::object(const Context& on, const CheckedRequest& request) {
-  const bool awaits_copy = !request.has(kChangeFeed) && request.can_wait && on.bulk_guard.blocks_all();
+  const bool awaits_copy = !request.has(kChangeFeed) && request.can_wait && on.lock_gate.blocks_all();
   return awaits_copy ? Objection{Outcome::kWait} : refuse_with(on.feed.target().refusal(*request.call->spec));
 }
 
@@ -113,8 +113,8 @@ std::optional<Objection> LockedKey::object(const Context& on, const CheckedReque
   if (request.has(kChangeFeed)) return std::nullopt;
   const bool id_is_locked =
       call.once != nullptr && request.can_wait &&
-      on.bulk_guard.blocks(KeyRef(kSessionDatabase, call.once->client), strong, LockMode::kExclusive);
-  return retry_if(id_is_locked || on.bulk_guard.blocks(*call.spec, call, strong), Outcome::kWait);
+      on.lock_gate.blocks(KeyRef(kSessionDatabase, call.once->client), strong, LockMode::kExclusive);
+  return retry_if(id_is_locked || on.lock_gate.blocks(*call.spec, call, strong), Outcome::kWait);
 }
 
 std::optional<Objection> DamagedKey::object(const Context& on, const CheckedRequest& request) {

@@ -61,7 +61,7 @@ struct Context {
   ShardState& shard;
   RecordCommitter& records;
   backup::ChangeFeed& feed;
-  BulkGuard& bulk_guard;
+  LockGate& lock_gate;
   const KeyUsage& usage;
   RememberedReplies& replies;
   const MinReplicas& min_replicas;
@@ -132,7 +132,7 @@ struct TooFewReplicas {
 // A bulk write or a transaction has locked a key in the command's arguments, or its ID.
 struct LockedKey {
   static constexpr unsigned kPoints = kAtCommand | kQueuedCommand;
-  static bool active(const Context& on, const CheckedRequest&) { return on.bulk_guard.active(); }
+  static bool active(const Context& on, const CheckedRequest&) { return on.lock_gate.active(); }
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 

@@ -40,7 +40,7 @@ void ShardTransaction::remember(const RequestIdentity& identity, Remembered repl
 }
 
 Result<CommandResult> ShardTransaction::commit() {
-  BulkGuard& guard = parts_.bulk_guard;
+  LockGate& guard = parts_.lock_gate;
   if (guard.active() && (guard.take_interrupted() || guard.blocks(evaluation().effects().record()))) {
     discard();
     return CommandResult(Outcome::kWait);
@@ -53,7 +53,7 @@ Result<CommandResult> ShardTransaction::commit() {
 }
 
 void ShardTransaction::discard() {
-  parts_.bulk_guard.take_interrupted();
+  parts_.lock_gate.take_interrupted();
   evaluation().rows().read_at_once(false);
   parts_.records.discard();
 }

@@ -28,7 +28,7 @@ void Branch::rerun_at(Hlc requested, Hlc own) {
   locked_effects = 0;
 }
 
-BranchTable::BranchTable(ShardState& shard, LockTable& locks, BulkGuard& guard, RecordObservers& observers)
+BranchTable::BranchTable(ShardState& shard, LockTable& locks, LockGate& guard, RecordObservers& observers)
     : shard_(shard), locks_(locks), guard_(guard), observers_(observers), reader_(*shard.keyspace) {
   guard_.set_loader(*this);
 }

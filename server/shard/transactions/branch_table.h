@@ -7,8 +7,8 @@
 #include <optional>
 #include <vector>
 
-#include "server/shard/bulk/bulk_guard.h"
 #include "server/shard/commands/record_observers.h"
+#include "server/shard/lock_gate.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/shard/transactions/recent_changes.h"
 
@@ -58,7 +58,7 @@ struct Decision {
 class BranchTable final : private LockLoader, private RecordObserver {
  public:
   // The references outlive the object, which becomes the guard's LockLoader.
-  BranchTable(ShardState& shard, LockTable& locks, BulkGuard& guard, RecordObservers& observers);
+  BranchTable(ShardState& shard, LockTable& locks, LockGate& guard, RecordObservers& observers);
 
   // Follows a change of term. Call it before any other method. Throws lmdb_store::DamagedData if a row is unreadable.
   void load_locks() override;
@@ -101,7 +101,7 @@ class BranchTable final : private LockLoader, private RecordObserver {
 
   ShardState& shard_;
   LockTable& locks_;
-  BulkGuard& guard_;
+  LockGate& guard_;
   RecordObservers& observers_;
   Evaluation reader_;
   consensus::Term term_ = 0;  // 0: this replica does not lead

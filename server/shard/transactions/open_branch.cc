@@ -70,11 +70,11 @@ OpenBranch::OpenBranch(CommandParts& parts, Branch& branch)
   }
   evaluation_.rows().read_at_once(true);
   CHECK(evaluation_.effects().record().hlc == branch_.timestamp, "transactions rule 9: all calls have one timestamp");
-  parts_.bulk_guard.set_branch(this);
+  parts_.lock_gate.set_branch(this);
 }
 
 OpenBranch::~OpenBranch() {
-  parts_.bulk_guard.set_branch(nullptr);
+  parts_.lock_gate.set_branch(nullptr);
   evaluation_.rows().read_at_once(false);
   if (!branch_.locks.disturbed()) {
     branch_.seen = evaluation_.effects().record().context;
@@ -87,7 +87,7 @@ OpenBranch::~OpenBranch() {
 bool OpenBranch::try_lock(Call call) {
   call.translate(evaluation_.numbers().current());
   return lock_keys_of(call, parts_.shard.id, evaluation_.locks(), branch_.locks) == LockGrant::kGranted &&
-         !parts_.bulk_guard.awaits_bulk_write(call);
+         !parts_.lock_gate.awaits_bulk_write(call);
 }
 
 Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests) {
@@ -110,7 +110,7 @@ Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests) {
   }
   if (outcome == Outcome::kFetch) evaluation_.events().resize(first_event);
   if (!guests_.empty()) remove_guests(call.database, first_event);
-  const bool interrupted = parts_.bulk_guard.take_interrupted();
+  const bool interrupted = parts_.lock_gate.take_interrupted();
   return interrupted || !lock_new_effects() ? Outcome::kWait : outcome;
 }
 

@@ -59,7 +59,7 @@ Outcome run_in_branch(OpenBranch& open, Call& call, std::span<const GuestKey> gu
 
 Participant::Participant(CommandParts& parts)
     : parts_(parts),
-      table_(parts.shard, parts.evaluation.locks(), parts.bulk_guard, parts.observers),
+      table_(parts.shard, parts.evaluation.locks(), parts.lock_gate, parts.observers),
       records_(parts.shard, parts.records, table_) {}
 
 void Participant::turn(int64_t now_ms) {
@@ -191,13 +191,13 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
     call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
     const LockGrant grant = lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks);
     if (grant == LockGrant::kDie) return give_up(branch);
-    waits |= grant == LockGrant::kWait || parts_.bulk_guard.awaits_bulk_write(call);
+    waits |= grant == LockGrant::kWait || parts_.lock_gate.awaits_bulk_write(call);
     if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
   }
   if (!std::exchange(branch.waits_for_lock, waits) && waits) ++statistics_.lock_waits;
   if (!waits) return parts_.missing_rows.empty() ? std::nullopt : std::optional(Step{{}, Outcome::kFetch});
   if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up(branch);
-  parts_.bulk_guard.expect_retry();
+  parts_.lock_gate.expect_retry();
   return Step{{}, Outcome::kWait};
 }
 

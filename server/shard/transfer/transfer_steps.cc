@@ -215,7 +215,7 @@ class TransferEvaluation {
   void apply() {
     const uint64_t unflushed = keyspace_.memory().dirty_bytes() + keyspace_.flusher().flushing_bytes();
     const auto is_locked = [this](const auto& session) {
-      return parts_.bulk_guard.is_in_transaction(KeyRef(kSessionDatabase, session.first));
+      return parts_.lock_gate.is_in_transaction(KeyRef(kSessionDatabase, session.first));
     };
     if (unflushed > keyspace_.memory().dirty_limit() * 3 / 2 || std::ranges::any_of(request_.batch.sessions, is_locked))
       return refuse(Status::kBusy);

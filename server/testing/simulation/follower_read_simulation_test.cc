@@ -5,7 +5,7 @@
 #include <optional>
 #include <string>
 
-#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/lock_gate.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -92,7 +92,7 @@ bool no_read_goes_back_behind_a_weak_write() {
 bool no_read_passes_an_open_transaction() {
   World world(2);
   const std::string other = world.cluster.keys(1).key("k");
-  const auto is_locked = [&] { return world.third->process->shard(1).bulk_guard().is_in_transaction({0, other}); };
+  const auto is_locked = [&] { return world.third->process->shard(1).lock_gate().is_in_transaction({0, other}); };
   std::string transaction;
   world.cluster.enter(*world.leader)
       .submit({.client = ++world.clients, .commands = {{"set", world.key, "new"}, {"get", other}}},

@@ -1,4 +1,4 @@
-#include "server/shard/bulk/bulk_guard.h"
+#include "server/shard/lock_gate.h"
 
 #include <algorithm>
 #include <cstdlib>
@@ -10,28 +10,28 @@
 
 namespace capstan {
 
-bool BulkGuard::may_be_locked(const KeyRef& key, bool strong) try {
+bool LockGate::may_be_locked(const KeyRef& key, bool strong) try {
   return key.database < kUserDatabases && locks_.excludes(key, strong);
 } catch (const lmdb_store::DamagedData&) {
   return true;
 }
 
 // If the locks cannot be loaded, every key counts as locked.
-bool BulkGuard::owner_excludes(const LockTarget& target, LockMode mode) try {
+bool LockGate::owner_excludes(const LockTarget& target, LockMode mode) try {
   if (loader_ != nullptr) loader_->load_locks();
   return locks_.owner_excludes(target, mode);
 } catch (const lmdb_store::DamagedData&) {
   return true;
 }
 
-bool BulkGuard::branch_blocks(const LockTarget& target, LockMode mode) {
+bool LockGate::branch_blocks(const LockTarget& target, LockMode mode) {
   if (target.database >= kUserDatabases && target.database != kSessionDatabase) return false;
   if (!owner_excludes(target, mode)) return false;
   conflict_ = {target.database, target.key ? std::optional<std::string>(target.key->name) : std::nullopt, mode};
   return true;
 }
 
-bool BulkGuard::take_branch_conflict(LockOwner* reservations) {
+bool LockGate::take_branch_conflict(LockOwner* reservations) {
   const std::optional<Conflict> conflict = std::exchange(conflict_, std::nullopt);
   if (conflict && conflict->database && reservations != nullptr) {
     const LockTarget target = conflict->key ? LockTarget(KeyRef(*conflict->database, *conflict->key))
@@ -41,7 +41,7 @@ bool BulkGuard::take_branch_conflict(LockOwner* reservations) {
   return conflict.has_value();
 }
 
-void BulkGuard::check(const KeyRef& key) {
+void LockGate::check(const KeyRef& key) {
   if (key.database >= kUserDatabases) return;
   if (branch_ != nullptr) {
     branch_->check(key);
@@ -51,17 +51,17 @@ void BulkGuard::check(const KeyRef& key) {
   if (needs_elements_ && locks_.excludes(key, strong_)) throw KeyBusy();
 }
 
-bool BulkGuard::bulk_write_blocks(const KeyRef& key, bool strong) try {
+bool LockGate::bulk_write_blocks(const KeyRef& key, bool strong) try {
   return key.database < kUserDatabases && locks_.excludes(key, strong);
 } catch (const lmdb_store::DamagedData&) {
   return false;  // run() reports it
 }
 
-bool BulkGuard::blocks(const KeyRef& key, bool strong, LockMode mode) {
+bool LockGate::blocks(const KeyRef& key, bool strong, LockMode mode) {
   return wait_if(active() && ((binds_branches(strong) && branch_blocks(key, mode)) || bulk_write_blocks(key, strong)));
 }
 
-bool BulkGuard::blocks(const CommandSpec& spec, const Call& call, bool strong) {
+bool LockGate::blocks(const CommandSpec& spec, const Call& call, bool strong) {
   if (!active()) return false;
   const LockMode mode = (spec.flags & kWrite) != 0 ? LockMode::kExclusive : LockMode::kShared;
   bool blocked = false;
@@ -73,14 +73,14 @@ bool BulkGuard::blocks(const CommandSpec& spec, const Call& call, bool strong) {
   return wait_if(blocked);
 }
 
-bool BulkGuard::awaits_bulk_write(const Call& call) {
+bool LockGate::awaits_bulk_write(const Call& call) {
   if (!intents_.may_exist() || call.spec->is(kIgnoresElements)) return false;
   bool blocked = false;
   for_each_key(*call.spec, call.args, [&](size_t i) { blocked = blocked || bulk_write_blocks(call.key(i), true); });
   return blocked;
 }
 
-Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
+Outcome LockGate::run(const CommandSpec& spec, Call& call) {
   Evaluation& evaluation = call.eval();
   const size_t reply_start = call.reply().position();
   strong_ = evaluation.log().agreed();
@@ -101,7 +101,7 @@ Outcome BulkGuard::run(const CommandSpec& spec, Call& call) {
   return reply_error(call, "TRYAGAIN a key is locked");
 }
 
-bool BulkGuard::blocks(const Record& record) {
+bool LockGate::blocks(const Record& record) {
   const bool strong = record.dot.log.agreed();
   const auto is_forbidden = [&](const KeyEffect& effect) {
     const KeyRef key(effect.database, effect.key);
@@ -115,7 +115,7 @@ bool BulkGuard::blocks(const Record& record) {
   return wait_if(std::ranges::any_of(record.keys, is_forbidden) || std::ranges::any_of(record.clears, has_lock));
 }
 
-void BulkGuard::cancel_overwritten(Effects& effects) {
+void LockGate::cancel_overwritten(Effects& effects) {
   const Record& record = effects.record();
   if (!record.dot.log.agreed() || !intents_.may_exist()) return;
   std::vector<std::string> names;
@@ -129,21 +129,21 @@ void BulkGuard::cancel_overwritten(Effects& effects) {
   released_ |= !names.empty();
 }
 
-bool BulkGuard::wait_if(bool blocked) {
+bool LockGate::wait_if(bool blocked) {
   if (!blocked || std::exchange(has_waiters_, true)) return blocked;
   staging_keys_seen_ = keyspace_.slots().keys(kBulkDatabase);
   copy_seen_ = backup::installs_copy(keyspace_);
   return true;
 }
 
-void BulkGuard::expect_later_retry(int64_t now_ms) {
+void LockGate::expect_later_retry(int64_t now_ms) {
   if (has_waiters_) return;
   expect_retry();
   released_ = false;
   retried_ms_ = now_ms;
 }
 
-bool BulkGuard::take_retry(int64_t now_ms) {
+bool LockGate::take_retry(int64_t now_ms) {
   const bool changed = std::exchange(released_, false) || keyspace_.slots().keys(kBulkDatabase) != staging_keys_seen_ ||
                        backup::installs_copy(keyspace_) != copy_seen_;
   if (!changed && std::abs(now_ms - retried_ms_) < kRetryIntervalMs) return false;

@@ -26,10 +26,10 @@ class LockLoader {
   ~LockLoader() = default;
 };
 
-class BulkGuard final : private KeyGuard {
+class LockGate final : private KeyGuard {
  public:
   // Both outlive the guard, which becomes the table's source of stored locks.
-  BulkGuard(ShardState& shard, LockTable& locks)
+  LockGate(ShardState& shard, LockTable& locks)
       : keyspace_(*shard.keyspace), locks_(locks), intents_(shard), clustered_(shard.clustered) {
     locks_.set_stored_locks(intents_);
   }
