@@ -159,6 +159,8 @@ bool LogExchange::has_backlog(std::string_view node) const {
   constexpr uint64_t kManyRecords = 10'000;
   const auto peer = peers_.find(node);
   if (peer == peers_.end()) return false;
+  // Its first announcement on a link may have come before peer_connected(), which forgets it.
+  if (!peer->second.heard) return peer->second.has_more;
   uint64_t records = 0;
   for (const Dot& end : peer->second.holds.ahead_of(held())) records += end.number - held()[end.log];
   return records > (peer->second.has_more ? 0 : kManyRecords);
