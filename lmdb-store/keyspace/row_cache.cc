@@ -236,7 +236,7 @@ bool RowCache::evict(size_t rows, uint64_t max_bytes) {
     evicted = true;
     return true;
   };
-  elements_.sweep(rows / 8 + 1, visit);
+  if (elements_.size() > 0) elements_.sweep(rows / 8 + 1, visit);
   keys_.sweep(rows, visit);
   return evicted;
 }
