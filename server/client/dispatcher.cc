@@ -530,6 +530,7 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
     connection.add_outstanding_bytes(size_of_words(words));
     if ((spec.flags & kLetsOthersPass) == 0) connection.session.set(kStalled);
     // EXEC comes behind its commands.
+    if (spec.is(kRunsTransaction)) connection.session.exec_spelling = words[0];
     if (!spec.is(kRunsTransaction)) feed_monitors(connection.session, spec, connection.session.database, arguments_);
     return;
   }

@@ -59,7 +59,8 @@ void insert_later_replies(FinishingTransaction& finishing) {
 }  // namespace
 
 void feed_exec(const Session& session, const CommandSpec& exec) {
-  session.host.dispatcher().feed_monitors(session, exec, session.database, std::span(&exec.name, 1));
+  const std::string_view word = session.exec_spelling;
+  session.host.dispatcher().feed_monitors(session, exec, session.database, std::span(&word, 1));
 }
 
 void take_transaction_reply(Connection& connection, uint64_t place, uint32_t part, std::string_view reply) {

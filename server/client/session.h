@@ -127,6 +127,7 @@ class Session {
   // MULTI … EXEC.
   std::vector<TransactionCommand> queue;
   size_t queue_bytes = 0;
+  std::string exec_spelling;  // of the running EXEC, for MONITOR
   size_t exec_commands = 0;   // the command that runs is one of so many of an EXEC; 0: it is not part of any
   bool queue_failed = false;  // a command was refused: EXEC answers EXECABORT
   WatchedKeys watched;

@@ -76,7 +76,8 @@ shared = {}
 
 
 def setup(context):
-    start_server(context, {})
+    # With several workers, a subscriber's own notifications may follow the reply.
+    start_server(context, {} if context.is_redis else {"io-threads": 1})
     shared["reference"] = context.reference_server(DIRECTIVES)
 
 

@@ -78,6 +78,7 @@ Outcome object(Call& call) {
   commands.push_back(shard_command(session.database, "object|encoding", {"object", "encoding", key}));
   commands.push_back(shard_command(session.database, "memory|usage", {"memory", "usage", key}));
   commands.push_back(shard_command(session.database, "object|idletime", {"object", "idletime", key}));
+  task->consistency.timeout_ms = session.host.settings().strong_timeout_ms;
   task->on_done = describe_object;
   session.host.submit_to_owner(std::move(task));
   return Outcome::kLater;

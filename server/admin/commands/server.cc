@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "server/admin/commands/cluster/presentation.h"
 #include "server/admin/commands/cluster/topology_reply.h"
+#include "server/admin/every_worker.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
@@ -24,9 +25,9 @@ namespace {
 Outcome monitor(Call& call) {
   Session& session = *call.session;
   if (session.exec_commands > 0) return reply_error(call, "ERR MONITOR isn't allowed for DENY BLOCKING client");
-  call.reply().ok();
   session.host.monitors().add(session.connection);
-  return Outcome::kDone;
+  // The reply waits until all workers have heard of it.
+  return change_every_worker(call, [](Worker&) {});
 }
 
 Outcome role(Call& call) {
