@@ -130,7 +130,7 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
-    BATCH execution/executor_test.cc commands/data/streams/stream_test.cc
+    BATCH commands/data/streams/stream_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc
@@ -176,7 +176,7 @@ if(CAPSTAN_TESTS)
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc
             testing/simulation/follower_read_simulation_test.cc testing/simulation/group_simulation_test.cc
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
-            testing/simulation/transaction_simulation_test.cc)
+            testing/simulation/transaction_simulation_test.cc execution/executor_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
   if(NOT CAPSTAN_SANITIZE)
     target_link_libraries(simulation-tests PRIVATE PkgConfig::JEMALLOC)

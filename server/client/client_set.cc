@@ -174,6 +174,7 @@ void ClientSet::resume_postponed() {
     connection.session.set(kPostponed, false);
     resume_later(connection);
   });
+  std::ranges::sort(resumable_);  // the hash table's order differs from run to run
 }
 
 void ClientSet::stop_accepting() {

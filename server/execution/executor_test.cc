@@ -3,7 +3,7 @@
 #include <iterator>
 #include <sstream>
 
-#include "server/testing/simulated_cluster.h"
+#include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
 
@@ -38,10 +38,12 @@ std::unique_ptr<Task> task_at(uint64_t client, uint64_t place) {
 // Three replicas and a fallback node.
 struct Nodes {
   explicit Nodes(double failure_detection = 1, bool sloppy = true)
-      : cluster(
-            1,
-            {.nodes = 4, .settings = {.sloppy = sloppy}, .log_bytes = 1 << 20, .failure_detection = failure_detection},
-            observer) {
+      : cluster(1,
+                {.nodes = 4,
+                 .settings = {.stall_timeout_ms = 0, .sloppy = sloppy},
+                 .log_bytes = 1 << 20,
+                 .failure_detection = failure_detection},
+                observer) {
     wait([this] { return cluster.any_leader() != nullptr; });
     leader = cluster.any_leader();
     for (SimulatedNode& node : cluster.nodes()) {
@@ -75,10 +77,10 @@ struct Nodes {
     return reply;
   }
   void hand_over(const SimulatedNode* to) {
-    cluster.enter(*leader);
+    cluster.interrupt(*leader);
     BOOST_REQUIRE(leader->member()->transfer(to->name, boot_ns()).ok());
   }
-  ShardSet& shards(const SimulatedNode* node) { return cluster.enter(*node).executor().shards(); }
+  ShardSet& shards(const SimulatedNode* node) { return cluster.interrupt(*node).executors()[0]->shards(); }
 
   std::deque<std::string> replies;
   SimulationObserver observer;
@@ -127,7 +129,7 @@ BOOST_AUTO_TEST_CASE(client_queues_wait_for_both_rows_and_answers) {
 }
 
 BOOST_FIXTURE_TEST_CASE(consistency_rules_keep_only_the_quorums_that_need_waiting, Nodes) {
-  const ConsistencyRules& rules = leader->process->consistency_rules();
+  const ConsistencyRules& rules = leader->process->node().worker(0).dispatcher().consistency_rules();
   const auto completed = [&rules](const std::string& text, uint32_t flags) {
     Consistency consistency = consistency_of(text);
     rules.complete(consistency, flags);
@@ -159,13 +161,15 @@ BOOST_FIXTURE_TEST_CASE(shard_set_replaces_a_lost_disk_and_returns_to_the_prefer
   cluster.replace_disk(preferred);
   cluster.start(preferred);
   BOOST_TEST(!shards(&preferred).mend_groups());
-  wait([&] { return preferred.member()->serves(); });
+  wait([&] { return preferred.member() != nullptr && preferred.member()->serves(); });
   BOOST_TEST(shards(&preferred).mend_groups());
 }
 
 BOOST_FIXTURE_TEST_CASE(forwarder_repeats_reads_but_not_writes_when_the_leader_is_lost, Nodes) {
   const std::string& write = send(follower, "STRONG", "incr a");
   const std::string& read = send(follower, "STRONG", "exists a ready");
+  cluster.stall_one_way(*follower, *leader, 10 * consensus::kMillisecond);
+  pass_ms(5);
   cluster.crash(*leader);
   BOOST_TEST(await(write).starts_with("-UNCERTAIN"));
   BOOST_TEST(await(read) == ":1\r\n");
@@ -189,6 +193,7 @@ BOOST_FIXTURE_TEST_CASE(forwarder_asks_another_replica_when_the_nearest_is_silen
 BOOST_FIXTURE_TEST_CASE(pending_replies_time_out_without_delaying_other_quorums, SilentNodes) {
   isolate(third);
   const std::string& all = send(leader, "EVENTUAL W ALL TIMEOUT 300", "incr a", 2);
+  wait([this] { return call(leader, "LOCAL", "exists a") == ":1\r\n"; });
   BOOST_TEST(call(leader, "EVENTUAL", "incr a") == ":2\r\n");
   BOOST_TEST(call(leader, "EVENTUAL W ALL", "lpush a x").starts_with("-WRONGTYPE"));
   BOOST_TEST(all.empty());
@@ -242,16 +247,15 @@ BOOST_FIXTURE_TEST_CASE(blocking_queue_serves_in_order_and_follows_the_leader, N
   wait([this] { return follower->member()->serves(); });
   call(follower, "STRONG", "rpush q b");
   BOOST_TEST(array_elements(await(second)).back() == "b");
-  cluster.enter(*third).executor().unblock(4, 0, Unblock::kWithError);
+  BOOST_TEST(call(third, "STRONG", "client unblock 4 error") == ":1\r\n");
   BOOST_TEST(await(cancelled).starts_with("-UNBLOCKED"));
 }
 
 BOOST_FIXTURE_TEST_CASE(transaction_runner_makes_one_record_and_honours_watch_and_id, Nodes) {
   const consensus::Index before = leader->member()->applied();
-  SimulatedRequest watching = request_of("STRONG", "incr a; incr a");
-  watching.watched = {{0, "a", 0}};
-  BOOST_TEST(cluster.call(*follower, watching) == ":1\r\n:2\r\n");
-  BOOST_TEST(cluster.call(*follower, watching) == "*-1\r\n");
+  for (const uint64_t client : {1, 2}) BOOST_TEST(call(follower, "STRONG", "watch a", client) == "+OK\r\n");
+  BOOST_TEST(call(follower, "STRONG", "incr a; incr a", 1) == ":1\r\n:2\r\n");
+  BOOST_TEST(call(follower, "STRONG", "incr a; incr a", 2) == "*-1\r\n");
   BOOST_TEST(leader->member()->applied() == before + 1);
   for (const SimulatedNode* const node : {leader, fallback})
     BOOST_TEST(call(node, "STRONG ID c 1", "incr a; incr a") == ":3\r\n:4\r\n");

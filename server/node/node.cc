@@ -195,6 +195,7 @@ Result<> Node::open_journals() {
           return Error{ErrorCode::kInvalid, "the journal has entries of shard " + std::to_string(entry.shard) +
                                                 ": start with as many shards as the data were written with"};
         }
+        environment_.entry_replayed(entry.shard);
         return shard->replay(entry.type, entry.position, entry.payload);
       });
   if (!recovery) return recovery.error();

@@ -27,6 +27,7 @@ class NodeEnvironment {
   virtual void tune(Shard::Options&) {}
   // Before the journal is replayed.
   virtual void shard_opened(Shard&) {}
+  virtual void entry_replayed(ShardId) {}
 };
 
 }  // namespace capstan

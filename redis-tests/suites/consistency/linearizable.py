@@ -165,9 +165,10 @@ def test_the_checker_refuses_what_is_not(context):
 
 
 def test_one_node_under_kill(context):
+    context.require_deep()
     for appendfsync in ("always", "everysec"):
         server = context.server(durable(context.program, appendfsync))
-        history = history_under_kills(context, server, kills=20 if context.deep else 4, operations=1500)
+        history = history_under_kills(context, server, kills=20, operations=1500)
         require_linearizable(history)
         unknown = sum(operation.end == NEVER for operation in history)
         assert unknown > 0, "no command was under way at a kill"

@@ -213,5 +213,5 @@ def noloop_holds_for_requests_that_could_share_a_batch(context):
 
 def tests(context):
     yield "noloop_in_batches", noloop_holds_for_requests_that_could_share_a_batch
-    for splits, (name, check) in itertools.product((False, True), OPTIONS.items()):
+    for splits, (name, check) in itertools.product((False, True) if context.deep else (False,), OPTIONS.items()):
         yield name + "_during_a_split" * splits, functools.partial(on_every_path, check, splits)

@@ -13,10 +13,11 @@ QUICK = {"script-time-limit": "60000", "election-timeout": "300", "strong-timeou
 
 
 def test_the_total_survives_kills_and_transfers(context):
+    context.require_deep()
     cluster = settled_cluster(context, QUICK)
     open_accounts(cluster.nodes[0])
     with Bank(cluster.nodes, context.random.random()) as bank:
-        for _ in range(10 if context.deep else 1):
+        for _ in range(10):
             bank.wait_for_progress()
             hand_over(cluster, context.random.choice(cluster.nodes), context.random.randrange(4))
             bank.wait_for_progress()

@@ -28,7 +28,8 @@ SimulatedCluster::Options calm_options(uint32_t shards, bool lease_reads) {
 
 // Three nodes. Shard 0 has the key `key` with the value "old", and `follower` answers its reads.
 struct World : SimulationObserver {
-  explicit World(uint32_t shards = 1, bool lease_reads = true) : cluster(1, calm_options(shards, lease_reads), *this) {
+  explicit World(uint32_t shards = 1, bool lease_reads = true, uint64_t seed = 1)
+      : cluster(seed, calm_options(shards, lease_reads), *this) {
     for (ShardId shard = 0; shard < shards; ++shard) {
       step_until([&] { return cluster.homes(shard)[0]->member(shard)->serves(); });
       BOOST_REQUIRE(call(*cluster.homes(shard)[0], {"set", cluster.keys(shard).key("k"), "old"}) == "+OK\r\n");
@@ -78,13 +79,18 @@ bool lagging_follower_returns_new_value() {
 }
 
 // The leader lacks a weak write that the follower has applied.
-bool no_read_goes_back_behind_a_weak_write() {
-  World world;
+bool no_read_goes_back_behind_a_weak_write_in(uint64_t seed) {
+  World world(1, true, seed);
   world.cluster.stall(*world.third, *world.leader, 80 * kMs);
   BOOST_REQUIRE(world.call(*world.third, {"set", world.key, "new"}, Level::kLocal) == "+OK\r\n");
   while (world.call(*world.follower, {"get", world.key}, Level::kLocal) != kNew) world.cluster.step();
   const std::string first = world.call(*world.follower, {"get", world.key});
   return first == kOld || world.call(*world.leader, {"get", world.key}) == kNew;
+}
+
+// With some seeds, the leader gets the write from the follower in time.
+bool no_read_goes_back_behind_a_weak_write() {
+  return std::ranges::all_of(std::array{1, 2, 3, 4, 5, 6}, no_read_goes_back_behind_a_weak_write_in);
 }
 
 // A transaction writes shard 0, and has finished reading shard 1. A write to shard 1 then comes after it, and so does

@@ -19,7 +19,6 @@ void ShardMonitor::joined(const SimulatedNode& node, Shard& shard, const Record&
     if (violation_.empty() && effect.database < kUserDatabases && !cluster_.keys(id()).owns(effect.key))
       violation_ = "a record writes " + std::string(effect.key) + ", a key of another shard";
   }
-  coverage_.replayed += !node.process;
   record.dot.log.agreed() ? raft_advanced(node, shard) : note_weak_record(shard, record);
 }
 
@@ -58,6 +57,8 @@ void ShardMonitor::raft_advanced(const SimulatedNode& node, Shard& shard) {
 }
 
 void ShardMonitor::turned(const SimulatedNode& node) {
+  if (!node.process->has_just_run(id())) return;
+  coverage_.replayed += node.process->take_replayed(id());
   raft_advanced(node, node.process->shard(id()));
   const GroupMember* const member = node.member(id());
   if (member == nullptr || !node.map->shards.at(id()).expects_data_on(node.name)) {

@@ -7,7 +7,7 @@ namespace {
 
 std::string describe_coverage(ShardId id, const ShardCoverage& shard) {
   std::string text = fmt::format(
-      "shard {}: {} records, {} leaders, {} lost replicas, {} rebuilds, {} records replayed\n"
+      "shard {}: {} records, {} leaders, {} lost replicas, {} rebuilds, {} journal entries replayed\n"
       "  STRONG: {} applied ({} forwarded, {} at a follower, {} through a node without a replica, {} after their "
       "leader), {} unknown, "
       "{} refused; {} waited for elements, {} got some\n",

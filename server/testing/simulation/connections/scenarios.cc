@@ -203,7 +203,16 @@ void failed_sorts_keep_siblings(Actor& actor) {
     return reply.failed() ? "" : array_elements(reply.bytes).at(1);
   };
   if (count_siblings() != "2") return;
-  if (!actor.call(client, {"sort", source, "store", actor.name("sorted")}).bytes.starts_with("-ERR")) return;
+  // Within one shard, SORT decides them as any read does.
+  const std::string target = actor.name("sorted");
+  const auto are_apart = [&] {
+    return std::ranges::all_of(actor.cluster().nodes(), [&](const SimulatedNode& node) {
+      const SlotTable* const table = node.process ? &node.process->node().slot_table() : nullptr;
+      return table != nullptr && table->shard_of(slot_of(source)) != table->shard_of(slot_of(target));
+    });
+  };
+  if (!are_apart() || !actor.call(client, {"sort", source, "store", target}).bytes.starts_with("-ERR") || !are_apart())
+    return;
   if (const std::string left = count_siblings(); !left.empty())
     actor.expect(left == "2", "a failed SORT keeps siblings", source);
 }

@@ -13,7 +13,7 @@
 namespace capstan {
 
 struct SimulatedRequest {
-  uint64_t client = 1;  // names the connection, which its first request opens; below 2^32, and unique in the cluster
+  uint64_t client = 1;  // names the connection, which its first request opens; below 2^32
   Consistency consistency;
   std::vector<CommandWords> commands;  // several are sent between MULTI and EXEC
   bool is_last = false;                // the connection is closed after the reply

@@ -203,6 +203,7 @@ bool SimulatedProcess::begin_turn(unsigned index) {
   const consensus::Time now = boot_ns();
   if (!has_mail && now < std::min(loop.wake_at, loop.next_tick)) return false;
   loop.wake_at = INT64_MAX;
+  last_worker_ = index;
   if (!has_transactions_) worker.host().turn().set_protocol_version(first_version(Capability::kTransactions) - 1);
   for (auto& [client, connection] : connections_) {
     if (connection.worker() != index || !connection.has_unsent()) continue;

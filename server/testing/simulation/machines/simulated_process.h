@@ -33,7 +33,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
     std::function<void(Shard&, uint64_t client, std::string_view reply)> evaluated;
     std::function<void(ShardId, uint64_t client)> blocked;
     std::function<void(uint64_t client)> failed;        // a connection has an error for its client
-    std::function<void(Shard&, const Record&)> joined;  // of any log, also in recovery
+    std::function<void(Shard&, const Record&)> joined;  // of any log
     std::function<void(Shard::Options&)> tune;
     Mutation mutation;  // usually empty
   };
@@ -52,6 +52,10 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   Shard& shard(ShardId id = 0) { return *find_shard(id); }
   std::vector<Shard*> shards();
   const std::vector<Executor*>& executors() { return executors_; }
+  // The journal entries of the shard that the start has replayed, at the first call.
+  uint64_t take_replayed(ShardId id) { return std::exchange(replayed_[id], 0); }
+  // Whether the last loop iteration was that of the shard's worker.
+  bool has_just_run(ShardId id) const { return node_->owner(id).index() == last_worker_; }
   bool has_waiting_tasks() const;
   void for_each_attempt(absl::FunctionRef<void(const TransactionAttempt&)> visit);
 
@@ -86,6 +90,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   void tune(lmdb_store::JournalOptions& options) override;
   void tune(Shard::Options& options) override { hooks_.tune(options); }
   void shard_opened(Shard& opened) override;
+  void entry_replayed(ShardId id) override { ++replayed_[id]; }
 
   // There are no health checks.
   void tick() override {}
@@ -110,6 +115,8 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   std::deque<AppliedRecordHook> applied_hooks_;  // one per shard
   std::vector<std::function<void()>> syncs_;     // requested
   unsigned journals_ = 0;
+  unsigned last_worker_ = 0;
+  std::map<ShardId, uint64_t> replayed_;
   // The node owns these.
   SimulatedLinks* links_ = nullptr;
   lmdb_store::ReadPool* read_pool_ = nullptr;
