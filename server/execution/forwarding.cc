@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <string>
 
-#include "cluster/net/words.h"
 #include "server/acl/users.h"
+#include "server/replication/peer_message.h"
 #include "server/table/arity.h"
 
 namespace capstan {
@@ -77,28 +77,19 @@ std::string_view resume_point(const Task& task) {
 }
 
 void write_transaction(MessageWriter& message, const Transaction& transaction) {
-  message.word(kExec);
-  message.number(transaction.watched.size());
-  for (const WatchedKey& key : transaction.watched) {
-    message.number(key.database);
-    message.word(key.name);
-    message.number(key.digest);
-  }
+  write_fields(message, kExec, transaction.watched.size());
+  for (const WatchedKey& key : transaction.watched) write_fields(message, key.database, key.name, key.digest);
   for (const TransactionCommand& command : transaction.commands) {
-    message.number(command.database);
-    message.word(command_full_name(*command.spec));
-    message.number(command.arguments.words().size());
+    write_fields(message, command.database, command_full_name(*command.spec), command.arguments.words().size());
     for (const std::string_view word : command.arguments.words()) message.word(word);
   }
 }
 
 // The permissions travel along, because the receiver may not have the latest version of the user.
 void write_caller(MessageWriter& message, const acl::ScriptCaller& caller) {
-  message.word(caller.user ? kCallerOption : kUserOption);
-  message.word(caller.name);
+  write_fields(message, caller.user ? kCallerOption : kUserOption, caller.name);
   if (!caller.user) return;
-  message.word(caller.user->describe_permissions());
-  message.word(caller.client_info);
+  write_fields(message, caller.user->describe_permissions(), caller.client_info);
 }
 
 bool read_caller(WordReader& words, Task& task) {
@@ -112,49 +103,23 @@ bool read_caller(WordReader& words, Task& task) {
 
 // What is asked besides the command.
 void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
-  if (task.consistency.id) {
-    message.word(kOnce);
-    message.word(task.consistency.id->client);
-    message.number(task.consistency.id->serial);
-  }
-  if (task.consistency.importer != 0) {
-    message.word(kImporterOption);
-    message.number(task.consistency.importer);
-  }
-  if (!task.consistency.after.empty()) {
-    message.word(kAfter);
-    message.word(task.consistency.after);
-  }
-  if (task.consistency.max_age_ms >= 0) {
-    message.word(kMaxAge);
-    message.number(static_cast<uint64_t>(task.consistency.max_age_ms));
-  }
+  if (task.consistency.id) write_fields(message, kOnce, task.consistency.id->client, task.consistency.id->serial);
+  if (task.consistency.importer != 0) write_fields(message, kImporterOption, task.consistency.importer);
+  if (!task.consistency.after.empty()) write_fields(message, kAfter, task.consistency.after);
+  if (task.consistency.max_age_ms >= 0)
+    write_fields(message, kMaxAge, static_cast<uint64_t>(task.consistency.max_age_ms));
   for (const auto& [name, quorum] :
        {std::pair(kWriteQuorum, task.consistency.write), {kReadQuorum, task.consistency.read}}) {
     if (!quorum.is_set()) continue;
-    message.word(name);
-    message.word(quorum_text(quorum));
+    write_fields(message, name, quorum_text(quorum));
   }
-  if (task.max_reply_bytes != resp::Writer::kNoLimit) {
-    message.word(kMaxReply);
-    message.number(task.max_reply_bytes);
-  }
+  if (task.max_reply_bytes != resp::Writer::kNoLimit) write_fields(message, kMaxReply, task.max_reply_bytes);
   if (task.no_touch) message.word(kNoTouch);
-  if (task.consistency.trace.sampled) {
-    message.word(kTraceOption);
-    message.word(task.consistency.trace.traceparent());
-  }
-  if (task.freshness.seen) {
-    message.word(kSeen);
-    message.value(*task.freshness.seen);
-  }
+  if (task.consistency.trace.sampled) write_fields(message, kTraceOption, task.consistency.trace.traceparent());
+  if (task.freshness.seen) write_fields(message, kSeen, *task.freshness.seen);
   if (task.has_blocked()) {
-    message.word(kBlocked);
-    message.number(static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocking->since_ms, 0)));
-    if (!resume_point(task).empty()) {
-      message.word(kResume);
-      message.word(resume_point(task));
-    }
+    write_fields(message, kBlocked, static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocking->since_ms, 0)));
+    if (!resume_point(task).empty()) write_fields(message, kResume, resume_point(task));
   }
 }
 
@@ -166,24 +131,14 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
                    (task.spans && task.blocking->unblock == Unblock::kWithError ? kEndsWithError : 0U) |
                    (task.spans && task.needs_leader ? kTracksKeys : 0U));
   }
-  if (task.blocking->probe_waited_ms) {
-    message.word(kProbe);
-    message.number(static_cast<uint64_t>(*task.blocking->probe_waited_ms));
-  }
+  if (task.blocking->probe_waited_ms)
+    write_fields(message, kProbe, static_cast<uint64_t>(*task.blocking->probe_waited_ms));
   if (task.spanning->covered_slots) {
-    message.word(kCovered);
-    message.number(task.spanning->covered_slots->size());
-    for (const SlotRange& range : *task.spanning->covered_slots) {
-      message.number(range.first);
-      message.number(range.end);
-    }
+    write_fields(message, kCovered, task.spanning->covered_slots->size());
+    for (const SlotRange& range : *task.spanning->covered_slots) write_fields(message, range.first, range.end);
   }
   if (!task.spanning->earlier_writes) return;
-  for (const auto& [shard, clock] : *task.spanning->earlier_writes) {
-    message.word(kEarlier);
-    message.number(shard);
-    message.value(clock);
-  }
+  for (const auto& [shard, clock] : *task.spanning->earlier_writes) write_fields(message, kEarlier, shard, clock);
 }
 
 bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) {
@@ -358,14 +313,9 @@ uint64_t forwarded_bytes(const Task& task) {
 
 void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out) {
   MessageWriter message(out);
-  message.word(kCallMessage);
-  message.word(kVersion);
-  message.number(id);
-  message.number(task.reply_to.client);
-  message.number(task.shard);
-  message.word(level_name(task.consistency.level));
-  message.number(static_cast<uint64_t>(task.protocol));
-  message.number(static_cast<uint64_t>(task.consistency.timeout_ms));
+  write_fields(message, kCallMessage, kVersion, id, task.reply_to.client, task.shard,
+               level_name(task.consistency.level), static_cast<uint64_t>(task.protocol),
+               static_cast<uint64_t>(task.consistency.timeout_ms));
   write_options(message, task, now_ms);
   write_spanning_options(message, task);
   if (task.caller) write_caller(message, *task.caller);
@@ -374,27 +324,20 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
     return message.value(*request);
   }
   if (const TransferStep* const step = task.as<TransferStep>()) {
-    message.word(kTransferStep);
-    message.number(step->imports ? 1 : 0);
+    write_fields(message, kTransferStep, step->imports ? 1 : 0);
     return message.word(step->request);
   }
   if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
   if (task.as<DigestRequest>()) {
     message.word(kWatch);
-    for (const WatchedKey& key : task.as<DigestRequest>()->keys) {
-      message.number(key.database);
-      message.word(key.name);
-    }
+    for (const WatchedKey& key : task.as<DigestRequest>()->keys) write_fields(message, key.database, key.name);
     return;
   }
   if (task.as<HoldersRequest>()) {
-    message.word(kHolders);
-    message.number(task.as<HoldersRequest>()->index);
+    write_fields(message, kHolders, task.as<HoldersRequest>()->index);
     return;
   }
-  message.word(kCommand);
-  message.number(task.database);
-  message.word(command_full_name(*task.spec));
+  write_fields(message, kCommand, task.database, command_full_name(*task.spec));
   for (const std::string_view word : task.words()) message.word(word);
 }
 
@@ -431,28 +374,19 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
 void encode_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen,
                    resp::OutputBuffer& out) {
   MessageWriter message(out);
-  message.word(kAnswerMessage);
-  message.word(kVersion);
-  message.number(task.reply_to.place);
-  message.word(task.spanning->positions.empty() ? kDone : kSpanned);
+  write_fields(message, kAnswerMessage, kVersion, task.reply_to.place,
+               task.spanning->positions.empty() ? kDone : kSpanned);
   if (!task.spanning->positions.empty()) message.value(Positions{task.spanning->positions});
-  message.number(weight);
-  message.value(seen);
-  message.word(reply);
+  write_fields(message, weight, seen, reply);
   if (task.as<DigestRequest>()) {
     for (const WatchedKey& key : task.as<DigestRequest>()->keys) message.number(key.digest);
   }
-  if (task.as<HoldersRequest>()) {
-    message.number(task.as<HoldersRequest>()->index);
-    message.number(task.as<HoldersRequest>()->holders);
-  }
+  if (task.as<HoldersRequest>())
+    write_fields(message, task.as<HoldersRequest>()->index, task.as<HoldersRequest>()->holders);
   if (!task.as<Transaction>()) return;
   if (task.as<Transaction>()->aborted) return message.word(kAborted);
   if (task.as<Transaction>()->refused) return message.word(kRefused);
-  if (!task.as<Transaction>()->instead.empty()) {
-    message.word(kInstead);
-    message.word(task.as<Transaction>()->instead);
-  }
+  if (!task.as<Transaction>()->instead.empty()) write_fields(message, kInstead, task.as<Transaction>()->instead);
   for (const size_t end : task.as<Transaction>()->reply_ends) message.number(end);
 }
 
@@ -461,10 +395,7 @@ namespace {
 void encode_short_answer(const Task& task, std::string_view outcome, resp::OutputBuffer& out,
                          std::string_view detail = {}) {
   MessageWriter message(out);
-  message.word(kAnswerMessage);
-  message.word(kVersion);
-  message.number(task.reply_to.place);
-  message.word(outcome);
+  write_fields(message, kAnswerMessage, kVersion, task.reply_to.place, outcome);
   if (!detail.empty()) message.word(detail);
 }
 
@@ -484,12 +415,7 @@ void encode_blocked(const Task& task, resp::OutputBuffer& out) {
 
 void encode_unsupported(std::string_view id, std::string_view node, resp::OutputBuffer& out) {
   MessageWriter message(out);
-  message.word(kAnswerMessage);
-  message.word(kVersion);
-  message.word(id);
-  message.word(kDone);
-  message.number(0);
-  message.value(Clock());
+  write_fields(message, kAnswerMessage, kVersion, id, kDone, 0, Clock());
   message.word("-ERR node " + std::string(node) +
                " does not support this command or one of its options: upgrade it\r\n");
   message.word(kRefused);
@@ -497,9 +423,7 @@ void encode_unsupported(std::string_view id, std::string_view node, resp::Output
 
 void encode_unblock(const UnblockRequest& request, resp::OutputBuffer& out) {
   MessageWriter message(out);
-  message.word(kUnblockMessage);
-  message.word(kVersion);
-  message.number(request.id);
+  write_fields(message, kUnblockMessage, kVersion, request.id);
   message.word(request.how == Unblock::kWithError   ? kWithError
                : request.how == Unblock::kAbandoned ? kAbandoned
                                                     : kAsTimeout);

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <array>
 
-#include "cluster/net/words.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -14,17 +14,9 @@ constexpr std::array<std::string_view, 3> kReadIndexKinds = {"ask", "grant", "de
 
 void ReadIndexMessage::encode(ShardId shard, resp::OutputBuffer& out) const {
   MessageWriter message(out);
-  message.word(kReadIndexMessage);
-  message.word("1");
-  message.number(shard);
-  message.word(kReadIndexKinds[static_cast<size_t>(kind)]);
-  message.number(round);
+  write_fields(message, kReadIndexMessage, "1", shard, kReadIndexKinds[static_cast<size_t>(kind)], round);
   if (kind != Kind::kGrant) return;
-  message.number(grant.term);
-  message.value(grant.clock);
-  message.number(grant.settled);
-  message.number(grant.last);
-  message.number(static_cast<uint64_t>(grant.time_ms));
+  write_fields(message, grant.term, grant.clock, grant.settled, grant.last, static_cast<uint64_t>(grant.time_ms));
 }
 
 Result<ReadIndexMessage> ReadIndexMessage::decode(std::span<const std::string_view> words) {

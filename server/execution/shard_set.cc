@@ -4,7 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
-#include "cluster/net/words.h"
+#include "server/replication/peer_message.h"
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
@@ -218,11 +218,7 @@ void ShardSet::announce(ShardId id, unsigned node) {
   if (placement_of(id) == nullptr || !host_.peers.connected(node)) return;
   const cluster::ShardPlacement& placed = placement_->shards.at(id);
   if (placed.phase == cluster::MovePhase::kNone && placed.find(host_.nodes().all[node].name) != nullptr) return;
-  MessageWriter message(host_.peers.to_peer(node));
-  message.word(kLeadsMessage);
-  message.word("1");
-  message.number(id);
-  message.number(by_id_[id].group.serves ? by_id_[id].group.term : 0);
+  send_fields(&host_.peers.to_peer(node), kLeadsMessage, "1", id, by_id_[id].group.serves ? by_id_[id].group.term : 0);
 }
 
 ShardStatus ShardSet::status(const Shard& shard) const {

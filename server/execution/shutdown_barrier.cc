@@ -1,5 +1,7 @@
 #include "server/execution/shutdown_barrier.h"
 
+#include "server/replication/peer_message.h"
+
 namespace capstan {
 
 bool ShutdownBarrier::advance() {
@@ -30,11 +32,7 @@ void ShutdownBarrier::receive(unsigned node, ShardId shard, std::string_view kin
 }
 
 void ShutdownBarrier::send(unsigned node, ShardId shard, std::string_view kind) const {
-  MessageWriter message(host_.peers.to_peer(node));
-  message.word(kBarrierMessage);
-  message.word("1");
-  message.number(shard);
-  message.word(kind);
+  send_fields(&host_.peers.to_peer(node), kBarrierMessage, "1", shard, kind);
 }
 
 }  // namespace capstan

@@ -2,8 +2,8 @@
 
 #include <utility>
 
-#include "cluster/net/words.h"
 #include "server/execution/call_batches.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 
@@ -54,12 +54,7 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
 }
 
 void TaskReplies::send_window_message(unsigned node, ShardId shard, std::string_view kind, uint64_t total) {
-  MessageWriter message(host_.peers.to_peer(node));
-  message.word(kWindowMessage);
-  message.word("1");
-  message.number(shard);
-  message.word(kind);
-  message.number(total);
+  send_fields(&host_.peers.to_peer(node), kWindowMessage, "1", shard, kind, total);
 }
 
 Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {

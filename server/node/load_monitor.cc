@@ -3,8 +3,8 @@
 #include <algorithm>
 #include <utility>
 
-#include "cluster/net/words.h"
 #include "server/node/node.h"
+#include "server/replication/peer_message.h"
 #include "server/shard/store_maintenance.h"
 
 namespace capstan {
@@ -106,12 +106,7 @@ void LoadMonitor::send(const NodeLoad& load) {
   receivers_ = load_receivers(node_);
   if (receivers_.empty()) return;
   resp::OutputBuffer out;
-  {
-    MessageWriter message(out);
-    message.word(kLoadMessage);
-    message.word("1");
-    message.value(load);
-  }
+  send_fields(&out, kLoadMessage, "1", load);
   for (unsigned node = 0; node < receivers_.size(); ++node) node_.peers()->send(node, out.view());
 }
 

@@ -2,9 +2,9 @@
 
 #include <algorithm>
 
-#include "cluster/net/words.h"
 #include "server/client/client_host.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -49,9 +49,7 @@ void TrackingRelay::send_subscriptions(unsigned node) {
 void TrackingRelay::send(unsigned node, ShardId shard, std::initializer_list<std::string_view> words) {
   if (!peers_.connected(node)) return;
   MessageWriter message(peers_.to_peer(node));
-  message.word(kTrackingMessage);
-  message.word("1");
-  message.number(shard);
+  write_fields(message, kTrackingMessage, "1", shard);
   for (const std::string_view word : words) message.word(word);
 }
 

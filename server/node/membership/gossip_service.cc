@@ -4,9 +4,9 @@
 #include <utility>
 
 #include "base/clock.h"
-#include "cluster/net/words.h"
 #include "server/node/node.h"
 #include "server/process/log.h"
+#include "server/replication/peer_message.h"
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
@@ -78,9 +78,7 @@ void GossipService::send(const std::string& to, const cluster::SwimMessage& mess
   if (out == nullptr) return;
   const std::string bytes = message.encode();
   MessageWriter writer(*out);
-  writer.word(kGossipMessage);
-  writer.word(kGossipVersion);
-  writer.word(bytes);
+  write_fields(writer, kGossipMessage, kGossipVersion, bytes);
   ++traffic_.messages_sent;
   traffic_.bytes_sent += bytes.size();
 }

@@ -2,11 +2,11 @@
 
 #include <utility>
 
-#include "cluster/net/words.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/history_file.h"
 #include "server/node/membership/write_handover.h"
 #include "server/node/node.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -54,10 +54,7 @@ void PeerGate::report_progress(const std::string& name, resp::OutputBuffer& out)
   Peer& peer = peers_[name];
   if (peer.disk == 0 || !history_->run_is_recorded() || peer.reported == own_progress()) return;
   peer.reported = progress_;
-  MessageWriter message(out);
-  message.word(kDirectoryMessage);
-  message.word("progress");
-  message.value(progress_);
+  send_fields(&out, kDirectoryMessage, "progress", progress_);
 }
 
 void PeerGate::on_up(const std::string& name) {
@@ -67,12 +64,7 @@ void PeerGate::on_up(const std::string& name) {
   cluster::RunHistory history = history_->own();
   // A virtual machine may be restored together with its memory, within one run.
   if (history_->run_is_recorded()) history.runs.back() = own_progress();
-  MessageWriter message(*out);
-  message.word(kDirectoryMessage);
-  message.word("hello");
-  message.number(node_.layouts().layout().initial_shards);
-  message.number(disk_);
-  message.value(history);
+  send_fields(out, kDirectoryMessage, "hello", node_.layouts().layout().initial_shards, disk_, history);
 }
 
 void PeerGate::on_down(const std::string& name) {
@@ -124,12 +116,8 @@ bool PeerGate::take_hello(const std::string& name, Peer& peer, WordReader& in) {
   if (peer.outdated) log_warning("cluster: " + name + " runs on an outdated copy of its data directory");
   if (!peer.outdated && !history.runs.empty()) history_->note_progress(peer.disk, {history.runs.back().run, {}});
   next_save_ms_ = 0;
-  if (resp::OutputBuffer* const out = links_->begin(name, cluster::Link::Lane::kUrgent)) {
-    MessageWriter message(*out);
-    message.word(kDirectoryMessage);
-    message.word("verdict");
-    message.word(peer.outdated ? "outdated" : "current");
-  }
+  send_fields(links_->begin(name, cluster::Link::Lane::kUrgent), kDirectoryMessage, "verdict",
+              peer.outdated ? "outdated" : "current");
   return true;
 }
 

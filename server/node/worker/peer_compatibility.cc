@@ -3,10 +3,10 @@
 #include <utility>
 
 #include "base/hash.h"
-#include "cluster/net/words.h"
 #include "resp/number.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -66,18 +66,8 @@ std::string PeerCompatibility::nodes_with_other_policies() const {
 
 std::string PeerCompatibility::announcement() const {
   resp::OutputBuffer out;
-  {
-    MessageWriter message(out);
-    message.word(cluster::kVersionMessage);
-    message.number(kNewestProtocol);
-    message.number(version());
-  }
-  if (supports(version(), Capability::kPolicyDigests)) {
-    MessageWriter message(out);
-    message.word(kPoliciesMessage);
-    message.word("1");
-    message.number(own_policies_);
-  }
+  send_fields(&out, cluster::kVersionMessage, kNewestProtocol, version());
+  if (supports(version(), Capability::kPolicyDigests)) send_fields(&out, kPoliciesMessage, "1", own_policies_);
   return std::string(out.view());
 }
 

@@ -1,6 +1,6 @@
 #include "server/node/worker/peer_outbox.h"
 
-#include "cluster/net/words.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 
@@ -19,12 +19,7 @@ void PeerOutbox::send_raft(std::string_view to, ShardId shard, const consensus::
 bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::string_view to) {
   const std::optional<unsigned> node = peers_.find(leader);
   if (!node || !connected(*node)) return false;
-  MessageWriter message(to_peer(*node));
-  message.word(kTransferMessage);
-  message.word("1");
-  message.number(shard);
-  message.word(to);
-  return true;
+  return send_fields(&to_peer(*node), kTransferMessage, "1", shard, to);
 }
 
 void PeerOutbox::flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send) {

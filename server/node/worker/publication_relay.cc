@@ -4,8 +4,8 @@
 #include <functional>
 #include <string>
 
-#include "cluster/net/words.h"
 #include "server/client/client_host.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 namespace {
@@ -18,14 +18,7 @@ std::string_view kind_word(TopicKind kind) { return std::string_view("012").subs
 // These return the size of the message.
 size_t write_publication(resp::OutputBuffer& out, const Publication& publication) {
   const size_t before = out.size();
-  {
-    MessageWriter message(out);
-    message.word(kPublishMessage);
-    message.word("1");
-    message.number(publication.sharded ? 1 : 0);
-    message.word(publication.channel);
-    message.word(publication.message);
-  }
+  send_fields(&out, kPublishMessage, "1", publication.sharded ? 1 : 0, publication.channel, publication.message);
   return out.size() - before;
 }
 
@@ -34,8 +27,7 @@ size_t write_pubsub_message(resp::OutputBuffer& out, std::initializer_list<std::
   const size_t before = out.size();
   {
     MessageWriter message(out);
-    message.word(kPubSubMessage);
-    message.word("1");
+    write_fields(message, kPubSubMessage, "1");
     for (const std::string_view word : envelope) message.word(word);
     for (const std::string_view word : words) message.word(word);
   }

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "server/replication/peer_message.h"
 
 namespace capstan {
 
@@ -48,8 +49,7 @@ void Rebuild::go_on(int64_t now_ms, resp::OutputBuffer& out) {
     message.value(descent_ ? AscendingList{descent_->query()} : AscendingList());
   } else {
     begin(message, shard_, partial() ? kAskBuckets : kAsk, rebuild_);
-    message.word(*question_);
-    message.value(records_.last());
+    write_fields(message, *question_, records_.last());
     if (partial()) message.value(buckets_ ? AscendingList{buckets_->batch()} : AscendingList());
     if (partial()) message.number(buckets_ ? buckets_->batch_end() : 0);
   }
