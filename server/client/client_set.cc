@@ -108,6 +108,7 @@ bool ClientSet::has_work() const {
 
 void ClientSet::resume_connections() {
   host_.dispatcher().stalled_reads().resume();
+  if (resumable_.empty()) return;
   std::vector<uint64_t> resumable;
   resumable.swap(resumable_);
   for (const uint64_t id : resumable) {

@@ -37,6 +37,7 @@ Batch& Mailbox::outgoing(unsigned worker) {
 }
 
 void Mailbox::run_posted() {
+  if (posted_.empty()) return;
   std::vector<Action> posted;
   posted.swap(posted_);
   for (Action& action : posted) action();
