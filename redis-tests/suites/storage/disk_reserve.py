@@ -118,6 +118,19 @@ def test_a_leader_whose_followers_fill(context):
     fill_and_flush_cluster(context, "n1", "n3")
 
 
+def test_a_leader_whose_last_follower_fills(context):
+    cluster = context.cluster(3, {**CALM, "io-threads": 1}, start=False)
+    with small_disks(cluster["n1"]):
+        leader = cluster.start().settle()
+        assert leader is cluster["n2"]
+        cluster["n3"].kill()
+        with leader.connect() as client:
+            replies = (client.call("SET", key, VALUE) for key in range(5000))
+            assert error_word(next(reply for reply in replies if reply.is_error)) == "MISCONF"
+        assert cluster.insist(leader, "FLUSHALL").value == b"OK"
+        expect_writes(leader)
+
+
 def fill_and_flush_cluster(context, *small):
     cluster = context.cluster(3, {**CALM, "io-threads": 1}, start=False)
     with small_disks(*(cluster[name] for name in small)):

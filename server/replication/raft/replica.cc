@@ -80,9 +80,15 @@ void Replica::hold_back_leader(std::span<consensus::Message> messages) {
   }
 }
 
-void Replica::share_disk_state(std::span<consensus::Message> messages) {
+// A silent follower's space does not count, because commits then depend on the others.
+void Replica::share_disk_state(std::span<consensus::Message> messages, Time now) {
+  constexpr Time kSilence = 500 * consensus::kMillisecond;
   if (!group_.leads()) low_disks_.clear();
-  const auto has_space = [this](consensus::PeerId peer) { return !low_disks_.contains(peer); };
+  const auto has_space = [this, now](consensus::PeerId peer) {
+    const consensus::Progress* const progress = group_.progress(peer);
+    return peer == group_.self() ||
+           (!low_disks_.contains(peer) && progress != nullptr && now - progress->silent_since() < kSilence);
+  };
   majority_lacks_space_ = !low_disks_.empty() && !group_.configuration().has_majority(has_space);
   if (!services_.journal.budget().in_reserve || !services_.reports_low_disk()) return;
   for (consensus::Message& message : messages) message.low_disk = message.kind == consensus::MessageKind::kAppendReply;
@@ -128,7 +134,7 @@ void Replica::end_turn(Time now) {
   if (owes_log_base_ && !reserve(0, 0, true)) return;
   owes_log_base_ = false;
   Ready ready = group_.take_ready(now);
-  share_disk_state(ready.messages);
+  share_disk_state(ready.messages, now);
   if (awaited_room_ != 0) hold_back_leader(ready.messages);
   for (const consensus::Message& message : ready.messages) services_.send(message);
   if (ready.mark != 0 || owes_hard_state_) persist(ready);

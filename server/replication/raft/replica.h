@@ -87,7 +87,7 @@ class Replica final : private consensus::Host {
 
   // The journal has room for what the group writes itself. It may wait for the disk.
   bool make_room();
-  // At the leader: every majority has a follower whose disk has only its reserve left.
+  // At the leader: every majority has a follower that is silent, or whose disk has only its reserve left.
   bool majority_lacks_space() const { return majority_lacks_space_; }
   // A replica that a move is still copying here leaves the disk's reserve alone, so that the move can be undone. All
   // others keep following, or they would never receive the deletions that free their space.
@@ -133,7 +133,7 @@ class Replica final : private consensus::Host {
   bool reserve_empty_record() override;
   bool has_vote_file() const { return services_.vote_file && services_.journals_commit(); }
   void persist(consensus::Ready& ready);
-  void share_disk_state(std::span<consensus::Message> messages);
+  void share_disk_state(std::span<consensus::Message> messages, consensus::Time now);
   void hold_back_leader(std::span<consensus::Message> messages);
 
   const ShardId shard_;
