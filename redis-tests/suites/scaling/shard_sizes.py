@@ -167,8 +167,8 @@ def test_a_single_node_refuses_without_disk_space(context):
         fill(server, 7000)
         assert not server.call("SAVE").is_error
         leave_room(server, 4)
-        server.call("SET", "last", 1)
-        wait_for_keys(server, 7001)
+        assert server.call("DEL", "key:0").value == 1  # only the reserve is left, so a SET may be refused
+        wait_for_keys(server, 6999)  # that report has the new free space too
         assert re.fullmatch(r"ERR not enough disk space: the split needs \d+ bytes, and \d+ are free",
                             refusal_for_space(server, "SPLIT", 1))
         assert "the merge needs" in refusal_for_space(server, "MERGE", 0, 1)
