@@ -63,7 +63,7 @@ def read_unit(root: pathlib.Path, path: pathlib.Path, command: str) -> Unit:
     local_names = {name for each in sources for name in names_in(each)} - header_names - renamed
     code = "".join(map(code_of, sources))
     alone = not command or AFFECTS_LATER_FILES.search(code) or (path in sources and USING_DECLARATION.search(code))
-    flags = re.findall(r" (-isystem \S+|-[DIW]\S+|-std=\S+|-fsized-deallocation)", command)
+    flags = re.findall(r" (-isystem \S+|-[DIW]\S+|-std=\S+|-fsized-deallocation)", command.replace('\\"', '"'))
     return Unit(path, flags, code.count("\n"), local_names, header_names, not alone)
 
 

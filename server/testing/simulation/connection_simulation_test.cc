@@ -70,28 +70,42 @@ BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
 
 namespace {
 
-void expect_broken(const std::string& promise, const Plan& plan) {
+// Returns the first seed that breaks the promise.
+uint64_t expect_broken(const std::string& promise, const Plan& plan) {
   constexpr uint64_t kMostRuns = 60;
   for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {
     Findings findings;
     ConnectionSimulator(seed, plan, findings).run(kMilliseconds);
     if (!findings.violation.starts_with(promise)) continue;
     BOOST_TEST_MESSAGE("seed " << seed << ": " << findings.violation);
-    return;
+    return seed;
   }
   BOOST_ERROR("the mutant is not caught");
+  return 1;
+}
+
+// The control: the same run without the mutant.
+void expect_kept(uint64_t seed, const Plan& plan) {
+  Findings findings;
+  ConnectionSimulator(seed, plan, findings).run(kMilliseconds);
+  BOOST_TEST(findings.violation.empty(), "seed " << seed << ": " << findings.violation);
 }
 
 void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std::string& promise) {
-  const ActiveMutant switched_on(mutant);
-  expect_broken(promise, {.scenarios = std::vector(6, scenario)});
+  const Plan plan{.scenarios = std::vector(6, scenario)};
+  uint64_t seed = 0;
+  {
+    const ActiveMutant switched_on(mutant);
+    seed = expect_broken(promise, plan);
+  }
+  expect_kept(seed, plan);
 }
 
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(mutant_orders_a_pipeline_only_within_each_shard) {
   for (const char* const promise : {"requests take effect in order", "a broken connection leaves a prefix"})
-    expect_broken(promise, {.pipelines = true, .order_across_shards = false});
+    expect_kept(expect_broken(promise, {.pipelines = true, .order_across_shards = false}), {.pipelines = true});
 }
 
 BOOST_AUTO_TEST_CASE(mutant_lets_keys_expire_during_a_script) {

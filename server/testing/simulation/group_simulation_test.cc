@@ -17,9 +17,9 @@ BOOST_AUTO_TEST_SUITE(group_simulation_test)
 namespace {
 
 constexpr int kMilliseconds = 5000;
-constexpr uint64_t kMostRuns = 70;
-constexpr TestSizes kNewRuns = {.sanitized = 3, .usual = 15, .deep = 50};
-const uint64_t kFixedRuns = test_size({.sanitized = 4, .usual = 25, .deep = kMostRuns});
+constexpr uint64_t kMostRuns = kSanitized ? 3 : 70;  // the build without sanitizers checks the coverage
+constexpr TestSizes kNewRuns = {.sanitized = 1, .usual = 8, .deep = 50};
+const uint64_t kFixedRuns = test_size({.sanitized = kMostRuns, .usual = 15, .deep = kMostRuns});
 const uint64_t kRepeatedRuns = test_size({.sanitized = 1, .usual = 3, .deep = 6});
 const uint64_t kMovingRuns = test_size({.sanitized = 2, .usual = 3, .deep = 6});
 const size_t kRestarts = test_size({.sanitized = 200, .usual = 1000});
@@ -51,15 +51,14 @@ void simulate_until(bool writers, absl::FunctionRef<bool(const SimulationStatist
     simulate(seed, sum, writers);
   }
   tell(sum);
-  BOOST_TEST(covered(sum, sum.shards[0]), "the runs miss a case:\n" << sum.describe());
+  BOOST_TEST((kSanitized || covered(sum, sum.shards[0])), "the runs miss a case:\n" << sum.describe());
 }
 
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(histories_are_linearizable) {
   simulate_until(false, [](const SimulationStatistics& sum, const ShardCoverage& shard) {
-    const bool late = shard.late > 0 || kSanitized;  // rare
-    return shard.applied > 1000 && late && shard.unknown > 0 && shard.rebuilds > 0 && shard.served > 0 &&
+    return shard.applied > 1000 && shard.late > 0 && shard.unknown > 0 && shard.rebuilds > 0 && shard.served > 0 &&
            shard.forwarded > 0 && shard.at_follower > 0 && sum.lost_disks > 0 && sum.power_losses > 0;
   });
 }

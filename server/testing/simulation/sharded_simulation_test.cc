@@ -16,7 +16,7 @@ BOOST_AUTO_TEST_SUITE(sharded_simulation_test)
 namespace {
 
 constexpr int kMilliseconds = 3000;
-constexpr uint64_t kMostRuns = 40;
+constexpr uint64_t kMostRuns = kSanitized ? 2 : 40;  // the build without sanitizers checks the coverage
 const uint64_t kFixedRuns = test_size({.sanitized = 2, .usual = 5});  // the cluster has five shapes
 
 enum class Traffic : uint8_t { kStrong, kAllLevels, kAllLevelsWithMoves };
@@ -42,7 +42,7 @@ void simulate_until(uint64_t runs, Traffic traffic, absl::FunctionRef<bool(const
   SimulationStatistics sum;
   for (uint64_t seed = 1; seed <= kMostRuns && (seed <= runs || !covered(sum)); ++seed) simulate(seed, traffic, sum);
   print(sum);
-  BOOST_TEST(covered(sum), "the runs miss a case:\n" << sum.describe());
+  BOOST_TEST((kSanitized || covered(sum)), "the runs miss a case:\n" << sum.describe());
 }
 
 using Counter = uint64_t ShardCoverage::*;
@@ -57,30 +57,6 @@ bool every_shard_has(const SimulationStatistics& sum, std::initializer_list<Coun
 bool a_later_shard_has(const SimulationStatistics& sum, Counter counter) {
   return std::any_of(sum.shards.upper_bound(0), sum.shards.end(),
                      [counter](const auto& shard) { return shard.second.*counter > 0; });
-}
-
-// Requires that one of the first seeds reports a violation that contains `symptom`. Each run has three shards.
-void expect_caught(Traffic traffic, std::string_view symptom, const SimulatedProcess::Mutation& mutation) {
-  std::string violation;
-  for (uint64_t seed = 1; seed <= kMostRuns && violation.find(symptom) == std::string::npos; ++seed) {
-    SimulatedCluster::Options options = GroupSimulator::sharded_options_of(seed);
-    options.settings.shards = 3;
-    options.mutation = mutation;
-    SimulationStatistics statistics;
-    violation = GroupSimulator(seed, std::move(options), traffic != Traffic::kStrong, statistics).run(1000);
-  }
-  BOOST_TEST(violation.find(symptom) != std::string::npos, "not caught; the last run reported: " << violation);
-}
-
-bool runs_only_on(ShardId shard, const SimulatedRequest& request, Node& node) {
-  const std::vector<std::string_view> words(request.commands[0].begin(), request.commands[0].end());
-  return node.worker(0).host().router().only_shard(*find_command(words[0]), words, 0) == shard;
-}
-
-std::string key_in(ShardId shard, const Node& node) { return ShardKeys(node.slot_table().slots_of(shard)).key("r"); }
-
-bool is_single_read(const SimulatedRequest& request) {
-  return request.commands.size() == 1 && (find_command(request.commands[0][0])->flags & kReadonly) != 0;
 }
 
 }  // namespace
@@ -139,7 +115,36 @@ BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
   print(sum);
 }
 
-// ---- mutants
+// Mutants test the checks rather than the use of memory.
+#ifndef CAPSTAN_SANITIZED
+
+namespace {
+
+// Requires that one of the first seeds reports a violation that contains `symptom`. Each run has three shards.
+void expect_caught(Traffic traffic, std::string_view symptom, const SimulatedProcess::Mutation& mutation) {
+  std::string violation;
+  for (uint64_t seed = 1; seed <= kMostRuns && violation.find(symptom) == std::string::npos; ++seed) {
+    SimulatedCluster::Options options = GroupSimulator::sharded_options_of(seed);
+    options.settings.shards = 3;
+    options.mutation = mutation;
+    SimulationStatistics statistics;
+    violation = GroupSimulator(seed, std::move(options), traffic != Traffic::kStrong, statistics).run(1000);
+  }
+  BOOST_TEST(violation.find(symptom) != std::string::npos, "not caught; the last run reported: " << violation);
+}
+
+bool runs_only_on(ShardId shard, const SimulatedRequest& request, Node& node) {
+  const std::vector<std::string_view> words(request.commands[0].begin(), request.commands[0].end());
+  return node.worker(0).host().router().only_shard(*find_command(words[0]), words, 0) == shard;
+}
+
+std::string key_in(ShardId shard, const Node& node) { return ShardKeys(node.slot_table().slots_of(shard)).key("r"); }
+
+bool is_single_read(const SimulatedRequest& request) {
+  return request.commands.size() == 1 && (find_command(request.commands[0][0])->flags & kReadonly) != 0;
+}
+
+}  // namespace
 
 BOOST_AUTO_TEST_CASE(mutant_reads_from_the_wrong_shard) {
   expect_caught(Traffic::kStrong, "must not reach shard 1", [](SimulatedRequest& request, Node& node) {
@@ -183,6 +188,8 @@ BOOST_AUTO_TEST_CASE(mutant_ignores_the_quorums_of_the_last_shard) {
       request.consistency = {{Level::kLocal}};
   });
 }
+
+#endif
 
 BOOST_AUTO_TEST_SUITE_END()
 
