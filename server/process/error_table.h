@@ -25,7 +25,9 @@ enum class RetryGuard : uint8_t {
 struct ErrorClass {
   enum class Cause : uint8_t {
     kRequest,      // the command or its data: a repetition fails in the same way
-    kServerState,  // memory, disk or role
+    kMemory,       // maxmemory is reached
+    kLoading,      // the data are not ready yet
+    kServerState,  // disk, load or role
     kReplicas,     // too few replicas are up to date
     kQuorum,       // too few replicas have answered
     kShardDown,    // the shard has no leader, or no reachable replica

@@ -141,12 +141,6 @@ std::string_view level_name(Level level) {
   return std::nullopt;
 }
 
-bool Consistency::plain() const {
-  Consistency bare;
-  bare.level = level;
-  return *this == bare;
-}
-
 std::string Consistency::to_string() const {
   std::string text(level_name(level));
   if (write.kind != Quorum::Kind::kDefault) text += " W " + quorum_text(write);

@@ -47,8 +47,6 @@ struct Consistency : BasicConsistency {
 
   bool is_basic() const { return max_age_ms < 0 && !session && after.empty() && !id && importer == 0; }
   bool needs_task() const { return !is_basic() || trace.sampled; }
-  // Nothing but the level is asked for.
-  bool plain() const;
   // As a client would type it: "EVENTUAL W 2 TIMEOUT 100".
   std::string to_string() const;
   bool operator==(const Consistency&) const = default;

@@ -40,7 +40,7 @@ BOOST_AUTO_TEST_CASE(a_level_alone) {
   BOOST_CHECK(parsed("STRONG").consistency.level == Level::kStrong);
   BOOST_CHECK(parsed("eventual").consistency.level == Level::kEventual);
   BOOST_CHECK(parsed("Local").consistency.level == Level::kLocal);
-  BOOST_CHECK(parsed("local").consistency.plain());
+  BOOST_CHECK(parsed("local").consistency == Consistency{{Level::kLocal}});
 }
 
 BOOST_AUTO_TEST_CASE(options_end_where_the_command_begins) {
@@ -49,7 +49,7 @@ BOOST_AUTO_TEST_CASE(options_end_where_the_command_begins) {
   BOOST_CHECK(result.consistency.write.kind == Quorum::Kind::kNumber);
   BOOST_CHECK_EQUAL(result.consistency.write.number, 1u);
   BOOST_CHECK_EQUAL(result.consistency.timeout_ms, 250);
-  BOOST_CHECK(!result.consistency.plain());
+  BOOST_CHECK(result.consistency != Consistency{{result.consistency.level}});
 }
 
 BOOST_AUTO_TEST_CASE(every_option_is_shown_as_it_can_be_typed) {
@@ -101,7 +101,7 @@ BOOST_AUTO_TEST_CASE(quorums_of_replicas) {
 
 BOOST_AUTO_TEST_CASE(the_policy_takes_the_first_pattern_that_matches) {
   LevelPolicy policy;
-  BOOST_CHECK(policy.fallback().plain() && policy.fallback().level == Level::kStrong);
+  BOOST_CHECK(policy.fallback() == Consistency{{Level::kStrong}});
   BOOST_REQUIRE(add(policy, "eventual w=1"));
   BOOST_REQUIRE(add(policy, "session:* local"));
   BOOST_REQUIRE(add(policy, "sess* eventual w=all timeout=9"));
@@ -126,7 +126,7 @@ BOOST_AUTO_TEST_CASE(a_bad_directive_changes_nothing) {
   BOOST_CHECK(!add(policy, "a* eventual w=0"));
   BOOST_CHECK(!add(policy, "a* eventual colour=red"));
   BOOST_CHECK(!add(policy, "strong id=1"));
-  BOOST_CHECK(!policy.has_patterns() && policy.fallback().plain());
+  BOOST_CHECK(!policy.has_patterns() && policy.fallback() == Consistency{{policy.fallback().level}});
 }
 
 BOOST_AUTO_TEST_SUITE_END()

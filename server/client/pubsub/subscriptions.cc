@@ -48,10 +48,6 @@ std::vector<std::string> Subscriptions::remove_all(Subscriber& subscriber, Topic
   return names;
 }
 
-void Subscriptions::remove_all(Subscriber& subscriber) {
-  for (size_t kind = 0; kind < kTopicKinds; ++kind) remove_all(subscriber, static_cast<TopicKind>(kind));
-}
-
 const Topic* Subscriptions::find(TopicKind kind, std::string_view name) const {
   const auto found = table(kind).find(name);
   return found == table(kind).end() ? nullptr : found->second.get();

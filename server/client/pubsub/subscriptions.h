@@ -72,7 +72,6 @@ class Subscriptions {
   bool remove(Subscriber& subscriber, TopicKind kind, std::string_view name);
   // The names that it listened to, in no order.
   std::vector<std::string> remove_all(Subscriber& subscriber, TopicKind kind);
-  void remove_all(Subscriber& subscriber);
 
   bool empty() const { return topics_[0].empty() && topics_[1].empty() && topics_[2].empty(); }
   size_t count(TopicKind kind) const { return table(kind).size(); }

@@ -125,7 +125,8 @@ BOOST_AUTO_TEST_CASE(a_topic_is_gone_with_its_last_subscriber) {
   BOOST_TEST(clients.of("a").idle());
   BOOST_TEST(clients.topics(TopicKind::kChannel) == Names{"news"});
   BOOST_TEST(clients.subscriptions.count(TopicKind::kChannel) == 1u);
-  clients.subscriptions.remove_all(clients.of("b"));
+  for (size_t kind = 0; kind < kTopicKinds; ++kind)
+    clients.subscriptions.remove_all(clients.of("b"), static_cast<TopicKind>(kind));
   BOOST_TEST(clients.of("b").idle());
   BOOST_TEST(clients.subscriptions.empty());
   BOOST_TEST(clients.subscriptions.find(TopicKind::kChannel, "news") == nullptr);

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "server/process/error_table.h"
 #include "server/shard/transactions/transaction_mutant.h"
 
 namespace capstan {
@@ -182,18 +183,18 @@ void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
 }
 
 void Coordinator::on_error(ShardPart& part, std::string_view error) {
-  const bool uncertain = error.starts_with("UNCERTAIN");
-  if (phase_ == Phase::kCommitting && error.starts_with("NOREPLICAS")) {
+  const ErrorClass& kind = classify_error(error);
+  if (phase_ == Phase::kCommitting && kind.effect == ErrorClass::Effect::kApplied) {
     part.state = ShardPart::State::kEnded;
     if (error_.empty()) error_ = error;
   } else if (phase_ == Phase::kCommitting) {
     ending_ = Ending::kUncertain;
     error_ = kNotAppliedError;
-  } else if (phase_ == Phase::kDeciding && uncertain) {
+  } else if (phase_ == Phase::kDeciding && kind.effect == ErrorClass::Effect::kUnknown) {
     end(Ending::kUncertain, error);  // the participants ask the home shard
   } else {
     phase_ = std::min(phase_, Phase::kPreparing);
-    uncertain || error.starts_with("TRYAGAIN") ? abort(Ending::kRetry) : abort(Ending::kFailed, error);
+    kind.cause == ErrorClass::Cause::kInterrupted ? abort(Ending::kRetry) : abort(Ending::kFailed, error);
   }
 }
 

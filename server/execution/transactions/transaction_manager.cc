@@ -23,7 +23,11 @@ constexpr unsigned kAttemptsInBatches = 3;
 constexpr std::string_view kNoLocksError = "TRYAGAIN the transaction could not lock its keys in time";
 
 // Such an error is the request's result. After any other, a client with an ID sends the request again.
-bool is_final_error(std::string_view error) { return error.starts_with("OOM ") || error.starts_with("ERR "); }
+bool is_final_error(std::string_view error) {
+  const ErrorClass& kind = classify_error(error);
+  return kind.cause == ErrorClass::Cause::kMemory ||
+         (kind.cause == ErrorClass::Cause::kRequest && &kind != &kUnlistedError);
+}
 
 }  // namespace
 

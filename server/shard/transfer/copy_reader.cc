@@ -7,6 +7,7 @@
 #include "server/backup/format/part_marks.h"
 #include "server/backup/format/transfer_marks.h"
 #include "server/backup/load_marks.h"
+#include "server/process/error_table.h"
 #include "server/replication/transfer/rebuild_wire.h"
 #include "server/shard/old_data.h"
 
@@ -122,7 +123,8 @@ void read_batch(const TransferRequest& request, lmdb_store::Keyspace& keyspace, 
   const Result<backup::Frame> frame = feed.read_for_transfer(request.cursor.feed, request.slots, now_ms);
   if (!frame) {
     const std::string& error = frame.error().message;
-    const bool passes = error.starts_with("TRYAGAIN") || error.starts_with("LOADING");
+    const ErrorClass::Cause cause = classify_error(error).cause;
+    const bool passes = cause == ErrorClass::Cause::kInterrupted || cause == ErrorClass::Cause::kLoading;
     reply.status = passes ? TransferReply::Status::kBusy : TransferReply::Status::kSpoiled;
     reply.obstacle = error;
     return;
