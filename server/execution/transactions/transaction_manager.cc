@@ -24,9 +24,7 @@ constexpr std::string_view kNoLocksError = "TRYAGAIN the transaction could not l
 
 // Such an error is the request's result. After any other, a client with an ID sends the request again.
 bool is_final_error(std::string_view error) {
-  const ErrorClass& kind = classify_error(error);
-  return kind.cause == ErrorClass::Cause::kMemory ||
-         (kind.cause == ErrorClass::Cause::kRequest && &kind != &kUnlistedError);
+  return classify_error(error).cause == ErrorClass::Cause::kMemory || error.starts_with("ERR ");
 }
 
 }  // namespace
