@@ -145,7 +145,7 @@ void GroupMember::peer_connected(std::string_view node, Time now) {
 }
 
 void GroupMember::peer_lost(std::string_view node, Time now) {
-  for (const PeerId peer : peers_on(node)) group().peer_lost(peer, now);
+  for (const PeerId peer : peers_on(node)) replica_.peer_lost(peer, now);
   rebuilds_.peer_lost(node);
 }
 

@@ -27,6 +27,7 @@ Replica::Replica(ShardId shard, const consensus::Options& options, Services serv
                  lmdb_store::Position first_unapplied, uint64_t seed, Time now)
     : shard_(shard),
       services_(std::move(services)),
+      election_timeout_(options.election_timeout_max),
       applied_(recovered.applied),
       journaled_commit_(recovered.applied),
       owes_log_base_(recovered.replaced || recovered.log.last_term() > recovered.hard_state.term),
@@ -80,14 +81,13 @@ void Replica::hold_back_leader(std::span<consensus::Message> messages) {
   }
 }
 
-// A silent follower's space does not count, because commits then depend on the others.
+// The space of a disconnected or silent follower does not count, because commits then depend on the others.
 void Replica::share_disk_state(std::span<consensus::Message> messages, Time now) {
-  constexpr Time kSilence = 500 * consensus::kMillisecond;
   if (!group_.leads()) low_disks_.clear();
   const auto has_space = [this, now](consensus::PeerId peer) {
     const consensus::Progress* const progress = group_.progress(peer);
-    return peer == group_.self() ||
-           (!low_disks_.contains(peer) && progress != nullptr && now - progress->silent_since() < kSilence);
+    return peer == group_.self() || (!low_disks_.contains(peer) && !lost_peers_.contains(peer) && progress != nullptr &&
+                                     now - progress->silent_since() < election_timeout_);
   };
   majority_lacks_space_ = !low_disks_.empty() && !group_.configuration().has_majority(has_space);
   if (!services_.journal.budget().in_reserve || !services_.reports_low_disk()) return;
@@ -103,8 +103,14 @@ void Replica::receive(const consensus::Message& message, Time now) {
   if (owes_log_base_ && services_.journal.full()) return;
   if (message.term > group_.term()) awaited_room_ = 0;  // another leader may have other entries
   if (message.kind == consensus::MessageKind::kAppendReply) low_disks_.erase(message.from);
+  lost_peers_.erase(message.from);
   if (message.low_disk) low_disks_.insert(message.from);
   group_.receive(message, now);
+}
+
+void Replica::peer_lost(consensus::PeerId peer, Time now) {
+  lost_peers_.insert(peer);
+  group_.peer_lost(peer, now);
 }
 
 std::optional<Index> Replica::propose(std::string_view record, Time now) {

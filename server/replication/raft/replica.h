@@ -68,6 +68,7 @@ class Replica final : private consensus::Host {
   consensus::Group& group() { return group_; }
   const consensus::Group& group() const { return group_; }
   consensus::Index applied() const { return applied_; }
+  void peer_lost(consensus::PeerId peer, consensus::Time now);
 
   void receive(const consensus::Message& message, consensus::Time now);
   // Appends a record to log R. nullopt: this is not the leader, it hands over, or the journal has no room.
@@ -138,8 +139,10 @@ class Replica final : private consensus::Host {
 
   const ShardId shard_;
   const Services services_;
+  const consensus::Time election_timeout_;
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
   std::set<consensus::PeerId> low_disks_;
+  std::set<consensus::PeerId> lost_peers_;  // until their next message
   bool majority_lacks_space_ = false;
   bool moving_in_ = false;
   bool retired_ = false;
