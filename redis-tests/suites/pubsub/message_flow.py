@@ -180,7 +180,7 @@ def test_a_mixed_cluster_delivers_through_its_upgrade(context):
     listeners.pop(0).close()
     old.program = context.program
     old.start()
-    wait_for_version(cluster, 3)
+    wait_for_version(cluster)
     wait_until_linked(cluster)
     cluster.wait_until_serves()
     for listener in listeners:

@@ -79,7 +79,8 @@ def expect_one_order(context, writing, listening, count):
         read_replies(writer, commands)
     for listener in listeners:
         with listener:
-            assert [next_message(listener) for _ in expected] == expected
+            heard = [next_message(listener) for _ in expected]
+            assert heard == expected, [pair for pair in zip(heard, expected) if pair[0] != pair[1]]
 
 
 def expect_writes_in_order(writing, reading):

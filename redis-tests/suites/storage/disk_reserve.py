@@ -166,8 +166,8 @@ def test_a_forgotten_feed(context):
         changes = ("changes", "--from", address(server), "--name", "trial")
         output(context, *changes)
         fill(server, lambda count: "key")
-        wait_for(lambda: server.call("SET", "key", VALUE).is_error and "disk-full" in problems(server), "it stays full")
-        problem = problems(server)["disk-full"]
+        problem = wait_for(lambda: server.call("SET", "key", VALUE).is_error and problems(server).get("disk-full"),
+                           "it stays full")
         assert re.search(r'data files 0 .* change feed [45]\d \(kept for ".*trial"', problem["message"]), problem
         assert "changes --stop" in problem["remedy"]
         output(context, *changes, "--stop")

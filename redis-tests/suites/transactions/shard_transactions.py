@@ -287,7 +287,7 @@ def test_a_copy_beyond_the_limit_is_refused(context):
 
 def test_long_scripts_let_others_work(context):
     first, second, _ = nodes(context)
-    count = 20000
+    count = 150000  # the script must outlast its first time slice
     fill = "for i = 1, ARGV[1] do redis.call('sadd', KEYS[1], i) end return redis.call('scard', KEYS[1])"
     done = threading.Event()
 
