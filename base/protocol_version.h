@@ -59,6 +59,7 @@ enum class Capability : ProtocolVersion {
   kLowDiskReports = 4,  // followers report a nearly full disk
   kPeekKeys = 4,        // copies of keys that decide no siblings
   kRepeatedWaits = 4,   // STRONG ID of ended waits, and of scans on the redirect port
+  kRuns = 4,            // a pipeline's requests as one transaction
   kTimeWindows = 4,     // of branches, and reruns of a transaction
 };
 

@@ -131,6 +131,9 @@ void write_transactions(InfoText& text, const InfoContext& context) {
   text.field("transaction_failures", total(report, &TransactionReport::failures));
   text.field("transaction_lock_waits", total(report, &TransactionReport::lock_waits));
   text.field("transaction_weak_requests", total(report, &TransactionReport::weak_requests));
+  text.field("pipeline_runs", total(report, &TransactionReport::runs));
+  text.field("pipeline_run_requests", total(report, &TransactionReport::run_requests));
+  text.field("pipeline_returned_runs", total(report, &TransactionReport::returned_runs));
   text.field("transactions_queued", total(report, &TransactionReport::queued));
   text.field("transactions_running", total(report, &TransactionReport::running));
   text.field("transactions_in_doubt", total(report, &TransactionReport::in_doubt));

@@ -85,6 +85,9 @@ TransactionReport report_transactions(Worker& worker) {
                            .retries = counted.retries,
                            .failures = counted.failures,
                            .weak_requests = counted.weak_requests,
+                           .runs = counted.runs,
+                           .run_requests = counted.run_requests,
+                           .returned_runs = counted.returned_runs,
                            .queued = manager.queue().waiting().size()};
   std::set<TransactionId> running;
   manager.for_each_attempt([&](const TransactionAttempt& attempt) {

@@ -27,6 +27,9 @@ struct TransactionReport {
   uint64_t retries = 0;
   uint64_t failures = 0;
   uint64_t weak_requests = 0;
+  uint64_t runs = 0;
+  uint64_t run_requests = 0;
+  uint64_t returned_runs = 0;
   uint64_t lock_waits = 0;
   uint64_t queued = 0;
   uint64_t running = 0;

@@ -185,6 +185,12 @@ void ClientHost::collect_unsettled_writes(uint64_t client, bool session, absl::A
 
 void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }
 
+void ClientHost::run_decided(const ReplyAddress& run) {
+  post(run.worker, [run](ClientHost& origin) {
+    if (Connection* const connection = origin.clients_.find(run.client)) connection->pipeline.note_decision(run.place);
+  });
+}
+
 void ClientHost::task_blocked(const Task& task) {
   if (observer != nullptr) observer->blocked(task.shard, task.reply_to.client);
   if (task.blocking->probe_waited_ms && task.spec->keys.streams != 0) {

@@ -16,6 +16,7 @@
 #include "server/client/dispatcher.h"
 #include "server/client/mailbox.h"
 #include "server/client/monitor_feed.h"
+#include "server/client/pipeline/run_homes.h"
 #include "server/client/pubsub/pubsub.h"
 #include "server/client/redirector.h"
 #include "server/client/script_services.h"
@@ -69,6 +70,7 @@ class ClientHost final : public ReplySink {
   ClientTracking& tracking() { return *tracking_; }
   MonitorFeed& monitors() { return monitors_; }
   SpanningWaits& spanning_waits() { return spanning_waits_; }
+  RunHomes& run_homes() { return run_homes_; }
   WritePause& write_pause() { return write_pause_; }
   ClientSet& clients() { return clients_; }
   uint64_t random() { return random_.next(); }
@@ -101,6 +103,7 @@ class ClientHost final : public ReplySink {
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
   void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) override;
   void count_weak_transaction() override;
+  void run_decided(const ReplyAddress& run) override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
@@ -174,6 +177,7 @@ class ClientHost final : public ReplySink {
   const std::unique_ptr<ClientTracking> tracking_;
   MonitorFeed monitors_;
   SpanningWaits spanning_waits_{*this};
+  RunHomes run_homes_{*this};
   WritePause write_pause_{*this};
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
 };

@@ -108,7 +108,8 @@ void Connection::end_of_input() {
 
 // A client may close without reading. Its commands that wait behind earlier ones must still run.
 void Connection::lose_socket() {
-  if (input_.empty() || session.blocked || (session.flags & (kPostponed | kClosing)) != 0) return close_now();
+  const bool has_work = pipeline.has_work() || (!input_.empty() && !session.has(kClosing));
+  if (!has_work || session.blocked || session.has(kPostponed)) return close_now();
   if (std::exchange(socket_lost_, true)) return;
   ended_ = true;
   want_reads(false);
@@ -152,17 +153,22 @@ void Connection::process(std::string_view bytes) {
   if (dead_) return;
   const size_t done = host_.dispatcher().process(*this, bytes);
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
+  pipeline.advance();
   receive_held_input();
 }
 
 void Connection::resume() {
   if (retryable_.any_held() && !dead_ && !waits_for_rest_of_pipeline()) release_retryable_errors();
-  if (dead_ || !takes_commands()) return;
+  if (!dead_ && takes_commands()) take_held_input();
+  pipeline.advance();
+}
+
+void Connection::take_held_input() {
   want_reads(!ended_);
   if (!input_.empty()) {
     const size_t done = host_.dispatcher().process(*this, input_.view());
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
-    order.input_consumed(done);
+    pipeline.outages().input_consumed(done);
   }
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
@@ -224,6 +230,7 @@ uint64_t Connection::open_place(WaitingCommand command) {
   places_.back().command = std::move(command);
   places_.back().retry = retryable_.begin_command();
   places_.back().operation = std::exchange(operation, {});
+  pipeline.expect_reply();
   return next_place() - 1;
 }
 
@@ -265,11 +272,14 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   CHECK(!target.ready);
   host_.account_waited(target.command, reply, session.id);
   session.audited.replied(number, reply);
-  order.note_reply(target.command.step, reply, input_.size());
+  pipeline.note_reply(target.command.step, reply, input_.size());
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
-  if (ended_ && classify_reply(reply).is_retried(RetryGuard::kUnavailable)) session.set(kClosing);
+  if (ended_ && classify_reply(reply).is_retried(RetryGuard::kUnavailable)) {
+    session.set(kClosing);
+    pipeline.refuse_queued(reply);
+  }
   retryable_.answer(target.retry, number, reply, retry_guard(), !target.discard);
   target.ready = !target.retry.held;
   if (retryable_.any_held()) host_.clients().resume_later(*this);
@@ -339,7 +349,7 @@ void Connection::move_ready_places() {
     places_.clear();
     head_ = 0;
     outstanding_bytes_ = 0;
-    order.clear();
+    pipeline.note_all_replies_sent();
     session.set(kStalled, false);
     if (!input_.empty() || !reading_) host_.clients().resume_later(*this);
     return;

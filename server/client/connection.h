@@ -20,6 +20,7 @@
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
 #include "server/client/gateway.h"
+#include "server/client/pipeline/pipeline.h"
 #include "server/client/retryable_errors.h"
 #include "server/client/session.h"
 #include "server/client/waiting_command.h"
@@ -43,7 +44,7 @@ class Connection {
   Session session;
   resp::Parser parser;
   PendingOperation operation;  // of the command that is being dispatched
-  EffectOrder order;
+  Pipeline pipeline{session};
 
   // Once: addresses, socket options, whether the client may be here at all.
   void open();
@@ -96,7 +97,8 @@ class Connection {
   // Takes commands up again after something kept it from that.
   void resume();
   bool takes_commands() const {
-    return (session.flags & (kStalled | kPostponed | kAwaitsReadIndex | kClosing)) == 0 && !too_much_outstanding();
+    return (session.flags & (kStalled | kPostponed | kAwaitsReadIndex | kAwaitsQueue | kClosing)) == 0 &&
+           !too_much_outstanding();
   }
   size_t input_bytes() const { return input_.size(); }
   // The command that it takes no others behind begins to wait.
@@ -126,6 +128,8 @@ class Connection {
   void close_after_output();
   // At once, without sending anything.
   void close_now();
+  // The client sends no more.
+  bool has_ended() const { return ended_; }
   bool dead() const { return dead_; }
 
   // Called about once per second: idle time, clients that have gone, output limits.
@@ -168,6 +172,7 @@ class Connection {
   static void on_readable(evutil_socket_t, short, void* self);
   static void on_writable(evutil_socket_t, short, void* self);
   void receive();
+  void take_held_input();
   void receive_into_own(size_t bytes);
   bool received(ssize_t result);
   void receive_held_input();

@@ -6,7 +6,10 @@
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
 #include "server/client/finishing_transaction.h"
+#include "server/client/local_split_read.h"
 #include "server/client/monitor.h"
+#include "server/client/pipeline/request_steps.h"
+#include "server/client/prefetch_guesses.h"
 #include "server/client/scan_tasks.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/commands/data/common/scan_across_shards.h"
@@ -29,9 +32,6 @@ bool plainly_fits(const CommandSpec& spec, size_t words) {
   return (spec.flags & kTrailingLevel) == 0 || words <= words_needed(spec) + 1;
 }
 
-// Even a script that only reads must not overtake a write, because it may read any shard.
-constexpr uint32_t kEffectFlags = kWrite | kMayReplicate | kScripting;
-
 size_t size_of_words(std::span<const std::string_view> words) {
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += word.size();
@@ -39,46 +39,6 @@ size_t size_of_words(std::span<const std::string_view> words) {
 }
 
 bool is_fast_level(const Consistency& level) { return level.is_basic() && !level.trace.is_set(); }
-
-// A number below 1000 and its line end, taken off the front; 0 if that is not what is there.
-size_t take_small_number(std::string_view& bytes) {
-  size_t number = 0;
-  size_t i = 0;
-  while (i < bytes.size() && i < 3 && bytes[i] >= '0' && bytes[i] <= '9') number = number * 10 + (bytes[i++] - '0');
-  if (i == 0 || bytes.substr(i, 2) != "\r\n") return 0;
-  bytes.remove_prefix(i + 2);
-  return number;
-}
-
-// The second word of the array of bulk strings at the front, where usually the key is; empty where it is not in sight.
-// A guess that may be wrong.
-std::string_view second_word(std::string_view bytes) {
-  std::string_view word;
-  if (!bytes.starts_with('*')) return {};
-  bytes.remove_prefix(1);
-  if (take_small_number(bytes) < 2) return {};
-  for (int i = 0; i < 2; ++i) {
-    if (!bytes.starts_with('$')) return {};
-    bytes.remove_prefix(1);
-    const size_t size = take_small_number(bytes);
-    if (size == 0 || bytes.size() < size + 2) return {};
-    word = bytes.substr(0, size);
-    bytes.remove_prefix(size + 2);
-  }
-  return word;
-}
-
-// The element of a collection that the command is about, or the first of them; empty: none that is known.
-std::string_view named_element(const CommandSpec& spec, std::span<const std::string_view> words) {
-  if ((spec.flags & kFast) == 0 || words.size() < 3) return {};
-  // HGETEX and the like list their fields after a few options and `FIELDS count`. A wrong guess costs only time.
-  constexpr size_t kLastOption = 5;
-  for (size_t i = 2; spec.elements == ElementKind::kField && i <= kLastOption && i + 2 < words.size(); ++i) {
-    if (words[i] == "FIELDS" || words[i] == "fields") return words[i + 2];
-  }
-  if (spec.elements == ElementKind::kField || spec.elements == ElementKind::kMember) return words[2];
-  return spec.elements == ElementKind::kScore ? words.back() : std::string_view();
-}
 
 }  // namespace
 
@@ -154,12 +114,14 @@ void Dispatcher::look_ahead(size_t commands) {
   size_t keys = 0;
   for (Parsed& parsed : std::span(ahead_).first(commands)) {
     classify(parsed);
-    if (commands == 1 || parsed.shard == nullptr) continue;
+    if (commands == 1 || !parsed.fast || parsed.spec->scope == Scope::kConnection) continue;
     const CommandSpec& spec = *parsed.spec;
     const std::string_view element = named_element(spec, parsed.command);
     for_each_key(spec, parsed.command, [&](size_t key) {
-      if (++keys <= kMaxPrefetchedKeys)
-        prefetcher_.add(parsed.shard->keyspace(), parsed.command[key], (spec.flags & kWrite) != 0, element);
+      Shard* const shard =
+          parsed.shard != nullptr ? parsed.shard : host_.executor().shard(host_.router().shard_of(parsed.command[key]));
+      if (shard != nullptr && ++keys <= kMaxPrefetchedKeys)
+        prefetcher_.add(shard->keyspace(), parsed.command[key], (spec.flags & kWrite) != 0, element);
     });
   }
   prefetcher_.run();
@@ -180,7 +142,7 @@ void Dispatcher::look_ahead(size_t commands) {
     return;
   }
   if (spec.scope == Scope::kShard || spec.scope == Scope::kSplit) parsed.shard = local_shard(spec, parsed.command);
-  parsed.fast = parsed.shard != nullptr;
+  parsed.fast = parsed.shard != nullptr || (is_split_read(spec) && !parsed.level && !host_.settings().cluster);
 }
 
 // A prefix with an error, or with options that need a Task, is left to the slow path.
@@ -211,7 +173,10 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   const CommandSpec& spec = *parsed.spec;
   connection.session.last_command = &spec;
   if (parsed.shard == nullptr) {
-    if (!admit_to_connection(connection, spec, parsed.words, Level::kStrong)) return false;
+    if (spec.scope == Scope::kSplit) return run_split_read(connection, parsed);
+    step_ = connection_step(spec, spec.flags, Level::kStrong);
+    if (connection.pipeline.must_wait(step_)) return run_slowly(connection);
+    if (!admit_publisher(connection, spec, parsed.words)) return false;
     note_write(connection.session, spec, Level::kStrong);
     run_connection_command(connection, spec, parsed.words);
     return true;
@@ -221,8 +186,9 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
   connection.session.library.fit_timeout(consistency, host_.settings());
   rules_.complete(consistency, spec.flags);
-  const ShardId shard = parsed.shard->id();
-  if (!admit_to_shard(connection, spec, shard, consistency)) return false;
+  step_ = shard_step(spec.flags, parsed.shard->id(), consistency);
+  if (connection.pipeline.must_wait(step_)) [[unlikely]]
+    return run_slowly(connection);
   if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
       consistency.read.is_set()) [[unlikely]] {
     return run_not_at_once(connection, parsed, consistency);
@@ -232,6 +198,21 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
   if (!refuse_as_unavailable(connection, spec, parsed.command))
     run_here(connection, spec, parsed.command, *parsed.shard, consistency);
+  return true;
+}
+
+bool Dispatcher::run_split_read(Connection& connection, const Parsed& parsed) {
+  Session& session = connection.session;
+  const CommandSpec& spec = *parsed.spec;
+  const Consistency& consistency = host_.settings().levels.fallback();
+  resp::OutputBuffer& out = connection.output();
+  const size_t before = out.size();
+  if (connection.outstanding() > 0 || session.is_confined() || consistency.read.is_set() ||
+      !read_across_own_shards(session, spec, parsed.command, out))
+    return run_slowly(connection);
+  host_.count_keys(session.database, spec, parsed.command);
+  const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
+  host_.account(spec, parsed.command, watch_.lap_ns(), out.view().substr(before), session.id, host_.index());
   return true;
 }
 
@@ -286,47 +267,49 @@ void Dispatcher::request_read_indexes_after(const Parsed& parsed, const Session&
   }
 }
 
-[[gnu::always_inline]] inline bool Dispatcher::admit_to_shard(Connection& connection, const CommandSpec& spec,
-                                                              uint32_t target, const BasicConsistency& consistency) {
-  step_ = {target, consistency.level, (spec.flags & kEffectFlags) != 0, consistency.timeout_ms};
-  return !connection.order.is_active() || keeps_order(connection);
+bool Dispatcher::admit(Connection& connection, const Request& request, const Router::Route* route) {
+  const Session& session = connection.session;
+  step_ = step_of(session, request, route);
+  const Pipeline::Verdict verdict = connection.pipeline.admit(step_, [&] {
+    return route != nullptr && (!request.spec->is(kRunsTransaction) || lets_others_pass_exec(session)) &&
+           fits_run(session, request, host_.router());
+  });
+  queues_ = verdict == Pipeline::Verdict::kQueue;
+  return verdict != Pipeline::Verdict::kStall && admit_publisher(connection, *request.spec, request.words);
 }
 
-// Commands that change or report the state of the server wait for all earlier ones too.
-bool Dispatcher::admit_to_connection(Connection& connection, const CommandSpec& spec,
-                                     std::span<const std::string_view> words, Level level) {
-  const uint32_t flags = CommandChecks::flags_of(connection.session, spec);
-  step_ = {EffectOrder::kServer, level, (flags & (kEffectFlags | kPubsub | kAdmin)) != 0};
-  if ((spec.flags & kPubsub) != 0) step_.target = EffectOrder::kChannels;
-  if (connection.order.is_active()) {
-    step_.has_effect |= spec.is(kServerState);
-    if (spec.is(kRunsTransaction) && (flags & (kPubsub | kAdmin)) == 0)
-      step_.target = host_.slot_table().size() == 1 ? 0 : EffectOrder::kSeveralShards;
-    if (!keeps_order(connection)) return false;
-  }
+bool Dispatcher::admit_publisher(Connection& connection, const CommandSpec& spec,
+                                 std::span<const std::string_view> words) {
   return !is_publication(spec) || host_.pubsub().admit_publisher(connection, words[1].size() + words[2].size());
 }
 
-bool Dispatcher::keeps_order(Connection& connection) {
-  if (!connection.order.must_wait(step_, host_.settings().order_across_shards)) return true;
-  connection.session.set(kStalled);
-  return false;
+// MONITOR shows a transaction when it has run, and later commands must not appear before it. EXEC answers a command
+// that the user may no longer run on the connection.
+bool Dispatcher::lets_others_pass_exec(const Session& session) const {
+  const auto is_allowed = [&session](const TransactionCommand& each) {
+    return AccessControl::allows(session, *each.spec, each.arguments.words());
+  };
+  return (host_.flags() & kMonitored) == 0 && has_plain_transaction(session) &&
+         std::ranges::all_of(session.queue, is_allowed);
+}
+
+bool Dispatcher::enqueue_if_waiting(Connection& connection, std::unique_ptr<Task>& task) {
+  if (queues_) connection.pipeline.enqueue(std::move(task), step_);
+  return queues_;
 }
 
 [[gnu::always_inline]] inline bool Dispatcher::refuse_as_unavailable(Connection& connection, const CommandSpec& spec,
                                                                      std::span<const std::string_view> words) {
-  if (!connection.order.has_refusals()) [[likely]]
+  if (connection.pipeline.outages().empty()) [[likely]]
     return false;
-  const std::string reply(connection.order.refusal(step_));
+  const std::string reply(connection.pipeline.outages().refusal(step_));
   if (!reply.empty()) connection.deliver(open_place(connection, spec, words), 0, reply, 0);
   return !reply.empty();
 }
 
 uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
                                 std::span<const std::string_view> words) {
-  const bool may_publish =
-      step_.has_effect && ((spec.flags & kScripting) != 0 || host_.pubsub().wanted_event_classes() != 0);
-  connection.order.add(step_, may_publish, spec.is(kInvokesScript));
+  if (!queues_) connection.pipeline.note_started(step_, host_.pubsub().wanted_event_classes() != 0);
   const int64_t started_ns = watch_.lap_start_ns();
   watch_.lap_ns();
   return connection.open_place(
@@ -423,6 +406,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
         return false;
       }
       if (!route(connection, request)) return false;
+      queues_ = false;
     }
   }
   session.set(kReplySkip, false);
@@ -448,19 +432,10 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     gives_up ? checks_.reject(connection, kSlotsMovingError, &spec) : session.set(kPostponed);
     return gives_up;
   }
-  if (found && found->spans) {
-    // Its parts do not pass through the queues that keep a client's commands in order.
-    if (connection.outstanding() > 0) {
-      session.set(kStalled);
-      return false;
-    }
-    if (std::exchange(request.consistency.level, Level::kStrong) != Level::kStrong) host_.count_weak_transaction();
-  }
-  const uint32_t target = found && found->parts.empty() && !found->spans ? found->shard : EffectOrder::kSeveralShards;
-  if (on_connection ? !admit_to_connection(connection, spec, request.words, request.consistency.level)
-                    : !admit_to_shard(connection, spec, target, request.consistency)) {
-    return false;
-  }
+  const bool is_promoted =
+      found && found->spans && std::exchange(request.consistency.level, Level::kStrong) != Level::kStrong;
+  if (!admit(connection, request, found ? &*found : nullptr)) return false;
+  if (is_promoted) host_.count_weak_transaction();
   note_write(session, spec, request.consistency.level);
   host_.note_command(session, session.database, spec, request.words);
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
@@ -515,7 +490,7 @@ void Dispatcher::dispatch(Connection& connection, const Request& request, Result
   feed_monitors(connection.session, *request.spec, connection.session.database, arguments_);
   if (!found) return checks_.reject(connection, found.error().message, request.spec);
   if (refuse_as_unavailable(connection, *request.spec, request.words)) return;
-  if (found->spans) return send_spanning(connection, request, found->shard);
+  if (found->spans || queues_) return send_as_task(connection, request, *found);
   found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
 }
 
@@ -524,11 +499,13 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
   resp::OutputBuffer& out = connection.begin_reply();
   const size_t before = out.size();
   const uint64_t place = connection.next_place();
+  const bool is_plain_exec = spec.is(kRunsTransaction) && lets_others_pass_exec(connection.session);
+  const size_t queued_bytes = connection.session.queue_bytes;
   const Outcome outcome = run_on_connection(connection, spec, words, out, place);
   if (outcome == Outcome::kLater) {
     CHECK(open_place(connection, spec, words) == place);
-    connection.add_outstanding_bytes(size_of_words(words));
-    if ((spec.flags & kLetsOthersPass) == 0) connection.session.set(kStalled);
+    connection.add_outstanding_bytes(size_of_words(words) + queued_bytes);
+    if ((spec.flags & kLetsOthersPass) == 0 && !is_plain_exec) connection.session.set(kStalled);
     // EXEC comes behind its commands.
     if (spec.is(kRunsTransaction)) connection.session.exec_spelling = words[0];
     if (!spec.is(kRunsTransaction)) feed_monitors(connection.session, spec, connection.session.database, arguments_);
@@ -579,12 +556,12 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
   send_part(connection, request, id, request.words, connection.session.origin(place));
 }
 
-void Dispatcher::send_spanning(Connection& connection, const Request& request, ShardId home) {
+void Dispatcher::send_as_task(Connection& connection, const Request& request, const Router::Route& route) {
   Session& session = connection.session;
   const uint64_t place = open_place(connection, *request.spec, request.words);
-  std::unique_ptr<Task> task = begin_task(connection, request, home, request.words, session.origin(place));
-  session.set(kStalled);
-  task->spans = true;
+  std::unique_ptr<Task> task = begin_task(connection, request, route.shard, request.words, session.origin(place));
+  task->spans = route.spans;
+  if (enqueue_if_waiting(connection, task)) return;
   if (session.names_caller && task->invokes_script()) task->caller = AccessControl::script_caller(session);
   if (may_block(*request.spec, request.words)) return host_.spanning_waits().begin(std::move(task));
   host_.submit_to_owner(std::move(task));

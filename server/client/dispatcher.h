@@ -46,6 +46,7 @@ class Dispatcher {
   // then wait for memory together, too.
   void prefetch(std::span<const Received> received);
 
+  resp::OutputBuffer& scratch() { return scratch_; }
   OperationMeter& meter() { return meter_; }
   StalledReads& stalled_reads() { return stalled_reads_; }
   const ConsistencyRules& consistency_rules() const { return rules_; }
@@ -57,6 +58,9 @@ class Dispatcher {
   // Runs a command of scope kConnection; its reply to `out`, or on kLater later to that part of the place.
   Outcome run_on_connection(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
                             resp::OutputBuffer& out, uint64_t place, uint32_t part = 0);
+
+  // Takes the task of the request that is being dispatched, and returns true, if that has to join the Pipeline's queue.
+  bool enqueue_if_waiting(Connection& connection, std::unique_ptr<Task>& task);
 
  private:
   using Request = CommandChecks::Request;
@@ -82,9 +86,10 @@ class Dispatcher {
   void take_level_prefix(Parsed& parsed);
   bool runs_fast(const Session& session, const Parsed& parsed) const;
   void limit_fast_path(ListenerKind listener, size_t commands);
-  // The next four return false if the command has to wait; nothing has happened then.
+  // The next five return false if the command has to wait; nothing has happened then.
   bool run_fast(Connection& connection, const Parsed& parsed);
   bool run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency);
+  bool run_split_read(Connection& connection, const Parsed& parsed);
   bool run_slowly(Connection& connection);
   bool route(Connection& connection, Request& request);
 
@@ -94,12 +99,10 @@ class Dispatcher {
   Result<Router::Route> find_route(const Session& session, const Request& request) const;
   void dispatch(Connection& connection, const Request& request, Result<Router::Route>& found);
 
-  // These set step_, and stall the connection if the command may not begin yet.
-  bool admit_to_shard(Connection& connection, const CommandSpec& spec, uint32_t target,
-                      const BasicConsistency& consistency);
-  bool admit_to_connection(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words,
-                           Level level);
-  bool keeps_order(Connection& connection);
+  // Sets step_ and queues_. Returns false if the request may not begin yet, and has stalled the connection.
+  bool admit(Connection& connection, const Request& request, const Router::Route* route);
+  bool admit_publisher(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
+  bool lets_others_pass_exec(const Session& session) const;
   // Answers the command if its shard has just failed an earlier one of the pipeline.
   bool refuse_as_unavailable(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   uint64_t open_place(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
@@ -107,7 +110,7 @@ class Dispatcher {
   static void note_write(Session& session, const CommandSpec& spec, Level level);
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
-  void send_spanning(Connection& connection, const Request& request, ShardId home);
+  void send_as_task(Connection& connection, const Request& request, const Router::Route& route);
   void scatter(Connection& connection, const Request& request, std::vector<Part>& parts);
   template <typename Run>
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
@@ -130,6 +133,8 @@ class Dispatcher {
   lmdb_store::Prefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
   EffectOrder::Step step_;                       // of that command
+  bool queues_ = false;                          // that command joins the Pipeline's queue
+  resp::OutputBuffer scratch_;
   Stopwatch watch_;
   OperationMeter meter_;
   CommandCache commands_;

@@ -168,8 +168,8 @@ struct Settings {
   int64_t max_clock_skew_ms = 500;
   int64_t strong_timeout_ms = 5000;     // how long a STRONG command waits for a leader, and for its answer
   int64_t overload_timeout_ms = 10000;  // after which a parked write is answered -OVERLOADED
-  bool order_across_shards = true;      // pipeline-order
-  uint32_t bulk_threshold = 8192;       // elements; 0: commands never work in slices
+  PipelineOrder pipeline_order = PipelineOrder::kConnection;
+  uint32_t bulk_threshold = 8192;  // elements; 0: commands never work in slices
   Quorum eventual_write_quorum = {Quorum::Kind::kQuorum};
   Quorum eventual_read_quorum = {Quorum::Kind::kQuorum};
   bool cluster_relay = true;         // links between two nodes may go through a third

@@ -148,7 +148,7 @@ Outcome reset(Call& call) {
   session.consistency = Consistency();
   session.set(kOwnLevel, false);
   session.set(kLocalReads, false);
-  session.connection.order.across_shards.reset();
+  session.connection.pipeline.set_order(std::nullopt);
   session.set(kReplyOff, false);
   session.host.tracking().disable(session);
   session.host.monitors().remove(session.connection);

@@ -53,9 +53,9 @@ Outcome set_level(Call& call) {
 }
 
 Outcome set_order(Call& call) {
-  const bool across_shards = same_word(call.args[2], "connection");
-  if (!across_shards && !same_word(call.args[2], "shard")) return reply_syntax_error(call);
-  call.session->connection.order.across_shards = across_shards;
+  const std::optional<PipelineOrder> order = parse_pipeline_order(call.args[2]);
+  if (!order) return reply_syntax_error(call);
+  call.session->connection.pipeline.set_order(order);
   call.reply().ok();
   return Outcome::kDone;
 }
@@ -93,11 +93,11 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1), or that of the command",
      .summary = "Chooses the consistency level of one command, or of the connection",
-     .syntax =
-         "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|SHARD] [W <replicas:string>] [R <replicas:string>] "
-         "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
-         "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT <id:integer>] "
-         "[<command:string> …]"},
+     .syntax = "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|STRONG|SHARD] [W <replicas:string>] [R "
+               "<replicas:string>] "
+               "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
+               "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT <id:integer>] "
+               "[<command:string> …]"},
     {.name = "readonly",
      .arity = 1,
      .flags = kLoading | kStale | kFast,

@@ -105,6 +105,7 @@ Outcome run_or_submit(ClientHost& host, std::unique_ptr<Task> task,
 Outcome run_on_shard(Call& call, const Router::Route& route, std::vector<TransactionCommand> queue) {
   std::unique_ptr<Task> task = exec_task(call, route, std::move(queue));
   task->on_done = finish_shard_part;
+  if (call.session->host.dispatcher().enqueue_if_waiting(call.session->connection, task)) return Outcome::kLater;
   return run_or_submit(call.session->host, std::move(task), [&call](const Task& done, std::string_view replies) {
     write_outcome(call.reply(), done, replies);
     feed_monitors(*call.session, done);

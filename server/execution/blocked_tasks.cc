@@ -44,6 +44,11 @@ std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
   return keys;
 }
 
+bool BlockedTasks::has_waiters(Database database, std::string_view name) const {
+  const auto awaits = [&](ElementKind kind) { return queues_.contains(Key{database, std::string(name), kind}); };
+  return !empty() && (awaits(ElementKind::kPosition) || awaits(ElementKind::kScore) || awaits(ElementKind::kEntry));
+}
+
 int64_t BlockedTasks::deadline_ms(const Task& task) {
   const int64_t timeout_ms = task.awaited().timeout_ms;
   return timeout_ms == 0 || timeout_ms > INT64_MAX - task.blocking->since_ms ? INT64_MAX

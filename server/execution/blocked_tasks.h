@@ -46,6 +46,7 @@ class BlockedTasks final : public RecordObserver {
   };
 
   bool empty() const { return tasks_.empty(); }
+  bool has_waiters(Database database, std::string_view name) const;
 
   // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
   // `databases` is its shard's map.

@@ -13,6 +13,7 @@
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/eviction/evictor.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/shard/transactions/participant.h"
 
 namespace capstan {
 namespace {
@@ -22,6 +23,11 @@ namespace {
 constexpr size_t kMaxWaitingBytes = 256 << 20;
 // A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
 constexpr int64_t kDepartedGraceMs = 100;
+
+bool is_strong_scan(const Task& task, const Shard& shard) {
+  return task.as<OwnedArguments>() != nullptr && task.spec->is(kSpansKeyspace) && !task.writes() &&
+         (task.level() == Level::kStrong || !shard.clustered());
+}
 
 }  // namespace
 
@@ -47,6 +53,8 @@ Executor::~Executor() = default;
 void Executor::add_shard(std::unique_ptr<Shard> shard) {
   shard->want_events(runner_.wanted_events());
   gate_.configure(*shard);
+  shard->participant().set_waiters(
+      [this](Database database, std::string_view key) { return blocked_.has_waiters(database, key); });
   shards_.add(std::move(shard));
 }
 
@@ -167,6 +175,8 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
   if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) return runner_.write_blindly(task, shard, out);
   if (verdict.kind == Admission::Verdict::Kind::kWait) {
+    if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms())
+      return refuse_task(task, out, kRunReturnedError);
     return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
                                                          : forwarder_.forward_or_wait(task);
   }
@@ -185,6 +195,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   const SlotGate::Verdict verdict = gate_.check(task);
   if (verdict == SlotGate::Verdict::kRun) [[likely]]
     return std::nullopt;
+  if (task.is_run()) return refuse_task(task, out, kRunReturnedError);
   task.restart_long_read();
   task.freshness.read_index_ticket = 0;
   if (verdict == SlotGate::Verdict::kReroute) return Outcome::kMoved;
@@ -237,6 +248,10 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
   if (task.spans) return Outcome::kSpan;
+  if (is_strong_scan(task, shard) && shard.participant().table().delays_scan(task.freshness.prepared_before))
+      [[unlikely]]
+    return is_overdue(task) ? refuse_task(task, out, "TRYAGAIN a transaction is still being committed")
+                            : Outcome::kWait;
   if (task.branch_request() != nullptr && lets_waiters_pass(task, shard)) return Outcome::kAgain;
   return std::nullopt;
 }

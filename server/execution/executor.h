@@ -19,6 +19,7 @@
 #include "server/execution/read_grants.h"
 #include "server/execution/shutdown_barrier.h"
 #include "server/execution/timer.h"
+#include "server/shard/lock_gate.h"
 
 namespace capstan {
 
@@ -56,6 +57,8 @@ class Executor {
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
     if (!replies_.window().is_open() || gate_.guards(shard.id())) return false;
+    if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
+      return false;
     return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
   }
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,

@@ -135,6 +135,8 @@ class ReplySink {
   virtual void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Calls `done` on this worker with SessionTracker::unsettled_writes() of all workers.
   virtual void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) = 0;
+  // The run will commit. Its replies follow later.
+  virtual void run_decided(const ReplyAddress& run) = 0;
   // The task has begun to wait for elements.
   virtual void task_blocked(const Task& task) = 0;
   // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.

@@ -106,6 +106,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer, node);
   const auto sent = calls_.find(answer.id);
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
+  if (answer.outcome == Answer::Outcome::kDecided) return host_.sink.run_decided(sent->second.task->reply_to);
   if (answer.outcome == Answer::Outcome::kRunning) {
     sent->second.deadline_ms += answer.more_ms;
     return;

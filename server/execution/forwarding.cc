@@ -45,8 +45,16 @@ constexpr std::string_view kCovered = "covered";
 constexpr std::string_view kSpanned = "spanned";
 constexpr std::string_view kRunning = "running";
 constexpr std::string_view kSpans = "spans";
+constexpr std::string_view kDecided = "decided";
 
-enum ReachFlag : unsigned { kOtherShards = 1, kSpansShards = 2, kTentative = 4, kTracksKeys = 8, kEndsWithError = 16 };
+enum ReachFlag : unsigned {
+  kOtherShards = 1,
+  kSpansShards = 2,
+  kTentative = 4,
+  kTracksKeys = 8,
+  kEndsWithError = 16,
+  kIsRun = 32
+};
 
 // SpanningPart::positions as one word.
 struct Positions {
@@ -127,7 +135,7 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
   if (task.spans || (!task.confined && task.invokes_script())) {
     message.word(kReach);
     message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
-                   (task.spanning->tentative ? kTentative : 0U) |
+                   (task.spanning->tentative ? kTentative : 0U) | (task.is_run() ? kIsRun : 0U) |
                    (task.spans && task.blocking->unblock == Unblock::kWithError ? kEndsWithError : 0U) |
                    (task.spans && task.needs_leader ? kTracksKeys : 0U));
   }
@@ -146,6 +154,7 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     const auto flags = words.number<unsigned>();
     task.confined = (flags & kOtherShards) == 0;
     task.spans = (flags & kSpansShards) != 0;
+    if ((flags & kIsRun) != 0) task.spanning.edit().is_run = true;
     if ((flags & kTentative) != 0) task.spanning.edit().tentative = true;
     if ((flags & kEndsWithError) != 0) task.blocking.edit().unblock = Unblock::kWithError;
     task.needs_leader = (flags & kTracksKeys) != 0;
@@ -184,6 +193,7 @@ bool read_transfer_step(WordReader& words, Task& task) {
 bool has_fitting_options(const Task& task) {
   const bool is_command = task.as<OwnedArguments>() != nullptr;
   if (task.blocking->probe_waited_ms && !(is_command && (task.spec->flags & kBlocking) != 0)) return false;
+  if (task.is_run() && (is_command || task.consistency.id)) return false;
   return !task.spans || (task.level() == Level::kStrong && (is_command || task.as<Transaction>() != nullptr));
 }
 
@@ -403,6 +413,8 @@ void encode_short_answer(const Task& task, std::string_view outcome, resp::Outpu
 
 void encode_refusal(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kRefused, out); }
 
+void encode_decided(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kDecided, out); }
+
 void encode_spans(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kSpans, out); }
 
 void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out) {
@@ -449,6 +461,7 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
   answer.outcome = kind == kRefused   ? Answer::Outcome::kRefused
                    : kind == kBlocked ? Answer::Outcome::kBlocked
                    : kind == kRunning ? Answer::Outcome::kRunning
+                   : kind == kDecided ? Answer::Outcome::kDecided
                    : kind == kSpans   ? Answer::Outcome::kSpans
                                       : Answer::Outcome::kDone;
   if (kind == kRunning) answer.more_ms = words.number<uint32_t>();

@@ -22,7 +22,8 @@
 //   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
 //   answer 1 <id> spanned <positions> <weight> <seen> <reply> …    as done, of a transaction with locks
 //   answer 1 <id> running <ms>                                     a long script; the answer may take so much longer
-//   answer 1 <id> spans                                            a weak script has to be sent again as a transaction
+//   answer 1 <id> decided                                          a run will commit; another answer will follow
+//   answer 1 <id> spans                                             a weak script has to be sent again as a transaction
 //   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
@@ -30,7 +31,7 @@
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
 // All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
-// `covered` and the flags 8 and 16 (its wait was unblocked with an error) need protocol version 4.
+// `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol version 4.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.
@@ -75,6 +76,7 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> word
 void encode_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen,
                    resp::OutputBuffer& out);
 void encode_refusal(const Task& task, resp::OutputBuffer& out);
+void encode_decided(const Task& task, resp::OutputBuffer& out);
 void encode_spans(const Task& task, resp::OutputBuffer& out);
 void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out);
 void encode_blocked(const Task& task, resp::OutputBuffer& out);
@@ -82,7 +84,7 @@ void encode_blocked(const Task& task, resp::OutputBuffer& out);
 void encode_unsupported(std::string_view id, std::string_view node, resp::OutputBuffer& out);
 
 struct Answer {
-  enum class Outcome : uint8_t { kDone, kRefused, kBlocked, kRunning, kSpans };
+  enum class Outcome : uint8_t { kDone, kRefused, kBlocked, kRunning, kSpans, kDecided };
   uint64_t id = 0;
   Outcome outcome = Outcome::kDone;
   uint32_t more_ms = 0;  // of kRunning

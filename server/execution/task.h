@@ -107,6 +107,8 @@ struct BlockingPart {
 
 // The part of a task that runs, or may have to run, as a transaction with locks.
 struct SpanningPart {
+  bool is_run = false;      // its commands are separate requests of a pipeline (client/pipeline/pipeline_run.h)
+  uint8_t conflicts = 0;    // attempts that the run has lost at a home on this node
   bool tentative = false;   // STRONG ID does not remember that this blocking command found nothing
   uint8_t conversions = 0;  // how often the script has started in one shard, and turned out to need a transaction
   // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.
@@ -124,6 +126,7 @@ struct FreshnessPart {
   std::optional<Clock> seen;
   int64_t current_since_ns = -1;   // MAXAGE as a time, fixed at the first attempt; -1: not yet
   uint64_t read_index_ticket = 0;  // for a STRONG read that this follower hopes to evaluate; 0: none
+  uint64_t prepared_before = 0;    // for BranchTable::delays_scan()
   ReadTicket read_ticket;          // for a quorum read
   DatabaseMap probed_databases;    // by which read_ticket names its keys
 };
@@ -168,6 +171,7 @@ struct Task : RequestOrigin {
   Level level() const { return consistency.level; }
   // How long the task may wait. Another node's call ends shortly before that node would give up and answer UNCERTAIN.
   int64_t patience_ms() const { return consistency.timeout_ms - (remote ? consistency.timeout_ms / 5 : 0); }
+  bool is_run() const { return spans && spanning->is_run; }
   bool has_blocked() const { return blocking->since_ms != 0; }
   // Precondition: the command has returned Outcome::kBlock, here or on another node.
   Awaited& awaited() const { return static_cast<Awaited&>(*state); }

@@ -22,6 +22,8 @@ class NodeEnvironment {
   virtual std::unique_ptr<lmdb_store::FlushThread> make_flush_thread() {
     return std::make_unique<lmdb_store::FlushThread>();
   }
+  // A simulated node may stand for an earlier release.
+  virtual ProtocolVersion supported_protocol() const { return kNewestProtocol; }
   // These may change limits that have no directive.
   virtual void tune(lmdb_store::JournalOptions&) {}
   virtual void tune(Shard::Options&) {}

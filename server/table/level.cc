@@ -141,6 +141,13 @@ std::string_view level_name(Level level) {
   return std::nullopt;
 }
 
+std::optional<PipelineOrder> parse_pipeline_order(std::string_view word) {
+  if (same_word(word, "connection")) return PipelineOrder::kConnection;
+  if (same_word(word, "strong")) return PipelineOrder::kStrong;
+  if (same_word(word, "shard")) return PipelineOrder::kShard;
+  return std::nullopt;
+}
+
 std::string Consistency::to_string() const {
   std::string text(level_name(level));
   if (write.kind != Quorum::Kind::kDefault) text += " W " + quorum_text(write);

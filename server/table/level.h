@@ -87,4 +87,8 @@ class LevelPolicy {
   resp::GlobRules<Rule> patterns_;
 };
 
+// Which requests of a pipeline keep their order across shards: all, those at STRONG, or none.
+enum class PipelineOrder : uint8_t { kConnection, kStrong, kShard };
+std::optional<PipelineOrder> parse_pipeline_order(std::string_view word);
+
 }  // namespace capstan

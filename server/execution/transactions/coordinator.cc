@@ -9,9 +9,11 @@
 namespace capstan {
 namespace {
 
-constexpr std::string_view kNotAppliedError =
-    "UNCERTAIN the transaction has committed, but a shard has not confirmed in time that it applied its writes";
 constexpr std::string_view kMalformedReplyError = "UNCERTAIN a shard has sent a malformed reply";
+
+bool commits_separately(const TransactionHeader& header) {
+  return header.is_run && is_mutant(TransactionMutant::kRunsCommitSeparately);
+}
 
 bool has_write_call(const std::vector<BranchCall>& calls) {
   return std::ranges::any_of(calls, [](const BranchCall& call) { return (call.spec->flags & kWrite) != 0; });
@@ -28,7 +30,8 @@ BranchRequest& Coordinator::send(ShardId shard, BranchRequest::Kind kind) {
   using enum BranchRequest::Kind;
   ShardPart& part = shards_.at(shard);
   CHECK(kind != kCalls || phase_ == Phase::kExecuting, "transactions rule 3: no lock is taken after readers confirm");
-  CHECK(kind != kDecide || awaited_ == 0, "transactions rule 3: readers confirm before the decision");
+  CHECK(kind != kDecide || awaited_ == 0 || commits_separately(header_),
+        "transactions rule 3: readers confirm before the decision");
   CHECK(kind != kPrepare || shard != header_.id.home || !part.writes, "transactions rule 5: the home never prepares");
   CHECK(kind != kAbort || phase_ <= Phase::kPreparing, "transactions rule 5: no abort follows a possible decision");
   if (kind != kAbort) {
@@ -55,7 +58,7 @@ bool Coordinator::needs_two_phases() const {
 
 void Coordinator::send_calls(bool last, bool denies_oom) {
   CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
-  const bool prepares = last && needs_two_phases();
+  const bool prepares = last && needs_two_phases() && !commits_separately(header_);
   for (auto& [shard, part] : shards_) {
     if (part.unsent.empty()) continue;
     BranchRequest& request = send(shard, BranchRequest::Kind::kCalls);
@@ -84,6 +87,11 @@ bool Coordinator::rerun_at(Hlc timestamp) {
 void Coordinator::commit(bool home_writes) {
   CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
   phase_ = Phase::kPreparing;
+  if (commits_separately(header_)) {
+    phase_ = Phase::kCommitting;
+    for (const auto& each : shards_) send(each.first, BranchRequest::Kind::kDecide);
+    return;
+  }
   shards_[header_.id.home].writes = home_writes;
   for (const auto& [shard, part] : shards_) {
     if (part.writes) decider_ = decider_ || part.state == ShardPart::State::kPrepared ? header_.id.home : shard;
@@ -190,6 +198,7 @@ void Coordinator::on_error(ShardPart& part, std::string_view error) {
   } else if (phase_ == Phase::kCommitting) {
     ending_ = Ending::kUncertain;
     error_ = kNotAppliedError;
+    part.unconfirmed = true;
   } else if (phase_ == Phase::kDeciding && kind.effect == ErrorClass::Effect::kUnknown) {
     end(Ending::kUncertain, error);  // the participants ask the home shard
   } else {
@@ -206,6 +215,11 @@ std::vector<ShardId> Coordinator::awaited() const {
     if (part.awaited) shards.push_back(shard);
   }
   return shards;
+}
+
+bool Coordinator::lacks_confirmation(ShardId shard) const {
+  const auto part = shards_.find(shard);
+  return part != shards_.end() && part->second.unconfirmed;
 }
 
 bool Coordinator::may_forget_decision() const {

@@ -10,6 +10,9 @@
 
 namespace capstan {
 
+inline constexpr std::string_view kNotAppliedError =
+    "UNCERTAIN the transaction has committed, but a shard has not confirmed in time that it applied its writes";
+
 class Coordinator {
  public:
   enum class Phase : uint8_t { kExecuting, kPreparing, kDeciding, kCommitting, kDone };
@@ -63,6 +66,8 @@ class Coordinator {
   Ending ending() const { return ending_; }
   // Without RESP's framing. After kCommitted it is empty, unless a write quorum was missed.
   const std::string& error() const { return error_; }
+  // After kNotAppliedError: whether it is about this shard.
+  bool lacks_confirmation(ShardId shard) const;
   // A decision was stored, and no participant needs it any more.
   bool may_forget_decision() const;
   // What a client must find applied to see the transaction's reads and writes.
@@ -73,6 +78,7 @@ class Coordinator {
     enum class State : uint8_t { kUnused, kOpen, kPrepared, kEnded } state = State::kUnused;
     bool awaited = false;
     bool writes = false;
+    bool unconfirmed = false;
     uint32_t requests = 0;
     size_t expected_results = 0;
     std::vector<BranchCall> unsent;

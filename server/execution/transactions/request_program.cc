@@ -24,13 +24,23 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
     flags |= request->task->flags();
   }
   host_.deny_oom((flags & kDenyOom) != 0);
-  if (requests.size() == 1) return run_alone(*requests[0]);
+  if (!header_.is_batch) return run_alone(*requests[0]);
+  // The scripts of runs lock their declared keys in one round.
+  for (const auto& request : requests) {
+    if (!request->has_scripts) break;
+    request->task->for_each_command([this](const CommandSpec& spec, Database database, Router::Words words) {
+      planner_.lock_keys({&spec, words, database});
+    });
+  }
   for (const auto& request : requests) {
     if (!start_commands(*request->task)) return false;
   }
   if (!planner_.flush(true)) return false;
-  for (const auto& request : requests) take_replies(*request);
-  return true;
+  bool all_fit = true;
+  for (const auto& request : requests) all_fit &= take_replies(*request);
+  if (all_fit || !header_.is_run) return true;
+  host_.fail(kRunReturnedError);
+  return false;
 }
 
 bool RequestProgram::run_alone(SpanningRequest& request) {
@@ -134,8 +144,10 @@ bool RequestProgram::start_commands(const Task& task) {
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     const PlannedCommand command{&spec, words, database, task.protocol, false, task.spanning->covered_slots.get()};
     std::string& reply = replies_.emplace_back();
-    running = running && (spec.is(kInvokesScript) ? run_script(task, command, reply)
-                                                  : may_run(spec) && planner_.start(command, reply));
+    const bool runs_here =
+        spec.is(kInvokesScript) && !(header_.is_run && script_stays_in_one_shard(task, spec, words, router_));
+    running =
+        running && (runs_here ? run_script(task, command, reply) : may_run(spec) && planner_.start(command, reply));
   });
   return running;
 }
@@ -150,21 +162,25 @@ bool RequestProgram::may_run(const CommandSpec& spec) {
   return false;
 }
 
-void RequestProgram::take_replies(SpanningRequest& request) {
+// Returns false if a reply is over the client's limit.
+bool RequestProgram::take_replies(SpanningRequest& request) {
+  bool all_fit = true;
   const Task& task = *request.task;
   Remembered& result = request.result;
   task.for_each_command([&](const CommandSpec&, Database, auto) {
     const bool fits = result.reply.size() + replies_.front().size() <= task.max_reply_bytes;
     result.reply += fits ? std::string_view(replies_.front()) : kReplyOverLimit;
+    all_fit &= fits && replies_.front() != kReplyOverLimit;
     replies_.pop_front();
     if (task.as<Transaction>() != nullptr) result.reply_ends.push_back(result.reply.size());
   });
+  return all_fit;
 }
 
 // ---- scripts
 
 bool RequestProgram::run_script(const Task& task, const PlannedCommand& command, std::string& reply) {
-  planner_.lock_keys(command);
+  if (!header_.is_run) planner_.lock_keys(command);
   OpenBranch* const home = planner_.flush() ? host_.enter_home() : nullptr;
   if (home == nullptr) return false;
   std::vector<std::string_view> words;
@@ -182,6 +198,11 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
                                   [&] { home_.commands().run_nested(call); });
   if (!ran) host_.fail(ran.error().message);
   reply = out.view();
+  // An earlier EVAL may have stored the script only in the shard of its keys so far.
+  OpenBranch* const after = host_.enter_home();
+  if (after != nullptr && header_.is_run &&
+      (reply.starts_with("-NOSCRIPT ") || !RunLimits::admits(after->evaluation().events())))
+    host_.fail(kRunReturnedError);
   return host_.enter_home() != nullptr;
 }
 

@@ -53,7 +53,7 @@ class RequestProgram {
   bool may_run(const CommandSpec& spec);
   bool run_script(const Task& task, const PlannedCommand& command, std::string& reply);
   Outcome call_from_script(PausingScript& script, Call& call);
-  void take_replies(SpanningRequest& request);
+  bool take_replies(SpanningRequest& request);
 
   ProgramHost& host_;
   TurnContext& turn_;

@@ -1,14 +1,24 @@
 // A client's request that runs as a transaction with locks, from its arrival at the home shard's leader to its reply.
 #pragma once
 
+#include <limits>
 #include <memory>
 #include <optional>
 #include <string>
 #include <vector>
 
 #include "server/execution/task.h"
+#include "server/table/router.h"
 
 namespace capstan {
+
+// In a run, a script whose declared keys lie in one shard runs there, like a command. Other scripts run at the home,
+// which alone knows their user.
+inline bool script_stays_in_one_shard(const Task& task, const CommandSpec& spec, Router::Words words,
+                                      const Router& router) {
+  constexpr ShardId kWithoutKeys = std::numeric_limits<ShardId>::max();
+  return !task.caller && router.only_shard(spec, words, kWithoutKeys).value_or(kWithoutKeys) != kWithoutKeys;
+}
 
 struct SpanningRequest {
   // A key that the request names.
@@ -31,7 +41,8 @@ struct SpanningRequest {
   std::vector<KeyUse> keys;
   std::vector<ShardId> shards;  // of these keys, ascending
   bool writes = false;
-  bool has_scripts = false;
+  bool has_scripts = false;  // that run at the home
+  size_t weight = 0;         // see batch_weight()
   bool may_batch = false;
 
   // An earlier attempt has failed with this error, and the next one only stores it for the request's ID.

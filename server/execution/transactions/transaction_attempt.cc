@@ -56,6 +56,7 @@ bool TransactionAttempt::prepare_rerun(TimeWindow window) {
   constexpr unsigned kMaxRuns = 6;
   for (const auto& request : requests_) ++request->torn_runs;
   const unsigned runs = requests_[0]->torn_runs;
+  if (runs >= kRunsWithKeyLocks && coordinator_.header().is_run) fail(kRunReturnedError);
   if (runs >= kMaxRuns) fail("TRYAGAIN keys that the transaction reads kept expiring and changing while it ran");
   if (!is_executing() || (runs >= kRunsWithKeyLocks && !lock_databases())) return false;
   window.intersect(coordinator_.window());
@@ -135,6 +136,11 @@ void TransactionAttempt::extend_deadline() {
 
 void TransactionAttempt::on_reply(ShardId shard, std::string_view reply) {
   coordinator_.on_reply(shard, reply);
+  advance();
+}
+
+void TransactionAttempt::return_run() {
+  fail(kRunReturnedError);
   advance();
 }
 

@@ -32,6 +32,9 @@ class TransactionAttempt final : private ProgramHost {
   void advance();
   // Calls advance().
   void on_reply(ShardId shard, std::string_view reply);
+  // Aborts a run, unless it may have committed. Calls advance().
+  void return_run();
+  int64_t started_ms() const { return started_ms_; }
   // The program has paused only to let others run.
   bool has_yielded() const { return has_yielded_; }
 

@@ -7,6 +7,7 @@
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/shard_checks.h"
 #include "server/shard/transactions/participant.h"
+#include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -21,6 +22,22 @@ constexpr int64_t kCheckIntervalMs = 50;
 constexpr unsigned kAttemptsInBatches = 3;
 
 constexpr std::string_view kNoLocksError = "TRYAGAIN the transaction could not lock its keys in time";
+
+// The run has committed. Only the writes to shards that have not confirmed this get the error.
+void mark_unconfirmed_writes(SpanningRequest& run, const Coordinator& coordinator, const Router& router) {
+  const Remembered committed = std::exchange(run.result, {});
+  size_t begin = 0;
+  run.task->for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
+    bool unconfirmed = spec.is(kInvokesScript);
+    for_each_key(spec, words,
+                 [&](size_t i) { unconfirmed |= coordinator.lacks_confirmation(router.shard_of(words[i])); });
+    const size_t end = committed.reply_ends[run.result.reply_ends.size()];
+    run.result.reply += unconfirmed && (spec.flags & kWrite) != 0 ? encode_error(kNotAppliedError)
+                                                                  : committed.reply.substr(begin, end - begin);
+    run.result.reply_ends.push_back(run.result.reply.size());
+    begin = end;
+  });
+}
 
 // Such an error is the request's result. After any other, a client with an ID sends the request again.
 bool is_final_error(std::string_view error) {
@@ -43,7 +60,7 @@ TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet&
 
 void TransactionManager::submit(std::unique_ptr<Task> task) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  queues_.expect_answer(ClientShard(*task));
+  if (!task->is_run()) queues_.expect_answer(ClientShard(*task));
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
   task->argument_bytes = forwarded_bytes(*task);
   task->freshness.read_ticket = {};
@@ -78,8 +95,31 @@ void TransactionManager::run() {
 void TransactionManager::check_periodically(int64_t now_ms) {
   next_check_ms_ = now_ms + kCheckIntervalMs;
   recovery_.check(now_ms);
-  for (auto& request : queue_.take_if([now_ms](const SpanningRequest& each) { return now_ms > each.deadline_ms; }))
-    fail(std::move(request), kNoLocksError);
+  const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
+    return now_ms > each.deadline_ms || (each.task->is_run() && now_ms - each.arrived_ms > 2 * run_patience_ms());
+  };
+  for (auto& request : queue_.take_if(is_overdue)) fail(std::move(request), kNoLocksError);
+  return_slow_runs(now_ms);
+}
+
+// The patience follows the network's round trips and the load.
+int64_t TransactionManager::run_patience_ms() const {
+  constexpr int64_t kShortestMs = 100;
+  constexpr int64_t kLongestMs = 1000;
+  return std::min(kShortestMs + 4 * usual_run_ms_, kLongestMs);
+}
+
+// A run that waits for one shard must not keep its locks in the others.
+void TransactionManager::return_slow_runs(int64_t now_ms) {
+  for (auto at = running_.begin(); at != running_.end();) {
+    const auto& [number, running] = *at++;
+    if (!running.attempt->coordinator().header().is_run || now_ms - running.attempt->started_ms() <= run_patience_ms())
+      continue;
+    for (const auto& request : running.attempt->requests()) request->may_batch = false;
+    std::erase(yielded_, number);
+    running.attempt->return_run();
+    follow(number);
+  }
 }
 
 void TransactionManager::stop() {
@@ -95,7 +135,10 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   const Task& task = *batch.requests[0]->task;
   TransactionHeader header{.id = {task.shard, process_, batch.number}, .age = batch.requests[0]->age};
   header.table_epoch = host_.turn.router().table().epoch();
-  header.is_batch = batch.requests.size() > 1;
+  header.is_run = task.is_run();
+  header.is_batch = batch.requests.size() > 1 || header.is_run;
+  header.no_touch = task.no_touch;
+  if (header.is_run) header.max_reply_bytes = kMaxBatchReplyBytes;
   if (header.is_batch) return header;
   // Scripts and the plans of writes act on the shards' replies, so a gateway's lower limit must not cut those.
   if ((task.flags() & (kWrite | kScripting)) == 0) {
@@ -103,7 +146,6 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   } else if (const uint64_t configured = host_.turn.settings().output_limit_normal.hard_bytes; configured != 0) {
     header.max_reply_bytes = std::max<uint64_t>(task.max_reply_bytes, configured);
   }
-  header.no_touch = task.no_touch;
   header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
   if (host_.turn.settings().cluster)
     header.client_node = task.remote ? host_.nodes().all[task.remote->node].name : host_.nodes().me;
@@ -158,18 +200,52 @@ void TransactionManager::follow(uint64_t number) {
   TransactionAttempt& attempt = *running.attempt;
   const Coordinator& coordinator = attempt.coordinator();
   if (attempt.has_yielded() && coordinator.phase() == Coordinator::Phase::kExecuting) yielded_.push_back(number);
-  if (coordinator.phase() >= Coordinator::Phase::kCommitting && std::exchange(running.uses_keys, false))
+  if (coordinator.phase() >= Coordinator::Phase::kCommitting && std::exchange(running.uses_keys, false)) {
     queue_.release(number, attempt.requests());
+    if (coordinator.phase() == Coordinator::Phase::kCommitting) announce_decision(attempt.requests());
+  }
   const TransactionId& id = coordinator.header().id;
   if (coordinator.may_forget_decision()) shards_[id.home].participant().table().forget(id);
   if (coordinator.phase() != Coordinator::Phase::kDone) return;
   running_scripts_ -= attempt.requests()[0]->has_scripts ? 1 : 0;
-  for (auto& request : attempt.requests()) conclude(std::move(request), coordinator);
+  const bool is_run = coordinator.header().is_run;
+  if (is_run) usual_run_ms_ = (3 * usual_run_ms_ + host_.turn.monotonic_now_ms() - attempt.started_ms()) / 4;
+  if (is_run && attempt.requests().size() == 1 && coordinator.ending() == Coordinator::Ending::kFailed)
+    attempt.requests()[0]->may_batch = false;
+  for (auto& request : attempt.requests())
+    is_run ? conclude_run(std::move(request), coordinator) : conclude(std::move(request), coordinator);
   running_.erase(number);
   queue_.look_again();
 }
 
+// A run that only reads is repeated if its answer is lost, so nothing may follow it before that answer.
+void TransactionManager::announce_decision(const Requests& runs) {
+  for (const auto& run : runs) {
+    const Task& task = *run->task;
+    if (!task.is_run() || !run->writes) return;
+    task.remote ? encode_decided(task, host_.peers.to_peer(task.remote->node)) : host_.sink.run_decided(task.reply_to);
+  }
+}
+
 // ---- endings
+
+// After a failure in a batch, each run is tried alone, because the cause may lie with another one.
+void TransactionManager::conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator) {
+  using Ending = Coordinator::Ending;
+  constexpr unsigned kMaxConflicts = 3;
+  Task& task = *request->task;
+  const Ending ending = coordinator.ending();
+  if (ending == Ending::kRetry && ++task.spanning.edit().conflicts < kMaxConflicts) return retry(std::move(request));
+  if (ending == Ending::kFailed && std::exchange(request->may_batch, false)) return queue_.add(std::move(request));
+  if (ending == Ending::kRetry || ending == Ending::kFailed) return fail(std::move(request), kRunReturnedError);
+  if (ending == Ending::kUncertain) {
+    if (coordinator.error() != kNotAppliedError) return fail(std::move(request), coordinator.error());
+    mark_unconfirmed_writes(*request, coordinator, host_.turn.router());
+  }
+  take_result(*task.as<Transaction>(), request->result);
+  if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();
+  replies_.complete(std::move(request->task), request->result.reply);
+}
 
 void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator) {
   using Ending = Coordinator::Ending;
@@ -229,6 +305,7 @@ void TransactionManager::reply(std::unique_ptr<SpanningRequest> request, const C
 }
 
 void TransactionManager::fail(std::unique_ptr<SpanningRequest> request, std::string_view error) {
+  if (request->task->is_run()) return replies_.fail(std::move(request->task), error);
   ++statistics_.failures;
   const ClientShard key(*request->task);
   replies_.fail(std::move(request->task), error);
@@ -238,8 +315,9 @@ void TransactionManager::fail(std::unique_ptr<SpanningRequest> request, std::str
 // Returns the task to the executor, which runs it again or forwards it to the home shard's new leader.
 void TransactionManager::hand_back(std::unique_ptr<SpanningRequest> request) {
   const ClientShard key(*request->task);
+  const bool is_run = request->task->is_run();
   queues_.put_back(std::move(request->task), host_.turn.monotonic_now_ms());
-  queues_.answer_came(key);
+  is_run ? queues_.retry_soon(key) : queues_.answer_came(key);
 }
 
 // ---- questions

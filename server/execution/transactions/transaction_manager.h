@@ -22,13 +22,18 @@ class TransactionManager {
     uint64_t retries = 0;
     uint64_t failures = 0;       // answered with an error
     uint64_t weak_requests = 0;  // that asked for a weak level, and ran at STRONG
+    // Of this worker's connections, wherever their home is. So are the commits and failures of requests in runs.
+    uint64_t runs = 0;
+    uint64_t run_requests = 0;
+    uint64_t returned_runs = 0;
   };
 
   // The references outlive the object. `seed` differs at every start.
   TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
                      SlotGate& gate, uint64_t seed);
 
-  // Precondition: the task was admitted at STRONG. The client's later commands for its shard wait until it has ended.
+  // Precondition: the task was admitted at STRONG. The client's later commands for its shard wait until it has ended,
+  // unless it is a run, which its connection keeps in order.
   void submit(std::unique_ptr<Task> task);
   BranchClient& client() { return client_; }
   // Call it once per loop iteration, before the journal is written.
@@ -38,6 +43,8 @@ class TransactionManager {
   // At shutdown, on the worker's thread. Requests get no reply.
   void stop();
 
+  // How long a run may wait to start, or take to prepare, before it returns to its connection.
+  int64_t run_patience_ms() const;
   bool idle() const { return running_.empty() && queue_.waiting().empty(); }
   bool has_request(absl::FunctionRef<bool(const Task&)> matches) const;
   Statistics& statistics() { return statistics_; }
@@ -58,6 +65,9 @@ class TransactionManager {
   void on_reply(const TransactionId& id, ShardId shard, std::string_view reply);
   void follow(uint64_t number);
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
+  void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
+  void announce_decision(const Requests& runs);
+  void return_slow_runs(int64_t now_ms);
   void retry(std::unique_ptr<SpanningRequest> request);
   void reply(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void fail(std::unique_ptr<SpanningRequest> request, std::string_view error);
@@ -79,6 +89,7 @@ class TransactionManager {
   size_t running_scripts_ = 0;
   uint64_t arrivals_ = 0;
   int64_t next_check_ms_ = 0;
+  int64_t usual_run_ms_ = 0;  // a moving average of the attempts
   Statistics statistics_;
 };
 

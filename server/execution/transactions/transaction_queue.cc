@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/execution/forwarding.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -13,29 +14,42 @@ constexpr size_t kMaxBatchBytes = size_t{1} << 20;
 bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& batch) {
   const SpanningRequest& first = *batch.requests[0];
   return first.may_batch && first.task->shard == request.task->shard && first.writes == request.writes &&
-         first.shards == request.shards && batch.requests.size() < kMaxBatchRequests &&
-         batch.bytes + request.task->argument_bytes <= kMaxBatchBytes;
+         first.task->is_run() == request.task->is_run() &&
+         (first.task->is_run() ? first.has_scripts == request.has_scripts : first.shards == request.shards) &&
+         batch.requests.size() < kMaxBatchRequests && batch.bytes + request.weight <= kMaxBatchBytes;
 }
 
 }  // namespace
+
+// A script at the home takes a round for each call to another shard, while all locks are held.
+size_t batch_weight(const Task& task, const Router& router) {
+  constexpr size_t kScriptWeight = kMaxBatchBytes / 64;
+  size_t weight = forwarded_bytes(task);
+  task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
+    if (spec.is(kInvokesScript) && !script_stays_in_one_shard(task, spec, words, router)) weight += kScriptWeight;
+  });
+  return weight;
+}
 
 // A request may join a batch if it needs one round, and if nothing but its commands decides its outcome.
 void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   const Task& task = *request.task;
   const auto add_key = [&](Database database, std::string_view name, bool writes) {
     request.keys.push_back({mix64(hash64(name), database), writes});
-    request.shards.push_back(router.shard_of(name));
+    if (!task.is_run()) request.shards.push_back(router.shard_of(name));
   };
   const Consistency& consistency = task.consistency;
   request.writes = task.writes();
+  request.weight = batch_weight(task, router);
   request.may_batch =
       !task.no_touch && !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();
   request.may_batch &= !(task.needs_leader && request.writes);  // the client tracks keys, and NOLOOP needs the writer
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
-    request.has_scripts |= spec.is(kInvokesScript);
+    request.has_scripts |=
+        spec.is(kInvokesScript) && !(task.is_run() && script_stays_in_one_shard(task, spec, words, router));
     if (spec.scope == Scope::kConnection) return;
-    request.may_batch &=
-        (spec.flags & kScripting) == 0 && (spec.scope == Scope::kSplit || router.only_shard(spec, words));
+    request.may_batch &= task.is_run() || ((spec.flags & kScripting) == 0 &&
+                                           (spec.scope == Scope::kSplit || router.only_shard(spec, words)));
     for_each_key(spec, words, [&](size_t i) { add_key(database, words[i], (spec.flags & kWrite) != 0); });
   });
   if (const Transaction* const transaction = task.as<Transaction>()) {
@@ -71,9 +85,9 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
       continue;
     }
     if (!joins) batch = batches.insert(batches.end(), Batch{++last_batch_});
-    capacity.scripts -= request.has_scripts ? 1 : 0;
+    capacity.scripts -= request.has_scripts && !joins ? 1 : 0;
     use_keys(request, batch->number);
-    batch->bytes += request.task->argument_bytes;
+    batch->bytes += request.weight;
     batch->requests.push_back(std::move(*std::prev(at)));
     waiting_.erase(std::prev(at));
   }

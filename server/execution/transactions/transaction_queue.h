@@ -2,8 +2,8 @@
 // worker.
 //
 // A request waits here while a running transaction of this worker uses one of its keys, which is cheaper than losing a
-// conflict at a participant. Simple requests for the same shards start as one batch, and run in the order of their
-// arrival. So a hot key is locked once for all requests that have gathered meanwhile.
+// conflict at a participant. Simple requests for the same shards, and runs for any shards, start as one batch, and run
+// in the order of their arrival. So a hot key is locked once for all requests that have gathered meanwhile.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -18,6 +18,8 @@
 
 namespace capstan {
 
+// What a task counts towards the size limit of a run or batch, in bytes.
+size_t batch_weight(const Task& task, const Router& router);
 // Fills in the request's fields for scheduling from its task.
 void describe_for_scheduling(SpanningRequest& request, const Router& router);
 

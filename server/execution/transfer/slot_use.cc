@@ -34,6 +34,8 @@ bool SlotUse::is_plain_local_read(const Consistency& consistency) const {
 }
 
 Result<Router::Route> route_of(const Task& task, const Router& router) {
+  // Any shard with slots may be the home of a run.
+  if (task.is_run()) return Router::Route{router.table().slots_of(task.shard).size() != 0 ? task.shard : 0, {}, true};
   Router::TransactionRoute route(router);
   bool follows_keys = task.spans || task.as<Transaction>() != nullptr;
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {

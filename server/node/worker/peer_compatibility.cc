@@ -46,11 +46,12 @@ Result<ProtocolVersion> PeerCompatibility::load_version(const std::string& direc
 }
 
 PeerCompatibility::PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory,
-                                     ProtocolVersion stored)
+                                     ProtocolVersion supported, ProtocolVersion stored)
     : peers_(peers),
       self_(self),
       directory_(std::move(directory)),
-      negotiation_(self, kNewestProtocol, stored),
+      supported_(supported),
+      negotiation_(self, supported, stored),
       version_(stored),
       peer_policies_(PeerStates::kCapacity),
       policies_differ_(PeerStates::kCapacity) {}
@@ -66,7 +67,7 @@ std::string PeerCompatibility::nodes_with_other_policies() const {
 
 std::string PeerCompatibility::announcement() const {
   resp::OutputBuffer out;
-  send_fields(&out, cluster::kVersionMessage, kNewestProtocol, version());
+  send_fields(&out, cluster::kVersionMessage, supported_, version());
   if (supports(version(), Capability::kPolicyDigests)) send_fields(&out, kPoliciesMessage, "1", own_policies_);
   return std::string(out.view());
 }
@@ -78,7 +79,7 @@ Result<> PeerCompatibility::receive_version(unsigned node, std::span<const std::
   const ProtocolVersion active = stated ? in.number<ProtocolVersion>() : kOldestProtocol;
   if (!in.ok() || active > supported) return Error{ErrorCode::kInvalid, "a malformed version message"};
   if (negotiation_.receive(node, supported, active)) return {};
-  const std::string& outdated = active > kNewestProtocol ? peers_.names()[self_] : peers_.names()[node];
+  const std::string& outdated = active > supported_ ? peers_.names()[self_] : peers_.names()[node];
   return Error{ErrorCode::kInvalid, "the cluster uses protocol version " +
                                         std::to_string(std::max(active, negotiation_.active())) + ", which " +
                                         outdated + " does not support: upgrade " + outdated};

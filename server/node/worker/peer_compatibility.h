@@ -26,7 +26,8 @@ class PeerCompatibility {
   // Returns the active version that is stored in `directory`, or an error if this server does not support it.
   static Result<ProtocolVersion> load_version(const std::string& directory);
   // `peers` outlives this object. `self` is this node's number.
-  PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory, ProtocolVersion stored);
+  PeerCompatibility(const PeerStates& peers, unsigned self, std::string directory, ProtocolVersion supported,
+                    ProtocolVersion stored);
 
   // Any thread.
   ProtocolVersion version() const { return version_.load(std::memory_order_relaxed); }
@@ -40,7 +41,7 @@ class PeerCompatibility {
   Result<> receive_policies(unsigned node, std::span<const std::string_view> words);
   void peer_lost(unsigned node);
   // The cluster is known to use at least this version.
-  void require(ProtocolVersion least) { CHECK(negotiation_.receive(self_, kNewestProtocol, least)); }
+  void require(ProtocolVersion least) { CHECK(negotiation_.receive(self_, supported_, least)); }
   // Stores a newly agreed version and compares the policies. Returns true if announcement() has changed.
   bool refresh(const Settings& settings);
 
@@ -48,6 +49,7 @@ class PeerCompatibility {
   const PeerStates& peers_;
   const unsigned self_;
   const std::string directory_;
+  const ProtocolVersion supported_;
   cluster::VersionNegotiation negotiation_;
   std::atomic<ProtocolVersion> version_;
   uint64_t own_policies_ = 0;

@@ -6,6 +6,8 @@
 namespace capstan {
 namespace {
 
+constexpr uint8_t kHeaderNoTouch = 1;
+constexpr uint8_t kHeaderIsRun = 2;
 constexpr uint8_t kReplyWrites = 1;
 constexpr uint8_t kReplyHasWindow = 2;
 
@@ -23,16 +25,16 @@ void encode_branch_call(const BranchCall& call, Encoder& out) {
   }
 }
 
-bool is_valid_call(const BranchCall& call) {
+bool is_valid_call(const BranchCall& call, bool in_run) {
   if (call.spec == nullptr || !arity_fits(*call.spec, call.arguments.words().size())) return false;
   const bool locks_id = call.database == kSessionDatabase && call.spec == &kLockKeys;
   const bool has_its_database =
       call.spec == &kClaimId ? call.database == kSessionDatabase : call.database < kUserDatabases || locks_id;
-  return has_its_database && runs_in_branch(*call.spec) &&
+  return has_its_database && (runs_in_branch(*call.spec) || (in_run && call.spec->is(kInvokesScript))) &&
          (call.protocol == resp::Protocol::kResp2 || call.protocol == resp::Protocol::kResp3);
 }
 
-BranchCall decode_branch_call(Decoder& in) {
+BranchCall decode_branch_call(Decoder& in, bool in_run) {
   BranchCall call;
   const std::string_view name = in.bytes();
   call.spec = find_branch_command(name);
@@ -45,7 +47,7 @@ BranchCall decode_branch_call(Decoder& in) {
   call.arguments = OwnedArguments(words);
   for (uint64_t left = in.varint(); left != 0 && in.ok(); --left)
     call.guests.push_back({std::string(in.bytes()), std::string(in.bytes())});
-  if (!is_valid_call(call)) in.fail();
+  if (!is_valid_call(call, in_run)) in.fail();
   return call;
 }
 
@@ -59,19 +61,22 @@ void encode_header(const TransactionHeader& header, Encoder& out) {
   out.bytes(header.client_node);
   out.varint(header.client);
   out.varint(header.table_epoch);
-  out.u8(header.no_touch ? 1 : 0);
+  out.u8((header.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0));
 }
 
 TransactionHeader decode_header(Decoder& in) {
-  return {.id = TransactionId::decode(in),
-          .age = {in.signed_varint(), in.u64()},
-          .timestamp = Hlc{in.u64()},
-          .max_reply_bytes = std::min<uint64_t>(in.varint(), resp::Writer::kNoLimit),
-          .is_batch = in.u8() != 0,
-          .client_node = std::string(in.bytes()),
-          .client = in.varint(),
-          .table_epoch = in.varint(),
-          .no_touch = in.u8() != 0};
+  TransactionHeader header{.id = TransactionId::decode(in),
+                           .age = {in.signed_varint(), in.u64()},
+                           .timestamp = Hlc{in.u64()},
+                           .max_reply_bytes = std::min<uint64_t>(in.varint(), resp::Writer::kNoLimit),
+                           .is_batch = in.u8() != 0,
+                           .client_node = std::string(in.bytes()),
+                           .client = in.varint(),
+                           .table_epoch = in.varint()};
+  const uint8_t flags = in.u8();
+  header.no_touch = (flags & kHeaderNoTouch) != 0;
+  header.is_run = (flags & kHeaderIsRun) != 0;
+  return header;
 }
 
 }  // namespace
@@ -112,7 +117,8 @@ BranchRequest BranchRequest::decode(Decoder& in) {
   if (request.kind > Kind::kStatus) in.fail();
   request.header = decode_header(in);
   request.number = static_cast<uint32_t>(in.varint());
-  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) request.calls.push_back(decode_branch_call(in));
+  for (uint64_t left = in.varint(); left != 0 && in.ok(); --left)
+    request.calls.push_back(decode_branch_call(in, request.header.is_run));
   for (bool* const flag : {&request.denies_oom, &request.then_prepare, &request.durable}) *flag = in.u8() != 0;
   request.age_ms = in.u32();
   request.patience_ms = in.u32();

@@ -12,6 +12,11 @@
 
 namespace capstan {
 
+// Beyond this, the requests of a batch run one by one, so that each client's own limit applies.
+inline constexpr size_t kMaxBatchReplyBytes = size_t{4} << 20;
+// No client sees it: the connection sends the requests one by one.
+inline constexpr std::string_view kRunReturnedError = "ERR the requests cannot run together";
+
 // A copy of a key of another shard (key_copy.h). It exists for the duration of one call.
 struct GuestKey {
   std::string name;
@@ -46,6 +51,7 @@ struct TransactionHeader {
   uint64_t client = 0;
   uint64_t table_epoch = 1;  // of the slot table by which the coordinator routes
   bool no_touch = false;     // RequestOrigin::no_touch
+  bool is_run = false;       // a batch of one or more runs; needs Capability::kRuns
 };
 
 struct BranchRequest {

@@ -126,7 +126,7 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
     table_.erase(branch);
     return failed_step(proposed ? kTooManyWrites : proposal_error_reply(proposed.error()));
   }
-  branch.state = Branch::State::kPrepared;
+  table_.mark_prepared(branch);
   branch.collections.clear();
   return finish(record, ReplyStatus::kPrepared);
 }

@@ -147,6 +147,24 @@ void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
   committed_.push_back(branch.id);
 }
 
+void BranchTable::mark_prepared(Branch& branch) {
+  branch.state = Branch::State::kPrepared;
+  branch.prepare_number = next_prepare_++;
+}
+
+bool BranchTable::delays_scan(uint64_t& arrival) try {
+  if (arrival == 0) arrival = next_prepare_;
+  if (!guard_.active() || is_mutant(TransactionMutant::kScansIgnoreLocks)) return false;
+  load_locks();
+  const bool delays = std::ranges::any_of(branches_, [arrival](const auto& each) {
+    return each.second.state == Branch::State::kPrepared && each.second.prepare_number < arrival;
+  });
+  if (delays) guard_.expect_retry();
+  return delays;
+} catch (const lmdb_store::DamagedData&) {
+  return false;  // an operator must still be able to list the keys
+}
+
 TimeWindow BranchTable::window_of(Branch& branch) const {
   CHECK(branch.dated_locks <= branch.locks.locks().size(), "transactions rule 10: a branch keeps its locks");
   for (const auto& lock : std::span(branch.locks.locks()).subspan(branch.dated_locks))

@@ -11,6 +11,7 @@
 #include "server/shard/lock_gate.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/shard/transactions/recent_changes.h"
+#include "server/shard/transactions/run_limits.h"
 
 namespace capstan {
 
@@ -39,6 +40,8 @@ struct Branch {
   bool waits_for_lock = false;
   bool asks_home = false;
   uint64_t commit_index = 0;
+  uint64_t prepare_number = 0;          // orders the prepared branches; 0: it was restored from its row
+  std::optional<RunLimits> run_limits;  // if the transaction is a run
 
   // --- between evaluations (OpenBranch)
   std::optional<WriteSet> writes;  // nullopt before the first
@@ -83,6 +86,11 @@ class BranchTable final : private LockLoader, private RecordObserver {
   // The earliest time at which an open branch evaluates; INT64_MAX if there is none.
   int64_t oldest_time_ms() const;
 
+  void mark_prepared(Branch& branch);
+  // Whether a STRONG scan has to wait for a branch that had prepared when the scan arrived. Other shards may show that
+  // transaction already. `arrival` is 0 at first, and the caller keeps it between attempts.
+  bool delays_scan(uint64_t& arrival);
+
   // --- decisions
   std::map<TransactionId, Decision>& decisions() { return decisions_; }
   // All participants have applied it, so its row may be removed.
@@ -112,6 +120,7 @@ class BranchTable final : private LockLoader, private RecordObserver {
   std::map<TransactionId, Decision> decisions_;
   std::vector<TransactionId> forgotten_;
   RecentChanges changes_;
+  uint64_t next_prepare_ = 1;
 };
 
 }  // namespace capstan

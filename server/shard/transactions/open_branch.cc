@@ -94,6 +94,7 @@ Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests) {
   const auto covers_everything = [](const std::unique_ptr<Lock>& lock) { return !lock->target().database; };
   CHECK(!call.spec->is(kSwapsDatabases) || std::ranges::any_of(branch_.locks.locks(), covers_everything),
         "database numbers rule 1: SWAPDB locks all databases");
+  if (branch_.run_limits && !branch_.run_limits->admits(call)) return Outcome::kWait;
   router_ = call.router;
   call.translate(evaluation_.numbers().current());
   const size_t first_event = evaluation_.events().size();

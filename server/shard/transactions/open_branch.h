@@ -34,7 +34,8 @@ class OpenBranch final : private KeyGuard, private ForeignKeys {
   // Runs a command whose locks the branch holds. Its arguments must come from Evaluation::keep(). The outcomes:
   //   kDone   The reply is written.
   //   kFetch  The command needs missing_keys() as guests, and had no effect.
-  //   kWait   It has met a lock on a key that its arguments do not name. The branch must be aborted.
+  //   kWait   It has met a lock on a key that its arguments do not name, or a limit of runs. The branch
+  //           must be aborted.
   Outcome run(Call& call, std::span<const GuestKey> guests = {});
   std::vector<std::string> take_missing_keys() { return std::exchange(missing_keys_, {}); }
 

@@ -9,6 +9,7 @@
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/shard/transactions/transaction_mutant.h"
+#include "server/table/key_positions.h"
 #include "server/table/router.h"
 #include "server/table/run_command.h"
 
@@ -18,8 +19,6 @@ namespace {
 using RequestKind = BranchRequest::Kind;
 using BranchStatus = BranchReply::Status;
 
-// Beyond this, the requests of a batch run one by one, so that each client's own limit applies.
-constexpr size_t kMaxBatchReplyBytes = size_t{4} << 20;
 constexpr std::string_view kBatchTooLarge = "ERR the replies of a batch are too large";
 
 Call call_of(const BranchCall& sent, const Participant::Environment& environment) {
@@ -44,15 +43,25 @@ Hlc plausible_commit_time(const BranchRequest& request, const Participant::Envir
   return ahead ? Hlc() : request.commit_time;
 }
 
-// SCRIPT LOAD and the like need the interpreter, but call no commands.
+// A script stops if it needs another shard, a lock that it cannot get at once, or more than one time slice.
 Outcome run_in_branch(OpenBranch& open, Call& call, std::span<const GuestKey> guests, ShardId shard) {
   if ((call.spec->flags & kScripting) == 0) return open.run(call, guests);
   Outcome outcome = Outcome::kWait;
   std::unique_ptr<CommandState> state;
-  const auto no_commands = [](Call&) { return Outcome::kWait; };
+  const auto run_command = [&open](Call& inner) { return open.try_lock(inner) ? open.run(inner) : Outcome::kWait; };
+  const ScriptReach reach = script_reach(open.evaluation(), call.spec->is(kInvokesScript), false);
   const Result<Outcome> attempted =
-      call.scripts->attempt(state, {shard, no_commands}, [&] { outcome = open.run(call); });
+      call.scripts->attempt(state, {shard, run_command, reach}, [&] { outcome = open.run(call); });
   return attempted && *attempted == Outcome::kDone ? outcome : Outcome::kWait;
+}
+
+// Also returns kWait if the command would do better alone: it can then work in slices, or leave a damaged key to
+// another leader.
+Outcome run_request_of_run(OpenBranch& open, Call call, std::span<const GuestKey> guests, ShardId shard) {
+  std::unique_ptr<CommandState> slices;
+  if ((call.spec->flags & kScripting) == 0 && !may_block(*call.spec, call.args)) call.state = &slices;
+  const Outcome outcome = run_in_branch(open, call, guests, shard);
+  return outcome == Outcome::kDone && !slices && open.evaluation().damage() == Damage::kNone ? outcome : Outcome::kWait;
 }
 
 }  // namespace
@@ -79,7 +88,8 @@ Result<> Participant::begin(TransactionHeader& header, int64_t now_ms) try {
   CHECK(table_.is_loaded(), "transactions rule 4: a leader restores the prepared locks first");
   CHECK(!table_.decisions().contains(header.id), "transactions rule 5: a transaction is decided once");
   header.timestamp = parts_.shard.clock.next(parts_.shard.clock.time(now_ms));
-  table_.open(header.id, header.age, header.timestamp);
+  Branch& home = table_.open(header.id, header.age, header.timestamp);
+  if (header.is_run) home.run_limits.emplace(has_waiters_);
   return {};
 } catch (const lmdb_store::DamagedData&) {
   return Error{ErrorCode::kCorrupt, std::string(kCorruptError)};
@@ -149,6 +159,7 @@ Branch* Participant::branch_for_calls(BranchRequest& request, const Environment&
   const bool opens = (request.number == 1 && first_attempt) || is_mutant(TransactionMutant::kReopensLostBranch);
   if (!opens || header.id.home == parts_.shard.id) return nullptr;
   Branch& opened = table_.open(header.id, header.age, plausible_timestamp(request, environment));
+  if (header.is_run) opened.run_limits.emplace(has_waiters_);
   opened.requests = request.number - 1;
   opened.requested_timestamp = header.timestamp;
   return &opened;
@@ -225,15 +236,19 @@ Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& req
     call.writer = &writer;
     call.now_ms = branch.timestamp.ms();
     call.no_touch = request.header.no_touch;
-    const Outcome outcome = run_in_branch(open, call, sent.guests, parts_.shard.id);
+    const bool is_request = request.header.is_run && !sent.from_script;
+    const Outcome outcome = is_request ? run_request_of_run(open, call, sent.guests, parts_.shard.id)
+                                       : run_in_branch(open, call, sent.guests, parts_.shard.id);
     if (open.evaluation().damage() == Damage::kInWrite) return {{.error = std::string(kCorruptError)}};
-    if (outcome == Outcome::kWait) return {};
+    if (outcome == Outcome::kWait) return {{.error = std::string(request.header.is_run ? kRunReturnedError : "")}};
     bytes += out.size();
     if (request.header.is_batch && (bytes > kMaxBatchReplyBytes || out.view() == kReplyOverLimit))
       return {{.error = std::string(kBatchTooLarge)}};
     step.reply.results.push_back({std::string(outcome == Outcome::kDone ? out.view() : ""),
                                   parts_.shard.shown_keys(call.database), open.take_missing_keys()});
   }
+  if (request.header.is_run && !RunLimits::admits(open.evaluation().events()))
+    return {{.error = std::string(kRunReturnedError)}};
   return step;
 }
 

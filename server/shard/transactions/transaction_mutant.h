@@ -22,6 +22,10 @@ enum class TransactionMutant : uint8_t {
   kTakesClaimForReply,
   kCopyDecidesSiblings,
   kConfinesRetries,
+  kReadsPassWrites,
+  kRunsOverlap,
+  kRunsCommitSeparately,
+  kScansIgnoreLocks,
 };
 
 }  // namespace capstan

@@ -21,7 +21,8 @@ using Plan = ConnectionSimulator::Plan;
 constexpr int kMilliseconds = 3000;
 
 const Plan kPlans[] = {
-    {.pipelines = true},
+    {.pipelines = true, .scenarios = {scenarios::a_write_shows_earlier_ones, scenarios::reads_follow_writes}},
+    {.pipelines = true, .upgrades = true},
     {.scenarios = {scenarios::keys_expire_on_time, scenarios::keys_expire_during_a_script,
                    scenarios::fields_expire_during_a_script, scenarios::options_show_a_weak_write,
                    scenarios::timeouts_end_requests, scenarios::waits_take_one_job,
@@ -49,7 +50,7 @@ void print(const Findings& sum) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
-  constexpr size_t kPromises = 22;
+  constexpr size_t kPromises = 28;
   Findings sum;
   with_new_seeds(9, [&sum](uint64_t seed) { simulate(seed, sum); });
   print(sum);
@@ -91,8 +92,7 @@ void expect_kept(uint64_t seed, const Plan& plan) {
   BOOST_TEST(findings.violation.empty(), "seed " << seed << ": " << findings.violation);
 }
 
-void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std::string& promise) {
-  const Plan plan{.scenarios = std::vector(6, scenario)};
+void expect_caught(TransactionMutant mutant, const Plan& plan, const std::string& promise) {
   uint64_t seed = 0;
   {
     const ActiveMutant switched_on(mutant);
@@ -101,11 +101,32 @@ void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std
   expect_kept(seed, plan);
 }
 
+void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std::string& promise) {
+  expect_caught(mutant, Plan{.scenarios = std::vector(6, scenario)}, promise);
+}
+
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(mutant_orders_a_pipeline_only_within_each_shard) {
   for (const char* const promise : {"requests take effect in order", "a broken connection leaves a prefix"})
     expect_kept(expect_broken(promise, {.pipelines = true, .order_across_shards = false}), {.pipelines = true});
+}
+
+BOOST_AUTO_TEST_CASE(mutant_lets_a_read_pass_writes) {
+  expect_caught(TransactionMutant::kReadsPassWrites, scenarios::reads_follow_writes, "a read follows");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_starts_a_run_before_the_last_is_decided) {
+  expect_caught(TransactionMutant::kRunsOverlap, scenarios::a_write_shows_earlier_ones, "a read sees");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_commits_a_run_shard_by_shard) {
+  expect_caught(TransactionMutant::kRunsCommitSeparately, Plan{.pipelines = true, .crash_chance = 0.001},
+                "a broken connection leaves a prefix");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_scans_past_a_prepared_run) {
+  expect_caught(TransactionMutant::kScansIgnoreLocks, scenarios::a_write_shows_earlier_ones, "a scan sees");
 }
 
 BOOST_AUTO_TEST_CASE(mutant_lets_keys_expire_during_a_script) {

@@ -17,14 +17,20 @@ SimulatedCluster::Options connection_options(uint64_t seed, const ConnectionSimu
   options.settings.io_threads = static_cast<unsigned>(random.between(1, 3));
   if (random.chance(0.5)) options.settings.append_fsync = Fsync::kAlways;
   options.settings.sloppy = false;
-  options.settings.order_across_shards = plan.order_across_shards;
+  options.settings.pipeline_order = !plan.order_across_shards ? PipelineOrder::kShard
+                                    : seed % 2 == 0           ? PipelineOrder::kStrong
+                                                              : PipelineOrder::kConnection;
+  if (plan.upgrades && nodes > 1) options.first_protocol = first_version(Capability::kRuns) - 1;
   return options;
 }
 
 }  // namespace
 
 ConnectionSimulator::ConnectionSimulator(uint64_t seed, const Plan& plan, Findings& findings)
-    : random_(seed), findings_(findings), cluster_(random_.next(), connection_options(seed, plan), *this) {
+    : random_(seed),
+      crash_chance_(plan.crash_chance),
+      findings_(findings),
+      cluster_(random_.next(), connection_options(seed, plan), *this) {
   if (plan.pipelines) pipelines_.emplace(random_.next(), cluster_, findings);
   for (const Actor::Scenario scenario : plan.scenarios)
     actors_.emplace_back(random_.next(), actors_.size() + 1, scenario, cluster_, findings);
@@ -42,6 +48,7 @@ void ConnectionSimulator::failed(uint64_t client) {
 // ---- faults
 
 void ConnectionSimulator::crash(SimulatedNode& node) {
+  count_runs(node);
   log_info(node.name + " crashes " + cluster_.describe());
   cluster_.crash(node);
   if (cluster_.options().settings.append_fsync == Fsync::kAlways) node.disk->lose_power();
@@ -55,7 +62,28 @@ void ConnectionSimulator::heal() {
   }
 }
 
+void ConnectionSimulator::upgrade_next() {
+  const auto next = std::ranges::find(cluster_.nodes(), false, &SimulatedNode::is_upgraded);
+  if (next == cluster_.nodes().end() || !next->process) return;
+  crash(*next);
+  next->is_upgraded = true;
+}
+
+// Call it once per process, at its end.
+void ConnectionSimulator::count_runs(const SimulatedNode& node) {
+  if (!node.process) return;
+  for (Executor* const executor : node.process->executors()) {
+    const TransactionManager::Statistics& counted = executor->transactions().statistics();
+    if (counted.runs != 0) findings_.checked["runs"] += counted.runs;
+    if (counted.returned_runs != 0) findings_.checked["returned runs"] += counted.returned_runs;
+    if (counted.runs + counted.returned_runs != 0 && cluster_.options().first_protocol < kNewestProtocol)
+      findings_.expect(std::ranges::all_of(cluster_.nodes(), &SimulatedNode::is_upgraded),
+                       "runs begin after the last upgrade", node.name);
+  }
+}
+
 void ConnectionSimulator::disturb() {
+  if (cluster_.options().first_protocol < kNewestProtocol && random_.chance(0.003)) upgrade_next();
   if (cluster_.now() >= heal_at_) heal();
   SimulatedNode& node = cluster_.any_node(random_);
   if (!node.process || !random_.chance(0.01)) return;
@@ -100,7 +128,7 @@ bool ConnectionSimulator::step_actors(bool repeat) {
 
 uint64_t ConnectionSimulator::run(int milliseconds) {
   cluster_.set_crash_point([this](SimulatedNode& node) {
-    if (random_.chance(0.00003)) crash(node);
+    if (random_.chance(crash_chance_)) crash(node);
   });
   const consensus::Time end = cluster_.now() + milliseconds * consensus::kMillisecond;
   while (cluster_.now() < end && findings_.violation.empty()) {
@@ -116,6 +144,7 @@ uint64_t ConnectionSimulator::run(int milliseconds) {
   });
   findings_.expect(ended, "every request ends after healing", cluster_.describe());
   if (pipelines_ && findings_.violation.empty()) pipelines_->check();
+  for (const SimulatedNode& node : cluster_.nodes()) count_runs(node);
   return cluster_.trace();
 }
 

@@ -16,6 +16,8 @@ class ConnectionSimulator final : private SimulationObserver {
     bool pipelines = false;
     std::vector<Actor::Scenario> scenarios;
     bool order_across_shards = true;  // the directive pipeline-order
+    bool upgrades = false;            // a cluster begins with the protocol before runs, and is upgraded node by node
+    double crash_chance = 0.00003;    // in the middle of each loop iteration
   };
 
   // The run is added to `findings`, which outlives the simulator.
@@ -32,8 +34,11 @@ class ConnectionSimulator final : private SimulationObserver {
   void disturb();
   void reshard(SimulatedNode& node);
   void heal();
+  void upgrade_next();
+  void count_runs(const SimulatedNode& node);
 
   Random random_;
+  const double crash_chance_;
   Findings& findings_;
   SimulatedCluster cluster_;
   std::optional<PipelineWorkload> pipelines_;

@@ -10,11 +10,10 @@
 namespace capstan {
 namespace {
 
-// It declares only its first key.
-CommandWords script_of_appends(const std::vector<CommandWords>& appends) {
+CommandWords script_of_appends(const std::vector<CommandWords>& appends, bool declares_last_key) {
   CommandWords words{
       "eval", "local r = {} for i = 1, #ARGV, 2 do r[#r + 1] = redis.call('rpush', ARGV[i], ARGV[i + 1]) end return r",
-      "1", appends[0][1]};
+      "2", appends[0][1], (declares_last_key ? appends.back() : appends[0])[1]};
   for (const CommandWords& append : appends) words.insert(words.end(), append.begin() + 1, append.end());
   return words;
 }
@@ -45,20 +44,21 @@ PipelineWorkload::SharedConnection* PipelineWorkload::usable(SharedConnection*& 
 }
 
 void PipelineWorkload::step() {
-  constexpr size_t kMostInFlight = 16;
+  constexpr size_t kMostInFlight = 32;
   if ((subscriber_ == nullptr || subscriber_->lost) && usable(subscriber_) != nullptr) subscribe(*subscriber_);
   if (heard_ && usable(subscribers_reader_) != nullptr &&
       subscribers_reader_->answered == subscribers_reader_->requests.size()) {
     send(*subscribers_reader_, snapshot());
     history_.back().follows.push_back(*std::exchange(heard_, std::nullopt));
   }
-  SharedConnection* const connection = random_.chance(0.05) ? usable(open_[random_.below(open_.size())]) : nullptr;
+  SharedConnection* const connection = random_.chance(0.03) ? usable(open_[random_.below(open_.size())]) : nullptr;
   if (connection == nullptr) return;
   if (connection->answered > 0 && random_.chance(0.02))
     return cluster_.enter(connection->node).disconnect(connection->id);
-  for (int64_t left = random_.between(1, 8);
+  const bool suits_a_run = random_.chance(0.6);
+  for (int64_t left = random_.between(1, suits_a_run ? 16 : 8);
        left > 0 && connection->requests.size() < connection->answered + kMostInFlight; --left)
-    send_any(*connection);
+    send_any(*connection, !suits_a_run);
 }
 
 bool PipelineWorkload::finished() const {
@@ -76,9 +76,9 @@ PipelineWorkload::Commands PipelineWorkload::snapshot() const {
   return reads;
 }
 
-void PipelineWorkload::send_any(SharedConnection& connection) {
+void PipelineWorkload::send_any(SharedConnection& connection, bool may_publish) {
   const std::string label = std::to_string(connection.id) + ' ' + std::to_string(history_.size());
-  const uint64_t choice = random_.below(20);
+  const uint64_t choice = random_.below(may_publish ? 20 : 17);
   if (choice < 10) return send(connection, {new_append()}, choice == 0);
   if (choice < 13) return send(connection, {new_append(), new_append()}, choice == 10);
   if (choice < 16) return send(connection, {snapshot()[random_.below(logs_.size())]});
@@ -89,7 +89,7 @@ void PipelineWorkload::send_any(SharedConnection& connection) {
 void PipelineWorkload::send(SharedConnection& connection, Commands commands, bool as_script) {
   const size_t index = connection.requests.emplace_back(history_.size());
   history_.push_back({commands, ++events_});
-  if (as_script) commands = {script_of_appends(commands)};
+  if (as_script) commands = {script_of_appends(commands, random_.chance(0.7))};
   SimulatedProcess& process = cluster_.enter(connection.node);
   process.submit({.client = connection.id, .commands = std::move(commands)},
                  [this, &connection, index, as_script](const SimulatedReply& reply) {
@@ -148,7 +148,7 @@ void PipelineWorkload::hear(const std::string& message) {
 
 // ---- checks
 
-// A single read keeps its order only with the requests for its shard. A write that was answered UNCERTAIN may take
+// A read may pass publications, and reads of other shards. A write that was answered UNCERTAIN may take
 // effect at any time.
 void PipelineWorkload::order_requests(const SharedConnection& connection) {
   for (const size_t index : connection.requests) {
@@ -157,7 +157,8 @@ void PipelineWorkload::order_requests(const SharedConnection& connection) {
     for (const size_t before : connection.requests) {
       const ObservedTransaction& earlier = history_[before];
       if (before >= index || earlier.end < later.begin || begins_with(earlier, "echo")) continue;
-      if (!begins_with(later, "lrange") || share_a_key(earlier, later)) later.follows.push_back(before);
+      if (!begins_with(later, "lrange") || begins_with(earlier, "rpush") || share_a_key(earlier, later))
+        later.follows.push_back(before);
     }
   }
 }

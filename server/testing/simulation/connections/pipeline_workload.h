@@ -44,7 +44,7 @@ class PipelineWorkload {
   SharedConnection* usable(SharedConnection*& slot);
   CommandWords new_append();
   Commands snapshot() const;
-  void send_any(SharedConnection& connection);
+  void send_any(SharedConnection& connection, bool may_publish);
   void send(SharedConnection& connection, Commands commands, bool as_script = false);
   void note_reply(SharedConnection& connection, size_t index, bool is_script, const SimulatedReply& reply);
   void subscribe(SharedConnection& connection);

@@ -19,6 +19,10 @@ void waits_take_one_job(Actor& actor);
 void retries_get_the_first_reply(Actor& actor);
 void tracking_skips_own_writes(Actor& actor);
 
+// --- pipelines
+void a_write_shows_earlier_ones(Actor& actor);
+void reads_follow_writes(Actor& actor);
+
 // --- commands across shards
 void failed_sorts_keep_siblings(Actor& actor);
 // It deletes the keys of all others, so it runs alone.

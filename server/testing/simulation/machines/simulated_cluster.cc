@@ -199,15 +199,17 @@ void SimulatedCluster::install(SimulatedNode& node, const cluster::Document& doc
     CHECK(node.disk->files().make_directory(kSimulatedDirectory + folder).ok());
   if (!settings.cluster) return;
   CHECK(store_identity(settings, {node.peer, consensus::kNoPeer, document}).ok());
-  CHECK(replace_file(kSimulatedDirectory + "/shards", "protocol", fmt::format("{}\n", kNewestProtocol)).ok());
+  CHECK(replace_file(kSimulatedDirectory + "/shards", "protocol", fmt::format("{}\n", options_.first_protocol)).ok());
   if (node.has_joined) CHECK(store_map(settings, *node.map).ok());
 }
 
 void SimulatedCluster::start(SimulatedNode& node) {
   if (!node.disk->size_of(kSimulatedDirectory)) install(node, {});
   switch_to(node);
+  SimulatedProcess::Hooks hooks = hooks_of(node);
+  if (!node.is_upgraded) hooks.protocol = options_.first_protocol;
   node.process =
-      std::make_unique<SimulatedProcess>(*node.disk, settings_of(node), options_.has_transactions, hooks_of(node));
+      std::make_unique<SimulatedProcess>(*node.disk, settings_of(node), options_.has_transactions, std::move(hooks));
 }
 
 void SimulatedCluster::follow_map(SimulatedNode& node) {

@@ -25,6 +25,7 @@ struct SimulatedNode {
   consensus::Time clock_offset = 0;
   int64_t wall_offset_ms = 0;
   int64_t most_wall_offset_ms = 0;  // so far
+  bool is_upgraded = false;         // from Options::first_protocol to the newest, at its next start
   bool has_joined = false;          // its disk began with a map, as after `cluster join`
 
   cluster::Node address() const { return {name, name, 7000, 17000}; }
@@ -68,6 +69,7 @@ class SimulatedCluster {
     // False: requests are routed as before all nodes support transactions. MGET and the like are split, and
     // other requests across shards are refused.
     bool has_transactions = true;
+    ProtocolVersion first_protocol = kNewestProtocol;
   };
 
   // Starts the founders. The observer outlives the cluster.

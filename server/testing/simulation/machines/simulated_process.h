@@ -36,6 +36,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
     std::function<void(Shard&, const Record&)> joined;  // of any log
     std::function<void(Shard::Options&)> tune;
     Mutation mutation;  // usually empty
+    ProtocolVersion protocol = kNewestProtocol;
   };
 
   // Recovers from the disk, which outlives the process. `has_transactions`: see SimulatedCluster::Options.
@@ -87,6 +88,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
                                                  cluster::PeerLinks::Callbacks callbacks, uint64_t seed) override;
   std::unique_ptr<lmdb_store::ReadPool> make_read_pool(unsigned threads) override;
   std::unique_ptr<lmdb_store::FlushThread> make_flush_thread() override;
+  ProtocolVersion supported_protocol() const override { return hooks_.protocol; }
   void tune(lmdb_store::JournalOptions& options) override;
   void tune(Shard::Options& options) override { hooks_.tune(options); }
   void shard_opened(Shard& opened) override;

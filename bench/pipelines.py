@@ -1,0 +1,144 @@
+#!/usr/bin/env python3
+"""Measures pipelines on one shard and on four, beside a peer with two asynchronous replicas.
+
+Three nodes have one worker each. Clients use a node that does not lead shard 0, and random keys without hash tags.
+
+  shared        one connection with 200 requests in flight
+  pool          50 connections at pipeline 16
+  hot           12 connections at pipeline 32 on all nodes, and the p99 of an unpipelined client beside them
+  single        MGET on a single node with one worker
+  applications  ioredis with 200 callers, a Sidekiq queue and a BullMQ queue
+
+Writes pipelines.md into --out.
+"""
+import argparse
+import pathlib
+from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
+
+import peers
+import servers
+from suites.clients.clients import NODE, install_node_packages
+
+KEYS = 100_000
+SET = "SET <key> <value>"
+MGET = "MGET" + " <key>" * 4
+# capstan-bench splits a request at spaces, so the scripts have none.
+REQUESTS = {
+    "SET": SET,
+    "MULTI of two SETs": f"MULTI; {SET}; {SET}; EXEC",
+    "GET and SET in turn": f"GET <key>; {SET}",
+    "EVENTUAL SET": "CONSISTENCY EVENTUAL " + SET,
+    "MGET of 4 keys": MGET,
+    "a script on one key": "EVAL return(redis.call('incr',KEYS[1])) 1 n<key>",
+    "a script on two keys": "EVAL return(redis.call('incr',KEYS[1])+redis.call('incr',KEYS[2])) 2 n<key> n<key>",
+}
+# The options of the pipelines, and of the client beside them.
+HOT_KEYS = {
+    "uniform keys": (["--request", SET], ["--request", SET]),
+    "Zipfian keys": (["--request", SET, "--zipfian"], ["--request", SET, "--zipfian"]),
+    "SET and one counter": (["--request", SET + "; INCR hot"], ["--request", "INCR hot"]),
+}
+APPLICATIONS = {
+    "ioredis, commands": ["node", f"{NODE}/ioredis_load.mjs"],
+    "Sidekiq, jobs": ["ruby", f"{NODE}/../applications/sidekiq_load.rb"],
+    "BullMQ, jobs": ["node", f"{NODE}/bullmq_load.mjs"],
+}
+Rows = Iterator[tuple[str, float]]
+
+
+def is_capstan(group: servers.Group) -> bool:
+    return bool(group.label == "capstan")
+
+
+def rates(group: servers.Group, names: list[str], clients: int, in_flight: int, seconds: int) -> Rows:
+    for name in names:
+        request = REQUESTS[name] if is_capstan(group) else REQUESTS[name].removeprefix("CONSISTENCY EVENTUAL ")
+        count = 1 if request.startswith("MULTI") else len(request.split(";"))
+        found = servers.generate(group.front, "--request", request, "--clients", clients,
+                                 "--pipeline", in_flight // count, "--seconds", seconds)
+        yield name, found["per_second"] * count
+
+
+def shared(group: servers.Group, seconds: int) -> Rows:
+    return rates(group, list(REQUESTS), 1, 200, seconds)
+
+
+def pool(group: servers.Group, seconds: int) -> Rows:
+    return rates(group, ["SET", "GET and SET in turn", "EVENTUAL SET", "MGET of 4 keys"], 50, 16, seconds)
+
+
+def single(group: servers.Group, seconds: int) -> Rows:
+    return rates(group, ["MGET of 4 keys"], 50, 16, seconds)
+
+
+def hot(group: servers.Group, seconds: int) -> Rows:
+    fronts = group.members if is_capstan(group) else [group.front] * 3
+    for name, (pipelined, alone) in HOT_KEYS.items():
+        with ThreadPoolExecutor(len(fronts)) as threads:
+            loads = [threads.submit(servers.generate, front, *pipelined, "--clients", 4, "--pipeline", 32,
+                                    "--seconds", seconds, "--seed", seed) for seed, front in enumerate(fronts, 2)]
+            beside = servers.generate(group.front, *alone, "--clients", 1, "--seconds", seconds)
+        yield name, sum(load.result()["per_second"] for load in loads)
+        yield name + ", p99 beside them in µs", beside["p99_us"]
+
+
+def applications(group: servers.Group, seconds: int) -> Rows:
+    install_node_packages()
+    for name, command in APPLICATIONS.items():
+        yield name, float(servers.run([*command, f"redis://127.0.0.1:{group.front.port}", seconds]))
+
+
+PARTS = {part.__name__: part for part in (shared, pool, hot, single, applications)}
+
+
+def capstan(binary: pathlib.Path, shards: int, clustered: bool) -> servers.Group:
+    arguments = ["--shards", shards, "--io-threads", 1]
+    if not clustered:
+        return servers.Group("capstan", [servers.Server("capstan", binary, arguments)])
+    group: servers.Group = servers.capstan_cluster(3, *arguments, binary=binary)
+    group.front = next(member for member in group.members if member is not group.front)
+    if binary == servers.CAPSTAN:
+        group.front.command("CONFIG", "SET", "pipeline-order", "strong")  # it affects only the EVENTUAL rows
+    return group
+
+
+def measure(start: Callable[[bool], servers.Group], parts: list[str], seconds: int) -> dict[str, float]:
+    found = {}
+    for clustered in sorted({part != "single" for part in parts}, reverse=True):
+        group = start(clustered)
+        try:
+            servers.load(group.front, KEYS, 64)
+            for part in parts:
+                if clustered == (part != "single"):
+                    found.update({f"{part}: {name}": value for name, value in PARTS[part](group, seconds)})
+        finally:
+            group.discard()
+    return found
+
+
+def compare(options: argparse.Namespace) -> None:
+    setups: dict[str, Callable[[bool], servers.Group]] = {
+        options.peer.name: lambda clustered: servers.redis_replicated(options.peer, "everysec", 2 if clustered else 0),
+        "1 shard": lambda clustered: capstan(servers.CAPSTAN, 1, clustered),
+        "4 shards": lambda clustered: capstan(servers.CAPSTAN, 4, clustered),
+    }
+    if options.before:
+        setups["4 shards, before"] = lambda clustered: capstan(options.before.resolve(), 4, clustered)
+    found = {name: measure(start, options.only or list(PARTS), options.seconds) for name, start in setups.items()}
+    lines = ["# Pipelines", "", f"{servers.machine()}.", "", f"| per second | {' | '.join(found)} | 4 shards / 1 |",
+             "|---|" + "---:|" * (len(found) + 1)]
+    for row, value in found["4 shards"].items():
+        cells = " | ".join(f"{column[row]:,.0f}" for column in found.values())
+        lines.append(f"| {row} | {cells} | {value / found['1 shard'][row]:.2f} |")
+    (options.out / "pipelines.md").write_text("\n".join(lines) + "\n")
+    print("\n".join(lines))
+
+
+if __name__ == "__main__":
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--only", action="append", choices=PARTS, help="repeatable")
+    parser.add_argument("--seconds", type=int, default=3, help="per row")
+    parser.add_argument("--before", type=pathlib.Path, help="another capstan-server to measure on four shards")
+    parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
+    raise SystemExit(peers.run_each(compare, peers.parse_args(parser)))

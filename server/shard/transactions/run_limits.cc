@@ -1,0 +1,33 @@
+#include "server/shard/transactions/run_limits.h"
+
+#include <algorithm>
+
+#include "server/shard/transactions/branch_commands.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+
+// A blocked client is served only after the whole record. So once the run has written its key, it may only repeat that
+// command, as in a series of pushes.
+bool RunLimits::admits(const Call& call) {
+  const CommandSpec& spec = *call.spec;
+  if (spec.is(kInvokesScript) || is_branch_command(spec)) return true;
+  bool admitted = !spec.is(kShowsVersion);
+  for_each_key(spec, call.args, [&](size_t i) {
+    const uint64_t hash = hash64(call.args[i]);
+    if (const auto earlier = first_writes_.find(hash); earlier != first_writes_.end()) {
+      const bool repeats = earlier->second == &spec && spec.keys.last == 1;
+      admitted &= repeats || !has_waiters_ || !has_waiters_(call.selected_database(), call.args[i]);
+    } else if ((spec.flags & kWrite) != 0) {
+      first_writes_.emplace(hash, &spec);
+    }
+  });
+  return admitted;
+}
+
+// A key may expire at any time, so that event has no place in the pipeline's order.
+bool RunLimits::admits(std::span<const Event> events) {
+  return std::ranges::all_of(events, [](const Event& event) { return event.event_class == EventClass::kExpired; });
+}
+
+}  // namespace capstan
