@@ -103,7 +103,8 @@ def test_weak_reads_and_wait_see_a_run(context):
     for node in nodes(context):
         with node.connect() as client:
             names = keys(40, node.name)
-            got = values(client, sets(40, node.name) + [local("GET", key) for key in names] + [("WAIT", 2, 0)])
+            reads = [("CONSISTENCY", "EVENTUAL", "GET", key) for key in names]
+            got = values(client, sets(40, node.name) + reads + [("WAIT", 2, 0)])
             assert got[40:] == [key.encode() for key in names] + [2]
 
 
@@ -188,7 +189,7 @@ def test_without_memory_only_the_writes_fail(context):
     server = context.server({**SHARDED, "appendfsync": "always"})
     with server.connect() as client:
         values(client, sets(20))
-        server.call("CONFIG", "SET", "maxmemory", 1)
+        server.call("CONFIG", "SET", "maxmemory", 1, "maxmemory-policy", "volatile-lru")
         wait_for(lambda: all(server.call(*command).is_error for command in sets(4)), "all shards are full")
         replies = client.pipeline([each for key in keys(20) for each in (("SET", key, 1), ("PERSIST", key))])
     assert all(reply.value.startswith(b"OOM") for reply in replies[::2])
