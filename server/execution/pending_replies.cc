@@ -41,7 +41,11 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, Co
 
 void PendingReplies::hold_events(Shard& shard, CommandResult&& result) { add(shard, {}, {}, {}, std::move(result)); }
 
-void PendingReplies::publish_at_once(CommandResult& result) {
+void PendingReplies::publish_at_once(ShardId shard, CommandResult& result) {
+  if (result.completion.kind == Completion::Kind::kRaft && holds_any(shard) && by_shard_[shard]->unpublished > 0) {
+    result.outcome = Outcome::kHeld;
+    return;
+  }
   published_at_once_ = publish(std::exchange(result.events, {}));
   if (published_at_once_.delivered) result.outcome = Outcome::kHeld;
 }
@@ -60,8 +64,11 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   if (!held) held = std::make_unique<ShardReplies>();
   const Completion& completion = result.completion;
   const bool raft = completion.kind == Completion::Kind::kRaft;
-  const bool committed = raft && completion.gate.point.index <= shard.replica().raft().commit();
-  Reply& reply = (!raft ? held->for_sync : committed ? held->for_read_index : held->for_commit).emplace_back();
+  // All STRONG events share one queue, so a script that only publishes cannot overtake a write's notification.
+  const bool only_reads =
+      raft && result.events.empty() && completion.gate.point.index <= shard.replica().raft().commit();
+  Reply& reply = (!raft ? held->for_sync : only_reads ? held->for_read_index : held->for_commit).emplace_back();
+  if (raft && !result.events.empty()) ++held->unpublished;
   reply.origin = origin;
   if (raft && origin.reply_to.client != 0) ++held->strong_commands[origin.reply_to.client];
   reply.level = consistency.level;
@@ -106,6 +113,7 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     if (fate == ReplyFate::kOpen) return;
     Reply reply = std::move(queue.front());
     queue.pop_front();
+    if (!reply.events.empty() && reply.completion.kind == Completion::Kind::kRaft) --by_shard_[shard.id()]->unpublished;
     if (fate == ReplyFate::kTrue && !reply.events.empty())
       reply.publications = publish(std::exchange(reply.events, {}));
     if (reply.only_events()) continue;
@@ -205,14 +213,15 @@ void PendingReplies::check_deadlines(int64_t now_ms) {
   }
 }
 
-// The notifications stay in the queue, because the record may still commit.
+// A write's notifications stay in the queue, because its record may still commit.
 void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
   std::vector<Reply> overdue;
   for (Reply& reply : queue) {
     if (reply.only_events() || now_ms <= reply.deadline_ms) continue;
     Reply& taken = overdue.emplace_back(std::exchange(reply, Reply()));
     reply.completion = taken.completion;
-    reply.events.swap(taken.events);
+    if (taken.completion.gate.wrote) reply.events.swap(taken.events);
+    if (!taken.events.empty()) --by_shard_[shard.id()]->unpublished;
   }
   std::erase_if(queue, [](const Reply& reply) { return reply.only_events() && reply.events.empty(); });
   for (Reply& reply : overdue) {

@@ -27,9 +27,9 @@ class PendingReplies {
   void hold(std::unique_ptr<Task> task, std::string_view reply, CommandResult&& result);
   // The same for background work, which has no reply.
   void hold_events(Shard& shard, CommandResult&& result);
-  // Publishes the events of a complete command. The outcome becomes kHeld if its reply must wait for their delivery;
-  // the caller then holds that reply before any other.
-  void publish_at_once(CommandResult& result);
+  // Publishes the events of a complete command. The outcome becomes kHeld if its reply must wait for their delivery
+  // or for earlier events; the caller then holds that reply before any other.
+  void publish_at_once(ShardId shard, CommandResult& result);
 
   // Sends the replies whose outcome is known.
   void release();
@@ -80,6 +80,8 @@ class PendingReplies {
     std::list<QuorumQueue> for_quorum;
     std::deque<Reply> for_delivery;
     absl::flat_hash_map<uint64_t, uint32_t> strong_commands;  // in the first two queues, by client
+    size_t unpublished = 0;                                   // replies with events in for_commit
+
     bool empty() const {
       return for_read_index.empty() && for_commit.empty() && for_sync.empty() && for_quorum.empty() &&
              for_delivery.empty();

@@ -44,7 +44,7 @@ CommandResult TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicCo
     // A client that subscribes to its own notifications gets them before the reply.
     const std::string reply(out.view().substr(before));
     out.truncate(before);
-    pending_.publish_at_once(result);
+    pending_.publish_at_once(shard.id(), result);
     out.append(reply);
   }
   return result;
@@ -138,7 +138,7 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
 // A write with a quorum waits for it. Any other task that is done publishes its notifications now.
 void TaskRunner::hold_or_publish(const Task& task, CommandResult& result) {
   if (result.outcome == Outcome::kDone && task.consistency.write.is_set()) result.outcome = Outcome::kHeld;
-  if (result.outcome == Outcome::kDone && !result.events.empty()) pending_.publish_at_once(result);
+  if (result.outcome == Outcome::kDone && !result.events.empty()) pending_.publish_at_once(task.shard, result);
 }
 
 void TaskRunner::set_tracking_client(const TransactionHeader& header, Shard& shard) const {

@@ -23,6 +23,7 @@ std::span<const ErrorClass> error_table() {
       {"OOM", 503, Cause::kMemory},
       {"BUSY", 503, Cause::kServerState},
       {"ERR the command was executed,", 413, Cause::kRequest, RetryGuard::kNone, Effect::kApplied},
+      {"ERR ID: this was executed,", 400, Cause::kRequest, RetryGuard::kNone, Effect::kApplied},
       {"ERR", 400},
       {"EXECABORT", 400},
       {"NOAUTH", 401},

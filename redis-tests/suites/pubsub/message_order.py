@@ -120,6 +120,18 @@ def test_cluster(context):
     expect_one_order(context, first, cluster.nodes, 80)
 
 
+def test_a_script_without_writes_publishes_after_earlier_writes(context):
+    cluster = linked_cluster(context, {"notify-keyspace-events": "E$"})
+    cluster.settle()
+    commands = [each for number in range(20)
+                for each in (("SET", number, 1), ("EVAL", PUBLISH_SCRIPT, 0, "news", number))]
+    for node in cluster.nodes:
+        with subscriber(node, "PSUBSCRIBE *") as listener, node.connect() as writer:
+            writer.call("SCRIPT", "LOAD", PUBLISH_SCRIPT)
+            writer.pipeline(commands)
+            assert [int(next_message(listener)) for _ in commands] == sorted([*range(20)] * 2)
+
+
 def test_a_write_follows_the_delivery_of_a_message(context):
     cluster = linked_cluster(context, network="proxies")
     leader = cluster.settle()
