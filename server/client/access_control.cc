@@ -83,6 +83,7 @@ void AccessControl::update(Connection& connection) {
   // A client that has deleted its own user still gets the reply.
   const bool awaits_reply = connection.outstanding() > 0 && !session.blocked && !session.has(kMonitoring) &&
                             session.last_command != nullptr && session.last_command->scope == Scope::kConnection;
+  connection.pipeline.refuse_queued("-NOPERM the user was deleted or changed\r\n");
   awaits_reply ? connection.close_after_output() : connection.close_now();
 }
 

@@ -123,6 +123,8 @@ void Connection::lose_socket() {
 // As in Redis, the commands behind a blocked or paused one are dropped.
 void Connection::give_up_waiting() {
   if (!dead_ && (session.blocked || session.has(kPostponed))) close_after_output();
+  if (!dead_ && session.has(kPostponed) && (host_.flags() & (kPausedAll | kPausedWrites)) != 0)
+    pipeline.refuse_queued("-ERR the connection was closed during a pause\r\n");
   announce_departure();  // first, or STRONG ID would remember a timeout that the client never got
   if (session.blocked) session.blocked->unblock(false, [](bool) {});
 }
@@ -161,6 +163,7 @@ void Connection::resume() {
   if (retryable_.any_held() && !dead_ && !waits_for_rest_of_pipeline()) release_retryable_errors();
   if (!dead_ && takes_commands()) take_held_input();
   pipeline.advance();
+  if (ended_ && session.has(kPostponed) && pipeline.has_work()) give_up_waiting();
 }
 
 void Connection::take_held_input() {

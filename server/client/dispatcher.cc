@@ -303,7 +303,8 @@ bool Dispatcher::enqueue_if_waiting(Connection& connection, std::unique_ptr<Task
   if (connection.pipeline.outages().empty()) [[likely]]
     return false;
   const std::string reply(connection.pipeline.outages().refusal(step_));
-  if (!reply.empty()) connection.deliver(open_place(connection, spec, words), 0, reply, 0);
+  if (!reply.empty())
+    connection.pipeline.repeat_error([&] { connection.deliver(open_place(connection, spec, words), 0, reply, 0); });
   return !reply.empty();
 }
 

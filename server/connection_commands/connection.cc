@@ -226,7 +226,8 @@ constexpr CommandSpec kCommands[] = {
      .syntax = "[<protover:integer> [AUTH <username:string> <password:string>] [SETNAME <clientname:string>]]"},
     {.name = "reset",
      .arity = 1,
-     .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kNotQueued | kWhileSubscribed,
+     .flags =
+         kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kNotQueued | kWhileSubscribed | kAfterOthers,
      .run = reset,
      .categories = "connection",
      .group = "connection",

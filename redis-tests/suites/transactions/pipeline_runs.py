@@ -1,5 +1,6 @@
 """Pipelines whose requests travel as runs. The hash tags {b}, {c}, {d} and {a} are in shards 0 to 3."""
 
+import hashlib
 import itertools
 import socket
 from concurrent.futures import ThreadPoolExecutor
@@ -115,6 +116,65 @@ def test_a_blocked_client_gets_a_push_before_a_later_pop(context):
         wait_for(lambda: info(node, "clients")["blocked_clients"] == "1", "it blocks")
         assert values(client, sets(20) + [("RPUSH", "jobs", "job"), ("LPOP", "jobs")])[-2:] == [1, None]
         assert waiter.read().plain() == [b"jobs", b"job"]
+
+
+def test_a_blocked_reader_gets_an_entry_before_it_is_trimmed(context):
+    node = nodes(context)[0]
+    with node.connect() as waiter, node.connect() as client:
+        waiter.send("XREAD", "BLOCK", 0, "STREAMS", "log", 0)
+        wait_for(lambda: info(node, "clients")["blocked_clients"] == "1", "it blocks")
+        values(client, sets(20) + [("XADD", "log", "MAXLEN", 1, number, "f", "v") for number in (1, 2)])
+        assert waiter.read().plain()[0][1][0][0] == b"1-0"
+
+
+def test_evalsha_finds_the_script_of_an_earlier_eval(context):
+    for node in nodes(context):
+        script = ADD + " -- " + node.name
+        calls = [("EVALSHA", hashlib.sha1(script.encode()).hexdigest(), 1, key) for key in keys(12, node.name)]
+        with node.connect() as client:
+            assert values(client, sets(10) + [("EVAL", script, 1, node.name)] + calls)[10:] == [1] * 13
+
+
+def test_queued_writes_end_with_their_user_or_their_paused_client(context):
+    node = nodes(context)[0]
+    for ending in (("ACL", "DELUSER", "leaving"), ("CLIENT", "PAUSE", 60000, "WRITE")):
+        node.call("ACL", "SETUSER", "leaving", "on", "nopass", "~*", "+@all")
+        with node.connect() as holder:
+            holder.send("EVAL", HOLD, 2, "a", "b")
+            wait_until_locked(node, "a")
+            with node.connect() as client:
+                client.call("AUTH", "leaving", "")
+                commands = [("PING",), strong(60000, "SET", "a", 1), *sets(20), ("PING",)]
+                client.send_raw(b"".join(encode(*command) for command in commands))
+                client.read()
+                assert not node.call(*ending).is_error
+            kill_script(node, holder)
+        wait_for(lambda: b"user=leaving" not in node.call("CLIENT", "LIST").value, "the connection ends", DEADLINE_S)
+        node.call("CLIENT", "UNPAUSE")
+        assert node.call("EXISTS", *keys(20)).value == 0
+
+
+def test_a_busy_connection_recovers_from_an_outage(context):
+    cluster = context.cluster(3, {"shards": 4})
+    cluster.place_leaders()
+    node, *others = cluster.nodes
+    commands = itertools.cycle(strong(300, *command) for command in sets(100))
+    with node.connect() as client:
+        def replies():
+            """The connection always has requests in flight."""
+            found = set()
+            for command in itertools.islice(commands, 100):
+                client.send(*command)
+                found.add(client.read().is_error)
+            return found
+
+        client.send_raw(b"".join(encode(*command) for command in itertools.islice(commands, 200)))
+        for other in others:
+            other.kill()
+        wait_for(lambda: replies() == {True}, "all requests fail", DEADLINE_S)
+        for other in others:
+            other.start()
+        wait_for(lambda: replies() == {False}, "all requests succeed", DEADLINE_S)
 
 
 def test_large_commands_and_replies_go_one_by_one(context):

@@ -83,7 +83,8 @@ void Pipeline::enqueue(std::unique_ptr<Task> task, const Step& step) {
 // ---- replies
 
 void Pipeline::note_error(const Step& step, std::string_view reply, size_t held_bytes) {
-  if (step.target >= EffectOrder::kSeveralShards || classify_reply(reply).cause != ErrorClass::Cause::kShardDown)
+  if (repeats_error_ || step.target >= EffectOrder::kSeveralShards ||
+      classify_reply(reply).cause != ErrorClass::Cause::kShardDown)
     return;
   if (holds_input_ || !queue_.empty()) outages_.add(step, reply, held_bytes);
   for (QueuedRequest& request : queue_) {
@@ -91,9 +92,17 @@ void Pipeline::note_error(const Step& step, std::string_view reply, size_t held_
   }
 }
 
+void Pipeline::repeat_error(absl::FunctionRef<void()> answer) {
+  repeats_error_ = true;
+  answer();
+  repeats_error_ = false;
+}
+
 void Pipeline::refuse_queued(std::string_view error) {
   for (QueuedRequest& request : queue_) {
-    if (request.refusal.empty()) request.refusal = error;
+    if (!request.refusal.empty()) continue;
+    request.refusal = error;
+    if (&request == &queue_.front()) session_.host.clients().resume_later(session_.connection);
   }
 }
 
@@ -115,7 +124,7 @@ void Pipeline::start_requests() {
     if (undecided_run_ || session_.connection.dead()) return;
     if (requests_in_flight() == 0) in_flight_.clear();
     route_queued(queue_.front(), session_.host.router());
-    if (is_postponed(queue_.front())) return session_.set(kPostponed);
+    if (queue_.front().refusal.empty() && is_postponed(queue_.front())) return session_.set(kPostponed);
     if (planned_alone == 0 && requests_in_flight() == requests_in_runs_) {
       const Plan plan = plan_run();
       if (plan.pays && start_run(plan.requests)) continue;
@@ -153,7 +162,7 @@ void Pipeline::start_alone() {
   QueuedRequest request = std::move(queue_.front());
   queue_.pop_front();
   expects_run_ = false;
-  if (!request.refusal.empty()) return request.fail(session_.host, request.refusal);
+  if (!request.refusal.empty()) return repeat_error([&] { request.fail(session_.host, request.refusal); });
   if (!request.step.has_script) request.task->caller.reset();
   request.task->client_departed = session_.connection.has_ended();
   in_flight_.add(request.step, rules().notifies);

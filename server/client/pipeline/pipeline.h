@@ -30,6 +30,8 @@ class Pipeline {
   void enqueue(std::unique_ptr<Task> task, const Step& step);
   void note_started(const Step& step, bool notifies) { in_flight_.add(step, notifies); }
   ShardOutages& outages() { return outages_; }
+  // Answers a request with the error of an earlier one. Such a copy says nothing new about the shard.
+  void repeat_error(absl::FunctionRef<void()> answer);
 
   // --- replies that come later
   void expect_reply() { ++unanswered_; }
@@ -88,6 +90,7 @@ class Pipeline {
   unsigned recent_returns_ = 0;
   bool expects_run_ = false;  // the last requests went as a run
   bool holds_input_ = false;
+  bool repeats_error_ = false;
 };
 
 }  // namespace capstan

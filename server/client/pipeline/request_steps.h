@@ -43,7 +43,9 @@ inline EffectOrder::Step step_of(const Session& session, const CommandChecks::Re
 
 // Whether the session's next EXEC is a single task, which leaves nothing to do on the connection afterwards.
 inline bool has_plain_transaction(const Session& session) {
-  const auto needs_connection = [](const TransactionCommand& each) { return each.spec->scope == Scope::kConnection; };
+  const auto needs_connection = [](const TransactionCommand& each) {
+    return each.spec->scope == Scope::kConnection || (each.spec->flags & (kAdmin | kPubsub)) != 0;
+  };
   return !session.queue.empty() && !session.queue_failed && session.watched.empty() && !session.has(kTracking) &&
          std::ranges::none_of(session.queue, needs_connection);
 }

@@ -241,6 +241,8 @@ Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& req
                                        : run_in_branch(open, call, sent.guests, parts_.shard.id);
     if (open.evaluation().damage() == Damage::kInWrite) return {{.error = std::string(kCorruptError)}};
     if (outcome == Outcome::kWait) return {{.error = std::string(request.header.is_run ? kRunReturnedError : "")}};
+    // An earlier EVAL of the run may have stored the script in another shard.
+    if (is_request && out.view().starts_with("-NOSCRIPT ")) return {{.error = std::string(kRunReturnedError)}};
     bytes += out.size();
     if (request.header.is_batch && (bytes > kMaxBatchReplyBytes || out.view() == kReplyOverLimit))
       return {{.error = std::string(kBatchTooLarge)}};

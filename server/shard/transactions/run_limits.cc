@@ -6,20 +6,27 @@
 #include "server/table/key_positions.h"
 
 namespace capstan {
+namespace {
 
-// A blocked client is served only after the whole record. So once the run has written its key, it may only repeat that
-// command, as in a series of pushes.
+// XADD with options may trim the stream.
+bool only_adds(const Call& call) {
+  const std::string_view name = call.spec->name;
+  return name == "lpush" || name == "rpush" || name == "zadd" || (name == "xadd" && call.args[2] == "*");
+}
+
+}  // namespace
+
+// A blocked client is served only after the whole record. So once the run has written its key, it may only add to it.
 bool RunLimits::admits(const Call& call) {
   const CommandSpec& spec = *call.spec;
   if (spec.is(kInvokesScript) || is_branch_command(spec)) return true;
   bool admitted = !spec.is(kShowsVersion);
   for_each_key(spec, call.args, [&](size_t i) {
     const uint64_t hash = hash64(call.args[i]);
-    if (const auto earlier = first_writes_.find(hash); earlier != first_writes_.end()) {
-      const bool repeats = earlier->second == &spec && spec.keys.last == 1;
-      admitted &= repeats || !has_waiters_ || !has_waiters_(call.selected_database(), call.args[i]);
+    if (written_.contains(hash)) {
+      admitted &= only_adds(call) || !has_waiters_ || !has_waiters_(call.selected_database(), call.args[i]);
     } else if ((spec.flags & kWrite) != 0) {
-      first_writes_.emplace(hash, &spec);
+      written_.insert(hash);
     }
   });
   return admitted;

@@ -2,7 +2,7 @@
 // its connection without an effect (docs/model.md, "Runs"). Belongs to a branch.
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
 
 #include <functional>
 #include <span>
@@ -26,7 +26,7 @@ class RunLimits {
 
  private:
   const HasWaiters& has_waiters_;
-  absl::flat_hash_map<uint64_t, const CommandSpec*> first_writes_;  // by the hash of the key
+  absl::flat_hash_set<uint64_t> written_;  // hashes of keys
 };
 
 }  // namespace capstan

@@ -12,6 +12,9 @@ void a_write_shows_earlier_ones(Actor& actor) {
   Actor::Client& witness = actor.connect();
   CommandWords removal{"del"};
   std::vector<const Actor::Future*> writes;
+  // Other transactions on a key of the first burst delay its run.
+  for (int rival = 0; rival < 3; ++rival)
+    actor.send(actor.connect(), {{"renamenx", actor.name("missing"), prefix + '5'}});
   for (int burst = 0; burst < 3; ++burst) {
     actor.sleep(actor.random().between(0, 6));
     for (int i = 0; i < 10; ++i)
@@ -23,7 +26,7 @@ void a_write_shows_earlier_ones(Actor& actor) {
   bool has_seen = false;
   for (; !has_seen && !*writes.back() && !actor.is_cancelled(); actor.sleep(has_seen ? 0 : 1))
     has_seen = actor.call(witness, {"exists", removal[seen]}).bytes == ":1\r\n";
-  const std::string& earlier = removal[1 + actor.random().below(seen)];
+  const std::string& earlier = removal[1 + actor.random().below(scans ? seen : 10)];
   const SimulatedReply read = actor.call(witness, {scans ? "keys" : "exists", earlier});
   actor.await(*writes.back());
   const auto succeeded = [](const Actor::Future* write) { return *write && !(*write)->failed(); };
