@@ -23,7 +23,8 @@ end
 
 ENV["REDIS_URL"] = ARGV[0]
 (Sidekiq::VERSION.to_i >= 7 ? Sidekiq.default_configuration : Sidekiq).logger = Sidekiq::Logger.new($stderr, level: :warn)
-100.times { Relay.perform_async }
+Redis.silence_deprecations = true if defined?(Redis)
+Sidekiq.configure_server { |config| config.on(:startup) { 100.times { Relay.perform_async } } }
 cli = Sidekiq::CLI.instance
 cli.parse(["--require", File.expand_path(__FILE__), "--concurrency", "20"])
 cli.run(boot_app: false)
