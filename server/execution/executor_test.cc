@@ -3,6 +3,7 @@
 #include <iterator>
 #include <sstream>
 
+#include "server/node/layout_keeper.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -346,6 +347,17 @@ BOOST_FIXTURE_TEST_CASE(home_replica_counts_towards_no_read_quorum_after_losing_
   cluster.heal();
   pass_ms(100);
   BOOST_TEST(call(third, "EVENTUAL", "exists a") == ":1\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(slot_gate_holds_local_reads_on_a_single_node) {
+  SimulationObserver observer;
+  SimulatedCluster cluster(1, {.nodes = 1, .replicas = 0}, observer);
+  Node& node = cluster.interrupt(cluster.nodes()[0]).node();
+  node.layouts().change([](auto& layout) { return layout.begin_split(0, kSlots / 2); }, 100, [](const Result<>&) {});
+  const SlotGate& gate = node.worker(0).executor().gate();
+  BOOST_REQUIRE(cluster.step_until([&gate] { return gate.is_closed(); }));
+  BOOST_TEST(cluster.call(cluster.nodes()[0], request_of("LOCAL", "exists a")) == ":0\r\n");
+  BOOST_TEST(!gate.is_closed());
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -35,9 +35,10 @@ void SlotGate::update_guards() {
   guards_any_ = !unacquired_.empty() || (layout_->transfer && layout_->transfer->phase == TransferPhase::kSettling);
 }
 
+// On a single node a LOCAL read waits too, because another worker may already write to the target.
 bool SlotGate::holds(const SlotUse& use, ShardId shard, const Consistency& consistency) const {
   const bool touches = layout_->transfer->involves(shard) ? use.may_touch_slots() : use.names_slots();
-  return touches && !use.is_plain_local_read(consistency);
+  return touches && !(host_.turn.settings().cluster && use.is_plain_local_read(consistency));
 }
 
 // ---- tasks

@@ -204,6 +204,7 @@ bool SimulatedProcess::begin_turn(unsigned index) {
   if (!has_mail && now < std::min(loop.wake_at, loop.next_tick)) return false;
   loop.wake_at = INT64_MAX;
   last_worker_ = index;
+  worker.host().turn().end();  // a call between iterations may have cached the time
   if (!has_transactions_) worker.host().turn().set_protocol_version(first_version(Capability::kTransactions) - 1);
   for (auto& [client, connection] : connections_) {
     if (connection.worker() != index || !connection.has_unsent()) continue;
