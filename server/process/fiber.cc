@@ -61,6 +61,7 @@ struct FiberSide {
 void switch_fiber(FiberSide& from, FiberSide& to, bool returns) {
   void* fake_stack = nullptr;
   volatile bool is_back = false;
+  if (__tsan_get_current_fiber != nullptr) from.tsan_fiber = __tsan_get_current_fiber();
   CHECK(getcontext(&from.registers) == 0);
   if (!is_back) {
     is_back = true;
@@ -106,7 +107,7 @@ void Fiber::resume() {
     if (__tsan_create_fiber != nullptr) own.tsan_fiber = __tsan_create_fiber(0);
     starting_fiber = this;
   }
-  if (__tsan_get_current_fiber != nullptr) context_->caller.tsan_fiber = __tsan_get_current_fiber();
+
   switch_fiber(context_->caller, context_->own, true);
 }
 

@@ -17,7 +17,7 @@ class Fiber {
 
   // Runs the body until it pauses or ends. Precondition: !ended().
   void resume();
-  // Called by the body.
+  // Called by the body, or by a fiber that the body has resumed.
   void pause();
   bool ended() const { return ended_; }
 

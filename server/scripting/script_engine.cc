@@ -84,6 +84,7 @@ Exceeded ScriptEngine::run(const ScriptShard& shard, const scripting::SandboxLim
 }
 
 std::unique_ptr<ScriptEngine> ScriptEngine::lend() {
+  ++lent_;
   if (idle_engines_.empty()) return std::make_unique<ScriptEngine>(host_);
   std::unique_ptr<ScriptEngine> engine = std::move(idle_engines_.back());
   idle_engines_.pop_back();
@@ -93,6 +94,7 @@ std::unique_ptr<ScriptEngine> ScriptEngine::lend() {
 // An interpreter that is kept saves the next script its compilation, but a large one is not worth its memory.
 void ScriptEngine::take_back(std::unique_ptr<ScriptEngine> lent) {
   constexpr size_t kMaxIdleBytes = 16 << 20;
+  --lent_;
   if (lent->lua_bytes() <= kMaxIdleBytes) idle_engines_.push_back(std::move(lent));
 }
 

@@ -71,6 +71,8 @@ class ScriptEngine {
   // An engine with an interpreter of its own.
   std::unique_ptr<ScriptEngine> lend();
   void take_back(std::unique_ptr<ScriptEngine> lent);
+  size_t lent() const { return lent_; }
+
   // Calls `evaluate` once. Returns the limit that has stopped it.
   scripting::Exceeded run(const ScriptShard& shard, const scripting::SandboxLimits& limits,
                           absl::FunctionRef<void()> evaluate);
@@ -100,6 +102,7 @@ class ScriptEngine {
   std::span<const std::string_view> running_function_;
   std::vector<std::string> interrupted_call_;
   std::vector<std::unique_ptr<ScriptEngine>> idle_engines_;
+  size_t lent_ = 0;
 };
 
 }  // namespace capstan

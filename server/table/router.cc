@@ -65,6 +65,7 @@ std::optional<ShardId> Router::only_shard_of_many(const CommandSpec& spec, Words
   std::optional<ShardId> first;
   bool several = false;
   for_each_key(spec, words, [&](size_t key) {
+    if (several) return;
     const ShardId shard = table_.shard_of(slot_of(words[key]));
     if (!first) first = shard;
     several |= shard != *first;

@@ -74,6 +74,23 @@ def test_replies_are_those_of_redis(context):
         assert counted(server, "runs") > 0
 
 
+def test_scripts_that_share_rounds_keep_their_order(context):
+    """Each script also makes a call on keys that it has not declared, between those on its own."""
+    script = ("local a = redis.call('incr', KEYS[1]) local b = redis.pcall(unpack(ARGV)) "
+              "return {a, b, redis.call('incr', KEYS[2])}")
+    draw, reference = context.random, context.reference_server()
+
+    def request(names, kinds):
+        a, b, c, d = draw.choices(names, k=4)
+        call = draw.choice([("GET", c), ("INCR", c), ("MGET", c, d), ("RENAME", c, d), ("DBSIZE",)][:kinds])
+        return draw.choice([("EVAL", script, 2, a, b, *call)] * 4 + [("MGET", a, b, c), ("INCR", a)])
+
+    for node, count, kinds in itertools.product(nodes(context), (30, 300, 3000), (1, 4, 5)):
+        commands = [("FLUSHALL",), *(request(keys(count), kinds) for _ in range(40))]
+        with node.connect() as ours, reference.connect() as theirs:
+            assert list(map(str, ours.pipeline(commands))) == list(map(str, theirs.pipeline(commands)))
+
+
 def test_a_read_follows_a_write_to_another_shard(context):
     first, second, _ = nodes(context)
     with first.connect() as one, second.connect() as two:

@@ -32,11 +32,12 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
       planner_.lock_keys({&spec, words, database});
     });
   }
-  for (const auto& request : requests) {
-    if (!start_commands(*request->task)) return false;
-  }
-  if (!planner_.flush(true)) return false;
-  bool all_fit = true;
+  // The scripts of an earlier attempt may have met on a key that they had not declared.
+  groups_scripts_ = std::ranges::all_of(requests, [](const auto& request) { return request->attempts == 0; });
+  const bool started = std::ranges::all_of(requests, [this](const auto& each) { return start_commands(*each->task); });
+  reads_.start();
+  if (!scripts_.finish() || !started || !planner_.flush(true)) return false;
+  bool all_fit = reads_.split_replies();
   for (const auto& request : requests) all_fit &= take_replies(*request);
   if (all_fit || !header_.is_run) return true;
   host_.fail(kRunReturnedError);
@@ -144,12 +145,36 @@ bool RequestProgram::start_commands(const Task& task) {
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     const PlannedCommand command{&spec, words, database, task.protocol, false, task.spanning->covered_slots.get()};
     std::string& reply = replies_.emplace_back();
-    const bool runs_here =
-        spec.is(kInvokesScript) && !(header_.is_run && script_stays_in_one_shard(task, spec, words, router_));
-    running =
-        running && (runs_here ? run_script(task, command, reply) : may_run(spec) && planner_.start(command, reply));
+    if (!running) return;
+    if (header_.is_run) {
+      running = start_in_run(task, command, reply);
+    } else if (spec.is(kInvokesScript)) {
+      planner_.lock_keys(command);
+      running = planner_.flush() && run_script(task, command, reply);
+    } else {
+      running = may_run(spec) && planner_.start(command, reply);
+    }
   });
   return running;
+}
+
+// While a group of scripts is open, all scripts run here, because the group must see their calls.
+bool RequestProgram::start_in_run(const Task& task, const PlannedCommand& command, std::string& reply) {
+  constexpr size_t kMaxInterpreters = 32;
+  const CommandSpec& spec = *command.spec;
+  if (scripts_.empty() && MergedReads::takes(spec)) {
+    reads_.add(command, reply);
+    return true;
+  }
+  reads_.start();
+  const bool runs_here =
+      spec.is(kInvokesScript) && (!scripts_.empty() || !script_stays_in_one_shard(task, spec, command.words, router_));
+  if (!runs_here) return (scripts_.empty() || scripts_.admit(command)) && planner_.start(command, reply);
+  if (!groups_scripts_) return planner_.flush() && run_script(task, command, reply);
+  if (turn_.scripts().lent() >= kMaxInterpreters && !scripts_.finish()) return false;
+  if (!scripts_.admit(command) || (scripts_.empty() && !planner_.flush())) return false;
+  scripts_.start([this, &task, command, &reply] { run_script(task, command, reply); });
+  return true;
 }
 
 // After a write, a transaction can only show a provisional version. So a script that was converted to a transaction
@@ -179,9 +204,9 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
 
 // ---- scripts
 
+// Precondition: the earlier commands on which it may depend have run.
 bool RequestProgram::run_script(const Task& task, const PlannedCommand& command, std::string& reply) {
-  if (!header_.is_run) planner_.lock_keys(command);
-  OpenBranch* const home = planner_.flush() ? host_.enter_home() : nullptr;
+  OpenBranch* const home = host_.enter_home();
   if (home == nullptr) return false;
   std::vector<std::string_view> words;
   words.reserve(command.words.size());
@@ -208,6 +233,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
 
 // Any outcome but kDone stops the script.
 Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
+  if (!scripts_.may_call(call)) host_.retry();
   OpenBranch* const home = may_run(*call.spec) ? host_.enter_home() : nullptr;
   if (home == nullptr) return Outcome::kWait;
   call.resolve_rules = &turn_.settings().resolutions;  // the settings may have been replaced during a pause
@@ -223,12 +249,13 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
     return Outcome::kWait;
   }
   std::string reply;
-  host_.deny_oom(call.denies_oom);
+  // A run's rounds serve several requests. If one of them lacks memory, the run returns.
+  if (call.denies_oom || !header_.is_run) host_.deny_oom(call.denies_oom);
   const bool answered = script.while_paused([&] {
     return planner_.start({call.spec, call.args, call.selected_database(), call.writer->protocol(), true}, reply) &&
-           planner_.flush() && host_.enter_home() != nullptr;
+           scripts_.flush() && host_.enter_home() != nullptr;
   });
-  host_.deny_oom(false);
+  if (!header_.is_run) host_.deny_oom(false);
   if (answered) call.reply().raw(reply);
   return answered ? Outcome::kDone : Outcome::kWait;
 }

@@ -8,6 +8,8 @@
 
 #include "server/execution/executor_host.h"
 #include "server/execution/transactions/command_planner.h"
+#include "server/execution/transactions/merged_reads.h"
+#include "server/execution/transactions/script_group.h"
 #include "server/execution/transactions/spanning_request.h"
 #include "server/scripting/pausing_script.h"
 #include "server/shard/commands/remembered_replies.h"
@@ -50,6 +52,7 @@ class RequestProgram {
   std::vector<Coordinator::Ticket> claim_id(const SpanningRequest& request, const RequestIdentity& identity);
   std::optional<bool> watched_keys_unchanged(const Task& task);
   bool start_commands(const Task& task);
+  bool start_in_run(const Task& task, const PlannedCommand& command, std::string& reply);
   bool may_run(const CommandSpec& spec);
   bool run_script(const Task& task, const PlannedCommand& command, std::string& reply);
   Outcome call_from_script(PausingScript& script, Call& call);
@@ -61,6 +64,9 @@ class RequestProgram {
   const TransactionHeader& header_;
   const Router router_ = turn_.router();
   CommandPlanner planner_;
+  MergedReads reads_{planner_};
+  ScriptGroup scripts_{planner_};
+  bool groups_scripts_ = false;
   std::deque<std::string> replies_;       // of the commands that were started, in order
   SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
   bool has_written_ = false;

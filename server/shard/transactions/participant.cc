@@ -4,6 +4,7 @@
 #include <cstdlib>
 
 #include "base/check.h"
+#include "lmdb-store/keyspace/prefetcher.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -62,6 +63,15 @@ Outcome run_request_of_run(OpenBranch& open, Call call, std::span<const GuestKey
   if ((call.spec->flags & kScripting) == 0 && !may_block(*call.spec, call.args)) call.state = &slices;
   const Outcome outcome = run_in_branch(open, call, guests, shard);
   return outcome == Outcome::kDone && !slices && open.evaluation().damage() == Damage::kNone ? outcome : Outcome::kWait;
+}
+
+void prefetch_keys(std::span<const BranchCall> calls, lmdb_store::Keyspace& keyspace) {
+  lmdb_store::Prefetcher prefetcher;
+  for (const BranchCall& call : calls) {
+    const std::span<const std::string_view> words = call.arguments.words();
+    for_each_key(*call.spec, words, [&](size_t i) { prefetcher.add(keyspace, words[i], false); });
+  }
+  prefetcher.run();
 }
 
 }  // namespace
@@ -197,6 +207,7 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
                                                        const Environment& environment) {
   bool waits = false;
   parts_.missing_rows.clear();
+  if (request.header.is_batch) prefetch_keys(request.calls, *parts_.shard.keyspace);
   for (const BranchCall& sent : request.calls) {
     Call call = call_of(sent, environment);
     call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
