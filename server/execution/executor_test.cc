@@ -349,6 +349,14 @@ BOOST_FIXTURE_TEST_CASE(home_replica_counts_towards_no_read_quorum_after_losing_
   BOOST_TEST(call(third, "EVENTUAL", "exists a") == ":1\r\n");
 }
 
+BOOST_FIXTURE_TEST_CASE(shard_set_creates_a_replica_once_the_disk_has_space, Nodes) {
+  cluster.crash(*follower);
+  cluster.replace_disk(*follower);
+  cluster.start(*follower);
+  follower->disk->fail_commits(0, 3);
+  wait([this] { return follower->member() != nullptr && call(follower, "LOCAL", "exists ready") == ":1\r\n"; });
+}
+
 BOOST_AUTO_TEST_CASE(slot_gate_holds_local_reads_on_a_single_node) {
   SimulationObserver observer;
   SimulatedCluster cluster(1, {.nodes = 1, .replicas = 0}, observer);

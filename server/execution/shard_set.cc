@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "server/process/log.h"
 #include "server/replication/peer_message.h"
 #include "server/shard/quorums/shard_quorums.h"
 
@@ -87,9 +88,12 @@ Result<> ShardSet::apply_map(Shard& shard) {
   Entry& entry = by_id_[shard.id()];
   const cluster::ShardPlacement& placed = placement_->shards.at(shard.id());
   if (!entry.replica) entry.replica = std::make_unique<LocalReplica>(shard, host_.nodes().me, disk_);
-  // A move waits for a full disk; follow_map() tries again.
+  // After a full disk, or any error during a move, follow_map() tries again.
   const Result<bool> created = entry.replica->create_if_missing(placed);
-  if (!created && placed.expects_data_on(host_.nodes().me)) return created.error();
+  if (!created && placed.expects_data_on(host_.nodes().me)) {
+    if (created.error().code != ErrorCode::kFull) return created.error();
+    log_warning("shard " + std::to_string(shard.id()) + " cannot create its replica yet: " + created.error().message);
+  }
   if (Result<> done = place(shard); !done) return done;
   // After --force-new-cluster the terms may be lower than the removed leader's.
   if (entry.announced_leader && host_.nodes().all[*entry.announced_leader].removed) entry.announced_term = 0;
