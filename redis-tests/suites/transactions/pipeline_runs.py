@@ -299,7 +299,8 @@ def run_without_errors(node, disturb):
         load = Load()
         load.repeat(step)
         with load:
-            for action in itertools.chain([lambda: None], disturb):
+            load.wait_until(lambda: rounds, "the load has begun")
+            for action in disturb:
                 action()
                 before = counted(node, "runs")
                 load.wait_until(lambda: counted(node, "runs") > before + 3, "runs go on")

@@ -16,6 +16,7 @@ from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, nee
 from testbed.resharding import split
 
 from suites.recovery.cluster_rebuild import lose_disk, votes
+from suites.transactions.pipeline_runs import counted, keys, run_without_errors, values
 from suites.types.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
@@ -289,6 +290,19 @@ def test_transactions_run_between_mixed_versions(context):
             with each.connect() as client:
                 assert [reply.plain() for reply in client.pipeline(commands)[2:]] == [1, 1, None], each
     wait_for_version(cluster)
+
+
+@needs_release(THIRD)
+def test_runs_begin_when_the_last_node_is_upgraded(context):
+    cluster = released_cluster(context, THIRD, 4)
+    first, second, third = cluster.nodes
+    for count, node in enumerate((first, second), 1):
+        upgrade(context, cluster, node)
+        cluster.place_leaders()
+        with first.connect() as client:
+            assert values(client, [("INCR", key) for key in keys(100)]) == [count] * 100
+        assert counted(first, "runs") == 0
+    run_without_errors(first, [lambda: upgrade(context, cluster, third)])
 
 
 def a_node_is_rolled_back_and_upgraded_again(release, context):
