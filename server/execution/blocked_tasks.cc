@@ -44,9 +44,18 @@ std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
   return keys;
 }
 
-bool BlockedTasks::has_waiters(Database database, std::string_view name) const {
-  const auto awaits = [&](ElementKind kind) { return queues_.contains(Key{database, std::string(name), kind}); };
-  return !empty() && (awaits(ElementKind::kPosition) || awaits(ElementKind::kScore) || awaits(ElementKind::kEntry));
+RunLimits::Waiters BlockedTasks::waiters(Database database, std::string_view name) const {
+  using enum RunLimits::Waiters;
+  if (empty()) return kNobody;
+  Key key{database, std::string(name), ElementKind::kPosition};
+  const auto moves = [this](const Turn& turn) { return tasks_.at(turn)->spec->is(kMovesElement); };
+  if (const auto list = queues_.find(key); list != queues_.end())
+    return std::ranges::any_of(list->second.turns, moves) ? kMovers : kReaders;
+  const auto awaits = [&](ElementKind kind) {
+    key.kind = kind;
+    return queues_.contains(key);
+  };
+  return awaits(ElementKind::kScore) || awaits(ElementKind::kEntry) ? kReaders : kNobody;
 }
 
 int64_t BlockedTasks::deadline_ms(const Task& task) {

@@ -22,6 +22,7 @@
 #include "quorum/model/record.h"
 #include "server/execution/task.h"
 #include "server/shard/commands/record_observer.h"
+#include "server/shard/transactions/run_limits.h"
 
 namespace capstan {
 
@@ -46,7 +47,7 @@ class BlockedTasks final : public RecordObserver {
   };
 
   bool empty() const { return tasks_.empty(); }
-  bool has_waiters(Database database, std::string_view name) const;
+  RunLimits::Waiters waiters(Database database, std::string_view name) const;
 
   // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
   // `databases` is its shard's map.

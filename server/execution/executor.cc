@@ -54,7 +54,7 @@ void Executor::add_shard(std::unique_ptr<Shard> shard) {
   shard->want_events(runner_.wanted_events());
   gate_.configure(*shard);
   shard->participant().set_waiters(
-      [this](Database database, std::string_view key) { return blocked_.has_waiters(database, key); });
+      [this](Database database, std::string_view key) { return blocked_.waiters(database, key); });
   shards_.add(std::move(shard));
 }
 

@@ -126,13 +126,28 @@ def test_weak_reads_and_wait_see_a_run(context):
             assert got[40:] == [key.encode() for key in names] + [2]
 
 
-def test_a_blocked_client_gets_a_push_before_a_later_pop(context):
+def test_a_blocked_client_is_served_before_later_requests(context):
     node = nodes(context)[0]
-    with node.connect() as waiter, node.connect() as client:
-        waiter.send("BLPOP", "jobs", 0)
-        wait_for(lambda: info(node, "clients")["blocked_clients"] == "1", "it blocks")
-        assert values(client, sets(20) + [("RPUSH", "jobs", "job"), ("LPOP", "jobs")])[-2:] == [1, None]
-        assert waiter.read().plain() == [b"jobs", b"job"]
+    push, mark = ("RPUSH", "jobs", "job"), ("ZADD", "marker", 0, 0)
+    for wait, commands, last, served in (
+        (("BLPOP", "jobs", 0), [push, ("LPOP", "jobs")], None, [b"jobs", b"job"]),
+        (("BZPOPMIN", "marker", 0), [mark, mark], 1, [b"marker", b"0", b"0"]),
+        (("BRPOPLPUSH", "jobs", "{jobs}taken", 0), [push, ("LLEN", "{jobs}taken")], 1, b"job"),
+    ):
+        with node.connect() as waiter, node.connect() as client:
+            waiter.send(*wait)
+            wait_for(lambda: info(node, "clients")["blocked_clients"] == "1", "it blocks")
+            assert values(client, sets(20) + commands)[-2:] == [1, last], wait
+            assert waiter.read().plain() == served
+
+
+def test_monitor_shows_the_calls_of_a_script_behind_it(context):
+    context.require_capstan()
+    server = context.server({**SHARDED, "appendfsync": "always"})
+    with server.connect() as monitor, server.connect() as client:
+        monitor.call("MONITOR")
+        values(client, [("EVAL", ADD, 1, key) for key in keys(12)])
+        assert [b" lua]" in monitor.read().value for _ in range(24)] == [False, True] * 12
 
 
 def test_a_blocked_reader_gets_an_entry_before_it_is_trimmed(context):

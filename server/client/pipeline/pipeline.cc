@@ -64,7 +64,9 @@ Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<bool()> fi
   const bool waits = !queue_.empty() || must_wait(step);
   if (!waits && !expects_run_) return Verdict::kStart;
   const bool may_pay = waits_cost_commits() || step.spans || in_flight_.has_spanning_request() || !queue_.empty();
-  if (may_pay && forms_runs() && fits_run()) return Verdict::kQueue;
+  // MONITOR shows a script's calls when they run, and the later requests when they are queued.
+  const bool is_monitored = step.has_script && (session_.host.flags() & kMonitored) != 0;
+  if (may_pay && !is_monitored && forms_runs() && fits_run()) return Verdict::kQueue;
   expects_run_ = false;
   session_.set(kQueueing, !queue_.empty());
   if (!waits) return Verdict::kStart;

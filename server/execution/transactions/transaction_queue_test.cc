@@ -78,7 +78,7 @@ BOOST_AUTO_TEST_CASE(simple_requests_for_the_same_shards_share_a_batch_and_confl
 }
 
 BOOST_FIXTURE_TEST_CASE(a_batch_has_limited_bytes, QueueFixture) {
-  for (int i = 0; i < 3; ++i) add("del a b").task->argument_bytes = 400'000;
+  for (int i = 0; i < 3; ++i) add("del a b").weight = 400'000;
   BOOST_TEST(drain() == "12; 3");
 }
 

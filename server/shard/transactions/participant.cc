@@ -99,7 +99,7 @@ Result<> Participant::begin(TransactionHeader& header, int64_t now_ms) try {
   CHECK(!table_.decisions().contains(header.id), "transactions rule 5: a transaction is decided once");
   header.timestamp = parts_.shard.clock.next(parts_.shard.clock.time(now_ms));
   Branch& home = table_.open(header.id, header.age, header.timestamp);
-  if (header.is_run) home.run_limits.emplace(has_waiters_);
+  if (header.is_run) home.run_limits.emplace(find_waiters_);
   return {};
 } catch (const lmdb_store::DamagedData&) {
   return Error{ErrorCode::kCorrupt, std::string(kCorruptError)};
@@ -169,7 +169,7 @@ Branch* Participant::branch_for_calls(BranchRequest& request, const Environment&
   const bool opens = (request.number == 1 && first_attempt) || is_mutant(TransactionMutant::kReopensLostBranch);
   if (!opens || header.id.home == parts_.shard.id) return nullptr;
   Branch& opened = table_.open(header.id, header.age, plausible_timestamp(request, environment));
-  if (header.is_run) opened.run_limits.emplace(has_waiters_);
+  if (header.is_run) opened.run_limits.emplace(find_waiters_);
   opened.requests = request.number - 1;
   opened.requested_timestamp = header.timestamp;
   return &opened;

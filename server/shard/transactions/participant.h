@@ -39,7 +39,7 @@ class Participant {
   // Returns nullptr if the branch is gone, or the shard does not serve STRONG now.
   std::unique_ptr<OpenBranch> enter(const TransactionId& id);
 
-  void set_waiters(RunLimits::HasWaiters has_waiters) { has_waiters_ = std::move(has_waiters); }
+  void set_waiters(RunLimits::FindWaiters find_waiters) { find_waiters_ = std::move(find_waiters); }
   BranchTable& table() { return table_; }
   Statistics& statistics() { return statistics_; }
 
@@ -57,7 +57,7 @@ class Participant {
   bool has_lost_row(const TransactionRowName& name) const;
 
   CommandParts& parts_;
-  RunLimits::HasWaiters has_waiters_;
+  RunLimits::FindWaiters find_waiters_;
   BranchTable table_;
   BranchRecords records_;
   Statistics statistics_;

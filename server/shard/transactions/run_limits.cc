@@ -8,25 +8,28 @@
 namespace capstan {
 namespace {
 
-// XADD with options may trim the stream.
+// XADD with options may trim the stream, and ZADD may meet a member that should have been popped.
 bool only_adds(const Call& call) {
   const std::string_view name = call.spec->name;
-  return name == "lpush" || name == "rpush" || name == "zadd" || (name == "xadd" && call.args[2] == "*");
+  return name == "lpush" || name == "rpush" || (name == "xadd" && call.args[2] == "*");
 }
 
 }  // namespace
 
 // A blocked client is served only after the whole record. So once the run has written its key, it may only add to it.
+// BLMOVE would also change a key that the run may use next.
+
 bool RunLimits::admits(const Call& call) {
   const CommandSpec& spec = *call.spec;
   if (spec.is(kInvokesScript) || is_branch_command(spec)) return true;
   bool admitted = !spec.is(kShowsVersion);
   for_each_key(spec, call.args, [&](size_t i) {
-    const uint64_t hash = hash64(call.args[i]);
-    if (written_.contains(hash)) {
-      admitted &= only_adds(call) || !has_waiters_ || !has_waiters_(call.selected_database(), call.args[i]);
-    } else if ((spec.flags & kWrite) != 0) {
-      written_.insert(hash);
+    if (!awaited_.empty() && awaited_.contains(hash64(call.args[i]))) {
+      admitted &= only_adds(call);
+    } else if ((spec.flags & kWrite) != 0 && find_waiters_) {
+      const Waiters waiters = find_waiters_(call.selected_database(), call.args[i]);
+      if (waiters != Waiters::kNobody) awaited_.insert(hash64(call.args[i]));
+      admitted &= waiters != Waiters::kMovers;
     }
   });
   return admitted;

@@ -13,11 +13,12 @@ namespace capstan {
 
 class RunLimits {
  public:
-  // Whether a client is blocked on the key. The database has the client's number.
-  using HasWaiters = std::function<bool(Database, std::string_view)>;
+  enum class Waiters : uint8_t { kNobody, kReaders, kMovers };
+  // The clients that are blocked on the key. The database has the client's number.
+  using FindWaiters = std::function<Waiters(Database, std::string_view)>;
 
-  // `has_waiters` outlives the object.
-  explicit RunLimits(const HasWaiters& has_waiters) : has_waiters_(has_waiters) {}
+  // `find_waiters` outlives the object.
+  explicit RunLimits(const FindWaiters& find_waiters) : find_waiters_(find_waiters) {}
 
   // Call it before each command, also those of scripts.
   bool admits(const Call& call);
@@ -25,8 +26,8 @@ class RunLimits {
   static bool admits(std::span<const Event> events);
 
  private:
-  const HasWaiters& has_waiters_;
-  absl::flat_hash_set<uint64_t> written_;  // hashes of keys
+  const FindWaiters& find_waiters_;
+  absl::flat_hash_set<uint64_t> awaited_;  // hashes of the written keys that have waiters
 };
 
 }  // namespace capstan
