@@ -517,7 +517,7 @@ void Executor::adopt_layout(cluster::LayoutSnapshot layout) {
 }
 
 void Executor::worker_adopted(uint64_t revision, unsigned workers) {
-  transfer_reporter_->worker_adopted(revision, workers);
+  gate_.worker_adopted(revision, workers);
   next_report_ms_ = 0;
 }
 

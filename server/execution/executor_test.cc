@@ -357,15 +357,22 @@ BOOST_FIXTURE_TEST_CASE(shard_set_creates_a_replica_once_the_disk_has_space, Nod
   wait([this] { return follower->member() != nullptr && call(follower, "LOCAL", "exists ready") == ":1\r\n"; });
 }
 
-BOOST_AUTO_TEST_CASE(slot_gate_holds_local_reads_on_a_single_node) {
-  SimulationObserver observer;
-  SimulatedCluster cluster(1, {.nodes = 1, .replicas = 0}, observer);
-  Node& node = cluster.interrupt(cluster.nodes()[0]).node();
-  node.layouts().change([](auto& layout) { return layout.begin_split(0, kSlots / 2); }, 100, [](const Result<>&) {});
-  const SlotGate& gate = node.worker(0).executor().gate();
-  BOOST_REQUIRE(cluster.step_until([&gate] { return gate.is_closed(); }));
-  BOOST_TEST(cluster.call(cluster.nodes()[0], request_of("LOCAL", "exists a")) == ":0\r\n");
-  BOOST_TEST(!gate.is_closed());
+BOOST_AUTO_TEST_CASE(slot_gate_guards_the_target_until_all_workers_route_to_it) {
+  struct : SimulationObserver {
+    void turned(const SimulatedNode& node) override {
+      const auto gate = [&node](unsigned i) -> auto& { return node.process->node().worker(i).executor().gate(); };
+      if (gate(0).layout().table_epoch == gate(1).layout().table_epoch) return;
+      checked = true;
+      BOOST_TEST(gate(0).guards(0));
+    }
+    bool checked = false;
+  } observer;
+  SimulatedCluster::Options options{.nodes = 1, .replicas = 0};
+  options.settings.shards = options.settings.io_threads = 2;
+  SimulatedCluster cluster(1, options, observer);
+  LayoutKeeper& layouts = cluster.interrupt(cluster.nodes()[0]).node().layouts();
+  layouts.change([](auto& layout) { return layout.begin_merge(0, 1); }, 100, [](const Result<>&) {});
+  BOOST_TEST((cluster.step_until([&layouts] { return !layouts.layout().transfer; }) && observer.checked));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

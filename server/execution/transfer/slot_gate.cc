@@ -18,6 +18,12 @@ void SlotGate::adopt(cluster::LayoutSnapshot layout) {
   update_guards();
 }
 
+void SlotGate::worker_adopted(uint64_t revision, unsigned workers) {
+  if (++adoptions_[revision] < workers) return;
+  adopted_by_all_ = std::max(adopted_by_all_, revision);
+  adoptions_.erase(adoptions_.begin(), adoptions_.upper_bound(revision));
+}
+
 // Expiry and eviction stop before the release, so that the source's feed has no change to the slots after it.
 void SlotGate::configure(Shard& shard) {
   if (is_initial_) return;
@@ -35,10 +41,9 @@ void SlotGate::update_guards() {
   guards_any_ = !unacquired_.empty() || (layout_->transfer && layout_->transfer->phase == TransferPhase::kSettling);
 }
 
-// On a single node a LOCAL read waits too, because another worker may already write to the target.
 bool SlotGate::holds(const SlotUse& use, ShardId shard, const Consistency& consistency) const {
   const bool touches = layout_->transfer->involves(shard) ? use.may_touch_slots() : use.names_slots();
-  return touches && !(host_.turn.settings().cluster && use.is_plain_local_read(consistency));
+  return touches && !use.is_plain_local_read(consistency);
 }
 
 // ---- tasks
@@ -79,6 +84,10 @@ SlotGate::Verdict SlotGate::check_slots(const Task& task) {
 // A replica that a move brings here later serves only once it is up to date.
 bool SlotGate::has_acquired(ShardId id) {
   if (!unacquired_.contains(id)) return true;
+  // A worker with the old table still sends LOCAL reads to the source, where they would miss the target's writes.
+  const std::optional<cluster::SlotTransfer>& transfer = layout_->transfer;
+  if (transfer && transfer->phase == TransferPhase::kAcquired && transfer->target == id && !all_workers_know_phase())
+    return false;
   Shard* const shard = shards_.find(id);
   const cluster::ShardPlacement* const placed = shards_.placement_of(id);
   try {

@@ -6,6 +6,7 @@
 #pragma once
 
 #include <cstdint>
+#include <map>
 #include <set>
 #include <string_view>
 
@@ -26,6 +27,10 @@ class SlotGate {
   const cluster::ShardLayout& layout() const { return *layout_; }
   // Call it after the router has got the layout's table.
   void adopt(cluster::LayoutSnapshot layout);
+  // One of the node's workers has adopted that revision, and all its earlier commands have arrived here.
+  void worker_adopted(uint64_t revision, unsigned workers);
+  // Precondition: the layout has a transfer.
+  bool all_workers_know_phase() const { return adopted_by_all_ >= layout_->transfer->phase_revision; }
   // Tells the shard its slots. adopt() does so for those that are open.
   void configure(Shard& shard);
 
@@ -61,6 +66,8 @@ class SlotGate {
   bool is_initial_ = true;
   bool guards_any_ = false;
   int64_t closed_since_ms_ = 0;
+  std::map<uint64_t, unsigned> adoptions_;  // by revision, until all workers have it
+  uint64_t adopted_by_all_ = 0;
   std::set<ShardId> unacquired_;  // their replicas here may not have applied their last acquisition
 };
 

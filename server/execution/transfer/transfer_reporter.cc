@@ -21,12 +21,6 @@ bool stores_hints(Shard& shard) { return shard.quorums() == nullptr || shard.quo
 
 }  // namespace
 
-void TransferReporter::worker_adopted(uint64_t revision, unsigned workers) {
-  if (++adoptions_[revision] < workers) return;
-  adopted_by_all_ = std::max(adopted_by_all_, revision);
-  adoptions_.erase(adoptions_.begin(), adoptions_.upper_bound(revision));
-}
-
 std::optional<cluster::TransferReport> TransferReporter::report(HasTask has_task) {
   cluster::TransferReport next;
   if (const std::optional<cluster::SlotTransfer>& transfer = gate_.layout().transfer) {
@@ -66,7 +60,7 @@ bool TransferReporter::has_completed(const cluster::SlotTransfer& transfer, HasT
     return is_mutant(cluster::TransferMutant::kReportsBeforeWritesSettle) ||
            in_both_shards([this](Shard& each) { return has_settled(each); });
   }
-  if (adopted_by_all_ < transfer.phase_revision) return false;
+  if (!gate_.all_workers_know_phase()) return false;
   if (transfer.phase == TransferPhase::kAcquired) {
     return gate_.has_acquired(transfer.target) &&
            !has_task([&](const Task& task) { return task.shard == transfer.source && gate_.is_misrouted(task); });

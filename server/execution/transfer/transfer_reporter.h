@@ -28,8 +28,6 @@ class TransferReporter {
   TransferReporter(const ExecutorHost& host, const ShardSet& shards, SlotGate& gate)
       : host_(host), shards_(shards), gate_(gate) {}
 
-  // One of the node's workers has adopted that revision, and all its earlier commands have arrived here.
-  void worker_adopted(uint64_t revision, unsigned workers);
   // Returns the report if it has changed.
   std::optional<cluster::TransferReport> report(HasTask has_task);
 
@@ -45,8 +43,6 @@ class TransferReporter {
   const ShardSet& shards_;
   SlotGate& gate_;
   cluster::TransferReport report_;
-  std::map<uint64_t, unsigned> adoptions_;  // by revision, until all workers have it
-  uint64_t adopted_by_all_ = 0;
   // Of the current phase.
   uint64_t phase_revision_ = 0;
   std::map<ShardId, Clock> must_settle_;
