@@ -42,7 +42,8 @@ HOT_KEYS = {
 APPLICATIONS = {
     "ioredis, commands": ["node", f"{NODE}/ioredis_load.mjs"],
     "Sidekiq, jobs": ["ruby", f"{NODE}/../applications/sidekiq_load.rb"],
-    "BullMQ, jobs": ["node", f"{NODE}/bullmq_load.mjs"],
+    "BullMQ, jobs": ["node", f"{NODE}/bullmq_load.mjs", "load"],
+    "BullMQ with a hash tag, jobs": ["node", f"{NODE}/bullmq_load.mjs", "{load}"],
 }
 Rows = Iterator[tuple[str, float]]
 

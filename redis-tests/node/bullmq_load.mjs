@@ -1,11 +1,12 @@
-// usage: bullmq_load.mjs URL SECONDS. Keeps 100 empty jobs in a queue without a hash tag, for a worker with a concurrency
-// of 50. Prints the jobs completed per second.
+// usage: bullmq_load.mjs QUEUE URL SECONDS. Keeps 100 empty jobs in the queue, for a worker with a concurrency of 50.
+// Prints the jobs completed per second.
 import { Queue, Worker } from "bullmq";
 
-const { hostname, port } = new URL(process.argv[2]);
+const [name, url, seconds] = process.argv.slice(2);
+const { hostname, port } = new URL(url);
 const connection = { host: hostname, port: Number(port) };
-const queue = new Queue("load", { connection, defaultJobOptions: { removeOnComplete: true } });
-const worker = new Worker("load", async () => {}, { connection, concurrency: 50 });
+const queue = new Queue(name, { connection, defaultJobOptions: { removeOnComplete: true } });
+const worker = new Worker(name, async () => {}, { connection, concurrency: 50 });
 await worker.waitUntilReady();
 const started = Date.now();
 let completed = 0;
@@ -16,7 +17,7 @@ worker.on("error", (error) => {
 });
 worker.on("completed", () => {
   ++completed;
-  if (Date.now() - started < 1000 * Number(process.argv[3])) return queue.add("empty", {});
+  if (Date.now() - started < 1000 * Number(seconds)) return queue.add("empty", {});
   console.log((1000 * completed) / (Date.now() - started));
   process.exit(0);
 });

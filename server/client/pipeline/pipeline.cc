@@ -63,7 +63,9 @@ Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<bool()> fi
   if (step.is_independent) return Verdict::kStart;
   const bool waits = !queue_.empty() || must_wait(step);
   if (!waits && !expects_run_) return Verdict::kStart;
-  const bool may_pay = waits_cost_commits() || step.spans || in_flight_.has_spanning_request() || !queue_.empty();
+  // Reads behind a single write do better to wait as input, because they then need no tasks.
+  const bool may_pay = (waits_cost_commits() && (step.has_effect || expects_run_)) || step.spans ||
+                       in_flight_.has_spanning_request() || !queue_.empty();
   // MONITOR shows a script's calls when they run, and the later requests when they are queued.
   const bool is_monitored = step.has_script && (session_.host.flags() & kMonitored) != 0;
   if (may_pay && !is_monitored && forms_runs() && fits_run()) return Verdict::kQueue;
