@@ -15,6 +15,8 @@ void SimulatedLinks::disconnect(const std::string& node) {
 
 void SimulatedLinks::receive(const std::string& node, Words words) {
   if (words[0] == cluster::kVersionMessage) links_.at(node).greeted = true;
+  // PeerGate drops a version that comes before the verdict. Another one follows.
+  if (words.size() == 3 && words[1] == "verdict") links_.at(node).greeted = false;
   callbacks_.message(node, words);
 }
 
