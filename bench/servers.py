@@ -201,11 +201,11 @@ def redis_replicated(peer, durability, replicas):
     return group
 
 
-def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN):
+def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN, own_arguments=list):
     """A cluster, its leader (of all shards, or of the first) at the front; commits are on the disks of a majority. Leaders
     have moved to where they belong, which they do some five seconds after the nodes have met."""
     network = Loopback(f"n{number}" for number in range(1, nodes + 1))
-    flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) for name in network.names}
+    flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) + own_arguments() for name in network.names}
     group = Group(label, [Server(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))
                           for name in network.names])
     wait_for(lambda: all(serves(member) for member in group.members), "every node takes STRONG writes", 60)
