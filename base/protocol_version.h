@@ -55,6 +55,7 @@ enum class Capability : ProtocolVersion {
   kSurveys = 3,         // health, history and diagnosis of other nodes
   kTransactions = 3,    // across shards
 
+  kCallChains = 4,      // pipelined weak writes to a replica, and batches of calls with options
   kCallerNames = 4,     // calls name an unrestricted user, and a tracking client
   kLowDiskReports = 4,  // followers report a nearly full disk
   kPeekKeys = 4,        // copies of keys that decide no siblings

@@ -9,35 +9,55 @@ namespace {
 constexpr size_t kMaxItemBytes = 4096;
 constexpr size_t kMaxItemArguments = 256;
 
-// Whether encode_call() would write an option that the head of a batch lacks.
-bool has_call_options(const Task& task) {
-  const Consistency& level = task.consistency;
-  return level.needs_task() || level.write.is_set() || level.read.is_set() || task.freshness.seen || task.caller ||
-         task.spans || task.has_blocked() || task.blocking->probe_waited_ms || task.spanning->earlier_writes ||
-         task.invokes_script();
+// Whether encode_call() would write an option that no batch has.
+bool needs_own_message(const Task& task) {
+  return task.consistency.needs_task() || task.caller || task.spans || task.has_blocked() ||
+         task.blocking->probe_waited_ms || task.spanning->earlier_writes;
+}
+
+bool needs_batch_options(const Task& task) {
+  return task.consistency.write.is_set() || task.consistency.read.is_set() || task.freshness.seen ||
+         task.freshness.chain != 0 || task.invokes_script();
+}
+
+Quorum read_batch_quorum(Decoder& in) {
+  const Quorum quorum{static_cast<Quorum::Kind>(in.u8()), static_cast<uint32_t>(in.varint())};
+  if (quorum.kind > Quorum::Kind::kEachQuorum) in.fail();
+  return quorum;
 }
 
 }  // namespace
 
-bool batch_call(uint64_t id, const Task& task, MessageBuffer& out) {
+bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_options) {
+  const bool has_options = needs_batch_options(task);
   const OwnedArguments* const arguments = task.as<OwnedArguments>();
   if (arguments == nullptr || arguments->bytes() > kMaxItemBytes || arguments->words().size() > kMaxItemArguments ||
-      has_call_options(task) || container_of(*task.spec) != nullptr) {
+      needs_own_message(task) || (has_options && !allows_options) || container_of(*task.spec) != nullptr) {
     return false;
   }
-  Encoder item = out.add_item(kCallsMessage, task.shard, [&task](Encoder& head) {
+  Encoder item = out.add_item(kCallsMessage, task.shard, [&](Encoder& head) {
     head.u8(static_cast<uint8_t>(task.level()));
     head.u8(static_cast<uint8_t>(task.protocol));
     head.u8(task.database);
     head.u8(task.no_touch ? 1 : 0);
     head.varint(static_cast<uint64_t>(task.consistency.timeout_ms));
     head.varint(task.max_reply_bytes);
+    if (!has_options) return;
+    head.u8(task.confined || !task.invokes_script() ? 1 : 0);
+    for (const Quorum& quorum : {task.consistency.write, task.consistency.read}) {
+      head.u8(static_cast<uint8_t>(quorum.kind));
+      head.varint(quorum.number);
+    }
   });
   item.u64(id);
   item.varint(task.reply_to.client);
   item.bytes(task.spec->name);
   item.varint(arguments->words().size());
   for (const std::string_view argument : arguments->words()) item.bytes(argument);
+  if (!has_options) return true;
+  item.varint(task.freshness.chain);
+  item.u8(task.freshness.seen ? 1 : 0);
+  if (task.freshness.seen) task.freshness.seen->encode(item);
   return true;
 }
 
@@ -53,6 +73,12 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
   origin_.no_touch = head.u8() != 0;
   consistency_.timeout_ms = static_cast<int64_t>(head.varint());
   origin_.max_reply_bytes = std::min<uint64_t>(head.varint(), resp::Writer::kNoLimit);
+  has_options_ = head.remaining() > 0;
+  origin_.confined = !has_options_ || head.u8() != 0;
+  if (has_options_) {
+    consistency_.write = read_batch_quorum(head);
+    consistency_.read = read_batch_quorum(head);
+  }
   if (!words.ok() || !head.done() || level > static_cast<uint8_t>(Level::kLocal) || (protocol != 2 && protocol != 3) ||
       origin_.database >= kUserDatabases || consistency_.timeout_ms < 0) {
     items_.fail();
@@ -60,7 +86,6 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
   }
   consistency_.level = static_cast<Level>(level);
   origin_.protocol = static_cast<resp::Protocol>(protocol);
-  origin_.confined = true;
 }
 
 std::unique_ptr<Task> CallBatchReader::next() {
@@ -82,16 +107,23 @@ std::unique_ptr<Task> CallBatchReader::next() {
   task->spec = spec_;
   task->payload.emplace<OwnedArguments>(arguments_);
   task->remote.emplace().batched = true;
-  return task;
+  if (!has_options_) return task;
+  task->remote->has_options = true;
+  task->freshness.chain = items_.varint();
+  if (items_.u8() != 0) task->freshness.seen = Clock::decode(items_);
+  return items_.ok() ? std::move(task) : nullptr;
 }
 
 bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen, MessageBuffer& out) {
   if (!task.remote->batched || !task.spanning->positions.empty() || reply.size() > kMaxItemBytes) return false;
   const uint64_t id = task.reply_to.place;
-  Encoder item = out.add_item(kAnswersMessage, calling_worker(id), [&seen](Encoder& head) { seen.encode(head); });
+  Encoder item = out.add_item(kAnswersMessage, calling_worker(id), [&](Encoder& head) {
+    if (!task.remote->has_options) seen.encode(head);
+  });
   item.u64(id);
   item.varint(weight);
   item.bytes(reply);
+  if (task.remote->has_options) seen.encode(item);
   return true;
 }
 
@@ -99,12 +131,16 @@ Result<> read_answers(std::span<const std::string_view> message, absl::FunctionR
   WordReader words(message);
   words.take(3);
   Answer answer;
-  answer.seen = words.value<Clock>();
+  Decoder head(words.next());
+  const bool shares_clock = head.remaining() > 0;
+  if (shares_clock) answer.seen = Clock::decode(head);
   Decoder items(words.next());
+  if (!head.done()) items.fail();
   while (words.ok() && items.remaining() > 0) {
     answer.id = items.u64();
     answer.weight = items.varint();
     answer.reply = items.bytes();
+    if (!shares_clock) answer.seen = Clock::decode(items);
     if (items.ok()) take(answer);
   }
   if (!words.ok() || !items.ok()) return Error{ErrorCode::kInvalid, "malformed batch of answers"};

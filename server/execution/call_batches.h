@@ -1,4 +1,4 @@
-// The binary form of `call` and `answer` (forwarding.h) for small commands without options, from Capability::kBatches
+// The binary form of `call` and `answer` (forwarding.h) for small commands, from Capability::kBatches
 // on. A pipeline then takes one message each way. The notation is that of lmdb-store/FORMAT.md:
 //
 //   calls 1 <shard> <head> <item>*
@@ -7,6 +7,10 @@
 //   answers 1 <calling worker> <head> <item>*
 //     head  clock that the replies may show
 //     item  u64 id, varint weight, bytes reply
+//
+// From Capability::kCallChains on, a batch may have options. Its head then ends with u8 confined, and u8 kind and
+// varint number of W and of R. Its items end with varint chain, u8 whether a clock follows, and the clock `seen`. Their
+// answers have an empty head, and each item ends with its own clock.
 //
 // A call of a batch may also get any `answer` message.
 #pragma once
@@ -23,7 +27,7 @@ inline constexpr std::string_view kCallsMessage = "calls";
 inline constexpr std::string_view kAnswersMessage = "answers";
 
 // Both return false, and write nothing, if the task needs a message of its own.
-bool batch_call(uint64_t id, const Task& task, MessageBuffer& out);
+bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_options = false);
 bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen, MessageBuffer& out);
 
 class CallBatchReader {
@@ -40,6 +44,7 @@ class CallBatchReader {
  private:
   Decoder items_{{}};
   ShardId shard_ = 0;
+  bool has_options_ = false;
   RequestOrigin origin_;
   BasicConsistency consistency_;
   absl::InlinedVector<std::string_view, 8> arguments_;

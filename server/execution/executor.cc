@@ -165,6 +165,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   }
   if (task.client_departed && waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
+  if (task.remote && forwarder_.has_broken_chain(task)) return Outcome::kForward;
   if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
   if (const std::optional<Outcome> held = pass_gate(task, out)) return *held;
   if (task.freshness.read_index_ticket != 0) {
@@ -223,7 +224,7 @@ void Executor::wake_follower_reads() {
 
 // What the task has learnt of its old shard means nothing in the new one, which has all earlier writes to the slots.
 void Executor::reroute(std::unique_ptr<Task> task) {
-  if (task->remote) return encode_refusal(*task, host_.peers.to_peer(task->remote->node));
+  if (task->remote) return forwarder_.refuse(*task);
   task->freshness.seen.reset();
   task->freshness.read_ticket = {};
   task->reservations.reset();

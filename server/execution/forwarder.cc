@@ -51,7 +51,7 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
   // Calls to the previous leader come first; on_new_leader() decides on them at the end of the loop iteration.
   if (shards_.placement() == nullptr || (strong && shards_.leader_is_new(task.shard))) return std::nullopt;
   const std::optional<unsigned> node = strong ? shards_.leader_elsewhere(task.shard) : nearest_replica(task.shard);
-  return node && sessions_.prepare_forwarding(task) ? node : std::nullopt;
+  return node && sessions_.prepare_forwarding(task, *node) ? node : std::nullopt;
 }
 
 std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
@@ -63,7 +63,7 @@ std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
 }
 
 void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
-  if (task->remote) return encode_refusal(*task, host_.peers.to_peer(node));
+  if (task->remote) return refuse(*task);
   task->argument_bytes = forwarded_bytes(*task);
   if (task->argument_bytes > kMaxForwardedBytes) {
     return replies_.fail(std::move(task), "ERR the command is too large to be forwarded to the shard's leader");
@@ -89,7 +89,8 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   }
   shard.share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
   MessageBuffer& out = host_.peers.buffer_for(node);
-  if (!supports(version, Capability::kBatches) || !batch_call(id, *task, out))
+  if (!supports(version, Capability::kBatches) ||
+      !batch_call(id, *task, out, supports(version, Capability::kCallChains)))
     encode_call(id, *task, now_ms, out.messages());
   host_.sink.count_forwarded();
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
@@ -97,8 +98,28 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   task->forwarded = true;
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
   if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
-  sessions_.call_sent(*task);
+  sessions_.call_sent(*task, node, id);
   calls_.emplace(id, SentTask{std::move(task), node, deadline_ms});
+}
+
+void Forwarder::refuse(const Task& task) {
+  if (task.level() != Level::kStrong && task.writes() && !has_broken_chain(task)) {
+    uint64_t& last = last_refused_[{task.remote->node, calling_worker(task.reply_to.place), task.shard}];
+    last = std::max(last, task.reply_to.place);
+  }
+  encode_refusal(task, host_.peers.to_peer(task.remote->node));
+}
+
+bool Forwarder::has_broken_chain(const Task& task) const {
+  if (task.freshness.chain == 0 || last_refused_.empty()) return false;
+  const auto last = last_refused_.find({task.remote->node, calling_worker(task.reply_to.place), task.shard});
+  return last != last_refused_.end() && last->second >= task.freshness.chain;
+}
+
+// A new process numbers its calls anew.
+void Forwarder::on_peer_connected(unsigned node) {
+  silent_.erase(node);
+  absl::erase_if(last_refused_, [node](const auto& each) { return std::get<0>(each.first) == node; });
 }
 
 void Forwarder::on_answer(unsigned node, const Answer& answer) {

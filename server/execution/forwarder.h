@@ -1,6 +1,10 @@
 // Sends tasks to the node that can run them, and takes the answers (forwarding.h). A STRONG task goes to the leader; a
 // weak one goes to the nearest home replica if this node has no usable replica. A task is forwarded over one hop only,
 // and a write is never sent again once it may have been accepted. Belongs to the worker.
+//
+// A client's weak writes go to one replica without waiting for each other, as a *chain*. A replica that has refused one
+// refuses the rest, so that they can be sent again in their order.
+
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -33,8 +37,13 @@ class Forwarder {
   std::optional<unsigned> nearest_replica(ShardId shard) const;
   void send(std::unique_ptr<Task> task, unsigned node);
 
+  // Returns another node's task to that node.
+  void refuse(const Task& task);
+  // Whether an earlier call of the chain may have been refused. Precondition: the task is remote.
+  bool has_broken_chain(const Task& task) const;
+
   void on_answer(unsigned node, const Answer& answer);
-  void on_peer_connected(unsigned node) { silent_.erase(node); }
+  void on_peer_connected(unsigned node);
   void on_peer_lost(unsigned node);
   // `after_silence`: the previous leader did not hand over, and probably will not answer.
   void on_new_leader(ShardId shard, bool after_silence);
@@ -72,6 +81,7 @@ class Forwarder {
   absl::flat_hash_map<uint64_t, SentTask> calls_;
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
   absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
+  absl::flat_hash_map<std::tuple<unsigned, unsigned, ShardId>, uint64_t> last_refused_;  // by node, worker and shard
   uint64_t last_call_;
 };
 

@@ -23,6 +23,7 @@ constexpr std::string_view kImporterOption = "import";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
 constexpr std::string_view kNoTouch = "notouch";
+constexpr std::string_view kChain = "chain";
 constexpr std::string_view kSeen = "seen";
 constexpr std::string_view kTraceOption = "trace";
 constexpr std::string_view kWriteQuorum = "w";
@@ -124,6 +125,7 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
   if (task.max_reply_bytes != resp::Writer::kNoLimit) write_fields(message, kMaxReply, task.max_reply_bytes);
   if (task.no_touch) message.word(kNoTouch);
   if (task.consistency.trace.sampled) write_fields(message, kTraceOption, task.consistency.trace.traceparent());
+  if (task.freshness.chain != 0) write_fields(message, kChain, task.freshness.chain);
   if (task.freshness.seen) write_fields(message, kSeen, *task.freshness.seen);
   if (task.has_blocked()) {
     write_fields(message, kBlocked, static_cast<uint64_t>(std::max<int64_t>(now_ms - task.blocking->since_ms, 0)));
@@ -274,6 +276,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     task.consistency.trace = TraceContext::parse(words.next()).value_or(TraceContext());
   } else if (kind == kSeen) {
     task.freshness.seen = words.value<Clock>();
+  } else if (kind == kChain) {
+    task.freshness.chain = words.number<uint64_t>();
   } else if (kind == kBlocked) {
     task.blocking.edit().since_ms = now_ms - std::max<int64_t>(words.number<int64_t>(), 0);
     task.state = std::make_unique<Awaited>();

@@ -3,7 +3,7 @@
 //
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
-//                                                [maxreply <bytes>] [notouch] [trace <traceparent>]
+//                                                [maxreply <bytes>] [notouch] [trace <traceparent>] [chain <id>]
 //                                                [caller <user> <permissions> <client info> | user <user>]
 //                                                [blocked <ms that it has waited for elements> [resume <point>]]
 //                                                [reach <flags>] [probe <ms that its command has waited>]
@@ -31,7 +31,8 @@
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
 // All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
-// `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol version 4.
+// `chain`, `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol
+// version 4.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

@@ -56,7 +56,8 @@ bool SessionTracker::fix_session(Task& task) const {
 }
 
 // The request of a coordinator belongs to no session.
-bool SessionTracker::prepare_forwarding(Task& task) const {
+bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
+  task.freshness.chain = 0;
   if (task.is_internal()) return true;
   const ClientShard key(task);
   const Client& client = find(key);
@@ -68,7 +69,14 @@ bool SessionTracker::prepare_forwarding(Task& task) const {
   }
   if (task.consistency.session) return fix_session(task);
   if (!follows_strong(task.level(), task.flags())) return true;
-  if ((task.writes() ? client.calls : client.strong_calls + client.weak_writes) > 0) return false;
+  // A write waits for reads too, because they may be sent again.
+  if ((task.writes() ? client.calls - client.weak_writes : client.strong_calls) > 0) return false;
+  if (client.weak_writes > 0) {
+    if (task.forwarded || client.chain == 0 || client.chain_node != node ||
+        !supports(shards_[task.shard].protocol_version(), Capability::kCallChains))
+      return false;
+    task.freshness.chain = client.chain;
+  }
   if (pending_.has_strong_command(key)) return false;
   task.freshness.seen = predecessors(client, shards_[task.shard].log());
   task.freshness.seen->merge(shards_.last_served(task.shard));
@@ -108,8 +116,16 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
   return clock;
 }
 
-void SessionTracker::count_call(const Task& task, int change) {
+// A script may come back, to be sent again as a transaction.
+void SessionTracker::call_sent(const Task& task, unsigned node, uint64_t id) {
   if (task.is_internal()) return;
+  Client& client = count_call(task, 1);
+  if (task.level() == Level::kStrong || !task.writes()) return;
+  client.chain = task.invokes_script() ? 0 : client.weak_writes == 1 ? id : task.freshness.chain;
+  client.chain_node = node;
+}
+
+SessionTracker::Client& SessionTracker::count_call(const Task& task, int change) {
   Client& client = clients_[ClientShard(task)];
   client.calls += change;
   if (task.level() == Level::kStrong) {
@@ -118,6 +134,7 @@ void SessionTracker::count_call(const Task& task, int change) {
     if (task.writes()) client.weak_writes += change;
     replica_has_forwarded_ |= !shards_.held_elsewhere(task.shard);
   }
+  return client;
 }
 
 void SessionTracker::call_answered(const Task& task, unsigned node, const Clock& shown) {
@@ -131,7 +148,8 @@ void SessionTracker::call_answered(const Task& task, unsigned node, const Clock&
   } else if (task.writes()) {
     client.unsettled.merge(shown);
     client.unsettled.set(raft_log, 0);
-    client.last_write = shown;
+    // A write with a larger W may be answered after a later one.
+    if (client.last_writer != node || !client.last_write.covers(shown)) client.last_write = shown;
     client.last_writer = node;
   }
 }

@@ -32,7 +32,7 @@ class SessionTracker {
   // Sets task.freshness.seen for SESSION. Returns false while earlier commands of the client are unanswered.
   bool fix_session(Task& task) const;
   // Sets task.freshness.seen to what another node must have applied. Returns false if that is not known yet.
-  bool prepare_forwarding(Task& task) const;
+  bool prepare_forwarding(Task& task, unsigned node) const;
   // Covers the client's weak writes that may be unsettled; nullopt if there are none. With `session`, it covers
   // seen_by_clients() too.
   std::optional<Clock> unsettled_writes(const ClientShard& key, bool session = false) const;
@@ -41,8 +41,10 @@ class SessionTracker {
   // All that this node's clients can have seen of the shard.
   Clock seen_by_clients(Shard& shard) const;
 
-  void call_sent(const Task& task) { count_call(task, 1); }
-  void call_ended(const Task& task) { count_call(task, -1); }
+  void call_sent(const Task& task, unsigned node, uint64_t id);
+  void call_ended(const Task& task) {
+    if (!task.is_internal()) count_call(task, -1);
+  }
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
   // A transaction of the client has read or written the shard at that record of log R.
@@ -60,6 +62,8 @@ class SessionTracker {
     int calls = 0;  // unanswered; and of these:
     int strong_calls = 0;
     int weak_writes = 0;
+    uint64_t chain = 0;  // the call with which they began; 0: no call may follow them
+    unsigned chain_node = 0;
     uint64_t raft_index = 0;  // that its STRONG replies have shown
     Clock unsettled;          // its weak writes
     Clock last_write;
@@ -71,7 +75,7 @@ class SessionTracker {
   bool has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const;
   Clock predecessors(const Client& client, LogId raft_log) const;
   Clock seen_elsewhere(ShardId shard) const;
-  void count_call(const Task& task, int change);
+  Client& count_call(const Task& task, int change);
 
   const ExecutorHost& host_;
   const ShardSet& shards_;

@@ -124,6 +124,7 @@ struct FreshnessPart {
   // The clock that the replica must have applied: the client's earlier writes and, with SESSION, its earlier reads.
   // nullopt: there is none, or it is not known yet.
   std::optional<Clock> seen;
+  uint64_t chain = 0;              // the first of the unanswered calls that this one follows (Forwarder); 0: none
   int64_t current_since_ns = -1;   // MAXAGE as a time, fixed at the first attempt; -1: not yet
   uint64_t read_index_ticket = 0;  // for a STRONG read that this follower hopes to evaluate; 0: none
   uint64_t prepared_before = 0;    // for BranchTable::delays_scan()
@@ -135,6 +136,7 @@ struct FreshnessPart {
 struct RemotePart {
   unsigned node = 0;
   bool batched = false;        // the call came in a batch, so its node can read the answer in one (call_batches.h)
+  bool has_options = false;    // that batch had options
   std::optional<Clock> shown;  // the applied clock right after a weak write was evaluated
 };
 
