@@ -80,13 +80,13 @@ def routed_loads(group: servers.Group) -> Iterator[list[object]]:
     ranges = group.front.command("CLUSTER", "SLOTS")
     for first, last, (_, port, *_), *_ in ranges:
         tag = next(tag for tag in itertools.count() if first <= group.front.command("CLUSTER", "KEYSLOT", tag) <= last)
-        leader = next(member for member in group.members if member.port == port)
-        yield ["--port", int(leader.command("CONFIG", "GET", "redirect-port")[1]), "--key-prefix", f"{{{tag}}}",
+        yield ["--port", port, "--key-prefix", f"{{{tag}}}",
                "--keys", KEYS // len(ranges), "--clients", 8 * len(group.members) // len(ranges)]
 
 
 def measure(group: servers.Group, row: Row, seconds: int, has_quota: bool) -> str:
-    group.front.command("CAPSTAN", "CONFIG", "SET", "pipeline-order", row.order)
+    for member in group.members:
+        member.command("CONFIG", "SET", "pipeline-order", row.order)
     loads = (list(routed_loads(group)) if row.redirects
              else [["--port", member.port, "--clients", 8] for member in group.members])
     turns, segments, cpu_s, began = iterations(group), tcp_segments(), group.cpu_s(), time.monotonic()

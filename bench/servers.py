@@ -214,8 +214,12 @@ def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN, own_ar
         if (now := leaders_of(group)) != leaders:
             leaders, since = now, time.monotonic()
         time.sleep(0.1)
-    group.front = next(member for member in group.members if member.port == leaders[0])
+    group.front = next(member for member in group.members if announced_port(member) == leaders[0])
     return group
+
+
+def announced_port(server):
+    return int(server.command("CONFIG", "GET", "redirect-port")[1]) or server.port
 
 
 def serves(server):
