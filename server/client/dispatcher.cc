@@ -217,13 +217,15 @@ bool Dispatcher::run_split_read(Connection& connection, const Parsed& parsed) {
 }
 
 // A read that a write follows goes to the leader with it, because the write would have to wait for the read index.
+// So does one beside commands for shards without a replica here, which then share its round trip.
+
 bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency) {
   using Kind = FollowerReads::Verdict::Kind;
   Session& session = connection.session;
   const CommandSpec& spec = *parsed.spec;
   Shard& shard = *parsed.shard;
   const bool is_offered = host_.executor().offers_follower_read(shard, spec, consistency, session.id);
-  const bool needs_leader = is_offered && parsed.end > session.read_index.bytes && batch_has_effect_after(parsed);
+  const bool needs_leader = is_offered && parsed.end > session.read_index.bytes && batch_needs_other_nodes(parsed);
   FollowerReads::Verdict verdict;
   if (is_offered && !needs_leader) verdict = stalled_reads_.admit(connection, shard, parsed.end, input_bytes_);
   if (verdict.kind == Kind::kWait) {
@@ -251,9 +253,10 @@ bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, c
   return true;
 }
 
-bool Dispatcher::batch_has_effect_after(const Parsed& parsed) const {
-  return std::any_of(&parsed, ahead_.data() + batch_size_, [](const Parsed& later) {
-    return later.spec != nullptr && (later.spec->flags & kEffectFlags) != 0;
+bool Dispatcher::batch_needs_other_nodes(const Parsed& parsed) const {
+  return std::any_of(ahead_.data(), ahead_.data() + batch_size_, [&](const Parsed& other) {
+    return (other.shard != nullptr && host_.executor().shards().held_elsewhere(other.shard->id())) ||
+           (&other >= &parsed && other.spec != nullptr && (other.spec->flags & kEffectFlags) != 0);
   });
 }
 

@@ -93,7 +93,7 @@ class Dispatcher {
   bool run_slowly(Connection& connection);
   bool route(Connection& connection, Request& request);
 
-  bool batch_has_effect_after(const Parsed& parsed) const;
+  bool batch_needs_other_nodes(const Parsed& parsed) const;
   void request_read_indexes_after(const Parsed& parsed, const Session& session, const BasicConsistency& consistency);
   bool waits_for_slots(const Session& session, const Request& request, const Router::Route& route) const;
   Result<Router::Route> find_route(const Session& session, const Request& request) const;

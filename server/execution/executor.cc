@@ -174,7 +174,10 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   const Admission::Verdict verdict = admission_.check(task);
   if (task.trace) trace_admission(task, verdict.kind == Admission::Verdict::Kind::kWait);
   if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
-  if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) return runner_.write_blindly(task, shard, out);
+  if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) {
+    shards_.wake(task.shard);
+    return runner_.write_blindly(task, shard, out);
+  }
   if (verdict.kind == Admission::Verdict::Kind::kWait) {
     if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms())
       return refuse_task(task, out, kRunReturnedError);
@@ -459,6 +462,7 @@ void Executor::on_leads(unsigned node, ShardId shard, consensus::Term term) {
 Result<> Executor::on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   ShardQuorums* const quorums = shards_[shard].quorums();
   if (quorums == nullptr) return {};
+  shards_.wake(shard);
   queues_.wake();
   return quorums->receive(host_.nodes().all[node].name, words);
 }

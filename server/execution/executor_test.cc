@@ -3,6 +3,7 @@
 #include <iterator>
 #include <sstream>
 
+#include "base/mutant.h"
 #include "server/node/layout_keeper.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
@@ -347,6 +348,31 @@ BOOST_FIXTURE_TEST_CASE(home_replica_counts_towards_no_read_quorum_after_losing_
   cluster.heal();
   pass_ms(100);
   BOOST_TEST(call(third, "EVENTUAL", "exists a") == ":1\r\n");
+}
+
+// The nearest replica refuses writes until it is rebuilt, and its refusals are delayed beyond that.
+BOOST_AUTO_TEST_CASE(forwarder_keeps_the_order_of_a_chain_with_refusals) {
+  const auto counts_in_order = [](int gap_ms) {
+    Nodes nodes;
+    SimulatedNode& nearest = *nodes.cluster.homes()[0];
+    nodes.cluster.crash(nearest);
+    nodes.cluster.replace_disk(nearest);
+    nodes.cluster.mute(nearest, 0, 300 * consensus::kMillisecond);
+    nodes.cluster.start(nearest);
+    nodes.pass_ms(200);
+    nodes.cluster.stall_one_way(nearest, *nodes.fallback, 900 * consensus::kMillisecond);
+    for (int elapsed_ms = 0; elapsed_ms < 1200; elapsed_ms += gap_ms) {
+      nodes.send(nodes.fallback, "LOCAL", "incr n");
+      nodes.pass_ms(gap_ms);
+    }
+    int count = 0;
+    nodes.await(nodes.replies.back());
+    return std::ranges::all_of(nodes.replies,
+                               [&](auto& reply) { return reply == ':' + std::to_string(++count) + "\r\n"; });
+  };
+  for (const int gap_ms : {3, 20, 70}) BOOST_TEST(counts_in_order(gap_ms));
+  const ActiveMutant mutant(ForwarderMutant::kIgnoresChains);
+  BOOST_TEST(!counts_in_order(20));
 }
 
 BOOST_FIXTURE_TEST_CASE(shard_set_creates_a_replica_once_the_disk_has_space, Nodes) {

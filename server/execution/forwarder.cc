@@ -4,6 +4,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/mutant.h"
 #include "server/acl/user.h"
 #include "server/execution/call_batches.h"
 #include "server/shard/quorums/shard_quorums.h"
@@ -111,7 +112,7 @@ void Forwarder::refuse(const Task& task) {
 }
 
 bool Forwarder::has_broken_chain(const Task& task) const {
-  if (task.freshness.chain == 0 || last_refused_.empty()) return false;
+  if (task.freshness.chain == 0 || last_refused_.empty() || is_mutant(ForwarderMutant::kIgnoresChains)) return false;
   const auto last = last_refused_.find({task.remote->node, calling_worker(task.reply_to.place), task.shard});
   return last != last_refused_.end() && last->second >= task.freshness.chain;
 }

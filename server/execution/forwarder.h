@@ -18,6 +18,8 @@
 
 namespace capstan {
 
+enum class ForwarderMutant : uint8_t { kNone, kIgnoresChains };
+
 class Forwarder {
  public:
   // `seed` differs at every start, so that no answer to an earlier process matches a call of this one.

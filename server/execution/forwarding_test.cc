@@ -315,6 +315,29 @@ BOOST_AUTO_TEST_CASE(a_batch_carries_what_single_calls_do) {
   BOOST_TEST((read.ok() && id == sent.size()));
 }
 
+BOOST_AUTO_TEST_CASE(a_batch_carries_quorums_clocks_and_scripts) {
+  const Clock seen{{LogId{5}, 7}};
+  Task sent = command({"eval", "return 1", "0"});
+  sent.consistency.write = {Quorum::Kind::kNumber, 2};
+  sent.consistency.read = {Quorum::Kind::kAll};
+  sent.freshness.seen = seen;
+  sent.freshness.chain = 3;
+  MessageBuffer calls;
+  BOOST_REQUIRE(batch_call(4, sent, calls, true));
+  const std::unique_ptr<Task> task = CallBatchReader(Message(calls.messages()).view()).next();
+  resp::OutputBuffer expected;
+  resp::OutputBuffer found;
+  encode_call(4, sent, 0, expected);
+  encode_call(4, *task, 0, found);
+  BOOST_TEST((found.view() == expected.view() && decoded(4, sent)->freshness.chain == 3));
+  MessageBuffer answers;
+  const std::vector<Clock> shown{seen, Clock()};
+  for (const Clock& clock : shown) BOOST_REQUIRE(batch_answer(*task, ":1\r\n", 0, clock, answers));
+  std::vector<Clock> read;
+  const auto take = [&read](const Answer& answer) { read.push_back(answer.seen); };
+  BOOST_TEST((read_answers(Message(answers.messages()).view(), take).ok() && read == shown));
+}
+
 BOOST_AUTO_TEST_CASE(a_call_with_an_option_is_not_batched) {
   const std::vector<void (*)(Task&)> options = {[](Task& task) { task.consistency.id.emplace(); },
                                                 [](Task& task) { task.consistency.after = "token"; },

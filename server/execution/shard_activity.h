@@ -1,6 +1,7 @@
 // Tracks which of a worker's shards are awake. The loop visits only those, so idle shards do not slow down the others.
 // A shard wakes when it is used, at its deadline, and when a sync advances over its journal entries. All wake at a
-// fixed interval, for their periodic work. Belongs to the worker.
+// fixed interval, for their periodic work. A *passive* shard has no replica here and only forwards commands, so neither
+// its use nor that interval wakes it. Belongs to the worker.
 #pragma once
 
 #include <algorithm>
@@ -24,7 +25,11 @@ class ShardActivity {
 
   bool is_awake(ShardId id) const { return shards_[id].state > State::kAsleep; }
   // Keeps an open shard awake for the rest of this loop iteration and the next one.
-  void note_used(ShardId id) { shards_[id].state = State::kUsed; }
+  void wake(ShardId id) { shards_[id].state = State::kUsed; }
+  void note_used(ShardId id) {
+    if (!shards_[id].is_passive) wake(id);
+  }
+  void set_passive(ShardId id, bool passive) { shards_[id].is_passive = passive; }
   void note_all_used() {
     for (Activity& shard : shards_) {
       if (shard.state != State::kClosed) shard.state = State::kUsed;
@@ -35,7 +40,7 @@ class ShardActivity {
   void wake_due(consensus::Time now, consensus::Time interval) {
     const bool all = now - woke_all_at_ >= interval;
     if (all) woke_all_at_ = now;
-    wake_if([&](const Activity& shard) { return all || shard.deadline <= now; });
+    wake_if([&](const Activity& shard) { return (all && !shard.is_passive) || shard.deadline <= now; });
   }
   void note_synced(lmdb_store::Position synced) {
     const lmdb_store::Position before = std::exchange(synced_, synced);
@@ -62,6 +67,7 @@ class ShardActivity {
   enum class State : uint8_t { kClosed, kAsleep, kDue, kUsedBefore, kUsed };
   struct Activity {
     State state = State::kClosed;
+    bool is_passive = false;
     consensus::Time deadline = INT64_MAX;
     lmdb_store::Position journal_end = 0;  // after its last use
   };

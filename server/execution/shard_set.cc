@@ -323,7 +323,8 @@ void ShardSet::wake_due() {
 }
 
 void ShardSet::end_visit(Shard& shard, bool has_more) {
-  if (has_more || shards_.size() < 2 || shard.must_be_polled()) activity_.note_used(shard.id());
+  if (has_more || shards_.size() < 2 || shard.must_be_polled()) wake(shard.id());
+  activity_.set_passive(shard.id(), held_elsewhere(shard.id()) && !shard.replica().exists());
   activity_.end_visit(shard.id(), shard.journal().end(), [&shard] { return deadline_of(shard); });
 }
 

@@ -109,6 +109,7 @@ class ShardSet {
   bool mend_groups();
 
   // --- the loop
+  void wake(ShardId id) const { activity_.wake(id); }
   void wake_all() const { activity_.note_all_used(); }
   // First: wakes the shards that have work by now.
   void wake_due();

@@ -279,6 +279,8 @@ void Worker::end_group_turns() {
   node_.peers()->note_iteration(*this);
   executor().shards().end_group_turns(boot_ns());
   flush_to_peers();
+  // The groups have written this node's weak records, so the replies to those may leave as well.
+  host_.mailbox().send(journal_->written(), false);
 }
 
 void Worker::groups_written() {

@@ -334,6 +334,7 @@ void SimulatedCluster::send(const SimulatedNode& from, unsigned to, std::string_
     raft_flights_.emplace(arrival(0.1), RaftFlight{from.index, to, raft.shard, is_batch_item, std::string(bytes)});
   };
   for_each_message(messages, [&](SimulatedLinks::Words words, std::string_view bytes) {
+    traffic_ = {traffic_.messages + 1, traffic_.bytes + static_cast<double>(bytes.size())};
     if (words[0] == kWritersMessage) largest_message_ = std::max(largest_message_, bytes.size());
     if (words[0] == cluster::kRaftMessage) {
       CHECK(cluster::decode_message(words, raft).ok());

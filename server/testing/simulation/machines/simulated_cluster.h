@@ -105,6 +105,13 @@ class SimulatedCluster {
   // Returns the size of the largest message about writer logs since the last call.
   size_t take_largest_message() { return std::exchange(largest_message_, 0); }
 
+  struct Traffic {
+    double messages = 0;
+    double bytes = 0;
+  };
+  // Between all nodes, since the last call. A batch is one message.
+  Traffic take_traffic() { return std::exchange(traffic_, {}); }
+
   // Half a millisecond. With `faults`, syncs are delayed and Raft messages are lost.
   void step(bool faults = false);
   // Returns false if the condition does not hold within a simulated minute.
@@ -187,6 +194,7 @@ class SimulatedCluster {
   std::map<std::pair<unsigned, ShardId>, Time> muted_until_;  // by node and shard
   std::function<void(SimulatedNode&)> crash_point_;
   uint64_t trace_ = 0;
+  Traffic traffic_;
   size_t largest_message_ = 0;
 };
 
