@@ -1,10 +1,10 @@
 // What a node costs in a cluster with three shards per node. CAPSTAN_NODES chooses a size, and prints its figures.
-#include <malloc.h>
 
 #include <boost/test/unit_test.hpp>
 #include <cstdlib>
 
 #include "cluster/membership/map_changes.h"
+#include "server/process/memory_use.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -106,8 +106,7 @@ BOOST_AUTO_TEST_CASE(the_size_that_is_asked_for) {
   };
   LargeCluster cluster(nodes);
   const Traffic idle = cluster.idle_traffic();
-  std::printf("heap per node, with its simulated disk: %zu KiB\n",
-              (mallinfo2().uordblks + mallinfo2().hblkhd) / nodes >> 10);
+  std::printf("heap per node, with its simulated disk: %ld KiB\n", thread_allocated_bytes() / nodes >> 10);
   print("idle, per node and second", idle);
   print("GET", cluster.traffic_of(Level::kStrong, "get", idle));
   for (const Level level : {Level::kStrong, Level::kEventual, Level::kLocal})

@@ -20,7 +20,9 @@
 namespace capstan {
 
 // Node "n1" has the index 0.
-inline unsigned simulated_index(std::string_view name) { return static_cast<unsigned>(name.back() - '1'); }
+inline unsigned simulated_index(std::string_view name) {
+  return static_cast<unsigned>(std::stoul(std::string(name.substr(1))) - 1);
+}
 
 class SimulatedProcess final : private NodeEnvironment, private NodeObserver, private RequestObserver {
  public:
