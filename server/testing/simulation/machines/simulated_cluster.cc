@@ -86,6 +86,7 @@ SimulatedCluster::SimulatedCluster(uint64_t seed, Options options, SimulationObs
     replace_disk(node);
     if (!options_.elastic || node.index < options_.founders) document.founders.push_back({node.name, node.peer});
   }
+  std::ranges::sort(document.founders, {}, &cluster::Founder::node);
   note_map(std::make_shared<const cluster::ClusterMap>(cluster::first_map(
       document, settings_of(nodes_[0]).cluster.value_or(cluster::Nodes()), cluster::ShardLayout::even(shards()))));
   for (const auto& [id, entry] : map_->layout.shards) keys_.emplace_back(entry.slots);
