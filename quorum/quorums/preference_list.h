@@ -74,6 +74,7 @@ class PreferenceList {
   // Gossip has declared the node dead, although its link may be up. Hints replace it without a wait.
   bool failed(NodeIndex node) const { return failed_[node]; }
   void set_failed(NodeIndex node, bool dead) { failed_[node] = dead; }
+  void clear_failed() { failed_.assign(failed_.size(), false); }
   // Marks the nodes that have not connected since the start as down.
   void end_startup();
 

@@ -163,9 +163,12 @@ void GossipService::apply_changes(const cluster::Node& peer, const MemberView& b
 
 void apply_member_state(Worker& worker) {
   const auto directory = worker.node().members().snapshot();
-  const auto is_dead = [&](std::string_view name) { return directory->find(name).health == cluster::Health::kDead; };
+  std::vector<std::string_view> dead;
+  for (const auto& [name, member] : directory->members) {
+    if (member.health == cluster::Health::kDead) dead.push_back(name);
+  }
   for (const auto& shard : worker.executor().shards()) {
-    if (shard->quorums() != nullptr) shard->quorums()->mark_failed(is_dead);
+    if (shard->quorums() != nullptr) shard->quorums()->mark_failed(dead);
     shard->driver().set_round_trips(
         [&](const std::string& node) { return directory->find(node).round_trip_us * 1000; });
   }

@@ -150,7 +150,8 @@ void Peers::follow_map(Worker& worker) {
   if (worker.index() != 0 || worker.monotonic_now_ms() < next_map_tick_ms_) return;
   next_map_tick_ms_ = worker.monotonic_now_ms() + (worker.executor().gate().is_closed() ? 0 : kIntervalMs);
   membership_->tick();
-  tell_lives();
+  const cluster::MapSnapshot& map = membership_->agent().map();
+  if (map && std::exchange(lives_epoch_, map->epoch) != map->epoch) tell_lives();
 }
 
 consensus::PeerId Peers::life_of(unsigned node) const {

@@ -107,6 +107,7 @@ class Peers {
   const std::unique_ptr<cluster::PeerLinks> links_;
   GossipService gossip_{node_, *links_, links_->own_process()};
   const std::unique_ptr<Membership> membership_;
+  uint64_t lives_epoch_ = 0;  // of the map by which the workers were last told
   int64_t next_map_tick_ms_ = 0;
 };
 

@@ -56,9 +56,11 @@ class ShardQuorums {
   // --- the worker
   Result<> receive(std::string_view node, std::span<const std::string_view> words);
   void set_connected(std::string_view node, bool connected);
-  void mark_failed(absl::FunctionRef<bool(std::string_view node)> is_dead) {
-    for (NodeIndex node = 0; node < links_.nodes.size(); ++node)
-      links_.nodes.set_failed(node, is_dead(links_.nodes.name(node)));
+  void mark_failed(std::span<const std::string_view> dead) {
+    links_.nodes.clear_failed();
+    for (const std::string_view name : dead) {
+      if (const std::optional<NodeIndex> node = links_.nodes.find(name)) links_.nodes.set_failed(*node, true);
+    }
   }
   bool has_failed(std::string_view node) const {
     const std::optional<NodeIndex> index = links_.nodes.find(node);

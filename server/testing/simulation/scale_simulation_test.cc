@@ -32,19 +32,19 @@ class LargeCluster {
   }
 
   // Of all nodes and per command, without the idle traffic. Each node has 64 clients, and they send one command each.
-  Traffic traffic_of(Level level, const std::string& command, const Traffic& idle) {
+  Traffic traffic_of(Level level, const std::string& command) {
+    const Traffic idle = idle_traffic();
     const unsigned count = 64 * nodes_;
     unsigned answered = 0;
-    cluster_.take_traffic();
     for (unsigned i = 0; i < count; ++i) {
       cluster_.enter(cluster_.nodes()[i % nodes_])
           .submit({i + 1, {{level}}, {{command, "key:" + std::to_string(i)}}},
                   [&answered](const SimulatedReply& reply) { answered += reply.failed() ? 0 : 1; });
     }
-    pass(500);
+    pass(1000);
     BOOST_REQUIRE(answered == count);
     const Traffic all = cluster_.take_traffic();
-    return {(all.messages - idle.messages * nodes_ / 2) / count, (all.bytes - idle.bytes * nodes_ / 2) / count};
+    return {(all.messages - idle.messages * nodes_) / count, (all.bytes - idle.bytes * nodes_) / count};
   }
 
   // Until the new node has its replicas.
@@ -108,9 +108,9 @@ BOOST_AUTO_TEST_CASE(the_size_that_is_asked_for) {
   const Traffic idle = cluster.idle_traffic();
   std::printf("heap per node, with its simulated disk: %ld KiB\n", thread_allocated_bytes() / nodes >> 10);
   print("idle, per node and second", idle);
-  print("GET", cluster.traffic_of(Level::kStrong, "get", idle));
+  print("GET", cluster.traffic_of(Level::kStrong, "get"));
   for (const Level level : {Level::kStrong, Level::kEventual, Level::kLocal})
-    print(std::string(level_name(level)) + " INCR", cluster.traffic_of(level, "incr", idle));
+    print(std::string(level_name(level)) + " INCR", cluster.traffic_of(level, "incr"));
   std::printf("a join: %ld ms\n", cluster.join_ms());
   const int64_t failover_ms = cluster.failover_ms();
   std::printf("a failover: %ld ms\n", failover_ms);
