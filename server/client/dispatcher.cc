@@ -217,7 +217,7 @@ bool Dispatcher::run_split_read(Connection& connection, const Parsed& parsed) {
 }
 
 // A read that a write follows goes to the leader with it, because the write would have to wait for the read index.
-// So does one beside commands for shards without a replica here, which then share its round trip.
+// So does one beside commands for other workers, or for shards without a replica here. They then share a round trip.
 
 bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency) {
   using Kind = FollowerReads::Verdict::Kind;
@@ -255,8 +255,10 @@ bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, c
 
 bool Dispatcher::batch_needs_other_nodes(const Parsed& parsed) const {
   return std::any_of(ahead_.data(), ahead_.data() + batch_size_, [&](const Parsed& other) {
-    return (other.shard != nullptr && host_.executor().shards().held_elsewhere(other.shard->id())) ||
-           (&other >= &parsed && other.spec != nullptr && (other.spec->flags & kEffectFlags) != 0);
+    if (other.spec == nullptr) return false;
+    const bool leaves = other.shard != nullptr ? host_.executor().shards().held_elsewhere(other.shard->id())
+                                               : other.spec->scope == Scope::kShard;
+    return leaves || (&other >= &parsed && (other.spec->flags & kEffectFlags) != 0);
   });
 }
 
