@@ -103,7 +103,8 @@ def measure(group: servers.Group, row: Row, seconds: int, has_quota: bool) -> st
 def start(layout: str, binary: pathlib.Path) -> servers.Group:
     nodes, shards = LAYOUTS[layout]
     group: servers.Group = servers.capstan_cluster(nodes, "--shards", shards, "--io-threads", 1, *SLOW_TIMERS,
-                                                   binary=binary, own_arguments=lambda: ["--redirect-port", free_port()])
+                                                   binary=binary,
+                                                   own_arguments=lambda: ["--redirect-port", free_port()])
     servers.load(group.front, KEYS, 64)
     return group
 
