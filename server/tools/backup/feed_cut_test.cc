@@ -372,6 +372,15 @@ BOOST_AUTO_TEST_CASE(a_recovery_takes_a_commit_from_behind_its_time) {
   BOOST_TEST((location.recover(21) == std::pair(whole, int64_t{21})));
 }
 
+BOOST_AUTO_TEST_CASE(a_recovery_includes_a_write_that_was_committing_when_a_segment_ended) {
+  TestLocation location(feeds);
+  location.archive_all(100);
+  feeds.log(1, 98, balance_change("late", 1));
+  location.archive_all(200);
+  BOOST_TEST(location.recover(98).first.empty());
+  BOOST_TEST(location.recover(99).first.contains("late"));
+}
+
 BOOST_AUTO_TEST_CASE(all_shards_stop_before_a_transaction_whose_commit_the_archive_lacks) {
   TestLocation location(feeds);
   feeds.log(2, 15, balance_change("earlier", 1));

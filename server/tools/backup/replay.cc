@@ -53,11 +53,14 @@ class ArchiveReplay {
     return time_ms;
   }
 
-  // A commit may be in a later segment than its time says. Nothing after a gap helps.
+  // A record may be in a later segment than its time says, because it gets that time before it commits. Nothing after a
+  // gap helps.
   bool needs_segment() const {
+    constexpr int64_t kLongestCommitMs = 5000;
     if (std::ranges::any_of(after_gap_, [this](size_t feed) { return cut_.received_ms(feed) < until_ms_; }))
       return false;
-    return complete_ms() < until_ms_ && (reached_ms() < until_ms_ || after_gap_.empty());
+    const bool is_complete = complete_ms() >= until_ms_ && reached_ms() - kLongestCommitMs >= until_ms_;
+    return !is_complete && (reached_ms() < until_ms_ || after_gap_.empty());
   }
 
   // A shard without a feed was merged before the backup, or split off behind a gap.
