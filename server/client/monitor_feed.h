@@ -1,6 +1,7 @@
 // Sends the commands of one worker's clients to the connections that run MONITOR, on any worker of the node.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <vector>
 
@@ -20,11 +21,11 @@ class MonitorFeed {
   void send(const std::string& line);
 
  private:
-  void change_monitors(int change);
-  void count_monitor(unsigned worker, int change);
+  void announce(uint64_t client, bool monitors);
+  void note_monitor(unsigned worker, uint64_t client, bool monitors);
 
   ClientHost& host_;
-  std::vector<int> monitors_;  // by worker
+  std::vector<std::vector<uint64_t>> monitors_;  // client ids, by worker
 };
 
 }  // namespace capstan

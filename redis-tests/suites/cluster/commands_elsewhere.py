@@ -11,7 +11,7 @@ def test_monitor_sees_the_next_command_of_any_worker(context):
             for words in (["MULTI"], ["SET", "k", "v"], ["ExEc"]):
                 client.call(*words)
             lines = [monitor.read().value.split(b"] ")[1] for _ in range(3)]
-            assert lines == [b'"MULTI"', b'"SET" "k" "v"', b'"ExEc"']
+            assert lines == [b'"MULTI"', b'"SET" "k" "v"', b'"ExEc"'], lines
 
 
 def test_debug_object_works_on_a_follower(context):

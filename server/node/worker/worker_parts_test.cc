@@ -351,6 +351,18 @@ BOOST_FIXTURE_TEST_CASE(a_monitor_sees_other_workers_until_it_closes, TwoHosts) 
   BOOST_TEST(first.flags() == 0u);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_monitor_sees_no_command_from_before_it_began, TwoHosts) {
+  const TestClient early(second), late(second);
+  second.monitors().add(*early.connection);
+  turn();
+  first.monitors().send("+line\r\n");
+  second.monitors().add(*late.connection);
+  turn();
+  turn();
+  BOOST_TEST(early.received() == "+line\r\n");
+  BOOST_TEST(late.received() == "");
+}
+
 // ---- PublicationRelay and ConfirmationWindow
 
 BOOST_FIXTURE_TEST_CASE(a_publication_from_another_node_is_not_sent_on, Relaying) {
