@@ -496,7 +496,6 @@ Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<co
 
 void Executor::on_peer_connected(unsigned node) {
   shards_.peer_connected(node);
-  forwarder_.on_peer_connected(node);
   reply_window().acknowledged({node, true}, UINT64_MAX);
   queues_.wake();
 }

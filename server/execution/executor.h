@@ -111,6 +111,8 @@ class Executor {
   void on_leads(unsigned node, ShardId shard, consensus::Term term);
   // A message about quorums, writer logs, state transfers, repair or flow control. kInvalid: malformed.
   Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  // Precedes the messages of a new link, while on_peer_connected() may follow them.
+  void on_new_link(unsigned node) { forwarder_.on_new_link(node); }
   void on_peer_connected(unsigned node);
   void on_peer_lost(unsigned node);
   // See ShardSet.

@@ -118,7 +118,7 @@ bool Forwarder::has_broken_chain(const Task& task) const {
 }
 
 // A new process numbers its calls anew.
-void Forwarder::on_peer_connected(unsigned node) {
+void Forwarder::on_new_link(unsigned node) {
   silent_.erase(node);
   absl::erase_if(last_refused_, [node](const auto& each) { return std::get<0>(each.first) == node; });
 }

@@ -45,7 +45,8 @@ class Forwarder {
   bool has_broken_chain(const Task& task) const;
 
   void on_answer(unsigned node, const Answer& answer);
-  void on_peer_connected(unsigned node);
+  // Call it before any message of the new link.
+  void on_new_link(unsigned node);
   void on_peer_lost(unsigned node);
   // `after_silence`: the previous leader did not hand over, and probably will not answer.
   void on_new_leader(ShardId shard, bool after_silence);

@@ -103,6 +103,7 @@ void Pipeline::repeat_error(absl::FunctionRef<void()> answer) {
 }
 
 void Pipeline::refuse_queued(std::string_view error) {
+  if (refusal_.empty()) refusal_ = error;
   for (QueuedRequest& request : queue_) {
     if (!request.refusal.empty()) continue;
     request.refusal = error;
@@ -251,7 +252,10 @@ void Pipeline::end_run(PipelineRun& run, Task& task, std::string_view replies, i
   recent_returns_ = std::min(recent_returns_ + 1, kMaxDoublings);
   const int64_t now_ms = host.turn().monotonic_now_ms();
   no_runs_until_ms_ = now_ms + std::min((now_ms - started_ms + 1) * ((1 << recent_returns_) - 1), kLongestPauseMs);
-  for (QueuedRequest& request : requests) request.may_join = false;
+  for (QueuedRequest& request : requests) {
+    request.may_join = false;
+    request.refusal = refusal_;
+  }
   queue_.insert(queue_.begin(), std::make_move_iterator(requests.begin()), std::make_move_iterator(requests.end()));
   session_.set(kQueueing);
   host.clients().resume_later(session_.connection);

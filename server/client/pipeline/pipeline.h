@@ -57,7 +57,7 @@ class Pipeline {
     if (!queue_.empty()) [[unlikely]]
       start_requests();
   }
-  // The queued requests get this error reply instead of running.
+  // For a closing connection: queued requests, and those of a run that returns, get this error instead of running.
   void refuse_queued(std::string_view error);
 
  private:
@@ -86,6 +86,7 @@ class Pipeline {
   size_t unanswered_ = 0;                  // queued or in flight
   size_t requests_in_runs_ = 0;            // in flight
   std::optional<uint64_t> undecided_run_;  // the place of its last request
+  std::string refusal_;                    // from refuse_queued()
   int64_t no_runs_until_ms_ = 0;
   unsigned recent_returns_ = 0;
   bool expects_run_ = false;  // the last requests went as a run

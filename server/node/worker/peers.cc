@@ -51,10 +51,13 @@ cluster::LinksOptions reporting_computations(cluster::LinksOptions options, clus
 }
 
 // Each worker hears of it before the link's next message, which worker 0 handles at once.
-void reset_tracking(Node& node, unsigned peer) {
-  const auto reset = [peer](Worker& worker) { worker.host().tracking().relay().link_changed(peer); };
-  reset(node.worker(0));
-  for (unsigned i = 1; i < node.workers(); ++i) node.worker(0).post(i, reset);
+void announce_link(Node& node, unsigned peer, bool is_up) {
+  const auto announce = [peer, is_up](Worker& worker) {
+    worker.host().tracking().relay().link_changed(peer);
+    if (is_up) worker.executor().on_new_link(peer);
+  };
+  announce(node.worker(0));
+  for (unsigned i = 1; i < node.workers(); ++i) node.worker(0).post(i, announce);
 }
 
 }  // namespace
@@ -256,7 +259,7 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
 
 void Peers::accept_peer(unsigned node) {
   states_.set_connected(node, true);
-  reset_tracking(node_, node);
+  announce_link(node_, node, true);
   node_.worker(0).publication_relay().link_changed(node);
   gossip_.greet(states_.names()[node]);
   log_info("cluster: connected to " + nodes_.all[node].name);
@@ -270,7 +273,7 @@ void Peers::on_down(unsigned node) {
   if (!states_.connected(node)) return;
   compatibility_.peer_lost(node);
   states_.set_connected(node, false);
-  reset_tracking(node_, node);
+  announce_link(node_, node, false);
   node_.worker(0).publication_relay().link_changed(node);
   log_info("cluster: lost the connection to " + nodes_.all[node].name);
   membership_->agent().peer_lost(nodes_.all[node].name);
