@@ -23,7 +23,7 @@ std::optional<ShardId> RunHomes::choose() const {
 
 void RunHomes::note_run(unsigned conflicts) {
   constexpr int kTooManyLosses = 4;
-  constexpr int64_t kSharedHomeMs = 1000;
+  constexpr int64_t kSharedHomeMs = 10'000;
   for (; conflicts > 0; --conflicts) lost_attempts_ = static_cast<uint16_t>(lost_attempts_ << 1 | 1);
   lost_attempts_ = static_cast<uint16_t>(lost_attempts_ << 1);
   if (std::popcount(lost_attempts_) < kTooManyLosses) return;

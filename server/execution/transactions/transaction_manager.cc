@@ -75,6 +75,7 @@ void TransactionManager::submit(std::unique_ptr<Task> task) {
 }
 
 void TransactionManager::run() {
+  constexpr int64_t kMaxRunDelayMs = 50;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   if (now_ms >= next_check_ms_) check_periodically(now_ms);
   if (next_run_ms() > now_ms) return;
@@ -84,7 +85,8 @@ void TransactionManager::run() {
   }
   for (size_t replies = 0; replies < kMaxRepliesPerTurn; ++replies) {
     if (!client_.has_replies() && queue_.next_start_ms() <= now_ms) {
-      const TransactionQueue::Capacity capacity{kMaxRunning - running_.size(), kMaxRunningScripts - running_scripts_};
+      const TransactionQueue::Capacity capacity{kMaxRunning - running_.size(), kMaxRunningScripts - running_scripts_,
+                                                std::min(2 * usual_run_ms_ + 2, kMaxRunDelayMs)};
       for (TransactionQueue::Batch& batch : queue_.take_startable(now_ms, capacity)) start(std::move(batch));
     }
     if (!client_.has_replies()) break;

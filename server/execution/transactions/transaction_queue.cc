@@ -19,6 +19,11 @@ bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& b
          batch.requests.size() < kMaxBatchRequests && batch.bytes + request.weight <= kMaxBatchBytes;
 }
 
+// Reads need no commit, and scripts at the home may take long.
+bool shares_commits(const SpanningRequest& request) {
+  return request.task->is_run() && request.may_batch && request.writes && !request.has_scripts;
+}
+
 }  // namespace
 
 // A script at the home takes a round for each call to another shard, while all locks are held.
@@ -72,8 +77,9 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
   next_start_ms_ = INT64_MAX;
   for (auto at = waiting_.begin(); at != waiting_.end();) {
     const SpanningRequest& request = **at++;
-    if (request.not_before_ms > now_ms) {
-      next_start_ms_ = std::min(next_start_ms_, request.not_before_ms);
+    const int64_t due_ms = std::max(request.not_before_ms, shares_commits(request) ? runs_wait_until_ms_ : 0);
+    if (due_ms > now_ms) {
+      next_start_ms_ = std::min(next_start_ms_, due_ms);
       continue;
     }
     auto batch = std::ranges::find_if(
@@ -92,11 +98,17 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
     waiting_.erase(std::prev(at));
   }
   for (const SpanningRequest* const request : passed_over) release_keys(*request, kPassedOver);
+  for (const Batch& batch : batches) {
+    if (!shares_commits(*batch.requests[0]) || batch.bytes > kMaxBatchBytes / 2) continue;
+    awaited_batch_ = batch.number;
+    runs_wait_until_ms_ = now_ms + capacity.run_delay_ms;
+  }
   return batches;
 }
 
 void TransactionQueue::release(uint64_t batch, const Requests& requests) {
   for (const auto& request : requests) release_keys(*request, batch);
+  if (batch == awaited_batch_) runs_wait_until_ms_ = 0;
   look_again();
 }
 

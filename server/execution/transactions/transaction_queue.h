@@ -34,6 +34,7 @@ class TransactionQueue {
   struct Capacity {
     size_t transactions = 0;
     size_t scripts = 0;
+    int64_t run_delay_ms = 0;  // how long runs wait for the decision of an earlier batch of runs
   };
 
   // Keeps the requests in the order of their age.
@@ -64,6 +65,9 @@ class TransactionQueue {
   std::list<std::unique_ptr<SpanningRequest>> waiting_;
   absl::flat_hash_map<uint64_t, absl::InlinedVector<User, 1>> users_;  // by the key's hash
   uint64_t last_batch_ = 0;
+  // The latest batch of runs that had room left. Later runs wait for it, so that they share their commits.
+  uint64_t awaited_batch_ = 0;
+  int64_t runs_wait_until_ms_ = 0;
   int64_t next_start_ms_ = INT64_MAX;
 };
 

@@ -21,6 +21,7 @@ struct QueueFixture {
     request->task =
         make_task({}, router.route(spec, words, Router::Reach::kStrong)->shard, {}, spec, OwnedArguments(words));
     request->age = {++added};
+    request->task->spans = request->task->spanning.edit().is_run = adds_runs;
     request->not_before_ms = not_before_ms;
     describe_for_scheduling(*request, router);
     SpanningRequest& result = *request;
@@ -56,6 +57,7 @@ struct QueueFixture {
   TransactionQueue queue;
   std::vector<TransactionQueue::Batch> running;
   int64_t added = 0;
+  bool adds_runs = false;
 };
 
 }  // namespace
@@ -105,6 +107,20 @@ BOOST_FIXTURE_TEST_CASE(capacity_limits_transactions_and_scripts, QueueFixture) 
     add(command);
   BOOST_TEST(start(0, {.transactions = 2, .scripts = 1}) == "1 35");
   BOOST_TEST(start() == "2 4");
+}
+
+BOOST_FIXTURE_TEST_CASE(runs_that_write_wait_for_the_previous_batch_but_not_for_long, QueueFixture) {
+  constexpr TransactionQueue::Capacity kCapacity{9, 9, 5};
+  adds_runs = true;
+  add("del {a}1 {b}1");
+  BOOST_TEST(start(100, kCapacity) == "1");
+  for (const char* const command : {"del {a}2 {b}2", "mget a b", "del {a}4 {b}4"}) add(command);
+  BOOST_TEST(start(101, kCapacity) == "3");
+  queue.release(running[0].number, running[0].requests);
+  BOOST_TEST(start(102, kCapacity) == "24");
+  add("del {a}5 {b}5");
+  BOOST_TEST((start(106, kCapacity).empty() && queue.next_start_ms() == 107));
+  BOOST_TEST(start(107, kCapacity) == "5");
 }
 
 BOOST_AUTO_TEST_SUITE_END()
