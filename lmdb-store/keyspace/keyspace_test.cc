@@ -360,6 +360,9 @@ BOOST_AUTO_TEST_CASE(one_record_can_make_a_large_collection) {
   }
 }
 
+// The row table allocates this with its first row, and keeps it.
+constexpr uint64_t kFixedIndexBytes = 128 << 10;
+
 BOOST_AUTO_TEST_CASE(pages_that_were_read_once_count_as_memory) {
   constexpr uint64_t kSets = 20, kMembers = 1000, kMemberBytes = 16;
   World world(1);
@@ -373,7 +376,7 @@ BOOST_AUTO_TEST_CASE(pages_that_were_read_once_count_as_memory) {
   }
   world.begin_flush();
   world.crash();
-  const uint64_t before = world.keyspace->memory().used_bytes();
+  const uint64_t before = world.keyspace->memory().used_bytes() + kFixedIndexBytes;
   for (uint64_t set = 0; set < kSets; ++set) {
     const std::string name = "s" + std::to_string(set);
     const TableRow* const row = world.keyspace->rows().find(0, name, hash64(name), true).row;
@@ -440,7 +443,7 @@ BOOST_AUTO_TEST_CASE(what_a_flush_has_does_not_hold_up_what_is_dropped) {
 BOOST_AUTO_TEST_CASE(a_large_collection_of_one_element_counts_as_memory_until_it_is_evicted) {
   constexpr uint64_t kSets = 1000;
   World world(1);
-  const uint64_t before = world.keyspace->memory().used_bytes();
+  const uint64_t before = world.keyspace->memory().used_bytes() + kFixedIndexBytes;
   for (uint64_t set = 0; set < kSets; ++set) put_members(world, world.effects.keep("s" + std::to_string(set)), 1);
   world.commit();
   BOOST_TEST(world.keyspace->memory().used_bytes() > before + kSets * sizeof(Collection));

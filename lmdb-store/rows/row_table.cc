@@ -33,6 +33,8 @@ const TableRow* RowTable::prefetch_row(uint64_t hash) const {
 }
 
 void RowTable::insert(TableRow* row, uint64_t hash) {
+  if (parts_.size() == 1) [[unlikely]]
+    parts_.resize(kParts);
   Part& part = parts_[part_of(hash)];
   // At 7/8 taken a probe that misses still looks at a cache line or two.
   if ((part.taken + 1) * 8 > part.capacity * 7) grow(part);

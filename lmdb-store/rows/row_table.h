@@ -17,7 +17,7 @@ namespace capstan::lmdb_store {
 
 class RowTable {
  public:
-  RowTable() : parts_(kParts) {}
+  RowTable() : parts_(1) {}
   ~RowTable();
   RowTable(const RowTable&) = delete;
   RowTable& operator=(const RowTable&) = delete;
@@ -72,7 +72,7 @@ class RowTable {
     uint32_t taken = 0;  // live and erased
   };
 
-  static size_t part_of(uint64_t hash) { return (hash >> 27) & (kParts - 1); }
+  size_t part_of(uint64_t hash) const { return (hash >> 27) & (parts_.size() - 1); }
   static uint64_t tag_of(uint64_t hash) { return (hash >> 11) & 0xffff; }
   static TableRow* row_of(Entry entry) {
     return reinterpret_cast<TableRow*>(entry & 0xffff'ffff'ffff);  // NOLINT(performance-no-int-to-ptr): tag and pointer
@@ -84,7 +84,7 @@ class RowTable {
   void grow(Part& part);
   static void place(Part& part, Entry entry);
 
-  std::vector<Part> parts_;
+  std::vector<Part> parts_;  // one until the first insert, because a shard without a replica stays empty
   size_t size_ = 0;
   size_t index_bytes_ = 0;
   size_t hand_ = 0;
@@ -93,7 +93,7 @@ class RowTable {
 template <typename Visit>
 void RowTable::sweep(size_t count, Visit&& visit) {
   size_t seen = 0;
-  for (size_t turned = 0; seen < count && turned < kParts; ++turned) {
+  for (size_t turned = 0; seen < count && turned < kParts && size_ > 0; ++turned) {
     Part& part = parts_[hand_];
     hand_ = (hand_ + 1) % kParts;
     for (uint32_t i = 0; i < part.capacity; ++i) {

@@ -8,9 +8,10 @@ namespace capstan {
 void HintSender::flush(uint32_t copies, const Backlog& backlog, int64_t now_ms) {
   now_ms_ = now_ms;
   for (NodeIndex node = nodes_.homes(); node < nodes_.size() && copies > 0; ++node) {
+    if (!nodes_.connected(node) || nodes_.failed(node)) continue;
     const Fallback& fallback = fallbacks_[node];
     const bool silent = fallback.in_flight && now_ms - fallback.in_flight->sent_ms >= QuorumCoordinator::kSilenceMs;
-    if (!nodes_.connected(node) || nodes_.failed(node) || silent || now_ms < fallback.full_until_ms) continue;
+    if (silent || now_ms < fallback.full_until_ms) continue;
     --copies;
     if (!fallback.in_flight) send_batch(node, backlog);
   }
@@ -56,16 +57,22 @@ void HintSender::receive_result(NodeIndex from, uint64_t id, bool stored) {
 }
 
 uint32_t HintSender::acknowledgements(QuorumRound round) const {
-  const auto has_stored = [round](const Fallback& fallback) { return fallback.acknowledged >= round; };
+  const auto has_stored = [round](const auto& each) { return each.second.acknowledged >= round; };
   return static_cast<uint32_t>(std::count_if(fallbacks_.begin(), fallbacks_.end(), has_stored));
 }
 
 uint32_t HintSender::possible_acknowledgements(QuorumRound round) const {
+  const auto is_up = [this](NodeIndex node) {
+    return !nodes_.is_home(node) && node != nodes_.self() && !nodes_.down(node);
+  };
   uint32_t count = 0;
-  for (NodeIndex node = nodes_.homes(); node < nodes_.size(); ++node) {
-    const Fallback& fallback = fallbacks_[node];
-    const bool usable = node != nodes_.self() && !nodes_.down(node) && now_ms_ >= fallback.full_until_ms;
-    count += usable || fallback.acknowledged >= round;
+  for (NodeIndex node = 0; node < nodes_.size(); ++node) count += is_up(node);
+  for (const auto& [node, fallback] : fallbacks_) {
+    if (fallback.acknowledged >= round) {
+      count += !is_up(node);
+    } else if (now_ms_ < fallback.full_until_ms) {
+      count -= is_up(node);
+    }
   }
   return count;
 }

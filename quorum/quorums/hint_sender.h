@@ -3,8 +3,8 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
-#include <vector>
 
 #include "quorum/quorums/coordinator.h"
 #include "quorum/quorums/hint_messages.h"
@@ -27,13 +27,15 @@ class HintSender {
 
   // `first_id` differs at every start.
   HintSender(const PreferenceList& nodes, Host host, uint64_t first_id)
-      : nodes_(nodes), host_(std::move(host)), next_id_(first_id), fallbacks_(nodes.size()) {}
+      : nodes_(nodes), host_(std::move(host)), next_id_(first_id) {}
 
   // Keeps `copies` fallback nodes up to date.
   void flush(uint32_t copies, const Backlog& backlog, int64_t now_ms);
   void receive_result(NodeIndex from, uint64_t id, bool stored);
-  void link_changed(NodeIndex node) { fallbacks_[node] = {.acknowledged = fallbacks_[node].acknowledged}; }
-  void nodes_changed() { fallbacks_.assign(nodes_.size(), Fallback()); }
+  void link_changed(NodeIndex node) {
+    if (fallbacks_.contains(node)) fallbacks_[node] = {.acknowledged = fallbacks_[node].acknowledged};
+  }
+  void nodes_changed() { fallbacks_.clear(); }
 
   // How many fallback nodes have stored the round; and how many have or still may.
   uint32_t acknowledgements(QuorumRound round) const;
@@ -59,7 +61,7 @@ class HintSender {
   const Host host_;
   uint64_t next_id_;
   int64_t now_ms_ = 0;
-  std::vector<Fallback> fallbacks_;  // by node
+  std::map<NodeIndex, Fallback> fallbacks_;  // only the nodes that were needed
 };
 
 // The acknowledgements of one write.
