@@ -4,12 +4,14 @@
 Every node has one worker, and 8 connections with 32 requests in flight each. Shards have three replicas, and Raft's
 timers are ten times the defaults.
 
-  quota  each server gets an eighth of a core (2 ms per 16 ms); needs control groups
-  cost   no quota; CPU time, loop iterations and TCP segments per command, summed over all nodes
+  quota    each server gets an eighth of a core (2 ms per 16 ms); needs control groups
+  cost     no quota; CPU time, loop iterations and TCP segments per command, summed over all nodes
+  workers  three nodes with four workers and twelve shards; the CPU time of the busiest worker against the mean
 
 Writes nodes.md into --out.
 """
 import argparse
+import collections
 import contextlib
 import dataclasses
 import itertools
@@ -24,6 +26,7 @@ from testbed.harness import free_port
 from testbed.memory_limit import write
 
 KEYS = 100_000
+WORKERS = 4
 QUOTA_US, PERIOD_US = 2000, 16000
 SLOW_TIMERS = ["--heartbeat", 200, "--election-timeout", 1500, "--stall-timeout", 30000]
 LAYOUTS = {"3x1": (3, 1), "3x3": (3, 3), "12x12": (12, 12)}
@@ -109,8 +112,31 @@ def start(layout: str, binary: pathlib.Path) -> servers.Group:
     return group
 
 
+def thread_cpu_ns(server: servers.Server) -> collections.Counter[str]:
+    return collections.Counter({task.name: int((task / "schedstat").read_text().split()[0])
+                                for task in pathlib.Path(f"/proc/{server.pid}/task").iterdir()})
+
+
+def worker_balance(options: argparse.Namespace) -> str:
+    """The workers are the busiest threads. The kernel spreads connections at random, so there are many."""
+    group = servers.capstan_cluster(3, "--shards", 12, "--io-threads", WORKERS, "--pipeline-order", "shard",
+                                    *SLOW_TIMERS, binary=options.server.resolve())
+    servers.load(group.front, KEYS, 64)
+    before = [thread_cpu_ns(member) for member in group.members]
+    with ThreadPoolExecutor(len(group.members)) as threads:
+        list(threads.map(lambda member: servers.generate(member, "--request", SET, "--clients", 50, "--pipeline", 16,
+                                                         "--seconds", options.seconds), group.members))
+    used = [sorted((thread_cpu_ns(member) - start).values())[-WORKERS:] for member, start in zip(group.members, before)]
+    group.discard()
+    return ", ".join(f"{max(times) * WORKERS / sum(times):.2f}" for times in used)
+
+
 def table(options: argparse.Namespace) -> Iterator[str]:
     yield f"# Nodes\n\n{servers.machine()}.\n"
+    if options.only in (None, "workers"):
+        yield f"Busiest worker / mean, by node: {worker_balance(options)}.\n"
+    if options.only == "workers":
+        return
     yield "| nodes x shards | command | thousand/s | quota used | CPU µs | iterations | TCP segments |"
     yield "|---|---|" + "---:|" * 5
     for layout in options.layout or LAYOUTS:
@@ -126,7 +152,7 @@ def table(options: argparse.Namespace) -> Iterator[str]:
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--only", choices=["quota", "cost"])
+    parser.add_argument("--only", choices=["quota", "cost", "workers"])
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="nodes x shards; repeatable")
     parser.add_argument("--row", action="append", choices=ROWS, help="repeatable")
     parser.add_argument("--seconds", type=int, default=5, help="per row")

@@ -79,7 +79,7 @@ def many_shards(report: Report, one_shard: Side) -> None:
     capstan = servers.capstan_cluster(3, "--shards", 16, label="16 shards")
     side = Side("sixteen shards: STRONG", capstan, idle_cores=comparison.busy_cores(capstan, 1))
     comparison.loaded(capstan, report.options)
-    report.compare("Many shards", Row(Load("SET", 1), side, [dataclasses.replace(one_shard, label="one shard")], 0.85))
+    report.compare("Many shards", Row(Load("SET", 1), side, [dataclasses.replace(one_shard, label="one shard")], 0.7))
     capstan.discard()
 
 

@@ -211,7 +211,7 @@ void Group::durable(Mark mark, Time now) {
 
 bool Group::has_ready(Time now) const {
   if (unsaved() || !outbox_.empty() || commit_ > commit_told_) return true;
-  return leads() ? now >= broadcast_at() || anything_to_send() : acknowledgement_due_ && leader_ != kNoPeer;
+  return leads() ? now >= broadcast_at() || anything_to_send() : now >= acknowledge_at();
 }
 
 Ready Group::take_ready(Time now) {
@@ -246,7 +246,7 @@ const Progress* Group::progress(PeerId peer) const {
 }
 
 Time Group::next_deadline() const {
-  if (!leads()) return election_at_;
+  if (!leads()) return acknowledge_at() == 0 ? election_at_ : std::min(election_at_, acknowledge_at());
   Time next = std::min(broadcast_at(), check_at_);
   if (options_.batch_delay == 0) return next;
   for (const auto& [peer, progress] : peers_) {

@@ -196,6 +196,8 @@ class Group {
   const Log& log() const { return log_; }
   Index commit() const { return commit_; }
   Index durable_index() const { return durable_index_; }
+  // It leads, and could commit more if its own log were durable.
+  bool commit_awaits_own_copy() const { return leads() && majority_index(log_.last()) > commit_; }
   const Configuration& configuration() const { return log_.configuration(); }
   const Progress* progress(PeerId peer) const;  // the leader's; nullptr if not a peer
   PeerId transferring_to() const { return transfer_to_; }
@@ -267,10 +269,12 @@ class Group {
   void truncate_from(Index index);
   uint64_t promised() const { return static_cast<uint64_t>(options_.lease); }
   void acknowledge(std::vector<Message>& out);
+  Time acknowledge_at() const;
   void commit_to(Index index);
   // leadership.cc
   void on_append_reply(const Message& reply);
   void tick_leader();
+  Index majority_index(Index own) const;
   void advance_commit();
   void lead_commit_to(Index index);
   Time broadcast_at() const {
@@ -346,6 +350,7 @@ class Group {
   Round round_received_ = 0;    // in this term
   Round ordered_received_ = 0;  // the same of ordered messages
   bool acknowledgement_due_ = false;
+  Time acknowledgement_due_since_ = 0;
   bool gated_ = false;
   Index acknowledged_ = 0;  // the match that was sent last in this term
   bool needs_rebuild_ = false;

@@ -171,14 +171,18 @@ void Group::lead_commit_to(Index index) {
   drive_configuration();
 }
 
-// Thesis §3.6.2: only entries of the own term are counted; they commit all before them. The own copy counts as soon as
-// it is durable, like everybody's.
-void Group::advance_commit() {
-  const Index index = configuration().reached<Index>([&](PeerId peer) {
-    if (peer == options_.self) return mutant(Mutant::kOwnCopyBeforeDurable) ? log_.last() : durable_index_;
+Index Group::majority_index(Index own) const {
+  return configuration().reached<Index>([&](PeerId peer) {
+    if (peer == options_.self) return own;
     const auto found = peers_.find(peer);
     return found == peers_.end() ? 0 : found->second.match();
   });
+}
+
+// Thesis §3.6.2: only entries of the own term are counted; they commit all before them. The own copy counts as soon as
+// it is durable, like everybody's.
+void Group::advance_commit() {
+  const Index index = majority_index(mutant(Mutant::kOwnCopyBeforeDurable) ? log_.last() : durable_index_);
   if (index <= commit_ || (log_.term_at(index) != term() && !mutant(Mutant::kCountOlderTerms))) return;
   lead_commit_to(index);
 }

@@ -310,6 +310,22 @@ BOOST_AUTO_TEST_CASE(what_was_replaced_in_one_log_may_come_back) {
   BOOST_TEST((five[1].fate(index, term) == Group::Fate::kCommitted));
 }
 
+BOOST_AUTO_TEST_CASE(a_stalled_disk_delays_the_promise_only_briefly) {
+  Options options;
+  options.batch_delay = 5 * kMillisecond;
+  Three groups(options);
+  groups.node(2).disk_works = false;
+  groups.propose(1, "x");
+  groups.turn(1);
+  groups.give_parcel(*groups.take(MessageKind::kAppend, 1, 2));
+  groups.turn(2);
+  BOOST_TEST(groups.on_wire(MessageKind::kAppendReply, 2) == 0u);
+  groups.now += options.batch_delay;
+  BOOST_TEST(groups[2].next_deadline() == groups.now);
+  groups.turn(2);
+  BOOST_TEST(groups.on_wire(MessageKind::kAppendReply, 2) == 1u);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::consensus

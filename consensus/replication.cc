@@ -1,5 +1,6 @@
 // How a follower's log becomes its leader's (thesis §3.5), and what else it may learn.
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "consensus/group.h"
@@ -18,7 +19,7 @@ void Group::on_append(const Message& append) {
   draw_election_time();
   round_received_ = std::max(round_received_, append.round);
   if (append.ordered) ordered_received_ = std::max(ordered_received_, append.round);
-  acknowledgement_due_ = true;
+  if (!std::exchange(acknowledgement_due_, true)) acknowledgement_due_since_ = now_;
   if (rebuilding_) return;
   // What is committed here is the leader's, too.
   if (append.previous > commit_ && !log_.matches(append.previous, append.previous_term)) return reject(append);
@@ -105,6 +106,14 @@ void Group::truncate_from(Index index) {
   if (first_new_ >= index) first_new_ = 0;  // an entry takes the place of what goes
 }
 
+// While a sync is under way, an acknowledgement that could commit nothing waits for it, up to `batch_delay`.
+Time Group::acknowledge_at() const {
+  if (!acknowledgement_due_ || leader_ == kNoPeer) return INT64_MAX;
+  const bool waits =
+      options_.batch_delay != 0 && !written_.empty() && std::min(verified_, durable_index_) <= acknowledged_;
+  return waits ? std::min(acknowledgement_due_since_, written_.front().since) + options_.batch_delay : 0;
+}
+
 // One for all messages since the last Ready. `match` is durable, with the term it is of: hard state is journaled before
 // the entries behind it. That a leader was followed just now needs no disk: a restarted replica votes for nobody before
 // the promise that lies in it has run out.
@@ -112,7 +121,7 @@ void Group::truncate_from(Index index) {
 // What is about to be written goes first: where the disk is quick it is durable when the driver asks next, and one
 // acknowledgement says both.
 void Group::acknowledge(std::vector<Message>& out) {
-  if (!acknowledgement_due_ || leader_ == kNoPeer || unsaved()) return;
+  if (now_ < acknowledge_at() || unsaved()) return;
   acknowledgement_due_ = false;
   Message reply = message(MessageKind::kAppendReply, leader_);
   reply.round = round_received_;

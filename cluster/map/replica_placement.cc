@@ -74,23 +74,24 @@ Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& poli
   return Error{ErrorCode::kInvalid, "no voter is in leader-zone " + policy.leader_zone};
 }
 
-std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
-                                        absl::FunctionRef<Reach(unsigned node)> reach) {
-  const Node& self = nodes.self();
-  std::optional<unsigned> nearest;
-  std::pair least(Reach::kDown, 0);
-  for (const std::string& name : replicas) {
-    const Node* const other = nodes.find(name);
-    if (other == nullptr) continue;
-    const auto node = static_cast<unsigned>(other - nodes.all.data());
-    const std::pair distance(reach(node), other->zone == self.zone                     ? 0
-                                          : other->data_centre() == self.data_centre() ? 1
-                                                                                       : 2);
-    if (distance >= least) continue;
-    nearest = node;
-    least = distance;
+std::vector<unsigned> nearest_first(const Nodes& nodes, const std::vector<std::string>& names) {
+  std::vector<unsigned> found;
+  for (const std::string& name : names) {
+    if (const Node* const node = nodes.find(name)) found.push_back(static_cast<unsigned>(node - nodes.all.data()));
   }
-  return nearest;
+  const Node& self = nodes.self();
+  std::ranges::stable_sort(found, {}, [&](unsigned node) {
+    return std::pair(nodes.all[node].data_centre() != self.data_centre(), nodes.all[node].zone != self.zone);
+  });
+  return found;
+}
+
+std::optional<unsigned> nearest_replica(const std::vector<unsigned>& replicas,
+                                        absl::FunctionRef<Reach(unsigned node)> reach) {
+  for (const Reach wanted : {Reach::kAnswering, Reach::kSuspect, Reach::kSilent}) {
+    if (const auto found = std::ranges::find(replicas, wanted, reach); found != replicas.end()) return *found;
+  }
+  return std::nullopt;
 }
 
 }  // namespace capstan::cluster

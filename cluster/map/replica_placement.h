@@ -26,9 +26,11 @@ Result<> check_zones(const std::vector<Node>& nodes, const PlacementPolicy& poli
 // Best first. A suspect replica has refused or missed a request; a silent one does not answer pings.
 enum class Reach : uint8_t { kAnswering, kSuspect, kSilent, kDown };
 
-// Returns the position in nodes.all of the replica to ask: in this node's zone, else in its data centre, else anywhere.
-// Reach counts before distance, and a replica that is down is never chosen.
-std::optional<unsigned> nearest_replica(const Nodes& nodes, const std::vector<std::string>& replicas,
+// Returns the positions in nodes.all: first those in this node's zone, then those in its data centre.
+std::vector<unsigned> nearest_first(const Nodes& nodes, const std::vector<std::string>& names);
+// Chooses among the result of nearest_first(). Reach counts before distance, and a replica that is down is never
+// chosen.
+std::optional<unsigned> nearest_replica(const std::vector<unsigned>& replicas,
                                         absl::FunctionRef<Reach(unsigned node)> reach);
 
 }  // namespace capstan::cluster

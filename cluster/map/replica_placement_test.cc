@@ -83,7 +83,8 @@ BOOST_AUTO_TEST_CASE(the_nearest_replica_that_answers_is_asked) {
                      {.name = "c", .zone = "east/1"},
                      {.name = "d", .zone = "east/1"}}};
   const auto nearest = [&](const std::vector<Reach>& reach) {
-    return nearest_replica(nodes, {"a", "b", "c"}, [&](unsigned node) { return reach[node]; }).value_or(9);
+    return nearest_replica(nearest_first(nodes, {"a", "b", "c"}), [&](unsigned node) { return reach[node]; })
+        .value_or(9);
   };
   BOOST_TEST(nearest({Reach::kAnswering, Reach::kAnswering, Reach::kAnswering}) == 2u);
   BOOST_TEST(nearest({Reach::kAnswering, Reach::kAnswering, Reach::kSilent}) == 1u);

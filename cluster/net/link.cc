@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <optional>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -108,13 +109,13 @@ void Link::finish_connecting() {
   state_ = State::kConnected;
   want_writes(false);
   CHECK(event_add(read_event_, nullptr) == 0);
-  handshake_.begin(urgent_);  // sent at the end of this turn
+  handshake_.begin(staged_.urgent);  // sent at the end of this turn
 }
 
 void Link::advance_handshake(size_t bytes) {
   handshake_bytes_ += bytes;
   handshake_.bind(channel_.binding());
-  const Result<> taken = handshake_.receive(received_.words, urgent_);
+  const Result<> taken = handshake_.receive(received_.words, staged_.urgent);
   if (!taken) return close(taken.error());
   if (!handshake_.done()) return;
   if (guest()) {
@@ -133,7 +134,9 @@ void Link::schedule_look() { set_deadline(limits_.silence_ms * 1000 / LinkHealth
 
 void Link::look_for_life() {
   const int64_t now_ms = monotonic_ms();
-  const bool bulk = in_parts_ > 0 || unsent_ > 0 || !pieced_.input.empty();
+  std::unique_lock lock(queue_mutex_);
+  const bool bulk = queue_.sends_bulk() || !pieced_.input.empty();
+  lock.unlock();
   if (!health_.check(sample_tcp(channel_.descriptor()), bulk, now_ms)) {
     return close(Error{ErrorCode::kIo, "its machine does not answer"});
   }
@@ -156,7 +159,7 @@ void Link::keep_alive(bool computing) {
 }
 
 void Link::send_alive(std::initializer_list<std::string_view> arguments) {
-  resp::Writer writer(urgent_, resp::Protocol::kResp2);
+  resp::Writer writer(staged_.urgent, resp::Protocol::kResp2);
   writer.array(1 + arguments.size());
   writer.bulk(kAliveMessage);
   for (const std::string_view argument : arguments) writer.bulk(argument);
@@ -207,6 +210,7 @@ size_t Link::read_channel(std::span<char> room) {
   std::unique_lock lock(channel_mutex_);
   const ssize_t result = channel_.receive(room);
   more_to_read_ = result > 0 && channel_.holds_more();
+  if (channel_.unsent() > 0) needs_owner_ = true;  // TLS has something to answer
   if (result > 0) [[likely]]
     return static_cast<size_t>(result);
   if (result < 0 && would_block(errno)) return 0;
@@ -247,7 +251,7 @@ bool Link::take(Stream& stream, size_t bytes) {
     close(protocol_error("its message is too large"));
   } else if (!proven()) {
     advance_handshake(bytes);
-  } else if (&stream == &received_ && !stream.words.empty() && stream.words[0] == kPartMessage) {
+  } else if (&stream == &received_ && !stream.words.empty() && stream.words[0] == SendQueue::kPartMessage) {
     take_part(stream.words);
   } else if (!stream.words.empty() && stream.words[0] == kAliveMessage) {
     take_alive(stream.words);
@@ -272,10 +276,16 @@ uint64_t Link::max_bytes() const {
 
 resp::OutputBuffer* Link::begin(Lane lane) {
   CHECK(proven());
-  note_frame();
-  overflowed_ = overflowed_ || overflows();
+  end();
   if (overflowed_) return nullptr;
-  return lane == Lane::kUrgent ? &urgent_ : &ordered_;
+  return lane == Lane::kUrgent ? &staged_.urgent : &staged_.ordered;
+}
+
+void Link::end() {
+  if (staged_.size() == 0) return;
+  const std::lock_guard lock(queue_mutex_);
+  enqueue(staged_);
+  needs_owner_ = true;
 }
 
 void Link::append(std::span<const std::string> words) {
@@ -286,36 +296,21 @@ void Link::append(std::span<const std::string> words) {
   for (const std::string& word : words) writer.bulk(word);
 }
 
-// What was appended since the last call is one message.
-void Link::note_frame() {
-  largest_frame_bytes_ = std::max(largest_frame_bytes_, ordered_.size() - frame_begin_);
-  frame_begin_ = ordered_.size();
+size_t Link::backlog() const {
+  const std::lock_guard lock(queue_mutex_);
+  return queue_.size() + staged_.size();
 }
 
-// What the socket gets next: all that is urgent, and behind it what is ordered, or a piece of it.
-void Link::fill_output() {
-  std::swap(output_, urgent_);
-  handshake_queued_ = proven();
-  if (in_parts_ == 0 && ordered_.size() > kPartBytes) in_parts_ = ordered_.size();
-  if (in_parts_ > 0) {
-    take_piece();
-  } else if (output_.empty()) {
-    std::swap(output_, ordered_);
-  } else {
-    output_.append(ordered_.view());
-    ordered_.clear();
-  }
-  frame_begin_ = ordered_.size();
+bool Link::crowded() const {
+  const std::lock_guard lock(queue_mutex_);
+  return queue_.exceeds(limits_.max_backlog_bytes / 2);
 }
 
-void Link::take_piece() {
-  const size_t bytes = std::min(in_parts_, kPartBytes);
-  resp::Writer writer(output_, resp::Protocol::kResp2);
-  writer.array(2);
-  writer.bulk(kPartMessage);
-  writer.bulk(ordered_.view().substr(0, bytes));
-  ordered_.consume(bytes);
-  in_parts_ -= bytes;
+// After an overflow nothing more is sent, so the peer sees no gap. Precondition: queue_mutex_ is held.
+void Link::enqueue(Lanes& messages) {
+  if (overflowed_) return messages.clear();
+  queue_.add(messages);
+  if (queue_.exceeds(limits_.max_backlog_bytes)) overflowed_ = true;
 }
 
 // Returns false if the channel has failed. Precondition: channel_mutex_ is held.
@@ -326,27 +321,46 @@ bool Link::write_channel() {
   return true;
 }
 
+// The same, and queue_mutex_ is held too.
+bool Link::write_queue() {
+  if (output_.empty() && channel_.unsent() == 0) {
+    queue_.take(output_);
+    handshake_queued_ = proven();
+  }
+  const bool has_output = !output_.empty() || channel_.unsent() > 0;
+  sent_recently_ |= has_output;
+  const bool works = !has_output || write_channel();
+  queue_.set_unsent(output_.size() + channel_.unsent());
+  return works;
+}
+
+// After a failure the bytes stay, so the owner's next write fails too and closes the link.
+bool Link::send_now(Lanes& messages) {
+  const std::lock_guard queue_lock(queue_mutex_);
+  enqueue(messages);
+  const std::lock_guard channel_lock(channel_mutex_);
+  if (dead() || (write_queue() && queue_.size() == 0 && !overflowed_)) return true;
+  needs_owner_ = true;
+  return false;
+}
+
 void Link::send() {
-  if (dead() || state_ == State::kConnecting) return;
-  note_frame();
-  std::unique_lock lock(channel_mutex_);
-  if (output_.empty() && channel_.unsent() == 0) fill_output();
-  if (!output_.empty() || channel_.unsent() > 0) {
-    sent_recently_ = true;
-    if (!write_channel()) {
-      const Error why = channel_.failure("cannot send");
-      lock.unlock();
-      return close(ended(why));
+  if ((staged_.size() == 0 && !needs_owner_) || dead() || state_ == State::kConnecting) return;
+  std::optional<Error> failure;
+  {
+    const std::lock_guard queue_lock(queue_mutex_);
+    enqueue(staged_);
+    const std::lock_guard channel_lock(channel_mutex_);
+    if (!write_queue()) {
+      failure = ended(channel_.failure("cannot send"));
+    } else if (overflowed_) {
+      failure = Error{ErrorCode::kFull, "it does not read: " + std::to_string(queue_.size()) + " bytes wait"};
     }
+    // Not while TLS waits for the other side: the socket is writable all the time.
+    want_writes(channel_.unsent() > 0 || (queue_.size() > 0 && !channel_.handshaking()));
+    needs_owner_ = queue_.size() > 0 || !handshake_queued_;
   }
-  unsent_ = output_.size() + channel_.unsent();
-  // Not while TLS waits for the other side: the socket is writable all the time.
-  want_writes(channel_.unsent() > 0 || (backlog() > 0 && !channel_.handshaking()));
-  lock.unlock();
-  if (backlog() == 0) largest_frame_bytes_ = 0;
-  if (overflowed_ || overflows()) {
-    close(Error{ErrorCode::kFull, "it does not read: " + std::to_string(backlog()) + " bytes wait"});
-  }
+  if (failure) close(*failure);
 }
 
 // A writable socket only wakes the loop: send() follows at the end of the turn.

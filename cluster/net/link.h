@@ -22,6 +22,7 @@
 
 #include <event2/event.h>
 
+#include <atomic>
 #include <cstdint>
 #include <mutex>
 #include <span>
@@ -32,6 +33,7 @@
 #include "cluster/net/channel.h"
 #include "cluster/net/handshake.h"
 #include "cluster/net/link_health.h"
+#include "cluster/net/send_queue.h"
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
 
@@ -81,9 +83,6 @@ class Link {
   };
   enum class State : uint8_t { kConnecting, kConnected };
   enum class Lane : uint8_t { kOrdered, kUrgent };
-  // At 1 Gbit/s an urgent message waits 1 ms for a piece.
-  static constexpr size_t kPartBytes = size_t{128} << 10;
-  static constexpr std::string_view kPartMessage = "part";
   static constexpr std::string_view kAliveMessage = "alive";
 
   // The channel is over a socket that is being connected, or one that was accepted. `where`: for the log.
@@ -104,8 +103,12 @@ class Link {
   void append(std::span<const std::string> words);
   // Sends what the socket takes.
   void send();
-  // Sends something, unless send() has done so since the last call and there is no computation to report. The only
-  // method that another thread may call.
+  // Moves what was appended since begin() to the queue, so that it precedes the messages of a later send_now().
+  void end();
+  // Any thread. Queues and empties `messages`, and sends what the socket takes. Returns false if the owner must call
+  // send() for the rest. Precondition: proven().
+  bool send_now(Lanes& messages);
+  // Any thread. Sends something, unless the link has done so since the last call and there is no computation to report.
   void keep_alive(bool computing);
   // Breaks the link. The owner's on_broken() is called before this returns.
   void close(const Error& why);
@@ -119,9 +122,9 @@ class Link {
   const std::string& peer() const { return handshake_.peer(); }
   uint64_t peer_process() const { return handshake_.peer_process(); }
   const std::string& where() const { return where_; }
-  size_t backlog() const { return unsent_ + urgent_.size() + ordered_.size(); }
+  size_t backlog() const;
   // More waits than a peer that keeps up leaves: what may be left out should be, before that breaks the link.
-  bool crowded() const { return backlog() > limits_.max_backlog_bytes / 2 + largest_frame_bytes_; }
+  bool crowded() const;
   // The other side has sent at least a byte.
   bool heard() const { return channel_.heard(); }
 
@@ -151,10 +154,8 @@ class Link {
   void take_part(const resp::Arguments& words);
   void advance_handshake(size_t bytes);
   uint64_t max_bytes() const;
-  void note_frame();
-  void fill_output();
-  void take_piece();
-  bool overflows() const { return backlog() > limits_.max_backlog_bytes + largest_frame_bytes_; }
+  void enqueue(Lanes& messages);
+  bool write_queue();
   void want_writes(bool wanted);
   Error ended(Error why) const;
 
@@ -184,13 +185,13 @@ class Link {
   Stream received_;            // from the socket
   Stream pieced_;              // from parts
   resp::OutputBuffer output_;  // what the socket gets next, whole messages at its end
-  resp::OutputBuffer urgent_;  // what overtakes ordered_
-  resp::OutputBuffer ordered_;
-  size_t unsent_ = 0;               // in output_ and the channel, after the last send()
-  size_t in_parts_ = 0;             // so much at the front of ordered_ leaves in parts
-  size_t frame_begin_ = 0;          // of the latest message, in ordered_
-  size_t largest_frame_bytes_ = 0;  // of those since nothing waited
-  bool overflowed_ = false;
+  Lanes staged_;               // the owner's latest messages
+
+  // Taken before channel_mutex_. It is a lock of its own so that copying a large message delays no keepalive.
+  mutable std::mutex queue_mutex_;
+  SendQueue queue_;
+  std::atomic<bool> overflowed_ = false;
+  std::atomic<bool> needs_owner_ = true;  // send() has work besides staged_
 };
 
 }  // namespace capstan::cluster

@@ -150,6 +150,21 @@ resp::OutputBuffer* Links::begin(std::string_view node, Link::Lane lane) {
   return peer == nullptr || peer->link == nullptr ? nullptr : peer->link->begin(lane);
 }
 
+void Links::share(std::string_view node) {
+  if (!connected(node)) return;
+  Link& link = *find(node)->link;
+  link.end();
+  const std::lock_guard lock(shared_mutex_);
+  shared_[link.peer()] = &link;
+}
+
+bool Links::send_now(std::string_view node, Lanes& messages) {
+  const std::shared_lock lock(shared_mutex_);
+  if (const auto found = shared_.find(node); found != shared_.end()) return found->second->send_now(messages);
+  messages.clear();
+  return true;
+}
+
 size_t Links::backlog(std::string_view node) const { return connected(node) ? find(node)->link->backlog() : 0; }
 
 bool Links::crowded(std::string_view node) const { return connected(node) && find(node)->link->crowded(); }
@@ -381,6 +396,10 @@ void Links::on_broken(Link& link, const Error& why) {
   Peer& peer = *place;
   const bool was_up = peer.link.get() == &link;
   if (was_up && keepalives_) keepalives_->remove(link);
+  if (was_up) {
+    const std::lock_guard lock(shared_mutex_);
+    shared_.erase(peer.name);
+  }
   bury(was_up ? peer.link : peer.dialing);
   if (was_up) relay_->node_lost(peer.name);
   if (!was_up && link.heard()) peer.refusals.add(why);

@@ -15,6 +15,7 @@
 #include <list>
 #include <memory>
 #include <optional>
+#include <shared_mutex>
 #include <span>
 #include <string>
 #include <string_view>
@@ -73,6 +74,8 @@ class Links final : public PeerLinks, private Link::Owner {
   bool connected(std::string_view node) const override;
   resp::OutputBuffer* begin(std::string_view node, Link::Lane lane = Link::Lane::kOrdered) override;
   void flush() override;
+  void share(std::string_view node) override;
+  bool send_now(std::string_view node, Lanes& messages) override;
   bool crowded(std::string_view node) const override;
   int64_t round_trip_us(std::string_view node) const override;
   void reset(std::string_view node, const std::string& why) override;
@@ -182,6 +185,9 @@ class Links final : public PeerLinks, private Link::Owner {
   std::vector<std::unique_ptr<Link>> dead_;       // freed where nobody is in a call of theirs
   bool broken_ = false;                           // a link, since it was last looked at
   int calls_ = 0;                                 // of callbacks that have not returned
+
+  std::shared_mutex shared_mutex_;  // held while another thread uses one of these links
+  absl::flat_hash_map<std::string_view, Link*> shared_;
 
   std::string last_stranger_;  // what was reported of them last
   int64_t last_stranger_ms_ = 0;

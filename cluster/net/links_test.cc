@@ -212,6 +212,40 @@ using Texts = std::vector<std::string>;
 
 BOOST_AUTO_TEST_SUITE(links_test)
 
+BOOST_AUTO_TEST_CASE_TEMPLATE(other_threads_send_in_order_on_a_shared_connection, World, Worlds) {
+  constexpr int kMessages = 300;
+  World world;
+  world.two_nodes();
+  Links& links = world["n1"].links;
+  const auto send = [&links](const std::string& sender, int count) {
+    for (int i = 0; i < count; ++i) {
+      Lanes messages;
+      resp::Writer writer(messages.ordered, resp::Protocol::kResp2);
+      writer.array(3);
+      for (const std::string& word : {sender, std::to_string(i), std::string(i % 50 == 9 ? 1 << 20 : 1, 'x')})
+        writer.bulk(word);
+      links.send_now("n2", messages);
+    }
+  };
+  std::map<std::string, int> received;
+  world["n2"].on_message = [&](const std::string&, std::span<const std::string_view> words) {
+    BOOST_REQUIRE(words[1] == std::to_string(received[std::string(words[0])]++));
+    BOOST_REQUIRE(received["owner"] == 1);
+  };
+  send("too early", 1);
+  world["n1"].send("n2", {"owner", "0"});
+  links.share("n2");
+  const std::array threads{std::async(std::launch::async, send, "a", kMessages),
+                           std::async(std::launch::async, send, "b", kMessages)};
+  BOOST_REQUIRE(world.loop.until([&] { return received["a"] + received["b"] == 2 * kMessages; }));
+  links.reset("n2", "a test");
+  world.connect_all();
+  send("too early", 1);
+  world["n1"].send("n2", {"last", "0"});
+  BOOST_REQUIRE(world.loop.until([&] { return received.contains("last"); }));
+  BOOST_TEST(!received.contains("too early"));
+}
+
 BOOST_AUTO_TEST_CASE_TEMPLATE(nodes_that_start_together_are_all_connected_once, World, Worlds) {
   World world;
   for (const char* const me : {"n1", "n2", "n3", "n4", "n5"}) world.add(me, 5);
@@ -661,7 +695,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(each_lane_keeps_its_order, World, Worlds) {
     for (int number = 0; number < 200; ++number) {
       const std::string sender = random.chance(0.5) ? "n1" : "n2";
       const bool urgent = random.chance(0.4);
-      const uint64_t most = urgent ? 100 : random.chance(0.2) ? 3 * Link::kPartBytes : 1000;
+      const uint64_t most = urgent ? 100 : random.chance(0.2) ? 3 * SendQueue::kPartBytes : 1000;
       const std::string bytes(random.below(most), static_cast<char>('a' + random.below(26)));
       const std::string name = std::to_string(number);
       BOOST_TEST_REQUIRE(world[sender].send(sender == "n1" ? "n2" : "n1", {urgent ? "urgent" : "ordered", name, bytes},

@@ -71,6 +71,11 @@ class PeerLinks {
   virtual resp::OutputBuffer* begin(std::string_view node, Link::Lane lane = Link::Lane::kOrdered) = 0;
   // Sends what was appended: once per turn of the loop, after every turn, also for what links do by themselves.
   virtual void flush() = 0;
+  // Allows send_now() on the node's current connection, behind all that was appended so far.
+  virtual void share(std::string_view node) = 0;
+  // Any thread. Empties `messages`; they are lost unless the connection is shared. Returns false if some of them wait
+  // for flush(), so that the caller must wake the owner's loop.
+  virtual bool send_now(std::string_view node, Lanes& messages) = 0;
   // Whether messages that may be left out should be, before the backlog breaks the link.
   virtual bool crowded(std::string_view node) const = 0;
   // 0 if the node is not connected or the round trip has not been measured.

@@ -89,6 +89,7 @@ class Clock {
   }
   // The number of log R; 0 if it names none.
   uint64_t agreed() const { return !entries_.empty() && entries_.back().log.agreed() ? entries_.back().number : 0; }
+  bool names_only_agreed() const { return retired_ == 0 && entries_.size() == 1 && agreed() != 0; }
   bool covers(Dot dot) const { return (*this)[dot.log] >= dot.number; }
   // Every entry of other is covered: other ≤ this.
   bool covers(const Clock& other) const;

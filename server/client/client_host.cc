@@ -260,22 +260,20 @@ void ClientHost::account_notable(const CommandSpec& spec, const LoggedWords& wor
 
 void ClientHost::log_command(CommandLogKind kind, int64_t value, const LoggedWords& words, uint64_t client,
                              unsigned client_worker) {
-  if (words.empty() || settings_->command_log(kind).max_entries == 0) return;
-  CommandLogEntry entry;
+  // Only the client's worker knows its name and address.
+  if (client_worker != index())
+    return post(client_worker,
+                [=](ClientHost& other) { other.log_command(kind, value, words, client, client_worker); });
+  const size_t max_entries = settings_->command_log(kind).max_entries;
+  if (words.empty() || max_entries == 0) return;
+  const Connection* const connection = clients_.find(client);
+  CommandLogEntry& entry = stats_.command_log(kind).add(max_entries);
   entry.id = shared_.next_log_id(kind);
   entry.time_s = turn_.now_ms() / 1000;
   entry.value = value;
-  entry.words = words.unpack();
-  const auto add = [client, kind](ClientHost& worker, CommandLogEntry complete) {
-    if (const Connection* const connection = worker.clients_.find(client)) {
-      complete.peer_address = connection->session.peer_address;
-      complete.client_name = connection->session.name;
-    }
-    worker.stats_.command_log(kind).add(std::move(complete), worker.settings_->command_log(kind).max_entries);
-  };
-  // Only the client's worker knows its name and address.
-  if (client_worker == index()) return add(*this, std::move(entry));
-  post(client_worker, [add, entry = std::move(entry)](ClientHost& worker) mutable { add(worker, std::move(entry)); });
+  entry.words = words;
+  entry.peer_address = connection != nullptr ? connection->session.peer_address : std::string_view();
+  entry.client_name = connection != nullptr ? connection->session.name : std::string_view();
 }
 
 }  // namespace capstan

@@ -120,7 +120,7 @@ void Dispatcher::look_ahead(size_t commands) {
     for_each_key(spec, parsed.command, [&](size_t key) {
       Shard* const shard =
           parsed.shard != nullptr ? parsed.shard : host_.executor().shard(host_.router().shard_of(parsed.command[key]));
-      if (shard != nullptr && ++keys <= kMaxPrefetchedKeys)
+      if (shard != nullptr && !host_.executor().shards().held_elsewhere(shard->id()) && ++keys <= kMaxPrefetchedKeys)
         prefetcher_.add(shard->keyspace(), parsed.command[key], (spec.flags & kWrite) != 0, element);
     });
   }
@@ -218,7 +218,6 @@ bool Dispatcher::run_split_read(Connection& connection, const Parsed& parsed) {
 
 // A read that a write follows goes to the leader with it, because the write would have to wait for the read index.
 // So does one beside commands for other workers, or for shards without a replica here. They then share a round trip.
-
 bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, const BasicConsistency& consistency) {
   using Kind = FollowerReads::Verdict::Kind;
   Session& session = connection.session;

@@ -1,5 +1,8 @@
 #include "server/execution/call_batches.h"
 
+#include <array>
+#include <utility>
+
 #include "server/table/arity.h"
 
 namespace capstan {
@@ -8,6 +11,27 @@ namespace {
 // A larger value is not worth copying once more.
 constexpr size_t kMaxItemBytes = 4096;
 constexpr size_t kMaxItemArguments = 256;
+
+// Encodes on the stack, because appending each field to a string costs three times as much. The limits above, and the
+// shortness of command names, bound what it is given.
+class FieldWriter {  // NOLINT(cppcoreguidelines-pro-type-member-init): bytes_ is written before it is read
+ public:
+  void u8(uint8_t value) { bytes_[size_++] = static_cast<char>(value); }
+  void u64(uint64_t value) {
+    store_le(&bytes_[size_], value);
+    size_ += sizeof value;
+  }
+  void varint(uint64_t value) { size_ = static_cast<size_t>(store_varint(&bytes_[size_], value) - bytes_.data()); }
+  void bytes(std::string_view text) {
+    varint(text.size());
+    size_ += text.copy(&bytes_[size_], text.size());
+  }
+  void move_to(Encoder& out) { out.raw({bytes_.data(), std::exchange(size_, 0)}); }
+
+ private:
+  std::array<char, kMaxItemBytes + kMaxItemArguments * kMaxVarintBytes> bytes_;
+  size_t size_ = 0;
+};
 
 // Whether encode_call() would write an option that no batch has.
 bool needs_own_message(const Task& task) {
@@ -35,28 +59,32 @@ bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_o
       needs_own_message(task) || (has_options && !allows_options) || container_of(*task.spec) != nullptr) {
     return false;
   }
+  FieldWriter fields;
   Encoder item = out.add_item(kCallsMessage, task.shard, [&](Encoder& head) {
-    head.u8(static_cast<uint8_t>(task.level()));
-    head.u8(static_cast<uint8_t>(task.protocol));
-    head.u8(task.database);
-    head.u8(task.no_touch ? 1 : 0);
-    head.varint(static_cast<uint64_t>(task.consistency.timeout_ms));
-    head.varint(task.max_reply_bytes);
-    if (!has_options) return;
-    head.u8(task.confined || !task.invokes_script() ? 1 : 0);
+    fields.u8(static_cast<uint8_t>(task.level()));
+    fields.u8(static_cast<uint8_t>(task.protocol));
+    fields.u8(task.database);
+    fields.u8(task.no_touch ? 1 : 0);
+    fields.varint(static_cast<uint64_t>(task.consistency.timeout_ms));
+    fields.varint(task.max_reply_bytes);
+    if (!has_options) return fields.move_to(head);
+    fields.u8(task.confined || !task.invokes_script() ? 1 : 0);
     for (const Quorum& quorum : {task.consistency.write, task.consistency.read}) {
-      head.u8(static_cast<uint8_t>(quorum.kind));
-      head.varint(quorum.number);
+      fields.u8(static_cast<uint8_t>(quorum.kind));
+      fields.varint(quorum.number);
     }
+    fields.move_to(head);
   });
-  item.u64(id);
-  item.varint(task.reply_to.client);
-  item.bytes(task.spec->name);
-  item.varint(arguments->words().size());
-  for (const std::string_view argument : arguments->words()) item.bytes(argument);
-  if (!has_options) return true;
-  item.varint(task.freshness.chain);
-  item.u8(task.freshness.seen ? 1 : 0);
+  fields.u64(id);
+  fields.varint(task.reply_to.client);
+  fields.bytes(task.spec->name);
+  fields.varint(arguments->words().size());
+  for (const std::string_view argument : arguments->words()) fields.bytes(argument);
+  if (has_options) {
+    fields.varint(task.freshness.chain);
+    fields.u8(task.freshness.seen ? 1 : 0);
+  }
+  fields.move_to(item);
   if (task.freshness.seen) task.freshness.seen->encode(item);
   return true;
 }
@@ -120,9 +148,11 @@ bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, con
   Encoder item = out.add_item(kAnswersMessage, calling_worker(id), [&](Encoder& head) {
     if (!task.remote->has_options) seen.encode(head);
   });
-  item.u64(id);
-  item.varint(weight);
-  item.bytes(reply);
+  FieldWriter fields;
+  fields.u64(id);
+  fields.varint(weight);
+  fields.bytes(reply);
+  fields.move_to(item);
   if (task.remote->has_options) seen.encode(item);
   return true;
 }

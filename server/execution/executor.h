@@ -143,8 +143,6 @@ class Executor {
   // Before the journal is written: runs the timers that are due and the tasks that are ready. Returns can_go_on().
   bool run_ready();
   bool can_go_on() const;
-  // A reply or a follower's acknowledgement waits for the journal to be synced.
-  bool sync_is_urgent() const { return shards_.awaits_sync(ShardSet::Role::kFollower) || pending_.awaits_sync(); }
   bool replies_await_sync() const { return pending_.awaits_sync(); }
   bool replies_await_peers() const { return !pending_.empty() && !pending_.awaits_sync(); }
   // After the journal was written and perhaps synced.

@@ -56,7 +56,7 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
 }
 
 std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
-  return cluster::nearest_replica(host_.nodes(), shards_.coordinators(shard), [&](unsigned node) {
+  return cluster::nearest_replica(shards_.coordinators(shard), [&](unsigned node) {
     if (!host_.peers.connected(node)) return cluster::Reach::kDown;
     if (shards_[shard].quorums()->is_silent(host_.nodes().all[node].name)) return cluster::Reach::kSilent;
     return silent_.contains(node) ? cluster::Reach::kSuspect : cluster::Reach::kAnswering;
@@ -124,7 +124,7 @@ void Forwarder::on_new_link(unsigned node) {
 }
 
 void Forwarder::on_answer(unsigned node, const Answer& answer) {
-  silent_.erase(node);
+  if (!silent_.empty()) silent_.erase(node);
   if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer, node);
   const auto sent = calls_.find(answer.id);
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
@@ -133,7 +133,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
     sent->second.deadline_ms += answer.more_ms;
     return;
   }
-  std::unique_ptr<Task> task = take_call(answer.id);
+  std::unique_ptr<Task> task = take_call(sent);
   if (answer.outcome == Answer::Outcome::kSpans) {
     make_spanning(*task, host_.sink);
     queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
@@ -149,8 +149,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   replies_.complete(std::move(task), answer.reply, answer.weight);
 }
 
-std::unique_ptr<Task> Forwarder::take_call(uint64_t id) {
-  const auto sent = calls_.find(id);
+std::unique_ptr<Task> Forwarder::take_call(Calls::iterator sent) {
   std::unique_ptr<Task> task = std::move(sent->second.task);
   if (task->has_blocked()) blocked_calls_.erase(ClientShard(*task));
   sessions_.call_ended(*task);
@@ -247,7 +246,7 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   }
   std::sort(ids.begin(), ids.end());  // the clients' order
   for (const uint64_t id : ids) {
-    std::unique_ptr<Task> task = take_call(id);
+    std::unique_ptr<Task> task = take_call(calls_.find(id));
     if (!task->is_repeatable()) {
       const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
       replies_.fail(std::move(task), error);

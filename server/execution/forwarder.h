@@ -71,7 +71,9 @@ class Forwarder {
     bool handed_over = false;  // that node no longer leads, but will report the outcome
   };
 
-  std::unique_ptr<Task> take_call(uint64_t id);
+  using Calls = absl::flat_hash_map<uint64_t, SentTask>;
+
+  std::unique_ptr<Task> take_call(Calls::iterator sent);
   void on_blocked(const Answer& answer, unsigned node);
   void send_unblock(unsigned node, uint64_t id, Unblock how);
   void fail_calls(absl::FunctionRef<bool(const SentTask&)> lost);
@@ -81,7 +83,7 @@ class Forwarder {
   ClientQueues& queues_;
   TaskReplies& replies_;
   SessionTracker& sessions_;
-  absl::flat_hash_map<uint64_t, SentTask> calls_;
+  Calls calls_;
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
   absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
   absl::flat_hash_map<std::tuple<unsigned, unsigned, ShardId>, uint64_t> last_refused_;  // by node, worker and shard

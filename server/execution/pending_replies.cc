@@ -62,6 +62,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   if (by_shard_.size() <= shard.id()) by_shard_.resize(shard.id() + 1);
   std::unique_ptr<ShardReplies>& held = by_shard_[shard.id()];
   if (!held) held = std::make_unique<ShardReplies>();
+  shards_.wake(shard.id());
   const Completion& completion = result.completion;
   const bool raft = completion.kind == Completion::Kind::kRaft;
   // All STRONG events share one queue, so a script that only publishes cannot overtake a write's notification.
@@ -98,12 +99,15 @@ std::deque<PendingReplies::Reply>& PendingReplies::quorum_queue(ShardReplies& re
 void PendingReplies::release() {
   for (ShardId id = 0; id < by_shard_.size(); ++id) {
     ShardReplies* const held = by_shard_[id].get();
-    if (held == nullptr || held->empty()) continue;
+    if (held == nullptr || !shards_.is_awake(id) || held->empty()) continue;
+    Shard& shard = shards_.peek(id);
     for (auto* const queue : {&held->for_read_index, &held->for_commit, &held->for_sync})
-      release_completed(shards_[id], *queue);
-    for (QuorumQueue& queue : held->for_quorum) release_acknowledged(shards_[id], queue);
+      release_completed(shard, *queue);
+    for (QuorumQueue& queue : held->for_quorum) release_acknowledged(shard, queue);
     held->for_quorum.remove_if([](const QuorumQueue& queue) { return queue.replies.empty(); });
-    release_delivered(shards_[id], held->for_delivery);
+    release_delivered(shard, held->for_delivery);
+    // Raft's replies need no polling, because whatever advances a group wakes its shard.
+    if (!held->for_sync.empty() || !held->for_quorum.empty() || !held->for_delivery.empty()) shards_.wake(id);
   }
 }
 

@@ -78,7 +78,7 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
     task.freshness.chain = client.chain;
   }
   if (pending_.has_strong_command(key)) return false;
-  task.freshness.seen = predecessors(client, shards_[task.shard].log());
+  task.freshness.seen = predecessors(client, shards_.peek(task.shard).log());
   task.freshness.seen->merge(shards_.last_served(task.shard));
   return true;
 }
@@ -141,7 +141,7 @@ void SessionTracker::call_answered(const Task& task, unsigned node, const Clock&
   if (task.is_internal()) return;
   seen_elsewhere_[task.shard].merge(shown);
   Client& client = clients_[ClientShard(task)];
-  const LogId raft_log = shards_[task.shard].log();
+  const LogId raft_log = shards_.peek(task.shard).log();
   if (task.level() == Level::kStrong) {
     client.raft_index = std::max(client.raft_index, shown[raft_log]);
     if (shown.covers(client.unsettled)) client.unsettled.clear();

@@ -46,6 +46,10 @@ class ShardActivity {
     const lmdb_store::Position before = std::exchange(synced_, synced);
     if (before != synced) wake_if([before](const Activity& shard) { return shard.journal_end > before; });
   }
+  // This iteration does the work that the uses so far have caused. Only a later use needs another one.
+  void begin_visit(ShardId id) {
+    if (shards_[id].state == State::kUsed) shards_[id].state = State::kUsedBefore;
+  }
   // Ends the loop iteration of a shard that is awake. next_deadline() is called if it falls asleep.
   template <typename Deadline>
   void end_visit(ShardId id, lmdb_store::Position journal_end, Deadline next_deadline) {

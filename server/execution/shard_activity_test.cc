@@ -54,6 +54,12 @@ BOOST_FIXTURE_TEST_CASE(only_syncs_of_its_own_entries_wake_it, SleepingShard) {
   }
 }
 
+BOOST_FIXTURE_TEST_CASE(a_use_before_the_visit_needs_no_further_iteration, SleepingShard) {
+  activity.note_used(1);
+  activity.begin_visit(1);
+  BOOST_TEST(visits(1) == 1);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

@@ -106,7 +106,7 @@ Result<> ShardSet::place(Shard& shard) {
   const cluster::ShardPlacement& placed = placement_->shards.at(shard.id());
   PreferenceList nodes = preference_list(shard.id());
   entry.home = nodes.is_home(nodes.self());
-  entry.coordinators = placed.coordinators();
+  entry.coordinators = cluster::nearest_first(host_.nodes(), placed.coordinators());
   entry.replica->update_coordination(placed);
   if (shard.replica().exists())
     shard.control().set_moving_in(placed.phase == cluster::MovePhase::kCopying && !entry.home);
@@ -192,8 +192,9 @@ std::string_view ShardSet::leader_of(ShardId id) const {
 
 std::optional<unsigned> ShardSet::leader_elsewhere(ShardId id) const {
   if (leads(id)) return std::nullopt;
-  const std::optional<unsigned> node = host_.find_node(leader_of(id));
-  return node && host_.peers.connected(*node) ? node : std::nullopt;
+  const std::optional<unsigned> node =
+      held_elsewhere(id) ? by_id_[id].announced_leader : host_.find_node(leader_of(id));
+  return node && !host_.nodes().all[*node].removed && host_.peers.connected(*node) ? node : std::nullopt;
 }
 
 std::string_view ShardSet::current_leader(ShardId id) const {
@@ -329,7 +330,11 @@ void ShardSet::end_visit(Shard& shard, bool has_more) {
 }
 
 void ShardSet::end_group_turns(consensus::Time now) {
-  for_each_awake([now](Shard& shard) { shard.driver().tick(now); });
+  for_each_awake([&](Shard& shard) {
+    activity_.begin_visit(shard.id());
+    shard.driver().tick(now);
+    shard.driver().add_sync_demand(sync_demand_);
+  });
 }
 
 bool ShardSet::journal_advanced(consensus::Time now, const Listener& listener) {
@@ -344,6 +349,7 @@ bool ShardSet::journal_advanced(consensus::Time now, const Listener& listener) {
 
 bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& listener) {
   shard.driver().journal_advanced(now);
+  shard.driver().add_sync_demand(sync_demand_);
   const consensus::Group& group = shard.replica().raft();
   GroupView& view = by_id_[shard.id()].group;
   const GroupView before = std::exchange(view, {group.leader(), group.term(), shard.serves(Level::kStrong),
@@ -360,14 +366,6 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
     for (unsigned node = 0; node < host_.nodes().all.size(); ++node) announce(shard.id(), node);
   }
   return view != before;
-}
-
-bool ShardSet::awaits_sync(Role role) const {
-  bool any = false;
-  for_each_awake([&](Shard& shard) {
-    any = any || (shard.driver().awaits_sync() && (role == Role::kAny || !shard.replica().leads()));
-  });
-  return any;
 }
 
 consensus::Time ShardSet::next_deadline() const {

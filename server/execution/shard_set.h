@@ -52,7 +52,9 @@ class ShardSet {
   }
   auto end() const { return shards_.end(); }
   bool empty() const { return shards_.empty(); }
-  // These two wake no shard.
+  // These wake no shard.
+  Shard& peek(ShardId id) const { return *by_id_[id].shard; }
+  bool is_awake(ShardId id) const { return activity_.is_awake(id); }
   const std::vector<std::unique_ptr<Shard>>& observe() const { return shards_; }
   template <typename Visit>
   void for_each_awake(Visit visit) const {
@@ -77,8 +79,8 @@ class ShardSet {
   // How many replicas have a committed STRONG write, at least.
   uint32_t commit_quorum() const { return placement_ ? commit_quorum_ : replicas() / 2 + 1; }
   bool held_elsewhere(ShardId id) const { return placement_ && !by_id_[id].home; }
-  // The nodes that evaluate the shard's weak commands.
-  const std::vector<std::string>& coordinators(ShardId id) const { return by_id_[id].coordinators; }
+  // The nodes that evaluate the shard's weak commands, the nearest first.
+  const std::vector<unsigned>& coordinators(ShardId id) const { return by_id_[id].coordinators; }
   // See LocalReplica.
   Clock last_served(ShardId id) const { return by_id_[id].replica ? by_id_[id].replica->last_served() : Clock(); }
   bool leads(ShardId id) const;
@@ -124,9 +126,7 @@ class ShardSet {
   };
   // After the journal was written and perhaps synced. Returns true if a leader or an applied clock has changed.
   bool journal_advanced(consensus::Time now, const Listener& listener);
-  enum class Role : uint8_t { kAny, kFollower };
-  // Whether a group in which this node has that role waits for the journal to be synced.
-  bool awaits_sync(Role role) const;
+  const SyncDemand& sync_demand() const { return sync_demand_; }
   // The next time at which a group or a quorum has work.
   consensus::Time next_deadline() const;
   // Hands over all leaderships and takes no new ones.
@@ -146,7 +146,7 @@ class ShardSet {
     bool accepts = false;
     std::unique_ptr<LocalReplica> replica;  // once there is a map
     bool home = false;
-    std::vector<std::string> coordinators;
+    std::vector<unsigned> coordinators;
     GroupView group;  // as of the last loop iteration
     // The leader's announcement, if this node has no replica.
     std::optional<unsigned> announced_leader;
@@ -169,6 +169,7 @@ class ShardSet {
   std::vector<std::unique_ptr<Shard>> shards_;
   std::vector<Entry> by_id_;
   mutable ShardActivity activity_;
+  SyncDemand sync_demand_;
   // By node.
   std::vector<consensus::PeerId> incarnations_;
   std::vector<int64_t> connected_since_ms_;

@@ -27,7 +27,7 @@ void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& o
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
-  const uint64_t weight = shards_[task->shard].keys_in(task->database);
+  const uint64_t weight = shards_.peek(task->shard).keys_in(task->database);
   complete(std::move(task), reply, weight);
 }
 
@@ -43,12 +43,12 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
     reply = error.view();
   }
   const Clock shown =
-      task->remote->shown ? *task->remote->shown : shards_[task->shard].clocks().visible_at(task->level());
+      task->remote->shown ? *task->remote->shown : shards_.peek(task->shard).clocks().visible_at(task->level());
   const unsigned node = task->remote->node;
   MessageBuffer& out = host_.peers.buffer_for(node);
   if (!batch_answer(*task, reply, weight, shown, out)) encode_answer(*task, reply, weight, shown, out.messages());
   if (reply.size() < ReplyWindow::kLargeReplyBytes ||
-      !supports(shards_[task->shard].protocol_version(), Capability::kReplyLimits))
+      !supports(shards_.peek(task->shard).protocol_version(), Capability::kReplyLimits))
     return;
   send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
 }

@@ -388,6 +388,7 @@ bool GroupMember::holds_context_of(std::string_view record) {
   Decoder in(record);
   if (!decode_record_head_into(log_, in, record_)) return false;  // flags of a newer version: it stands still
   Clock& context = record_.context;
+  if (context.names_only_agreed() && context[log_] != 0) return true;
   context.set(log_, 0);
   if (context.empty() || writers_.held().covers(context) || writers_.held().covers(writers_of(context))) return true;
   writers_.want(context);

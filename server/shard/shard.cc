@@ -249,7 +249,7 @@ void Shard::checkpoint(std::function<void(Result<>)> done) { impl_->flushes.chec
 bool Shard::must_be_polled() const {
   const Impl& shard = *impl_;
   return !shard.flushes.idle() || shard.maintenance.is_awaited() || shard.evictor.is_enabled() ||
-         (shard.member && (shard.member->awaits_sync() || shard.member->group().has_ready(0)));
+         (shard.member && (shard.member->has_new_sync() || shard.member->group().has_ready(0)));
 }
 
 bool Shard::overloaded() const {

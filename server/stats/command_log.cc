@@ -28,8 +28,8 @@ LoggedWords::LoggedWords(std::span<const std::string_view> words) : count_(words
   if (count_ > kMaxLoggedWords) words = words.first(kMaxLoggedWords - 1);
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += sizeof(size_t) + std::min(word.size(), kMaxLoggedBytes);
-  packed_ = std::make_unique_for_overwrite<char[]>(bytes);
-  char* to = packed_.get();
+  packed_.resize(bytes);
+  char* to = packed_.data();
   for (const std::string_view word : words) {
     const size_t size = word.size();
     std::memcpy(to, &size, sizeof size);
@@ -39,7 +39,7 @@ LoggedWords::LoggedWords(std::span<const std::string_view> words) : count_(words
 
 std::vector<std::string> LoggedWords::unpack() const {
   std::vector<std::string> words(count_ > kMaxLoggedWords ? kMaxLoggedWords - 1 : count_);
-  const char* from = packed_.get();
+  const char* from = packed_.data();
   for (std::string& word : words) {
     size_t size = 0;
     std::memcpy(&size, from, sizeof size);

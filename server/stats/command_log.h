@@ -4,7 +4,6 @@
 
 #include <cstdint>
 #include <deque>
-#include <memory>
 #include <span>
 #include <string>
 #include <string_view>
@@ -25,15 +24,6 @@ inline size_t request_bytes_bound(std::span<const std::string_view> words) {
   return bytes;
 }
 
-struct CommandLogEntry {
-  uint64_t id = 0;  // unique in the node's log of its kind, ascending
-  int64_t time_s = 0;
-  int64_t value = 0;               // microseconds or bytes
-  std::vector<std::string> words;  // from LoggedWords
-  std::string peer_address;
-  std::string client_name;
-};
-
 // At most 32 words of at most 128 bytes, as Redis keeps them, in one allocation.
 class LoggedWords {
  public:
@@ -45,15 +35,27 @@ class LoggedWords {
   std::vector<std::string> unpack() const;
 
  private:
-  size_t count_ = 0;                // of the original words
-  std::unique_ptr<char[]> packed_;  // each word's original size, then its first bytes
+  size_t count_ = 0;    // of the original words
+  std::string packed_;  // each word's original size, then its first bytes
+};
+
+struct CommandLogEntry {
+  uint64_t id = 0;  // unique in the node's log of its kind, ascending
+  int64_t time_s = 0;
+  int64_t value = 0;  // microseconds or bytes
+  LoggedWords words;
+  std::string peer_address;
+  std::string client_name;
 };
 
 class CommandLog {
  public:
-  void add(CommandLogEntry entry, size_t max_entries) {
-    entries_.push_front(std::move(entry));
+  // Returns the new entry to fill in. A full log reuses the memory of its oldest one, because under overload every
+  // command is slow. Precondition: max_entries > 0.
+  CommandLogEntry& add(size_t max_entries) {
+    entries_.push_front(entries_.size() < max_entries ? CommandLogEntry() : std::move(entries_.back()));
     trim(max_entries);
+    return entries_.front();
   }
   void trim(size_t max_entries) {
     while (entries_.size() > max_entries) entries_.pop_back();

@@ -22,8 +22,9 @@ void write_log_entry(resp::Writer& writer, const CommandLogEntry& entry) {
   writer.integer(static_cast<int64_t>(entry.id));
   writer.integer(entry.time_s);
   writer.integer(entry.value);
-  writer.array(entry.words.size());
-  for (const std::string& word : entry.words) writer.bulk(word);
+  const std::vector<std::string> words = entry.words.unpack();
+  writer.array(words.size());
+  for (const std::string& word : words) writer.bulk(word);
   writer.bulk(entry.peer_address);
   writer.bulk(entry.client_name);
 }

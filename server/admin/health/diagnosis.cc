@@ -28,7 +28,7 @@ Rows slow_command_rows(Worker& worker, size_t count) {
     rows.emplace_back()
         .set("time", entry->time_s)
         .set("microseconds", entry->value)
-        .set("command", entry->words)
+        .set("command", entry->words.unpack())
         .set("client", entry->peer_address)
         .set("client-name", entry->client_name);
   }

@@ -19,13 +19,13 @@ std::string reset_notice() {
 
 void TrackingRelay::poll() {
   if (subscribed_ != (host_.shared().tracking_clients() > 0)) update_subscriptions();
-  for (const auto& shard : host_.executor().shards().observe()) {
-    if (!shard->notices().active()) continue;
-    shard->notices().drain([&](ChangeNotices::Subscriber subscriber, std::string notices) {
+  host_.executor().shards().for_each_awake([this](Shard& shard) {
+    if (!shard.notices().active()) return;
+    shard.notices().drain([&](ChangeNotices::Subscriber subscriber, std::string notices) {
       if (subscriber == ChangeNotices::kThisNode) return distribute(std::move(notices));
-      send(subscriber - 1, shard->id(), {"notices", notices});
+      send(subscriber - 1, shard.id(), {"notices", notices});
     });
-  }
+  });
 }
 
 void TrackingRelay::update_subscriptions() {

@@ -32,7 +32,9 @@ cluster::PeerLinks::Callbacks PeerGate::wrap(cluster::PeerLinks::Callbacks inner
 Result<> PeerGate::start(cluster::PeerLinks& links, uint64_t disk, bool trusted) {
   links_ = &links;
   disk_ = disk;
-  return history_->begin_run(node_.journal_recovery(), trusted);
+  Result<> begun = history_->begin_run(node_.journal_recovery(), trusted);
+  if (history_->run_is_recorded()) run_ = history_->own().runs.back().run;
+  return begun;
 }
 
 void PeerGate::tick() {
@@ -43,18 +45,14 @@ void PeerGate::tick() {
   node_.directory().record_stores();  // hint stores appear at run time
 }
 
-const cluster::RunProgress& PeerGate::own_progress() {
-  progress_.run = history_->own().runs.back().run;
-  progress_.positions.resize(node_.workers());
-  for (unsigned i = 0; i < node_.workers(); ++i) progress_.positions[i] = node_.worker(i).journal().synced();
-  return progress_;
+cluster::RunProgress PeerGate::own_progress() const {
+  cluster::RunProgress progress{run_, std::vector<uint64_t>(node_.workers())};
+  for (unsigned i = 0; i < node_.workers(); ++i) progress.positions[i] = node_.worker(i).journal().synced();
+  return progress;
 }
 
-void PeerGate::report_progress(const std::string& name, resp::OutputBuffer& out) {
-  Peer& peer = peers_[name];
-  if (peer.disk == 0 || !history_->run_is_recorded() || peer.reported == own_progress()) return;
-  peer.reported = progress_;
-  send_fields(&out, kDirectoryMessage, "progress", progress_);
+void PeerGate::write_progress(resp::OutputBuffer& out) const {
+  if (run_ != 0) send_fields(&out, kDirectoryMessage, "progress", own_progress());
 }
 
 void PeerGate::on_up(const std::string& name) {

@@ -32,8 +32,8 @@ class PeerGate {
   cluster::PeerLinks::Callbacks wrap(cluster::PeerLinks::Callbacks inner);
   // After recovery and before the links start. `trusted`: this directory is the best copy there is, however old.
   Result<> start(cluster::PeerLinks& links, uint64_t disk, bool trusted);
-  // Before messages for the peer are appended to `out`.
-  void report_progress(const std::string& name, resp::OutputBuffer& out);
+  // Any thread. Says how far this node's journals are durable. It precedes the messages that rely on that.
+  void write_progress(resp::OutputBuffer& out) const;
   // Whether this node or the peer is outdated, so that only weak writes pass.
   bool in_handover(const std::string& name) { return handover_ || peers_[name].outdated; }
   void tick();
@@ -44,7 +44,6 @@ class PeerGate {
     Stage stage = Stage::kAwaitsHello;
     uint64_t disk = 0;  // 0: it has sent no hello
     bool outdated = false;
-    cluster::RunProgress reported;
   };
 
   void on_up(const std::string& name);
@@ -54,7 +53,7 @@ class PeerGate {
   bool take_own_message(const std::string& name, Peer& peer, WordReader& in);
   bool take_hello(const std::string& name, Peer& peer, WordReader& in);
   bool take_verdict(const std::string& name, Peer& peer, std::string_view verdict);
-  const cluster::RunProgress& own_progress();
+  cluster::RunProgress own_progress() const;
 
   Node& node_;
   cluster::PeerLinks::Callbacks inner_;
@@ -63,7 +62,7 @@ class PeerGate {
   const std::unique_ptr<HistoryFile> history_;
   std::unique_ptr<WriteHandover> handover_;  // once this node is known to be outdated
   std::map<std::string, Peer> peers_;
-  cluster::RunProgress progress_;
+  uint64_t run_ = 0;  // 0: it could not be recorded
   int64_t next_save_ms_ = 0;
 };
 

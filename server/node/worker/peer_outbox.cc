@@ -22,15 +22,15 @@ bool PeerOutbox::request_transfer(std::string_view leader, ShardId shard, std::s
   return send_fields(&to_peer(*node), kTransferMessage, "1", shard, to);
 }
 
-void PeerOutbox::flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send) {
-  for (const Lane lane : {Lane::kOrdered, Lane::kUrgent}) {
-    for (unsigned node = 0; node < peers_.names().size(); ++node) {
-      resp::OutputBuffer& messages = buffer(node, lane).messages();
-      if (messages.empty()) continue;
-      send(node, lane, messages);
-      messages.clear();
-    }
+void PeerOutbox::flush(absl::FunctionRef<void(unsigned node, cluster::Lanes&)> send) {
+  for (const unsigned node : used_) {
+    std::swap(leaving_.urgent, buffer(node, Lane::kUrgent).messages());
+    std::swap(leaving_.ordered, buffer(node, Lane::kOrdered).messages());
+    by_node_[node]->is_listed = false;
+    if (leaving_.size() > 0) send(node, leaving_);
+    leaving_.clear();
   }
+  used_.clear();
 }
 
 }  // namespace capstan

@@ -4,7 +4,8 @@
 #include <absl/functional/function_ref.h>
 
 #include <array>
-#include <deque>
+#include <memory>
+#include <vector>
 
 #include "cluster/net/link.h"
 #include "cluster/net/message_codec.h"
@@ -30,18 +31,26 @@ class PeerOutbox final : public PeerTransport {
   // Asks the leader to hand the shard over to the node `to`. Returns false if the leader is not connected.
   bool request_transfer(std::string_view leader, ShardId shard, std::string_view to);
 
-  // Passes every buffer that has messages to `send`, which may take its contents, and then empties it.
-  void flush(absl::FunctionRef<void(unsigned node, Lane, resp::OutputBuffer&)> send);
+  // Passes each node's messages to `send`, which may take them.
+  void flush(absl::FunctionRef<void(unsigned node, cluster::Lanes&)> send);
 
  private:
+  struct Destination {
+    bool is_listed = false;
+    std::array<MessageBuffer, 2> lanes;
+  };
+
   MessageBuffer& buffer(unsigned node, Lane lane) {
-    auto& by_node = buffers_[static_cast<size_t>(lane)];
-    if (node >= by_node.size()) by_node.resize(node + 1);
-    return by_node[node];
+    while (node >= by_node_.size()) by_node_.push_back(std::make_unique<Destination>());
+    Destination& destination = *by_node_[node];
+    if (!std::exchange(destination.is_listed, true)) used_.push_back(node);
+    return destination.lanes[static_cast<size_t>(lane)];
   }
 
   const PeerStates& peers_;
-  std::array<std::deque<MessageBuffer>, 2> buffers_;  // by lane, by node
+  std::vector<std::unique_ptr<Destination>> by_node_;
+  cluster::Lanes leaving_;
+  std::vector<unsigned> used_;  // the nodes that may have messages
 };
 
 }  // namespace capstan

@@ -90,6 +90,7 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                      node.environment().supported_protocol(), version),
       version_known_(PeerStates::kCapacity),
       lives_(PeerStates::kCapacity, consensus::kNoPeer),
+      reported_(node.settings()->io_threads),
       loops_(make_loop_monitor(*node.settings())),
       links_(node.environment().make_links(
           nodes_, reporting_computations(std::move(options), loops_),
@@ -208,11 +209,29 @@ void Peers::advance_founding() {
 // ---- links
 
 void Peers::send(unsigned node, std::string_view messages, cluster::Link::Lane lane) {
-  if (!states_.connected(node)) return;
+  if (messages.empty() || !states_.connected(node)) return;
   resp::OutputBuffer* const out = links_->begin(nodes_.all[node].name, lane);
-  if (out == nullptr) return;
-  gate_.report_progress(nodes_.all[node].name, *out);
-  out->append(messages);
+  if (out != nullptr) out->append(messages);
+}
+
+// Worker 0 has other messages on the links, which keep their place and share the system call.
+void Peers::flush(Worker& worker) {
+  std::vector<uint64_t>& reported = reported_[worker.index()];
+  worker.outbox().flush([&](unsigned node, cluster::Lanes& messages) {
+    if (reported.size() <= node) reported.resize(node + 1);
+    if (const uint64_t synced = worker.journal().synced(); std::exchange(reported[node], synced) != synced) {
+      resp::OutputBuffer progress;
+      gate_.write_progress(progress);
+      if (!progress.empty()) messages.urgent.insert(0, progress.view());
+    }
+    if (worker.index() == 0) {
+      send(node, messages.urgent.view(), cluster::Link::Lane::kUrgent);
+      send(node, messages.ordered.view());
+    } else if (!links_->send_now(states_.names()[node], messages)) {
+      node_.worker(0).wake();
+    }
+  });
+  if (worker.index() == 0) links_->flush();
 }
 
 void Peers::look_at_backlogs() {
@@ -257,7 +276,9 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
   return {};
 }
 
+// Until the link is shared, other workers lose their messages to the node.
 void Peers::accept_peer(unsigned node) {
+  links_->share(states_.names()[node]);
   states_.set_connected(node, true);
   announce_link(node_, node, true);
   node_.worker(0).publication_relay().link_changed(node);

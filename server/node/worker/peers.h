@@ -45,6 +45,8 @@ class Peers {
   void follow_map(Worker& worker);
   // Once per turn of each worker, before its Raft groups are ticked.
   void note_iteration(Worker& worker);
+  // Sends what the worker has for other nodes. It is lost if the node is not connected.
+  void flush(Worker& worker);
   const PeerCompatibility& compatibility() const { return compatibility_; }
 
   // --- worker 0
@@ -52,8 +54,6 @@ class Peers {
   Membership& membership() { return *membership_; }
   // Whole messages; lost if the node is not connected.
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
-  // Once per turn, after what the turn had to say.
-  void flush() { links_->flush(); }
   const cluster::PeerLinks& links() const { return *links_; }
   PeerGate& gate() { return gate_; }
   void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_->set_tls(std::move(tls)); }
@@ -100,8 +100,9 @@ class Peers {
   cluster::Founding founding_;
   cluster::Founding::State state_;  // as it was last acted on
   PeerCompatibility compatibility_;
-  std::vector<bool> version_known_;       // by node, since its link came up
-  std::vector<consensus::PeerId> lives_;  // as the workers were told
+  std::vector<bool> version_known_;              // by node, since its link came up
+  std::vector<consensus::PeerId> lives_;         // as the workers were told
+  std::vector<std::vector<uint64_t>> reported_;  // by worker and node: the synced position that was sent last
   unsigned admitted_workers_ = 0;
   cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
   const std::unique_ptr<cluster::PeerLinks> links_;

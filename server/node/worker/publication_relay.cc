@@ -37,6 +37,7 @@ size_t write_pubsub_message(resp::OutputBuffer& out, std::initializer_list<std::
 }  // namespace
 
 PublicationRelay::Peer& PublicationRelay::peer(unsigned node) {
+  may_have_work_ = true;
   if (node >= peers_.size()) peers_.resize(node + 1);
   return peers_[node];
 }
@@ -190,15 +191,18 @@ void PublicationRelay::link_changed(unsigned node) {
 
 void PublicationRelay::flush(ProtocolVersion version) {
   enabled_ = supports(version, Capability::kSharedSubscriptions);
-  for (unsigned node = 0; enabled_ && node < nodes(); ++node) {
+  if (!enabled_ || !may_have_work_) return;
+  for (unsigned node = 0; node < nodes(); ++node) {
     if (!states_.connected(node)) continue;
     if (!peer(node).confirms) send_topics(node);
     if (peer(node).window.has_room()) report_missed(node);
     request_confirmation(node);
   }
+  may_have_work_ = false;
 }
 
 void PublicationRelay::tick() {
+  may_have_work_ = true;
   for (unsigned node = 0; enabled_ && node < nodes(); ++node) {
     Peer& each = peer(node);
     each.window.tick();

@@ -94,8 +94,9 @@ class PublicationRelay final : public RemoteSubscribers {
   ClientHost& host_;
   const PeerStates& states_;
   PeerTransport& transport_;
-  bool enabled_ = false;    // the cluster uses protocol version 3
-  std::deque<Peer> peers_;  // by node
+  bool enabled_ = false;       // the cluster uses protocol version 3
+  bool may_have_work_ = true;  // a Peer was used since the last flush()
+  std::deque<Peer> peers_;     // by node
   std::array<absl::flat_hash_map<std::string, OwnTopic>, kTopicKinds> own_topics_;
   std::vector<int64_t> published_ms_;  // by a hash of the channel
 };

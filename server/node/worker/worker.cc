@@ -48,6 +48,7 @@ Worker::~Worker() {
 
 Result<> Worker::start(std::unique_ptr<lmdb_store::Journal> journal, bool tail_cut) {
   journal_ = std::move(journal);
+  syncs_.emplace(*journal_);
   return lifecycle_.start(*journal_, tail_cut);
 }
 
@@ -109,7 +110,8 @@ int64_t Worker::next_deadline() {
   int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
   if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
   const int64_t now = boot_ns();
-  const int64_t deadline = std::min(now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline());
+  const int64_t deadline = std::min({now + wait_ms * consensus::kMillisecond, executor().shards().next_deadline(),
+                                     syncs_->deadline(executor().shards().sync_demand())});
   if (deadline <= now) return 0;
   // The more shards there are, the more deadlines share a wake-up.
   const int64_t shards = std::ssize(executor().shards().observe());
@@ -168,38 +170,18 @@ bool Worker::make_durable() {
   if (journal_->failed()) fail_stop(journal_->failure());
   if (journal_->synced() >= *written) return true;
   // In a cluster each reply has its own condition (PendingReplies).
-  if (node_.peers() != nullptr) {
-    // Commits wait for a follower's sync, so it is made at once. That blocks this thread, which would delay the replies
-    // of the shards that it leads.
-    if (executor().sync_is_urgent() && !executor().replies_await_peers()) {
-      sync_now_or_soon(before);
-    } else if (executor().shards().awaits_sync(ShardSet::Role::kAny)) {
-      sync_soon();
-    }
-    return true;
+  const bool is_clustered = node_.peers() != nullptr;
+  const bool holds_replies = !is_clustered && settings().append_fsync == Fsync::kAlways;
+  Result<> synced;
+  if (holds_replies || (is_clustered && executor().replies_await_sync())) {
+    synced = syncs_->sync_now_or_soon(before);
+  } else if (is_clustered) {
+    synced = syncs_->serve(executor().shards().sync_demand(), before, !executor().replies_await_peers(), boot_ns());
+  } else if (executor().replies_await_sync()) {
+    syncs_->sync_soon();
   }
-  if (settings().append_fsync == Fsync::kAlways) return sync_now_or_soon(before);
-  if (executor().replies_await_sync()) sync_soon();
-  return true;
-}
-
-// By this thread while the disk is quick and nothing is under way, else by the journal's own. True: it is done.
-bool Worker::sync_now_or_soon(lmdb_store::Position before) {
-  // Commit indexes are written without a sync of their own.
-  constexpr uint64_t kFewBytes = 4096;
-  const lmdb_store::Position synced_to = journal_->synced();
-  if (synced_to >= sync_requested_ && synced_to + kFewBytes >= before && journal_->syncs_quickly()) {
-    const Result<> synced = journal_->sync();
-    if (!synced) fail_stop(synced.error());
-    return true;
-  }
-  sync_soon();
-  return false;
-}
-
-void Worker::sync_soon() {
-  if (journal_->written() > sync_requested_) journal_->request_sync();
-  sync_requested_ = journal_->written();
+  if (!synced) fail_stop(synced.error());
+  return !holds_replies || journal_->synced() >= *written;
 }
 
 void Worker::release_held() {
@@ -314,16 +296,9 @@ void Worker::retire_groups(Callback done) {
   retired_groups_ = std::move(done);
 }
 
-// Worker 0 owns the links.
 void Worker::flush_to_peers() {
   if (index() == 0) publication_relay_.flush(node_.peers()->compatibility().version());
-  outbox_.flush([this](unsigned node, PeerOutbox::Lane lane, resp::OutputBuffer& messages) {
-    if (index() == 0) return node_.peers()->send(node, messages.view(), lane);
-    post(0, [node, lane, moved = std::exchange(messages, resp::OutputBuffer())](Worker& first) {
-      first.node().peers()->send(node, moved.view(), lane);
-    });
-  });
-  if (index() == 0) node_.peers()->flush();
+  node_.peers()->flush(*this);
 }
 
 // ---- node-wide states

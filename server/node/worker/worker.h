@@ -24,6 +24,7 @@
 #include "server/node/worker/peer_outbox.h"
 #include "server/node/worker/publication_relay.h"
 #include "server/node/worker/shard_lifecycle.h"
+#include "server/node/worker/sync_scheduler.h"
 
 namespace capstan {
 
@@ -116,8 +117,6 @@ class Worker {
   Worker& worker_at(unsigned index);
   // Writes and, if need be, syncs the journal. False: replies of this turn have to wait for a sync.
   bool make_durable();
-  bool sync_now_or_soon(lmdb_store::Position before);
-  void sync_soon();
   void send_raft(ShardId shard, const consensus::Message& message);
   // Of a turn: before and after the journal is written.
   void end_group_turns();
@@ -135,6 +134,7 @@ class Worker {
   event* wake_event_ = nullptr;
   event* tick_event_ = nullptr;
   std::unique_ptr<lmdb_store::Journal> journal_;
+  std::optional<SyncScheduler> syncs_;
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;
   ClientHost host_;
@@ -154,7 +154,6 @@ class Worker {
   bool more_to_do_ = false;
   bool finishing_ = false;
   int64_t last_sync_request_ms_ = 0;
-  lmdb_store::Position sync_requested_ = 0;  // what appendfsync always has asked the journal's thread for
 };
 
 // The worker of the session's connection.

@@ -128,7 +128,7 @@ struct Relaying : TwoHosts {
   std::string sent() {
     relay.flush(first_version(Capability::kRelays));
     std::string all;
-    outbox.flush([&all](unsigned, PeerOutbox::Lane, resp::OutputBuffer& messages) { all += messages.view(); });
+    outbox.flush([&all](unsigned, cluster::Lanes& messages) { all += messages.ordered.view(); });
     return all;
   }
   bool has_sent(std::string_view word) { return sent().find("\r\n" + std::string(word) + "\r\n") != std::string::npos; }
@@ -147,8 +147,9 @@ struct FourNodes {
 
   Sent flush() {
     Sent sent;
-    outbox.flush([&sent](unsigned node, Lane lane, resp::OutputBuffer& messages) {
-      sent[{node, lane}] = messages.view();
+    outbox.flush([&sent](unsigned node, cluster::Lanes& messages) {
+      if (!messages.urgent.empty()) sent[{node, Lane::kUrgent}] = messages.urgent.view();
+      if (!messages.ordered.empty()) sent[{node, Lane::kOrdered}] = messages.ordered.view();
     });
     return sent;
   }

@@ -202,6 +202,13 @@ void Replica::repeat_unapplied() {
   repeats_.wrote(begin);
 }
 
+void Replica::add_sync_demand(SyncDemand& demand) const {
+  if (!awaits_sync()) return;
+  lmdb_store::Position& needed = group_.leads() ? demand.leading : demand.following;
+  needed = std::max(needed, unsynced_.back().position);
+  if (group_.commit_awaits_own_copy()) demand.committing = std::max(demand.committing, unsynced_.front().position);
+}
+
 void Replica::journal_advanced(Time now) {
   const lmdb_store::Position synced = services_.journal.synced();
   if (const std::optional<lmdb_store::Position> begin = repeats_.take_durable()) {

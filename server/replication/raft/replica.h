@@ -29,6 +29,7 @@
 #include "lmdb-store/journal/journal.h"
 #include "server/replication/raft/journal_repeats.h"
 #include "server/replication/raft/raft_journal.h"
+#include "server/replication/raft/sync_demand.h"
 #include "server/replication/shard_status.h"
 
 namespace capstan {
@@ -80,6 +81,9 @@ class Replica final : private consensus::Host {
   void retire() { retired_ = true; }
   // Something waits for the journal to be synced: the worker should, or have it done.
   bool awaits_sync() const { return !unsynced_.empty(); }
+  void add_sync_demand(SyncDemand& demand) const;
+  // journal_advanced() has something to report.
+  bool has_new_sync() const { return awaits_sync() && unsynced_.front().position <= services_.journal.synced(); }
   // Below it in the journals lies nothing that is not applied, or that is not there once more behind it: what a flush's
   // state contains goes up to here.
   lmdb_store::Position flushable_position() const {

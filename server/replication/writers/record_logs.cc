@@ -4,8 +4,25 @@
 #include <utility>
 
 #include "base/check.h"
+#include "lmdb-store/keyspace/prefetcher.h"
 
 namespace capstan {
+
+namespace {
+
+// Prefetches the keys of the next records that are in memory. Returns the number of the last one.
+uint64_t prefetch_records(const RecordLog& log, uint64_t first, uint64_t end, lmdb_store::Keyspace& keyspace) {
+  constexpr uint64_t kRecords = 16;
+  if (first <= log.last_evicted()) return log.last_evicted();
+  const uint64_t last = std::min(end, first + kRecords - 1);
+  lmdb_store::Prefetcher prefetcher;
+  for (uint64_t number = first; number <= last; ++number)
+    prefetcher.add(keyspace, peek_first_key(log.at(number)), true);
+  prefetcher.run();
+  return last;
+}
+
+}  // namespace
 
 uint64_t RecordLogs::base(LogId log) const {
   const auto found = logs_.find(log);
@@ -112,7 +129,8 @@ bool RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store:
     for (const auto& [id, log] : logs_) {
       const uint64_t end = std::min(target[id], log.last());
       const uint64_t before = total;  // each log gets the full budget, so that a backlog starves no other log
-      for (uint64_t next = applied[id] + 1; next <= end && total - before < max_bytes; ++next) {
+      for (uint64_t next = applied[id] + 1, prefetched = next; next <= end && total - before < max_bytes; ++next) {
+        if (next > prefetched) prefetched = prefetch_records(log, next, end, keyspace);
         const size_t size = decode_if_ready(log, next, applied, retired);
         if (size == 0) break;
         keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);

@@ -4,7 +4,6 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "lmdb-store/keyspace/prefetcher.h"
 #include "quorum/model/contribution_folding.h"
 
 namespace capstan {
@@ -149,6 +148,7 @@ void WriterLogs::forget_retired() {
 
 // The record is applied, so its context is.
 void WriterLogs::settle(const Clock& context) {
+  if (context.names_only_agreed()) return;
   bool moved = false;
   for (const Dot& end : context.ahead_of(settled_)) {
     if (end.log.agreed()) continue;
@@ -317,8 +317,6 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   const LogId log = message.first.log;
   Dot dot = message.first;
   uint64_t taken = 0;
-  // The join follows at once, so its cache misses are taken here, several at a time.
-  lmdb_store::Prefetcher prefetcher;
   for (const std::string_view bytes : message.records) {
     Decoder record_in(bytes);
     if (!decode_record_into(log, record_in, record_) || !record_in.done() || record_.dot != dot) {
@@ -328,11 +326,9 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
       // Behind a gap, or without room, it is as good as lost on its way.
       if (dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;
       taken += bytes.size();
-      if (!record_.keys.empty()) prefetcher.add(services_.keyspace, record_.keys[0].key, true);
     }
     ++dot.number;
   }
-  prefetcher.run();
   received_bytes_ += taken;
   if (message.asked != Asked::kNo) exchange_.receive_answer(node, message.asked == Asked::kMore, dot != message.first);
   if (message.asked == Asked::kMore) fetched_bytes_ += slice_bytes_;

@@ -47,7 +47,9 @@ class ReplicaDriver {
     member_->journal_advanced(now);
     member_->end_turn(now);
   }
-  bool awaits_sync() const { return member_ != nullptr && member_->awaits_sync(); }
+  void add_sync_demand(SyncDemand& demand) const {
+    if (member_ != nullptr) member_->add_sync_demand(demand);
+  }
   Time next_deadline() const { return member_ != nullptr ? member_->next_deadline() : INT64_MAX; }
 
  private:

@@ -77,7 +77,7 @@ uint64_t expect_broken(const std::string& promise, const Plan& plan) {
   for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {
     Findings findings;
     ConnectionSimulator(seed, plan, findings).run(kMilliseconds);
-    if (!findings.violation.starts_with(promise)) continue;
+    if (!findings.violation.starts_with(promise) && !findings.broken.contains(promise)) continue;
     BOOST_TEST_MESSAGE("seed " << seed << ": " << findings.violation);
     return seed;
   }

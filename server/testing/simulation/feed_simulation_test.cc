@@ -94,7 +94,7 @@ class FeedSimulation {
  private:
   static SimulatedCluster::Options options(uint64_t seed) {
     SimulatedCluster::Options options = GroupSimulator::options_of(seed);
-    options.log_bytes = 64 << 20;  // so that only a lost disk causes a state transfer
+    options.log_bytes = 64 << 20;  // so that state transfers are rare
     return options;
   }
   const SimulatedNode& home() { return *world_.cluster().homes()[0]; }
@@ -134,7 +134,9 @@ uint64_t simulate_feed(uint64_t seed) {
     }
     BOOST_REQUIRE_MESSAGE(replayed->keys.size() == expected.keys.size(), "seed " << seed);
   }
-  BOOST_REQUIRE_MESSAGE(gaps <= statistics.lost_disks, "seed " << seed << ": " << gaps << " gaps");
+  // A restarted leader's log begins at its last flush, so a replica that was away may need a state transfer too.
+  BOOST_REQUIRE_MESSAGE(gaps <= std::max(statistics.lost_disks, statistics.shards[0].rebuilds),
+                        "seed " << seed << ": " << gaps << " gaps");
   return compared;
 }
 

@@ -45,13 +45,23 @@ resp::OutputBuffer* SimulatedLinks::begin(std::string_view node, cluster::Link::
 }
 
 void SimulatedLinks::flush() {
-  for (auto& [node, link] : links_) {
-    for (resp::OutputBuffer* const lane : {&link.urgent, &link.ordered}) {
-      if (lane->empty()) continue;
-      send_(node, lane->view());
-      lane->clear();
-    }
+  for (auto& [node, link] : links_) send_lanes(node, link);
+}
+
+bool SimulatedLinks::send_now(std::string_view node, cluster::Lanes& messages) {
+  if (const auto found = links_.find(node); found != links_.end() && found->second.is_shared) {
+    send_lanes(node, found->second);
+    send_lanes(node, messages);
   }
+  messages.clear();
+  return true;
+}
+
+void SimulatedLinks::send_lanes(std::string_view node, cluster::Lanes& messages) {
+  for (const resp::OutputBuffer* const lane : {&messages.urgent, &messages.ordered}) {
+    if (!lane->empty()) send_(node, lane->view());
+  }
+  messages.clear();
 }
 
 }  // namespace capstan

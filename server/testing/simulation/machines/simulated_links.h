@@ -43,6 +43,8 @@ class SimulatedLinks final : public cluster::PeerLinks {
   bool connected(std::string_view node) const override { return links_.contains(node); }
   resp::OutputBuffer* begin(std::string_view node, cluster::Link::Lane lane) override;
   void flush() override;
+  void share(std::string_view node) override { links_.find(node)->second.is_shared = true; }
+  bool send_now(std::string_view node, cluster::Lanes& messages) override;
   // No node sends a malformed message.
   void reset(std::string_view, const std::string& why) override { CHECK(false, why); }
   uint64_t own_process() const override { return process_; }
@@ -57,11 +59,12 @@ class SimulatedLinks final : public cluster::PeerLinks {
   int64_t round_trip_us(std::string_view) const override { return 0; }
 
  private:
-  struct OpenLink {
-    resp::OutputBuffer urgent;
-    resp::OutputBuffer ordered;
+  struct OpenLink : cluster::Lanes {
+    bool is_shared = false;
     bool greeted = false;
   };
+
+  void send_lanes(std::string_view node, cluster::Lanes& messages);
 
   cluster::Nodes nodes_;
   const Callbacks callbacks_;
