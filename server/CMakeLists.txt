@@ -150,7 +150,8 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           shard/bulk/bulk_intents_test.cc
           execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc execution/timer_test.cc
     BATCH commands/data/common/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc
-          node/worker/shard_lifecycle_test.cc node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
+          node/worker/shard_lifecycle_test.cc node/worker/sync_scheduler_test.cc
+          node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
           replication/transfer/rebuild_buckets_test.cc replication/transfer/rebuild_test.cc
           replication/loss_survey_test.cc
     BATCH replication/raft/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc

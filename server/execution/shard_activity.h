@@ -50,6 +50,8 @@ class ShardActivity {
   void begin_visit(ShardId id) {
     if (shards_[id].state == State::kUsed) shards_[id].state = State::kUsedBefore;
   }
+  // A timer may make a shard write to the journal too. The sync must then wake it, as after a use.
+  void await_sync(ShardId id) { shards_[id].state = std::max(shards_[id].state, State::kUsedBefore); }
   // Ends the loop iteration of a shard that is awake. next_deadline() is called if it falls asleep.
   template <typename Deadline>
   void end_visit(ShardId id, lmdb_store::Position journal_end, Deadline next_deadline) {

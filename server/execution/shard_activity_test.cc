@@ -60,6 +60,15 @@ BOOST_FIXTURE_TEST_CASE(a_use_before_the_visit_needs_no_further_iteration, Sleep
   BOOST_TEST(visits(1) == 1);
 }
 
+BOOST_FIXTURE_TEST_CASE(the_sync_of_an_entry_from_a_timer_wakes_it, SleepingShard) {
+  activity.note_synced(journal_end);
+  journal_end = 100;
+  activity.await_sync(1);
+  BOOST_TEST(visits(1) == 1);
+  activity.note_synced(journal_end);
+  BOOST_TEST(visits(2) == 1);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

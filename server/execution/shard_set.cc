@@ -350,6 +350,7 @@ bool ShardSet::journal_advanced(consensus::Time now, const Listener& listener) {
 bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& listener) {
   shard.driver().journal_advanced(now);
   shard.driver().add_sync_demand(sync_demand_);
+  if (shard.driver().awaits_sync()) activity_.await_sync(shard.id());
   const consensus::Group& group = shard.replica().raft();
   GroupView& view = by_id_[shard.id()].group;
   const GroupView before = std::exchange(view, {group.leader(), group.term(), shard.serves(Level::kStrong),

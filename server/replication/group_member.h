@@ -209,6 +209,7 @@ class GroupMember {
   // --- the worker's turn, as replica.h has it
   void end_turn(consensus::Time now);
   void journal_advanced(consensus::Time now);
+  bool awaits_sync() const { return replica_.awaits_sync(); }
   bool has_new_sync() const { return replica_.has_new_sync(); }
   void add_sync_demand(SyncDemand& demand) const { replica_.add_sync_demand(demand); }
   // When its turn has something to do.

@@ -47,6 +47,7 @@ class ReplicaDriver {
     member_->journal_advanced(now);
     member_->end_turn(now);
   }
+  bool awaits_sync() const { return member_ != nullptr && member_->awaits_sync(); }
   void add_sync_demand(SyncDemand& demand) const {
     if (member_ != nullptr) member_->add_sync_demand(demand);
   }

@@ -77,7 +77,7 @@ uint64_t expect_broken(const std::string& promise, const Plan& plan) {
   for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {
     Findings findings;
     ConnectionSimulator(seed, plan, findings).run(kMilliseconds);
-    if (!findings.violation.starts_with(promise) && !findings.broken.contains(promise)) continue;
+    if (!findings.violation.starts_with(promise)) continue;
     BOOST_TEST_MESSAGE("seed " << seed << ": " << findings.violation);
     return seed;
   }
@@ -108,8 +108,13 @@ void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(mutant_orders_a_pipeline_only_within_each_shard) {
+  // A gap needs a crash in the middle of a pipeline.
+  Plan ordered{.pipelines = true};
+  ordered.crash_chance = 0.003;
+  Plan unordered = ordered;
+  unordered.order_across_shards = false;
   for (const char* const promise : {"requests take effect in order", "a broken connection leaves a prefix"})
-    expect_kept(expect_broken(promise, {.pipelines = true, .order_across_shards = false}), {.pipelines = true});
+    expect_kept(expect_broken(promise, unordered), ordered);
 }
 
 BOOST_AUTO_TEST_CASE(mutant_lets_a_read_pass_writes) {
