@@ -104,10 +104,14 @@ void Group::receive(const Message& received, Time now) {
 
 void Group::tick(Time now) {
   take_time(now);
-  // Who stood still hears what was said meanwhile before he concludes anything from silence. A follower waits for that
-  // once until a leader is heard: one whose turns are always long would else never campaign.
+  // After a stall of this replica, pending messages are read before any silence counts. A follower allows for that only
+  // once until it hears a leader, or one with long loop iterations would never campaign.
   if (now - ticked_at_ > 3 * options_.heartbeat) {
     if (listened_at_ < heard_at_) election_at_ = std::max(election_at_, now + 2 * options_.heartbeat);
+    // A sync may not have been requested before the stall, so each write's disk timeout restarts once.
+    for (Written& written : written_) {
+      if (written.since > listened_at_) written.since = std::max(written.since, now);
+    }
     listened_at_ = now;
     silent_since_ = std::max(silent_since_, now - longest_silence() + 2 * options_.heartbeat);
   }

@@ -270,7 +270,10 @@ Time Group::time_to_write(Index first, Index last) const {
   return static_cast<Time>(bytes / kBytesPerMillisecond) * kMillisecond;
 }
 
-bool Group::disk_stalled() const { return !written_.empty() && now_ - written_.front().since > options_.disk_stall; }
+// As of the last tick, which allows for stalls of this replica.
+bool Group::disk_stalled() const {
+  return !written_.empty() && ticked_at_ - written_.front().since > options_.disk_stall;
+}
 
 void Group::tick_leader() {
   if (now_ < check_at_) return;

@@ -562,6 +562,18 @@ BOOST_AUTO_TEST_CASE(a_leader_whose_disk_stalls_gives_up_its_term) {
   BOOST_TEST(groups[leader].commit() == index);
 }
 
+BOOST_AUTO_TEST_CASE(a_long_command_counts_against_the_disk_only_the_second_time) {
+  Three groups;
+  groups.some_heartbeats();
+  groups.node(1).disk_works = false;
+  groups.put(1, "x");
+  for (const bool leads : {true, false}) {
+    groups.now += 2 * kDefaults.disk_stall;
+    groups.run_for(3 * kDefaults.heartbeat);
+    BOOST_TEST(groups[1].leads() == leads);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(a_leader_with_nothing_to_write_does_not_notice) {
   Three groups;
   groups.some_heartbeats();
