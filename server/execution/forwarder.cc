@@ -58,7 +58,8 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
 std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
   return cluster::nearest_replica(shards_.coordinators(shard), [&](unsigned node) {
     if (!host_.peers.connected(node)) return cluster::Reach::kDown;
-    if (shards_[shard].quorums()->is_silent(host_.nodes().all[node].name)) return cluster::Reach::kSilent;
+    if (stopping_.contains(node) || shards_[shard].quorums()->is_silent(host_.nodes().all[node].name))
+      return cluster::Reach::kSilent;
     return silent_.contains(node) ? cluster::Reach::kSuspect : cluster::Reach::kAnswering;
   });
 }
@@ -120,6 +121,7 @@ bool Forwarder::has_broken_chain(const Task& task) const {
 // A new process numbers its calls anew.
 void Forwarder::on_new_link(unsigned node) {
   silent_.erase(node);
+  stopping_.erase(node);
   absl::erase_if(last_refused_, [node](const auto& each) { return std::get<0>(each.first) == node; });
 }
 
@@ -261,10 +263,10 @@ bool Forwarder::has_calls(ShardId shard) const {
                      [shard](const auto& call) { return call.second.task->shard == shard; });
 }
 
-bool Forwarder::has_strong_call_at(unsigned node, ShardId shard) const {
+bool Forwarder::has_call_at(unsigned node, ShardId shard) const {
   return std::any_of(calls_.begin(), calls_.end(), [node, shard](const auto& call) {
     const SentTask& sent = call.second;
-    return sent.node == node && sent.task->shard == shard && sent.task->level() == Level::kStrong;
+    return sent.node == node && sent.task->shard == shard && (sent.task->level() == Level::kStrong || !sent.blocked);
   });
 }
 

@@ -48,6 +48,8 @@ class Forwarder {
   // Call it before any message of the new link.
   void on_new_link(unsigned node);
   void on_peer_lost(unsigned node);
+  // Weak commands go to other replicas until the next link.
+  void on_peer_stopping(unsigned node) { stopping_.insert(node); }
   // `after_silence`: the previous leader did not hand over, and probably will not answer.
   void on_new_leader(ShardId shard, bool after_silence);
   void check_deadlines(int64_t now_ms);
@@ -58,7 +60,7 @@ class Forwarder {
   // No call is unanswered, other than those that wait for elements.
   bool idle() const;
   bool has_calls(ShardId shard) const;
-  bool has_strong_call_at(unsigned node, ShardId shard) const;
+  bool has_call_at(unsigned node, ShardId shard) const;
   // Whether there is such a call that does not wait for elements.
   bool has_call(absl::FunctionRef<bool(const Task&)> matches) const;
 
@@ -85,6 +87,7 @@ class Forwarder {
   SessionTracker& sessions_;
   Calls calls_;
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
+  absl::flat_hash_set<unsigned> stopping_;
   absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
   absl::flat_hash_map<std::tuple<unsigned, unsigned, ShardId>, uint64_t> last_refused_;  // by node, worker and shard
   uint64_t last_call_;

@@ -1,5 +1,6 @@
-// Delays a leader's shutdown until the other nodes have the answers to all their calls. An unanswered write would end
-// as UNCERTAIN. After the handover, the old leader asks every node, from Capability::kShutdownBarrier on:
+// Delays a shutdown until the other nodes have the answers to all their calls. An unanswered write would end as
+// UNCERTAIN. A replica asks the nodes without one, which forward weak commands. A leader asks every node after its
+// handover. From Capability::kShutdownBarrier on:
 //
 //   barrier 1 <shard> ask
 //   barrier 1 <shard> clear    the sender no longer takes the asker for the leader, and awaits no answer from it
@@ -20,7 +21,7 @@ inline constexpr std::string_view kBarrierMessage = "barrier";
 class ShutdownBarrier {
  public:
   // The references outlive the object.
-  ShutdownBarrier(const ExecutorHost& host, const ShardSet& shards, const Forwarder& forwarder)
+  ShutdownBarrier(const ExecutorHost& host, const ShardSet& shards, Forwarder& forwarder)
       : host_(host), shards_(shards), forwarder_(forwarder) {}
 
   // Call it in every loop iteration of a shutdown. Returns true once this node leads nothing and all nodes are clear.
@@ -28,11 +29,13 @@ class ShutdownBarrier {
   void receive(unsigned node, ShardId shard, std::string_view kind);
 
  private:
+  void ask_all_but(const std::vector<unsigned>& spared, const Shard& shard);
   void send(unsigned node, ShardId shard, std::string_view kind) const;
 
   const ExecutorHost& host_;
   const ShardSet& shards_;
-  const Forwarder& forwarder_;
+  Forwarder& forwarder_;
+  bool has_begun_ = false;
   std::set<ShardId> led_;
   std::set<std::pair<unsigned, ShardId>> asked_;
 };

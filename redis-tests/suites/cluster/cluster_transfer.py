@@ -2,6 +2,7 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
+from suites.consistency.cluster_hints import homes_and_fallbacks
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, outcome
 from testbed.cluster_load import Book, transferring
 from testbed.harness import wait_for
@@ -41,6 +42,20 @@ def test_a_stopping_leader_answers_the_calls_on_their_way(context):
             replies += [client.read() for _ in commands[500:]]
         assert not [show(reply) for reply in replies if outcome(reply) == UNKNOWN]
         assert int(cluster.insist(cluster.up()[0], "GET", key).value) == sum(not each.is_error for each in replies[::2])
+
+
+def test_a_stopping_replica_answers_forwarded_weak_writes(context):
+    context.require_deep()  # as above
+    cluster, homes, fallbacks = homes_and_fallbacks(context, CALM)
+    count = 20000
+    for home in homes:
+        cluster.start().wait_until_serves()
+        with fallbacks[0].connect() as client, ThreadPoolExecutor() as pool:
+            pool.submit(client.send_raw, encode("CONSISTENCY", "EVENTUAL", "SET", "k", "x" * 1000) * count)
+            replies = [client.read() for _ in range(500)]
+            home.terminate()
+            replies += [client.read() for _ in range(500, count)]
+        assert not {show(reply) for reply in replies if outcome(reply) == UNKNOWN}
 
 
 def test_slots_have_a_master_meanwhile(context):
