@@ -251,8 +251,9 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
   std::string reply;
   // A run's rounds serve several requests. If one of them lacks memory, the run returns.
   if (call.denies_oom || !header_.is_run) host_.deny_oom(call.denies_oom);
+  const OwnedArguments words(call.args);  // those of the call vanish with the home branch
   const bool answered = script.while_paused([&] {
-    return planner_.start({call.spec, call.args, call.selected_database(), call.writer->protocol(), true}, reply) &&
+    return planner_.start({call.spec, words.words(), call.selected_database(), call.writer->protocol(), true}, reply) &&
            scripts_.flush() && host_.enter_home() != nullptr;
   });
   if (!header_.is_run) host_.deny_oom(false);
