@@ -55,13 +55,14 @@ enum class Capability : ProtocolVersion {
   kSurveys = 3,         // health, history and diagnosis of other nodes
   kTransactions = 3,    // across shards
 
-  kCallChains = 4,      // pipelined weak writes to a replica, and batches of calls with options
-  kCallerNames = 4,     // calls name an unrestricted user, and a tracking client
-  kLowDiskReports = 4,  // followers report a nearly full disk
-  kPeekKeys = 4,        // copies of keys that decide no siblings
-  kRepeatedWaits = 4,   // STRONG ID of ended waits, and of scans on the redirect port
-  kRuns = 4,            // a pipeline's requests as one transaction
-  kTimeWindows = 4,     // of branches, and reruns of a transaction
+  kCallChains = 4,         // pipelined weak writes to a replica, and batches of calls with options
+  kCallerNames = 4,        // calls name an unrestricted user, and a tracking client
+  kLargeTransactions = 4,  // branches work in slices, stage bulk writes and copy keys in pieces
+  kLowDiskReports = 4,     // followers report a nearly full disk
+  kPeekKeys = 4,           // copies of keys that decide no siblings
+  kRepeatedWaits = 4,      // STRONG ID of ended waits, and of scans on the redirect port
+  kRuns = 4,               // a pipeline's requests as one transaction
+  kTimeWindows = 4,        // of branches, and reruns of a transaction
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -56,7 +56,7 @@ Keyspace::Keyspace(Store& store, const Options& options, const RowKeys& row_keys
       damage_(meta_, rows_, expiry_, scanner_, writer_, slots_, logs_, lost_),
       salvager_(meta_, rows_, expiry_, flusher_, writer_, damage_, slots_, logs_, lost_),
       clearer_(meta_, rows_, collections_, chunks_, reader_, expiry_, scanner_, writer_, damage_, slots_, lost_),
-      applier_(meta_, writer_, join_, salvager_, clearer_, slots_, lost_),
+      applier_(meta_, rows_, writer_, join_, salvager_, clearer_, slots_, lost_),
       rebuilder_(meta_, rows_, reader_, flusher_, writer_, clearer_, applier_, logs_) {
   for (const LogId log : state.logs) logs_.add(log);
 }

@@ -7,6 +7,7 @@ namespace capstan::lmdb_store {
 
 // No flush round may span the beginning or the end of a rebuild, because its clock would not match its rows.
 void Rebuilder::begin(const Clock& applied, bool keep_keys) {
+  applier_.finish_all();
   meta_.begin_rebuild(applied);
   ++rebuilds_;
   flusher_.restart_round();

@@ -31,6 +31,7 @@ void RecordApplier::apply(const Record& record, Replay replay) {
 }
 
 void RecordApplier::apply_clears(const Record& record, const Clock& context) {
+  finish_all();
   // If the context covers every version, no key survives, and LMDB need not be read.
   if (context.covers(meta_.applied())) {
     clearer_.drop(record.clears);
@@ -55,7 +56,13 @@ void RecordApplier::apply_watched(const Record& record, const RecordHead& head, 
   }
 }
 
-void RecordApplier::apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay) {
+inline void RecordApplier::apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay) {
+  finish(effect.database, effect.key);
+  effect.packed.count == 0 ? join_key(effect, head, replay) : apply_packed(effect, head, replay);
+}
+
+// It leaves out the packed elements.
+void RecordApplier::join_key(const KeyEffect& effect, const RecordHead& head, Replay replay) {
   if (replay == Replay::kYes) salvager_.prepare_replay(effect.database, effect.key);
   if (lost_.contains_key(effect.database, effect.key)) [[unlikely]]
     return apply_to_lost(effect, head, replay);
@@ -77,7 +84,68 @@ void RecordApplier::apply_to_lost(const KeyEffect& effect, const RecordHead& hea
   join_.apply(effect, head, replay);
 }
 
+// ---- deferred elements
+
+// A replay skips a key that has any part of the record, so it must join the effect whole.
+[[gnu::noinline]] void RecordApplier::apply_packed(const KeyEffect& effect, const RecordHead& head, Replay replay) {
+  constexpr uint64_t kSliceElements = 2048;
+  if (replay == Replay::kYes || history_ != nullptr || meta_.rebuilding() || !lost_.empty()) {
+    KeyEffect whole = effect;
+    whole.packed.take(UINT64_MAX, [&](const ElementEffect& element) { whole.elements.push_back(element); });
+    return join_key(whole, head, replay);
+  }
+  join_key(effect, head, replay);
+  Deferred& added = deferred_.emplace_back(Deferred{effect.database, std::string(effect.key), head.dot, head.hlc,
+                                                    head.context, std::string(effect.packed.bytes),
+                                                    std::min<uint64_t>(effect.elements.size(), kSliceElements)});
+  added.rest = {added.bytes, effect.packed.count};
+  if (!may_defer(effect)) finish_key(effect.database, effect.key);
+}
+
+// Expiry must not act on a field that is about to be overwritten.
+bool RecordApplier::may_defer(const KeyEffect& effect) {
+  if (!lost_.empty()) return false;
+  const KeyTarget target = rows_.target(effect.database, effect.key);
+  CollectionForm form;
+  if (!target.present() || !parse_collection_form(target.row->payload(), form)) return false;
+  bool stays = false;
+  PackedElements(effect.packed).take(1, [&](const ElementEffect& element) {
+    stays = element.kind == form.kind &&
+            form.count > (element.action == ElementEffect::Action::kPut ? 0 : effect.packed.count);
+  });
+  return stays && form.deadlines.count == 0;
+}
+
+void RecordApplier::join_deferred(std::list<Deferred>::iterator deferred, uint64_t limit) {
+  KeyEffect slice{.database = deferred->database, .key = deferred->key};
+  slice.elements.reserve(std::min(limit, deferred->rest.count));
+  deferred->rest.take(limit, [&](const ElementEffect& element) { slice.elements.push_back(element); });
+  join_key(slice, {deferred->dot, deferred->hlc, deferred->context}, Replay::kNo);
+  if (deferred->rest.count != 0) return;
+  completed_.emplace_back(deferred->database, std::move(deferred->key));
+  deferred_.erase(deferred);
+}
+
+bool RecordApplier::defers(std::optional<Database> database, std::optional<std::string_view> key) const {
+  return std::ranges::any_of(deferred_, [&](const Deferred& each) {
+    return (!database || database == each.database) && (!key || key == each.key);
+  });
+}
+
+void RecordApplier::finish_key(Database database, std::string_view key) {
+  const auto found = std::ranges::find_if(
+      deferred_, [&](const Deferred& each) { return each.database == database && each.key == key; });
+  if (found != deferred_.end()) join_deferred(found, UINT64_MAX);
+}
+
+void RecordApplier::finish_all() {
+  while (has_deferred()) advance();
+}
+
+// ---- rebuilds
+
 void RecordApplier::note_all_erased() {
+  deferred_.clear();
   history_ = nullptr;
   ++clears_;
 }

@@ -236,6 +236,15 @@ void Effects::forget(absl::FunctionRef<bool(const KeyEffect&)> matches) {
   if (std::erase_if(record_.keys, matches) != 0) rebuild_indexes();
 }
 
+std::vector<KeyEffect> Effects::take_elements(absl::FunctionRef<bool(const KeyEffect&)> matches) {
+  std::vector<KeyEffect> taken;
+  for (KeyEffect& key : record_.keys) {
+    if (matches(key)) taken.push_back({key.database, key.remove, key.key, std::exchange(key.elements, {})});
+  }
+  if (!taken.empty()) rebuild_indexes();
+  return taken;
+}
+
 // No anchor is the record's own dot, because an amendment of its own put changes that put.
 void Effects::move_to(Dot dot) {
   const Dot old = std::exchange(record_.dot, dot);
@@ -285,6 +294,13 @@ std::string_view Effects::Arena::add(std::string_view bytes) {
   }
   std::memcpy(to, bytes.data(), size);
   return {to, size};
+}
+
+void Effects::Arena::free_since(const KeptMark& mark) {
+  blocks_.resize(mark.blocks);
+  large_.resize(mark.large);
+  at_ = mark.at;
+  left_ = mark.left;
 }
 
 void Effects::Arena::reset() {
@@ -365,6 +381,7 @@ void Effects::drop_elements(size_t index) {
     for (size_t i = 0; i < elements.size(); ++i) elements_.remove(record_, index, i);
   }
   elements.clear();
+  record_.keys[index].packed = {};
 }
 
 }  // namespace capstan

@@ -51,10 +51,25 @@ class Effects {
 
   // A copy that lives until reset().
   std::string_view keep(std::string_view bytes);
+  // For freeing the copies that are made from now on, when nothing views them any more.
+  struct KeptMark {
+    size_t blocks = 0;
+    size_t large = 0;
+    char* at = nullptr;
+    size_t left = 0;
+  };
+  KeptMark kept_mark() const { return kept_.mark(); }
+  void free_kept_since(const KeptMark& mark) { kept_.free_since(mark); }
   // Copies every key, id and value that is still borrowed, so that the effects can outlive the commands' arguments.
   void own_bytes();
   // Takes back everything that the record does to the keys that match.
   void forget(absl::FunctionRef<bool(const KeyEffect&)> matches);
+  // Takes the elements out of the keys that match. The caller must give each of those keys one again.
+  std::vector<KeyEffect> take_elements(absl::FunctionRef<bool(const KeyEffect&)> matches);
+  // Nothing may read or change these elements afterwards, because find() does not see them.
+  void add_packed(Database database, std::string_view name, PackedElements packed) {
+    key(database, name).packed = packed;
+  }
   // Gives the record another dot. References to the record's own versions follow.
   void move_to(Dot dot);
 
@@ -87,6 +102,8 @@ class Effects {
    public:
     std::string_view add(std::string_view bytes);
     void reset();
+    KeptMark mark() const { return {blocks_.size(), large_.size(), at_, left_}; }
+    void free_since(const KeptMark& mark);
     // Returns the memory that it owns, sorted by address.
     std::vector<std::string_view> ranges() const;
 

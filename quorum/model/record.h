@@ -20,6 +20,7 @@
 #include "quorum/model/clock.h"
 #include "quorum/model/element_kind.h"
 #include "quorum/model/number.h"
+#include "quorum/model/packed_elements.h"
 
 namespace capstan {
 
@@ -93,6 +94,11 @@ struct ElementEffect {
   // new deadline, unless it is the default.
   Deadline deadline = {};
 
+  // A put or removal in a collection, of which the id and the value say everything.
+  bool is_plain() const {
+    return !amends() && has_id(kind) && origin == Origin::kUnmarked && !additive && !stamp && !has_over &&
+           deadline.is_default();
+  }
   bool splices() const { return action == Action::kSplice || action == Action::kSplices; }
   bool amends() const { return action != Action::kPut && action != Action::kRemove; }
 };
@@ -103,6 +109,7 @@ struct KeyEffect {
   bool remove = false;
   std::string_view key;
   absl::InlinedVector<ElementEffect, 2> elements;  // room for a SET with a TTL
+  PackedElements packed = {};                      // further ones; `elements` has one of their kind and action
 };
 
 // A shard's part of a transaction is evaluated some time before it commits. The join treats its effects as if they had
@@ -153,7 +160,9 @@ Deadline decode_deadline(Decoder& in);
 // Views in the result point into the decoder's input. Malformed input: kCorrupt.
 Result<Record> decode_record(LogId log, Decoder& in);
 // The same into a record that is reused, so that replaying millions of them allocates nothing. False if malformed.
-[[nodiscard]] bool decode_record_into(LogId log, Decoder& in, Record& out);
+// A key's elements beyond `unpacked` (at least 1) stay packed if they can.
+[[nodiscard]] bool decode_record_into(LogId log, Decoder& in, Record& out, size_t unpacked = SIZE_MAX);
+inline constexpr size_t kUnpackedElements = 8192;
 // All but its keys, which stay what they were.
 [[nodiscard]] bool decode_record_head_into(LogId log, Decoder& in, Record& out);
 // A hint for prefetching: the first key of an encoded record, or empty.

@@ -216,12 +216,13 @@ void encode_element(const ElementEffect& effect, LogId log, Writer& out) {
 
 void encode_key(const KeyEffect& key, LogId log, Writer& out) {
   CHECK(key.database < kDatabases && (key.remove || !key.elements.empty()));
-  const size_t count = key.elements.size();
+  const size_t count = key.elements.size() + key.packed.count;
   const auto short_count = static_cast<uint8_t>(std::min<size_t>(count, kCountFollows));
   out.u8(static_cast<uint8_t>(key.database | (key.remove ? kRemovesKey : 0) | short_count << kCountShift));
   out.bytes(key.key);
   if (short_count == kCountFollows) out.varint(count);
   for (const ElementEffect& effect : key.elements) encode_element(effect, log, out);
+  if (key.packed.count != 0) out.encoder().raw(key.packed.bytes);
 }
 
 // Everything of the own log before this record, and nothing else.
@@ -310,7 +311,22 @@ void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
   if (flags == 0 || flags != extension_flags(effect) || is_plain_set(effect) || !has_valid_deadline(effect)) in.fail();
 }
 
-void decode_key(Decoder& in, LogId log, KeyEffect& key) {
+// Returns false, and consumes nothing, unless all `count` elements are plain and like the key's last one. A stream's
+// are never packed, because blocked readers and the change feed look at each.
+[[gnu::noinline]] bool leave_packed(Decoder& in, LogId log, uint64_t count, KeyEffect& key) {
+  const ElementEffect& last = key.elements.back();
+  if (!last.is_plain() || last.kind == ElementKind::kEntry) return false;
+  Decoder ahead = in;
+  ElementEffect element;
+  for (uint64_t left = count; left != 0; --left) {
+    decode_element(ahead, log, element);
+    if (!ahead.ok() || !element.is_plain() || element.kind != last.kind || element.action != last.action) return false;
+  }
+  key.packed = {in.raw(in.remaining() - ahead.remaining()), count};
+  return true;
+}
+
+void decode_key(Decoder& in, LogId log, size_t unpacked, KeyEffect& key) {
   const uint8_t head = in.u8();
   key.database = head & kDatabaseBits;
   key.remove = (head & kRemovesKey) != 0;
@@ -322,7 +338,11 @@ void decode_key(Decoder& in, LogId log, KeyEffect& key) {
   }
   if (key.database >= kDatabases || (count == 0 && !key.remove)) in.fail();
   key.elements.clear();
-  for (; count != 0 && in.ok(); --count) decode_element(in, log, key.elements.emplace_back());
+  key.packed = {};
+  for (; count != 0 && in.ok(); --count) {
+    if (unpacked-- == 0 && leave_packed(in, log, count, key)) return;
+    decode_element(in, log, key.elements.emplace_back());
+  }
 }
 
 void decode_context(Decoder& in, bool own, Record& out) {
@@ -387,6 +407,23 @@ void decode_evaluation(Decoder& in, Record& out) {
   }
 }
 
+void PackedElements::take(uint64_t limit, absl::FunctionRef<void(const ElementEffect&)> visit) {
+  Decoder in(bytes);
+  ElementEffect element;
+  for (; limit != 0 && count != 0; --limit, --count) {
+    decode_element(in, LogId(), element);
+    CHECK(in.ok(), "packed elements are well-formed");
+    visit(element);
+  }
+  bytes = in.rest();
+}
+
+void PackedElements::append(const ElementEffect& effect, std::string& out) {
+  Writer::Buffer buffer;
+  Writer writer(out, buffer);
+  encode_element(effect, LogId(), writer);
+}
+
 void encode_deadline(const Deadline& deadline, Encoder& out) {
   out.varint(deadline.changed.value);
   out.signed_varint(deadline.at_ms);
@@ -448,13 +485,13 @@ bool decode_record_head_into(LogId log, Decoder& in, Record& out) {
   return in.ok();
 }
 
-bool decode_record_into(LogId log, Decoder& in, Record& out) {
+bool decode_record_into(LogId log, Decoder& in, Record& out, size_t unpacked) {
   if (!decode_record_head_into(log, in, out)) return false;
   const uint64_t count = in.varint();
   size_t read = 0;  // entries that are there already keep their memory
   for (; read < count && in.ok(); ++read) {
     if (read == out.keys.size()) out.keys.emplace_back();
-    decode_key(in, log, out.keys[read]);
+    decode_key(in, log, unpacked, out.keys[read]);
   }
   out.keys.resize(read);
   return in.ok();

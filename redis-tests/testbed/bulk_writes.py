@@ -25,6 +25,11 @@ def set_applying(on: bool, *nodes: Any) -> None:
         assert node.call("DEBUG", "SET-BULK-APPLY", int(on)).plain() == b"OK"
 
 
+def in_one_record(command: Command) -> list[Command]:
+    """The second of these runs the command without slices."""
+    return [("CONFIG", "SET", "bulk-threshold", 0), command, ("CONFIG", "SET", "bulk-threshold", SLICED["bulk-threshold"])]
+
+
 def add(kind: str, key: str, numbers: Any, value: int = 0) -> Command:
     """The command that adds these numbers to a collection."""
     if kind == "zset":

@@ -119,8 +119,33 @@ bool ChangeCapture::add_record(const Record& record, size_t max_bytes, std::stri
   }
   for (const KeyEffect& effect : record.keys) {
     if (is_backed_up(effect.database)) add_effect(effect, out);
+    if (effect.packed.count != 0) add_packed(record, effect, out);
   }
   return true;
+}
+
+// If the elements are deferred, this computes what each will become.
+void ChangeCapture::add_packed(const Record& record, const KeyEffect& effect, std::string& out) {
+  const bool is_deferred = keyspace_.applier().defers(effect.database, effect.key);
+  const TableRow* const row = row_of(effect.database, effect.key);
+  CollectionForm form;
+  // In these cases add_effect() has added the whole key.
+  if (row == nullptr || !parse_collection_form(row->payload(), form) || (effect.remove && !is_deferred)) return;
+  std::optional<lmdb_store::InlineElements> small;
+  lmdb_store::Elements& stored =
+      form.large ? static_cast<lmdb_store::Elements&>(keyspace_.collections().pages(form, row->sort_key))
+                 : small.emplace(form);
+  PackedElements(effect.packed).take(UINT64_MAX, [&](const ElementEffect& element) {
+    lmdb_store::ElementView found;
+    const bool exists = element.kind == form.kind && stored.find(element.id, found);
+    if (is_deferred && !exists && element.action == ElementEffect::Action::kPut)
+      return ElementImage{element.kind, element.id, {{record.hlc, element.value}}}.encode(body_);
+    Versions versions = exists ? versions_of(found, keyspace_.logs()) : Versions();
+    if (is_deferred) join_element(versions, element, {record.dot, record.hlc, record.context}, Replay::kNo);
+    if (versions.empty()) return ElementImage{element.kind, element.id, {}}.encode(body_);
+    add_versions(element.kind, element.id, versions);
+  });
+  finish({Change::Type::kUpdate, effect.database, effect.key}, row, out);
 }
 
 void ChangeCapture::add_effect(const KeyEffect& effect, std::string& out) {
@@ -253,6 +278,7 @@ uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, siz
 void ChangeCapture::add_key_part(SnapshotPosition& at, const std::string& key, size_t bytes, std::string& out) {
   std::optional<std::string_view> behind;
   if (std::exchange(at.inside_key, false) && at.key == key) behind = at.element;
+  keyspace_.applier().finish(at.database, key);
   const TableRow* const row = row_of(at.database, key);
   if (row == nullptr || !lmdb_store::is_collection(row->payload())) return add_key(at.database, key, row, out);
   KeyState state;

@@ -20,6 +20,7 @@ class ChangeCapture {
   uint64_t add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes, std::string& out);
 
  private:
+  void add_packed(const Record& record, const KeyEffect& effect, std::string& out);
   void add_effect(const KeyEffect& effect, std::string& out);
   void add_key(Database database, std::string_view key, const lmdb_store::TableRow* row, std::string& out);
   void add_state(const KeyState& state);

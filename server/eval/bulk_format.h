@@ -23,7 +23,7 @@ inline constexpr std::string_view kReleasedLinkKey = "released-link";
 bool feeds_released_link(const lmdb_store::Keyspace& keyspace);
 
 enum class BulkAction : uint8_t {
-  kReplace = 0,
+  kReplace = 0,  // puts elements
   kRemove = 1,
   kChange = 2,  // puts elements of a stream, and removes those with an empty value; needs Capability::kStreamIndexes
 };
@@ -44,6 +44,12 @@ struct BulkIntent {
   // nullopt: the staging key is missing, uncommitted or malformed. Precondition: it is resident.
   static std::optional<BulkIntent> read(Evaluation& evaluation, const KeyRef& staging);
 };
+
+// The size of a chunk, and of a slice of work.
+inline constexpr size_t kBulkChunkBytes = 128 << 10;
+inline uint64_t bulk_chunk_elements(uint32_t bulk_threshold) {
+  return std::clamp<uint64_t>(bulk_threshold / 8, 1, 1024);
+}
 
 void append_to_bulk_chunk(const Element& element, std::string& chunk);
 // Appends views of `chunk`. False: it is malformed.

@@ -1,13 +1,15 @@
 // Stages and commits one bulk write (docs/model.md, "Bulk writes") for a command that runs over many loop iterations.
 // Destroying it before commit() abandons the write; BulkApplier then deletes what was staged.
+//
+// In a transaction's branch, the branch stages the chunks and adds the intent. A writer's log stages nothing: its one
+// record has the elements packed.
 #pragma once
 
-#include <deque>
 #include <memory>
 #include <optional>
 #include <string>
 
-#include "server/eval/bulk_format.h"
+#include "server/eval/bulk_staging.h"
 
 namespace capstan {
 
@@ -16,7 +18,7 @@ class BulkWriter {
   // Whether the record under construction may belong to a bulk write.
   static bool is_available(Evaluation& evaluation, BulkAction action = BulkAction::kReplace);
 
-  BulkWriter(const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements);
+  BulkWriter(LogId log, const KeyRef& key, ElementKind kind, BulkAction action, uint64_t chunk_elements);
   BulkWriter(const BulkWriter&) = delete;
 
   // Reserves the staging key. Call it first in every evaluation. False: another command is staging there. Throws
@@ -29,9 +31,9 @@ class BulkWriter {
   void add(Element element);
   uint64_t elements() const { return elements_; }
   // Whether the buffer should be staged before more is added.
-  bool is_full() const;
+  bool is_full() const { return staging_ && staging_->is_full(); }
   // Asks the shard for a staging record, unless the previous one is still pending.
-  void request_staging(Evaluation& evaluation) { wants_staging_ = evaluation.keys().is_applied(staging_); }
+  void request_staging(Evaluation& evaluation) { wants_staging_ = evaluation.keys().is_applied(staging_->key()); }
 
   // After the last add(). False: more must be staged and applied first, so call it again in a later evaluation.
   bool prepare_commit(Evaluation& evaluation);
@@ -39,27 +41,27 @@ class BulkWriter {
   void commit(Evaluation& evaluation);
 
   // --- for the shard, after the command has returned kAgain
-  bool wants_staging() const { return wants_staging_; }
-  // Writes buffered chunks into a new record. If that is not accepted, the command must fail.
-  void stage(Evaluation& evaluation);
+  bool take_staging_request() { return std::exchange(wants_staging_, false); }
+  BulkStaging& staging() { return *staging_; }
 
  private:
   void append(const Element& element);
   void hold_if_longest_lived(const Element& field);
+  void end_chunk();
+  bool stages_itself(Evaluation& evaluation) const { return log_.agreed() && evaluation.branch() == nullptr; }
+  bool is_small() const;
 
-  const std::string name_;
-  const KeyRef key_;
-  const KeyRef staging_;
+  const LogId log_;
   const ElementKind kind_;
   const BulkAction action_;
   const uint64_t chunk_elements_;
+  std::unique_ptr<BulkStaging> staging_;  // nullptr once a branch has it
   std::unique_ptr<Lock> claim_;
-  std::string owner_;
-  std::string first_chunk_;         // goes into the commit record
-  std::deque<std::string> buffer_;  // further chunks that are not staged yet
-  uint64_t buffered_bytes_ = 0;
-  uint64_t room_in_chunk_;  // elements
-  uint64_t staged_ = 0;     // chunks
+  std::string first_chunk_;  // goes into the commit record
+  std::string chunk_;        // that is being filled
+  uint64_t room_in_chunk_;   // elements
+  std::string packed_;
+  uint64_t packed_count_ = 0;
   uint64_t elements_ = 0;
   std::string position_;  // of a list's last element
   // A hash expires with its last field. So that field goes into the commit record, or the key could expire while it has

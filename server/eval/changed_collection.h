@@ -39,6 +39,7 @@ class ChangedCollection {
   // As CollectionForm: count, digest, TTL, kind.
   const lmdb_store::CollectionForm& form() const { return form_; }
   OverlayElements& elements() { return *elements_; }
+  size_t changes() const { return elements_ ? elements_->changes() : 0; }
   KeyState state();
 
  private:

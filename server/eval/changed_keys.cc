@@ -72,9 +72,9 @@ ChangedKey* ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const 
 }
 
 // Returns nullptr unless the result is a collection of one kind.
-std::unique_ptr<ChangedCollection> ChangedKeys::join_collection(const KeyRef& key, const KeyEffect& effect,
+std::shared_ptr<ChangedCollection> ChangedKeys::join_collection(const KeyRef& key, const KeyEffect& effect,
                                                                 const PendingKey* pending, TableRow* row) {
-  auto changed = std::make_unique<ChangedCollection>(keyspace_, key.hash);
+  auto changed = std::make_shared<ChangedCollection>(keyspace_, key.hash);
   if (!removes_all(effect) && !lay_over_base(*changed, pending, row, true)) return nullptr;
   return changed->apply(effect, writes_.head()) ? std::move(changed) : nullptr;
 }
@@ -95,12 +95,16 @@ bool ChangedKeys::lay_over_base(ChangedCollection& changed, const PendingKey* pe
   return true;
 }
 
+std::shared_ptr<ChangedCollection> ChangedKeys::cached_collection(const KeyRef& key) const {
+  const auto found = cache_.find({key.database, key.name});
+  return found != cache_.end() ? found->second.collection : nullptr;
+}
+
 ChangedKeys::Cache ChangedKeys::take_collections_with_many_changes() {
-  constexpr size_t kManyChanges = 100;
   Cache taken;
   for (auto& [key, changed] : cache_) {
     const KeyEffect* const effect = changed.collection ? writes_.effects.find(key.first, key.second) : nullptr;
-    if (effect == nullptr || effect->elements.size() < kManyChanges) continue;
+    if (effect == nullptr || effect->elements.size() < kCachedChanges) continue;
     changed.needs_base = true;
     taken.emplace(key, std::move(changed));
   }

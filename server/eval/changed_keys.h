@@ -22,11 +22,14 @@ namespace capstan {
 
 // A key as the write set leaves it. `state` is used if both pointers are null.
 struct ChangedKey {
-  std::unique_ptr<ChangedCollection> collection;
+  std::shared_ptr<ChangedCollection> collection;
   std::unique_ptr<ChangedString> long_string;
   KeyState state;
   bool needs_base = false;  // the collection has outlived the row or pending key that it lay over
 };
+
+// A collection with so many changes stays cached while its write set is suspended.
+inline constexpr size_t kCachedChanges = 100;
 
 class ChangedKeys {
  public:
@@ -54,6 +57,9 @@ class ChangedKeys {
   Cache take_collections_with_many_changes();
   void restore(Cache collections) { cache_ = std::move(collections); }
 
+  // Returns nullptr unless the key is cached as a collection.
+  std::shared_ptr<ChangedCollection> cached_collection(const KeyRef& key) const;
+
   // Drops the cached copies, and ends watch().
   void reset() {
     if (!cache_.empty()) cache_.clear();
@@ -67,7 +73,7 @@ class ChangedKeys {
   }
   // The write set's context covers everything that it was evaluated on, so no version survives its removals.
   bool removes_all(const KeyEffect& effect) const { return effect.remove || writes_.effects.clears(effect.database); }
-  std::unique_ptr<ChangedCollection> join_collection(const KeyRef& key, const KeyEffect& effect,
+  std::shared_ptr<ChangedCollection> join_collection(const KeyRef& key, const KeyEffect& effect,
                                                      const PendingKey* pending, lmdb_store::TableRow* row);
   bool lay_over_base(ChangedCollection& changed, const PendingKey* pending, lmdb_store::TableRow* row, bool is_new);
   std::unique_ptr<ChangedString> join_long_string(const KeyEffect& effect, const PendingKey* pending,

@@ -25,14 +25,19 @@
 
 namespace capstan {
 
-// For a command that finds the names of keys while it runs, which may then be in other shards.
-class ForeignKeys {
+class BulkStaging;
+
+// What a transaction's branch does for the command that runs in it.
+class BranchServices {
  public:
-  // False: the key is in another shard, and the command returns Outcome::kFetch to get a copy of it.
+  // For a command that finds the names of keys while it runs. False: the key is in another shard, and the command
+  // returns Outcome::kFetch to get a copy of it.
   virtual bool is_readable(const KeyRef& key) = 0;
+  // Takes over a bulk write whose first chunk is in the write set.
+  virtual void adopt(std::unique_ptr<BulkStaging> write) = 0;
 
  protected:
-  ~ForeignKeys() = default;
+  ~BranchServices() = default;
 };
 
 class Evaluation {
@@ -111,10 +116,10 @@ class Evaluation {
   // Call it after taking effects back.
   void drop_caches();
 
-  // --- keys of other shards
+  // --- transactions with locks
   // nullptr except while a transaction's branch runs a command.
-  ForeignKeys* foreign_keys() const { return foreign_keys_; }
-  void set_foreign_keys(ForeignKeys* keys) { foreign_keys_ = keys; }
+  BranchServices* branch() const { return branch_; }
+  void set_branch(BranchServices* services) { branch_ = services; }
 
  private:
   // Makes the other parts follow a new write set.
@@ -128,7 +133,7 @@ class Evaluation {
   VersionEditor version_editor_{state_, strings_};
   LockTable locks_;
   KeyUsage* usage_ = nullptr;
-  ForeignKeys* foreign_keys_ = nullptr;
+  BranchServices* branch_ = nullptr;
   bool blind_ = false;
 };
 

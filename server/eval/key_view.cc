@@ -45,7 +45,9 @@ const LoadedKey& KeyView::load(const KeyRef& key) {
   }
   if (found.row && lookups_.counts_as_use()) keyspace_.rows().use(*found.row);
   const Effects& effects = writes_.effects;
-  if (const KeyEffect* const effect = effects.empty() ? nullptr : effects.find(key.database, key.name)) {
+  if (ChangedCollection* const guest = guests_ != nullptr ? find_guest(key) : nullptr) [[unlikely]] {
+    load_collection(key, *guest);
+  } else if (const KeyEffect* const effect = effects.empty() ? nullptr : effects.find(key.database, key.name)) {
     load_changed(key, *effect, pending);
   } else if (!effects.empty() && effects.clears(key.database)) {
     static const KeyState kCleared;
@@ -60,6 +62,13 @@ const LoadedKey& KeyView::load(const KeyRef& key) {
   name_size_ = key.name.size();
   database_ = key.database;
   return key_;
+}
+
+[[gnu::noinline]] ChangedCollection* KeyView::find_guest(const KeyRef& key) const {
+  const auto guest = guests_->find(key.name);
+  if (guest == guests_->end() || key.database >= kUserDatabases) return nullptr;
+  const KeyEffect* const effect = writes_.effects.find(key.database, key.name);
+  return effect != nullptr && effect->remove ? nullptr : guest->second;
 }
 
 inline void KeyView::set_info(const lmdb_store::KeyInfo& info) {

@@ -96,11 +96,18 @@ class KeyView {
     guard_ = guard;
     invalidate();
   }
+  // Collections of other shards, by name, that stand in for stored keys until the write set removes them.
+  using Guests = absl::flat_hash_map<std::string_view, ChangedCollection*>;
+  void set_guests(const Guests* guests) {
+    guests_ = guests;
+    invalidate();
+  }
   // While it is on, STRONG records hide expired keys without removing them, as weak ones do.
   void keep_expired(bool on) { keeps_expired_ = on; }
 
  private:
   lmdb_store::FoundRow find_row(const KeyRef& key);
+  ChangedCollection* find_guest(const KeyRef& key) const;
   void load_row(const KeyRef& key);
   void load_pending(const KeyRef& key, const PendingKey& pending);
   void load_changed(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending);
@@ -120,6 +127,7 @@ class KeyView {
   Notifier& notifier_;
   ChangedKeys& changes_;
   KeyGuard* guard_ = nullptr;
+  const Guests* guests_ = nullptr;
   bool keeps_expired_ = false;
   LookupCounter lookups_;
 

@@ -25,6 +25,7 @@ Place scan_place(std::string_view id) { return place_by_id(ElementKind::kMember,
 // --- changes
 
 OverlayElements::Change& OverlayElements::change(std::string_view id) {
+  building_.reset();
   const auto found = changes_.find(id);
   if (found != changes_.end()) return found->second;
   const auto added = changes_.try_emplace(std::string(id)).first;
@@ -161,6 +162,26 @@ void OverlayElements::place_all() {
     if (change.exists) show(change);
   }
   placed_ = true;
+}
+
+bool OverlayElements::build_orders(size_t limit) {
+  const bool lacks_scan_order = !scan_order_ && !ordered_by_id(kind_);
+  if (placed_ && !lacks_scan_order) return false;
+  if (!building_) {
+    building_ = std::make_unique<Building>(Building{changes_.begin()});
+    if (!placed_) order_.clear();
+  }
+  for (; limit > 0 && building_->next != changes_.end(); --limit, ++building_->next) {
+    Change& change = building_->next->second;
+    if (!placed_) hide_below(change);
+    if (!placed_ && change.exists) show(change);
+    if (lacks_scan_order && change.exists) building_->scan_order.insert(scan_place(change.id()));
+  }
+  if (building_->next != changes_.end()) return true;
+  placed_ = true;
+  if (lacks_scan_order) scan_order_ = std::move(building_->scan_order);
+  building_.reset();
+  return false;
 }
 
 // --- reading

@@ -31,6 +31,7 @@ class OverlayElements final : public lmdb_store::Elements {
   void base_changed() {
     placed_ = false;
     expired_.reset();
+    building_.reset();
   }
   // Who makes the changes that follow.
   void set_record(uint64_t number) { record_ = number; }
@@ -38,6 +39,9 @@ class OverlayElements final : public lmdb_store::Elements {
   void settle(std::string_view id, uint64_t number);
   // Without changes, it is what lies below.
   bool plain() const { return changes_.empty(); }
+  size_t changes() const { return changes_.size(); }
+  // Builds the orders for walk() and scan() in slices of `limit` changes. Returns false once they are complete.
+  bool build_orders(size_t limit);
   lmdb_store::ElementsReader* base() const { return base_; }
 
   bool find(std::string_view id, lmdb_store::ElementView& out) override;
@@ -99,6 +103,12 @@ class OverlayElements final : public lmdb_store::Elements {
   std::optional<std::set<lmdb_store::Place>> scan_order_;  // of the changes that exist; built on demand
   std::optional<ExpiredDifference> expired_;               // built on demand
   uint64_t arrivals_ = 0;
+  // The progress of build_orders(). Any change ends it.
+  struct Building {
+    decltype(changes_)::iterator next;
+    std::set<lmdb_store::Place> scan_order;
+  };
+  std::unique_ptr<Building> building_;
 };
 
 }  // namespace capstan

@@ -25,6 +25,7 @@ RecordHead head_of(const Record& record) { return {record.dot, record.version_ti
 
 // The pending state of a damaged key is wrong unless a record replaces the key. Marking it as lost hides that state.
 TableRow* PendingKeys::row(Database database, std::string_view key) try {
+  keyspace_.applier().finish(database, key);
   return keyspace_.rows().find(database, key, hash64(key), true).row;
 } catch (const lmdb_store::DamagedData&) {
   keyspace_.damage().mark_lost(database, key);

@@ -268,7 +268,8 @@ Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations
   if (!reservations && waited_ms(task) >= kReserveAfterMs)
     reservations = std::make_unique<LockOwner>(LockAge{(host_.turn.now_ms() - waited_ms(task)) * 1000});
   const bool by_branch = shard.lock_gate().take_branch_conflict(reservations.get());
-  if (!by_branch && !task.remote && shard.bulk_applier().makes_progress())
+  if (!task.remote &&
+      (by_branch ? shard.participant().table().works_in_slices() : shard.bulk_applier().makes_progress()))
     task.parked_since_ms = host_.turn.monotonic_now_ms();
   if (is_overdue(task)) {
     return refuse_task(task, out,
@@ -303,7 +304,7 @@ bool Executor::lacks_earlier_writes(const Task& task) const {
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
 }
 
-// The task was admitted as a transaction, or its script has turned out to need one.
+// The task was admitted as a transaction, or has turned out to need one.
 void Executor::span(std::unique_ptr<Task> task) {
   if (task->spans) return transactions_->submit(std::move(task));
   if (task->remote && task->level() != Level::kStrong)

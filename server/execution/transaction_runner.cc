@@ -21,6 +21,12 @@ uint32_t flags_to_check(const Task& task) {
   return flags;
 }
 
+// Looks only at the key that the transaction began to change last.
+bool has_changed_much(Call& call) {
+  const std::vector<KeyEffect>& keys = call.eval().effects().record().keys;
+  return !keys.empty() && keys.back().elements.size() > 2 * size_t{call.bulk_threshold} && call.bulk_threshold != 0;
+}
+
 }  // namespace
 
 RequestIdentity request_identity(const Task& task) {
@@ -65,6 +71,11 @@ CommandResult TransactionRunner::run() {
     evaluate();
   } else if (std::optional<CommandResult> stopped = attempt_with_scripts(evaluate)) {
     return std::move(*stopped);
+  }
+  if (is_large_) {
+    shard_transaction_.discard();
+    discard_replies();
+    return Outcome::kSpan;
   }
   Result<CommandResult> result = shard_transaction_.commit();
   if (!result) return fail(result.error().message);
@@ -154,16 +165,28 @@ void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> ev
       {.aborted = transaction_.aborted, .reply_ends = transaction_.reply_ends, .reply = std::string(out_.view())});
 }
 
+// A weak transaction must not depend on a majority.
+bool TransactionRunner::may_restart_with_locks() {
+  return shard_transaction_.evaluation().log().agreed() && task_.spanning->conversions == 0 &&
+         supports(shard_.protocol_version(), Capability::kLargeTransactions);
+}
+
 void TransactionRunner::run_commands() {
+  const bool may_restart = may_restart_with_locks();
+  std::unique_ptr<CommandState> slices;
   for (const TransactionCommand& command : transaction_.commands) {
     Call call = host_.turn.make_call(task_, *command.spec, command.arguments.words(), command.database, writer_);
+    if (may_restart) call.nested_state = &slices;
     const size_t before = out_.size();
     Stopwatch watch;
     // Further reads would only load values for a reply that is dropped.
     if (transaction_.instead == kReplyOverLimit && (command.spec->flags & (kReadonly | kScripting)) == kReadonly) {
       out_.append(kReplyOverLimit);
-    } else {
-      CHECK(shard_transaction_.run(call) == Outcome::kDone);
+    } else if (const Outcome outcome = shard_transaction_.run(call);
+               outcome != Outcome::kDone || (may_restart && has_changed_much(call))) {
+      CHECK(may_restart && (outcome == Outcome::kDone || outcome == Outcome::kAgain));
+      is_large_ = true;
+      return;
     }
     host_.account(task_, call, watch.lap_ns(), out_.view().substr(before));
     if (out_.view().substr(before) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;

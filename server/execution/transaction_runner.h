@@ -36,6 +36,7 @@ class TransactionRunner {
   std::optional<CommandResult> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
   void run_checked(uint32_t flags, absl::FunctionRef<void()> evaluate);
   void run_commands();
+  bool may_restart_with_locks();
   void discard_replies();
   CommandResult fail(const std::string& error);
 
@@ -46,6 +47,7 @@ class TransactionRunner {
   ShardTransaction shard_transaction_;
   resp::OutputBuffer& out_;
   resp::Writer writer_;
+  bool is_large_ = false;  // run_commands() has stopped, because the transaction should work in slices
 };
 
 }  // namespace capstan

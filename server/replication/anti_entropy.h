@@ -50,7 +50,10 @@ class AntiEntropy final : private RepairHost {
   void transfer_leadership(std::string_view node) override;
   bool whole() const override { return member_.whole() && !services_.keyspace.damage().damaged(); }
   const Clock& applied() const override { return services_.keyspace.meta().applied(); }
-  std::vector<MerkleLeaf> leaves() const override { return services_.keyspace.slots().merkle_leaves(); }
+  std::vector<MerkleLeaf> leaves() const override {
+    services_.keyspace.applier().finish_all();
+    return services_.keyspace.slots().merkle_leaves();
+  }
   uint64_t key_digest(const QualifiedKey& key) override {
     return services_.keyspace.reader().key_digest(key.first, key.second);
   }

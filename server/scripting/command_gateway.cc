@@ -90,6 +90,11 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   command.spec = spec;
   command.args = words;
   command.writer = &writer;
+  // A command that pauses stops the script, which starts again as a transaction with locks.
+  std::unique_ptr<CommandState> slices;
+  const bool may_pause =
+      shard_->reach.long_runs && supports(command.eval().protocol_version(), Capability::kLargeTransactions);
+  command.nested_state = may_pause ? &slices : nullptr;
   Stopwatch watch;
   if (spec->scope == Scope::kConnection) {
     if (!run_without_connection(command)) return {};

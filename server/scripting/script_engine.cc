@@ -61,7 +61,9 @@ Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, c
 
   const bool may_pause = shard.reach.long_runs && (!state || progress_of(state)->may_pause);
   const int64_t time_ms = may_pause ? std::min(slice_ms(0), kFirstSliceMs) : slice_ms(attempts);
-  const Exceeded exceeded = run(shard, {started_ms + time_ms, limits_.memory_bytes}, evaluate);
+  ScriptShard limited = shard;
+  limited.reach.long_runs = may_pause;
+  const Exceeded exceeded = run(limited, {started_ms + time_ms, limits_.memory_bytes}, evaluate);
   used_ms += coarse_ms() - started_ms;
   if (exceeded == Exceeded::kNothing) return Outcome::kDone;
   if (exceeded == Exceeded::kMemory) return script_memory_error();

@@ -46,6 +46,7 @@ void FlushScheduler::notice_time(int64_t now_ms) {
 bool FlushScheduler::wants_flush(int64_t now_ms) const {
   if (paused_ || now_ms < retry_flush_ms_) return false;
   if (flush_soon_) return true;
+  if (shard_.keyspace->applier().has_deferred() && !shard_.flush_lags()) return false;
   const lmdb_store::DiskBudget& budget = shard_.journal->budget();
   const lmdb_store::Position flushed = shard_.keyspace->meta().flushed_position();
   if (shard_.keyspace->flusher().needs_flush()) {
@@ -93,6 +94,7 @@ std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::begin_flush(lmdb_store::Po
 
 // A replay cannot derive the changes of records that the stored rows already contain, so the feed is synced first.
 std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Position position, uint64_t bytes) {
+  shard_.keyspace->applier().finish_all();
   std::shared_ptr<lmdb_store::FlushJob> job = shard_.keyspace->flusher().begin(position, bytes);
   if (shard_.journal != nullptr) job->limit_batches(shard_.journal->budget().dirty_bytes);
   job->prepare = feed_.checkpoint();

@@ -222,6 +222,18 @@ void Shard::configure_min_replicas(const MinReplicasOptions& options) {
 void Shard::add_shared_reads(std::string_view reads) { impl_->evictor.receive(reads); }
 void Shard::share_reads() { impl_->evictor.share_reads(); }
 
+// Returns true if it has done something.
+static bool join_deferred_elements(CommandParts& parts) {
+  lmdb_store::RecordApplier& applier = parts.shard.keyspace->applier();
+  const bool has_work = applier.has_deferred();
+  if (has_work) applier.advance();
+  for (const auto& [database, key] : applier.take_completed()) {
+    parts.catalog.note_resized({database, key});
+    parts.lock_gate.note_released();
+  }
+  return has_work;
+}
+
 bool Shard::turn(int64_t now_ms) {
   Impl& shard = *impl_;
   shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
@@ -235,6 +247,7 @@ bool Shard::turn(int64_t now_ms) {
   shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
+  more |= join_deferred_elements(parts_);
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->memory().evict(kEvictionSlice);
   more |= shard.keyspace->expiry().free_discarded(kEvictionSlice);

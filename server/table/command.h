@@ -115,6 +115,7 @@ enum CommandTrait : uint64_t {
   kResolvesSiblings = 1ul << 3,  // its arguments name a clock that the replica must have applied
   kRunsDuringImport = 1ul << 4,  // although the shard's data is incomplete
   kChangesImportMarks = 1ul << 5,
+  kUsesOnlyTtl = 1ul << 34,
   kSpansDatabases = 1ul << 6,  // with kSpansKeyspace: of all databases
   kSwapsDatabases = 1ul << 7,  // it runs only as a transaction with locks, so at STRONG, even on one shard
 
@@ -182,7 +183,7 @@ enum class Outcome : uint8_t {
   kForward,  // not of commands: nothing replied; another node has to run it
   kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
            // them gets elements
-  kSpan,   // of a script: nothing replied, no effect; it has to run as a transaction with locks
+  kSpan,   // of a script or EXEC: nothing replied, no effect; it has to run as a transaction with locks
   kMoved,  // not of commands: nothing replied; the slots have moved, and the task has to be routed again
 };
 
@@ -237,8 +238,11 @@ struct Call {
   const Router* router = nullptr;  // of the worker
   // bulk-threshold: a command on more elements works in slices; 0: never.
   uint32_t bulk_threshold = 0;
-  // nullptr: the command must finish in this turn (it is part of a transaction).
+  // nullptr in a transaction or script, where a command can neither block nor wait for the disk.
   std::unique_ptr<CommandState>* state = nullptr;
+  // There, a command on a large collection may still work in slices if this is set. A run that returns kAgain must
+  // change nothing but expired keys.
+  std::unique_ptr<CommandState>* nested_state = nullptr;
   // CONSISTENCY STRONG ID: the shard's matter (once.h).
   const RequestId* once = nullptr;
   // The `resolve` directives; nullptr: none.
@@ -251,8 +255,10 @@ struct Call {
   // Of the shard, with the flag kChangeFeed.
   backup::ChangeFeed* feed = nullptr;
 
+  std::unique_ptr<CommandState>* slicing_state() const { return state != nullptr ? state : nested_state; }
   resp::Writer& reply() { return *writer; }
   Evaluation& eval() { return *evaluation; }
+  bool reaches_other_shards() const { return evaluation->branch() != nullptr && !confined; }
   KeyRef key(size_t index) const { return KeyRef(database, args[index]); }
   Database selected_database() const { return translated_from.value_or(database); }
   // It may be repeated.

@@ -270,14 +270,13 @@ def test_the_redirect_port_keeps_the_rules_of_redis_cluster(context):
                 assert b"%s option of SORT denied" % option.encode() in client.call("SORT", "b", option, pattern).value
 
 
-def test_a_copy_beyond_the_limit_is_refused(context):
+def test_a_long_string_moves_between_shards(context):
     context.require_capstan()
     with context.server(SHARDED).connect() as client:
         client.call("SETRANGE", "a", 32 << 20, "x")
-        for command in (["RENAME", "a", "b"], ["BITOP", "NOT", "b", "a"]):
-            reply = client.call(*command)
-            assert b"more than 32 MiB" in reply.value, reply
-        assert client.call("EXISTS", "a", "b").value == 1
+        assert client.call("RENAME", "a", "b").value == b"OK"
+        assert client.call("BITOP", "OR", "a", "b").value == (32 << 20) + 1
+        assert client.call("GETRANGE", "a", -2, -1).value == b"\0x"
         client.call("SET", "b", 1)
         assert client.call("RENAME", "b", "a").value == b"OK", "the key that is replaced is not copied"
 

@@ -5,7 +5,7 @@ import re
 import tempfile
 
 from testbed.backup_tools import PATIENCE_S, address, moment, run_all, succeed
-from testbed.bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
+from testbed.bulk_writes import SLICED, in_one_record, in_progress, set_applying, wait_for_in_progress
 from testbed.cluster import CALM, error_word, local, strong
 from testbed.harness import info, wait_for
 
@@ -40,10 +40,6 @@ def creation(key):
             ("XREADGROUP", "GROUP", "g", "a", "COUNT", 40, "STREAMS", key, ">"),
             ("XREADGROUP", "GROUP", "g", "b", "COUNT", 10, "STREAMS", key, ">"), ("XDEL", key, 5, 20),
             ("PEXPIREAT", key, 1 << 42)]
-
-
-def in_one_record(command):
-    return [("MULTI",), command, ("EXEC",)]
 
 
 def without_times(value):
@@ -91,7 +87,7 @@ def test_changes_are_whole_after_a_crash_and_in_a_backup(context):
     run_all(server, [("XLEN", "b%d" % n) for n in numbers] + [("XLEN", "r%d" % n) for n in numbers])
     set_applying(False, server)
     for n, change in enumerate(LARGE_CHANGES):
-        bulk, *_, [record] = run_all(server, [on("b%d" % n, change), *in_one_record(on("r%d" % n, change))])
+        bulk, _, record, _ = run_all(server, [on("b%d" % n, change), *in_one_record(on("r%d" % n, change))])
         assert str(without_idle_times(bulk)) == str(without_idle_times(record)).replace("r%d" % n, "b%d" % n)
         assert in_progress(server) == n + 1, change
         assert error_word(server.call(*strong(1, "XLEN", "b%d" % n))) == "TRYAGAIN"
@@ -103,6 +99,17 @@ def test_changes_are_whole_after_a_crash_and_in_a_backup(context):
         with node.connect(timeout=PATIENCE_S) as client:
             for n in numbers:
                 assert state(client, "b%d" % n) == state(client, "r%d" % n), LARGE_CHANGES[n]
+
+
+def test_changes_in_a_transaction_are_those_of_one_record(context):
+    server = sliced_server(context)
+    for n, change in enumerate(LARGE_CHANGES):
+        staged, read, record = keys = [twin + str(n) for twin in "sur"]
+        run_all(server, [command for key in keys for command in creation(key)])
+        run_all(server, [("MULTI",), on(staged, change), on(read, change), ("XLEN", read), ("EXEC",)])
+        run_all(server, in_one_record(on(record, change)))
+        with server.connect(timeout=PATIENCE_S) as client:
+            assert state(client, staged) == state(client, read) == state(client, record), change
 
 
 def test_a_trim_that_rewrites_a_large_remainder(context):
@@ -221,6 +228,6 @@ def test_very_large_changes_cause_no_election(context):
         assert client.call("XGROUP", "DELCONSUMER", "s", "g", "c").plain() == entries
         assert client.call("XPENDING", "copy", "g").plain()[0] == entries
         assert client.call(*local("XTRIM", "s", "MAXLEN", 0)).plain() == entries
-        assert client.pipeline(in_one_record(("XGROUP", "DESTROY", "copy", "g")))[-1].plain() == [1]
+        assert client.pipeline(in_one_record(("XGROUP", "DESTROY", "copy", "g")))[1].plain() == 1
     wait_until_spread(cluster, leader, "applied")
     assert newest_term(cluster) == term

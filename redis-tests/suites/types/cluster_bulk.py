@@ -4,7 +4,8 @@ import contextlib
 import random
 
 from testbed.backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
-from testbed.bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
+from testbed.bulk_writes import (KINDS, SLICED, add, in_one_record, in_progress, large_write, set_applying,
+                                 wait_for_in_progress)
 from testbed.cluster import CALM, error_word, local
 from testbed.cluster_load import transferring
 from testbed.harness import wait_for
@@ -38,7 +39,7 @@ def wait_until_spread(cluster, node, marker):
 
 
 class Twins:
-    """Two sets of keys with the same random history. One gets the large write inside MULTI, so as a single record."""
+    """Two sets of keys with the same random history. One gets the large write as a single record."""
 
     def __init__(self, draw, number):
         self.draw, self.kind = draw, draw.choice(KINDS + ("zset",))
@@ -56,7 +57,7 @@ class Twins:
 
     def large_writes(self):
         bulk, record = self.alike(lambda draw, target, source: large_write(draw, self.kind, target, source, target))
-        return [bulk, ("MULTI",), record, ("EXEC",)]
+        return [bulk, *in_one_record(record)]
 
 
 def test_merges_with_weak_writes_as_one_record_would(context):

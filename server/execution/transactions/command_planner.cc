@@ -8,6 +8,7 @@
 #include "server/commands/data/common/scan_across_shards.h"
 #include "server/commands/data/streams/stream_arguments.h"
 #include "server/commands/data/strings/set_options.h"
+#include "server/execution/transactions/guest_plan.h"
 #include "server/process/error_table.h"
 #include "server/process/text.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -27,15 +28,6 @@ PlannedCommand with_words(PlannedCommand command, const CommandSpec& spec, Route
   command.spec = &spec;
   command.words = words;
   return command;
-}
-
-// A command that begins by reading a key names its destination last.
-size_t destination_of(const PlannedCommand& command) {
-  const bool is_last = (command.spec->flags & kWrite) != 0 && command.spec->key_use.starts_with("RO");
-  size_t found = 0;
-  for_each_key(*command.spec, command.words,
-               [&](size_t i) { found = found == 0 || (is_last && i > found) ? i : found; });
-  return found;
 }
 
 struct CopyTarget {
@@ -86,9 +78,10 @@ bool dry_run_json_mset(CommandPlanner& planner, const PlannedCommand& command, s
 
 // ---- calls and replies
 
-Coordinator::Ticket CommandPlanner::call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests) {
+Coordinator::Ticket CommandPlanner::call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests,
+                                         std::optional<ExportedKey> exports) {
   return rounds_.add(shard, {command.spec, command.database, command.protocol, command.from_script,
-                             OwnedArguments(command.words), std::move(guests)});
+                             OwnedArguments(command.words), std::move(guests), exports});
 }
 
 // Calls a command whose first argument is a key.
@@ -97,6 +90,11 @@ Coordinator::Ticket CommandPlanner::call(const PlannedCommand& within, const Com
   WordList words{spec.name};
   words.insert(words.end(), arguments.begin(), arguments.end());
   return call(router_.shard_of(arguments[0]), with_words(within, spec, words));
+}
+
+const CommandSpec& CommandPlanner::peek_command() const {
+  return supports(protocol_, Capability::kPeekKeys) && !is_mutant(TransactionMutant::kCopyDecidesSiblings) ? kPeekKey
+                                                                                                           : kCopyKey;
 }
 
 void CommandPlanner::lock_keys(const PlannedCommand& command) {
@@ -140,7 +138,7 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
   const std::optional<ShardId> only =
       spec.scope == Scope::kConnection ? home_ : router_.only_shard(spec, command.words, home_);
   if (only) {
-    pending_.push_back({{call(*only, command)}, nullptr, &reply});
+    expect(call(*only, command), reply);
     return true;
   }
   if (ScanAcrossShards::applies_to(spec)) return scan(command, reply);
@@ -150,7 +148,8 @@ bool CommandPlanner::start(const PlannedCommand& command, std::string& reply) {
   if (spec.is(kMovesKey)) return start_rename(command, reply);
   if (spec.is(kCopiesKey)) return start_copy(command, reply);
   if (spec.is(kMovesElement)) return start_move(command, reply);
-  return spec.keys.streams != 0 ? read_streams(command, reply) : start_at_destination(command, reply);
+  return spec.keys.streams != 0 ? read_streams(command, reply)
+                                : GuestPlan(*this, command, command.database, reply).start();
 }
 
 void CommandPlanner::narrow(const PlannedCommand& command, std::vector<Part>& parts) const {
@@ -206,7 +205,7 @@ bool CommandPlanner::start_set_pairs(const PlannedCommand& command, std::string&
   const bool is_counted = command.spec->keys.numkeys != 0;
   const auto step = static_cast<size_t>(command.spec->keys.step);
   if (!is_counted && (command.words.size() - 1) % step != 0) {
-    pending_.push_back({{call(home_, command)}, nullptr, &reply});  // for its error
+    expect(call(home_, command), reply);  // for its error
     return true;
   }
   KeysByShard parts;
@@ -270,7 +269,7 @@ bool CommandPlanner::start_pop(const PlannedCommand& command, std::string& reply
     return digest_in(rounds_.result(ticket).reply) != 0;
   };
   const auto first = std::ranges::find_if(digests, exists);
-  pending_.push_back({{call(first != digests.end() ? first->shard : home_, command)}, nullptr, &reply});
+  expect(call(first != digests.end() ? first->shard : home_, command), reply);
   return true;
 }
 
@@ -307,12 +306,12 @@ bool CommandPlanner::start_rename(const PlannedCommand& command, std::string& re
 bool CommandPlanner::start_copy(const PlannedCommand& command, std::string& reply) {
   const std::optional<CopyTarget> target = copy_target_of(command);
   if (!target) {
-    pending_.push_back({{call(home_, command)}, nullptr, &reply});  // for its error
+    expect(call(home_, command), reply);  // for its error
     return true;
   }
-  if (target->replaces) return start_at_destination(command, reply);
+  if (target->replaces) return GuestPlan(*this, command, target->database, reply).start();
   const std::optional<Presence> presence = probe_keys(command, target->database);
-  if (presence != Presence::kBoth) return presence && start_at_destination(command, reply);
+  if (presence != Presence::kBoth) return presence && GuestPlan(*this, command, target->database, reply).start();
   reply = resp::kZero;
   return true;
 }
@@ -321,17 +320,24 @@ bool CommandPlanner::start_copy(const PlannedCommand& command, std::string& repl
 bool CommandPlanner::start_move(const PlannedCommand& command, std::string& reply) {
   const Router::Words words = command.words;
   const auto sample = [&](size_t key) { return call(command, kSampleKey, WordList{words[key], words.back()}); };
-  const Source sources[] = {
-      {std::string(words[1]), command.spec->is(kMovesKey) ? call(command, kTakeKey, words.subspan(1, 1)) : sample(1)},
-      {std::string(words[2]), sample(2)}};
-  std::vector<GuestKey> guests;
+  const Coordinator::Ticket copies[] = {
+      command.spec->is(kMovesKey) ? call(command, kTakeKey, words.subspan(1, 1)) : sample(1), sample(2)};
   if (!flush()) return false;
-  if (!take_copies(sources, guests, reply)) return true;
-  pending_.push_back({{call(sources[0].ticket.shard, command, {std::move(guests[1])}),
-                       call(sources[1].ticket.shard, command, {std::move(guests[0])})},
-                      std::make_unique<Gather>(Join::kFirstShard, 2, 0),
-                      &reply,
-                      true});
+  std::vector<GuestKey> guests;
+  for (const Coordinator::Ticket& ticket : copies) {
+    const std::string& copy = rounds_.result(ticket).reply;
+    if (copy.starts_with(kLargePrefix)) return GuestPlan(*this, command, command.database, reply).start();
+    if (is_error_reply(copy)) {
+      reply = copy == kReplyOverLimit ? encode_error(kCopyTooLargeError) : copy;
+      return true;
+    }
+    guests.push_back({std::string(words[1 + guests.size()]), copy.substr(1)});
+  }
+  pending_.push_back(
+      {{call(copies[0].shard, command, {std::move(guests[1])}), call(copies[1].shard, command, {std::move(guests[0])})},
+       std::make_unique<Gather>(Join::kFirstShard, 2, 0),
+       &reply,
+       true});
   return true;
 }
 
@@ -370,69 +376,6 @@ std::optional<size_t> CommandPlanner::first_failing_stream(const PlannedCommand&
     if (is_error_reply(rounds_.result(tickets[i]).reply) || (id != ">" && !parse_stream_id(id))) return i;
   }
   return keys.count;
-}
-
-// ---- commands that compute from copies
-
-// SORT learns the names of further keys while it runs. The sources' siblings are decided once the command has
-// succeeded.
-bool CommandPlanner::start_at_destination(const PlannedCommand& command, std::string& reply) {
-  const ShardId shard = router_.shard_of(command.words[destination_of(command)]);
-  std::set<std::string> names;
-  for_each_key(*command.spec, command.words, [&](size_t i) {
-    if (router_.shard_of(command.words[i]) != shard) names.emplace(command.words[i]);
-  });
-  std::vector<GuestKey> guests;
-  reply.clear();
-  undecided_.clear();
-  while (fetch_guests(command, names, guests, reply)) {
-    if (!reply.empty()) return true;
-    if (!command.spec->is(kReadsPatterns) && undecided_.empty()) {
-      pending_.push_back({{call(shard, command, std::move(guests))}, nullptr, &reply});
-      return true;
-    }
-    const Coordinator::Ticket ticket = call(shard, command, guests);
-    if (!flush()) break;
-    CallResult& result = rounds_.result(ticket);
-    reply = std::move(result.reply);
-    names = {result.missing_keys.begin(), result.missing_keys.end()};
-    if (reply.empty()) continue;
-    if (is_error_reply(reply)) return true;
-    for (const std::string& name : undecided_) call(command, kCopyKey, WordList{name});
-    return true;
-  }
-  return false;
-}
-
-// Sets `reply` if the command cannot go on.
-bool CommandPlanner::fetch_guests(const PlannedCommand& command, const std::set<std::string>& names,
-                                  std::vector<GuestKey>& guests, std::string& reply) {
-  if (names.empty()) return true;
-  std::vector<Source> sources;
-  sources.reserve(names.size());
-  const bool peeks = supports(protocol_, Capability::kPeekKeys) && !is_mutant(TransactionMutant::kCopyDecidesSiblings);
-  const CommandSpec& fetch = peeks ? kPeekKey : kCopyKey;
-  for (const std::string& name : names) sources.push_back({name, call(command, fetch, WordList{name})});
-  if (!flush()) return false;
-  take_copies(sources, guests, reply);
-  return true;
-}
-
-// Returns false, and sets `reply`, if a key could not be copied.
-bool CommandPlanner::take_copies(std::span<const Source> sources, std::vector<GuestKey>& guests, std::string& reply) {
-  for (const Source& source : sources) {
-    const std::string& copy = rounds_.result(source.ticket).reply;
-    if (is_error_reply(copy)) {
-      reply = copy == kReplyOverLimit ? encode_error(kCopyTooLargeError) : copy;
-      return false;
-    }
-    guests.push_back({source.name, copy.substr(1)});
-    if (copy.starts_with(kUndecidedPrefix)) undecided_.push_back(source.name);
-  }
-  size_t bytes = 0;
-  for (const GuestKey& guest : guests) bytes += guest.copy.size();
-  if (bytes > kMaxCopiedBytes) reply = encode_error(kCopyTooLargeError);
-  return bytes <= kMaxCopiedBytes;
 }
 
 }  // namespace capstan

@@ -53,6 +53,18 @@ class CommandPlanner {
   // Adds calls that lock the command's keys as it will need them.
   void lock_keys(const PlannedCommand& command);
 
+  // --- for GuestPlan
+  CallRounds& rounds() { return rounds_; }
+  const Router& router() const { return router_; }
+  Coordinator::Ticket call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests = {},
+                           std::optional<ExportedKey> exports = {});
+  Coordinator::Ticket call(const PlannedCommand& within, const CommandSpec& spec, Router::Words arguments);
+  // The next flush() sets `reply` to the call's.
+  void expect(const Coordinator::Ticket& ticket, std::string& reply) {
+    pending_.push_back({{ticket}, nullptr, &reply});
+  }
+  const CommandSpec& peek_command() const;
+
  private:
   struct Pending {
     std::vector<Coordinator::Ticket> tickets;
@@ -62,13 +74,7 @@ class CommandPlanner {
   };
   using KeysByShard = std::map<ShardId, std::vector<size_t>>;  // positions in the command
   enum class Presence : uint8_t { kNoSource, kBoth, kOther };  // of a source and a destination
-  struct Source {
-    std::string name;
-    Coordinator::Ticket ticket;
-  };
 
-  Coordinator::Ticket call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests = {});
-  Coordinator::Ticket call(const PlannedCommand& within, const CommandSpec& spec, Router::Words arguments);
   bool finish(Pending& pending);
   void narrow(const PlannedCommand& command, std::vector<Part>& parts) const;
   bool scan(const PlannedCommand& command, std::string& reply);
@@ -82,17 +88,12 @@ class CommandPlanner {
   bool start_move(const PlannedCommand& command, std::string& reply);
   bool read_streams(const PlannedCommand& command, std::string& reply);
   std::optional<size_t> first_failing_stream(const PlannedCommand& command, const StreamKeys& keys);
-  bool start_at_destination(const PlannedCommand& command, std::string& reply);
-  bool fetch_guests(const PlannedCommand& command, const std::set<std::string>& names, std::vector<GuestKey>& guests,
-                    std::string& reply);
-  bool take_copies(std::span<const Source> sources, std::vector<GuestKey>& guests, std::string& reply);
 
   CallRounds& rounds_;
   const Router& router_;
   const ShardId home_;
   const ProtocolVersion protocol_;
   uint64_t random_;
-  std::vector<std::string> undecided_;  // the current command's guests whose keys still have their siblings
   std::vector<Pending> pending_;
 };
 

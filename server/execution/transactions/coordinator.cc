@@ -15,6 +15,12 @@ bool commits_separately(const TransactionHeader& header) {
   return header.is_run && is_mutant(TransactionMutant::kRunsCommitSeparately);
 }
 
+bool fits(const BranchReply& reply, size_t expected_results, bool is_executing) {
+  if (reply.unfinished)
+    return is_executing && reply.status == BranchReply::Status::kOpen && reply.results.size() <= expected_results;
+  return reply.status > BranchReply::Status::kCommitted || reply.results.size() == expected_results;
+}
+
 bool has_write_call(const std::vector<BranchCall>& calls) {
   return std::ranges::any_of(calls, [](const BranchCall& call) { return (call.spec->flags & kWrite) != 0; });
 }
@@ -44,6 +50,15 @@ BranchRequest& Coordinator::send(ShardId shard, BranchRequest::Kind kind) {
 
 // ---- calls
 
+BranchRequest& Coordinator::send_to_open_branch(ShardId shard) {
+  ShardPart& part = shards_.at(shard);
+  BranchRequest& request = send(shard, BranchRequest::Kind::kCalls);
+  request.number = ++part.requests;
+  request.seals = part.seals;
+  request.then_prepare = part.then_prepare;
+  return request;
+}
+
 Coordinator::Ticket Coordinator::add_call(ShardId shard, BranchCall call) {
   std::vector<BranchCall>& unsent = shards_[shard].unsent;
   unsent.push_back(std::move(call));
@@ -61,10 +76,10 @@ void Coordinator::send_calls(bool last, bool denies_oom) {
   const bool prepares = last && needs_two_phases() && !commits_separately(header_);
   for (auto& [shard, part] : shards_) {
     if (part.unsent.empty()) continue;
-    BranchRequest& request = send(shard, BranchRequest::Kind::kCalls);
-    request.number = ++part.requests;
+    part.then_prepare = prepares && shard != header_.id.home;
+    part.results.clear();
+    BranchRequest& request = send_to_open_branch(shard);
     request.denies_oom = denies_oom;
-    request.then_prepare = prepares && shard != header_.id.home;
     part.state = ShardPart::State::kOpen;
     part.expected_results = part.unsent.size();
     request.calls = std::exchange(part.unsent, {});
@@ -82,6 +97,15 @@ bool Coordinator::rerun_at(Hlc timestamp) {
 }
 
 // ---- commit
+
+void Coordinator::seal(bool home_needs_sealing) {
+  shards_[header_.id.home].needs_sealing = home_needs_sealing;
+  for (auto& [shard, part] : shards_) {
+    part.seals = part.needs_sealing;
+    part.then_prepare = false;
+    if (part.seals) send_to_open_branch(shard);
+  }
+}
 
 // All locks are taken now. So a reader that still has its locks has read at one point in time with all the others.
 void Coordinator::commit(bool home_writes) {
@@ -165,22 +189,27 @@ void Coordinator::on_reply(ShardId shard, std::string_view bytes) {
   std::optional<BranchReply> reply = BranchReply::decode(bytes);
   if (bytes.starts_with('-')) {
     on_error(part, bytes.substr(1, bytes.size() - 3));
-  } else if (!reply ||
-             (reply->status <= BranchReply::Status::kCommitted && reply->results.size() != expected_results)) {
+  } else if (!reply || !fits(*reply, expected_results, phase_ == Phase::kExecuting)) {
     on_error(part, kMalformedReplyError);
   } else if (reply->status == BranchReply::Status::kFailed) {
     on_error(part, reply->error);
   } else if (reply->status == BranchReply::Status::kAborted) {
     part.state = ShardPart::State::kEnded;
+    was_disturbed_ = reply->was_sliced;
     on_error(part, "TRYAGAIN");
   } else {
+    part.expected_results = expected_results - reply->results.size();
+    if (reply->unfinished) send_to_open_branch(shard);
     on_answer(part, std::move(*reply));
   }
   advance();
 }
 
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
-  part.results = std::move(reply.results);
+  if (part.results.empty()) part.results.swap(reply.results);
+  std::ranges::move(reply.results, std::back_inserter(part.results));
+  part.needs_sealing = reply.needs_sealing;
+  has_advanced_ |= reply.was_sliced;
   if (reply.window) window_.intersect(*reply.window);
   if (phase_ == Phase::kExecuting) part.writes = reply.writes;
   if (reply.status == BranchReply::Status::kOpen) return;

@@ -52,6 +52,8 @@ class Coordinator {
   // Sends a round that makes every branch drop its writes, keep its locks and take the new timestamp. Returns false,
   // and does nothing, if a branch has prepared.
   bool rerun_at(Hlc timestamp);
+  // Sends a round that completes the bulk writes of the branches that have asked for it, if there are any.
+  void seal(bool home_needs_sealing);
   // `home_writes`: see has_writes(). The home branch may have been changed without calls.
   void commit(bool home_writes);
 
@@ -62,7 +64,12 @@ class Coordinator {
   void on_reply(ShardId shard, std::string_view bytes);
   std::vector<Message> take_messages() { return std::exchange(messages_, {}); }
 
+  // Whether large work has advanced since the last call.
+  bool take_progress() { return std::exchange(has_advanced_, false); }
+
   // --- in the phase kDone
+  // A weak write has aborted work in slices.
+  bool was_disturbed() const { return was_disturbed_; }
   Ending ending() const { return ending_; }
   // Without RESP's framing. After kCommitted it is empty, unless a write quorum was missed.
   const std::string& error() const { return error_; }
@@ -79,6 +86,9 @@ class Coordinator {
     bool awaited = false;
     bool writes = false;
     bool unconfirmed = false;
+    bool needs_sealing = false;
+    bool seals = false;  // these two are of the current round
+    bool then_prepare = false;
     uint32_t requests = 0;
     size_t expected_results = 0;
     std::vector<BranchCall> unsent;
@@ -87,6 +97,7 @@ class Coordinator {
   };
 
   BranchRequest& send(ShardId shard, BranchRequest::Kind kind);
+  BranchRequest& send_to_open_branch(ShardId shard);
   bool needs_two_phases() const;
   void on_error(ShardPart& part, std::string_view error);
   void on_answer(ShardPart& part, BranchReply reply);
@@ -100,6 +111,8 @@ class Coordinator {
   Phase phase_ = Phase::kExecuting;
   std::map<ShardId, ShardPart> shards_;
   size_t awaited_ = 0;
+  bool has_advanced_ = false;
+  bool was_disturbed_ = false;
   TimeWindow window_;
   std::vector<Message> messages_;
   std::optional<ShardId> decider_;

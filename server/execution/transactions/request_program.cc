@@ -192,6 +192,11 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
   bool all_fit = true;
   const Task& task = *request.task;
   Remembered& result = request.result;
+  if (!header_.is_batch) {
+    size_t bytes = 0;
+    for (const std::string& reply : replies_) bytes += reply.size();
+    result.reply.reserve(std::min<size_t>(bytes, task.max_reply_bytes));
+  }
   task.for_each_command([&](const CommandSpec&, Database, auto) {
     const bool fits = result.reply.size() + replies_.front().size() <= task.max_reply_bytes;
     result.reply += fits ? std::string_view(replies_.front()) : kReplyOverLimit;
@@ -244,9 +249,13 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
   }
   if (at_home && !home_.records().reserve_refuses(call.spec->flags) && !home->branch().locks.disturbed() &&
       home->try_lock(call)) {
-    if (home->run(call) == Outcome::kDone) return Outcome::kDone;
-    host_.retry();
-    return Outcome::kWait;
+    // A command that pauses starts again as a call to the branch.
+    std::unique_ptr<CommandState> slices;
+    if (header_.in_slices) call.nested_state = &slices;
+    const Outcome outcome = home->run(call);
+    call.nested_state = nullptr;
+    if (outcome != Outcome::kDone && outcome != Outcome::kAgain) host_.retry();
+    if (outcome != Outcome::kAgain) return outcome;
   }
   std::string reply;
   // A run's rounds serve several requests. If one of them lacks memory, the run returns.

@@ -43,10 +43,16 @@ void TransactionAttempt::run_program() {
     TimeWindow window = table.window_of(*branch);
     window.intersect(coordinator_.window());
     if (is_mutant(TransactionMutant::kIgnoresTimeWindows)) window = {};
-    if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows))
-      return coordinator_.commit(branch->writes && has_writes(*branch->writes));
+    if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows)) return commit(*branch);
     if (!prepare_rerun(window)) return retry();
   }
+}
+
+void TransactionAttempt::commit(const Branch& home) {
+  const bool home_writes = home.writes && has_writes(*home.writes);
+  coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() &&
+                    home.needs_sealing(services_.host.turn.settings().bulk_threshold));
+  if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
 }
 
 // The locks stay, so the next run sees a state that existed unless it uses further keys. A request that goes on
@@ -128,14 +134,25 @@ void TransactionAttempt::extend_deadline() {
   if (more_ms <= 0 || step_ms < std::min(kLongestStepMs, limit_ms / 2)) return;
   request.extended_at_ms = now_ms;
   request.extension_ms += more_ms;
+  postpone_deadline(more_ms);
+}
+
+void TransactionAttempt::postpone_deadline(int64_t more_ms) {
+  if (more_ms <= 0) return;
+  SpanningRequest& request = *requests_[0];
   request.deadline_ms += more_ms;
-  if (request.task->remote) encode_running(*request.task, more_ms, host.peers.to_peer(request.task->remote->node));
+  if (request.task->remote)
+    encode_running(*request.task, more_ms, services_.host.peers.to_peer(request.task->remote->node));
 }
 
 // ---- outside the fiber
 
 void TransactionAttempt::on_reply(ShardId shard, std::string_view reply) {
   coordinator_.on_reply(shard, reply);
+  // The timeout starts again whenever large work advances.
+  if (coordinator_.take_progress() && coordinator_.header().may_pause())
+    postpone_deadline(services_.host.turn.monotonic_now_ms() + requests_[0]->task->patience_ms() -
+                      requests_[0]->deadline_ms);
   advance();
 }
 

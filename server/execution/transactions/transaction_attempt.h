@@ -57,6 +57,8 @@ class TransactionAttempt final : private ProgramHost {
   void run_program();
   bool prepare_rerun(TimeWindow window);
   bool lock_databases();
+  void commit(const Branch& home);
+  void postpone_deadline(int64_t more_ms);
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
   bool pause();
   void abort(Coordinator::Ending ending, std::string_view error);

@@ -20,6 +20,8 @@ constexpr size_t kMaxRunningScripts = 32;
 constexpr size_t kMaxRepliesPerTurn = 1024;
 constexpr int64_t kCheckIntervalMs = 50;
 constexpr unsigned kAttemptsInBatches = 3;
+// Weak writes ignore locks. After so many, a request runs in one step, or it might never end.
+constexpr unsigned kMaxDisturbances = 2;
 
 constexpr std::string_view kNoLocksError = "TRYAGAIN the transaction could not lock its keys in time";
 
@@ -140,6 +142,8 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   header.is_run = task.is_run();
   header.is_batch = batch.requests.size() > 1 || header.is_run;
   header.no_touch = task.no_touch;
+  header.in_slices = supports(shards_[task.shard].protocol_version(), Capability::kLargeTransactions) &&
+                     batch.requests[0]->disturbances < kMaxDisturbances;
   if (header.is_run) header.max_reply_bytes = kMaxBatchReplyBytes;
   if (header.is_batch) return header;
   // Scripts and the plans of writes act on the shards' replies, so a gateway's lower limit must not cut those.
@@ -254,6 +258,8 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   const Task& task = *request->task;
   const Ending ending = coordinator.ending();
   if (ending == Ending::kCommitted) return reply(std::move(request), coordinator);
+  if (coordinator.was_disturbed() && ++request->disturbances == kMaxDisturbances)
+    request->leaves_transaction = task.spanning->conversions == 1;
   if (request->leaves_transaction) {
     request->task->spans = false;
     request->task->state = ScriptEngine::restarting_state();
@@ -270,6 +276,7 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   // The cause may lie with another request of the batch.
   if (ending == Ending::kFailed && coordinator.header().is_batch) {
     request->may_batch = false;
+    error = kNoLocksError;
   } else if (final && task.consistency.id && request->error_to_remember.empty()) {
     request->error_to_remember = error;
     request->deadline_ms = host_.turn.monotonic_now_ms() + task.consistency.timeout_ms / 2;

@@ -18,7 +18,8 @@ constexpr uint64_t kScanKeys = 256;
 
 }  // namespace
 
-std::vector<MerkleLeaf> transfer_leaves(const Keyspace& keyspace, TransferSide side) {
+std::vector<MerkleLeaf> transfer_leaves(Keyspace& keyspace, TransferSide side) {
+  keyspace.applier().finish_all();
   std::vector<MerkleLeaf> leaves = keyspace.slots().merkle_leaves();
   for (const MerkleBucket bucket : keyspace.lost().buckets()) leaves.push_back({bucket, static_cast<uint64_t>(side)});
   return leaves;

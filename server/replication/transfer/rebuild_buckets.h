@@ -90,6 +90,6 @@ std::optional<uint64_t> derive_lost_digest(lmdb_store::Keyspace& keyspace, Merkl
 
 // The leaves that a transfer compares. A bucket with lost keys differs from every bucket of the other side.
 enum class TransferSide : uint8_t { kSource = 1, kTarget = 2 };
-std::vector<MerkleLeaf> transfer_leaves(const lmdb_store::Keyspace& keyspace, TransferSide side);
+std::vector<MerkleLeaf> transfer_leaves(lmdb_store::Keyspace& keyspace, TransferSide side);
 
 }  // namespace capstan

@@ -247,6 +247,7 @@ void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::stri
 
 // Leaves in `walk` where the key goes on, or nothing.
 void RebuildSource::write_key(Walk& walk, std::string_view key, std::string& out) {
+  keyspace_.applier().finish(walk.database, key);
   const std::optional<Walk::Part> before = std::exchange(walk.part, std::nullopt);
   const MerkleBucket bucket = merkle_bucket(walk.database, static_cast<Slot>(walk.position / slot_position(1)));
   if (keyspace_.lost().contains_key(walk.database, key)) {

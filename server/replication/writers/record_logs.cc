@@ -109,7 +109,8 @@ size_t RecordLogs::decode_if_ready(const Log& log, uint64_t number, const Clock&
   }
   const std::string_view bytes = log.at(number);
   Decoder in(bytes);
-  CHECK(decode_record_into(log.id(), in, record_) && record_.dot.number == number, "a record can be read");
+  CHECK(decode_record_into(log.id(), in, record_, kUnpackedElements) && record_.dot.number == number,
+        "a record can be read");
   if (!ready(record_.context)) {
     blocked_[log.id()] = {number, record_.context};
     return 0;

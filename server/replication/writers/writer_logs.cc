@@ -319,7 +319,7 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   uint64_t taken = 0;
   for (const std::string_view bytes : message.records) {
     Decoder record_in(bytes);
-    if (!decode_record_into(log, record_in, record_) || !record_in.done() || record_.dot != dot) {
+    if (!decode_record_into(log, record_in, record_, kUnpackedElements) || !record_in.done() || record_.dot != dot) {
       return Error{ErrorCode::kInvalid, "a malformed record of a writer's log"};
     }
     if (!held().covers(dot)) {

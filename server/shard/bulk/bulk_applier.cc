@@ -23,6 +23,7 @@ bool BulkApplier::may_write() const {
 }
 
 bool BulkApplier::makes_progress() const {
+  if (shard_.keyspace->applier().has_deferred()) return true;
   return may_write() && !shard_.keyspace->damage().damaged() && !shard_.stats.last_flush_failed;
 }
 
@@ -63,7 +64,7 @@ bool BulkApplier::advance(const std::string& name, int64_t now_ms) {
 void BulkApplier::build_record(const KeyRef& staging) {
   const std::optional<BulkIntent> intent = BulkIntent::read(evaluation_, staging);
   if (!intent) {
-    if (!evaluation_.locks().is_held(staging)) evaluation_.keys().remove(staging);
+    if (!evaluation_.locks().is_held(staging) && !guard_.is_in_transaction(staging)) evaluation_.keys().remove(staging);
     return;
   }
   const KeyRef target(intent->database, staging.name);
@@ -114,14 +115,13 @@ ElementEffect BulkApplier::effect_of(const KeyRef& target, const Element& elemen
   } else {
     effect.action = ElementEffect::Action::kRemove;
   }
-  if (intent.action == BulkAction::kReplace) {
-    effect.has_over = true;
-    return effect;
-  }
-  if (!evaluation_.dependencies().replicated()) return effect;
-  // No version of a Raft log is newer than the lock, though a restore gives them other dots.
+  const bool only_puts = intent.action == BulkAction::kReplace;
+  if (!only_puts && !evaluation_.dependencies().replicated()) return effect;
+  // No version of a Raft log is newer than the lock, though a restore gives them other dots. It also turns weak
+  // writes into such versions, so a put goes by their timestamps.
   for (const Version& version : evaluation_.view().versions(target, intent.kind, element.id)) {
-    if (version.dot.log.agreed() || intent.context.covers(version.dot)) {
+    if ((version.dot.log.agreed() && (!only_puts || version.hlc < intent.timestamp)) ||
+        intent.context.covers(version.dot)) {
       effect.over.push_back(version.dot);
     } else {
       effect.has_over = true;

@@ -38,6 +38,8 @@ std::optional<Database> BulkIntents::locked_database(std::string_view name, bool
 
 bool BulkIntents::overlap(const LockTarget& target, bool strong) {
   if (!may_exist()) return false;
+  if (keyspace_.applier().defers(target.database, target.key ? std::optional(target.key->name) : std::nullopt))
+    return true;
   if (!target.key) return !targets(target.database, strong).empty();
   return target.database < kUserDatabases && locked_database(target.key->name, strong) == target.database;
 }

@@ -1,5 +1,6 @@
 // The stored locks of a shard's lock table. The intent of a committed bulk write locks its target until the last chunk
-// is applied (docs/model.md, "Bulk writes"). Belongs to the shard's worker.
+// is applied (docs/model.md, "Bulk writes"). Deferred elements lock their key in the same way. Belongs to the shard's
+// worker.
 //
 // `strong` selects the state with the leader's pending records, instead of the applied one.
 #pragma once
@@ -20,7 +21,10 @@ class BulkIntents final : public StoredLocks {
   explicit BulkIntents(ShardState& shard) : shard_(shard), keyspace_(*shard.keyspace), reader_(keyspace_) {}
 
   // False: there are no intents.
-  bool may_exist() const { return keyspace_.slots().keys(kBulkDatabase) != 0 || !keyspace_.lost().empty(); }
+  bool may_exist() const {
+    return keyspace_.slots().keys(kBulkDatabase) != 0 || !keyspace_.lost().empty() ||
+           keyspace_.applier().has_deferred();
+  }
   bool overlap(const LockTarget& target, bool strong) override;
   // As overlap(), but an unreadable intent counts as a lock.
   bool may_lock(const KeyRef& key, bool strong);

@@ -204,6 +204,7 @@ Outcome CommandRunner::run_nested(Call& call) {
     for_each_key(spec, call.args, [&](size_t i) { parts_.notices.read_by_script(call.args[i]); });
   const size_t reply_start = call.reply().position();
   const Outcome outcome = parts_.lock_gate.active() ? parts_.lock_gate.run(spec, call) : run_data_command(spec, call);
+  if (outcome == Outcome::kAgain) return outcome;
   parts_.reads.count(call);
   if (call.importer != 0) [[unlikely]]
     note_import_result(spec, call, reply_start);
@@ -249,9 +250,9 @@ Outcome CommandRunner::run_nested(Call& call) {
 // A command that works in slices may have chunks for a record of their own.
 CommandResult CommandRunner::stage_bulk_write(Call& call, Level level) {
   BulkWriter* const writer = call.state != nullptr && *call.state ? (*call.state)->bulk_writer() : nullptr;
-  if (writer == nullptr || !writer->wants_staging()) return Outcome::kAgain;
+  if (writer == nullptr || !writer->take_staging_request()) return Outcome::kAgain;
   OpenRecord record = parts_.records.begin(level, call.now_ms, true);
-  writer->stage(call.eval());
+  writer->staging().stage(call.eval());
   const Result<> proposed = parts_.records.propose(record);
   if (proposed) return Outcome::kAgain;
   call.reply().error(proposal_error_reply(proposed.error()));

@@ -75,6 +75,9 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   // Forgets the histories of records that were never applied. Precondition: no transaction is under way.
   void drop_unused_histories();
 
+  // The key has changed without a record: its deferred elements are joined.
+  void note_resized(const KeyRef& key) { on_applied({.keys = {{.database = key.database, .key = key.name}}}); }
+
  private:
   struct Restored {
     History history;

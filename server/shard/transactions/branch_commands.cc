@@ -1,7 +1,9 @@
 #include "server/shard/transactions/branch_commands.h"
 
 #include "server/shard/commands/remembered_replies.h"
+#include "server/shard/transactions/exported_result.h"
 #include "server/shard/transactions/key_copy.h"
+#include "server/shard/transactions/open_branch.h"
 
 namespace capstan {
 namespace {
@@ -21,23 +23,62 @@ Outcome read_digest(Call& call) {
   return reply_result(call, digest);
 }
 
-Outcome copy_for_guest(Call& call) {
-  const std::optional<std::string> copy = copy_whole_key(call.eval(), call.key(1));
-  return copy ? reply_result(call, *copy) : reply_error(call, kCopyTooLargeError);
+// Without `decides`, the siblings that the copy has met stay.
+Outcome reply_copy(Call& call, std::string_view copy, bool decides) {
+  const bool undecided = !decides && !call.eval().conflicts().take_fixes().empty();
+  call.reply().raw(undecided ? kUndecidedPrefix : "+");
+  call.reply().raw(copy);
+  return Outcome::kDone;
+}
+
+// A larger collection takes longer to copy than the further rounds that avoid it.
+size_t whole_copy_bytes(const Call& call) {
+  constexpr size_t kMaxBytes = 16 << 10;
+  if (call.nested_state == nullptr || call.spec == &kCopyKey) return kMaxCopiedBytes;
+  return call.bulk_threshold == 0 ? kMaxBytes : std::min(kMaxBytes, call.bulk_threshold * kCopiedElementBytes);
 }
 
 // Even an error depends on the key's type, so that is decided first.
-Outcome peek_for_guest(Call& call) {
+Outcome copy_for_guest(Call& call) {
   Evaluation& evaluation = call.eval();
-  evaluation.keys().kind(call.key(1));
+  const ElementKind kind = evaluation.keys().kind(call.key(1)).value_or(ElementKind::kString);
   if (evaluation.conflicts().refused()) return Outcome::kDone;
   if (evaluation.conflicts().has_outcome()) evaluation.version_editor().finish_command();
-  const std::optional<std::string> copy = copy_whole_key(evaluation, call.key(1));
-  const bool undecided = !evaluation.conflicts().take_fixes().empty();
-  if (!copy) return reply_error(call, kCopyTooLargeError);
-  call.reply().raw(undecided ? kUndecidedPrefix : "+");
-  call.reply().raw(*copy);
+  const size_t max_bytes = whole_copy_bytes(call);
+  if (const std::optional<std::string> copy = copy_whole_key(evaluation, call.key(1), max_bytes))
+    return reply_copy(call, *copy, call.spec != &kPeekKey);
+  evaluation.conflicts().reset();
+  if (kind == ElementKind::kString || max_bytes == kMaxCopiedBytes) return reply_error(call, kCopyTooLargeError);
+  std::string reply(kLargePrefix);
+  Encoder(reply).varint(evaluation.collections().find(call.key(1), kind).size);
+  call.reply().raw(reply);
   return Outcome::kDone;
+}
+
+Outcome copy_piece(Call& call) {
+  constexpr uint64_t kMaxElements = 8192;
+  const uint64_t count =
+      call.bulk_threshold == 0 ? kMaxElements : std::min<uint64_t>(call.bulk_threshold, kMaxElements);
+  uint64_t cursor = Decoder(call.args[2]).u64();
+  const std::string piece = copy_key_piece(call.eval(), call.key(1), count, cursor);
+  std::string reply;
+  Encoder(reply).u64(cursor);
+  return reply_copy(call, reply + piece, call.spec == &kCopyPiece);
+}
+
+Branch& branch_of(Call& call) { return static_cast<OpenBranch*>(call.eval().branch())->branch(); }
+
+Outcome add_to_guest(Call& call) {
+  auto& guests = branch_of(call).large_guests;
+  const std::string name(call.args[1]);
+  if (Decoder(call.args[2]).u64() == 0) guests.erase(name);
+  return guests[name].add(call.eval(), call.args[3]) ? reply_result(call, {}) : Outcome::kWait;
+}
+
+Outcome store_exported_result(Call& call) {
+  std::optional<ExportedResult> part = ExportedResult::decode(call.args[2]);
+  const bool stored = part && branch_of(call).bulk_writes.receive(std::move(*part), call.key(1), call.eval());
+  return stored ? reply_result(call, {}) : reply_error(call, kMalformedCopyError);
 }
 
 Outcome sample_for_guest(Call& call) {
@@ -74,9 +115,13 @@ constexpr CommandSpec kLockKeys = branch_row(" lock", -2, kWrite, only_lock);
 constexpr CommandSpec kShareKeys = branch_row(" share", -2, 0, only_lock);
 constexpr CommandSpec kReadDigest = branch_row(" digest", 2, 0, read_digest);
 constexpr CommandSpec kCopyKey = branch_row(" copy", 2, kReadonly, copy_for_guest);
-constexpr CommandSpec kPeekKey = branch_row(" peek", 2, kReadonly, peek_for_guest);
+constexpr CommandSpec kPeekKey = branch_row(" peek", 2, kReadonly, copy_for_guest);
 constexpr CommandSpec kTakeKey = branch_row(" take", 2, kWrite, copy_for_guest);
 constexpr CommandSpec kSampleKey = branch_row(" sample", 3, kWrite, sample_for_guest);
+constexpr CommandSpec kCopyPiece = branch_row(" copy piece", 3, 0, copy_piece);
+constexpr CommandSpec kPeekPiece = branch_row(" peek piece", 3, 0, copy_piece);
+constexpr CommandSpec kAddToGuest{.name = " guest", .arity = 4, .scope = Scope::kShard, .run = add_to_guest};
+constexpr CommandSpec kStoreResult = branch_row(" store", 3, kWrite | kDenyOom, store_exported_result);
 constexpr CommandSpec kClaimId = branch_row(" claim", 3, kWrite, claim_id);
 
 uint64_t digest_in(std::string_view reply) {
@@ -86,7 +131,8 @@ uint64_t digest_in(std::string_view reply) {
 const CommandSpec* find_branch_command(std::string_view name) {
   if (!name.starts_with(' ')) return nullptr;
   for (const CommandSpec* const spec :
-       {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kPeekKey, &kTakeKey, &kSampleKey, &kClaimId}) {
+       {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kPeekKey, &kTakeKey, &kSampleKey, &kClaimId, &kCopyPiece,
+        &kPeekPiece, &kAddToGuest, &kStoreResult}) {
     if (spec->name == name) return spec;
   }
   return nullptr;

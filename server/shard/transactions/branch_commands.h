@@ -23,6 +23,16 @@ inline constexpr char kRememberedPrefix = '=';
 // It replaces the '+' in the reply of kPeekKey if the key has siblings, which kCopyKey would decide.
 inline constexpr std::string_view kUndecidedPrefix = "?";
 
+// --- with TransactionHeader::in_slices
+// For a large collection, kPeekKey and kTakeKey reply only this and a varint, the number of elements.
+inline constexpr std::string_view kLargePrefix = "#";
+extern const CommandSpec kCopyPiece;    // key cursor: the next cursor of 8 bytes, and copy_key_piece()
+extern const CommandSpec kPeekPiece;    // key cursor: the same, but it decides no values
+extern const CommandSpec kAddToGuest;   // name cursor piece: the cursor is the one that the piece was read from
+extern const CommandSpec kStoreResult;  // key part: takes an ExportedResult
+inline bool reads_piece(const CommandSpec& spec) { return &spec == &kCopyPiece || &spec == &kPeekPiece; }
+inline bool takes_piece(const CommandSpec& spec) { return &spec == &kAddToGuest || &spec == &kStoreResult; }
+
 // Of a reply of kReadDigest. 0 means that the key is missing; an error gives another number than any key has had.
 uint64_t digest_in(std::string_view reply);
 // Returns nullptr if it is none of these.

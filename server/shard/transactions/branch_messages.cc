@@ -8,14 +8,26 @@ namespace {
 
 constexpr uint8_t kHeaderNoTouch = 1;
 constexpr uint8_t kHeaderIsRun = 2;
+constexpr uint8_t kHeaderInSlices = 4;
+constexpr uint8_t kCallFromScript = 1;
+constexpr uint8_t kCallExports = 2;
+constexpr uint8_t kRequestPrepares = 1;
+constexpr uint8_t kRequestSeals = 2;
 constexpr uint8_t kReplyWrites = 1;
 constexpr uint8_t kReplyHasWindow = 2;
+constexpr uint8_t kReplyUnfinished = 4;
+constexpr uint8_t kReplyNeedsSealing = 8;
+constexpr uint8_t kReplyWasSliced = 16;
 
 void encode_branch_call(const BranchCall& call, Encoder& out) {
   out.bytes(is_branch_command(*call.spec) ? std::string(call.spec->name) : command_full_name(*call.spec));
   out.u8(call.database);
   out.u8(static_cast<uint8_t>(call.protocol));
-  out.u8(call.from_script ? 1 : 0);
+  out.u8((call.from_script ? kCallFromScript : 0) | (call.exports ? kCallExports : 0));
+  if (call.exports) {
+    out.varint(call.exports->position);
+    out.u8(call.exports->database);
+  }
   out.varint(call.arguments.words().size());
   for (const std::string_view word : call.arguments.words()) out.bytes(word);
   out.varint(call.guests.size());
@@ -27,6 +39,9 @@ void encode_branch_call(const BranchCall& call, Encoder& out) {
 
 bool is_valid_call(const BranchCall& call, bool in_run) {
   if (call.spec == nullptr || !arity_fits(*call.spec, call.arguments.words().size())) return false;
+  if (call.exports &&
+      (call.exports->position >= call.arguments.words().size() || call.exports->database >= kUserDatabases))
+    return false;
   const bool locks_id = call.database == kSessionDatabase && call.spec == &kLockKeys;
   const bool has_its_database =
       call.spec == &kClaimId ? call.database == kSessionDatabase : call.database < kUserDatabases || locks_id;
@@ -41,7 +56,9 @@ BranchCall decode_branch_call(Decoder& in, bool in_run) {
   if (call.spec == nullptr) call.spec = find_by_full_name(name);
   call.database = in.u8();
   call.protocol = static_cast<resp::Protocol>(in.u8());
-  call.from_script = in.u8() != 0;
+  const uint8_t flags = in.u8();
+  call.from_script = (flags & kCallFromScript) != 0;
+  if ((flags & kCallExports) != 0) call.exports = ExportedKey{in.varint(), in.u8()};
   std::vector<std::string_view> words;
   for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) words.push_back(in.bytes());
   call.arguments = OwnedArguments(words);
@@ -61,7 +78,8 @@ void encode_header(const TransactionHeader& header, Encoder& out) {
   out.bytes(header.client_node);
   out.varint(header.client);
   out.varint(header.table_epoch);
-  out.u8((header.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0));
+  out.u8((header.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0) |
+         (header.in_slices ? kHeaderInSlices : 0));
 }
 
 TransactionHeader decode_header(Decoder& in) {
@@ -76,6 +94,7 @@ TransactionHeader decode_header(Decoder& in) {
   const uint8_t flags = in.u8();
   header.no_touch = (flags & kHeaderNoTouch) != 0;
   header.is_run = (flags & kHeaderIsRun) != 0;
+  header.in_slices = (flags & kHeaderInSlices) != 0;
   return header;
 }
 
@@ -103,7 +122,9 @@ void BranchRequest::encode(Encoder& out) const {
   out.varint(number);
   out.varint(calls.size());
   for (const BranchCall& call : calls) encode_branch_call(call, out);
-  for (const bool flag : {denies_oom, then_prepare, durable}) out.u8(flag ? 1 : 0);
+  out.u8(denies_oom ? 1 : 0);
+  out.u8((then_prepare ? kRequestPrepares : 0) | (seals ? kRequestSeals : 0));
+  out.u8(durable ? 1 : 0);
   out.u32(static_cast<uint32_t>(age_ms));
   out.u32(static_cast<uint32_t>(patience_ms));
   out.u64(commit_time.value);
@@ -119,7 +140,11 @@ BranchRequest BranchRequest::decode(Decoder& in) {
   request.number = static_cast<uint32_t>(in.varint());
   for (uint64_t left = in.varint(); left != 0 && in.ok(); --left)
     request.calls.push_back(decode_branch_call(in, request.header.is_run));
-  for (bool* const flag : {&request.denies_oom, &request.then_prepare, &request.durable}) *flag = in.u8() != 0;
+  request.denies_oom = in.u8() != 0;
+  const uint8_t ending = in.u8();
+  request.then_prepare = (ending & kRequestPrepares) != 0;
+  request.seals = (ending & kRequestSeals) != 0;
+  request.durable = in.u8() != 0;
   request.age_ms = in.u32();
   request.patience_ms = in.u32();
   request.commit_time.value = in.u64();
@@ -132,7 +157,8 @@ std::string BranchReply::encode() const {
   std::string bytes = "+";
   Encoder out(bytes);
   out.u8(static_cast<uint8_t>(status));
-  out.u8((writes ? kReplyWrites : 0) | (window ? kReplyHasWindow : 0));
+  out.u8((writes ? kReplyWrites : 0) | (window ? kReplyHasWindow : 0) | (unfinished ? kReplyUnfinished : 0) |
+         (needs_sealing ? kReplyNeedsSealing : 0) | (was_sliced ? kReplyWasSliced : 0));
   out.u64(time.value);
   out.u64(position.log.value);
   out.varint(position.number);
@@ -159,7 +185,10 @@ std::optional<BranchReply> BranchReply::decode(std::string_view bytes) {
                     .writes = (flags & kReplyWrites) != 0,
                     .time = Hlc{in.u64()},
                     .position = {LogId{in.u64()}, in.varint()},
-                    .error = std::string(in.bytes())};
+                    .error = std::string(in.bytes()),
+                    .unfinished = (flags & kReplyUnfinished) != 0,
+                    .needs_sealing = (flags & kReplyNeedsSealing) != 0,
+                    .was_sliced = (flags & kReplyWasSliced) != 0};
   if ((flags & kReplyHasWindow) != 0) reply.window = TimeWindow{in.signed_varint(), in.signed_varint()};
   while (in.remaining() > 0) {
     CallResult& result = reply.results.emplace_back(CallResult{std::string(in.bytes()), in.varint()});

@@ -20,7 +20,13 @@ inline constexpr std::string_view kRunReturnedError = "ERR the requests cannot r
 // A copy of a key of another shard (key_copy.h). It exists for the duration of one call.
 struct GuestKey {
   std::string name;
-  std::string copy;
+  std::string copy;  // kLargePrefix if it has arrived in pieces
+};
+
+// A destination in another shard. The call replies an ExportedResult, and is repeated for each further part.
+struct ExportedKey {
+  size_t position = 0;  // in the arguments
+  Database database = 0;
 };
 
 // One command for a branch: a row of the command table, or one of branch_commands.h.
@@ -31,6 +37,7 @@ struct BranchCall {
   bool from_script = false;
   OwnedArguments arguments;
   std::vector<GuestKey> guests;
+  std::optional<ExportedKey> exports = {};
 };
 
 struct CallResult {
@@ -52,6 +59,10 @@ struct TransactionHeader {
   uint64_t table_epoch = 1;  // of the slot table by which the coordinator routes
   bool no_touch = false;     // RequestOrigin::no_touch
   bool is_run = false;       // a batch of one or more runs; needs Capability::kRuns
+  bool in_slices = false;    // branches may pause, and copy keys in pieces; needs Capability::kLargeTransactions
+
+  // A batch that meets large work fails, and its requests run alone.
+  bool may_pause() const { return in_slices && !is_batch; }
 };
 
 struct BranchRequest {
@@ -70,6 +81,7 @@ struct BranchRequest {
   uint32_t number = 0;  // counts the branch's requests from 1
   std::vector<BranchCall> calls;
   bool denies_oom = false;
+  bool seals = false;         // it has no calls, and completes the branch's bulk writes
   bool then_prepare = false;  // if the branch has writes
   int64_t age_ms = 0;         // since the timestamp
   int64_t patience_ms = 0;    // how long it may wait for locks
@@ -108,6 +120,10 @@ struct BranchReply {
   std::string error;
   std::vector<CallResult> results;
   std::optional<TimeWindow> window;  // of all calls so far, by the coordinator's clock; needs Capability::kTimeWindows
+  // --- with TransactionHeader::in_slices
+  bool unfinished = false;     // it has the results so far, and a request without calls continues the work
+  bool needs_sealing = false;  // before the branch prepares or decides
+  bool was_sliced = false;     // the request did a part of large work; with kAborted: a weak write has ended such work
 
   // It begins with '+', so that it differs from an error of the executor.
   std::string encode() const;

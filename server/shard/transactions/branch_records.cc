@@ -63,7 +63,7 @@ OpenRecord BranchRecords::resume(Branch& branch, int64_t now_ms) {
   own_time_ = next.hlc;
   if (branch.writes) evaluation_.resume(std::move(*branch.writes), Dot(next.dot), Clock(next.context));
   branch.writes.reset();
-  branch.collections.clear();
+  branch.drop_collections();
   return record;
 }
 
@@ -127,7 +127,7 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
     return failed_step(proposed ? kTooManyWrites : proposal_error_reply(proposed.error()));
   }
   table_.mark_prepared(branch);
-  branch.collections.clear();
+  branch.drop_collections();
   return finish(record, ReplyStatus::kPrepared);
 }
 

@@ -1,5 +1,6 @@
 #include "server/shard/transactions/branch_table.h"
 
+#include "base/background_free.h"
 #include "base/check.h"
 #include "base/clock.h"
 #include "server/shard/transactions/transaction_mutant.h"
@@ -23,9 +24,24 @@ void Branch::rerun_at(Hlc requested, Hlc own) {
   timestamp = own;
   last_change_ms = 0;
   dated_locks = locks.locks().size();
-  collections.clear();
+  drop_collections();
+  guests.clear();
+  progress = {};
+  bulk_writes = {};
   writes.reset();
   locked_effects = 0;
+}
+
+void Branch::drop_collections() {
+  for (auto& [key, changed] : collections) {
+    if (changed.collection->changes() > kSlowToFree) free_in_background(std::move(changed.collection));
+  }
+  collections.clear();
+}
+
+bool Branch::needs_sealing(uint32_t bulk_threshold) const {
+  return !bulk_writes.empty() ||
+         (writes && !is_sealing && BranchBulkWrites::has_large_effect(writes->effects, bulk_threshold));
 }
 
 BranchTable::BranchTable(ShardState& shard, LockTable& locks, LockGate& guard, RecordObservers& observers)
@@ -102,7 +118,10 @@ void BranchTable::restore(TransactionId id) {
   branch.writes = std::move(writes);
   branch.locks.set_disturbed(true);
   if (is_mutant(TransactionMutant::kForgetsPreparedLocks)) return;
-  for (const PreparedRow::LockedRange& range : row->locks) locks_.restore(target_of(range), branch.locks);
+  for (const PreparedRow::LockedRange& range : row->locks) {
+    if (range.database != kBulkDatabase || !is_mutant(TransactionMutant::kForgetsPreparedStaging))
+      locks_.restore(target_of(range), branch.locks);
+  }
 }
 
 void BranchTable::turn() try {
@@ -147,6 +166,11 @@ void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
   committed_.push_back(branch.id);
 }
 
+bool BranchTable::works_in_slices() const {
+  return std::ranges::any_of(
+      branches_, [](const auto& each) { return each.second.was_sliced && each.second.state == Branch::State::kOpen; });
+}
+
 void BranchTable::mark_prepared(Branch& branch) {
   branch.state = Branch::State::kPrepared;
   branch.prepare_number = next_prepare_++;
@@ -167,8 +191,10 @@ bool BranchTable::delays_scan(uint64_t& arrival) try {
 
 TimeWindow BranchTable::window_of(Branch& branch) const {
   CHECK(branch.dated_locks <= branch.locks.locks().size(), "transactions rule 10: a branch keeps its locks");
-  for (const auto& lock : std::span(branch.locks.locks()).subspan(branch.dated_locks))
-    branch.last_change_ms = std::max(branch.last_change_ms, changes_.last_change_ms(lock->target()));
+  for (const auto& lock : std::span(branch.locks.locks()).subspan(branch.dated_locks)) {
+    if (lock->target().database != kBulkDatabase)
+      branch.last_change_ms = std::max(branch.last_change_ms, changes_.last_change_ms(lock->target()));
+  }
   branch.dated_locks = branch.locks.locks().size();
   const int64_t deadline_ms = branch.writes ? branch.writes->first_deadline_ms : INT64_MAX;
   const int64_t offset_ms = branch.requested_timestamp.ms() - branch.timestamp.ms();

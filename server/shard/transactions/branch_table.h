@@ -3,17 +3,40 @@
 // before it evaluates a command. Belongs to the shard's worker.
 #pragma once
 
+#include <absl/container/flat_hash_set.h>
+
 #include <map>
 #include <optional>
 #include <vector>
 
 #include "server/shard/commands/record_observers.h"
 #include "server/shard/lock_gate.h"
+#include "server/shard/transactions/branch_bulk_writes.h"
+#include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/branch_messages.h"
+#include "server/shard/transactions/large_guest.h"
 #include "server/shard/transactions/recent_changes.h"
 #include "server/shard/transactions/run_limits.h"
 
 namespace capstan {
+
+// How far a branch has come with the calls of a request.
+struct CallProgress {
+  bool is_paused = false;
+  bool was_sliced = false;
+  std::vector<BranchCall> calls;  // once their request has been answered as unfinished
+  size_t next = 0;
+  std::vector<std::string_view> words;    // of that call, kept by the write set
+  std::unique_ptr<CommandState> command;  // it outlasts the request if the call exports a further part
+  std::vector<CallResult> results;        // that are not sent yet
+  uint64_t unsent_bytes = 0;
+  uint64_t reply_bytes = 0;
+  uint64_t copied_bytes = 0;
+
+  uint64_t& bytes_of(const BranchCall& call) { return is_branch_command(*call.spec) ? copied_bytes : reply_bytes; }
+  // Each message is copied several times on its way.
+  bool has_many_results() const { return unsent_bytes > kMaxBatchReplyBytes / 2; }
+};
 
 // A transaction's locks and uncommitted writes in one shard.
 struct Branch {
@@ -24,8 +47,12 @@ struct Branch {
   };
 
   Branch(const TransactionId& its_id, LockAge age) : id(its_id), locks(age) {}
+  ~Branch() { drop_collections(); }
   // Drops the writes and keeps the locks, so that the transaction can run again at a later time.
   void rerun_at(Hlc requested, Hlc own);
+  void drop_collections();
+  // Whether the write set is incomplete, or too large for one record.
+  bool needs_sealing(uint32_t bulk_threshold) const;
 
   const TransactionId id;
   LockOwner locks;
@@ -46,9 +73,17 @@ struct Branch {
   // --- between evaluations (OpenBranch)
   std::optional<WriteSet> writes;  // nullopt before the first
   ChangedKeys::Cache collections;
-  Clock seen;                 // covers the versions of its keys that it has seen
-  uint64_t seen_index = 0;    // the last record of log R that was applied when it saw them
-  size_t locked_effects = 0;  // so many of the write set's keys are known to have an exclusive lock
+  Clock seen;                                    // covers the versions of its keys that it has seen
+  uint64_t seen_index = 0;                       // the last record of log R that was applied when it saw them
+  size_t locked_effects = 0;                     // so many of the write set's keys are known to have an exclusive lock
+  absl::flat_hash_set<std::string_view> guests;  // of the command that runs
+
+  // --- work in slices (BranchWork)
+  CallProgress progress;
+  BranchBulkWrites bulk_writes;
+  std::map<std::string, LargeGuest, std::less<>> large_guests;
+  bool was_sliced = false;
+  bool is_sealing = false;
 };
 
 struct Decision {
@@ -85,6 +120,9 @@ class BranchTable final : private LockLoader, private RecordObserver {
   TimeWindow window_of(Branch& branch) const;
   // The earliest time at which an open branch evaluates; INT64_MAX if there is none.
   int64_t oldest_time_ms() const;
+
+  // Whether an open branch does large work, whose end is worth waiting for.
+  bool works_in_slices() const;
 
   void mark_prepared(Branch& branch);
   // Whether a STRONG scan has to wait for a branch that had prepared when the scan arrived. Other shards may show that

@@ -22,7 +22,7 @@ std::string begin_copy(ElementKind kind, int64_t expire_at_ms) {
 
 }  // namespace
 
-std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& key) {
+std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& key, size_t max_bytes) {
   const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) return std::string();
   std::string copy = begin_copy(*kind, evaluation.keys().expire_at_ms(key));
@@ -36,12 +36,38 @@ std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& 
     return copy;
   }
   const uint64_t overhead = evaluation.collections().find(key, *kind).size * kCopiedElementBytes;
-  const auto fits = [&] { return overhead + copy.size() <= kMaxCopiedBytes; };
+  const auto fits = [&] { return overhead + copy.size() <= max_bytes; };
+  if (!fits()) return std::nullopt;
   evaluation.collections().walk(key, 0, false, [&](const Element& element) {
     if (!evaluation.collections().is_expired(element)) append_to_bulk_chunk(element, copy);
     return fits();
   });
   return fits() ? std::optional(std::move(copy)) : std::nullopt;
+}
+
+// The ranks of a hash or set change when a pending record is applied, so those go by their hashes.
+std::string copy_key_piece(Evaluation& evaluation, const KeyRef& key, uint64_t count, uint64_t& cursor) {
+  constexpr uint64_t kElementsPerScan = 16;
+  const ElementKind kind = evaluation.keys().kind(key).value_or(ElementKind::kString);
+  std::string copy = begin_copy(kind, kNeverExpires);
+  if (kind == ElementKind::kString) return copy;
+  uint64_t added = 0;
+  const auto has_room = [&] { return added < count && copy.size() < 2 * kBulkChunkBytes; };
+  const auto add = [&](const Element& element) {
+    append_to_bulk_chunk(element, copy);
+    ++added;
+    return has_room();
+  };
+  CollectionOperations& collections = evaluation.collections();
+  if (ordered_by_id(kind)) {
+    collections.walk(key, cursor, false, add);
+    cursor = cursor + added < collections.find(key, kind).size ? cursor + added : 0;
+    return copy;
+  }
+  do {
+    cursor = collections.scan(key, cursor, kElementsPerScan, [&](const Element& element) { add(element); });
+  } while (cursor != 0 && has_room());
+  return copy;
 }
 
 std::string copy_key_sample(Evaluation& evaluation, const KeyRef& key, std::string_view id) {
@@ -66,14 +92,19 @@ std::string copy_key_sample(Evaluation& evaluation, const KeyRef& key, std::stri
   return copy;
 }
 
+std::optional<DecodedCopy> DecodedCopy::of(std::string_view copy) {
+  Decoder in(copy);
+  DecodedCopy decoded{static_cast<ElementKind>(in.u8()), static_cast<int64_t>(in.u64())};
+  const bool valid = in.ok() && is_data_type(decoded.kind) &&
+                     decode_bulk_chunk(in.rest(), BulkAction::kReplace, decoded.kind, decoded.elements);
+  return valid ? std::optional(std::move(decoded)) : std::nullopt;
+}
+
 bool install_key_copy(Evaluation& evaluation, const KeyRef& key, std::string_view copy) {
   if (copy.empty()) return true;
-  Decoder in(copy);
-  const auto kind = static_cast<ElementKind>(in.u8());
-  const auto expire_at_ms = static_cast<int64_t>(in.u64());
-  if (!is_data_type(kind)) return false;
-  std::vector<Element> elements;
-  if (!in.ok() || !decode_bulk_chunk(in.rest(), BulkAction::kReplace, kind, elements) || elements.empty()) return false;
+  const std::optional<DecodedCopy> decoded = DecodedCopy::of(copy);
+  if (!decoded || decoded->elements.empty()) return false;
+  const auto& [kind, expire_at_ms, elements] = *decoded;
   const absl::Cleanup restore = [&evaluation, classes = evaluation.notifier().classes()] {
     evaluation.notifier().set_classes(classes);
   };

@@ -2,10 +2,12 @@
 
 #include <algorithm>
 
+#include "base/background_free.h"
 #include "base/check.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/commands/command_runner.h"
 #include "server/shard/replica/replica_view.h"
+#include "server/shard/transactions/exported_result.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/table/key_positions.h"
 #include "server/table/router.h"
@@ -36,9 +38,9 @@ std::vector<std::string_view> outdated_copies(CommandParts& parts, const Call& c
 
 }  // namespace
 
-LockGrant lock_keys_of(const Call& call, ShardId shard, LockTable& table, LockOwner& owner) {
+LockGrant lock_keys_of(const Call& call, ShardId shard, LockTable& table, LockOwner& owner, bool only_reads) {
   const CommandSpec& spec = *call.spec;
-  const LockMode mode = (spec.flags & kWrite) != 0 ? LockMode::kExclusive : LockMode::kShared;
+  const LockMode mode = (spec.flags & kWrite) != 0 && !only_reads ? LockMode::kExclusive : LockMode::kShared;
   if (spec.is(kSpansKeyspace)) {
     const bool all = spec.is(kSpansDatabases);
     return table.acquire(all ? LockTarget::everything() : LockTarget::whole_database(call.database), mode, owner);
@@ -82,6 +84,10 @@ OpenBranch::~OpenBranch() {
   }
   branch_.collections = evaluation_.changes().take_collections_with_many_changes();
   branch_.writes = evaluation_.suspend();
+  for (std::shared_ptr<ChangedCollection>& collection : slow_to_free_) {
+    if (collection.use_count() == 1) free_in_background(std::move(collection));
+    collection.reset();
+  }
 }
 
 bool OpenBranch::try_lock(Call call) {
@@ -90,29 +96,83 @@ bool OpenBranch::try_lock(Call call) {
          !parts_.lock_gate.awaits_bulk_write(call);
 }
 
-Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests) {
+Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests, const std::optional<ExportedKey>& exports) {
   const auto covers_everything = [](const std::unique_ptr<Lock>& lock) { return !lock->target().database; };
   CHECK(!call.spec->is(kSwapsDatabases) || std::ranges::any_of(branch_.locks.locks(), covers_everything),
         "database numbers rule 1: SWAPDB locks all databases");
   if (branch_.run_limits && !branch_.run_limits->admits(call)) return Outcome::kWait;
   router_ = call.router;
   call.translate(evaluation_.numbers().current());
+  if (call.nested_state != nullptr && prepares_keys(call)) return Outcome::kAgain;
   const size_t first_event = evaluation_.events().size();
   Outcome outcome = Outcome::kWait;
-  if (install_guests(call.database, guests)) {
-    for (const std::string_view name : outdated_copies(parts_, call, guests)) {
-      evaluation_.effects().remove(call.database, *guests_.insert(name).first);
-      evaluation_.drop_caches();
-    }
-    evaluation_.set_foreign_keys(call.confined ? nullptr : this);
-    outcome = CommandRunner(parts_).run_nested(call);
-    ++parts_.shard.stats.spanning_commands;
-    evaluation_.set_foreign_keys(nullptr);
+  if (!branch_.guests.empty() || install_guests(call, guests)) {
+    outcome = exports ? run_and_export(call, {evaluation_.numbers().current().stored(exports->database),
+                                              call.args[exports->position]})
+                      : run_command(call);
   }
+  if (outcome == Outcome::kAgain) return outcome;
+  ++parts_.shard.stats.spanning_commands;
   if (outcome == Outcome::kFetch) evaluation_.events().resize(first_event);
-  if (!guests_.empty()) remove_guests(call.database, first_event);
+  if (outcome == Outcome::kDone && !branch_.guests.empty()) branch_.large_guests.clear();
+  if (exports) branch_.guests.insert(call.args[exports->position]);
+  if (!branch_.guests.empty()) remove_foreign_keys(first_event);
+  branch_.bulk_writes.drop_removed(evaluation_);
   const bool interrupted = parts_.lock_gate.take_interrupted();
   return interrupted || !lock_new_effects() ? Outcome::kWait : outcome;
+}
+
+Outcome OpenBranch::run_command(Call& call) {
+  KeyView::Guests large;
+  for (auto& [name, guest] : branch_.large_guests) {
+    if (branch_.guests.contains(name)) large.emplace(name, &guest.show(evaluation_.keyspace()));
+  }
+  const size_t first_event = evaluation_.events().size();
+  const Effects::KeptMark mark = evaluation_.effects().kept_mark();
+  const ExpiredCounts expired = evaluation_.expired();
+  evaluation_.view().set_guests(large.empty() ? nullptr : &large);
+  evaluation_.set_branch(this);
+  const Outcome outcome = CommandRunner(parts_).run_nested(call);
+  evaluation_.set_branch(nullptr);
+  evaluation_.view().set_guests(nullptr);
+  if (outcome == Outcome::kAgain) forget_paused_run(first_event, mark, expired);
+  return outcome;
+}
+
+// ---- work in slices
+
+// Returns true if it has done a slice of what the command would otherwise do in one step, to read keys that the
+// transaction has changed much.
+bool OpenBranch::prepares_keys(const Call& call) try {
+  if (branch_.bulk_writes.unstage_for(call, evaluation_)) return true;
+  if ((call.spec->flags & kFast) != 0 || call.bulk_threshold == 0 || call.spec->scope == Scope::kConnection)
+    return false;
+  bool works = false;
+  for_each_key(*call.spec, call.args, [&](size_t i) {
+    const std::shared_ptr<ChangedCollection> changed = evaluation_.changes().cached_collection(call.key(i));
+    if (works || !changed || changed->changes() <= call.bulk_threshold) return;
+    // A script's memory is counted on its own thread.
+    if (changed->changes() > kSlowToFree && call.nested_state == &branch_.progress.command)
+      slow_to_free_.push_back(changed);
+    works =
+        !call.spec->is(kIgnoresElements) && evaluation_.view().load(call.key(i)).changed == changed.get() &&
+        changed->elements().build_orders(std::max<uint64_t>(bulk_chunk_elements(call.bulk_threshold), kCachedChanges));
+  });
+  return works;
+} catch (const lmdb_store::DamagedData&) {
+  evaluation_.note_damage(Damage::kInWrite);
+  return false;
+}
+
+// The next run repeats everything but the removal of expired keys.
+void OpenBranch::forget_paused_run(size_t first_event, const Effects::KeptMark& mark, ExpiredCounts expired) {
+  const auto is_repeated = [](const Event& event) { return !event.name.ends_with("expired") && event.name != "del"; };
+  std::vector<Event>& events = evaluation_.events();
+  events.erase(std::remove_if(events.begin() + static_cast<ptrdiff_t>(first_event), events.end(), is_repeated),
+               events.end());
+  evaluation_.lookups().take();
+  if (evaluation_.expired().keys == expired.keys && evaluation_.expired().fields == expired.fields)
+    evaluation_.effects().free_kept_since(mark);
 }
 
 // ---- locks on keys that the arguments do not name
@@ -142,33 +202,69 @@ bool OpenBranch::is_foreign(const KeyRef& key) const {
 }
 
 bool OpenBranch::is_readable(const KeyRef& key) {
-  if (!is_foreign(key) || guests_.contains(key.name)) return true;
+  if (!is_foreign(key) || branch_.guests.contains(key.name)) return true;
   missing_keys_.emplace_back(key.name);
   return false;
 }
 
-bool OpenBranch::install_guests(Database database, std::span<const GuestKey> guests) try {
-  return std::ranges::all_of(guests, [&](const GuestKey& guest) {
-    const KeyRef key(database, evaluation_.keep(guest.name));
-    return is_foreign(key) && guests_.insert(key.name).second &&
-           install_key_copy(evaluation_, key, evaluation_.keep(guest.copy));
-  });
+bool OpenBranch::install_guests(const Call& call, std::span<const GuestKey> guests) try {
+  for (const GuestKey& guest : guests) {
+    const KeyRef key(call.database, evaluation_.keep(guest.name));
+    if (!is_foreign(key) || !branch_.guests.insert(key.name).second) return false;
+    if (guest.copy != kLargePrefix) branch_.large_guests.erase(guest.name);
+    if (!branch_.large_guests.contains(key.name) && !install_key_copy(evaluation_, key, evaluation_.keep(guest.copy)))
+      return false;
+  }
+  for (const std::string_view name : outdated_copies(parts_, call, guests)) {
+    const auto [kept, is_no_guest] = branch_.guests.insert(name);
+    if (is_no_guest) branch_.large_guests.erase(std::string(name));
+    if (!branch_.large_guests.contains(name)) evaluation_.changes().remove({call.database, *kept});
+  }
+  return true;
 } catch (const lmdb_store::DamagedData&) {
   evaluation_.note_damage(Damage::kInWrite);
   return false;
 }
 
-// The guests' own shards write them and report their events.
-void OpenBranch::remove_guests(Database database, size_t first_event) {
-  const auto is_guest = [&](Database in, std::string_view name) { return in == database && guests_.contains(name); };
-  evaluation_.effects().forget([&](const KeyEffect& effect) { return is_guest(effect.database, effect.key); });
-  evaluation_.drop_caches();
+// The destination's shard may want events that this one does not.
+Outcome OpenBranch::run_and_export(Call& call, const KeyRef& destination) {
+  if (destination.database != call.database) evaluation_.changes().remove(destination);  // see outdated_copies()
+  Notifier& notifier = evaluation_.notifier();
   std::vector<Event>& events = evaluation_.events();
-  const DatabaseMap map = evaluation_.numbers().current();
-  const auto kept = std::remove_if(events.begin() + static_cast<ptrdiff_t>(first_event), events.end(),
-                                   [&](const Event& event) { return is_guest(map.stored(event.database), event.key); });
-  events.erase(kept, events.end());
-  guests_.clear();
+  const auto first_event = static_cast<ptrdiff_t>(events.size());
+  const uint32_t wanted = notifier.classes();
+  notifier.set_classes(wanted | ~static_cast<uint32_t>(EventClass::kKeyMiss));
+  const Outcome outcome = run_command(call);
+  notifier.set_classes(wanted);
+  ExportedResult result{.reply = std::string(call.reply().out().view())};
+  for (const Event& event : std::span(events.begin() + first_event, events.end())) {
+    if (event.key == destination.name && event.event_class != EventClass::kKeyMiss) result.event = event.name;
+  }
+  const auto is_unwanted = [&](const Event& event) { return !notifier.wants(event.event_class); };
+  events.erase(std::remove_if(events.begin() + first_event, events.end(), is_unwanted), events.end());
+  if (outcome != Outcome::kDone || result.reply.starts_with('-')) return outcome;
+  if (const std::unique_ptr<BulkStaging> rest = branch_.bulk_writes.take(destination.name)) result.take_chunks(*rest);
+  std::optional<std::string> copy = copy_whole_key(evaluation_, destination);
+  if (!copy) return Outcome::kWait;
+  result.copy = std::move(*copy);
+  call.reply().out().clear();
+  call.reply().raw(result.encode());
+  return outcome;
+}
+
+// Their own shards write them and report their events.
+void OpenBranch::remove_foreign_keys(size_t first_event) {
+  const auto& names = branch_.guests;
+  evaluation_.effects().forget(
+      [&](const KeyEffect& effect) { return effect.database < kUserDatabases && names.contains(effect.key); });
+  ChangedKeys::Cache own = evaluation_.changes().take_collections_with_many_changes();
+  evaluation_.drop_caches();
+  evaluation_.changes().restore(std::move(own));
+  std::vector<Event>& events = evaluation_.events();
+  const auto is_of_guest = [&](const Event& event) { return names.contains(event.key); };
+  events.erase(std::remove_if(events.begin() + static_cast<ptrdiff_t>(first_event), events.end(), is_of_guest),
+               events.end());
+  branch_.guests.clear();
 }
 
 }  // namespace capstan

@@ -2,8 +2,6 @@
 // nothing else may run on the shard, and missing rows are read on this thread. Belongs to the shard's worker.
 #pragma once
 
-#include <absl/container/flat_hash_set.h>
-
 #include <span>
 #include <string>
 #include <vector>
@@ -15,11 +13,11 @@ namespace capstan {
 struct CommandParts;
 
 // Asks for the locks that the command needs on this shard, as far as its arguments tell. After kWait, ask again.
-LockGrant lock_keys_of(const Call& call, ShardId shard, LockTable& table, LockOwner& owner);
+LockGrant lock_keys_of(const Call& call, ShardId shard, LockTable& table, LockOwner& owner, bool only_reads = false);
 // Whether the branch has something that only its commit may make visible.
 bool has_writes(const WriteSet& writes);
 
-class OpenBranch final : private KeyGuard, private ForeignKeys {
+class OpenBranch final : private KeyGuard, public BranchServices {
  public:
   // Precondition: the shard serves STRONG, and the branch is in the state kOpen.
   OpenBranch(CommandParts& parts, Branch& branch);
@@ -34,17 +32,23 @@ class OpenBranch final : private KeyGuard, private ForeignKeys {
   // Runs a command whose locks the branch holds. Its arguments must come from Evaluation::keep(). The outcomes:
   //   kDone   The reply is written.
   //   kFetch  The command needs missing_keys() as guests, and had no effect.
+  //   kAgain  It has done one slice, and must run again before any other. It keeps its guests.
   //   kWait   It has met a lock on a key that its arguments do not name, or a limit of runs. The branch
   //           must be aborted.
-  Outcome run(Call& call, std::span<const GuestKey> guests = {});
+  Outcome run(Call& call, std::span<const GuestKey> guests = {}, const std::optional<ExportedKey>& exports = {});
   std::vector<std::string> take_missing_keys() { return std::exchange(missing_keys_, {}); }
 
  private:
   void check(const KeyRef& key) override;
   bool is_readable(const KeyRef& key) override;
+  void adopt(std::unique_ptr<BulkStaging> write) override { branch_.bulk_writes.add(std::move(write)); }
+  bool prepares_keys(const Call& call);
+  Outcome run_command(Call& call);
+  void forget_paused_run(size_t first_event, const Effects::KeptMark& mark, ExpiredCounts expired);
+  Outcome run_and_export(Call& call, const KeyRef& destination);
   bool is_foreign(const KeyRef& key) const;
-  bool install_guests(Database database, std::span<const GuestKey> guests);
-  void remove_guests(Database database, size_t first_event);
+  bool install_guests(const Call& call, std::span<const GuestKey> guests);
+  void remove_foreign_keys(size_t first_event);
   bool lock_new_effects();
 
   CommandParts& parts_;
@@ -52,7 +56,7 @@ class OpenBranch final : private KeyGuard, private ForeignKeys {
   Branch& branch_;
   // Of the command that runs.
   const Router* router_ = nullptr;
-  absl::flat_hash_set<std::string_view> guests_;
+  std::vector<std::shared_ptr<ChangedCollection>> slow_to_free_;  // in case the command removes their keys
   std::vector<std::string> missing_keys_;
 };
 

@@ -8,6 +8,7 @@
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/transactions/branch_commands.h"
+#include "server/shard/transactions/branch_work.h"
 #include "server/shard/transactions/key_copy.h"
 #include "server/shard/transactions/transaction_mutant.h"
 #include "server/table/key_positions.h"
@@ -20,17 +21,6 @@ namespace {
 using RequestKind = BranchRequest::Kind;
 using BranchStatus = BranchReply::Status;
 
-constexpr std::string_view kBatchTooLarge = "ERR the replies of a batch are too large";
-
-Call call_of(const BranchCall& sent, const Participant::Environment& environment) {
-  Call call = environment.call;
-  call.spec = sent.spec;
-  call.args = sent.arguments.words();
-  call.database = sent.database;
-  call.from_script = sent.from_script;
-  return call;
-}
-
 // A coordinator whose clock is wrong must not expire this shard's keys early, or set TTLs that have passed.
 Hlc plausible_timestamp(const BranchRequest& request, const Participant::Environment& environment) {
   const int64_t expected_ms = environment.call.now_ms - request.age_ms;
@@ -42,27 +32,6 @@ Hlc plausible_timestamp(const BranchRequest& request, const Participant::Environ
 Hlc plausible_commit_time(const BranchRequest& request, const Participant::Environment& environment) {
   const bool ahead = request.commit_time.ms() > environment.call.now_ms + environment.max_clock_skew_ms;
   return ahead ? Hlc() : request.commit_time;
-}
-
-// A script stops if it needs another shard, a lock that it cannot get at once, or more than one time slice.
-Outcome run_in_branch(OpenBranch& open, Call& call, std::span<const GuestKey> guests, ShardId shard) {
-  if ((call.spec->flags & kScripting) == 0) return open.run(call, guests);
-  Outcome outcome = Outcome::kWait;
-  std::unique_ptr<CommandState> state;
-  const auto run_command = [&open](Call& inner) { return open.try_lock(inner) ? open.run(inner) : Outcome::kWait; };
-  const ScriptReach reach = script_reach(open.evaluation(), call.spec->is(kInvokesScript), false);
-  const Result<Outcome> attempted =
-      call.scripts->attempt(state, {shard, run_command, reach}, [&] { outcome = open.run(call); });
-  return attempted && *attempted == Outcome::kDone ? outcome : Outcome::kWait;
-}
-
-// Also returns kWait if the command would do better alone: it can then work in slices, or leave a damaged key to
-// another leader.
-Outcome run_request_of_run(OpenBranch& open, Call call, std::span<const GuestKey> guests, ShardId shard) {
-  std::unique_ptr<CommandState> slices;
-  if ((call.spec->flags & kScripting) == 0 && !may_block(*call.spec, call.args)) call.state = &slices;
-  const Outcome outcome = run_in_branch(open, call, guests, shard);
-  return outcome == Outcome::kDone && !slices && open.evaluation().damage() == Damage::kNone ? outcome : Outcome::kWait;
 }
 
 void prefetch_keys(std::span<const BranchCall> calls, lmdb_store::Keyspace& keyspace) {
@@ -143,6 +112,7 @@ Participant::Step Participant::dispatch(BranchRequest& request, const Environmen
   if (request.is_idempotent()) return end_prepared(request, environment);
   Branch* const branch = table_.find(request.header.id);
   if (branch == nullptr || branch->state != Branch::State::kOpen) return {};
+  if (!branch->bulk_writes.empty() || branch->progress.is_paused) return give_up(*branch);
   const int64_t now_ms = environment.call.now_ms;
   branch->heard_ms = environment.monotonic_ms;
   if (request.kind == RequestKind::kPrepare) return records_.prepare(*branch, now_ms);
@@ -185,18 +155,55 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   }
   if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
   const bool is_misrouted = request.header.table_epoch != environment.call.router->table().epoch();
-  if (branch->locks.disturbed() || is_misrouted || environment.hands_over_slots) return give_up(*branch);
+  if (is_misrouted || environment.hands_over_slots) return give_up(*branch);
+  if (branch->locks.disturbed() && !request.seals) {
+    Step aborted{{.was_sliced = branch->was_sliced}};
+    give_up(*branch);
+    return aborted;
+  }
+  if (branch->progress.is_paused) return work(*branch, request, environment);
   if (const auto objection = parts_.checks.check(kBranchCalls, {.flags = request.flags(), .branch = &request}))
     return give_up(*branch, objection->error);
   if (std::optional<Step> waiting = obstacle(*branch, request, environment)) return std::move(*waiting);
-  Step step = evaluate(*branch, request, environment);
-  if (step.reply.status != BranchStatus::kOpen) return give_up(*branch, step.reply.error);
-  ++branch->requests;
-  step.reply.writes = has_writes(*branch->writes) && !parts_.records.read_only();
+  return work(*branch, request, environment);
+}
+
+// Long work is answered in time for the coordinator to extend its deadline.
+Participant::Step Participant::work(Branch& branch, BranchRequest& request, const Environment& environment) {
+  CHECK(branch.requests + 1 == request.number, "transactions rule 2: a branch misses no request");
+  CallProgress& progress = branch.progress;
+  BranchWork work(parts_, branch, request.header, environment.call);
+  const BranchWork::Status status =
+      request.seals ? work.seal() : work.evaluate(progress.calls.empty() ? request.calls : progress.calls);
+  if (status == BranchWork::Status::kFailed) return give_up(branch, work.error());
+  progress.is_paused = status == BranchWork::Status::kPaused;
+  progress.was_sliced |= progress.is_paused;
+  branch.was_sliced |= progress.was_sliced;
+  const bool has_time = environment.monotonic_ms - request.arrived_ms < request.patience_ms / 2;
+  if (progress.is_paused && has_time && !progress.has_many_results()) return {{}, Outcome::kAgain};
+  return answer_calls(branch, request, environment);
+}
+
+Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& request, const Environment& environment) {
+  CallProgress& progress = branch.progress;
+  ++branch.requests;
+  Step step{{.status = BranchStatus::kOpen,
+             .results = std::exchange(progress.results, {}),
+             .unfinished = progress.is_paused,
+             .was_sliced = progress.was_sliced}};
+  if (progress.is_paused) {
+    progress.unsent_bytes = 0;
+    std::ranges::move(request.calls, std::back_inserter(progress.calls));
+    return step;
+  }
+  progress = {.command = std::move(progress.command)};
+  step.reply.writes = branch.writes && has_writes(*branch.writes) && !parts_.records.read_only();
+  step.reply.needs_sealing =
+      request.header.may_pause() && step.reply.writes && branch.needs_sealing(environment.call.bulk_threshold);
   if (supports(parts_.evaluation.protocol_version(), Capability::kTimeWindows))
-    step.reply.window = table_.window_of(*branch);
-  if (!request.then_prepare || !step.reply.writes) return step;
-  Step prepared = records_.prepare(*branch, environment.call.now_ms);
+    step.reply.window = table_.window_of(branch);
+  if (!request.then_prepare || !step.reply.writes || step.reply.needs_sealing) return step;
+  Step prepared = records_.prepare(branch, environment.call.now_ms);
   if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.results = std::move(step.reply.results);
   prepared.reply.window = step.reply.window;
   return prepared;
@@ -209,9 +216,10 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
   parts_.missing_rows.clear();
   if (request.header.is_batch) prefetch_keys(request.calls, *parts_.shard.keyspace);
   for (const BranchCall& sent : request.calls) {
-    Call call = call_of(sent, environment);
+    Call call = call_of(sent, environment.call);
     call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
-    const LockGrant grant = lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks);
+    const LockGrant grant =
+        lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks, sent.exports.has_value());
     if (grant == LockGrant::kDie) return give_up(branch);
     waits |= grant == LockGrant::kWait || parts_.lock_gate.awaits_bulk_write(call);
     if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
@@ -221,48 +229,6 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
   if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up(branch);
   parts_.lock_gate.expect_retry();
   return Step{{}, Outcome::kWait};
-}
-
-// Any status but kOpen means that the branch has to be given up.
-Participant::Step Participant::evaluate(Branch& branch, const BranchRequest& request, const Environment& environment) {
-  CHECK(branch.requests + 1 == request.number, "transactions rule 2: a branch misses no request");
-  CHECK(!branch.locks.disturbed(), "transactions rule 8: a branch takes no call after a weak write to its keys");
-  const uint64_t max_bytes = std::min<uint64_t>(request.header.max_reply_bytes, kMaxPreparedBytes);
-  Step step{{.status = BranchStatus::kOpen}};
-  OpenBranch open(parts_, branch);
-  resp::OutputBuffer out;
-  std::vector<std::string_view> words;
-  uint64_t reply_bytes = 0;
-  uint64_t copied_bytes = 0;
-  for (const BranchCall& sent : request.calls) {
-    words.clear();
-    for (const std::string_view word : sent.arguments.words()) words.push_back(open.evaluation().keep(word));
-    out.clear();
-    const bool copies = is_branch_command(*sent.spec);
-    const uint64_t limit = copies ? 2 * kMaxCopiedBytes : max_bytes;
-    uint64_t& bytes = copies ? copied_bytes : reply_bytes;
-    resp::Writer writer(out, sent.protocol, limit - std::min(limit, bytes));
-    Call call = call_of(sent, environment);
-    call.args = words;
-    call.writer = &writer;
-    call.now_ms = branch.timestamp.ms();
-    call.no_touch = request.header.no_touch;
-    const bool is_request = request.header.is_run && !sent.from_script;
-    const Outcome outcome = is_request ? run_request_of_run(open, call, sent.guests, parts_.shard.id)
-                                       : run_in_branch(open, call, sent.guests, parts_.shard.id);
-    if (open.evaluation().damage() == Damage::kInWrite) return {{.error = std::string(kCorruptError)}};
-    if (outcome == Outcome::kWait) return {{.error = std::string(request.header.is_run ? kRunReturnedError : "")}};
-    // An earlier EVAL of the run may have stored the script in another shard.
-    if (is_request && out.view().starts_with("-NOSCRIPT ")) return {{.error = std::string(kRunReturnedError)}};
-    bytes += out.size();
-    if (request.header.is_batch && (bytes > kMaxBatchReplyBytes || out.view() == kReplyOverLimit))
-      return {{.error = std::string(kBatchTooLarge)}};
-    step.reply.results.push_back({std::string(outcome == Outcome::kDone ? out.view() : ""),
-                                  parts_.shard.shown_keys(call.database), open.take_missing_keys()});
-  }
-  if (request.header.is_run && !RunLimits::admits(open.evaluation().events()))
-    return {{.error = std::string(kRunReturnedError)}};
-  return step;
 }
 
 // ---- the second phase

@@ -50,7 +50,8 @@ class Participant {
   Step take_calls(BranchRequest& request, const Environment& environment);
   Branch* branch_for_calls(BranchRequest& request, const Environment& environment);
   std::optional<Step> obstacle(Branch& branch, const BranchRequest& request, const Environment& environment);
-  Step evaluate(Branch& branch, const BranchRequest& request, const Environment& environment);
+  Step work(Branch& branch, BranchRequest& request, const Environment& environment);
+  Step answer_calls(Branch& branch, BranchRequest& request, const Environment& environment);
   Step end_prepared(const BranchRequest& request, const Environment& environment);
   Step report_status(const TransactionId& id);
   Step give_up(const Branch& branch, std::string_view error = {});

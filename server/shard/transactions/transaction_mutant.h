@@ -13,6 +13,7 @@ enum class TransactionMutant : uint8_t {
   kReopensLostBranch,
   kReadersDoNotConfirm,
   kForgetsPreparedLocks,
+  kForgetsPreparedStaging,
   kUnconfirmedStatus,
   kPresumesRunningAborted,
   kForgetsDecisionEarly,

@@ -211,13 +211,11 @@ class TransferEvaluation {
     set_cursor(backup::CopyCursor());
   }
 
-  // The copy waits for a flush before the shard's other writes would have to.
   void apply() {
-    const uint64_t unflushed = keyspace_.memory().dirty_bytes() + keyspace_.flusher().flushing_bytes();
     const auto is_locked = [this](const auto& session) {
       return parts_.lock_gate.is_in_transaction(KeyRef(kSessionDatabase, session.first));
     };
-    if (unflushed > keyspace_.memory().dirty_limit() * 3 / 2 || std::ranges::any_of(request_.batch.sessions, is_locked))
+    if (parts_.shard.flush_lags() || std::ranges::any_of(request_.batch.sessions, is_locked))
       return refuse(Status::kBusy);
     backup::import_changes(request_.batch.changes, keyspace_, evaluation_.effects());
     for (const auto& [client, remembered] : request_.batch.sessions)

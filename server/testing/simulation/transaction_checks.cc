@@ -94,6 +94,7 @@ std::map<std::string, int> count_pool_members(std::span<const ObservedTransactio
 const char* remains_in(Shard& shard) {
   BranchTable& table = shard.participant().table();
   if (!table.branches().empty()) return "a branch";
+  if (shard.lock_gate().intents().may_exist()) return "a bulk write";
   if (!table.decisions().empty()) return "a decision";
   if (shard.records().evaluation().locks().any_owned()) return "a lock";
   return has_transaction_rows(shard.keyspace()) ? "a transaction row" : nullptr;

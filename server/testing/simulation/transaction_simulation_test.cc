@@ -34,6 +34,15 @@ void simulate(uint64_t seed, TransactionStatistics& sum, bool with_moves = false
   BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
 }
 
+std::string run_with_large_keys(uint64_t seed, const std::optional<FaultPlan>& plan, TransactionStatistics& sum) {
+  BOOST_TEST_CHECKPOINT("seed " << seed);
+  SimulatedCluster::Options options = TransactionSimulator::options_of(seed);
+  options.settings.bulk_threshold = LargeKeyWorkload::kBulkThreshold;
+  TransactionSimulator simulator(seed, std::move(options), plan, sum);
+  simulator.add_large_keys();
+  return simulator.run(kMilliseconds);
+}
+
 void print(const TransactionStatistics& sum) { std::fputs(sum.describe().c_str(), stdout); }
 
 ObservedTransaction committed(uint64_t begin, uint64_t end, std::vector<CommandWords> commands,
@@ -70,6 +79,16 @@ BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
   print(sum);
 }
 
+BOOST_AUTO_TEST_CASE(large_writes_are_atomic) {
+  TransactionStatistics sum;
+  with_new_seeds(4, [&sum](uint64_t seed) {
+    const std::string violation = run_with_large_keys(seed, {}, sum);
+    BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
+  });
+  print(sum);
+  BOOST_TEST(std::min({sum.large_keys.strong_writes, sum.large_keys.weak_writes, sum.large_keys.reads}) > 0u);
+}
+
 // Runs CAPSTAN_SEED, or seed 3 twice. CAPSTAN_STORY prints the events.
 BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
   const char* const asked = std::getenv("CAPSTAN_SEED");
@@ -103,9 +122,11 @@ bool covers_everything(const TransactionStatistics& sum) {
 
 // Requires that one of the first seeds reports a violation, and that it reports none without the mutant.
 void expect_caught(TransactionMutant mutant, const FaultPlan& plan) {
-  const auto run = [&plan](uint64_t seed, TransactionMutant active) {
+  const bool has_large_keys = mutant == TransactionMutant::kForgetsPreparedStaging;
+  const auto run = [&](uint64_t seed, TransactionMutant active) {
     TransactionStatistics sum;
     const ActiveMutant switched_on(active);
+    if (has_large_keys) return run_with_large_keys(seed, plan, sum);
     std::string violation = TransactionSimulator(seed, TransactionSimulator::options_of(seed), plan, sum).run(1000);
     return violation;
   };
@@ -151,6 +172,11 @@ BOOST_AUTO_TEST_CASE(mutant_forgets_the_locks_of_a_prepared_branch) {
   expect_caught(
       TransactionMutant::kForgetsPreparedLocks,
       {Phase::kDeciding, {{Victim::kCoordinator, Fault::kCrash}, {Victim::kParticipant, Fault::kLeaderTransfer}}});
+}
+
+BOOST_AUTO_TEST_CASE(a_new_leader_that_deletes_prepared_chunks_is_caught) {
+  expect_caught(TransactionMutant::kForgetsPreparedStaging,
+                {Phase::kDeciding, {{Victim::kParticipant, Fault::kLeaderTransfer}}});
 }
 
 BOOST_AUTO_TEST_CASE(mutant_answers_a_participant_without_a_quorum) {

@@ -22,6 +22,8 @@ std::string TransactionStatistics::describe() const {
                                                      {"session reads", clients.session_reads},
                                                      {"weak writes", clients.weak_writes},
                                                      {"concurrent", concurrent_weak_writes},
+                                                     {"large writes", large_keys.strong_writes},
+                                                     {"large weak writes", large_keys.weak_writes},
                                                      {"batches", batches},
                                                      {"restored branches", restored_branches},
                                                      {"kinds of aimed faults", faults.size()},
@@ -87,7 +89,7 @@ std::string TransactionSimulator::violation() const {
   for (const ShardMonitor& monitor : monitors_) {
     if (!monitor.violation().empty()) return monitor.violation();
   }
-  return workload_.violation();
+  return large_keys_ && workload_.violation().empty() ? large_keys_->violation() : workload_.violation();
 }
 
 std::string TransactionSimulator::run_with_faults(int milliseconds) {
@@ -98,6 +100,7 @@ std::string TransactionSimulator::run_with_faults(int milliseconds) {
   while ((cluster_.now() < end || !membership_.done()) && violation().empty()) {
     if (cluster_.now() > end + kLongestMoves) return "the moves do not finish " + cluster_.describe();
     workload_.step();
+    if (large_keys_) large_keys_->step();
     membership_.step();
     phase_faults_.step(statistics_.clients.committed);
     if (random_.chance(random_fault_share_)) faults_.step();
@@ -131,6 +134,8 @@ std::string TransactionSimulator::check() {
     shards.push_back(&monitor.history());
     if (std::string wrong = check_join(monitor.history(), cluster_); !wrong.empty()) return wrong;
   }
+  if (large_keys_) large_keys_->read_all();
+  if (!violation().empty()) return violation();
   const FinalValues values = workload_.read_final_values();
   const std::string wrong = check_transactions(workload_.history(), values, cluster_.shards());
   return wrong.empty() ? check_weak_writes(workload_.history(), values, shards, cluster_) : wrong;

@@ -6,6 +6,7 @@
 //   PhaseFaults ─────────┘
 #pragma once
 
+#include "server/testing/simulation/large_key_workload.h"
 #include "server/testing/simulation/membership_workload.h"
 #include "server/testing/simulation/phase_faults.h"
 #include "server/testing/simulation/transaction_workload.h"
@@ -15,6 +16,7 @@ namespace capstan {
 struct TransactionStatistics {
   SimulationStatistics cluster;
   TransactionWorkload::Coverage clients;
+  LargeKeyWorkload::Coverage large_keys;
   PhaseFaults::Coverage faults;
   // Loop iterations that ended with a batch running, and with a branch that was restored from its row.
   uint64_t batches = 0, restored_branches = 0;
@@ -35,6 +37,8 @@ class TransactionSimulator final : private SimulationObserver {
   // Three or four shards with three replicas each, on three to five nodes.
   static SimulatedCluster::Options options_of(uint64_t seed);
 
+  // Call it before run(). Precondition: the options have the workload's bulk-threshold.
+  void add_large_keys() { large_keys_.emplace(random_.next(), cluster_, statistics_.large_keys); }
   // As GroupSimulator::run().
   std::string run(int milliseconds);
 
@@ -58,6 +62,7 @@ class TransactionSimulator final : private SimulationObserver {
   FaultInjector faults_{random_, cluster_, {monitors_, quorum_workloads_}, true, statistics_.cluster};
   PhaseFaults phase_faults_;
   MembershipWorkload membership_;
+  std::optional<LargeKeyWorkload> large_keys_;
   bool injects_faults_ = false;
 };
 

@@ -16,18 +16,24 @@ struct LongRead final : CommandState {
 
 // Returns nullptr while a writer waits for the key.
 LongRead* resume_long_read(Call& call, const KeyRef& key) {
-  if (*call.state == nullptr) {
+  if (*call.slicing_state() == nullptr) {
     auto read = std::make_unique<LongRead>();
     if (!read->source.lock(call.eval(), key)) return nullptr;
-    *call.state = std::move(read);
+    *call.slicing_state() = std::move(read);
   }
-  return static_cast<LongRead*>(call.state->get());
+  return static_cast<LongRead*>(call.slicing_state()->get());
 }
 
 bool request_next_slice(Call& call, const KeyRef& key, const ElementRun& run, uint64_t done) {
-  if (done >= run.count) return false;
+  if (done >= run.count || call.state == nullptr) return false;
   const ElementRun slice = run.part(done, kSliceBudget);
   return call.eval().collections().read_ahead(key, slice.lowest_rank(), slice.count);
+}
+
+// A transaction has to start again before it can pause, which only a very long read is worth.
+uint64_t one_step_elements(const Call& call) {
+  if (call.state != nullptr) return kSliceBudget;
+  return call.bulk_threshold == 0 ? UINT64_MAX : std::max<uint64_t>(kSliceBudget, call.bulk_threshold);
 }
 
 void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
@@ -43,14 +49,13 @@ void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
 Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void()> write_head,
                        absl::FunctionRef<void(const Element&)> write) {
   constexpr size_t kMaxReservedBytes = size_t{64} << 20;
-  if (call.state == nullptr || (*call.state == nullptr && run.count <= kSliceBudget)) {
+  if (call.slicing_state() == nullptr || (*call.slicing_state() == nullptr && run.count <= one_step_elements(call))) {
     write_head();
     visit_run(call, key, run, write);
     return Outcome::kDone;
   }
   LongRead* const read = resume_long_read(call, key);
-  // The order of elements may change when a pending record is applied.
-  if (read == nullptr || !call.eval().keys().is_applied(key)) return Outcome::kAgain;
+  if (read == nullptr || !is_ready_for_slices(call.eval(), key)) return Outcome::kAgain;
   if (read->read_ahead.must_wait([&] { return request_next_slice(call, key, run, read->done); }))
     return Outcome::kFetch;
   resp::OutputBuffer& out = call.reply().out();

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "server/eval/bulk_format.h"
+
 namespace capstan {
 namespace {
 
@@ -53,19 +55,17 @@ void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice
   visit_run(call, key, run.part(part.first, part.count), visit);
 }
 
-uint64_t SlicedCommand::slice_elements(const Call& call) {
-  return std::clamp<uint64_t>(call.bulk_threshold / 8, 1, 1024);
-}
+uint64_t SlicedCommand::slice_elements(const Call& call) { return bulk_chunk_elements(call.bulk_threshold); }
 
 SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
-  if (call.state == nullptr) return nullptr;
-  if (*call.state == nullptr) {
+  if (call.slicing_state() == nullptr) return nullptr;
+  if (*call.slicing_state() == nullptr) {
     if (plan_slices(call, input) == 1) return nullptr;
     // It takes no lock yet, so that writers which waited for the previous command go first.
-    *call.state = std::make_unique<SlicedCommand>();
-    return static_cast<SlicedCommand*>(call.state->get());
+    *call.slicing_state() = std::make_unique<SlicedCommand>();
+    return static_cast<SlicedCommand*>(call.slicing_state()->get());
   }
-  auto* const command = dynamic_cast<SlicedCommand*>(call.state->get());
+  auto* const command = dynamic_cast<SlicedCommand*>(call.slicing_state()->get());
   if (command == nullptr) return nullptr;  // a blocking command that has waited must be served in this run
   if (!std::exchange(command->paused_, false)) command->restart();  // the last run was cut short or discarded
   command->ready_ = command->locked_ || command->lock(call.eval(), input);
@@ -86,7 +86,7 @@ bool SlicedCommand::follow_sources(Call& call, const SlicedInput& input) {
   uint64_t digest = input.variant;
   for (const SlicedInput::Source& source : input.sources) {
     digest = mix64(digest, call.eval().keys().digest(source.key));
-    ready_ &= call.eval().keys().is_applied(source.key);  // slices of pending changes are slow
+    ready_ &= is_ready_for_slices(call.eval(), source.key);
   }
   if (sources_.begins_attempt(digest)) {
     restart();
@@ -111,7 +111,7 @@ Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
                            absl::FunctionRef<uint64_t(Slice)> count) {
   if (limit == 0) limit = UINT64_MAX;
   uint64_t sum = 0;
-  const bool first_run = call.state == nullptr || *call.state == nullptr;
+  const bool first_run = call.slicing_state() == nullptr || *call.slicing_state() == nullptr;
   if (first_run && reaches_limit_in_sample(input, limit, count)) {
     sum = limit;
   } else if (SlicedCommand* const command = SlicedCommand::resume(call, input)) {

@@ -3,9 +3,9 @@
 namespace capstan {
 
 uint64_t SlicedRun::one_step_limit(Call& call, bool writes) {
-  if (call.state == nullptr || call.bulk_threshold == 0 || (writes && !BulkWriter::is_available(call.eval())))
+  if (call.slicing_state() == nullptr || call.bulk_threshold == 0 || (writes && !BulkWriter::is_available(call.eval())))
     return UINT64_MAX;
-  return *call.state == nullptr ? uint64_t{call.bulk_threshold} + 1 : 0;
+  return *call.slicing_state() == nullptr ? uint64_t{call.bulk_threshold} + 1 : 0;
 }
 
 SlicedRun::SlicedRun(Call& call, const SlicedInput& input, const std::optional<BulkTarget>& target)
@@ -22,9 +22,9 @@ bool SlicedRun::advance_result(SlicedResult& result, absl::FunctionRef<bool(Slic
 
 bool SlicedRun::advance_write(SlicedResult& result, absl::FunctionRef<bool(Slice)> step) {
   Evaluation& evaluation = call_.eval();
-  BulkWriter& writer = result.writer
-                           ? *result.writer
-                           : result.writer.emplace(target_->key, target_->kind, target_->action, slice_elements());
+  BulkWriter& writer = result.writer ? *result.writer
+                                     : result.writer.emplace(evaluation.log(), target_->key, target_->kind,
+                                                             target_->action, slice_elements());
   if (!writer.claim(evaluation)) return false;
   if (!writer.is_intact(evaluation)) {
     command_->restart();

@@ -13,7 +13,13 @@ void visit_run(Call& call, const KeyRef& key, const ElementRun& run, absl::Funct
   });
 }
 
+bool is_ready_for_slices(Evaluation& evaluation, const KeyRef& key) {
+  return evaluation.branch() != nullptr ? evaluation.dependencies().peek_pending(key.database, key.name) == nullptr
+                                        : evaluation.keys().is_applied(key);
+}
+
 bool SourceGuard::lock(Evaluation& evaluation, const KeyRef& key) {
+  if (evaluation.branch() != nullptr) return true;  // the branch has locked it
   locks_.push_back(evaluation.locks().try_lock(key, LockMode::kShared, evaluation.log().agreed()));
   if (locks_.back()) return true;
   locks_.clear();

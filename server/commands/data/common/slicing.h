@@ -38,6 +38,9 @@ struct ElementRun {
 // Precondition: the collection has these elements.
 void visit_run(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void(const Element&)> visit);
 
+// False while a pending record changes the key. Slices of it are then slow, and its order may change between them.
+bool is_ready_for_slices(Evaluation& evaluation, const KeyRef& key);
+
 // Lets the read pool bring each slice into the page cache before the worker reads it.
 class SliceReadAhead {
  public:

@@ -98,7 +98,7 @@ Outcome swapdb(Call& call) {
   if (*first != *second) {
     if (!supports(call.eval().protocol_version(), Capability::kNewCommands))
       return reply_error(call, "ERR SWAPDB is not available until all nodes are upgraded to protocol version 3");
-    const bool reaches_all_shards = call.eval().foreign_keys() != nullptr;
+    const bool reaches_all_shards = call.reaches_other_shards();
     if (!reaches_all_shards) return reply_error(call, "ERR SWAPDB is not allowed in cluster mode");
     if (feeds_released_link(call.eval().keyspace()))
       return reply_error(call, "ERR a standby link of an earlier release is subscribed, and would ignore SWAPDB");

@@ -38,7 +38,7 @@ struct SortOptions {
 
 // Outside a transaction across shards, the pattern must lead to the shard of the key that is sorted.
 bool is_reachable(Call& call, std::string_view pattern) {
-  return pattern == kElementItself || call.eval().foreign_keys() != nullptr ||
+  return pattern == kElementItself || call.reaches_other_shards() ||
          call.router->prefix_stays_with(call.args[1], pattern.substr(0, pattern.find(kPlace)));
 }
 
@@ -129,8 +129,7 @@ Found look_up(Call& call, std::string_view pattern, std::string_view element) {
   std::string name(pattern.substr(0, place));
   name.append(element).append(behind);
   const KeyRef key(call.database, call.eval().keep(name));
-  ForeignKeys* const foreign = call.eval().foreign_keys();
-  if ((foreign != nullptr && !foreign->is_readable(key)) || !call.eval().keys().resident(key))
+  if ((call.reaches_other_shards() && !call.eval().branch()->is_readable(key)) || !call.eval().keys().resident(key))
     return {.resident = false};
   call.eval().keys().notify_if_missing(key);
   if (!field.empty()) {

@@ -1,0 +1,192 @@
+#include "server/shard/transactions/branch_work.h"
+
+#include <absl/cleanup/cleanup.h>
+
+#include <algorithm>
+#include <cstdlib>
+
+#include "base/check.h"
+#include "server/eval/bulk_writer.h"
+#include "server/scripting/script_engine.h"
+#include "server/shard/commands/command_parts.h"
+#include "server/shard/transactions/branch_commands.h"
+#include "server/shard/transactions/branch_records.h"
+#include "server/shard/transactions/exported_result.h"
+#include "server/table/key_positions.h"
+#include "server/table/router.h"
+#include "server/table/run_command.h"
+
+namespace capstan {
+namespace {
+
+constexpr std::string_view kBatchTooLarge = "ERR the requests of a batch are too large";
+
+// A script stops if it needs another shard, a lock that it cannot get at once, or more than one time slice.
+Outcome run_in_branch(OpenBranch& open, Call& call, const BranchCall& sent, ShardId shard) {
+  if ((call.spec->flags & kScripting) == 0) return open.run(call, sent.guests, sent.exports);
+  Outcome outcome = Outcome::kWait;
+  std::unique_ptr<CommandState> state;
+  const auto run_command = [&open](Call& inner) { return open.try_lock(inner) ? open.run(inner) : Outcome::kWait; };
+  const ScriptReach reach = script_reach(open.evaluation(), call.spec->is(kInvokesScript), false);
+  const Result<Outcome> attempted =
+      call.scripts->attempt(state, {shard, run_command, reach}, [&] { outcome = open.run(call); });
+  return attempted && *attempted == Outcome::kDone ? outcome : Outcome::kWait;
+}
+
+// Also returns kWait if the command would do better alone: it can then work in slices, or leave a damaged key to
+// another leader.
+Outcome run_request_of_run(OpenBranch& open, Call call, const BranchCall& sent, ShardId shard) {
+  std::unique_ptr<CommandState> slices;
+  if ((call.spec->flags & kScripting) == 0 && !may_block(*call.spec, call.args)) call.state = &slices;
+  const Outcome outcome = run_in_branch(open, call, sent, shard);
+  return outcome == Outcome::kDone && !slices && open.evaluation().damage() == Damage::kNone ? outcome : Outcome::kWait;
+}
+
+BulkStaging* full_staging_of(CommandState& command) {
+  BulkWriter* const writer = command.bulk_writer();
+  return writer != nullptr && writer->is_full() ? &writer->staging() : nullptr;
+}
+
+}  // namespace
+
+Call call_of(const BranchCall& sent, const Call& base) {
+  Call call = base;
+  call.spec = sent.spec;
+  call.args = sent.arguments.words();
+  call.database = sent.database;
+  call.from_script = sent.from_script;
+  return call;
+}
+
+BranchWork::Status BranchWork::fail(std::string_view error) {
+  error_ = error;
+  return Status::kFailed;
+}
+
+// ---- calls
+
+BranchWork::Status BranchWork::evaluate(std::span<const BranchCall> calls) {
+  CHECK(!branch_.locks.disturbed(), "transactions rule 8: a branch takes no call after a weak write to its keys");
+  BulkStaging* full = branch_.bulk_writes.backlog();
+  if (full == nullptr && progress_.command && !calls.empty() && !calls[progress_.next].exports)
+    full = full_staging_of(*progress_.command);
+  return full != nullptr ? stage(*full) : evaluate_slice(calls);
+}
+
+BranchWork::Status BranchWork::evaluate_slice(std::span<const BranchCall> calls) {
+  OpenBranch open(parts_, branch_);
+  for (size_t words = 0; progress_.next < calls.size(); ++progress_.next) {
+    if (header_.may_pause() &&
+        (progress_.has_many_results() || (words > base_.bulk_threshold && base_.bulk_threshold != 0)))
+      return Status::kPaused;
+    const BranchCall& sent = calls[progress_.next];
+    if (const Status status = run_call(open, sent); status != Status::kDone) return status;
+    words += progress_.words.size();
+    progress_.words.clear();
+  }
+  return header_.is_run && !RunLimits::admits(open.evaluation().events()) ? fail(kRunReturnedError) : Status::kDone;
+}
+
+BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent) {
+  const bool is_internal = is_branch_command(*sent.spec);
+  Call call = call_of(sent, base_);
+  if (progress_.words.empty()) {
+    // The write set must not keep every piece of a large key.
+    const size_t kept = takes_piece(*sent.spec) ? 2 : call.args.size();
+    for (const std::string_view word : call.args.first(kept)) progress_.words.push_back(open.evaluation().keep(word));
+    progress_.words.resize(call.args.size());
+  }
+  if (takes_piece(*sent.spec)) std::ranges::copy(call.args.subspan(2), progress_.words.begin() + 2);
+  progress_.was_sliced |= reads_piece(*sent.spec) || takes_piece(*sent.spec);
+  out_.clear();
+  const uint64_t limit =
+      is_internal || sent.exports ? kMaxPreparedBytes : std::min<uint64_t>(header_.max_reply_bytes, kMaxPreparedBytes);
+  resp::Writer writer(out_, sent.protocol, limit - std::min(limit, progress_.bytes_of(sent)));
+  call.args = progress_.words;
+  call.writer = &writer;
+  call.now_ms = branch_.timestamp.ms();
+  call.no_touch = header_.no_touch;
+  if (header_.in_slices) call.nested_state = &progress_.command;
+  const bool is_request = header_.is_run && !sent.from_script;
+  const Outcome outcome = is_request ? run_request_of_run(open, call, sent, parts_.shard.id)
+                                     : run_in_branch(open, call, sent, parts_.shard.id);
+  if (open.evaluation().damage() == Damage::kInWrite) return fail(kCorruptError);
+  // An earlier EVAL of the run may have stored the script in another shard.
+  if (outcome == Outcome::kWait || (is_request && out_.view().starts_with("-NOSCRIPT ")))
+    return fail(header_.is_run ? kRunReturnedError : "");
+  if (outcome == Outcome::kFetch) out_.clear();
+  if (outcome != Outcome::kAgain) {
+    progress_.command.reset();
+    return add_result(open, sent, call);
+  }
+  if (header_.is_batch) return fail(kBatchTooLarge);
+  BulkStaging* const full = sent.exports && progress_.command ? full_staging_of(*progress_.command) : nullptr;
+  if (full == nullptr) return Status::kPaused;
+  ExportedResult part;
+  part.take_chunks(*full);
+  out_.append(part.encode());
+  return add_result(open, sent, call);
+}
+
+BranchWork::Status BranchWork::add_result(OpenBranch& open, const BranchCall& sent, const Call& call) {
+  const uint64_t bytes = progress_.bytes_of(sent) += out_.size();
+  if (header_.is_batch && (bytes > kMaxBatchReplyBytes || out_.view() == kReplyOverLimit)) return fail(kBatchTooLarge);
+  progress_.unsent_bytes += out_.size();
+  progress_.results.push_back(
+      {std::string(out_.view()), parts_.shard.shown_keys(call.database), open.take_missing_keys()});
+  return Status::kDone;
+}
+
+// ---- bulk writes
+
+BranchWork::Status BranchWork::seal() {
+  if (!branch_.writes) return Status::kDone;
+  Effects& effects = branch_.writes->effects;
+  BranchBulkWrites& writes = branch_.bulk_writes;
+  if (!std::exchange(branch_.is_sealing, true)) {
+    branch_.drop_collections();
+    if (!parts_.shard.keyspace->damage().damaged() && !parts_.shard.lacks_space())
+      writes.begin_spills(effects, base_.bulk_threshold);
+  }
+  if (writes.spill(effects, base_.bulk_threshold)) return Status::kPaused;
+  if (writes.empty()) {
+    branch_.locked_effects = effects.record().keys.size();
+    return Status::kDone;
+  }
+  const Status status = stage(writes.next());
+  if (status != Status::kDone) return status;
+  writes.seal_next(effects, branch_.seen);
+  return Status::kPaused;
+}
+
+// The lock is part of a prepared row, so the next leader keeps the chunks too.
+bool BranchWork::claim(const KeyRef& staging) {
+  LockTable& locks = parts_.evaluation.locks();
+  return !locks.is_held(staging) &&
+         locks.acquire(staging, LockMode::kExclusive, branch_.locks) == LockGrant::kGranted &&
+         !BulkIntent::read(parts_.evaluation, staging);
+}
+
+// Proposes at most one record. Returns kDone if all chunks had been applied before: LockGate looks for a pending intent
+// only where a staging key has been applied.
+BranchWork::Status BranchWork::stage(BulkStaging& write) try {
+  const ShardState& shard = parts_.shard;
+  if (parts_.records.read_only()) return fail();
+  if (!parts_.records.has_room() || shard.stats.last_flush_failed) return fail(kDiskFullError);
+  if (shard.lacks_space() && write.action() == BulkAction::kReplace) return fail(kDiskReserveError);
+  if (shard.flush_lags()) return Status::kPaused;
+  OpenRecord record = parts_.records.begin(Level::kStrong, base_.now_ms, true);
+  Evaluation& evaluation = parts_.evaluation;
+  const absl::Cleanup forget_lookups = [&] { evaluation.lookups().take(); };
+  shard.keyspace->rows().find(kBulkDatabase, write.key().name, write.key().hash, true);  // makes the row resident
+  if (!claim(write.key()) || !write.is_intact(evaluation)) return fail();
+  if (!evaluation.keys().is_applied(write.key())) return Status::kPaused;
+  if (write.buffered() == 0) return Status::kDone;
+  write.stage(evaluation);
+  const Result<> proposed = parts_.records.propose(record);
+  return proposed ? Status::kPaused : fail(proposal_error_reply(proposed.error()));
+} catch (const lmdb_store::DamagedData&) {
+  return fail(kCorruptError);
+}
+
+}  // namespace capstan
