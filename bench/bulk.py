@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """How long other clients wait during RENAME, COPY and similar commands on one large collection.
 
-A client on every node sends STRONG SETs and GETs of another key of the same shard. Writes bulk.md into --out.
+A client on every node sends STRONG SETs and GETs of another key of the same shard. With --shards 3, the sources
+are in another shard than the destinations and that key. Writes bulk.md into --out.
 """
 import argparse
 import concurrent.futures
@@ -13,26 +14,33 @@ from typing import Any
 
 import servers
 from testbed.harness import wait_for
+from testbed.resp import Connection
 
 Command = tuple[Any, ...]
-PATIENT = ("--strong-timeout", "120000")
+PATIENT = ("--strong-timeout", "120000", "--script-time-limit", "60000")
+FILL = "for i = 1, ARGV[1] do redis.call('SADD', KEYS[1], 'member:' .. i) end"
 
 
-def cases(members: int) -> list[tuple[str, Command, Command, int]]:
-    """The name, the command, a command that counts its result, and that count."""
+def cases(members: int) -> list[tuple[str, list[Command], Command, int]]:
+    """The name, the commands, a command that counts their result, and that count."""
+    half = members // 2
     return [
-        ("RENAME, sorted set", ("RENAME", "zset", "renamed"), ("ZCARD", "renamed"), members),
-        ("COPY, sorted set", ("COPY", "renamed", "copy"), ("ZCARD", "copy"), members),
-        ("SUNIONSTORE", ("SUNIONSTORE", "union", "set", "missing"), ("SCARD", "union"), members),
-        ("ZREMRANGEBYRANK, half", ("ZREMRANGEBYRANK", "copy", members // 2, -1), ("ZCARD", "copy"), members // 2),
+        ("RENAME, sorted set", [("RENAME", "{a}zset", "{b}renamed")], ("ZCARD", "{b}renamed"), members),
+        ("COPY, sorted set", [("COPY", "{b}renamed", "{b}copy")], ("ZCARD", "{b}copy"), members),
+        ("SUNIONSTORE", [("SUNIONSTORE", "{b}union", "{a}set", "missing")], ("SCARD", "{b}union"), members),
+        ("LOCAL SUNIONSTORE", [("CONSISTENCY", "LOCAL", "SUNIONSTORE", "{b}weak", "{b}union")], ("SCARD", "{b}weak"), members),
+        ("ZREMRANGEBYRANK, half", [("ZREMRANGEBYRANK", "{b}copy", half, -1)], ("ZCARD", "{b}copy"), half),
+        ("MULTI with RENAME", [("MULTI",), ("RENAME", "{a}set", "{b}live"), ("INCR", "version"), ("EXEC",)],
+         ("SCARD", "{b}live"), members),
+        ("script of SADDs", [("EVAL", FILL, 1, "{b}filled", members)], ("SCARD", "{b}filled"), members),
     ]
 
 
 def load(server: servers.Server, members: int) -> None:
     for start in range(0, members, 5000):
         numbers = range(start, min(start + 5000, members))
-        server.command("ZADD", "zset", *(word for n in numbers for word in (n, f"member:{n}")))
-        server.command("SADD", "set", *(f"member:{n}" for n in numbers))
+        server.command("ZADD", "{a}zset", *(word for n in numbers for word in (n, f"member:{n}")))
+        server.command("SADD", "{a}set", *(f"member:{n}" for n in numbers))
 
 
 def probe(server: servers.Server, done: threading.Event) -> tuple[list[float], int]:
@@ -41,7 +49,7 @@ def probe(server: servers.Server, done: threading.Event) -> tuple[list[float], i
     before = peak = server.memory()[1]
     with socket.create_connection(("127.0.0.1", server.port)) as connection, connection.makefile("rb") as replies:
         while not latencies or not done.wait(0.002):
-            for request, expected in ((b"SET other 1\r\n", b"+OK\r\n"), (b"GET absent\r\n", b"$-1\r\n")):
+            for request, expected in ((b"SET {b}other 1\r\n", b"+OK\r\n"), (b"GET {b}absent\r\n", b"$-1\r\n")):
                 sent = time.monotonic()
                 connection.sendall(request)
                 if (reply := replies.readline()) != expected:
@@ -55,14 +63,16 @@ def leader_changes(group: servers.Group) -> int:
     return group.front.log().count(": led by ")
 
 
-def measure(group: servers.Group, name: str, command: Command, count: Command, expected: int) -> str:
+def measure(group: servers.Group, name: str, commands: list[Command], count: Command, expected: int) -> str:
     done = threading.Event()
     changes, cpu_s = leader_changes(group), group.front.cpu_s()
     with concurrent.futures.ThreadPoolExecutor(len(group.members)) as pool:
         probes = [pool.submit(probe, member, done) for member in group.members]
         try:
             began = time.monotonic()
-            group.front.command(*command)
+            with Connection(group.front.port, timeout=120) as client:
+                if (reply := client.pipeline(commands)[-1]).is_error:
+                    raise RuntimeError(f"{name}: {reply}")
             replied = time.monotonic() - began
             for member in group.members:
                 wait_for(lambda: member.command("CONSISTENCY", "LOCAL", *count) == expected, name, 120)
@@ -77,7 +87,8 @@ def measure(group: servers.Group, name: str, command: Command, count: Command, e
 
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--members", type=int, default=1_000_000)
+    parser.add_argument("--members", type=int, default=500_000)
+    parser.add_argument("--shards", default="1")
     parser.add_argument("--nodes", type=int, nargs="+", default=[1, 3])
     parser.add_argument("--server", type=pathlib.Path, default=servers.CAPSTAN, help="the capstan-server to measure")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
@@ -88,9 +99,9 @@ def main() -> None:
              "memory growth, MiB | elections |", "|---:|---|" + "---:|" * 7]
     for nodes in options.nodes:
         if nodes == 1:
-            group = servers.Group("capstan", [servers.Server("capstan", binary, PATIENT)])
+            group = servers.Group("capstan", [servers.Server("capstan", binary, (*PATIENT, "--shards", options.shards))])
         else:
-            group = servers.capstan_cluster(nodes, *PATIENT, binary=binary)
+            group = servers.capstan_cluster(nodes, *PATIENT, "--shards", options.shards, binary=binary)
         load(group.front, options.members)
         lines += [measure(group, *case) for case in cases(options.members)]
         group.discard()

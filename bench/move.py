@@ -27,6 +27,7 @@ class Period:
     seconds: float
     per_second: float
     longest_ms: float
+    rates: list[float]  # of each second
 
 
 def replicas(server: servers.Server) -> set[tuple[int, bytes]]:
@@ -44,7 +45,8 @@ def load_during(name: str, server: servers.Server, keys: int, action: Callable[[
         acting.result()
     seconds = sum(run["seconds"] for run in runs)
     longest_ms = max(run["max_us"] for run in runs) / 1000
-    return Period(name, seconds, sum(run["operations"] for run in runs) / seconds, longest_ms)
+    return Period(name, seconds, sum(run["operations"] for run in runs) / seconds, longest_ms,
+                  [run["operations"] / run["seconds"] for run in runs])
 
 
 def measure(keys: int, shards: int) -> tuple[list[Period], float]:

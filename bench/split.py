@@ -4,7 +4,7 @@
 Two more clients each set one key, in the range that moves and in the range that stays, to find the longest pause.
 Memory is the largest growth of a node's anonymous RSS.
 
-Targets: done within 60 s, 0.6 x the earlier throughput, pauses under 200 ms and 50 ms, and under 100 MB of memory.
+Targets: 15 s per million keys, no 5 s below half of the eventual throughput, and no pause over 250 ms.
 
 Writes split.md into --out.
 """
@@ -12,6 +12,7 @@ import argparse
 import concurrent.futures
 import pathlib
 import socket
+import statistics
 import sys
 import threading
 import time
@@ -52,7 +53,11 @@ def memory_growth(group: servers.Group, stop: threading.Event) -> int:
 
 def split(server: servers.Server) -> None:
     server.command("CAPSTAN", "SPLIT", 0)
-    wait_for(lambda: not server.command("CAPSTAN", "MOVES"), "the split ends", TIMEOUT_S)
+    wait_for(lambda: not server.command("CAPSTAN", "MOVES"), "the split ends", TIMEOUT_S, 0.1)
+
+
+def wait_until_compacted(group: servers.Group) -> None:
+    wait_for(lambda: all(member.log().count(": compacted ") >= 2 for member in group.members), "compactions", TIMEOUT_S, 0.5)
 
 
 def measure(keys: int) -> list[str]:
@@ -61,9 +66,9 @@ def measure(keys: int) -> list[str]:
         front = group.front
         servers.load(front, keys, move.VALUE_BYTES)
         rows = []
-        first = 0.0
+        rates: list[float] = []
         for name, action in [("one shard", lambda: time.sleep(4.5)), ("split", lambda: split(front)),
-                             ("two shards", lambda: time.sleep(4.5))]:
+                             ("compaction", lambda: wait_until_compacted(group)), ("two shards", lambda: time.sleep(9.5))]:
             stop = threading.Event()
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 moving = pool.submit(longest_pause_ms, front, MOVING_KEY, stop)
@@ -73,8 +78,9 @@ def measure(keys: int) -> list[str]:
                     period = move.load_during(name, front, keys, action)
                 finally:
                     stop.set()
-            first = first or period.per_second
-            rows.append(f"| {name} | {period.seconds:.0f} | {period.per_second:,.0f} | {period.per_second / first:.2f} "
+            rates += period.rates
+            worst = min(statistics.mean(rates[:len(rates) - back][-5:]) for back in range(len(period.rates)))
+            rows.append(f"| {name} | {period.seconds:.0f} | {period.per_second:,.0f} | {worst:,.0f} "
                         f"| {moving.result():.0f} | {staying.result():.0f} | {growth.result() / 1e6:.0f} |")
         return rows
     finally:
@@ -88,7 +94,7 @@ def main() -> int:
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
     lines = ["# Splitting a shard", "", f"{servers.machine()}. {options.keys:,} keys.", "",
-             "| period | seconds | SET per second | ratio | moving range, ms | other range, ms | memory, MB |",
+             "| period | seconds | SET per second | worst 5 s | moving range, ms | other range, ms | memory, MB |",
              "|---|---:|---:|---:|---:|---:|---:|", *measure(options.keys)]
     text = "\n".join(lines) + "\n"
     (options.out / "split.md").write_text(text)

@@ -149,9 +149,9 @@ def test_a_small_result_copies_no_large_source(context):
     server, costs = sliced_server(context, shards=3, bulk_threshold=8192), []
     for size in (2000, 100_000):
         run_all(server, [add("set", "a", range(size)), add("zset", "{a}scores", range(size)), ("SADD", "b", 1, 2, "x")])
-        before = cpu_s(server)
-        assert run_all(server, [("SINTERCARD", 2, "b", "a"), ("ZRANGESTORE", "{b}top", "{a}scores", 0, 9)] * 100) == [2, 10] * 100
-        costs.append(cpu_s(server) - before)
+        commands = [("SINTERCARD", 2, "b", "a"), ("ZRANGESTORE", "{b}top", "{a}scores", 0, 9)]
+        assert run_all(server, commands) == [2, 10]
+        costs.append(cpu_s([server], run_all, server, commands * 100))
     assert costs[1] < 5 * costs[0] + 1, costs
 
 
