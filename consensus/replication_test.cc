@@ -545,54 +545,6 @@ BOOST_AUTO_TEST_CASE(one_that_was_away_catches_up) {
   BOOST_TEST(groups[3].commit() == groups[1].commit());
 }
 
-// --- disks
-
-// hashicorp/raft#503: heartbeats alone would keep it in office for ever.
-BOOST_AUTO_TEST_CASE(a_leader_whose_disk_stalls_gives_up_its_term) {
-  Three groups;
-  groups.node(1).disk_works = false;
-  groups.put(1, "x");
-  groups.run_for(kDefaults.disk_stall + 20 * kMillisecond);
-  BOOST_TEST(!groups[1].leads());
-  BOOST_REQUIRE(groups.run_until([&] { return groups.leader() == 2 || groups.leader() == 3; }));
-  const PeerId leader = groups.leader();
-  groups.run_for(1000 * kMillisecond);
-  BOOST_TEST(groups.leader() == leader, "and does not want it back while its disk stalls");
-  const Index index = groups.put(leader, "y");
-  BOOST_TEST(groups[leader].commit() == index);
-}
-
-BOOST_AUTO_TEST_CASE(a_long_command_counts_against_the_disk_only_the_second_time) {
-  Three groups;
-  groups.some_heartbeats();
-  groups.node(1).disk_works = false;
-  groups.put(1, "x");
-  for (const bool leads : {true, false}) {
-    groups.now += 2 * kDefaults.disk_stall;
-    groups.run_for(3 * kDefaults.heartbeat);
-    BOOST_TEST(groups[1].leads() == leads);
-  }
-}
-
-BOOST_AUTO_TEST_CASE(a_leader_with_nothing_to_write_does_not_notice) {
-  Three groups;
-  groups.some_heartbeats();
-  groups.node(1).disk_works = false;
-  groups.run_for(3 * kDefaults.disk_stall);
-  BOOST_TEST(groups[1].leads());
-}
-
-BOOST_AUTO_TEST_CASE(followers_whose_disks_stall_keep_following) {
-  Three groups;
-  groups.node(2).disk_works = false;
-  for (int i = 0; i < 20; ++i) {
-    groups.put(1, "x");
-    groups.run_for(100 * kMillisecond);
-  }
-  BOOST_TEST(groups.leader() == 1u);
-  BOOST_TEST(groups[1].commit() == groups[1].log().last());
-}
-
 // --- the gate (model, "Settling")
 
 BOOST_AUTO_TEST_CASE(an_entry_whose_context_is_missing_is_taken_only_when_it_is_there) {

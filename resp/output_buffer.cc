@@ -38,7 +38,9 @@ void OutputBuffer::consume(size_t bytes) {
 void OutputBuffer::make_room(size_t bytes) {
   const size_t held = size();
   if (begin_ > 0 && held > 0) std::memmove(data_, data_ + begin_, held);
-  const size_t wanted = std::max({held + bytes, 2 * held, kFirstBytes});
+  // Without spare room behind a very long value, the next few bytes would make it move.
+  const size_t spare = bytes >= (1 << 20) ? bytes / 8 : 0;
+  const size_t wanted = std::max({held + bytes + spare, 2 * held, kFirstBytes});
   if (wanted > capacity_) {
     char* const larger = static_cast<char*>(std::realloc(data_, wanted));
     CHECK(larger != nullptr, "out of memory");

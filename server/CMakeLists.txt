@@ -144,7 +144,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
           eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc
-          eval/database_numbers_test.cc
+          eval/database_numbers_test.cc eval/deferred_elements_test.cc
           eval/dependencies_test.cc eval/key_operations_test.cc eval/key_view_test.cc eval/key_writer_test.cc
           eval/lock_table_test.cc eval/row_reader_test.cc eval/string_operations_test.cc eval/write_set_test.cc
           shard/bulk/bulk_intents_test.cc

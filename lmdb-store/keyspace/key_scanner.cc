@@ -37,6 +37,12 @@ class StoredRows {
   bool valid_ = false;
 };
 
+bool has_whole_value(std::string_view payload) {
+  if (StringForm text; parse_string_form(payload, text)) return !text.has(kShapeChunked);
+  CollectionForm form;
+  return parse_collection_form(payload, form) && !form.large;
+}
+
 bool has_row_named(std::span<TableRow* const> rows, std::string_view key) {
   return std::any_of(rows.begin(), rows.end(), [key](const TableRow* row) { return row->key() == key; });
 }
@@ -50,7 +56,9 @@ bool KeyScanner::reads_ahead() const {
 
 void KeyScanner::add_if_visible(const StoredRow& row, int64_t now_ms, std::vector<ScannedKey>& out) const {
   if (row.payload.empty()) return;
-  if (now_ms == kEverything) return out.push_back({std::string(row.id)});
+  if (now_ms == kEverything)
+    return out.push_back(
+        {.name = std::string(row.id), .value_bytes = has_whole_value(row.payload) ? row.payload.size() : 0});
   if (!lost_.empty() && lost_.contains(row.word)) return;
   const KeyInfo key = reader_.info(row.payload, now_ms);
   if (key.exists && !key.expired)
@@ -94,6 +102,7 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
   uint64_t last_position = UINT64_MAX;
   for (size_t bucket = DirtySet::bucket_of(from); bucket / DirtySet::kBucketsPerDatabase == database; ++bucket) {
     const std::vector<TableRow*> changed = changed_rows(bucket, from, count - std::min(visited, count), running);
+    for (const TableRow* const row : changed) row->prefetch();
     for (size_t i = 0;;) {
       const uint64_t at = std::min(i < changed.size() ? changed[i]->sort_key : kNoSortKey, stored.sort_key_in(bucket));
       if (at == kNoSortKey) break;

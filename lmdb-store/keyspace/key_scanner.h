@@ -25,6 +25,8 @@ struct ScannedKey {
   ElementKind kind = ElementKind::kString;
   int64_t expire_at_ms = kNeverExpires;
   int64_t first_deadline_ms = kNeverExpires;  // of a hash's fields
+  // Only a scan for kEverything sets it, and only if the key row holds the whole value.
+  uint64_t value_bytes = 0;
 };
 
 class KeyScanner {

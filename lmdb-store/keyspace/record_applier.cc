@@ -6,12 +6,16 @@
 
 namespace capstan::lmdb_store {
 
+constexpr size_t kPrefetchedKeys = 32;
+
 [[gnu::always_inline]] inline void RecordApplier::apply_as(const Record& record, const RecordHead& head,
                                                            Replay replay) {
   if (!record.clears.empty()) [[unlikely]]
     apply_clears(record, head.context);
   if (history_ != nullptr || !stale_.empty()) [[unlikely]] {
     apply_watched(record, head, replay);
+  } else if (record.keys.size() > kPrefetchedKeys) [[unlikely]] {
+    apply_many(record, head, replay);
   } else {
     for (const KeyEffect& effect : record.keys) apply_key(effect, head, replay);
   }
@@ -41,6 +45,17 @@ void RecordApplier::apply_clears(const Record& record, const Clock& context) {
     clears_ += record.clears.size();
   }
   if (history_ != nullptr) history_->invalidate();
+}
+
+// Waits for memory once per batch of keys.
+[[gnu::noinline]] void RecordApplier::apply_many(const Record& record, const RecordHead& head, Replay replay) {
+  const RowTable& table = rows_.key_rows();
+  for (size_t first = 0; first < record.keys.size(); first += kPrefetchedKeys) {
+    const auto batch = std::span(record.keys).subspan(first, std::min(kPrefetchedKeys, record.keys.size() - first));
+    for (const KeyEffect& effect : batch) table.prefetch_entry(hash64(effect.key));
+    for (const KeyEffect& effect : batch) table.prefetch_row(hash64(effect.key));
+    for (const KeyEffect& effect : batch) apply_key(effect, head, replay);
+  }
 }
 
 // Applies a record's keys during a comparison or a partial rebuild.

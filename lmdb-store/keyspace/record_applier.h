@@ -84,6 +84,7 @@ class RecordApplier {
   void apply_as(const Record& record, const RecordHead& head, Replay replay);
   void apply_as_evaluated(const Record& record, Replay replay);
   void apply_clears(const Record& record, const Clock& context);
+  void apply_many(const Record& record, const RecordHead& head, Replay replay);
   void apply_watched(const Record& record, const RecordHead& head, Replay replay);
   void apply_key(const KeyEffect& effect, const RecordHead& head, Replay replay);
   void apply_to_lost(const KeyEffect& effect, const RecordHead& head, Replay replay);

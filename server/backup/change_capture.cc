@@ -257,6 +257,7 @@ uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, siz
   std::vector<std::pair<uint64_t, std::string>> keys;
   for (lmdb_store::ScannedKey& key : scanned) {
     const uint64_t sort_key = lmdb_store::sort_key(at.database, slot_of(key.name), hash64(key.name));
+    keyspace_.rows().key_rows().prefetch_entry(sort_key);
     keys.emplace_back(lmdb_store::scan_position(sort_key), std::move(key.name));
   }
   std::sort(keys.begin(), keys.end());

@@ -129,7 +129,7 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
 
 uint64_t erase_some_keys(Database database, SlotRange slots, uint64_t position, lmdb_store::Keyspace& keyspace,
                          Effects& effects) {
-  constexpr size_t kKeysPerRecord = 1024;
+  constexpr size_t kKeysPerRecord = 2048;
   position = std::max(position, slot_position(slots.first));
   if (position >= slot_position(slots.end)) return 0;
   std::vector<lmdb_store::ScannedKey> keys;

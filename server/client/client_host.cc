@@ -129,9 +129,11 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
   task->state.reset();
   task->reservations.reset();
   const uint32_t to = task->reply_to.worker;
-  post(to, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) {
+  post(to, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) mutable {
     origin.note_positions(*task);
-    task->on_done ? task->on_done(origin, *task, bytes) : origin.deliver(task->reply_to, bytes, 0);
+    Transaction* const transaction = task->as<Transaction>();
+    const std::string& kept = transaction != nullptr ? transaction->replies = std::move(bytes) : bytes;
+    task->on_done ? task->on_done(origin, *task, kept) : origin.deliver(task->reply_to, kept, 0);
   });
 }
 

@@ -77,6 +77,7 @@ void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
   resp::OutputBuffer out;
   resp::Writer writer(out, task.protocol);
   write_outcome(writer, task, replies);
+  std::string().swap(task.as<Transaction>()->replies);  // before the connection makes its copy
   if (const Connection* const connection = host.clients().find(task.reply_to.client)) {
     feed_monitors(connection->session, task);
     feed_exec(connection->session, *task.spec);
@@ -185,6 +186,7 @@ Outcome run_mixed(Call& call, const Router::Route& route, std::vector<Transactio
       command.arguments = std::move((from_shard++)->arguments);
     }
     finishing->shard_replies = replies;
+    std::string().swap(done.as<Transaction>()->replies);
     finishing->shard_reply_ends = transaction.reply_ends;
     finishing->instead = transaction.instead;
     begin_finishing(origin, done.reply_to, std::move(finishing));

@@ -4,6 +4,7 @@
 
 #include "base/database_map.h"
 #include "base/hash.h"
+#include "lmdb-store/keyspace/prefetcher.h"
 
 namespace capstan {
 
@@ -16,6 +17,12 @@ namespace {
 bool replaces_by_string(const KeyEffect& effect) {
   return effect.remove && !effect.elements.empty() && effect.elements[0].kind == ElementKind::kString &&
          effect.elements[0].action == ElementEffect::Action::kPut;
+}
+
+[[gnu::noinline]] void prefetch_rows(const Record& record, lmdb_store::Keyspace& keyspace) {
+  lmdb_store::Prefetcher prefetcher;
+  for (const KeyEffect& effect : record.keys) prefetcher.add(keyspace, effect.key, false);
+  prefetcher.run();
 }
 
 // EarlierEvaluation::seen plays no part here: the keys of such a record stay locked until it is applied.
@@ -106,6 +113,7 @@ void PendingKeys::clear(Database database, const Record& record) {
 
 void PendingKeys::add(const Record& record) {
   for (const Database database : record.clears) clear(database, record);
+  if (record.keys.size() > 32) prefetch_rows(record, keyspace_);
   for (const KeyEffect& effect : record.keys) add(record, effect);
 }
 

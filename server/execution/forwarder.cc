@@ -16,6 +16,9 @@ namespace {
 constexpr std::string_view kReplicaLostError =
     "UNCERTAIN the replica was lost before the outcome was known: the command may have taken effect";
 
+constexpr std::string_view kNoAnswerError =
+    "UNCERTAIN the node that runs the command has not answered in time: it may have taken effect";
+
 // How long the answer to a call may take.
 int64_t call_patience_ms(const Task& task) {
   constexpr int64_t kFirstReadMs = 1000;
@@ -248,10 +251,12 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   }
   std::sort(ids.begin(), ids.end());  // the clients' order
   for (const uint64_t id : ids) {
-    std::unique_ptr<Task> task = take_call(calls_.find(id));
+    const auto sent = calls_.find(id);
+    const bool is_late = host_.turn.monotonic_now_ms() > sent->second.deadline_ms;
+    std::unique_ptr<Task> task = take_call(sent);
     if (!task->is_repeatable()) {
       const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
-      replies_.fail(std::move(task), error);
+      replies_.fail(std::move(task), is_late ? kNoAnswerError : error);
     } else {
       queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
     }

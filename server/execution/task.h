@@ -71,6 +71,7 @@ struct Transaction {
   bool refused = false;  // as a whole: the reply is the one error that says why
   std::string instead;   // of the replies, if it took effect but missed its quorum or its reply limit
   std::vector<size_t> reply_ends;
+  std::string replies = {};  // what on_done gets a view of, and may free early
 };
 
 // WATCH's shard part: keys in, digests out (in the reply, 8 bytes each).

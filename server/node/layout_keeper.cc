@@ -74,6 +74,10 @@ LayoutKeeper::~LayoutKeeper() = default;
 void LayoutKeeper::watch_shards(int64_t now_ms) {
   loads_->tick(now_ms);
   splitter_->tick(now_ms);
+  node_.worker(0).executor().transfer_driver().set_load(loads_->commands());
+  const uint64_t transfer = layout().transfer ? layout().transfer->id : 0;
+  if (std::exchange(timed_transfer_, transfer) != transfer || transfer == 0) transfer_began_ms_ = now_ms;
+  transfer_age_ms_ = now_ms - transfer_began_ms_;
   const size_t shards = layout().shards.size();
   if (std::exchange(open_shards_, shards) >= shards) return;
   if (const SettingsSnapshot limited = limit_clients(*node_.settings(), shards))

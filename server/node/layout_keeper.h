@@ -37,6 +37,8 @@ class LayoutKeeper {
   // About ten times a second: follows the sizes and the number of the shards.
   void watch_shards(int64_t now_ms);
 
+  // Since this node learnt of the running split or merge.
+  int64_t transfer_age_ms() const { return transfer_age_ms_; }
   void set_report(unsigned worker, const cluster::TransferReport& report);
   const cluster::TransferReport& report() const { return report_; }
   // On a single node, once per loop iteration. Returns false if no step can have been sent.
@@ -56,6 +58,9 @@ class LayoutKeeper {
   cluster::ShardLayout layout_;  // of a single node
   bool has_work_;
   int64_t retry_ms_ = 0;
+  uint64_t timed_transfer_ = 0;
+  int64_t transfer_began_ms_ = 0;
+  int64_t transfer_age_ms_ = 0;
   std::vector<cluster::TransferReport> reports_;  // by worker
   cluster::TransferReport report_;
   const std::unique_ptr<LoadMonitor> loads_;

@@ -22,10 +22,20 @@ LoadSamples sample_replicas(Worker& worker) {
     for (Database database = 0; database < kUserDatabases; ++database)
       load.keys += shard->keyspace().slots().keys(database, slots.first, slots.end);
     if (load.keys != 0) load.bytes = shard->maintenance().estimate_key_bytes();
-    const bool shrinks = (transfer && transfer->involves(shard->id())) || shard->maintenance().is_compacting();
+    const bool shrinks = (transfer && transfer->involves(shard->id())) || shard->maintenance().is_compacting() ||
+                         shard->maintenance().awaits_turn();
     samples[shard->id()] = {slots, load, shard->replica().leads(), shrinks};
   }
   return samples;
+}
+
+void compact_next_shard(Worker& worker) {
+  StoreMaintenance* next = nullptr;
+  for (const auto& shard : worker.executor().shards()) {
+    if (shard->maintenance().is_compacting()) return;
+    if (next == nullptr && shard->maintenance().awaits_turn()) next = &shard->maintenance();
+  }
+  if (next != nullptr) next->take_turn();
 }
 
 // By node number.
@@ -74,11 +84,23 @@ void LoadMonitor::tick(int64_t now_ms) {
   combine();
 }
 
+// False while an earlier node has yet to compact a shard that this one has too. A silent node's report expires.
+bool LoadMonitor::may_compact() const {
+  const Settings& settings = node_.worker(0).settings();
+  const auto is_busy = [this](const auto& each) { return each.second.shrinks && totals_.contains(each.first); };
+  return !settings.cluster ||
+         std::none_of(reports_.begin(), reports_.lower_bound(settings.cluster->me),
+                      [&](const auto& report) { return std::ranges::any_of(report.second.load.replicas, is_busy); });
+}
+
 void LoadMonitor::sample() {
   is_sampling_ = true;
   auto by_worker = std::make_shared<std::vector<LoadSamples>>(node_.workers());
   node_.worker(0).on_every_worker(
-      [by_worker](Worker& worker) { (*by_worker)[worker.index()] = sample_replicas(worker); },
+      [by_worker, compacts = may_compact()](Worker& worker) {
+        if (compacts) compact_next_shard(worker);
+        (*by_worker)[worker.index()] = sample_replicas(worker);
+      },
       [this, by_worker](Worker&) { take_samples(*by_worker); });
 }
 
@@ -143,6 +165,12 @@ std::optional<LoadSample> LoadMonitor::find(ShardId shard, SlotRange slots) cons
   const std::lock_guard lock(mutex_);
   const auto found = shards_.find(shard);
   return found != shards_.end() && found->second.slots == slots ? std::optional(found->second) : std::nullopt;
+}
+
+uint64_t LoadMonitor::commands() const {
+  uint64_t sum = 0;
+  for (const auto& [id, sample] : shards_) sum += sample.load.commands + sample.load.spanning_commands;
+  return sum;
 }
 
 std::optional<uint64_t> LoadMonitor::free_disk_bytes(const std::string& node) const {

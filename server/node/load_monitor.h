@@ -3,7 +3,7 @@
 //
 //   load 1 <NodeLoad>
 //
-// Belongs to worker 0.
+// The reports also let nodes compact in turn, in the order of their names. Belongs to worker 0.
 #pragma once
 
 #include <cstdint>
@@ -55,6 +55,8 @@ class LoadMonitor {
   // The size is the leader's, or else the largest replica's, and the commands are those of all replicas. Returns
   // nullopt if no replica has reported on the shard with these slots. Any thread.
   std::optional<LoadSample> find(ShardId shard, SlotRange slots) const;
+  // Per second, in all shards.
+  uint64_t commands() const;
   // Returns nullopt if the node has not reported lately. A single node's name is empty.
   std::optional<uint64_t> free_disk_bytes(const std::string& node) const;
   // By node: how far its clock was ahead of this one when its last report arrived. Delays only lower the figure.
@@ -67,6 +69,7 @@ class LoadMonitor {
     int64_t clock_lead_ms = 0;
   };
 
+  bool may_compact() const;
   void sample();
   void take_samples(const std::vector<LoadSamples>& by_worker);
   void send(const NodeLoad& load);

@@ -67,6 +67,16 @@ void StoreMaintenance::compact(Done done) {
   });
 }
 
+void StoreMaintenance::compact_in_turn() {
+  constexpr uint64_t kQuickBytes = 4 << 20;
+  awaits_turn_ = true;
+  if (estimate_key_bytes() < kQuickBytes) take_turn();
+}
+
+void StoreMaintenance::take_turn() {
+  if (std::exchange(awaits_turn_, false)) compact([](const Result<>&) {});
+}
+
 // An unflushed row may be a new key or replace a stored one. Only the numbers of keys tell how many are new or deleted.
 uint64_t StoreMaintenance::estimate_key_bytes() const {
   lmdb_store::Keyspace& keyspace = *shard_.keyspace;
@@ -216,8 +226,9 @@ void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
 
 // The rest of a flush may delete more. A split or merge compacts when it ends.
 bool StoreMaintenance::should_shrink(int64_t now_ms) const {
-  return deletions_.is_mostly_deleted() && now_ms >= next_shrink_ms_ && !is_compacting() && !shard_.in_transfer &&
-         flushes_.idle() && shard_.keyspace->flusher().progress() == 0 && !shard_.keyspace->meta().rebuilding();
+  return deletions_.is_mostly_deleted() && now_ms >= next_shrink_ms_ && !is_compacting() && !awaits_turn_ &&
+         !shard_.in_transfer && flushes_.idle() && shard_.keyspace->flusher().progress() == 0 &&
+         !shard_.keyspace->meta().rebuilding();
 }
 
 void StoreMaintenance::start_salvage(int64_t now_ms) {

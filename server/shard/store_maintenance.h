@@ -40,6 +40,10 @@ class StoreMaintenance {
   void compact(Done done);
   // From compact() until its answer.
   bool is_compacting() const { return open_compactions_ != 0; }
+  // After a split or merge. A large file waits for take_turn(), so that the replicas do not all compact at once.
+  void compact_in_turn();
+  bool awaits_turn() const { return awaits_turn_; }
+  void take_turn();
   // What the keys take in the data file, without its free pages and with an estimate for unflushed changes. Hidden keys
   // are left out, and taken to be of average size.
   uint64_t estimate_key_bytes() const;
@@ -97,6 +101,7 @@ class StoreMaintenance {
   int64_t next_compaction_ms_ = 0;
   Requests compactions_;
   unsigned open_compactions_ = 0;
+  bool awaits_turn_ = false;
   std::unique_ptr<lmdb_store::Salvage> salvage_;  // set while rewrite_task_ runs it
 
   BackgroundTask scrub_task_;

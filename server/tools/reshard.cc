@@ -96,11 +96,13 @@ void Resharder::wait_for_shards(bool until_idle) {
 }
 
 void Resharder::show_transfer(const Json& transfer) {
-  constexpr double kCopyShare = 0.8;  // the rest is the handover and the erasing
   const std::string phase = transfer.at("phase");
-  const double share = kCopyShare * (phase == "planning" || phase == "copying" ? copied_share(transfer) : 1);
+  const double share =
+      transfer.contains("percent") ? transfer.at("percent").get<double>() / 100 : copied_share(transfer);
   std::string detail = cell_text(transfer.at("kind")) + " of shard " + cell_text(transfer.at("shard")) + ": " + phase;
   if (!transfer.at("waiting-for").empty()) detail += ", waiting for " + cell_text(transfer.at("waiting-for"));
+  if (const Json left = transfer.value("seconds-left", Json()); left.is_number())
+    detail += ", about " + cell_text(left) + " s left";
   if (total_ == 0) return watcher_.bar().show(0, "waiting for the running " + detail);
   watcher_.bar().show((static_cast<double>(done_) + share) / static_cast<double>(total_),
                       "step " + std::to_string(done_ + 1) + " of " + std::to_string(total_) + ", " + detail);

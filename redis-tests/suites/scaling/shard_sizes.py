@@ -119,6 +119,23 @@ def test_the_parts_of_a_split_add_up_to_the_whole(context):
              "both files are compacted", DEADLINE_S)
 
 
+def test_a_split_shows_its_progress_and_the_replicas_compact_in_turn(context):
+    cluster = context.cluster(directives=CALM)
+    leader = cluster.settle()
+    fill(leader, 12000)
+    with held_in_copying(leader):
+        begin(leader, "SPLIT", 0)
+        running = wait_until_copied(leader)
+        assert 50 < running["percent"] < 100 and running["seconds-left"] > 0, running
+    wait_for_transfer(leader)
+
+    def compactions():
+        return [line[:23] for node in cluster.nodes for line in node.log().splitlines() if ": compacted " in line]
+
+    wait_for(lambda: len(compactions()) == 6, "each node has compacted both shards", MOVE_DEADLINE_S)
+    assert compactions() == sorted(compactions())
+
+
 def test_the_first_sizes_after_a_start_include_the_data_file(context):
     context.require_capstan()
     server = context.server({"shards": 4})

@@ -48,9 +48,16 @@ void StepSender::abandon() {
 
 void StepSender::pause(int64_t milliseconds) { resume_ms_ = std::max(resume_ms_, monotonic_ms() + milliseconds); }
 
+// Clients are also served while a step waits for its commit. A short pause would last until the next tick, so those add
+// up.
 void StepSender::throttle() {
   constexpr int64_t kLongestPauseMs = 100;  // a slower step has mostly waited for the network
-  pause(std::min(2 * std::exchange(busy_ms_, 0), kLongestPauseMs));
+  constexpr int64_t kShortestPauseMs = 10;
+  constexpr int64_t kHighLoad = 10'000;
+  const int64_t pause_ms = busy_ms_ * static_cast<int64_t>(std::min<uint64_t>(load_, kHighLoad)) / (2 * kHighLoad);
+  if (pause_ms < kShortestPauseMs) return;
+  busy_ms_ = 0;
+  pause(std::min(pause_ms, kLongestPauseMs));
 }
 
 }  // namespace capstan

@@ -29,8 +29,9 @@ class StepSender {
   void abandon();
 
   void pause(int64_t milliseconds);
-  // Twice as long as the steps since the last such pause have taken, which leaves two thirds of the time to clients.
+  // Pauses in proportion to the load, and to the time that the steps since the last such pause have taken.
   void throttle();
+  void set_load(uint64_t commands_per_second) { load_ = commands_per_second; }
   void end_pause() { resume_ms_ = 0; }
 
  private:
@@ -42,6 +43,7 @@ class StepSender {
   uint64_t sent_ = 0;
   int64_t sent_ms_ = 0;
   int64_t busy_ms_ = 0;
+  uint64_t load_ = UINT64_MAX;  // high until it is known
   int64_t resume_ms_ = 0;
   std::string logged_;
   int64_t logged_ms_ = 0;

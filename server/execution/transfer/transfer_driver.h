@@ -31,6 +31,8 @@ class TransferDriver {
   // Call it every few milliseconds with the latest layout. Returns the successor, if it is time for one. It is offered
   // again until it has become the latest.
   std::optional<cluster::ShardLayout> tick(const cluster::ShardLayout& layout, const Conditions& conditions);
+  // Of the clients of all shards. The pace follows it.
+  void set_load(uint64_t commands_per_second) { sender_.set_load(commands_per_second); }
   // This node no longer leads.
   void stop();
 

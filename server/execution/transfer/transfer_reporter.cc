@@ -27,7 +27,6 @@ std::optional<cluster::TransferReport> TransferReporter::report(HasTask has_task
     if (std::exchange(phase_revision_, transfer->phase_revision) != transfer->phase_revision) {
       must_settle_.clear();
       remind_ms_.clear();
-      keys_at_flush_ = 0;
     }
     for (const ShardId id : {transfer->source, transfer->target}) {
       Shard* const shard = shards_.find(id);
@@ -35,8 +34,6 @@ std::optional<cluster::TransferReport> TransferReporter::report(HasTask has_task
       ++next.shards;
       (id == transfer->source ? next.source_keys : next.target_keys) = user_keys_in(*shard, transfer->slots);
       if (gate_.hands_over(id)) hasten_settling(*shard, host_.turn.monotonic_now_ms());
-      if (transfer->phase == cluster::TransferPhase::kErasing && id == transfer->source)
-        flush_erased_keys(*shard, next.source_keys);
     }
     const bool stays_completed = report_.phase_revision == phase_revision_ && transfer->closes_slots();
     if (stays_completed || has_completed(*transfer, has_task)) next.phase_revision = phase_revision_;
@@ -104,15 +101,6 @@ void TransferReporter::hasten_settling(Shard& shard, int64_t now_ms) {
   if (now_ms < remind_ms) return;
   remind_ms = now_ms + kReminderMs;
   shard.control().drive_move(cluster::MovePhase::kJoint, host_.nodes().me, boot_ns());
-}
-
-// Each erased key takes memory until the next flush.
-void TransferReporter::flush_erased_keys(Shard& source, uint64_t keys_left) {
-  constexpr uint64_t kKeysPerFlush = 250'000;
-  keys_at_flush_ = std::max(keys_at_flush_, keys_left);
-  if (keys_at_flush_ - keys_left < kKeysPerFlush) return;
-  keys_at_flush_ = keys_left;
-  source.checkpoint([](const Result<>&) {});
 }
 
 }  // namespace capstan

@@ -36,7 +36,6 @@ class TransferReporter {
   bool is_ready(Shard& shard) const;
   bool has_settled(Shard& shard);
   void hasten_settling(Shard& shard, int64_t now_ms);
-  void flush_erased_keys(Shard& source, uint64_t keys_left);
   bool should_hold_replica(const Shard& shard) const;
 
   const ExecutorHost& host_;
@@ -47,7 +46,6 @@ class TransferReporter {
   uint64_t phase_revision_ = 0;
   std::map<ShardId, Clock> must_settle_;
   std::map<ShardId, int64_t> remind_ms_;
-  uint64_t keys_at_flush_ = 0;  // that the source had left to erase
 };
 
 }  // namespace capstan

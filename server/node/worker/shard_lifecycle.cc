@@ -150,7 +150,7 @@ void ShardLifecycle::adopt_layout(const cluster::LayoutSnapshot& layout) {
       closing_.insert(shard->id());
       host_.executor().shards().stop_accepting(shard->id());
     } else if (before && !layout->transfer && is_worth_compacting(*before, shard->id())) {
-      shard->maintenance().compact([](const Result<>&) {});
+      shard->maintenance().compact_in_turn();
     }
   }
   adopt_settings();

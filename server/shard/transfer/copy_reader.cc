@@ -101,7 +101,8 @@ class BatchBuilder {
 }  // namespace
 
 void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& keyspace, TransferReply& reply) {
-  constexpr size_t kKeysPerStep = 2048;
+  constexpr size_t kKeysPerStep = 4096;
+  constexpr uint64_t kBytesPerRow = 24;
   const SlotRange slots = request.owned;
   KeyPosition at = KeyPosition::of(request.position);
   while (at.database < kUserDatabases && keyspace.slots().keys(at.database) == 0) at = {++at.database};
@@ -112,7 +113,8 @@ void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& key
   for (const lmdb_store::ScannedKey& key : keys) {
     const Slot slot = slot_of(key.name);
     if (reply.sizes.empty() || reply.sizes.back().first != slot) reply.sizes.emplace_back(slot, 0);
-    reply.sizes.back().second += estimated_key_bytes(keyspace, at.database, key.name);
+    reply.sizes.back().second += key.value_bytes != 0 ? kBytesPerRow + key.name.size() + key.value_bytes
+                                                      : estimated_key_bytes(keyspace, at.database, key.name);
   }
   if (at.scan == 0 || at.scan >= slot_position(slots.end)) at = {++at.database};
   reply.position = at.encoded();

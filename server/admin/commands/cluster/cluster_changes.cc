@@ -108,7 +108,8 @@ void write_move(const MapAgent& agent, ShardId id, resp::Writer& writer) {
 void send_moves_of_single_node(Node& node, const SendReply& send) {
   send([&keeper = node.layouts()](resp::Writer& writer) {
     writer.array(keeper.layout().transfer ? 1 : 0);
-    if (keeper.layout().transfer) write_transfer(keeper.layout(), nullptr, {}, keeper.report(), writer);
+    if (keeper.layout().transfer)
+      write_transfer(keeper.layout(), nullptr, {}, keeper.report(), keeper.transfer_age_ms(), writer);
   });
 }
 
@@ -188,7 +189,7 @@ Outcome capstan_move(Call& call) {
 
 Outcome capstan_moves(Call& call) {
   if (call.node->peers() == nullptr) return on_first_worker(call, send_moves_of_single_node);
-  return show_map(call, [](const MapAgent& agent, resp::Writer& writer) {
+  return show_map(call, [&keeper = call.node->layouts()](const MapAgent& agent, resp::Writer& writer) {
     const ClusterMap& map = *agent.map();
     std::vector<ShardId> moving;
     for (const auto& [id, shard] : map.shards) {
@@ -198,7 +199,8 @@ Outcome capstan_moves(Call& call) {
     for (const ShardId id : moving) write_move(agent, id, writer);
     if (map.layout.transfer)
       write_transfer(
-          map.layout, &map, [&agent](std::string_view node) { return agent.progress_of(node); }, {}, writer);
+          map.layout, &map, [&agent](std::string_view node) { return agent.progress_of(node); }, {},
+          keeper.transfer_age_ms(), writer);
   });
 }
 

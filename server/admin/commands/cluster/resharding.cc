@@ -47,6 +47,17 @@ std::vector<std::string> awaited_nodes(const cluster::ClusterMap& map, const clu
   return down;
 }
 
+// Of the time. A merge erases its source in one step.
+double finished_share(const cluster::SlotTransfer& transfer, uint64_t source_keys, uint64_t target_keys) {
+  using cluster::TransferPhase;
+  const double copy_share = transfer.merges ? 0.95 : 0.65;
+  const auto all = static_cast<double>(std::max<uint64_t>({source_keys, target_keys, 1}));
+  if (transfer.phase == TransferPhase::kPlanning || transfer.phase == TransferPhase::kCancelling) return 0;
+  if (transfer.phase == TransferPhase::kCopying) return copy_share * static_cast<double>(target_keys) / all;
+  return transfer.phase != TransferPhase::kErasing ? copy_share
+                                                   : 1 - (1 - copy_share) * static_cast<double>(source_keys) / all;
+}
+
 }  // namespace
 
 Outcome capstan_split(Call& call) {
@@ -78,7 +89,8 @@ Outcome capstan_cancel(Call& call) {
 
 // It has the fields of a replica's move first.
 void write_transfer(const cluster::ShardLayout& layout, const cluster::ClusterMap* map,
-                    const cluster::ProgressOf& progress_of, const cluster::TransferReport& own, resp::Writer& writer) {
+                    const cluster::ProgressOf& progress_of, const cluster::TransferReport& own, int64_t age_ms,
+                    resp::Writer& writer) {
   constexpr std::string_view kPhases[] = {"planning", "copying", "draining",  "releasing",
                                           "acquired", "erasing", "cancelling"};
   const cluster::SlotTransfer& transfer = *layout.transfer;
@@ -95,7 +107,7 @@ void write_transfer(const cluster::ShardLayout& layout, const cluster::ClusterMa
     copied = std::max(copied, progress->transfer.target_keys);
   }
   const SlotRange slots = transfer.slots;
-  writer.map(10);
+  writer.map(12);
   write_entry(writer, "shard", transfer.source);
   write_entry(writer, "phase", kPhases[static_cast<size_t>(transfer.phase)]);
   write_entry(writer, "from", replicas_of(transfer.source));
@@ -107,6 +119,11 @@ void write_transfer(const cluster::ShardLayout& layout, const cluster::ClusterMa
   write_entry(writer, "into", transfer.target);
   write_entry(writer, "slots",
               slots.size() == 0 ? "" : std::to_string(slots.first) + '-' + std::to_string(slots.last()));
+  const double done = finished_share(transfer, keys, copied);
+  write_entry(writer, "percent", static_cast<uint64_t>(100 * done));
+  writer.bulk("seconds-left");
+  if (done < 0.02) return writer.null();
+  writer.integer(static_cast<int64_t>(static_cast<double>(age_ms) / 1000 * (1 - done) / done) + 1);
 }
 
 }  // namespace capstan

@@ -13,6 +13,7 @@ Outcome capstan_cancel(Call& call);
 
 // The entry of CAPSTAN MOVES for the running split or merge. `map` is nullptr on a single node, whose report is `own`.
 void write_transfer(const cluster::ShardLayout& layout, const cluster::ClusterMap* map,
-                    const cluster::ProgressOf& progress_of, const cluster::TransferReport& own, resp::Writer& writer);
+                    const cluster::ProgressOf& progress_of, const cluster::TransferReport& own, int64_t age_ms,
+                    resp::Writer& writer);
 
 }  // namespace capstan

@@ -1,6 +1,6 @@
 // Nodes, shards and slots, from /cluster/status and CAPSTAN MOVES.
 import { badge, element, emptyState, table } from "../common/dom.js";
-import { count, plural, size } from "../common/format.js";
+import { count, duration, plural, size } from "../common/format.js";
 import { colourOf, nodeLabel } from "./colours.js";
 
 const SLOTS = 16384;
@@ -85,12 +85,14 @@ function moveNode(move) {
     ? `${move.kind === "split" ? "Split" : "Merge"} of shard ${move.shard} into shard ${move.into}`
     : `Move of shard ${move.shard} from ${move.from.join(", ")} to ${move.to.join(", ")}`;
   const copied = move.keys > 0 && `${count(move["keys-copied"])} of ${plural(move.keys, "key")} copied`;
+  const left = move["seconds-left"] && `about ${duration(move["seconds-left"] * 1000)} left`;
+  const percent = move.percent ?? (100 * move["keys-copied"]) / Math.max(move.keys, 1);
   const waiting = move["waiting-for"].join(", ");
   return element(
     "div.move",
     element("div.bar", element("span.grow", title), badge("plain", move.phase)),
-    element("progress", { "aria-label": title, value: move["keys-copied"], max: Math.max(move.keys, 1) }),
-    element("small", [copied, waiting && `waiting for ${waiting}`].filter(Boolean).join(" · ")),
+    element("progress", { "aria-label": title, value: percent, max: 100 }),
+    element("small", [copied, left, waiting && `waiting for ${waiting}`].filter(Boolean).join(" · ")),
   );
 }
 
