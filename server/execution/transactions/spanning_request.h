@@ -34,6 +34,7 @@ struct SpanningRequest {
   int64_t deadline_ms = 0;
   int64_t not_before_ms = 0;
   unsigned attempts = 0;
+  unsigned sliced_attempts = 0;
   unsigned disturbances = 0;   // attempts whose work in slices a weak write has ended
   int64_t extension_ms = 0;    // what the deadline includes for a long script
   int64_t extended_at_ms = 0;  // monotonic

@@ -149,11 +149,17 @@ void TransactionAttempt::postpone_deadline(int64_t more_ms) {
 
 void TransactionAttempt::on_reply(ShardId shard, std::string_view reply) {
   coordinator_.on_reply(shard, reply);
-  // The timeout starts again whenever large work advances.
-  if (coordinator_.take_progress() && coordinator_.header().may_pause())
-    postpone_deadline(services_.host.turn.monotonic_now_ms() + requests_[0]->task->patience_ms() -
-                      requests_[0]->deadline_ms);
+  if (coordinator_.take_progress() && coordinator_.header().may_pause()) note_progress();
   advance();
+}
+
+// The timeout starts again whenever large work advances, unless that work is lost again and again.
+void TransactionAttempt::note_progress() {
+  constexpr unsigned kMaxSlicedAttempts = 8;
+  SpanningRequest& request = *requests_[0];
+  if (!std::exchange(was_sliced_, true)) ++request.sliced_attempts;
+  if (request.sliced_attempts > kMaxSlicedAttempts) return;
+  postpone_deadline(services_.host.turn.monotonic_now_ms() + request.task->patience_ms() - request.deadline_ms);
 }
 
 void TransactionAttempt::return_run() {

@@ -58,6 +58,7 @@ class TransactionAttempt final : private ProgramHost {
   bool prepare_rerun(TimeWindow window);
   bool lock_databases();
   void commit(const Branch& home);
+  void note_progress();
   void postpone_deadline(int64_t more_ms);
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
   bool pause();
@@ -75,6 +76,7 @@ class TransactionAttempt final : private ProgramHost {
   int64_t started_ms_;  // monotonic; when the timestamp was taken
   bool denies_oom_ = false;
   bool has_yielded_ = false;
+  bool was_sliced_ = false;
   Fiber fiber_{[this] { run_program(); }};
 };
 
