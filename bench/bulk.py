@@ -28,7 +28,8 @@ def cases(members: int) -> list[tuple[str, list[Command], Command, int]]:
         ("RENAME, sorted set", [("RENAME", "{a}zset", "{b}renamed")], ("ZCARD", "{b}renamed"), members),
         ("COPY, sorted set", [("COPY", "{b}renamed", "{b}copy")], ("ZCARD", "{b}copy"), members),
         ("SUNIONSTORE", [("SUNIONSTORE", "{b}union", "{a}set", "missing")], ("SCARD", "{b}union"), members),
-        ("LOCAL SUNIONSTORE", [("CONSISTENCY", "LOCAL", "SUNIONSTORE", "{b}weak", "{b}union")], ("SCARD", "{b}weak"), members),
+        ("LOCAL SUNIONSTORE", [("CONSISTENCY", "LOCAL", "SUNIONSTORE", "{b}weak", "{b}union")],
+         ("SCARD", "{b}weak"), members),
         ("ZREMRANGEBYRANK, half", [("ZREMRANGEBYRANK", "{b}copy", half, -1)], ("ZCARD", "{b}copy"), half),
         ("MULTI with RENAME", [("MULTI",), ("RENAME", "{a}set", "{b}live"), ("INCR", "version"), ("EXEC",)],
          ("SCARD", "{b}live"), members),
@@ -94,14 +95,15 @@ def main() -> None:
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     binary = options.server.resolve()
+    flags = (*PATIENT, "--shards", options.shards)
     lines = [f"{servers.machine()}; {options.members:,} members.", "",
              "| nodes | command | reply, s | key readable, s | others' p99, ms | others' max, ms | leader's CPU, s | "
              "memory growth, MiB | elections |", "|---:|---|" + "---:|" * 7]
     for nodes in options.nodes:
         if nodes == 1:
-            group = servers.Group("capstan", [servers.Server("capstan", binary, (*PATIENT, "--shards", options.shards))])
+            group = servers.Group("capstan", [servers.Server("capstan", binary, flags)])
         else:
-            group = servers.capstan_cluster(nodes, *PATIENT, "--shards", options.shards, binary=binary)
+            group = servers.capstan_cluster(nodes, *flags, binary=binary)
         load(group.front, options.members)
         lines += [measure(group, *case) for case in cases(options.members)]
         group.discard()

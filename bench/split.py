@@ -57,7 +57,8 @@ def split(server: servers.Server) -> None:
 
 
 def wait_until_compacted(group: servers.Group) -> None:
-    wait_for(lambda: all(member.log().count(": compacted ") >= 2 for member in group.members), "compactions", TIMEOUT_S, 0.5)
+    wait_for(lambda: all(member.log().count(": compacted ") >= 2 for member in group.members), "compactions",
+             TIMEOUT_S, 0.5)
 
 
 def measure(keys: int) -> list[str]:
@@ -68,7 +69,8 @@ def measure(keys: int) -> list[str]:
         rows = []
         rates: list[float] = []
         for name, action in [("one shard", lambda: time.sleep(4.5)), ("split", lambda: split(front)),
-                             ("compaction", lambda: wait_until_compacted(group)), ("two shards", lambda: time.sleep(9.5))]:
+                             ("compaction", lambda: wait_until_compacted(group)),
+                             ("two shards", lambda: time.sleep(9.5))]:
             stop = threading.Event()
             with concurrent.futures.ThreadPoolExecutor() as pool:
                 moving = pool.submit(longest_pause_ms, front, MOVING_KEY, stop)

@@ -117,9 +117,11 @@ void RecordApplier::apply_to_lost(const KeyEffect& effect, const RecordHead& hea
   if (!may_defer(effect)) finish_key(effect.database, effect.key);
 }
 
-// Expiry must not act on a field that is about to be overwritten.
+// Expiry must not act on a field that is about to be overwritten. Commands that have waited for the previous record on
+// the key must get their turn.
 bool RecordApplier::may_defer(const KeyEffect& effect) {
-  if (!lost_.empty()) return false;
+  const auto is_this_key = [&](const auto& key) { return key.first == effect.database && key.second == effect.key; };
+  if (!lost_.empty() || std::ranges::any_of(completed_, is_this_key)) return false;
   const KeyTarget target = rows_.target(effect.database, effect.key);
   CollectionForm form;
   if (!target.present() || !parse_collection_form(target.row->payload(), form)) return false;

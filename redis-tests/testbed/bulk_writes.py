@@ -27,7 +27,8 @@ def set_applying(on: bool, *nodes: Any) -> None:
 
 def in_one_record(command: Command) -> list[Command]:
     """The second of these runs the command without slices."""
-    return [("CONFIG", "SET", "bulk-threshold", 0), command, ("CONFIG", "SET", "bulk-threshold", SLICED["bulk-threshold"])]
+    configure = ("CONFIG", "SET", "bulk-threshold")
+    return [(*configure, 0), command, (*configure, SLICED["bulk-threshold"])]
 
 
 def add(kind: str, key: str, numbers: Any, value: int = 0) -> Command:

@@ -58,8 +58,11 @@ BOOST_AUTO_TEST_CASE(slices_give_the_state_of_the_whole_record) {
   for (int i = 0; i < 400; ++i) {
     const LogId log{1 + random.below(2)};
     const std::string bytes = random_weak_record(random, log, seen[log.value - 1], whole.keyspace().meta().applied());
+    const bool was_locked = applier.has_deferred();
+    applier.take_completed();
     apply_encoded(whole.keyspace(), log, bytes, SIZE_MAX);
     apply_encoded(sliced.keyspace(), log, bytes, 1 + random.below(40));
+    BOOST_REQUIRE_MESSAGE(!was_locked || !applier.has_deferred(), "a series of records keeps the key locked");
     deferrals += applier.defers(0, "k");
     BOOST_REQUIRE(slot(sliced).keys == slot(whole).keys);
     while (applier.has_deferred() && random.chance(0.9)) applier.advance();

@@ -116,6 +116,10 @@ class LockTable {
   std::unique_ptr<Lock> try_lock(const LockTarget& target, LockMode mode, bool strong);
 
   // --- held locks
+  // A shared lock that is granted whatever others hold. Later writes wait for it.
+  std::unique_ptr<Lock> hold_back_writes(const KeyRef& key) {
+    return std::unique_ptr<Lock>(new Lock(*this, key, LockMode::kShared, nullptr));
+  }
   bool any_held() const { return held_ != 0; }
   bool is_held(const LockTarget& target) const;
   // As is_held(), and registers a waiting writer with the locks that it finds.

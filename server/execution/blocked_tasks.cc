@@ -146,7 +146,10 @@ std::optional<BlockedTasks::Key> BlockedTasks::next_ready() {
   if (ready_.empty()) return std::nullopt;
   Key key = std::move(ready_.front());
   ready_.pop_front();
-  if (const auto queue = queues_.find(key); queue != queues_.end()) queue->second.ready = false;
+  if (const auto queue = queues_.find(key); queue != queues_.end()) {
+    queue->second.ready = false;
+    queue->second.lock.reset();
+  }
   return key;
 }
 

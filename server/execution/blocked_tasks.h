@@ -64,6 +64,12 @@ class BlockedTasks final : public RecordObserver {
   // A waiter for the key has met a lock, or was passed over. The key becomes ready again with retry_deferred().
   void defer(const Key& key) { deferred_.insert(key); }
   void retry_deferred();
+  // Keeps the lock until the key is served again, or has no waiter left.
+  void keep_lock(const Key& key, std::unique_ptr<Lock> lock) { queues_.at(key).lock = std::move(lock); }
+  // Call it before the shards close.
+  void release_locks() {
+    for (auto& [key, queue] : queues_) queue.lock.reset();
+  }
   // The task has found nothing at the key. If it may claim a pending entry later, the key becomes ready at that time.
   void schedule_claim(const Task& task, const Key& key, int64_t now_ms);
   void wake_claimers(int64_t now_ms);
@@ -102,6 +108,7 @@ class BlockedTasks final : public RecordObserver {
     bool ready = false;
     size_t claimers = 0;  // of `turns`
     int64_t claim_ms = INT64_MAX;
+    std::unique_ptr<Lock> lock;
   };
 
   static Caller caller(const Task& task);

@@ -4,6 +4,7 @@
 
 #include "base/check.h"
 #include "server/execution/forwarding.h"
+#include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/key_digests.h"
 
 namespace capstan {
@@ -71,7 +72,7 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     reply_.clear();
     CommandResult result = runner_.run(*task, shard, reply_);
     state.woken_by.reset();  // the task may outlive `key`
-    if (result.outcome == Outcome::kWait) blocked_.defer(key);
+    if (result.outcome == Outcome::kWait) defer_behind_lock(key, shard);
     if (result.outcome == Outcome::kBlock) blocked_.schedule_claim(*task, key, host_.turn.monotonic_now_ms());
     if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
@@ -79,6 +80,14 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     rerun_copies(*served);
     reply(std::move(served), std::move(result));
   }
+}
+
+// A bulk write has already taken effect, so the clients that it wakes come before any later write to the key.
+void BlockingQueue::defer_behind_lock(const BlockedTasks::Key& key, Shard& shard) {
+  blocked_.defer(key);
+  const KeyRef stored(shard.database_map(Level::kStrong).stored(key.database), key.name);
+  if (shard.bulk_applier().makes_progress() && shard.lock_gate().bulk_write_blocks(stored, true))
+    blocked_.keep_lock(key, shard.records().evaluation().locks().hold_back_writes(stored));
 }
 
 void BlockingQueue::time_out() {

@@ -96,6 +96,7 @@ void Executor::clear() {
   transactions_->stop();
   queues_.clear();
   pending_.clear();
+  blocked_.release_locks();
   shards_.clear();
 }
 

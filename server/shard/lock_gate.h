@@ -47,6 +47,7 @@ class LockGate final : private KeyGuard {
 
   // --- before an evaluation
   bool blocks(const KeyRef& key, bool strong, LockMode mode = LockMode::kShared);
+  bool bulk_write_blocks(const KeyRef& key, bool strong);
   // For expiry and eviction: whether a branch has any lock on the key.
   bool is_in_transaction(const KeyRef& key) { return active() && owner_excludes(key, LockMode::kExclusive); }
   // A standby that installs a copy has locked all its keys. This does not make the guard active().
@@ -93,7 +94,6 @@ class LockGate final : private KeyGuard {
   bool binds_branches(bool strong) const { return strong || !clustered_; }
   bool owner_excludes(const LockTarget& target, LockMode mode);
   bool branch_blocks(const LockTarget& target, LockMode mode);
-  bool bulk_write_blocks(const KeyRef& key, bool strong);
   bool may_be_locked(const KeyRef& key, bool strong);
   bool wait_if(bool blocked);
   bool take_retry(int64_t now_ms);

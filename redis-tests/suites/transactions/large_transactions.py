@@ -5,7 +5,7 @@ import tempfile
 from testbed.backup_tools import PATIENCE_S, address, assert_same, dump, repeatedly, run_all, succeed
 from testbed.bulk_writes import KINDS, SLICED, add, in_progress, set_applying, wait_for_in_progress
 from testbed.cluster import CALM, local
-from testbed.harness import wait_for
+from testbed.harness import info, wait_for
 
 from suites.performance.scaling import cpu_s
 from suites.standby.standby import catch_up, link
@@ -117,7 +117,8 @@ def test_weak_writes_match_redis_on_every_replica_and_a_standby(context):
         expected = compare_with_redis(context, leader, 30, [alone], "LOCAL", has_events=False)
         assert_same(dump(leader), expected)
         # Other replicas defer only what exceeds the default threshold.
-        changes = [add("zset", "large", range(30000)), ("ZREMRANGEBYRANK", "large", 0, 20000), ("RENAME", "large", "less")]
+        changes = [add("zset", "large", range(30000)), ("ZREMRANGEBYRANK", "large", 0, 20000),
+                   ("RENAME", "large", "less")]
         assert run_all(follower, [local(*command) for command in changes]) == [30000, 20001, b"OK"]
         wait_until_spread(cluster, follower, "spread")
         follower.crash()
@@ -169,5 +170,20 @@ def test_long_replies_cross_shards_in_parts(context):
     values = {key: key.encode() * (3 << 20) for key in "abc"}
     with sliced_server(context, shards=3).connect() as client:
         client.pipeline([("SET", *pair) for pair in values.items()])
-        replies = in_multi(client, [command for key in "abc" * 3 for command in (("GET", key), ("INCR", "{%s}n" % key))])
-        assert [reply.value for reply in replies] == [each for n in (1, 2, 3) for key in "abc" for each in (values[key], n)]
+        commands = [command for key in "abc" * 3 for command in (("GET", key), ("INCR", "{%s}n" % key))]
+        expected = [each for n in (1, 2, 3) for key in "abc" for each in (values[key], n)]
+        assert [reply.value for reply in in_multi(client, commands)] == expected
+
+
+def test_a_woken_client_comes_before_later_writes(context):
+    server = sliced_server(context, shards=4)
+    with server.connect(timeout=PATIENCE_S) as client, server.connect(timeout=PATIENCE_S) as waiter:
+        for way, key in ((alone, "{a}2"), (in_multi, "{a}2"), (alone, "b")):
+            for later in (("DEL", key), ("RENAME", key, "c"), ("LMOVE", key, "c", "LEFT", "LEFT"), ("FLUSHALL",),
+                          ("SWAPDB", 0, 1)):
+                client.pipeline([("FLUSHALL",), add("list", "a", range(1000))])
+                waiter.send("BLPOP", key, 0)
+                wait_for(lambda: int(info(client)["blocked_clients"]) == 1, "the client waits")
+                way(client, [("RENAME", "a", key)])
+                assert not client.call(*later).is_error
+                assert waiter.read().plain() == [key.encode(), b"0"], later
