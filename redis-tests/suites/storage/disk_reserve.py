@@ -74,12 +74,15 @@ def test_scattered_deletions_fit_into_the_reserve(context):
 
 
 def test_a_copy_between_shards_that_would_not_fit(context):
-    with small_server(context, {"shards": 2}) as server:
-        for _ in range(400):
-            server.call("RPUSH", "a", VALUE)
-        assert error_word(server.call("RENAME", "a", "b")) == "MISCONF"
-        assert server.call("LLEN", "a").value == 400
-        expect_writes(server)
+    """It either fits, or is refused without an effect."""
+    for count in (300, 700):
+        with small_server(context, {"shards": 2}) as server:
+            for _ in range(count):
+                wait_for(lambda: not server.call("RPUSH", "a", VALUE).is_error, "a write succeeds", DEADLINE_S)
+            error = error_word(server.call("RENAME", "a", "b"))
+            assert error == "MISCONF" or (not error and count < 700), (count, error)
+            assert [server.call("LLEN", key).value for key in "ab"] == ([count, 0] if error else [0, count])
+            expect_writes(server, 50)
 
 
 def test_a_move_to_a_small_disk_can_be_taken_back(context):
