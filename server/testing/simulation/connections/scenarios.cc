@@ -121,8 +121,9 @@ void options_show_a_weak_write(Actor& actor) {
   } else if (option == "MAXAGE") {
     of_read.max_age_ms = 2;
     actor.sleep(4);
-  } else if (actor.cluster().map()->layout.transfer) {
-    of_read.read = {Quorum::Kind::kNumber, 1};  // a plain LOCAL read may still use the former owner
+  } else if (actor.cluster().map()->layout.transfer && of_read.level == Level::kLocal) {
+    of_read.level = Level::kEventual;  // a LOCAL read may still use the former owner
+    of_read.read = {Quorum::Kind::kNumber, 1};
   }
   CommandWords words{"sunion", key, random.chance(0.3) ? key : actor.name("none")};
   if (random.chance(0.5)) std::swap(words[1], words[2]);
