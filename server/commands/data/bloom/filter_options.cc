@@ -15,11 +15,11 @@ class OptionReader {
     read_error_rate();
     read_capacity();
     while (has_more()) read_scaling(take());
+    if (nonscaling_ && expands_) fail("ERR nonscaling filters cannot expand");
     return finish();
   }
 
   Options insert() {
-    bool sized = false;
     while (has_more() && options_.items.empty()) {
       const std::string_view word = take();
       if (same_word(word, "items")) {
@@ -28,16 +28,13 @@ class OptionReader {
         options_.may_create = false;
       } else if (same_word(word, "capacity")) {
         read_capacity();
-        sized = true;
       } else if (same_word(word, "error")) {
         read_error_rate();
-        sized = true;
       } else {
         read_scaling(word);
       }
     }
     if (options_.items.empty()) fail("ERR wrong number of arguments for 'bf.insert' command");
-    if (sized && !options_.may_create) fail("ERR NOCREATE cannot be used with CAPACITY or ERROR");
     return finish();
   }
 
@@ -84,7 +81,6 @@ class OptionReader {
   }
 
   Options finish() {
-    if (nonscaling_ && expands_) fail("ERR nonscaling filters cannot expand");
     if (nonscaling_) options_.parameters.expansion = 0;
     return options_;
   }
