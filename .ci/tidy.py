@@ -38,7 +38,7 @@ MAY_INCLUDE = {
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
-    "server": ["process", "stats", "rdb", "json", "eval", "table", "acl", "commands/data", "scripting", "config",
+    "server": ["process", "stats", "json", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
                "admin/commands", "connection_commands", "startup", "tools/connection", "tools/import", "tools/backup",
                "tools", "testing"],

@@ -5,7 +5,7 @@ target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
 
 add_library(capstan-rdb)
 capstan_batch(capstan-rdb rdb)
-target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base PRIVATE PkgConfig::LZF)
+target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base absl::btree PRIVATE capstan-json PkgConfig::LZF)
 
 add_library(capstan-json)
 capstan_batch(capstan-json json)

@@ -121,6 +121,15 @@ def rdb_key(name, value):
     return b"\0" + rdb_string(name) + rdb_string(value)
 
 
+def module_value(name, version, *texts, more=b""):
+    """Without the byte of the RDB type."""
+    number = 0
+    for letter in name:
+        number = number << 6 | "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".index(letter)
+    fields = b"".join(b"\5" + rdb_string(each) for each in texts)
+    return b"\x81" + (number << 10 | version).to_bytes(8, "big") + fields + more + b"\0"
+
+
 def with_trailer(body, version=9):
     data, crc = bytes(body) + bytes([version, 0]), 0
     for byte in data:

@@ -54,7 +54,7 @@ std::optional<Payload> split_trailer(std::string_view payload) {
 
 std::optional<Payload> check_trailer(std::string_view payload) {
   const std::optional<Payload> parts = split_trailer(payload);
-  return parts && parts->checksum == crc64(parts->checked) ? parts : std::nullopt;
+  return parts && parts->accepts(crc64(parts->checked)) ? parts : std::nullopt;
 }
 
 }  // namespace capstan::rdb

@@ -22,6 +22,9 @@ struct Payload {
   unsigned version = 0;
   std::string_view checked;  // the bytes that the checksum is of
   uint64_t checksum = 0;     // as the trailer gives it
+
+  // Redis 8.10 omits the checksum from the RESTORE that replicates HIMPORT.
+  bool accepts(uint64_t computed) const { return checksum == computed || (checksum == 0 && has_templates(version)); }
 };
 // Returns nullopt if the version is unknown. The caller verifies the checksum.
 std::optional<Payload> split_trailer(std::string_view payload);

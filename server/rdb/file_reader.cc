@@ -3,6 +3,7 @@
 
 #include "base/slot.h"
 #include "server/rdb/checksum.h"
+#include "server/rdb/hash_templates.h"
 #include "server/rdb/reader.h"
 
 namespace capstan::rdb {
@@ -40,12 +41,26 @@ void read_slot_import(Input& in, std::bitset<kSlots>& slots) {
   }
 }
 
-void read_key(Input& in, Key& key, unsigned version, bool loses_metadata, FileVisitor& visitor) {
+// The error of an unknown type names the key if it can. Only a short name is read, because the type may be an opcode.
+[[noreturn]] void refuse_type(Input& in, uint8_t code) {
+  std::string problem = "unknown opcode or value type " + std::to_string(code);
+  try {
+    if (const uint8_t size = in.byte(); size < kLength14Bits) problem += ", in the key " + std::string(in.raw(size));
+  } catch (const FormatError&) {
+    problem += ", before the end of the data";
+  }
+  throw FormatError(problem);
+}
+
+void read_key(Input& in, Key& key, unsigned version, bool loses_metadata, const HashTemplates& templates,
+              FileVisitor& visitor) {
   key.module = key.type == Type::kModule ? in.length() : 0;
   visitor.on_key(key);
   if (loses_metadata) visitor.on_unsupported("key metadata of modules");
   if (key.type == Type::kModule) {
     read_module_fields(in, key.module, visitor).finish();
+  } else if (has_templates(version) && has_template_id(key.type)) {
+    templates.read_hash(in, key.type, visitor);
   } else {
     read_value(in, key.type, version, visitor).finish();
   }
@@ -99,7 +114,8 @@ void read_file_end(Input& in, unsigned version) {
 }  // namespace
 
 void read_file(Input& in, FileVisitor& visitor) {
-  constexpr uint8_t kLowestOpcode = 0xf0;
+  constexpr uint8_t kLowestOpcode = 0x80;  // types count up from 0, and opcodes down from 255
+  HashTemplates templates;
   Key key;
   std::bitset<kSlots> slots_in_transit;
   bool loses_metadata = false;
@@ -111,14 +127,17 @@ void read_file(Input& in, FileVisitor& visitor) {
         read_slot_import(in, slots_in_transit);
       } else if (Opcode{code} == Opcode::kKeyMetadata) {
         loses_metadata = !skip_key_metadata(in);
+      } else if (has_templates(version) && Opcode{code} == Opcode::kHashTemplate) {
+        templates.read_template(in);
       } else if (code >= kLowestOpcode) {
         read_metadata(in, Opcode{code}, key, visitor);
       } else {
         key.type = Type{code};
+        if (!is_known_type(key.type, version)) refuse_type(in, code);
         key.name = in.string();
         key.in_transit = version == kValkeyVersion && slots_in_transit[slot_of(key.name)];
         in_value = true;
-        read_key(in, key, version, std::exchange(loses_metadata, false), visitor);
+        read_key(in, key, version, std::exchange(loses_metadata, false), templates, visitor);
         in_value = false;
         key.expire_at_ms.reset();
       }
@@ -128,6 +147,7 @@ void read_file(Input& in, FileVisitor& visitor) {
     throw FormatError("cannot read the RDB data at byte " + std::to_string(in.offset()) + ": " + error.what() +
                       (in_value ? ", in the key " + key.name.substr(0, 100) : ""));
   }
+  visitor.on_file_end();
 }
 
 void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, FileVisitor& visitor) {
@@ -138,7 +158,7 @@ void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, 
   const bool has_metadata = Opcode{code} == Opcode::kKeyMetadata;
   const bool loses_metadata = has_metadata && !skip_key_metadata(in);
   key.type = Type{has_metadata ? in.byte() : code};
-  read_key(in, key, parts->version, loses_metadata, visitor);
+  read_key(in, key, parts->version, loses_metadata, {}, visitor);
 }
 
 }  // namespace capstan::rdb

@@ -19,11 +19,14 @@ inline void require(bool condition, const char* problem) {
 }
 
 inline constexpr unsigned kWrittenVersion = 10;      // Redis 7.0
-inline constexpr unsigned kNewestRedisVersion = 14;  // Redis 8.8
+inline constexpr unsigned kNewestRedisVersion = 15;  // Redis 8.10
 inline constexpr unsigned kValkeyVersion = 80;       // Valkey 9
 constexpr bool is_known_version(uint64_t version) {
   return version <= kNewestRedisVersion || version == kValkeyVersion;
 }
+
+// Whether the version has the additions of Redis 8.10.
+constexpr bool has_templates(unsigned version) { return version >= 15 && version != kValkeyVersion; }
 
 enum class Type : uint8_t {
   kString = 0,
@@ -54,6 +57,11 @@ enum class Type : uint8_t {
   kStream4 = 26,  // adds idempotent producers
   kStream5 = 27,  // adds pending entries without a consumer
   kArray = 28,
+  // Hashes that share their field names (hash_templates.h).
+  kTemplateListpack = 29,
+  kTemplateListpackById = 30,
+  kTemplateArray = 31,
+  kTemplateArrayById = 32,
 };
 
 // The version for the trailer of a payload that Capstan has written.
@@ -64,8 +72,9 @@ constexpr unsigned written_version(Type type) {
 }
 
 enum class Opcode : uint8_t {
-  kKeyMetadata = 243,  // Redis 8.6
-  kSlotImport = 243,   // Valkey 9
+  kHashTemplate = 242,  // Redis 8.10
+  kKeyMetadata = 243,   // Redis 8.6
+  kSlotImport = 243,    // Valkey 9
   kSlotInfo = 244,
   kFunction = 245,
   kModuleAux = 247,
@@ -92,6 +101,8 @@ constexpr uint64_t module_id(std::string_view name, unsigned version) {
 // The document's text. Version 2 has further fields, about a search index.
 inline constexpr uint64_t kJsonModule = module_id("ReJSON-RL", 3);
 inline constexpr uint64_t kEarlyJsonModule = module_id("ReJSON-RL", 2);
+// From Redis 8.8 on: the document as CBOR.
+inline constexpr uint64_t kCborJsonModule = module_id("ReJSON-RL", 4);
 // Capstan's own Bloom filter: the id and the value of each element.
 inline constexpr uint64_t kFilterModule = module_id("CapstanBF", 1);
 

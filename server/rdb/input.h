@@ -33,6 +33,7 @@ class Input {
     for (; count > 0; --count) length();
   }
 
+  uint64_t max_string_bytes() const { return max_string_bytes_; }
   bool at_end() { return used_ == block_.size() && !next_block(); }
   // The number and the checksum of the bytes read so far.
   uint64_t offset() const { return block_offset_ + used_; }

@@ -1,4 +1,5 @@
 // The values of module types: JSON documents, Capstan's Bloom filters, and those that are skipped.
+#include "server/rdb/cbor.h"
 #include "server/rdb/reader.h"
 
 namespace capstan::rdb {
@@ -20,7 +21,13 @@ std::string_view read_module_text(Input& in, ModuleTag tag) {
 Steps read_module_fields(Input& in, uint64_t module, ValueVisitor& visitor) {
   const Shape shape = shape_of(Type::kModule, module);
   if (shape == Shape::kJson) {
-    visitor.on_json(read_module_text(in, read_module_tag(in)));
+    std::string_view document = read_module_text(in, read_module_tag(in));
+    std::string text;
+    if (module == kCborJsonModule) {
+      for (Steps steps = cbor_to_json(document, in.max_string_bytes(), text); steps.next();) co_yield {};
+      document = text;
+    }
+    visitor.on_json(document);
     co_yield {};
     skip_module_fields(in);
   } else if (shape == Shape::kFilter) {

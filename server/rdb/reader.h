@@ -86,10 +86,13 @@ class FileVisitor : public ValueVisitor {
   virtual void on_key_end() {}
   virtual void on_function_library(std::string_view /*source*/) {}
   virtual void on_aux_field(std::string_view /*name*/, std::string_view /*value*/) {}
+  // Follows the verification of the checksum.
+  virtual void on_file_end() {}
 };
 
 enum class Shape : uint8_t { kList, kSet, kSortedSet, kHash, kStream, kJson, kFilter, kOther };
 Shape shape_of(Type type, uint64_t module = 0);
+bool is_known_type(Type type, unsigned version);
 
 // A step reads one element or one packed node. The input and the visitor must outlive the steps.
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor);

@@ -3,6 +3,7 @@
 #include <cmath>
 
 #include "resp/number.h"
+#include "server/rdb/hash_templates.h"
 #include "server/rdb/packed.h"
 #include "server/rdb/reader.h"
 
@@ -195,6 +196,10 @@ constexpr TypeReader kTypeReaders[] = {
     {Type::kHashZiplist, Shape::kHash, read_packed_hash},
     {Type::kHashListpack, Shape::kHash, read_packed_hash},
     {Type::kHashListpackWithTtls, Shape::kHash, read_packed_hash_with_ttls},
+    {Type::kTemplateListpack, Shape::kHash, read_hash_with_template},
+    {Type::kTemplateListpackById, Shape::kHash, read_hash_with_template},
+    {Type::kTemplateArray, Shape::kHash, read_hash_with_template},
+    {Type::kTemplateArrayById, Shape::kHash, read_hash_with_template},
     {Type::kStream1, Shape::kStream, read_stream},
     {Type::kStream2, Shape::kStream, read_stream},
     {Type::kStream3, Shape::kStream, read_stream},
@@ -203,24 +208,31 @@ constexpr TypeReader kTypeReaders[] = {
     {Type::kArray, Shape::kOther, skip_array},
 };
 
+const TypeReader* find_reader(Type type) {
+  for (const TypeReader& reader : kTypeReaders) {
+    if (reader.type == type) return &reader;
+  }
+  return nullptr;
+}
+
 }  // namespace
 
 Shape shape_of(Type type, uint64_t module) {
-  if (module == kJsonModule || module == kEarlyJsonModule) return Shape::kJson;
+  if (module == kJsonModule || module == kEarlyJsonModule || module == kCborJsonModule) return Shape::kJson;
   if (module == kFilterModule) return Shape::kFilter;
-  for (const TypeReader& reader : kTypeReaders) {
-    if (reader.type == type) return reader.shape;
-  }
-  return Shape::kOther;
+  const TypeReader* const reader = find_reader(type);
+  return reader != nullptr ? reader->shape : Shape::kOther;
+}
+
+bool is_known_type(Type type, unsigned version) {
+  if (version == kValkeyVersion && type > Type::kValkeyHashWithTtls) return false;
+  return find_reader(type) != nullptr && (type <= Type::kArray || has_templates(version));
 }
 
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
   // Since their fork, Redis and Valkey give different meanings to the same numbers.
   if (version == kValkeyVersion && type == Type::kValkeyHashWithTtls) return read_valkey_hash_with_ttls(in, visitor);
-  const bool defined = type <= Type::kStream3 || version != kValkeyVersion;
-  for (const TypeReader& reader : kTypeReaders) {
-    if (defined && reader.type == type) return reader.read(in, type, visitor);
-  }
+  if (is_known_type(type, version)) return find_reader(type)->read(in, type, visitor);
   throw FormatError("unknown value type " + std::to_string(static_cast<int>(type)));
 }
 

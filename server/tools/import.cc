@@ -52,9 +52,8 @@ Json findings_rows(const Findings& findings, const char* column) {
 
 // The same for every attempt at an import, so that attempts leave at most one file.
 std::string download_path(const std::string& source, const std::string& target) {
-  const char* const directory = std::getenv("TMPDIR");
   const std::string name = "capstan-import-" + std::to_string(hash64(source + " " + target)) + ".rdb";
-  return std::filesystem::absolute(directory != nullptr ? directory : "/var/tmp") / name;
+  return std::filesystem::absolute(temporary_directory()) / name;
 }
 
 // Unlike DBSIZE, INFO is answered while an import keeps clients away.

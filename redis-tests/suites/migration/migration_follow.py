@@ -10,7 +10,8 @@ from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 from testbed.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
                                     write_commands_of)
 
-COPIED_KEYS = {"p4", "c11"}  # for PFDEBUG and AGGREGATE COUNT
+OLD_COPIED_KEYS = {"p4", "g2", "g3", "g4"}  # for PFDEBUG and the geographic searches
+COPIED_KEYS = OLD_COPIED_KEYS | {"c11", "g5", "x5", "x8"}  # and for AGGREGATE COUNT, BYPOLYGON and MAXLEN with ACKED
 
 shared = {}
 
@@ -84,7 +85,7 @@ def test_every_write_command_of_redis_7(context):
     report, ran, writes = follow_every_command(context, shared["one"], context.reference)
     assert len(writes) > 100 and (writes & recorded_commands("").keys()) - ran == set()
     assert "PFDEBUG (missing command)" in copied_for(report)
-    assert copied_keys(report) <= (COPIED_KEYS if "hexpire" in ran else {"p4"}), report
+    assert copied_keys(report) <= (COPIED_KEYS if "hexpire" in ran else OLD_COPIED_KEYS), report
     report, _, _ = follow_every_command(context, shared["four"], context.reference)
     assert {"RENAME (several shards)", "SORT (several shards)"} < copied_for(report)
     assert not any("refused" in reason for reason in copied_for(report))
@@ -107,6 +108,18 @@ def test_every_write_command_of_other_versions(context):
             importer.cut_over()
         assert shared["one"].call("DBSIZE").value == node.call("DBSIZE").value
         assert writes - ran == set(), program
+
+
+def test_ties_and_rounding_end_as_on_the_source(context):
+    source, target = context.reference_server(SOURCE), shared["one"]
+    with following(context, target, source) as importer:
+        for i in range(200):
+            run_all(source, [["SADD", "set", f"m{i}"], ["GEOADD", "places", 10 + i % 2, 50, i]])
+        run_all(source, parsed("""SORT set BY w* ALPHA LIMIT 0 50 STORE sorted; ZADD a 0.1 m 9 a 1 z; ZADD b 0.2 m 0 b;
+            ZADD c 0.3 m; ZUNIONSTORE union 3 a b c; ZINTERSTORE inter 3 a b c; ZRANGESTORE lex a [b + BYLEX;
+            GEOSEARCHSTORE near places FROMLONLAT 10 51 BYRADIUS 500 km COUNT 9 STOREDIST"""))
+        assert copied_keys(importer.cut_over()) >= {"sorted", "union", "inter", "near"}
+    assert_holds(target, contents(source))
 
 
 def consumers(server):

@@ -8,7 +8,7 @@ from testbed.backup_tools import run_all, siblings, succeed, wait_archived
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.data_files import inspect
 from testbed.harness import info, wait_for
-from testbed.import_tools import FakeSource, following, rdb_file, rdb_string, run_import, with_trailer
+from testbed.import_tools import FakeSource, following, module_value, rdb_file, rdb_string, run_import, with_trailer
 from testbed.programs import output
 from testbed.resharding import merge_all, split
 from suites.backup.backup import archive, back_up, restore
@@ -54,15 +54,6 @@ def populated(context, directives=()):
     server = context.server(directives)
     populate(server)
     return server
-
-
-def module_value(name, version, *texts, more=b""):
-    """Without the byte of the RDB type."""
-    number = 0
-    for letter in name:
-        number = number << 6 | "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_".index(letter)
-    fields = b"".join(b"\5" + rdb_string(each) for each in texts)
-    return b"\x81" + (number << 10 | version).to_bytes(8, "big") + fields + more + b"\0"
 
 
 def test_commands_on_keys(context):

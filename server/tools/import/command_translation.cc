@@ -95,7 +95,19 @@ class Translator {
     if (name == "setnx" || name == "msetnx") words_[0] = "MSET";
     if (name == "renamenx") words_[0] = "RENAME";
     if (name == "copy") words_.emplace_back("REPLACE");
+    if (stores_unspecified_result(name)) result_.copy_reason = kResultMayDiffer;
     return false;
+  }
+
+  // Servers break ties and round in different ways. A key that is named like an option only causes a needless copy.
+  bool stores_unspecified_result(const std::string& name) {
+    const auto has = [this](auto... options) {
+      return std::any_of(at(2), words_.end(), [&](const std::string& word) { return is_one_of(word, options...); });
+    };
+    if (name == "sort") return has("by") && has("alpha");
+    if (name == "zunionstore" || name == "zinterstore") return count_at(2) > 2;
+    if (name == "zrangestore") return has("bylex");
+    return name == "geosearchstore" || name.starts_with("georadius");
   }
 
   // The pairs of keys and values lie between `first` and `end`, and the options follow.
@@ -180,6 +192,8 @@ class Translator {
     Command head = {words_[0], words_[1]};
     bool trims = false;
     bool changes_groups = false;
+    bool skips_pending = false;
+    bool limits_length = false;
     bool is_idempotent = false;
     size_t i = 2;
     for (size_t count = 1; i < words_.size(); i += std::exchange(count, 1)) {
@@ -188,11 +202,13 @@ class Translator {
         count = i + 2 < words_.size() && is_one_of(words_[i + 1], "=", "~") ? 3 : 2;
         if (words_[i + 1] == "~") result_.copy_reason = kMissingOption;
         trims = passes = true;
+        limits_length = same_word(words_[i], "maxlen");
       } else if (is_one_of(words_[i], "idmp", "idmpauto")) {
         count = same_word(words_[i], "idmp") ? 3 : 2;
         is_idempotent = true;
       } else if (is_one_of(words_[i], "delref", "acked")) {
         changes_groups = true;
+        skips_pending |= same_word(words_[i], "acked");
       } else if (is_one_of(words_[i], "limit", "keepref", "nomkstream")) {
         count = same_word(words_[i], "limit") ? 2 : 1;
         passes = false;
@@ -201,6 +217,7 @@ class Translator {
       }
       if (passes) head.insert(head.end(), at(i), at(i + count));
     }
+    if (limits_length && skips_pending) result_.copy_reason = kResultMayDiffer;  // Redis may stop at a block's end
     // Redis also sends a duplicate, with `*` for its ID. Only a marked target is sure to add no entry for it.
     const bool is_duplicate = is_idempotent && i < words_.size() && words_[i] == "*";
     if (is_duplicate && !(target_.is_upgraded && is_marked_)) return true;

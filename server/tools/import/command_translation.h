@@ -13,6 +13,7 @@ namespace capstan::tools {
 using Command = std::vector<std::string>;
 
 inline constexpr std::string_view kHeldFieldTtls = "held field TTLs";
+inline constexpr std::string_view kResultMayDiffer = "result may differ";
 
 struct Translation {
   std::vector<Command> commands;

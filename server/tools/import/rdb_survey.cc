@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/ids.h"
+#include "quorum/model/element_kind.h"
 #include "resp/limits.h"
 #include "server/json/element_reader.h"
 
@@ -57,12 +58,24 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   ++keys;
   if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
-  if (!is_unsupported_key(key, limits_)) shapes.insert(rdb::shape_of(key.type, key.module));
   filters += key.module == rdb::kFilterModule;
   payload_bytes_ = 0;
+  if (is_unsupported_key(key, limits_)) return;
+  shapes.insert(rdb::shape_of(key.type, key.module));
+  if (repeated_keys_) repeated_keys_->add(key.database, key.name);
+  if (key.type == rdb::Type::kModule) restored_ = rdb::ElementCheck(limits_.string_bytes);
+}
+
+void RdbSurvey::on_file_end() {
+  const std::optional<std::string> name = repeated_keys_ ? repeated_keys_->find() : std::nullopt;
+  repeated_keys_.reset();
+  if (name) throw rdb::FormatError("the RDB data repeats the key " + name->substr(0, kShownBytes));
 }
 
 void RdbSurvey::on_key_end() {
+  check_size({});
+  const bool is_restored = key_->type == rdb::Type::kModule && !is_unsupported_key(*key_, limits_);
+  rdb::require(!is_restored || payload_bytes_ > 0, "the value is empty");
   for (const std::string_view what : std::exchange(lost_, {})) on_unsupported(what);
   is_unsupported_key(*key_, limits_) ? memory.discard_key() : memory.end_key(*key_);
   key_ = nullptr;
@@ -92,8 +105,10 @@ void RdbSurvey::on_stream_entry(rdb::EntryId id, std::span<const std::string_vie
 void RdbSurvey::on_stream_group(const rdb::Group& group) {
   constexpr size_t kRecordBytes = 48;
   const size_t group_bytes = kRecordBytes + group.name.size();
+  check_size(std::array<std::string_view, 1>{group.name});
   memory.add_element(group_bytes, group_bytes);
   for (const rdb::Consumer& consumer : group.consumers) {
+    check_size({{group.name, consumer.name}});
     const size_t bytes = group_bytes + consumer.name.size();
     for (size_t i = 0; i < 1 + 3 * consumer.pending.size(); ++i) memory.add_element(bytes, bytes);
   }
@@ -106,6 +121,7 @@ void RdbSurvey::on_stream_producer(const rdb::Producer& producer) {
   const size_t producer_bytes = 2 * sizeof(rdb::EntryId) + producer.name.size();
   memory.add_element(producer_bytes, producer_bytes);
   for (const rdb::IdempotencyRecord& record : producer.records) {
+    check_size({{producer.name, record.message}});
     const size_t bytes = producer_bytes + record.message.size();
     for (int i = 0; i < 3; ++i) memory.add_element(bytes, bytes);
   }
@@ -119,14 +135,21 @@ void RdbSurvey::on_json(std::string_view text) {
   for (json::ElementReader document(text); !document.done();) {
     const Result<json::Elements> elements = document.next();
     if (!elements) throw rdb::FormatError("the JSON text is refused (" + elements.error().message + ")");
-    for (const auto& [id, value] : *elements) add_element({{id, value}}, 0);
+    for (const auto& [id, value] : *elements) add_restored_element(id, value);
   }
 }
 
 void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
   if (!limits_.is_upgraded) lost_.insert("Bloom filters");
   if (is_unsupported_key(*key_, limits_)) return;
+  rdb::require(is_valid_id(ElementKind::kBloom, id), "invalid part of a Bloom filter");
   add_to_payload(id.size() + value.size());
+  add_restored_element(id, value);
+}
+
+void RdbSurvey::add_restored_element(std::string_view id, std::string_view value) {
+  restored_.require_unique(id);
+  restored_.charge(id.size() + value.size());
   add_element({{id, value}}, 0);
 }
 
@@ -134,8 +157,10 @@ void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
 void RdbSurvey::add_to_payload(size_t bytes) {
   constexpr size_t kFramingBytes = 8;
   constexpr size_t kHeaderAndTrailerBytes = 32;
+  constexpr size_t kOtherArgumentsBytes = 80;
   payload_bytes_ += bytes + kFramingBytes;
-  rdb::require(payload_bytes_ + kHeaderAndTrailerBytes < std::min(limits_.string_bytes, limits_.command_bytes),
+  const uint64_t size = payload_bytes_ + kHeaderAndTrailerBytes;
+  rdb::require(size < limits_.string_bytes && size + key_->name.size() + kOtherArgumentsBytes < limits_.command_bytes,
                "the value exceeds the target's proto-max-bulk-len or client-query-buffer-limit");
 }
 

@@ -5,8 +5,10 @@
 #include <map>
 #include <set>
 
+#include "server/rdb/element_check.h"
 #include "server/rdb/reader.h"
 #include "server/tools/import/memory_estimate.h"
+#include "server/tools/import/repeated_keys.h"
 
 namespace capstan::tools {
 
@@ -44,8 +46,9 @@ class RdbSurvey final : public rdb::FileVisitor {
   using CodeCheck = std::function<std::string(Code, std::string_view source)>;
 
   RdbSurvey() = default;
-  // An element that exceeds the limits is a FormatError.
-  RdbSurvey(const TargetLimits& limits, CodeCheck check) : limits_(limits), check_(std::move(check)) {}
+  // An element that exceeds the limits is a FormatError, and so is a repeated key.
+  RdbSurvey(const TargetLimits& limits, CodeCheck check)
+      : limits_(limits), check_(std::move(check)), repeated_keys_(std::in_place) {}
 
   uint64_t keys = 0;
   uint64_t libraries = 0;
@@ -68,6 +71,7 @@ class RdbSurvey final : public rdb::FileVisitor {
 
   void on_key(const rdb::Key& key) override;
   void on_key_end() override;
+  void on_file_end() override;
   void on_string(std::string_view value) override;
   void on_list_item(std::string_view item) override { add_element({&item, 1}, kPositionBytes); }
   void on_set_member(std::string_view member) override { add_element({&member, 1}, 0); }
@@ -89,11 +93,14 @@ class RdbSurvey final : public rdb::FileVisitor {
   // Sets `needed`, or notes that the target cannot store `what`.
   void need_upgraded_target(bool& needed, std::string_view what);
   void add_to_payload(size_t bytes);
+  void add_restored_element(std::string_view id, std::string_view value);
   void check_size(std::span<const std::string_view> element) const;
   void check_code(Code code, std::string_view source);
 
   TargetLimits limits_;
   CodeCheck check_;
+  std::optional<RepeatedKeys> repeated_keys_;
+  rdb::ElementCheck restored_{0};  // of the current key
   const rdb::Key* key_ = nullptr;
   uint64_t payload_bytes_ = 0;       // of the current key, as a payload
   std::set<std::string_view> lost_;  // the kinds of content that the current key loses

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/number_text.h"
 #include "server/process/text.h"
+#include "server/tools/import/json_replay.h"
 #include "server/tools/import/rdb_loader.h"
 
 namespace capstan::tools {
@@ -37,15 +38,9 @@ bool is_refusal(const resp::Reply& reply) {
                   {"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "BUSYKEY", "INVALIDOBJ", "CROSSSLOT", "EXECABORT"});
 }
 
-// A foreign Bloom filter is not imported, so its additions alone would make one with false negatives. Servers differ in
-// what a JSONPath filter matches, so the result of such a write is copied.
-bool is_replayable(const Command& command, const TargetLimits& limits) {
-  const std::string name = lower(command[0]);
-  const auto has_filter = [](const std::string& word) {
-    return word.find_first_of("{\"") != 0 && word.find('?', word.find('[')) != std::string::npos;
-  };
-  if (name.starts_with("json.")) return limits.is_upgraded && std::ranges::none_of(command, has_filter);
-  return !name.starts_with("bf.");
+// A foreign Bloom filter is not imported, so its additions alone would make one with false negatives.
+bool has_type_of(const std::string& name, const TargetLimits& limits) {
+  return name.starts_with("json.") ? limits.is_upgraded : !name.starts_with("bf.");
 }
 
 }  // namespace
@@ -184,15 +179,18 @@ bool SourceFollower::can_swap(const Command& command) const {
 }
 
 void SourceFollower::plan_keyed(Write write, std::string_view copy_reason) {
+  const std::string name = lower(write.command[0]);
   CommandKeys& keys = write.keys;
   const auto is_high = [](const KeyName& key) { return key.database >= kUserDatabases; };
   const auto high = std::find_if(keys.written.begin(), keys.written.end(), is_high);
   if (high != keys.written.end()) report(rdb::kHighDatabases, high->name);
   if (std::erase_if(keys.written, is_high) > 0 || write.database >= kUserDatabases) {
     write.copy_reason = "other database";
-  } else if (!finder_.target_has(lower(write.command[0])) || !is_replayable(write.command, target_.limits())) {
+  } else if (!finder_.target_has(name) || !has_type_of(name, target_.limits())) {
     if (is_known_unsupported(write)) return;
     write.copy_reason = "missing command";
+  } else if (name.starts_with("json.") && !is_replayable_json(write.command, options_.is_from_valkey)) {
+    write.copy_reason = kResultMayDiffer;
   } else if (!copy_reason.empty()) {
     write.copy_reason = copy_reason;
   } else if (!target_.limits().admit(views_of(write.command))) {
@@ -355,7 +353,13 @@ bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
       sent.group.atomic && !sent.refused ? resp::array_items(reply) : std::vector<resp::Reply>();
   for (size_t i = 0; i < writes.size(); ++i) {
     const bool refused = sent.refused || (i < results.size() && is_refused(writes[i], results[i]));
-    if (refused || touches_stale_key(writes[i].keys)) leave_out(writes[i], refused ? "refused" : "");
+    if (refused) {
+      leave_out(writes[i], "refused");
+    } else if (json_reply_needs_copy(lower(writes[i].command[0]), (i < results.size() ? results[i] : reply).bytes)) {
+      leave_out(writes[i], kResultMayDiffer);
+    } else if (touches_stale_key(writes[i].keys)) {
+      leave_out(writes[i], "");
+    }
   }
   sent_.pop_front();
   return true;
@@ -404,7 +408,8 @@ void SourceFollower::install(const KeyCopy& copy) {
   }
   if (!has_valid_name) return;
   target_.pipeline().select(key.database);
-  target_.pipeline().add({"DEL", key.name});
+  // RESTORE replaces a document in one step, so the target's readers never miss it.
+  if (!readable || !survey.shapes.contains(rdb::Shape::kJson)) target_.pipeline().add({"DEL", key.name});
   if (readable) load_payload(*copy.payload, key, target_.pipeline(), {.limits = target_.limits(), .hold = &hold_});
 }
 

@@ -1,6 +1,5 @@
 #include "server/commands/data/dump/restored_value.h"
 
-#include "base/hash.h"
 #include "server/rdb/checksum.h"
 
 namespace capstan {
@@ -67,7 +66,7 @@ rdb::Steps RestoredValue::read(std::string_view payload) {
     work_ += kChecksumStepWork;
     co_yield {};
   }
-  if (checksum != parts->checksum) throw BadTrailer();
+  if (!parts->accepts(checksum)) throw BadTrailer();
   rdb::Input in(parts->body, max_string_bytes_);
   for (rdb::Steps value = rdb::read_value(in, rdb::Type{in.byte()}, parts->version, *this); value.next();) {
     if (group_ != nullptr) {
@@ -83,14 +82,6 @@ rdb::Steps RestoredValue::read(std::string_view payload) {
   rdb::require(!empty_, "the collection is empty");
 }
 
-// Compression and shared field names let a small payload stand for a huge value.
-void RestoredValue::charge(size_t bytes) {
-  constexpr uint64_t kBytesPerItem = 64;
-  decoded_bytes_ += bytes + kBytesPerItem;
-  rdb::require(decoded_bytes_ / 4 <= max_string_bytes_,
-               "the value expands to over 4 times proto-max-bulk-len; use capstan-admin import");
-}
-
 void RestoredValue::emit(const Element& element) {
   work_ += 1 + (element.id.size() + element.value.size()) / kBytesPerUnitOfWork;
   empty_ = false;
@@ -98,12 +89,12 @@ void RestoredValue::emit(const Element& element) {
 }
 
 void RestoredValue::add(const Element& element) {
-  charge(element.id.size() + element.value.size());
+  check_.charge(element.id.size() + element.value.size());
   emit(element);
 }
 
 void RestoredValue::add_unique(const Element& element) {
-  rdb::require(id_hashes_.emplace(hash64(element.id), hash64(element.id, 1)).second, "duplicate element");
+  check_.require_unique(element.id);
   add(element);
 }
 
@@ -114,18 +105,19 @@ void RestoredValue::on_scored_member(std::string_view member, double score) {
 }
 
 void RestoredValue::on_stream_entry(rdb::EntryId id, std::span<const std::string_view> fields) {
-  for (const std::string_view field : fields) charge(field.size());
+  for (const std::string_view field : fields) check_.charge(field.size());
   stream_.add_entry(from_rdb(id), fields);
 }
 
 void RestoredValue::on_stream_group(const rdb::Group& group) {
-  charge(group.name.size());
-  for (const rdb::Consumer& consumer : group.consumers) charge(consumer.name.size());
+  check_.charge(group.name.size());
+  for (const rdb::Consumer& consumer : group.consumers) check_.charge(consumer.name.size());
   group_ = &group;
 }
 
 void RestoredValue::on_stream_producer(const rdb::Producer& producer) {
-  for (const rdb::IdempotencyRecord& record : producer.records) charge(producer.name.size() + record.message.size());
+  for (const rdb::IdempotencyRecord& record : producer.records)
+    check_.charge(producer.name.size() + record.message.size());
   stream_.add_producer(producer);
 }
 

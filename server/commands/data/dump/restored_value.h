@@ -1,10 +1,9 @@
 // Checks a RESTORE payload and decodes it to elements, a part at a time.
 #pragma once
 
-#include <absl/container/btree_set.h>
-
 #include "server/commands/data/streams/stream_builder.h"
 #include "server/json/element_reader.h"
+#include "server/rdb/element_check.h"
 #include "server/rdb/reader.h"
 #include "server/table/command.h"
 
@@ -51,7 +50,6 @@ class RestoredValue final : private rdb::ValueVisitor {
 
   rdb::Steps read(std::string_view payload);
   void add_next_member(json::ElementReader& document);
-  void charge(size_t bytes);
   void emit(const Element& element);
   void add(const Element& element);
   void add_unique(const Element& element);
@@ -59,11 +57,10 @@ class RestoredValue final : private rdb::ValueVisitor {
   const uint64_t max_string_bytes_;
   const int64_t now_ms_;
   bool has_deadlines_ = false;
-  uint64_t decoded_bytes_ = 0;
   uint64_t work_ = 0;  // in this call of decode()
   bool empty_ = true;
   const Output* output_ = nullptr;
-  absl::btree_set<std::pair<uint64_t, uint64_t>> id_hashes_;  // a hash table would stall the worker as it grows
+  rdb::ElementCheck check_{max_string_bytes_};
   StreamBuilder stream_;
   const rdb::Group* group_ = nullptr;            // read, and not yet output
   std::optional<json::ElementReader> document_;  // the same
