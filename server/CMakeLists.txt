@@ -110,6 +110,7 @@ target_link_libraries(capstan-inspect PRIVATE capstan-server)
 
 # The work per key is in a library, because capstan-admin itself is not optimised.
 add_library(capstan-tools)
+capstan_batch(capstan-tools tools/compare tools/rdb_export)
 capstan_batch(capstan-tools tools/backup)
 capstan_batch(capstan-tools tools/import tools/connection)
 target_compile_options(capstan-tools PRIVATE $<$<CONFIG:Release>:-O1>)
@@ -118,7 +119,7 @@ if(CAPSTAN_SANITIZE)
 endif()
 target_link_libraries(capstan-tools PUBLIC capstan-feed-format capstan-rdb capstan-json capstan-cluster absl::flat_hash_set
     nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::PUGIXML
-    PkgConfig::ZSTD absl::strings absl::time)
+    ${RE2_LIBRARY} PkgConfig::ZSTD absl::strings absl::time)
 
 # Optimising CLI11 and nlohmann-json would dominate the build.
 add_executable(capstan-admin)

@@ -145,7 +145,7 @@ void ListpackWriter::add_integer(uint64_t bits) {
 void ListpackWriter::end_entry(size_t start) {
   require(bytes_.size() < UINT32_MAX, "a stream node exceeds 4 GiB");
   const size_t size = bytes_.size() - start;
-  const size_t groups = padded_back_length_bytes(size);
+  const size_t groups = pads_ ? padded_back_length_bytes(size) : back_length_bytes(size);
   for (size_t i = 1; i <= groups; ++i) Encoder(bytes_).u8((size >> 7 * (groups - i) & 0x7f) | (i > 1 ? 0x80 : 0));
   ++count_;
 }

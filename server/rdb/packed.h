@@ -35,6 +35,9 @@ class PackedReader {
 
 class ListpackWriter {
  public:
+  // Servers before Redis 8.8 and Valkey 9.1 need padding after entries of three particular sizes. Later ones refuse it.
+  explicit ListpackWriter(bool pads = true) : pads_(pads) {}
+
   void add(std::string_view text);
   void add_integer(uint64_t bits);
   std::string finish() &&;
@@ -42,6 +45,7 @@ class ListpackWriter {
  private:
   void end_entry(size_t start);
 
+  bool pads_;
   std::string bytes_ = std::string(6, '\0');  // the header: size and count
   uint64_t count_ = 0;
 };

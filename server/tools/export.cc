@@ -6,6 +6,7 @@ namespace capstan::tools {
 Action define_export(CLI::App& command) {
   Action to_file = define_file_export(command);
   command.get_option("file")->required();
+  command.add_flag("--skip-unsupported", "Leave out what the target cannot hold");
   return to_file;
 }
 

@@ -4,6 +4,8 @@
 
 #include "server/tools/import/import_target.h"
 #include "server/tools/import/rdb_file.h"
+#include "server/tools/rdb_export/content_check.h"
+#include "server/tools/rdb_export/conversion.h"
 
 namespace capstan::tools {
 namespace {
@@ -19,51 +21,128 @@ void require_no_import(const ConnectionOptions& options) try {
   return;
 }
 
-Report export_rdb(const GlobalOptions& options, const std::string& path, bool skips_filters) {
-  if (struct stat status{}; lstat(path.c_str(), &status) == 0 && !S_ISREG(status.st_mode))
-    throw std::runtime_error(path + " exists and is not a regular file");
-  require_no_import(options.server);
-  ServerConnection server(options.server);
-  server.call({"CONSISTENCY", "STRONG"});
-  const auto keys = static_cast<double>(std::max<uint64_t>(server.count_keys(), 1));
-  server.call({"REPLCONF", "capa", "eof", "rdb-only", "1"});
-  if (skips_filters) server.call({"REPLCONF", "skip-filters", "1"});
-  RespSocket& socket = server.socket();
-  const std::string partial = path + ".partial";
-  RdbFile file = RdbFile::create(partial);
-  RdbSurvey survey;
-  ProgressBar bar(!options.json);
-  const auto progress = [&] { bar.show(static_cast<double>(survey.keys) / keys, "exporting"); };
-  try {
-    socket.send_command({"SYNC"});
-    survey_rdb(file.downloader(socket, progress), UINT64_MAX, survey);
-    require_no_import(options.server);
-    file.publish(path);
-  } catch (const std::runtime_error& error) {
-    std::remove(partial.c_str());
-    throw std::runtime_error(std::string("the export failed: ") + error.what() + "; see also the server's log");
+struct FileExportArguments {
+  std::string path;
+  std::string target;
+  bool json_module = false;
+  bool skip_filters = false;
+  bool skip_unsupported = false;
+};
+
+class FileExport {
+ public:
+  FileExport(const GlobalOptions& options, const FileExportArguments& arguments)
+      : options_(options), arguments_(arguments), target_(target_of(arguments)), bar_(!options.json) {}
+  ~FileExport() {
+    if (has_partial_) std::remove(partial_.c_str());
   }
-  Report report{true,
-                {{"keys", survey.keys}, {"libraries", survey.libraries}, {"bytes", file.size()}},
-                "Exported " + std::to_string(survey.keys) + " keys and " + std::to_string(survey.libraries) +
-                    " function libraries to " + printable(path) + ".\n"};
-  if (survey.filters > 0) {
-    const std::string warning =
-        "only Capstan loads this file, because it has Bloom filters; --skip-filters leaves them out";
-    report.fields["warning"] = warning;
-    report.text += "Warning: " + warning + ".\n";
+
+  Report run() {
+    if (struct stat status{}; lstat(arguments_.path.c_str(), &status) == 0 && !S_ISREG(status.st_mode))
+      throw std::runtime_error(arguments_.path + " exists and is not a regular file");
+    RdbFile file = download();
+    if (!target_ || downloaded_.found.empty()) return publish(file, downloaded_);
+    if (!downloaded_.unsupported.kinds.empty() && !arguments_.skip_unsupported) return refusal();
+    RdbFile converted = RdbFile::create(partial_);  // the download stays open without a name
+    rdb_export::convert(file.reader([this](double done) { bar_.show(done, "converting"); }), *target_, partial_);
+    rdb_export::ContentCheck written(target_);
+    written.read(converted.reader([this](double done) { bar_.show(done, "verifying"); }));
+    return publish(converted, written);
   }
-  return report;
+
+ private:
+  using Content = rdb_export::Content;
+
+  static std::optional<rdb_export::FileTarget> target_of(const FileExportArguments& arguments) {
+    std::optional<rdb_export::FileTarget> target = rdb_export::FileTarget::parse(arguments.target);
+    if (target) target->has_json_module = arguments.json_module;
+    return target;
+  }
+
+  RdbFile download() {
+    require_no_import(options_.server);
+    ServerConnection server(options_.server);
+    server.call({"CONSISTENCY", "STRONG"});
+    const auto keys = static_cast<double>(std::max<uint64_t>(server.count_keys(), 1));
+    server.call({"REPLCONF", "capa", "eof", "rdb-only", "1"});
+    if (arguments_.skip_filters) server.call({"REPLCONF", "skip-filters", "1"});
+    RdbFile file = RdbFile::create(partial_);
+    has_partial_ = true;
+    const auto progress = [&] { bar_.show(static_cast<double>(downloaded_.keys) / keys, "exporting"); };
+    try {
+      server.socket().send_command({"SYNC"});
+      downloaded_.read(file.downloader(server.socket(), progress));
+      require_no_import(options_.server);
+    } catch (const std::runtime_error& error) {
+      throw std::runtime_error(std::string("the export failed: ") + error.what() + "; see also the server's log");
+    }
+    return file;
+  }
+
+  Report report(bool ok, Json fields, const std::string& outcome) const {
+    Json& rows = fields["unsupported"] = Json::array();
+    for (const auto& [what, found] : downloaded_.unsupported.kinds)
+      rows.push_back({{"unsupported", what}, {"count", found.count}, {"first-keys", found.first_keys}});
+    return {ok, fields, table(rows, {"unsupported", "count", "first-keys"}) + outcome};
+  }
+
+  Report refusal() const {
+    std::string error = arguments_.target + " cannot load this content; use --skip-unsupported to export the rest";
+    if (downloaded_.found.contains(Content::kJson) && !arguments_.json_module)
+      error += ", or --json-module if the server has one";
+    return report(false, {{"error", error}}, "Nothing was exported: " + error + ".\n");
+  }
+
+  std::string warning() const {
+    if (target_) return "the file lacks the content that " + arguments_.target + " cannot load";
+    if (downloaded_.found.contains(Content::kFilters))
+      return "only Capstan loads this file, because it has Bloom filters; --skip-filters leaves them out";
+    return "some servers refuse a file with this content; name yours, as in --for redis-7.0 or --for valkey-9.1";
+  }
+
+  Report publish(RdbFile& file, const rdb_export::ContentCheck& content) {
+    file.publish(arguments_.path);
+    has_partial_ = false;
+    Report result =
+        report(true, {{"keys", content.keys}, {"libraries", content.libraries}, {"bytes", file.size()}},
+               "Exported " + std::to_string(content.keys) + " keys and " + std::to_string(content.libraries) +
+                   " function libraries to " + printable(arguments_.path) + ".\n");
+    if (downloaded_.unsupported.kinds.empty()) return result;
+    result.fields["warning"] = warning();
+    result.text += "Warning: " + warning() + ".\n";
+    return result;
+  }
+
+  const GlobalOptions& options_;
+  const FileExportArguments& arguments_;
+  const std::optional<rdb_export::FileTarget> target_;
+  const std::string partial_ = arguments_.path + ".partial";
+  bool has_partial_ = false;
+  rdb_export::ContentCheck downloaded_{target_};
+  ProgressBar bar_;
+};
+
+std::string check_file_target(const std::string& name) {
+  return rdb_export::FileTarget::parse(name) ? "" : "expected a version from 7.0 on, such as redis-8.8 or valkey-9.1";
 }
 
 }  // namespace
 
 Action define_file_export(CLI::App& command) {
-  const auto path = std::make_shared<std::string>();
-  CLI::Option* const file = command.add_option("file", *path, "The RDB file to write");
-  const auto skips_filters = std::make_shared<bool>(false);
-  command.add_flag("--skip-filters", *skips_filters, "Leave out Bloom filters, which Redis cannot load")->needs(file);
-  return [path, skips_filters](const GlobalOptions& options) { return export_rdb(options, *path, *skips_filters); };
+  const auto arguments = std::make_shared<FileExportArguments>();
+  CLI::Option* const file = command.add_option("file", arguments->path, "The RDB file to write");
+  CLI::Option* const target =
+      command.add_option("--for", arguments->target, "The server that will load it, such as redis-7.0 or valkey-9.1");
+  target->check(check_file_target)->needs(file);
+  command.add_flag("--json-module", arguments->json_module, "That server has a JSON module")->needs(target);
+  command.add_flag("--skip-filters", arguments->skip_filters, "Leave out Bloom filters, which Redis cannot load")
+      ->needs(file);
+  return [arguments, &command](const GlobalOptions& options) {
+    arguments->skip_unsupported = command.get_option("--skip-unsupported")->as<bool>();
+    if (arguments->skip_unsupported && arguments->target.empty())
+      throw std::runtime_error("--skip-unsupported needs --for, which names the server that will load the file");
+    return FileExport(options, *arguments).run();
+  };
 }
 
 }  // namespace capstan::tools

@@ -26,6 +26,13 @@ struct Report {    // NOLINT(bugprone-exception-escape): Json's null constructor
 // Throws if it cannot do its work.
 using Action = std::function<Report(const GlobalOptions&)>;
 
+// Validates an option's value for ConnectionOptions::at().
+inline std::string check_host_and_port(const std::string& address) {
+  const size_t colon = address.rfind(':');
+  std::string port = colon == std::string::npos ? "" : address.substr(colon + 1);
+  return CLI::Range(1, 65535)(port).empty() ? "" : "expected HOST:PORT";
+}
+
 // Each declares its arguments, and returns the action that runs once they are parsed.
 Action define_status(CLI::App& command);
 Action define_leave(CLI::App& command);
@@ -43,6 +50,7 @@ Action define_standby(CLI::App& command);
 Action define_changes(CLI::App& command);
 Action define_import(CLI::App& command);
 Action define_export(CLI::App& command);
+Action define_compare(CLI::App& command);
 Action define_self_test(CLI::App& command);
 Action define_key(CLI::App& command);
 Action define_slow_commands(CLI::App& command);
