@@ -12,6 +12,7 @@ from testbed.sample_data import FAR_MS, LIBRARY, fill, run_all
 from testbed.write_commands import parsed
 
 from suites.cluster.admin_tool import admin
+from suites.migration.migration_follow import cluster_node
 
 NUMBERS = " ".join(map(str, range(1200)))
 ENTRIES = ";".join(f"XADD $k {i}-1 f v" for i in range(1, 41))
@@ -183,6 +184,14 @@ def test_options(context):
     assert time.monotonic() - started > 0.4
     assert "same server" in compare(context, here, here)["error"]
     assert admin(context, here, "compare", "--with", here.host).returncode == 2
+
+
+def test_a_master_of_a_redis_cluster(context):
+    here, there = context.server(), cluster_node(context, context.reference)
+    here.call("MSET", "same", 1, "other", 1, "elsewhere", 1)
+    run_all(there, parsed("SET same 1; SET other 2"))
+    assert "--subset" in compare(context, here, there)["error"]
+    assert kinds(compare(context, here, there, "--subset")) == {"other": "value"}
 
 
 def test_a_difference_is_rechecked(context):

@@ -47,6 +47,19 @@ void expect_same_entries(const Items& here, const Items& there) {
   }
 }
 
+void expect_same_counters(const Reply& here, const Reply& there) {
+  constexpr const char* kDeleted = "max-deleted-entry-id";
+  for (const char* name : {"last-generated-id", "entries-added"})
+    expect_same("stream", name, here.field(name), there.field(name));
+  // An export that has used XDEL can lower this ID to 0-1, but not to 0-0.
+  if (here.field(kDeleted) == "0-0" && there.field(kDeleted) == "0-1") return;
+  expect_same("stream", kDeleted, here.field(kDeleted), there.field(kDeleted));
+}
+
+void expect_same_in_group(const Reply& here, const Reply& there, const char* name) {
+  expect_same("group", std::string(here.field("name")) + ' ' + name, here.field(name), there.field(name));
+}
+
 std::string_view name_of_row(const Reply& row) { return row.items.empty() ? row.text : row.field("name"); }
 
 // Sorts two lists of names, or of maps that have a name, and returns the names.
@@ -238,8 +251,7 @@ rdb::Steps KeyComparison::compare_by_name(bool is_hash) {
     }
     if (cursor == "0") break;
   }
-  const auto size = [this](Side side) { return reply(side, exchanges_[side].replies.size() - 1).text; };
-  expect_same("length", "", size(kHere), size(kThere));
+  expect_same("length", "", last_reply(kHere).text, last_reply(kThere).text);
 }
 
 void KeyComparison::ask_for_elements(const Items& page, bool is_hash) {
@@ -279,20 +291,11 @@ rdb::Steps KeyComparison::compare_stream() {
   ask_both({"XINFO", "GROUPS", key_});
   ask_both({"XINFO", "STREAM", key_}, Digest::kAll);
   co_yield {};
-  for (const char* counter : {"last-generated-id", "entries-added"})
-    expect_same("stream", counter, reply(kHere, 1).field(counter), reply(kThere, 1).field(counter));
-  // An export that has used XDEL can lower this ID to 0-1, but not to 0-0.
-  const auto deleted = [this](Side side) { return reply(side, 1).field("max-deleted-entry-id"); };
-  if (deleted(kHere) != "0-0" || deleted(kThere) != "0-1")
-    expect_same("stream", "max-deleted-entry-id", deleted(kHere), deleted(kThere));
+  expect_same_counters(last_reply(kHere), last_reply(kThere));
   const std::vector<std::string> groups = expect_same_names("group", "", reply(kHere).items, reply(kThere).items);
   for (size_t i = 0; i < groups.size(); ++i) {
-    const auto expect_field = [&](const char* name) {
-      expect_same("group", groups[i] + ' ' + name, reply(kHere).items[i].field(name),
-                  reply(kThere).items[i].field(name));
-    };
-    expect_field("last-delivered-id");
-    if (rules_.strict) expect_field("entries-read");
+    expect_same_in_group(reply(kHere).items[i], reply(kThere).items[i], "last-delivered-id");
+    if (rules_.strict) expect_same_in_group(reply(kHere).items[i], reply(kThere).items[i], "entries-read");
   }
   for (const std::string& group : groups) {
     for (Steps steps = compare_group(group); steps.next();) co_yield {};

@@ -49,6 +49,7 @@ class KeyComparison {
   void ask_both(const Command& command, Digest digest = Digest::kNone);
   // An error reply is a difference.
   Reply& reply(Side side, size_t index = 0);
+  Reply& last_reply(Side side) { return reply(side, exchanges_[side].replies.size() - 1); }
   // Adapts the page size to the size of the last replies. Returns whether a page of `elements` was full.
   bool turn_page(size_t elements);
   void expect_same_deadline(std::string_view kind, std::string_view at, std::array<int64_t, 2> times);
