@@ -19,6 +19,8 @@ Json sibling_rows(const Json& replicas) {
       row["node"] = replica.at("node");
       const auto* const value = sibling.at("value").get_ptr<const std::string*>();
       if (value != nullptr && value->size() > kShownBytes) row["value"] = value->substr(0, kShownBytes) + "...";
+      // SIBLINGS lists an object's root without its members.
+      if (replica.at("type") == "ReJSON-RL" && sibling.at("value") == "{}") row["value"] = "(an object)";
     }
   }
   return rows;

@@ -69,6 +69,8 @@ def test_key_on_every_replica(context):
     replicas = until_ok(context, first, "key", "k")["replicas"]
     assert [replica["siblings"][0]["value"] for replica in replicas] == [{"hex": "1bff"}] * 3
     assert "\\x1b\\xff" in admin(context, first, "key", "k").stdout
+    cluster.insist(first, "JSON.SET", "j", "$", '{"a":1}')
+    assert "(an object)" in admin(context, first, "key", "j").stdout
     assert until_ok(context, first, "key", "-n", "1", "k")["replicas"][0]["type"] == "none"
     cluster.nodes[2].kill()
     assert "Not all replicas answered" in admin(context, first, "key", "k").stdout

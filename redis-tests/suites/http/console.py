@@ -102,6 +102,31 @@ def test_shows_and_resolves_siblings(context):
         console.wait_for("#key-state", "2 replicas agree")
 
 
+def test_shows_siblings_of_every_type(context):
+    with open_console(context) as console:
+        cluster = http_cluster(context, 3, network="proxies")
+        wait_for(lambda: not cluster["n3"].call(*local("JSON.SET", "j", "$", "{}")).is_error, "JSON works", DEADLINE_S)
+        cluster.wait_converged()
+        cluster.isolate(cluster["n3"])
+        for node, lines in (("n1", 'ZADD z 0 m; JSON.SET j a [1.0]; ZADD mixed 1.5 m'),
+                            ("n3", 'ZADD z -inf m; JSON.SET j a {}; JSON.SET mixed $ [7]')):
+            for line in lines.split(";"):
+                assert not cluster[node].call(*local(*line.split())).is_error
+        cluster.heal()
+        cluster.wait_until_serves(cluster["n1"])
+        for key, name, values, read in (("z", "m", ["-inf", "0"], "ZSCORE"), ("j", "a", ["[1.0]", "{}"], "JSON.GET")):
+            console.visit(cluster["n1"], "keys", key=key)
+            console.wait_for("#key-state", "3 replicas agree")
+            console.enter("Field or member", name + ENTER)
+            console.wait_until("#element-siblings code", lambda texts: sorted(texts) == values, "has both")
+            console.click("Keep", "#element-siblings .sibling", values[0])
+            console.submit("Keep")
+            assert cluster.insist(cluster["n2"], read, key, name).value == values[0].encode()
+        console.visit(cluster["n1"], "keys", key="mixed")
+        for text in ("zset m 1.5", "ReJSON-RL $ [7]"):
+            console.wait_for("#replicas .sibling", text)
+
+
 def test_runs_commands(context):
     with open_console(context) as console:
         server, api = http_server(context)

@@ -1,6 +1,7 @@
 """The console's key browser and editors, in Chromium."""
 
 import concurrent.futures
+import json
 import os
 import re
 import threading
@@ -125,14 +126,14 @@ def test_json_documents_and_bloom_filters(context):
         console.submit("Create", {"Type": "ReJSON-RL", "Key": "j", "TTL": "10h", "Document": document})
         console.wait_for("#elements", "9007199254740993")
         for step in (("Edit", {}, "exact"), ("Remove", {}, "gone"), ("Edit", {"Value": "{"}, "exact", "JSON"),
-                     ("Add member", {"Member": "exact"}, None, "exists already"),
-                     ("Add member", {"Member": '<b>"].*', "Value": "true"})):
+                     ("Add", {"Member": "exact"}, "$", "exists already"),
+                     ("Add", {"Member": '<b>"].*', "Value": "true"}, "$")):
             edit(console, *step)
         console.wait_for("#elements", '<b>"].*')
         assert server.call("JSON.GET", "j").value == rb'{"exact":[9007199254740993,1.0],"<b>\"].*":true}'
         server.call("JSON.SET", "j", "$", "[1]")
         edit(console, "Edit", {}, "exact", CHANGED)
-        edit(console, "Edit", {"Value": "[2]"}, "whole document")
+        edit(console, "Edit", {"Value": "[2]"}, "$")
         assert server.call("JSON.GET", "j").value == b"[2]" and server.call("TTL", "j").value > 0
         console.click("New key")
         console.submit("Create", {"Type": "MBbloom--", "Key": "f"})
@@ -141,6 +142,78 @@ def test_json_documents_and_bloom_filters(context):
         for item, verdict in (("a", "probably has"), ("b", "does not have")):
             console.enter("Item to test", item + ENTER)
             console.wait_for("#verdict", verdict)
+
+
+def tree_row(*steps):
+    path = "$" + "".join(json.dumps([step]) for step in steps)
+    return "tr[data-path=%s]" % json.dumps(path)
+
+
+def expand(console, *steps):
+    console.click(str(steps[-1]), tree_row(*steps))
+    console.wait_for(tree_row(*steps) + " [aria-expanded=true]")
+
+
+def test_json_tree_edits(context):
+    def act(control, steps, fields={}, error=None):
+        console.click(control, tree_row(*steps))
+        console.submit("Remove" if control == "Remove" else "Save", fields, error)
+
+    with open_console(context) as console:
+        server, _ = http_server(context, {"shards": 3})
+        points = [{"n": i, "tags": ['"],', None]} for i in range(5000)]
+        document = {"track": {"name": MARKUP, "": 1.0, "points": points}, "huge": "x" * 3_000_000}
+        server.call("JSON.SET", "j", "$", json.dumps(document))
+        admin = add_user_of_manual(server, "editor")
+        console.visit(server, "keys", "editor:PASSWORD", key="j")
+        console.wait_for(tree_row("huge"), "string, 3,000,000 bytes")
+        console.click("Edit", tree_row("huge"))
+        console.wait_for("dialog", "too large")
+        console.submit("Close")
+        act("Remove", ["huge"])
+        expand(console, "track")
+        console.wait_for(tree_row("track", "") + " td", "(empty)|1.0|")
+        expand(console, "track", "points")
+        console.wait_for(".tree .pager", "1 to 50 of 5,000")
+        console.enter("Go to an index", "4998" + ENTER)
+        console.wait_for(tree_row("track", "points", 4999), r'{"n":4999,"tags":["\"],",null]}')
+        point = ["track", "points", 4998]
+        expand(console, *point)
+        console.check_layout("json")
+        admin.call("JSON.SET", "j", "$.track.points[4998].n", 0)
+        act("Edit", [*point, "n"], {"Value": "1"}, CHANGED)
+        act("Edit", [*point, "n"], {"Value": "18446744073709551615"})
+        act("Add", [*point, "tags"], {"Value": "true"})
+        act("Add", [*point, "tags"], {"Value": "{}", "Index": "0"})
+        act("Add", point, {"Member": "new", "Value": "[]"})
+        act("Remove", ["track", "points", 4999])
+        points[4998:] = [{"n": 2**64 - 1, "tags": [{}, '"],', None, True], "new": []}]
+        del document["huge"]
+        is_same = json.loads(admin.call("JSON.GET", "j").value) == document
+        assert is_same
+
+
+def test_json_tree_pages(context):
+    with open_console(context) as console:
+        server, _ = http_server(context)
+        document = {"wide": {f"m{i}": i for i in range(120)}, "long": {"n" * 9000 + str(i): i for i in range(2)}}
+        server.call("JSON.SET", "j", "$", json.dumps(document))
+        admin = add_user_of_manual(server, "viewer")
+        console.visit(server, "keys", "viewer:PASSWORD", key="j")
+        expand(console, "wide")
+        console.click("Next", ".tree")
+        console.wait_for(".tree .pager", "51 to 100 of 120")
+        console.enter("Filter members", "m11" + ENTER)
+        console.wait_for(".tree .pager", "1 to 11 of 11")
+        console.click("wide", tree_row("wide"))
+        console.wait_for_all(".tree .pager", [])
+        expand(console, "long")
+        console.wait_for(".tree .pager", "1 to 1 of 2")
+        assert console.texts("#replicas .sibling > span") == ["An object"]
+        for root in ("null", '""', "0"):
+            admin.call("JSON.SET", "j", "$", root)
+            console.click("Refresh", "#key")
+            console.wait_for_all(".tree td", ["$", root, "Edit"])
 
 
 def test_creates_renames_and_deletes(context):

@@ -14,30 +14,44 @@ import {
   textInput,
 } from "../common/dom.js";
 import { dateTime, timeToLive } from "../common/format.js";
+import { joinWords } from "../common/words.js";
 import { bytesField } from "./fields.js";
+import { scoreText, typeBadge } from "./types.js";
 
 const REFRESH_MS = 2000;
+const SHOWN_CHARACTERS = 120;
 const MAX_POLLED_CHARACTERS = 100000;
 
+const textOf = (value) => (isBytes(value) ? value : scoreText(value));
+
+// In a conflict between types, the value of another type is its name and then its contents.
+function otherTypeNode([type, ...contents]) {
+  const words = joinWords(contents.slice(0, SHOWN_CHARACTERS).map(textOf));
+  return element("span", typeBadge(type), " ", words && bytesNode(words, SHOWN_CHARACTERS));
+}
+
 // The context limits RESOLVE to the siblings that were shown. `target` is the key, and perhaps FIELD and its name.
-function siblingList(page, target, context, siblings) {
+function siblingList(page, target, context, siblings, isDocument = false) {
+  // SIBLINGS lists the root of a JSON object without its members.
+  const valueNode = (value) =>
+    isDocument && value === "{}" ? element("span", "An object") : bytesNode(value, SHOWN_CHARACTERS);
   const resolve = (value) => ({ run: [["RESOLVE", ...target, "CONTEXT", context, value]] });
   const actions = (value) =>
     element(
       "span.actions",
       button("Keep", () =>
-        page.confirm("Keep this value and discard the others?", bytesNode(value), "Keep", resolve(value)),
+        page.confirm("Keep this value and discard the others?", valueNode(value), "Keep", resolve(value)),
       ),
       button("Merge", () => page.edit("Replace all siblings", [bytesField("Value", value)], resolve)),
     );
-  // The attribute makes refill() notice a new context. In a conflict between types, the other types are only named.
+  // The attribute makes refill() notice a new context.
   return siblings.map(([value, writer, time]) =>
     element(
       "div.sibling",
       { "data-context": context },
-      isBytes(value) ? bytesNode(value, 120) : `(${value[0]})`,
+      Array.isArray(value) ? otherTypeNode(value) : valueNode(textOf(value)),
       element("small", `${dateTime(time)} · ${writer.slice(-6)}`),
-      siblings.length > 1 && isBytes(value) && actions(value),
+      siblings.length > 1 && !Array.isArray(value) && actions(textOf(value)),
     ),
   );
 }
@@ -50,7 +64,7 @@ function replicaCard(page, replica) {
     replica.error
       ? element("span.bad", replica.error.replace(/^\S+ /, ""))
       : element("small", replica.version ? `version ${replica.version}` : "no such key"),
-    siblingList(page, [page.key], replica.context, replica.siblings ?? []),
+    siblingList(page, [page.key], replica.context, replica.siblings ?? [], replica.type === "ReJSON-RL"),
   );
 }
 

@@ -123,7 +123,7 @@ const set = {
   remove: (key, row) => ({ run: [["SREM", key, row.member]], refused: 0 }),
 };
 
-const scoreText = (score) => score.$double ?? `${score}`;
+export const scoreText = (score) => score.$double ?? `${score}`;
 // ZSCAN replies a score as a string, and ZSCORE as a double.
 const scoreResult = (text) => (Number.isFinite(Number(text)) ? Number(text) : { $double: text });
 
