@@ -160,6 +160,12 @@ groups:
         annotations:
           summary: "The standby {{ $labels.instance }} lags behind its source."
 
+      - alert: CapstanExportLagging
+        expr: kvstore_problem{problem="export-lagging"} == 1
+        for: 1m
+        annotations:
+          summary: "An export from {{ $labels.instance }} lags."
+
       - alert: CapstanDiskLow
         expr: kvstore_problem{problem="disk-low"} == 1
         for: 1m

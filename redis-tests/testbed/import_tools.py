@@ -50,9 +50,12 @@ def other_server(release, reference="redis-server"):
 class Importer:
     """A running import. Its downloads go to the target's own temporary directory."""
 
+    subcommand = "import"
+
     def __init__(self, context, target, *arguments, timeout=60):
         program = os.path.join(os.path.dirname(context.program), "capstan-admin")
-        line = [program, "-h", target.host, "-p", target.port, "--timeout", timeout, "--json", "import", *arguments]
+        line = [program, "-h", target.host, "-p", target.port, "--timeout", timeout, "--json"]
+        line += [self.subcommand, *arguments]
         self._log = tempfile.TemporaryFile()
         environment = {**os.environ, "TMPDIR": target.root}
         self.process = subprocess.Popen(map(str, line), stdout=subprocess.PIPE, stderr=self._log, env=environment)

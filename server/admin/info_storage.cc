@@ -122,6 +122,7 @@ void write_backup(InfoText& text, const InfoContext& context) {
   text.field("standby", highest(&FeedStats::standby));
   text.field("standby_copying", highest(&FeedStats::copying));
   text.field("standby_lag_seconds", seconds(highest(&FeedStats::standby_lag_ms)));
+  text.field("export_lag_seconds", seconds(highest(&FeedStats::export_lag_ms)));
   DatabaseMap databases;
   for_each_shard(context, [&](const ShardReport& shard) {
     if (databases.is_identity() && context.topology.slot_table().contains(shard.id)) databases = shard.databases;

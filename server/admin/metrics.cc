@@ -91,6 +91,7 @@ constexpr InfoMetric kInfoMetrics[] = {
     {"lmdb_damaged_shards", "damaged_shards", "Shards with damaged data on this node's disk."},
     {"archive_lag_seconds", "archive_lag_seconds", "Age of the newest archived state; 0 without an archive."},
     {"standby_lag_seconds", "standby_lag_seconds", "Age of a standby's state; 0 on other clusters."},
+    {"export_lag_seconds", "export_lag_seconds", "Age of the state in an export's target; 0 without an export."},
     {"feed_buffer_bytes", "feed_buffer_bytes", "Changes kept on disk for the readers of the change feed."},
     {"lmdb_file_bytes", "data_file_bytes", "Size of the LMDB files."},
     {"aof_current_size", "journal_bytes", "Journal space in use."},

@@ -8,6 +8,7 @@
 #include "lmdb-store/keyspace/stored_string.h"
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/json_elements.h"
 #include "quorum/model/outlived.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
@@ -20,6 +21,24 @@ namespace capstan::backup {
 using lmdb_store::CollectionForm;
 using lmdb_store::StringForm;
 using lmdb_store::TableRow;
+
+namespace {
+
+// The end of a type conflict, or a document's new root, can make concurrently written elements visible. A reader that
+// stores only visible values does not have them.
+bool may_reveal_elements(const KeyEffect& effect, const CollectionForm& form) {
+  bool changes_root = false;
+  uint64_t written = effect.packed.count;
+  for (const ElementEffect& element : effect.elements) {
+    if (element.kind == ElementKind::kTtl) continue;
+    if (element.kind != form.kind) return true;
+    changes_root |= element.kind == ElementKind::kJson && element.id == kJsonRootId;
+    written += element.action != ElementEffect::Action::kRemove;
+  }
+  return changes_root && written < form.count;
+}
+
+}  // namespace
 
 const TableRow* ChangeCapture::row_of(Database database, std::string_view key) {
   return keyspace_.rows().find(database, key, hash64(key), true).row;
@@ -153,6 +172,7 @@ void ChangeCapture::add_effect(const KeyEffect& effect, std::string& out) {
   if (row == nullptr || effect.remove) return add_key(effect.database, effect.key, row, out);
   Change change{Change::Type::kUpdate, effect.database, effect.key};
   if (CollectionForm form; parse_collection_form(row->payload(), form)) {
+    if (may_reveal_elements(effect, form)) return add_key(effect.database, effect.key, row, out);
     if (form.large) {
       add_touched_elements(effect, form.kind, keyspace_.collections().pages(form, row->sort_key));
     } else {

@@ -137,7 +137,8 @@ void ChangeFeed::maintain(int64_t now_ms) {
   for (const Subscriber& subscriber : control_.subscribers) {
     if (subscriber.expires_ms <= now_ms) continue;
     max_bytes_ = std::max(max_bytes_, subscriber.buffer_bytes);
-    acknowledged_ms = std::min(acknowledged_ms, subscriber.acknowledged_ms);
+    const int64_t margin_ms = subscriber.name.starts_with(kExportSubscriberPrefix) ? kExportMarginMs : 0;
+    acknowledged_ms = std::min(acknowledged_ms, subscriber.acknowledged_ms - margin_ms);
   }
   const bool records = max_bytes_ != 0 && exact();
   if (!records || log_.end() != keyspace_.meta().applied()) log_.clear(keyspace_.meta().applied());
@@ -209,6 +210,8 @@ FeedStats ChangeFeed::stats(int64_t now_ms) const {
   if (stats.standby) stats.standby_lag_ms = age(control_.target.source_time_ms);
   for (const Subscriber& subscriber : control_.subscribers) {
     stats.subscribers += subscriber.expires_ms > now_ms;
+    if (subscriber.expires_ms > now_ms && subscriber.name.starts_with(kExportSubscriberPrefix))
+      stats.export_lag_ms = std::max(stats.export_lag_ms, age(subscriber.acknowledged_ms));
     if (subscriber.name != kArchiveSubscriber) continue;
     stats.archived = true;
     stats.archive_lag_ms = age(subscriber.acknowledged_ms);

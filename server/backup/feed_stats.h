@@ -10,6 +10,7 @@ struct FeedStats {
   uint64_t buffer_bytes = 0;
   int64_t archive_lag_ms = 0;
   int64_t standby_lag_ms = 0;
+  int64_t export_lag_ms = 0;
   bool archived = false;
   bool standby = false;
   bool loading = false;

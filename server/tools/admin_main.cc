@@ -36,7 +36,7 @@ constexpr Subcommand kSubcommands[] = {
     {"standby", "Keep a read-only cluster up to date with another", define_standby},
     {"changes", "Print the changes to keys, one JSON line per transaction", define_changes, true},
     {"import", "Load an RDB file, or copy a live Redis", define_import},
-    {"export", "Write all data to an RDB file that Redis loads", define_export},
+    {"export", "Write all data to an RDB file, or to a running Redis", define_export},
     {"compare", "List the keys that differ from those of another server", define_compare},
     {"self-test", "Write and read temporary keys through every node at every level", define_self_test},
     {"key", "Show a key on each of its replicas", define_key},

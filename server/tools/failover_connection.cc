@@ -55,14 +55,14 @@ void FailoverConnection::next_node() {
   current_ = (current_ + 1) % nodes_.size();
 }
 
-std::string FailoverConnection::call(const std::vector<std::string>& command) {
+Json FailoverConnection::call_for_json(const std::vector<std::string>& command) {
   constexpr int64_t kTimeoutsOfPatience = 6;
   const int64_t deadline_ms = monotonic_ms() + kTimeoutsOfPatience * 1000 * nodes_[0].timeout_s;
   for (bool first = true;; first = false) {
     std::string failure;
     try {
       if (!server_) connect();
-      return server_->call(command).get<std::string>();
+      return server_->call(command);
     } catch (const ConnectionError& error) {
       if (!discovered_ && is_wrong_option(error.what())) throw;
       failure = error.what();

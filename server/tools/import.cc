@@ -13,6 +13,7 @@
 #include "server/tools/import/rdb_loader.h"
 #include "server/tools/import/source_follower.h"
 #include "server/tools/import/target_memory.h"
+#include "server/tools/live_export.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
@@ -26,6 +27,7 @@ struct ImportArguments {
   ConnectionOptions source;
   TlsArguments source_tls;
   bool follow = false;
+  bool fallback = false;
   bool replace = false;
   bool merge = false;
   bool skip_unsupported = false;
@@ -41,13 +43,6 @@ volatile std::sig_atomic_t cut_over_requested = 0;
 void request_cut_over(int signal_number) {
   cut_over_requested = 1;
   std::signal(signal_number, SIG_DFL);
-}
-
-Json findings_rows(const Findings& findings, const char* column) {
-  Json rows = Json::array();
-  for (const auto& [what, found] : findings.kinds)
-    rows.push_back({{column, what}, {"count", found.count}, {"first-keys", found.first_keys}});
-  return rows;
 }
 
 // The same for every attempt at an import, so that attempts leave at most one file.
@@ -89,6 +84,7 @@ class Import {
 
   Report run() {
     require_empty_target();
+    if (arguments_.fallback) check_fallback(options_.server, source_options());
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
     if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
       return report(false, "Nothing was imported. Use --skip-unsupported to import the rest.\n");
@@ -103,6 +99,7 @@ class Import {
       hold_.release(target_.pipeline());
       target_.reconnect();  // the server may have closed a connection that was idle during the load
       evicts_ = memory_.check_result();
+      if (arguments_.fallback) prepare_fallback(options_.server, source_options());
       target_.finish();
     } catch (const OverLimit& error) {
       loaded_ = true;
@@ -141,11 +138,17 @@ class Import {
     return file;
   }
 
-  RdbFile download() {
+  ConnectionOptions source_options() const {
     ConnectionOptions source = arguments_.source.at(arguments_.source_address);
     source.timeout_s = options_.server.timeout_s;
     source.tls = arguments_.source_tls.load();
+    return source;
+  }
+
+  RdbFile download() {
+    const ConnectionOptions source = source_options();
     ServerConnection questions(source);
+    require_no_export(questions);
     const auto keys = static_cast<double>(keys_by_info(questions));
     RdbFile file = RdbFile::temporary(mark_.snapshot);
     ProgressBar bar(!options_.json);
@@ -376,6 +379,8 @@ class Import {
         "Imported " + std::to_string(counts_.keys) + " keys; " + std::to_string(counts_.expired) + " had expired.\n";
     const uint64_t commands = follower_ ? follower_->commands() : 0;
     if (follower_) text += "Cut over after " + std::to_string(commands) + " further commands.\n";
+    if (arguments_.fallback)
+      text += "To keep the source current, run export --to " + printable(mark_.source) + " --follow now.\n";
     if (evicts_) text += "The keys exceed the target's maxmemory, so it evicts some of them.\n";
     Json others = Json::array();
     std::string error;
@@ -491,6 +496,9 @@ Action define_import(CLI::App& command) {
   CLI::Option* const merge =
       command.add_flag("--merge", arguments->merge, "Overwrite keys of the same name, and keep others")
           ->excludes(replace);
+  command.add_flag("--fallback", arguments->fallback, "Let export --follow continue from the cut-over, without a copy")
+      ->needs(follow)
+      ->excludes(merge);
   command.add_flag("--online", arguments->online, "Serve the target's clients while merging")->needs(merge);
   command.add_flag(kAllowEvictionFlag, arguments->allow_eviction, kAllowEvictionHelp);
   CLI::Option* const skip =

@@ -6,6 +6,7 @@
 #include <iostream>
 
 #include "server/tools/backup/json_string.h"
+#include "server/tools/import/rdb_survey.h"
 
 namespace capstan::tools {
 namespace {
@@ -56,6 +57,13 @@ std::string table(const Json& rows, const std::vector<std::string>& columns) {
   std::string text;
   for (const std::string& line : lines) text += line + "\n";
   return text + "\n";
+}
+
+Json findings_rows(const Findings& findings, const char* column) {
+  Json rows = Json::array();
+  for (const auto& [what, found] : findings.kinds)
+    rows.push_back({{column, what}, {"count", found.count}, {"first-keys", found.first_keys}});
+  return rows;
 }
 
 std::string json_text(Json value) {

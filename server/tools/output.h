@@ -10,6 +10,8 @@
 
 namespace capstan::tools {
 
+class Findings;
+
 // Null is "-", and the elements of an array are separated by commas.
 std::string cell_text(const Json& value);
 // Such as "1.5 MB".
@@ -18,6 +20,8 @@ std::string size_text(uint64_t bytes);
 Json with_readable_bytes(Json rows);
 // Formats these fields of an array of objects under a heading, followed by an empty line. Empty without rows.
 std::string table(const Json& rows, const std::vector<std::string>& columns);
+// A row for each kind, with the fields `column`, "count" and "first-keys".
+Json findings_rows(const Findings& findings, const char* column);
 // A string that is not valid UTF-8 becomes {"hex": "…"}.
 std::string json_text(Json value);
 

@@ -25,6 +25,21 @@ Json current_moves(ServerConnection& server) {
   }
 }
 
+// Earlier releases lack the command, and the user may lack the permission.
+Json current_exports(ServerConnection& server) try {
+  Json exports = Json::array();
+  const Json activity = call_survey(server, {"CAPSTAN", "ACTIVITY"});
+  for (const Json& entry : activity.at("entries")) {
+    if (entry.at("kind") != "export") continue;
+    const std::string text = entry.at("description").get<std::string>();
+    exports.push_back(
+        {{"export-to", text.substr(text.rfind(' ') + 1)}, {"lag-seconds", entry.at("age-ms").get<double>() / 1000}});
+  }
+  return exports;
+} catch (const ReplyError&) {
+  return Json::array();
+}
+
 // Without CAPSTAN HEALTH, only the contacted node's view is known. An earlier release has no INFO health either.
 Json basic_health(ServerConnection& server, const Json& nodes, const Json& shards) {
   Json entries = Json::array();
@@ -54,6 +69,7 @@ Report status(const GlobalOptions& options, bool is_strict) {
   add_round_trips(server, nodes);
   const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
   const Json moves = current_moves(server);
+  const Json exports = current_exports(server);
   std::optional<Json> health = fetch_health(server);
   const bool is_basic = !health;
   if (is_basic) health = basic_health(server, nodes, shards);
@@ -69,7 +85,7 @@ Report status(const GlobalOptions& options, bool is_strict) {
   std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
                      table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "keys", "bytes",
                                                          "commands-per-second", "spanning-percent"}) +
-                     table(moves, move_columns);
+                     table(moves, move_columns) + table(exports, {"export-to", "lag-seconds"});
   text += missing_nodes_text(*health) + problems_text(entries);
   const bool has_all_reports = health->at("missing").empty();
   if (problems.empty() && nodes.empty()) {
@@ -80,8 +96,14 @@ Report status(const GlobalOptions& options, bool is_strict) {
       text += "That is only the contacted node's view: it lacks CAPSTAN HEALTH, or the user may not run it.\n";
     ok = !is_strict || (has_all_reports && !is_basic);
   }
-  return {
-      ok, {{"nodes", nodes}, {"shards", shards}, {"moves", moves}, {"problems", problems}, {"health", entries}}, text};
+  return {ok,
+          {{"nodes", nodes},
+           {"shards", shards},
+           {"moves", moves},
+           {"exports", exports},
+           {"problems", problems},
+           {"health", entries}},
+          text};
 }
 
 }  // namespace

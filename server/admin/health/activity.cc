@@ -34,9 +34,12 @@ void add_transactions(const Facts& facts, Rows& rows) {
 }
 
 // capstan-admin names its subscriptions by their purpose.
-Row subscriber_row(const std::string& name) {
+Row subscriber_row(const backup::Subscriber& subscriber, int64_t now_ms) {
+  const std::string& name = subscriber.name;
   const std::string rest = name.substr(name.find(' ') + 1);
   if (name.starts_with("backup ")) return activity_row("backup", {}, "a backup is being taken");
+  if (name.starts_with(backup::kExportSubscriberPrefix))
+    return activity_row("export", {}, "export to " + rest, std::max<int64_t>(now_ms - subscriber.acknowledged_ms, 0));
   if (name.starts_with("link ") || name.starts_with(backup::kReleasedLinkPrefix))
     return activity_row("standby", {}, "changes are kept for the standby " + rest);
   return activity_row("feed", {}, "changes are kept for the reader " + rest);
@@ -59,7 +62,7 @@ void add_tools(const Facts& facts, const ReplicaFacts& replica, Rows& rows) {
   for (const backup::Subscriber& subscriber : replica.control.subscribers) {
     if (subscriber.expires_ms > facts.now_ms && subscriber.name != backup::kArchiveSubscriber &&
         subscriber.name != backup::kTransferSubscriber)
-      rows.push_back(subscriber_row(subscriber.name));
+      rows.push_back(subscriber_row(subscriber, facts.now_ms));
   }
 }
 

@@ -203,6 +203,10 @@ void find_archive_lag(const Facts& facts, Findings& findings) {
   find_lag(facts, findings, "the archive", &backup::FeedStats::archive_lag_ms);
 }
 
+void find_export_lag(const Facts& facts, Findings& findings) {
+  find_lag(facts, findings, "an export", &backup::FeedStats::export_lag_ms);
+}
+
 void find_standby_lag(const Facts& facts, Findings& findings) {
   find_lag(facts, findings, "this standby", &backup::FeedStats::standby_lag_ms);
   for (const ReplicaFacts& replica : facts.replicas) {
@@ -382,6 +386,8 @@ constexpr Check kChecks[] = {
      "Start capstan-admin archive, or check its storage. If the archive is no longer wanted, run archive --stop."},
     {"standby-lagging", kWarning, find_standby_lag,
      "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable."},
+    {"export-lagging", kWarning, find_export_lag,
+     "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --stop."},
     {"disk-low", kWarning, find_low_disk, kDiskRemedy},
     {"disk-slow", kWarning, find_slow_disk, "Check the device and its other users, or replace the node."},
     {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},

@@ -6,7 +6,7 @@ namespace capstan::backup {
 
 using Step = PartMark::Step;
 
-FeedCut::FeedCut(const std::vector<Start>& starts, From from, int64_t until_ms) : until_ms_(until_ms) {
+FeedCut::FeedCut(const std::vector<Start>& starts, From from, int64_t until_ms) : from_(from), until_ms_(until_ms) {
   for (const Start& start : starts) {
     add_feed(start);
     feeds_.back().needs_catch_up = from == From::kAnywhere && starts.size() > 1;
@@ -65,7 +65,7 @@ bool FeedCut::add(size_t index, const Frame& frame) {
     feed.repeating = !has_all_known;
     if (!repeated) feed.received_ms = std::max(feed.received_ms, each.time_ms);
     Entry entry{each.dot, each.time_ms, std::string(each.changes), std::nullopt, frames_, repeated, has_all_known};
-    if (!repeated) entry.mark = PartMark::of(each.changes);
+    if (!repeated && from_ != From::kCopy) entry.mark = PartMark::of(each.changes);
     if (const auto handover = repeated ? std::nullopt : Handover::of(each))
       entry.handover = std::make_shared<Handover>(*handover);
     hold(feed, std::move(entry));

@@ -40,6 +40,7 @@ class FeedCut {
   enum class From : uint8_t {
     kCut,       // the starts are a cut that was whole
     kAnywhere,  // the cut becomes whole only after every feed has caught up
+    kCopy,      // during a copy: only handovers stop a prefix, and transactions across shards may be split
   };
 
   // No feed's prefix will pass a record of `until_ms` or later.
@@ -139,6 +140,7 @@ class FeedCut {
   bool is_whole(const Feed& feed) const;
   std::vector<size_t> feeds_of(const std::vector<ShardId>& shards) const;
 
+  const From from_;
   const int64_t until_ms_;
   std::deque<Feed> feeds_;  // adding one keeps references valid
   std::multimap<ShardId, size_t> by_shard_;

@@ -11,22 +11,22 @@ std::string code_error(ServerConnection& server, const std::vector<std::string>&
   return error.what();
 }
 
+}  // namespace
+
 // For a target without RDB.CHECK. The library is extended so that it fails after it has registered its functions, and
 // FUNCTION LOAD therefore stores nothing. Line numbers stay the same.
-std::string probe_library(ImportTarget& target, std::string_view source) {
+std::string probe_library(ServerConnection& server, std::string_view source, bool has_earlier_release) {
   constexpr std::string_view kUndefinedName = "capstan_import_check_passed";
   const size_t newline = source.find('\n');
   std::string probe(source.substr(0, newline));
   if (newline != std::string_view::npos) {
     // Only one shard's error comes back, and another's leader may lack Valkey's name for the API.
-    probe.append(target.has_earlier_release() ? "\nlocal server = 0; " : "\n").append("(function(...) ");
+    probe.append(has_earlier_release ? "\nlocal server = 0; " : "\n").append("(function(...) ");
     probe.append(source.substr(newline + 1)).append("\nend)() return ").append(kUndefinedName);
   }
-  const std::string error = code_error(target.control(), {"FUNCTION", "LOAD", probe});
+  const std::string error = code_error(server, {"FUNCTION", "LOAD", "REPLACE", probe});
   return error.find(kUndefinedName) == std::string::npos ? error : "";
 }
-
-}  // namespace
 
 std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::string_view source, bool replaces_all) {
   const bool is_script = code == RdbSurvey::Code::kScript;
@@ -35,7 +35,7 @@ std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::s
     return code_error(target.control(), {"RDB.CHECK", is_script ? "SCRIPT" : library_kind, std::string(source)});
   }
   return is_script ? code_error(target.control(), {"SCRIPT", "LOAD", std::string(source)})
-                   : probe_library(target, source);
+                   : probe_library(target.control(), source, target.has_earlier_release());
 }
 
 }  // namespace capstan::tools

@@ -1,0 +1,84 @@
+"""Running capstan-admin export --to, and comparing its target with the source by ordinary reads."""
+
+import contextlib
+import itertools
+import json
+from typing import Any, Iterator
+
+from testbed.harness import Server
+from testbed.import_tools import Importer, address
+from testbed.resp import Closed, Connection
+from testbed.sample_data import as_map, value_of
+
+_markers = itertools.count()
+
+
+class Exporter(Importer):
+    subcommand = "export"
+
+    def __init__(self, context: Any, source: Any, target: Any, *options: Any, timeout: int = 60) -> None:
+        super().__init__(context, source, "--to", address(target), *options, timeout=timeout)
+        self.source, self.target = source, target
+
+    def wait_current(self) -> None:
+        """Waits until the target has the writes so far to the shard of the key `marker`."""
+        value = b"%d" % next(_markers)
+
+        def arrived() -> bool:
+            with contextlib.suppress(OSError, Closed):
+                return bool(self.target.call("GET", "marker").value == value)
+            return False
+
+        self.wait_for(lambda: not self.source.call("SET", "marker", value).is_error, "the source takes a write")
+        self.wait_for(arrived, "the target is current")
+
+
+def run_export(context: Any, source: Any, target: Any, *options: Any, timeout: int = 60) -> Any:
+    with Exporter(context, source, target, *options, timeout=timeout) as exporter:
+        return exporter.report()
+
+
+@contextlib.contextmanager
+def exporting(context: Any, source: Any, target: Any, *options: Any, timeout: int = 60) -> Iterator[Exporter]:
+    with Exporter(context, source, target, "--follow", *options, timeout=timeout) as exporter:
+        exporter.wait_following()
+        yield exporter
+
+
+def _stream_of(client: Connection, key: bytes) -> dict[Any, Any]:
+    """Leaves out the differences that docs/export.md lists."""
+    info = as_map(client.call("XINFO", "STREAM", key, "FULL", "COUNT", 0).plain())
+    view: dict[Any, Any] = {name: info[name] for name in (b"last-generated-id", b"entries-added", b"entries")}
+    view["deleted"] = b"0-0" if info[b"max-deleted-entry-id"] == b"0-1" else info[b"max-deleted-entry-id"]
+    for group in map(as_map, info[b"groups"]):
+        read = group[b"entries-read"] and min(group[b"entries-read"], info[b"entries-added"])
+        consumers = [as_map(consumer)[b"name"] for consumer in group[b"consumers"]]
+        view["group", group[b"name"]] = group[b"last-delivered-id"], read, consumers, group[b"pending"]
+    return view
+
+
+def exported_data(server: Server) -> dict[Any, Any]:
+    found = {}
+    with server.connect(timeout=120) as client:
+        for library in map(as_map, client.call("FUNCTION", "LIST", "WITHCODE").plain()):
+            found[library[b"library_name"]] = library[b"library_code"]
+        for database in range(16):
+            client.call("SELECT", database)
+            for key in client.call("KEYS", "*").plain():
+                kind = client.call("TYPE", key).value
+                if kind == b"stream":
+                    found.update({(database, key, name): part for name, part in _stream_of(client, key).items()})
+                elif kind == b"ReJSON-RL":
+                    found[database, key] = json.loads(client.call("JSON.GET", key).value)
+                else:
+                    found[database, key] = kind, value_of(client, key)
+                found[database, key, "expiry"] = client.call("PEXPIRETIME", key).value
+    return found
+
+
+def assert_exported(source: Server, target: Server) -> None:
+    expected, found = exported_data(source), exported_data(target)
+    assert expected
+    for key in [*expected, *found]:
+        assert found.get(key) == expected.get(key), "%s is\n%.900s, not\n%.900s" % (
+            key, found.get(key), expected.get(key))

@@ -1,0 +1,14 @@
+// Writes the changes of a JSON document (quorum/model/json_elements.h) to an export's target.
+#pragma once
+
+#include "server/tools/export/change_batch.h"
+#include "server/tools/export/target_script.h"
+
+namespace capstan::tools {
+
+extern const std::string_view kJsonScript;
+
+// Precondition: each element has at most one value, and a key that the delta replaces has been deleted.
+void export_json(const KeyDelta& delta, Operations& out);
+
+}  // namespace capstan::tools

@@ -1,0 +1,78 @@
+#include "server/tools/export/target_support.h"
+
+#include "base/hash.h"
+#include "base/ids.h"
+
+namespace capstan::tools {
+namespace {
+
+// Returns the names of the commands that are unknown or denied. Commas separate the examples.
+std::string unusable_commands(ServerConnection& server, const std::string& examples) {
+  constexpr const char* kScript = R"lua(
+    local names = {}
+    for example in ARGV[1]:gmatch('[^,]+') do
+      local words = {}
+      for word in example:gmatch('%S+') do words[#words + 1] = word end
+      local known, allowed = pcall(redis.acl_check_cmd, unpack(words))
+      if not known or allowed ~= true then names[#names + 1] = words[1] end
+    end
+    return table.concat(names, ', '))lua";
+  return server.call({"EVAL", kScript, "0", examples}).get<std::string>();
+}
+
+constexpr const char* kRequiredCommands =
+    "EVALSHA s 0, EVAL_RO s 0, SELECT 0, SCAN 0, TYPE k, EXISTS k, UNLINK k, PERSIST k, PEXPIREAT k 1, PEXPIRETIME k,"
+    "SET k v, SETRANGE k 0 v, HSET k f v, HGET k f, HMGET k f, HDEL k f, HSCAN k 0, HINCRBY k f 1, SADD k v, SREM k v,"
+    "ZADD k 1 v, ZREM k v, LPUSH k v, RPUSH k v, LLEN k, LINDEX k 0, LRANGE k 0 0, LSET k 0 v, LREM k 0 v, LTRIM k 0 0,"
+    "LINSERT k AFTER v v, XADD k 1 f v, XDEL k 1, XLEN k, XRANGE k - +, XREVRANGE k + -, XTRIM k MAXLEN 0, XSETID k 1,"
+    "XACK k g 1, XCLAIM k g c 0 1, XGROUP CREATE k g 0, XGROUP DESTROY k g, XGROUP SETID k g 0,"
+    "LPOP k, RPOP k, XGROUP CREATECONSUMER k g c, XGROUP DELCONSUMER k g c";
+
+std::optional<Json> try_call(ServerConnection& server, const std::vector<std::string>& command) try {
+  return server.call(command);
+} catch (const ReplyError& error) {
+  if (!error.has_prefix("ERR") && !error.has_prefix("NOPERM")) throw;
+  return std::nullopt;
+}
+
+}  // namespace
+
+// Managed services often lack CONFIG.
+TargetFeatures TargetFeatures::probe(ServerConnection& server) {
+  std::map<std::string, std::string> info = server.info("default");
+  if (std::atoi(info["redis_version"].c_str()) < 7)
+    throw std::runtime_error("the target must be Redis 7.0 or later, or Valkey");
+  if (info["cluster_enabled"] == "1") throw std::runtime_error("the target must not run in cluster mode");
+  if (const std::string missing = unusable_commands(server, kRequiredCommands); !missing.empty())
+    throw std::runtime_error("the target's user needs these commands on all keys: " + missing);
+  const auto has = [&](const char* examples) { return unusable_commands(server, examples).empty(); };
+  TargetFeatures features{
+      .flushes = has("FLUSHDB"),
+      .swaps = has("SWAPDB 0 1"),
+      .functions = has("FUNCTION LOAD s, FUNCTION DELETE f, FUNCTION FLUSH, FUNCTION LIST, MULTI, EXEC"),
+      .json = has("JSON.SET k $ 1, JSON.DEL k, JSON.TYPE k"),
+      .field_ttls = has("HPEXPIREAT k 1 FIELDS 1 f, HPEXPIRETIME k FIELDS 1 f"),
+      .released_entries = has("XNACK k g FAIL IDS 1 1"),
+      .idempotency = has("XIDMPRECORD k p m 1, XCFGSET k IDMP-MAXSIZE 1")};
+  while (features.databases < kUserDatabases && try_call(server, {"SELECT", std::to_string(features.databases)}))
+    ++features.databases;
+  server.call({"SELECT", "0"});
+  if (const auto limit = try_call(server, {"CONFIG", "GET", "proto-max-bulk-len"}); limit && limit->size() == 2)
+    features.string_bytes = std::stoull(limit->at(1).get<std::string>());
+  return features;
+}
+
+void require_no_eviction(ServerConnection& server) {
+  std::map<std::string, std::string> info = server.info("memory");
+  const std::string& policy = info["maxmemory_policy"];
+  if (info["maxmemory"] != "0" && !policy.empty() && policy != "noeviction")
+    throw std::runtime_error("the target may evict keys; set its maxmemory-policy to noeviction until the cut-over");
+}
+
+void UnsupportedContent::add(std::string_view kind, std::string_view key) {
+  constexpr size_t kMostRemembered = 100'000;
+  if (seen_.size() == kMostRemembered) seen_.clear();
+  if (seen_.insert(hash64(kind) ^ hash64(key)).second) findings_.add(kind, key);
+}
+
+}  // namespace capstan::tools
