@@ -228,6 +228,19 @@ def test_while_an_import_follows_writes(context):
     assert found["ok"] and found["postponed-ttls"] == 0, found
 
 
+def test_while_an_export_follows(context):
+    here, there = pair(context)
+    fill(here)
+    with Tool(context, "-h", here.host, "-p", here.port, "export", "--to", address(there), "--follow") as exporter:
+        exporter.wait_for(lambda: there.call("EXISTS", "hash:large").value, "the export has begun")
+        found = compare(context, here, there, recheck=60)
+        assert found["ok"], found
+        assert compare(context, here, there)["postponed-ttls"] == 5
+        assert exporter.stop()["ok"]
+    found = compare(context, here, there, "--strict")
+    assert found["ok"] and found["postponed-ttls"] == 0, found
+
+
 def test_tls_and_read_only_users(context):
     here, there = context.server(start=False), context.reference_server(start=False)
     options = ["--user", "reader", "--with-user", "reader"]

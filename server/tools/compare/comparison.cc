@@ -4,6 +4,7 @@
 
 #include "base/clock.h"
 #include "resp/glob.h"
+#include "server/tools/export/target_script.h"
 
 namespace capstan::tools::compare {
 namespace {
@@ -57,7 +58,7 @@ class Comparison {
   }
 
   bool is_ignored(std::string_view key) const {
-    if (key.starts_with("capstan-export:")) return true;  // the progress of an export
+    if (key.starts_with(kExportKeyPrefix)) return true;
     return std::any_of(options_.ignored.begin(), options_.ignored.end(),
                        [key](const std::string& pattern) { return resp::glob_match(pattern, key); });
   }

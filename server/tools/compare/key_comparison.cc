@@ -6,6 +6,7 @@
 #include "quorum/model/hyperloglog.h"
 #include "server/rdb/format.h"
 #include "server/rdb/import_state.h"
+#include "server/tools/export/target_script.h"
 
 namespace capstan::tools::compare {
 namespace {
@@ -146,9 +147,9 @@ bool KeyComparison::turn_page(size_t elements) {
 }
 
 void KeyComparison::expect_same_deadline(std::string_view kind, std::string_view at, std::array<int64_t, 2> times) {
-  constexpr int64_t kExportDelayMs = int64_t{3} << 44;
-  if (rules_.is_export_target && times[kThere] != times[kHere] && times[kThere] >> 42 == kExportDelayMs >> 42) {
-    times[kThere] -= kExportDelayMs;
+  const bool is_postponed = times[kThere] >= kPostponedStartMs && times[kThere] < kPostponedStartMs + kPostponedRangeMs;
+  if (rules_.is_export_target && is_postponed) {
+    times[kThere] -= kPostponedStartMs;
     has_postponed_ttl_ = true;
   }
   for (int64_t& time : times) {

@@ -3,13 +3,14 @@
 #include <thread>
 
 #include "base/clock.h"
+#include "server/tools/export/target_script.h"
 
 namespace capstan::tools::compare {
 
 ServerPair::ServerPair(const ConnectionOptions& here, const ConnectionOptions& there, const Rules& rules, uint64_t rate)
     : here_(here), there_(there), rules_(rules), rate_(rate) {
   rules_.has_field_ttls = {here_.has_field_ttls(), there_.has_field_ttls()};
-  rules_.is_export_target = !there_.is_cluster_node() && there_.call({"EXISTS", "capstan-export:state"}) == 1;
+  rules_.is_export_target = !there_.is_cluster_node() && there_.call({"EXISTS", std::string(kExportStateKey)}) == 1;
   rules_.same_filter_layout = here_.is_capstan() == there_.is_capstan();
 }
 
