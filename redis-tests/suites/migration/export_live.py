@@ -211,6 +211,17 @@ def test_list_edits(context):
             assert run(target, "LRANGE l 0 -1") == run(source, "LRANGE l 0 -1")
 
 
+def test_counting_in_the_target(context):
+    """PFCOUNT caches its result in the value."""
+    source, target = context.server(), context.reference_server()
+    run_all(source, [["PFADD", "visitors", *range(3000)]])
+    with exporting(context, source, target) as exporter:
+        before = run(target, "PFCOUNT visitors")
+        run_all(source, [["PFADD", "visitors", -i] for i in range(20)])
+        exporter.wait_current()
+    assert run(target, "PFCOUNT visitors") == run(source, "PFCOUNT visitors") != before
+
+
 def test_fallback_and_changes_copy_little(context):
     source, target = context.server({"shards": 2}), context.reference_server(SOURCE)
     items = [f"{i:05000}" for i in range(200)]  # 1 MB in each key

@@ -198,6 +198,7 @@ class BatchTranslator {
       require_size(delta.key, offset + in.remaining());
       out_.add({"SETRANGE", delta.key, std::to_string(offset), in.rest()});
     }
+    if (!delta.replaces) out_.add({"forget_count", delta.key});
   }
 
   void add_unordered(const KeyDelta& delta, std::string_view put, std::string_view remove) {

@@ -43,6 +43,14 @@ function ops.expect(at)
   if call('TYPE', ARGV[at]).ok ~= ARGV[at + 1] then modified() end
 end
 
+-- key. A reader's PFCOUNT caches its result in a dense HyperLogLog, and the source's splices do not invalidate that.
+function ops.forget_count(at)
+  local key = ARGV[at]
+  if call('STRLEN', key) == 12304 and call('GETRANGE', key, '0', '4') == 'HYLL\0' then
+    call('SETBIT', key, '120', '1')
+  end
+end
+
 local function slot_of(key)
   local tag, crc = key:match('^[^{]*{([^}]+)}') or key, 0
   for i = 1, #tag do

@@ -26,7 +26,7 @@ constexpr const char* kRequiredCommands =
     "ZADD k 1 v, ZREM k v, LPUSH k v, RPUSH k v, LLEN k, LINDEX k 0, LRANGE k 0 0, LSET k 0 v, LREM k 0 v, LTRIM k 0 0,"
     "LINSERT k AFTER v v, XADD k 1 f v, XDEL k 1, XLEN k, XRANGE k - +, XREVRANGE k + -, XTRIM k MAXLEN 0, XSETID k 1,"
     "XACK k g 1, XCLAIM k g c 0 1, XGROUP CREATE k g 0, XGROUP DESTROY k g, XGROUP SETID k g 0,"
-    "LPOP k, RPOP k, XGROUP CREATECONSUMER k g c, XGROUP DELCONSUMER k g c";
+    "STRLEN k, GETRANGE k 0 0, SETBIT k 0 1, LPOP k, RPOP k, XGROUP CREATECONSUMER k g c, XGROUP DELCONSUMER k g c";
 
 std::optional<Json> try_call(ServerConnection& server, const std::vector<std::string>& command) try {
   return server.call(command);
