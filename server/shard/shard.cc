@@ -222,16 +222,18 @@ void Shard::configure_min_replicas(const MinReplicasOptions& options) {
 void Shard::add_shared_reads(std::string_view reads) { impl_->evictor.receive(reads); }
 void Shard::share_reads() { impl_->evictor.share_reads(); }
 
-// Returns true if it has done something.
+// Returns true if it has done something. A key counts as just completed until the next call, so that the commands which
+// wait for it run before another record can lock it.
 static bool join_deferred_elements(CommandParts& parts) {
   lmdb_store::RecordApplier& applier = parts.shard.keyspace->applier();
-  const bool has_work = applier.has_deferred();
-  if (has_work) applier.advance();
   for (const auto& [database, key] : applier.take_completed()) {
     parts.catalog.note_resized({database, key});
     parts.lock_gate.note_released();
   }
-  return has_work;
+  if (!applier.has_deferred()) return false;
+  applier.advance();
+  if (!applier.has_deferred()) parts.lock_gate.note_released();
+  return true;
 }
 
 bool Shard::turn(int64_t now_ms) {
