@@ -57,6 +57,7 @@ enum class Capability : ProtocolVersion {
 
   kCallChains = 4,         // pipelined weak writes to a replica, and batches of calls with options
   kCallerNames = 4,        // calls name an unrestricted user, and a tracking client
+  kJsonEdits = 4,          // changes inside a JSON member as elements of their own
   kLargeTransactions = 4,  // branches work in slices, stage bulk writes and copy keys in pieces
   kLowDiskReports = 4,     // followers report a nearly full disk
   kPeekKeys = 4,           // copies of keys that decide no siblings

@@ -4,6 +4,7 @@
 Targets: JSON.GET of one member of a 100 kB document within 3 x HGET, and BF.ADD within 2 x SETBIT. Every BF.ADD adds a
 new item to a filter with room for it, and SETBIT sets random bits of a bitmap of about that filter's size.
 `redis-cli --pipe` sends the commands, because redis-benchmark cannot vary an offset. Durability is everysec.
+A second table has the CPU time and the journal bytes of nested commands, on documents of three sizes.
 """
 import argparse
 import json
@@ -22,6 +23,8 @@ PAIRS: list[tuple[Load, Load]] = [
     (("JSON.GET document $.member{}", len(MEMBERS)), ("HGET hash member{}", len(MEMBERS))),
     (("BF.ADD filter {}", 10**12), ("SETBIT bitmap {} 1", 12 * REQUESTS)),
 ]
+NESTED = ["JSON.GET k $.track.name", "JSON.GET k $.track.points[{}]", "JSON.SET k $.track.points[{}].n 1",
+          "JSON.NUMINCRBY k $.track.points[{}].n 1", "JSON.ARRAPPEND k $.track.points 1"]
 
 
 def requests_of(load: Load) -> bytes:
@@ -39,6 +42,20 @@ def cpu_us(server: servers.Server, requests: bytes) -> float:
     return float((server.cpu_s() - before_s) / REQUESTS * 1e6)
 
 
+def nested_cost(server: servers.Server, command: str, points: int) -> str:
+    def journal_bytes() -> int:
+        lines = subprocess.check_output(["redis-cli", "-p", str(server.port), "INFO"], text=True)
+        return int(lines.split("\njournal_bytes:")[1].split()[0])
+
+    draw, count = random.Random(1), 50_000
+    requests = b"".join(encode(*command.format(draw.randrange(points)).split()) for _ in range(count))
+    track = {"name": "a", "points": [{"n": number, "note": "x" * 80} for number in range(points)]}
+    server.command("JSON.SET", "k", "$", json.dumps({"track": track}))
+    before_s, before_bytes = server.cpu_s(), journal_bytes()
+    subprocess.run(["redis-cli", "-p", str(server.port), "--pipe"], input=requests, capture_output=True, check=True)
+    return f"{(server.cpu_s() - before_s) / count * 1e6:.1f} µs, {(journal_bytes() - before_bytes) // count} B"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
@@ -50,6 +67,12 @@ def main() -> None:
         times = [cpu_us(server, each) for _ in range(rounds) for each in both]
         ours, plain = statistics.median(times[::2]), statistics.median(times[1::2])
         print(f"| {pair[0][0].split()[0]} | {pair[1][0].split()[0]} | {ours:.2f} / {plain:.2f} | {ours / plain:.2f} |")
+    print("\n| command | 5 kB | 500 kB | 5 MB |\n|---|---:|---:|---:|")
+    for command in NESTED:
+        server = servers.capstan("everysec", "--io-threads", "1")  # no journal segment is released during a row
+        costs = [nested_cost(server, command, points) for points in (50, 5000, 50_000)]
+        print(f"| `{command.format('i')}` | {' | '.join(costs)} |")
+        server.stop()
 
 
 if __name__ == "__main__":

@@ -9,7 +9,8 @@ target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base absl::btree P
 
 add_library(capstan-json)
 capstan_batch(capstan-json json)
-target_link_libraries(capstan-json PUBLIC capstan-base PRIVATE ${RE2_LIBRARY} absl::base)
+target_link_libraries(capstan-json PUBLIC capstan-quorum capstan-base absl::btree absl::flat_hash_map
+    PRIVATE ${RE2_LIBRARY} absl::base)
 
 # ---- the server
 # Every batch of the server includes command.h, which takes two seconds to parse.
@@ -133,7 +134,7 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
-    BATCH commands/data/streams/stream_test.cc
+    BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc

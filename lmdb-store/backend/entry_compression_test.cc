@@ -34,7 +34,7 @@ BOOST_AUTO_TEST_CASE(the_format_rises_with_the_first_commit_after_it_is_allowed)
   TemporaryDirectory directory;
   auto environment = open_environment(directory.path);
   BOOST_TEST(!batch_of(*environment)->takes_short_heads());
-  environment->allow_compressed_format();
+  environment->allow_format(kCompressedFormat);
   BOOST_TEST(batch_of(*environment)->takes_short_heads());
   BOOST_TEST(environment->format() == 3u);
   put_all(*environment, Table::kKeys, {{"key", "value"}});
@@ -61,7 +61,7 @@ BOOST_AUTO_TEST_CASE(old_and_new_entries_read_alike_and_a_compaction_compresses_
         BOOST_REQUIRE(batch->put(table, key, model[key]).ok() && has(*batch, table, key, model[key]));
       }
       BOOST_REQUIRE(batch->commit().ok());
-      if (round == 1) environment->allow_compressed_format();
+      if (round == 1) environment->allow_format(kCompressedFormat);
     }
     BOOST_TEST(environment->format() == (checksums ? 4u : 2u));
     for (const auto& [key, value] : model) BOOST_REQUIRE(has(*view_of(*environment), table, key, value));
@@ -76,7 +76,7 @@ BOOST_AUTO_TEST_CASE(old_and_new_entries_read_alike_and_a_compaction_compresses_
 BOOST_AUTO_TEST_CASE(every_damaged_byte_of_a_compressed_entry_is_noticed) {
   TemporaryDirectory directory;
   const auto environment = open_environment(directory.path);
-  environment->allow_compressed_format();
+  environment->allow_format(kCompressedFormat);
   put_all(*environment, Table::kKeys, {{"the key", std::string(3000, 'v') + "last"}});
   const auto file = posix_file_system().open(environment->data_path(), FileSystem::Open::kExisting);
   std::string bytes(environment->size_bytes(), '\0');

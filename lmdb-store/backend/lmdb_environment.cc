@@ -201,9 +201,9 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   }
   if (stored.size() != sizeof bytes || !checksum.matches(stored)) return MDB_INVALID;
   const auto found = load_le<uint32_t>(stored.data() + EntryChecksum::kBytes);
-  if (found != kChecksummedFormat && found != kCompressedFormat) return kNewerFormat;
+  if (found < kChecksummedFormat || found > kNewestFormat) return kNewerFormat;
   format_ = found;
-  if (found == kCompressedFormat) allow_compressed_format();
+  allow_format(found);
   return MDB_SUCCESS;
 }
 

@@ -39,6 +39,7 @@ inline constexpr std::string_view kFormatKey = "format";
 inline constexpr uint32_t kFormatWithoutChecksums = 2;
 inline constexpr uint32_t kChecksummedFormat = 3;
 inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is valid in it
+inline constexpr uint32_t kNewestFormat = 5;      // the same entries; JSON documents may have edits
 
 struct TableVisitor {
   // An intact entry. Returning false ends the walk.
@@ -93,8 +94,11 @@ class LmdbEnvironment final : public Store {
   Result<std::unique_ptr<WalkableView>> read_walkable();
   uint32_t format() const { return format_.load(std::memory_order_relaxed); }
   bool has_checksums() const { return format() >= kChecksummedFormat; }
-  // The next batch or rewrite raises format 3 to 4. Call it once no downgrade is possible.
-  void allow_compressed_format() { may_compress_.store(true, std::memory_order_relaxed); }
+  // The next batch or rewrite raises a format from 3 on to this one. Call it once no downgrade is possible.
+  void allow_format(uint32_t newer) {
+    if (newer > allowed_format_.load(std::memory_order_relaxed))
+      allowed_format_.store(newer, std::memory_order_relaxed);
+  }
   std::string data_path() const { return directory_ + kDataFile; }
   // The error for a file that cannot be used at all. It names the file and the remedy.
   Error unusable(const std::string& why) const;
@@ -115,7 +119,7 @@ class LmdbEnvironment final : public Store {
   Result<> open_environment(uint64_t map_bytes);
   int open_tables();
   int open_format(MDB_txn* txn, bool fresh);
-  uint32_t format_to_write() const { return may_compress_ && has_checksums() ? kCompressedFormat : format(); }
+  uint32_t format_to_write() const { return has_checksums() ? allowed_format_.load() : format(); }
   Result<> check_file();
   LmdbFile file() const;
   void close_environment();
@@ -149,7 +153,7 @@ class LmdbEnvironment final : public Store {
   std::string_view map_;
 
   std::atomic<uint32_t> format_{kChecksummedFormat};
-  std::atomic<bool> may_compress_{false};
+  std::atomic<uint32_t> allowed_format_{kChecksummedFormat};
   std::atomic<uint64_t> file_bytes_{0};
   std::atomic<bool> map_was_full_{false};
   std::atomic<bool> writing_{false};

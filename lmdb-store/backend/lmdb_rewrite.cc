@@ -64,7 +64,7 @@ Result<> LmdbRewrite::commit() {
 }
 
 Result<> LmdbRewrite::write_changes() try {
-  if (source_.may_compress_) target_->allow_compressed_format();  // that can change during a compaction
+  target_->allow_format(source_.allowed_format_);  // that can change during a compaction
   const auto batch = target_->write(change_bytes_);
   if (!batch) return batch.error();
   for (const auto& [table, key, value] : changes_) {

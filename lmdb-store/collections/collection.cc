@@ -42,6 +42,7 @@ Collection::Collection(Store& store, ElementKind kind, uint64_t generation, size
       pages_(store, generation),
       by_id_(pages_, LeafForm::kElements),
       named_(false) {
+  if (kind_ == ElementKind::kJson) by_id_.keep_found_leaves();
   size_.complete = true;
   if (kind == ElementKind::kScore) index_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces);
 }
@@ -56,6 +57,7 @@ Collection::Collection(Store& store, const CollectionForm& form, size_t bucket)
       orphans_from_(form.next_page),
       contested_complete_(!form.may_have_contested_scores()) {
   pages_.set_next_page(form.next_page);
+  if (kind_ == ElementKind::kJson) by_id_.keep_found_leaves();
   if (form.ordered_by_score()) {
     index_ = std::make_unique<Sequence>(pages_, LeafForm::kPlaces,
                                         Sequence::Root{form.by_score.level, form.by_score.page, form.count});

@@ -24,6 +24,7 @@ enum Met : uint8_t {
   // Sorted sets only; see may_have_contested_scores().
   kMetSiblings = 16,         // a member with several versions
   kMetSiblingsTracked = 32,  // kMetSiblings is reliable; older releases did not set it
+  kMetEdits = 64,            // of a JSON document
 };
 inline constexpr uint64_t kMaxInline = 128;
 inline constexpr size_t kMaxInlineBytes = 64;

@@ -371,6 +371,7 @@ uint8_t met_by(ElementKind kind, const ElementView& element, uint64_t count) {
   if (count > kMaxInline) met |= kMetMany;
   if (count > kMaxPacked) met |= kMetVeryMany;
   if (kind == ElementKind::kMember && !parse_integer(id)) met |= kMetText;
+  if (is_json_edit(kind, id)) met |= kMetEdits;
   return met;
 }
 

@@ -61,6 +61,7 @@ char* write_raw(char* to, std::string_view bytes) { return std::copy(bytes.begin
 }  // namespace
 
 Place place_by_id(ElementKind kind, std::string_view id) {
+  if (kind == ElementKind::kJson) return {is_json_edit(id) ? 0 : std::max<uint64_t>(hash64(id), 1), id};
   if (!ordered_by_id(kind)) return {hash64(id), id};
   if (id.size() >= kWordBytes) return {load_be64(id.data()), id.substr(kWordBytes)};
   uint64_t word = 0;

@@ -9,6 +9,7 @@
 
 #include "base/hlc.h"
 #include "lmdb-store/rows/string_form.h"
+#include "quorum/model/json_elements.h"
 #include "quorum/model/record.h"
 
 namespace capstan::lmdb_store {
@@ -21,8 +22,11 @@ struct Place {
   auto operator<=>(const Place&) const = default;
 };
 
-// The order of fields, members and scores is that of their ids' hashes, of positions that of their bytes.
+// The order of fields, members and scores is that of their ids' hashes, of positions that of their bytes. Exactly the
+// edits of a JSON document have the word 0.
 Place place_by_id(ElementKind kind, std::string_view id);
+// Whether the element is sorted by its place in every form of its collection.
+inline bool is_sorted(ElementKind kind, std::string_view id) { return is_ordered(kind) || is_json_edit(kind, id); }
 // By score, then by member. Precondition: the score is a number.
 Place place_by_score(double score, std::string_view member);
 // Words that compare as the scores do; −0 is +0.

@@ -42,7 +42,7 @@ Place InlineElements::place_of(const ElementView& element) const {
 // Where a new element goes: of hashes and sets behind the others.
 size_t InlineElements::insertion(const ElementView& element) const {
   const std::string_view all = form_.elements;
-  if (!is_ordered(form_.kind)) return all.size();
+  if (!is_sorted(form_.kind, element.place.id)) return all.size();
   const Place place = place_of(element);
   size_t at = 0;
   while (at < all.size() && place_of(read_element(all.data() + at, 0, form_.base)) < place) {
@@ -89,7 +89,7 @@ void InlineElements::walk(uint64_t rank, bool backwards, Visitor f) {
 }
 
 uint64_t InlineElements::rank(const Place& place) {
-  const bool ordered = is_ordered(form_.kind);
+  const bool ordered = is_sorted(form_.kind, place.id);
   uint64_t below = 0;
   walk(0, false, [&](const ElementView& element) {
     const bool stands_before = ordered ? place_of(element) < place : element.place.id != place.id;

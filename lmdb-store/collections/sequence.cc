@@ -179,13 +179,15 @@ Sequence::Answer Sequence::enter_neighbour(Cursor& cursor, bool forward, Missing
   for (;; --level) {
     const auto [inner, index] = path.steps[level];
     const Target edge{{}, true, forward ? 0 : inner->child(index).elements - 1};
+    const bool was_in_memory = inner->page(index) != nullptr;
     Page* const page = child_page(*inner, index, edge, missing);
     if (page == nullptr) return Answer::kUnknown;
     const size_t edge_index = forward ? 0 : page->count - size_t{1};
     if (level == 1) {
       page->set(Page::kUsed);
       path.leaf = static_cast<LeafPage*>(page);
-      leave_leaf(cursor.path_);
+      if (!keeps_found_leaves_ || cursor.loaded_leaf_ == cursor.path_.leaf) leave_leaf(cursor.path_);
+      cursor.loaded_leaf_ = was_in_memory ? nullptr : page;
       put_cursor(cursor, path, edge_index);
       return Answer::kYes;
     }

@@ -54,10 +54,13 @@ class Sequence {
     Path path_;
     unsigned root_level_ = 0;
     size_t slot_ = 0;
+    const Page* loaded_leaf_ = nullptr;  // the leaf, if moving there has read it from disk
   };
 
   Sequence(PageStore& store, LeafForm form) : Sequence(store, form, Root()) {}
   Sequence(PageStore& store, LeafForm form, const Root& root);
+  // From now on, a cursor frees only leaves that it has read itself. So views from find() outlast a walk.
+  void keep_found_leaves() { keeps_found_leaves_ = true; }
   // Frees its pages. Those of a job that is under way are the store's.
   ~Sequence();
   Sequence(const Sequence&) = delete;
@@ -169,6 +172,7 @@ class Sequence {
   const LeafForm form_;
   InnerPage::Child root_;
   uint8_t root_level_ = 0;
+  bool keeps_found_leaves_ = false;
   Finger finger_;
   uint64_t hand_word_ = 0;
   std::string hand_id_;

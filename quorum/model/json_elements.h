@@ -4,6 +4,8 @@
 
 #include <string_view>
 
+#include "quorum/model/element_kind.h"
+
 namespace capstan {
 
 inline constexpr char kJsonInternalByte = '\xff';
@@ -15,6 +17,14 @@ inline constexpr std::string_view kJsonRootId = "\xffr";
 inline constexpr std::string_view kJsonOrderPrefix = "\xffo";
 inline constexpr std::string_view kJsonNextId = "\xffn";
 
+// An edit changes a part of a member's text (server/json/elements.h). A document's edits come before its other
+// elements, in the order of their ids. They are written from Capability::kJsonEdits on.
+inline constexpr std::string_view kJsonEditPrefix = "\377e";
+
+constexpr bool is_json_edit(std::string_view id) { return id.starts_with(kJsonEditPrefix); }
+constexpr bool is_json_edit(ElementKind kind, std::string_view id) {
+  return kind == ElementKind::kJson && is_json_edit(id);
+}
 // Whether the element is a member or the root.
 constexpr bool has_json_text(std::string_view id) { return !id.starts_with(kJsonInternalByte) || id == kJsonRootId; }
 

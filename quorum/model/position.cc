@@ -72,6 +72,11 @@ std::string position_between(std::string_view low, std::string_view high) {
   return std::string(low.substr(0, common + size)) + (below.empty() ? first_position() : position_after(below));
 }
 
+std::string position_within(std::string_view low, std::string_view high) {
+  if (!low.empty()) return high.empty() ? position_after(low) : position_between(low, high);
+  return high.empty() ? first_position() : position_before(high);
+}
+
 // A number below it that counting does not reach.
 std::string position_of(LogId log, std::string position) {
   if (!log.agreed()) position += number(kZero + kMaxDigits, (log.value & (greatest(kMaxDigits) >> 1)) | 1);

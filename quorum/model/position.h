@@ -19,6 +19,8 @@ std::string position_after(std::string_view last);
 std::string position_before(std::string_view first);
 // Precondition: low < high.
 std::string position_between(std::string_view low, std::string_view high);
+// Either neighbour may be missing, and is then empty.
+std::string position_within(std::string_view low, std::string_view high);
 // One of these as the log has it that the element is written to. R's as it is; a writer's right behind it, before
 // whatever was behind it, and no other log's ("ordered by position, then by log identity"), 8 bytes longer.
 std::string position_of(LogId log, std::string position);

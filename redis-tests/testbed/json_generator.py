@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 NAMES = ["a", "b", "c", "é", "x y", ""]
 NUMBERS = [0, 1, 2, -3, 2.0, 0.1, -1.5, 2**63 - 1, 2**64 - 1]
 SCALARS = NUMBERS + [True, False, True, None, "", "a", "ü\n\"\\", "\x01"]
+LONG_TEXT = "]" * 2100  # a member with it is changed by edits instead of being rewritten
 COMPARISONS = {"==": operator.eq, "!=": operator.ne, "<": operator.lt, ">=": operator.ge}
 
 
@@ -45,7 +46,7 @@ class Generator:
     def value(self, depth=3):
         draw = self.random.random()
         if depth == 0 or draw < (0.1 if depth == 3 else 0.4):
-            return self.random.choice(SCALARS)
+            return LONG_TEXT if self.random.random() < 0.08 else self.random.choice(SCALARS)
         if draw < (0.25 if depth == 3 else 0.7):
             return [self.value(depth - 1) for _ in range(self.random.randrange(5))]
         if depth == 3 and draw > 0.97:  # too large to be stored in the key's row

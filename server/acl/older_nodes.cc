@@ -65,14 +65,18 @@ bool is_known_to_older_nodes(std::string_view target) {
 
 }  // namespace
 
-Result<> check_for_older_nodes(std::string_view users) {
+Result<> check_for_older_nodes(std::string_view users, ProtocolVersion version) {
   for (const std::string_view line : split_at(users, "\n")) {
     const std::vector<std::string_view> words = split_at(line, " ");
     for (size_t i = 2; i < words.size(); ++i) {
       const std::string_view rule = words[i].substr(0, words[i].find(')'));  // it may end a selector
-      if (!(rule.starts_with('+') || rule.starts_with('-')) || is_known_to_older_nodes(rule.substr(1))) continue;
+      if (!(rule.starts_with('+') || rule.starts_with('-'))) continue;
+      const Capability needed =
+          rule.substr(1).starts_with("json.numpowby") ? Capability::kJsonEdits : Capability::kNewCommands;
+      if (supports(version, needed) || is_known_to_older_nodes(rule.substr(1))) continue;
       return Error{ErrorCode::kInvalid, "the rule '" + std::string(rule) + "' of user '" + std::string(words[1]) +
-                                            "' is not available until all nodes are upgraded to protocol version 3"};
+                                            "' is not available until all nodes are upgraded to protocol version " +
+                                            std::to_string(first_version(needed))};
     }
   }
   return {};

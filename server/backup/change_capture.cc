@@ -14,6 +14,7 @@
 #include "quorum/model/splice_list.h"
 #include "server/backup/transfer_state.h"
 #include "server/commands/data/streams/stream_layout.h"
+#include "server/json/elements.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -132,15 +133,61 @@ bool ChangeCapture::add_record(const Record& record, size_t max_bytes, std::stri
     if (!is_backed_up(database)) continue;
     Change{Change::Type::kClear, database}.encode(out);
     SnapshotPosition survivors{database};
+    const size_t start = out.size();
     add_snapshot(survivors, static_cast<Database>(database + 1), applied_transfer_state(keyspace_).owned, max_bytes,
                  out);
     if (survivors.database == database) return false;
+    if (!notes_.members && !notes_.patches) continue;
+    const std::string keys = out.substr(start);
+    out.resize(start);
+    Decoder in(keys);
+    for (Change key; key.decode(in);) {
+      std::string change;
+      key.encode(change);
+      out += change;
+      if (has_json_edits(change)) add_document_notes(keyspace_, change, notes_, out);
+    }
   }
   for (const KeyEffect& effect : record.keys) {
+    const size_t start = out.size();
     if (is_backed_up(effect.database)) add_effect(effect, out);
     if (effect.packed.count != 0) add_packed(record, effect, out);
+    if ((notes_.members || notes_.patches) && effect.database < kUserDatabases) add_notes(record, effect, start, out);
   }
   return true;
+}
+
+// Edits of a root array decide its type once a concurrent write has removed the root element.
+bool ChangeCapture::has_implied_root(const KeyEffect& effect) {
+  const auto edits_root = [](const ElementEffect& each) {
+    return is_json_edit(each.kind, each.id) && json::element_of_edit(each.id) == kJsonRootId;
+  };
+  const TableRow* const row = row_of(effect.database, effect.key);
+  CollectionForm form;
+  if (std::ranges::none_of(effect.elements, edits_root) || !parse_collection_form(row->payload(), form)) return false;
+  lmdb_store::ElementView root;
+  return form.large ? !keyspace_.collections().pages(form, row->sort_key).find(kJsonRootId, root)
+                    : !lmdb_store::InlineElements(form).find(kJsonRootId, root);
+}
+
+// The key's changes begin at `start`. A bulk write leaves a document incomplete until its last record, which therefore
+// repeats the whole key.
+void ChangeCapture::add_notes(const Record& record, const KeyEffect& effect, size_t start, std::string& out) {
+  const TableRow* const row = row_of(effect.database, effect.key);
+  CollectionForm form;
+  if (row == nullptr || (parse_collection_form(row->payload(), form) && form.kind != ElementKind::kJson)) return;
+  if ((form.met & lmdb_store::kMetEdits) == 0 && !has_json_edits(std::string_view(out).substr(start))) return;
+  keyspace_.applier().finish(effect.database, effect.key);
+  const auto is_staging = [&](const KeyEffect& other) {
+    return other.database == kBulkDatabase && other.key == effect.key;
+  };
+  const bool is_bulk = std::ranges::any_of(record.keys, is_staging);
+  if (is_bulk && row_of(kBulkDatabase, effect.key) != nullptr) return;
+  if (is_bulk || has_implied_root(effect)) {
+    out.resize(start);
+    add_key(effect.database, effect.key, row_of(effect.database, effect.key), out);
+  }
+  add_document_notes(keyspace_, out.substr(start), notes_, out);
 }
 
 // If the elements are deferred, this computes what each will become.

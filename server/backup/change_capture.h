@@ -5,6 +5,7 @@
 #include <string>
 
 #include "lmdb-store/keyspace/keyspace.h"
+#include "server/backup/document_notes.h"
 #include "server/backup/format/feed_messages.h"
 
 namespace capstan::backup {
@@ -13,6 +14,7 @@ class ChangeCapture {
  public:
   explicit ChangeCapture(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
 
+  void set_notes(WantedNotes wanted) { notes_ = wanted; }
   // Precondition: the record is the last one applied. Returns false if it is a clear that concurrent writes of over
   // `max_bytes` have survived.
   bool add_record(const Record& record, size_t max_bytes, std::string& out);
@@ -20,6 +22,8 @@ class ChangeCapture {
   uint64_t add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes, std::string& out);
 
  private:
+  bool has_implied_root(const KeyEffect& effect);
+  void add_notes(const Record& record, const KeyEffect& effect, size_t start, std::string& out);
   void add_packed(const Record& record, const KeyEffect& effect, std::string& out);
   void add_effect(const KeyEffect& effect, std::string& out);
   void add_key(Database database, std::string_view key, const lmdb_store::TableRow* row, std::string& out);
@@ -37,6 +41,7 @@ class ChangeCapture {
   const lmdb_store::TableRow* row_of(Database database, std::string_view key);
 
   lmdb_store::Keyspace& keyspace_;
+  WantedNotes notes_;
   std::string body_;
 };
 

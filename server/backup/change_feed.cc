@@ -134,12 +134,16 @@ void ChangeFeed::maintain(int64_t now_ms) {
   if (replaying_) return;
   max_bytes_ = 0;
   int64_t acknowledged_ms = now_ms;
+  WantedNotes notes;
   for (const Subscriber& subscriber : control_.subscribers) {
     if (subscriber.expires_ms <= now_ms) continue;
     max_bytes_ = std::max(max_bytes_, subscriber.buffer_bytes);
+    notes.members |= subscriber.name.starts_with(kChangesSubscriberPrefix);
+    notes.patches |= subscriber.name.starts_with(kExportSubscriberPrefix);
     const int64_t margin_ms = subscriber.name.starts_with(kExportSubscriberPrefix) ? kExportMarginMs : 0;
     acknowledged_ms = std::min(acknowledged_ms, subscriber.acknowledged_ms - margin_ms);
   }
+  capture_.set_notes(notes);
   const bool records = max_bytes_ != 0 && exact();
   if (!records || log_.end() != keyspace_.meta().applied()) log_.clear(keyspace_.meta().applied());
   if (!records) return;

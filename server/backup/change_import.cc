@@ -120,7 +120,7 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
       // Observers know a swap by the change of this key.
       if (change.database == kFunctionDatabase && !keyspace.slots().at(kFunctionDatabase, kDatabaseMapSlot).empty())
         effects.remove(kFunctionDatabase, kDatabaseMapKey);
-    } else if (!is_part_mark(change) && !is_transfer_mark(change) && !is_database_mark(change)) {
+    } else if (!change.is_note() && !is_part_mark(change) && !is_transfer_mark(change) && !is_database_mark(change)) {
       // Earlier tools pass marks on, which would mislead this feed's readers.
       KeyImport(change, keyspace, effects).run();
     }

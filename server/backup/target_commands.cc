@@ -32,6 +32,10 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
 
 // Replies the reason if not.
 bool can_store(Call& call, std::string_view changes) {
+  if (!supports(call.eval().protocol_version(), Capability::kJsonEdits) && has_json_edits(changes)) {
+    reply_error(call, "ERR these JSON documents cannot be stored until all nodes are upgraded to protocol version 4");
+    return false;
+  }
   const bool is_upgraded = supports(call.eval().protocol_version(), Capability::kNewCommands);
   return is_upgraded || !has_new_data(changes) ||
          require_new_data_support(call, "JSON documents, Bloom filters and TTLs of hash fields");

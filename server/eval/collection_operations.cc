@@ -10,6 +10,10 @@ namespace capstan {
 
 using lmdb_store::ElementView;
 
+static uint64_t first_hashed_word(ElementKind kind, uint64_t word) {
+  return word == 0 && kind == ElementKind::kJson ? 1 : word;
+}
+
 CollectionRead CollectionOperations::find(const KeyRef& key, ElementKind kind) {
   const LoadedKey& loaded = state_.view.load_resolved(key);
   if (!loaded.resident) return {Lookup::kNotResident};
@@ -113,13 +117,13 @@ uint64_t CollectionOperations::scan_stored(const KeyRef& key, uint64_t cursor, u
   // As in Redis, a small collection is returned whole: its order changes when it grows.
   if (find(key, kind).size <= lmdb_store::kMaxInline) {
     walk(key, 0, false, [&](const Element& element) {
-      visit(element);
+      if (!is_json_edit(kind, element.id)) visit(element);
       return true;
     });
     return 0;
   }
   uint64_t visited = 0, last = cursor, next = 0;
-  state_.view.elements().scan(cursor << kBelowCursor, [&](const ElementView& element) {
+  state_.view.elements().scan(first_hashed_word(kind, cursor << kBelowCursor), [&](const ElementView& element) {
     const uint64_t position = element.place.word >> kBelowCursor;
     // Elements with the same position belong to one call.
     if (visited >= count && position != last) {
@@ -138,7 +142,7 @@ void CollectionOperations::for_each_hashed(const KeyRef& key, uint64_t first, ui
   const LoadedKey& loaded = state_.view.load(key);
   if (!loaded.exists) return;
   const ElementKind kind = loaded.kind;
-  state_.view.elements().scan(first, [&](const ElementView& element) {
+  state_.view.elements().scan(first_hashed_word(kind, first), [&](const ElementView& element) {
     if (element.place.word > last) return false;
     if (!has_passed(element.deadline.at_ms, field_time_ms())) visit(show(key, element, kind));
     return true;

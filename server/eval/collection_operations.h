@@ -1,7 +1,7 @@
 // Reads and writes of hashes, sets, lists, sorted sets and streams, which differ only in the kind of their elements.
 //
 // Ranks count from 0. Lists and streams are ordered by id, and sorted sets by score and then member. The order of a
-// hash or set lasts until its next change.
+// hash or set lasts until its next change. Reads by hash leave out the edits of a JSON document.
 //
 // A hash field that has expired is hidden, but it keeps its rank and counts towards the size until it is removed. So
 // only at() and walk() show such fields. At STRONG, a command that depends on one removes it (docs/model.md, "Expiry").

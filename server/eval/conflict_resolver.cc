@@ -16,6 +16,7 @@ const ResolveRule& ConflictResolver::rule_of(const KeyRef& key) const {
 
 Resolution ConflictResolver::apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind,
                                         std::string_view id) const {
+  if (is_json_edit(kind, id)) return resolve(Policy::kLww, versions, kind);  // policies take whole members
   const ResolveRule& rule = rule_of(key);
   if (rule.policy != Policy::kLua) return resolve(rule.policy, versions, kind);
   return resolve(rule.policy, versions, kind, [&](const std::vector<Sibling>& siblings) -> std::optional<std::string> {
@@ -35,21 +36,21 @@ void ConflictResolver::add_fix(const KeyRef& key, ElementKind kind, std::string_
   fix = {std::move(*effect), std::move(value)};
 }
 
-std::string ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
-                                     bool keep_equal) {
+Sibling ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
+                                 bool keep_equal) {
   Resolution resolution = apply_rule(key, versions, kind, id);
   refused_ |= resolution.refused;
   if (strong_ && !(resolution.all_equal && keep_equal)) {
     add_fix(key, kind, id, fix_winner(versions, resolution.chosen, by_dot_));
   }
   conflicts_read_ += !resolution.all_equal;
-  return std::move(resolution.chosen.value);
+  return std::move(resolution.chosen);
 }
 
 std::string_view ConflictResolver::read_value(const KeyRef& key, ElementKind kind, std::string_view id,
                                               const Versions& versions, std::string& scratch) {
   if (needs_no_resolution(versions) || ignores_values_) return value_with(versions, 0, scratch, kind);
-  return scratch = choose(key, kind, id, versions, true);
+  return scratch = choose(key, kind, id, versions, true).value;
 }
 
 std::string_view ConflictResolver::read_string(const KeyRef& key, const KeyState& state, int64_t expire_at_ms,
@@ -59,7 +60,7 @@ std::string_view ConflictResolver::read_string(const KeyRef& key, const KeyState
   const Versions& versions = state.find(ElementKind::kString)->versions;
   if (needs_no_resolution(versions)) return value_with(versions, 0, scratch, ElementKind::kString);
   // SETs of equal values still compete for the TTL.
-  return scratch = choose(key, ElementKind::kString, {}, versions, ttl == nullptr);
+  return scratch = choose(key, ElementKind::kString, {}, versions, ttl == nullptr).value;
 }
 
 void ConflictResolver::read_type(const KeyRef& key, const KeyState& state) {
@@ -111,7 +112,7 @@ void ConflictResolver::read_order(const KeyRef& key, lmdb_store::ElementsReader&
     lmdb_store::ElementView element;
     if (!stored.find(member, element) || !element.general) continue;
     const Versions versions = lmdb_store::versions_of(element, logs);
-    const std::string score = choose(key, ElementKind::kScore, member, versions, true);
+    const std::string score = choose(key, ElementKind::kScore, member, versions, true).value;
     if (refused_) return;
     if (score == value_of(versions, scratch, ElementKind::kScore)) continue;
     element = {};

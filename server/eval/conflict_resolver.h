@@ -43,13 +43,17 @@ class ConflictResolver {
     ignores_values_ = false;
     expiring_key_ = 0;
   }
-  // The command walks over a hash or a document, but uses only the names.
+  // The command walks over a hash, but uses only the names.
   void ignore_values(bool ignored = true) { ignores_values_ = ignored; }
+
+  Policy policy(const KeyRef& key) const { return rule_of(key).policy; }
 
   // --- reads
   // Returns a view of `versions` or `scratch`.
   std::string_view read_value(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
                               std::string& scratch);
+  // The same, with the timestamp.
+  Sibling choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions, bool keep_equal);
   // Decides a string together with its TTL, which is `expire_at_ms`.
   std::string_view read_string(const KeyRef& key, const KeyState& state, int64_t expire_at_ms, std::string& scratch);
   // The command depends on the key's visible type.
@@ -87,8 +91,7 @@ class ConflictResolver {
  private:
   const ResolveRule& rule_of(const KeyRef& key) const;
   Resolution apply_rule(const KeyRef& key, const Versions& versions, ElementKind kind, std::string_view id = {}) const;
-  std::string choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
-                     bool keep_equal);
+
   void add_fix(const KeyRef& key, ElementKind kind, std::string_view id, std::optional<ElementEffect> effect);
 
   const ResolveRules* rules_ = nullptr;

@@ -17,6 +17,7 @@
 
 #include "server/eval/collection_operations.h"
 #include "server/eval/database_operations.h"
+#include "server/eval/document_source.h"
 #include "server/eval/key_operations.h"
 #include "server/eval/key_usage.h"
 #include "server/eval/lock_table.h"
@@ -49,6 +50,7 @@ class Evaluation {
   StringOperations& strings() { return strings_; }
   CollectionOperations& collections() { return collections_; }
   DatabaseOperations& databases() { return databases_; }
+  EvaluatedDocument document(const KeyRef& key) { return {state_, key}; }
   DatabaseNumbers& numbers() { return state_.numbers; }
   VersionEditor& version_editor() { return version_editor_; }
   ConflictResolver& conflicts() { return state_.conflicts; }

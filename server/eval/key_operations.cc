@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "quorum/model/position.h"
+#include "server/eval/document_source.h"
 
 namespace capstan {
 namespace {
@@ -124,12 +125,19 @@ Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
   std::vector<Element> copies;
   for (const ElementState& element : decoded.elements()) {
     // Elements that a type conflict hides are not copied: with equal timestamps, they could become visible.
-    if (element.kind != source_kind) continue;
+    if (element.kind != source_kind || is_json_edit(source_kind, element.id)) continue;
     const int64_t deadline_ms = deadline_of(element.versions);
     if (has_passed(deadline_ms, state_.writes.now_ms)) continue;
     const std::string_view value =
         state_.conflicts.read_value(from, source_kind, element.id, element.versions, resolved_);
     copies.push_back({effects.keep(element.id), effects.keep(value), deadline_ms});
+  }
+  if (source_kind == ElementKind::kJson) {
+    EvaluatedDocument document(state_, from);
+    document.for_each_copied_edit(0, document.edit_count(), [&](const Element& edit) {
+      copies.push_back({effects.keep(edit.id), effects.keep(edit.value)});
+      return true;
+    });
   }
   // Redis reports a new key even if the copy replaces one.
   if (state_.notifier.classes() != 0) state_.writer.create(to, state_.view.load(to));

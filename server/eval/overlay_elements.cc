@@ -15,12 +15,15 @@ using lmdb_store::place_by_id;
 
 namespace {
 
-// Hashes and sets are in the order that they have below, which their ranks there say; what is new stands behind that.
+// An element that is not sorted keeps its order: its word is its rank below plus 1, so that it follows the edits of a
+// JSON document. New elements come last.
 constexpr uint64_t kNew = uint64_t{1} << 63;
 
-Place scan_place(std::string_view id) { return place_by_id(ElementKind::kMember, id); }
-
 }  // namespace
+
+Place OverlayElements::scan_place(std::string_view id) const {
+  return place_by_id(ordered_by_id(kind_) ? ElementKind::kMember : kind_, id);
+}
 
 // --- changes
 
@@ -109,7 +112,7 @@ void OverlayElements::visit_expired(int64_t now_ms, IdVisitor f) {
 
 Place OverlayElements::place(const Change& change, uint64_t word) const {
   if (kind_ == ElementKind::kScore) return {word, change.id()};
-  return {word, ordered_by_id(kind_) ? place_by_id(kind_, change.id()).id : std::string_view()};
+  return {word, is_sorted(change.id()) ? place_by_id(kind_, change.id()).id : std::string_view()};
 }
 
 void OverlayElements::hide_below(Change& change) {
@@ -120,7 +123,7 @@ void OverlayElements::hide_below(Change& change) {
   if (kind_ == ElementKind::kScore) {
     change.word_below = lmdb_store::ordered_score(lmdb_store::score_in(found));
   } else {
-    change.word_below = ordered_by_id(kind_) ? by_id.word : base_->rank(by_id);
+    change.word_below = is_sorted(change.id()) ? by_id.word : base_->rank(by_id) + 1;
   }
   OverlayOrder::Mark mark = mark_at(place(change, change.word_below));
   mark.hides = true;
@@ -130,7 +133,7 @@ void OverlayElements::hide_below(Change& change) {
 // Precondition: it exists, and hide_below() was there.
 uint64_t OverlayElements::word_of(const Change& change) const {
   if (kind_ == ElementKind::kScore) return lmdb_store::ordered_score(lmdb_store::score_in(change.element));
-  if (ordered_by_id(kind_)) return place_by_id(kind_, change.id()).word;
+  if (is_sorted(change.id())) return place_by_id(kind_, change.id()).word;
   return change.below ? change.word_below : kNew + change.arrival;
 }
 
@@ -150,7 +153,7 @@ void OverlayElements::unshow(const Change& change) {
 
 OverlayOrder::Mark OverlayElements::mark_at(const Place& at) {
   if (const OverlayOrder::Mark* const found = order_.find(at)) return *found;
-  if (!ordered()) return {at, std::min(at.word, base_size_)};
+  if (!is_sorted(at.id)) return {at, std::min(at.word - 1, base_size_)};
   return {at, base_ != nullptr ? base_->rank(at) : 0};
 }
 
@@ -237,12 +240,12 @@ uint64_t OverlayElements::rank(const Place& at) {
   place_all();
   Place target = at;
   uint64_t below = 0;
-  if (ordered()) {
+  if (is_sorted(at.id)) {
     if (base_ != nullptr) below = base_->rank(at);
   } else {
     const auto found = changes_.find(at.id);
-    target = {found == changes_.end() ? base_->rank(at) : found->second.word, {}};
-    below = std::min(target.word, base_size_);
+    target = {found == changes_.end() ? base_->rank(at) + 1 : found->second.word, {}};
+    below = std::min(target.word - 1, base_size_);
   }
   return below + static_cast<uint64_t>(order_.difference_before(target));
 }

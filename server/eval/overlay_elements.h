@@ -83,7 +83,8 @@ class OverlayElements final : public lmdb_store::Elements {
     void add(const lmdb_store::ElementView* before, const lmdb_store::ElementView* after);
   };
 
-  bool ordered() const { return is_ordered(kind_); }
+  bool is_sorted(std::string_view id) const { return lmdb_store::is_sorted(kind_, id); }
+  lmdb_store::Place scan_place(std::string_view id) const;
   Change& change(std::string_view id);
   lmdb_store::Place place(const Change& change, uint64_t word) const;
   void place_all();

@@ -10,13 +10,14 @@ namespace capstan {
 using lmdb_store::ElementView;
 
 void StateElements::show(const KeyState& state, ElementKind kind) {
+  state_ = &state;
   kind_ = kind;
   elements_.clear();
   scratch_.clear();
   for (const ElementState& element : state.elements()) {
     if (element.kind == kind) elements_.push_back(&element);
   }
-  if (!is_ordered(kind)) return;
+  if (!is_ordered(kind) && kind != ElementKind::kJson) return;
   std::sort(elements_.begin(), elements_.end(),
             [this](const ElementState* a, const ElementState* b) { return place_of(*a) < place_of(*b); });
 }
@@ -33,7 +34,8 @@ ElementView StateElements::view(const ElementState& element) {
   ElementView out;
   out.place.id = element.id;
   out.deadline.at_ms = deadline_of(element.versions);
-  if (!needs_no_resolution(element.versions)) {
+  // Documents need the timestamps and dots, which only the general form has here.
+  if (kind_ == ElementKind::kJson || !needs_no_resolution(element.versions)) {
     Encoder encoded(scratch_.emplace_back());
     encode_versions(element.versions, encoded);
     out.general = true;
@@ -47,11 +49,9 @@ ElementView StateElements::view(const ElementState& element) {
 }
 
 bool StateElements::find(std::string_view id, ElementView& out) {
-  const auto same = [id](const ElementState* element) { return element->id == id; };
-  const auto found = std::find_if(elements_.begin(), elements_.end(), same);
-  if (found == elements_.end()) return false;
-  out = view(**found);
-  return true;
+  const ElementState* const found = state_->find(kind_, id);
+  if (found != nullptr) out = view(*found);
+  return found != nullptr;
 }
 
 void StateElements::visit(absl::FunctionRef<void(const ElementView&)> f) {
@@ -70,7 +70,7 @@ void StateElements::walk(uint64_t rank, bool backwards, Visitor f) {
 }
 
 uint64_t StateElements::rank(const lmdb_store::Place& place) {
-  if (!is_ordered(kind_)) {
+  if (!lmdb_store::is_sorted(kind_, place.id)) {
     const auto is_it = [&](const ElementState* element) { return element->id == place.id; };
     return static_cast<uint64_t>(std::find_if(elements_.begin(), elements_.end(), is_it) - elements_.begin());
   }

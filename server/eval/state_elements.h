@@ -28,6 +28,7 @@ class StateElements final : public lmdb_store::ElementsReader {
   // Of lists and sorted sets.
   lmdb_store::Place place_of(const ElementState& element);
 
+  const KeyState* state_ = nullptr;
   ElementKind kind_ = ElementKind::kMember;
   std::vector<const ElementState*> elements_;  // in their order
   std::deque<std::string> scratch_;

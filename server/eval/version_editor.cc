@@ -4,6 +4,7 @@
 
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/json_elements.h"
+#include "server/eval/document_source.h"
 
 namespace capstan {
 
@@ -22,6 +23,7 @@ Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id
   } else if (lmdb_store::ElementView found; state_.view.elements().find(*id, found)) {
     out.add({visible, std::string(*id), lmdb_store::versions_of(found, state_.keyspace.logs())});
   }
+  if (visible == ElementKind::kJson && !loaded.is_decoded) EvaluatedDocument(state_, key).copy_edits(*id, out);
   return Lookup::kFound;
 }
 

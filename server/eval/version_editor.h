@@ -15,14 +15,15 @@ class VersionEditor {
   VersionEditor(EvaluationState& state, StringOperations& strings) : state_(state), strings_(strings) {}
 
   // Copies the key's versions without choosing among them. Of a plain collection it copies only the element `id`, and
-  // answers kWrongType unless the collection has values by name (a hash or a sorted set).
+  // answers kWrongType unless the collection has values by name (a hash or a sorted set). A JSON member
+  // comes with its edits.
   Lookup read(const KeyRef& key, std::optional<std::string_view> id, KeyState& out, ElementKind& visible);
   // Whether the record under construction comes after everything that the clock covers.
   bool has_seen(const Clock& clock) const;
 
   // Writes a version in place of exactly these ones, and keeps the TTL.
   void replace(const KeyRef& key, ElementKind kind, const Element& element, std::vector<Dot> versions);
-  // Removes an element of a type that has lost a conflict.
+  // Removes an element of a type that has lost a conflict, or an edit of a JSON member.
   void remove(const KeyRef& key, ElementKind kind, std::string_view id);
 
   // SETBIT. `byte` is the new content of the byte that holds the bit, which the command has read.

@@ -2,6 +2,7 @@
 
 #include "server/json/elements.h"
 #include "server/json/parser.h"
+#include "server/json/text.h"
 
 namespace capstan::json {
 

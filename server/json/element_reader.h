@@ -1,13 +1,18 @@
-// Converts a document's text to its elements, one top-level member at a time. The limits apply to each member, so it
+// Converts a document's text to its elements, one top-level member at a time. It has no limit on size, so it
 // accepts every document that commands and merges can build. It does not look for repeated top-level names.
 #pragma once
 
 #include <cstdint>
+#include <string>
+#include <utility>
+#include <vector>
 
+#include "base/result.h"
 #include "server/json/scanner.h"
-#include "server/json/text.h"
 
 namespace capstan::json {
+
+using Elements = std::vector<std::pair<std::string, std::string>>;  // id, value
 
 class ElementReader {
  public:

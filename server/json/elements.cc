@@ -1,20 +1,11 @@
 #include "server/json/elements.h"
 
-#include <algorithm>
 #include <bit>
 
-#include "server/json/printer.h"
+#include "base/bytes.h"
+#include "server/json/limits.h"
 
 namespace capstan::json {
-namespace {
-
-void sort_members(std::vector<StoredMember>& members) {
-  std::sort(members.begin(), members.end(), [](const StoredMember& a, const StoredMember& b) {
-    return a.position != b.position ? a.position < b.position : a.name < b.name;
-  });
-}
-
-}  // namespace
 
 std::string order_id(std::string_view name) { return std::string(kJsonOrderPrefix).append(name); }
 
@@ -31,46 +22,42 @@ uint64_t decode_position(std::string_view bytes) {
   return position;
 }
 
-Result<Elements> elements_of(const Value& root) {
-  Elements elements;
-  Size total;
-  const auto add = [&](std::string_view id, std::string value) { elements.emplace_back(id, std::move(value)); };
-  const Object* const object = root.as<Object>();
-  if (object == nullptr) {
-    Result<std::string> text = print(root);
-    if (!text) return text.error();
-    add(kJsonRootId, std::move(*text));
-    return elements;
-  }
-  if (object->size() > kMaxTopMembers) return invalid(kTooWide);
-  elements.reserve(2 * object->size() + 2);
-  add(kJsonRootId, std::string(kObjectRoot));
-  uint64_t position = 0;
-  for (const Member& member : *object) {
-    Result<std::string> text = print(member.value);
-    if (!text || !total.add({0, member.name.size() + text->size()})) return invalid(kTooLarge);
-    add(member.name, std::move(*text));
-    add(order_id(member.name), encode_position(position++));
-  }
-  add(kJsonNextId, encode_position(position));
-  return elements;
+void append_step(std::string& address, Tag tag, std::string_view name_or_slot) {
+  Encoder(address += tag).bytes(name_or_slot);
 }
 
-std::vector<StoredMember> ordered_members(const Elements& elements) {
-  std::vector<StoredMember> members;
-  for (const auto& [id, value] : elements) {
-    if (!id.starts_with(kJsonInternalByte)) members.push_back({id, value});
-  }
-  sort_members(members);  // by name, because none has a position yet
-  for (const auto& [id, value] : elements) {
-    if (!id.starts_with(kJsonOrderPrefix)) continue;
-    const std::string_view name = std::string_view(id).substr(kJsonOrderPrefix.size());
-    const auto found = std::partition_point(members.begin(), members.end(),
-                                            [name](const StoredMember& member) { return member.name < name; });
-    if (found != members.end() && found->name == name) found->position = decode_position(value);
-  }
-  sort_members(members);
-  return members;
+std::string address_of_element(std::string_view id) {
+  std::string address(kJsonEditPrefix);
+  if (id != kJsonRootId) append_step(address, kMemberTag, id);
+  return address;
+}
+
+std::string_view element_of_edit(std::string_view id) {
+  Decoder in(id.substr(kJsonEditPrefix.size()));
+  return in.u8() == kMemberTag ? in.bytes() : kJsonRootId;
+}
+
+std::string slot_at(uint32_t index) {
+  std::string slot;
+  Encoder(slot).u32(__builtin_bswap32(index));
+  return slot;
+}
+
+uint32_t index_in_slot(std::string_view slot) { return __builtin_bswap32(Decoder(slot).u32()); }
+
+std::string Override::encode() const {
+  std::string bytes(text.empty() ? "-" : text);
+  Encoder out(bytes);
+  out.u32(replaced);
+  out.u64(position);
+  return bytes;
+}
+
+Override Override::decode(std::string_view bytes) {
+  constexpr size_t kTrailerBytes = sizeof replaced + sizeof position;
+  if (bytes.size() <= kTrailerBytes) reject(kDamagedText);
+  Decoder in(bytes);
+  return {in.raw(bytes.size() - kTrailerBytes), in.u32(), in.u64()};
 }
 
 }  // namespace capstan::json

@@ -19,6 +19,8 @@ inline constexpr unsigned kMaxPathNesting = 32;
 inline constexpr size_t kMaxPatternBytes = 4096;
 inline constexpr size_t kMaxPatternMemory = size_t{256} << 10;
 inline constexpr size_t kMaxSteps = 20'000'000;
+// From this size on, a text is read through an outline instead of from its start.
+inline constexpr size_t kLargeTextBytes = 1024;
 
 inline constexpr std::string_view kTooDeep = "ERR JSON is nested deeper than 128 levels";
 inline constexpr std::string_view kTooLarge = "ERR JSON exceeds the limit of 32 MiB or 2000000 values";
@@ -26,6 +28,16 @@ inline constexpr std::string_view kTooWide = "ERR JSON exceeds the limit of 2000
 inline constexpr std::string_view kReplyTooLarge = "ERR JSON reply exceeds the limit of 64 MiB";
 inline constexpr std::string_view kTooMuchWork = "ERR JSON command exceeds the limit of 20000000 steps";
 inline constexpr std::string_view kTooManyMatches = "ERR JSON path exceeds the limit of 2000000 matches";
+inline constexpr std::string_view kDamagedText =
+    "ERR a stored part of the document is not valid JSON; overwrite or delete it";
+
+// Thrown by work on a document that exceeds a limit or meets damaged text.
+struct Rejection {
+  std::string message;
+};
+[[noreturn, gnu::cold, gnu::noinline]] inline void reject(std::string_view message) {
+  throw Rejection{std::string(message)};
+}
 
 [[gnu::cold, gnu::noinline]] inline Error invalid(std::string_view message) {
   return {ErrorCode::kInvalid, std::string(message)};
@@ -46,13 +58,17 @@ struct Size {
 // Counts the work of one command. A step is about one visit of a value.
 class Budget {
  public:
-  // Both return false once the budget is exhausted.
-  bool spend(size_t steps) { return (spent_ += steps) <= kMaxSteps; }
-  bool spend_bytes(size_t bytes) { return spend(1 + bytes / 32); }
-  bool exhausted() const { return spent_ > kMaxSteps; }
+  static Budget unlimited() { return Budget(SIZE_MAX); }
+  explicit Budget(size_t steps = kMaxSteps) : left_(steps) {}
+
+  // Throws a Rejection once the budget is exhausted.
+  void charge(size_t steps) {
+    if (steps > left_) reject(kTooMuchWork);
+    left_ -= steps;
+  }
 
  private:
-  size_t spent_ = 0;
+  size_t left_;
 };
 
 }  // namespace capstan::json

@@ -1,10 +1,13 @@
 #include "server/json/parser.h"
 
-#include <cstring>
+#include <algorithm>
+#include <charconv>
 #include <nlohmann/json.hpp>
 
+#include "base/hash.h"
 #include "base/number_text.h"
-#include "server/json/scanner.h"
+#include "quorum/model/record.h"
+#include "server/json/printer.h"
 
 namespace capstan::json {
 namespace {
@@ -87,45 +90,66 @@ class ValueBuilder {
   std::optional<Error> error_;
 };
 
-// --- the quick check
+// Implements the same interface, and prints what it reads. It stops at an error or a repeated name.
+class TextCopier {
+ public:
+  explicit TextCopier(unsigned depth) : depth_(depth) {}
 
-// Skips ASCII that needs no escape, mostly eight bytes at a time.
-void skip_plain_bytes(Scanner& in) {
-  constexpr uint64_t kOnes = 0x0101010101010101;
-  for (uint64_t word = 0; in.rest.size() >= sizeof word; in.rest.remove_prefix(sizeof word)) {
-    std::memcpy(&word, in.rest.data(), sizeof word);
-    const uint64_t borrows = (word - kOnes * ' ') | ((word ^ kOnes * '"') - kOnes) | ((word ^ kOnes * '\\') - kOnes);
-    if (((word | borrows) & kOnes * 0x80) != 0) break;
+  bool null() { return add(Value()); }
+  bool boolean(bool value) { return add(Value::of(value)); }
+  bool number_integer(int64_t value) { return add(Value::of(value)); }
+  bool number_unsigned(uint64_t value) { return add(Value::of(value)); }
+  bool number_float(double value, const std::string& /*text*/) { return add(Value::of(value)); }
+  bool string(std::string& value) { return add(Value::of(value)); }
+  bool binary(nlohmann::json::binary_t& /*value*/) { return false; }
+  bool start_array(size_t /*size*/) { return open("["); }
+  bool start_object(size_t /*size*/) { return open("{"); }
+  bool key(std::string& name) {
+    names_.back().push_back(hash64(name));
+    printer_.member(name);
+    return true;
   }
-  in.take_while([](char c) { return (c & 0x80) == 0 && !needs_escape(c); });
-}
-
-bool skip_string(Scanner& in) {
-  if (!in.take('"')) return false;
-  for (skip_plain_bytes(in); !in.take('"'); skip_plain_bytes(in)) {
-    if (in.take('\\') && std::string_view("\"\\bfnrt").find(in.peek()) == std::string_view::npos) return false;
-    if (in.take_code_point().value_or(0) < ' ') return false;
+  bool end_array() { return close("]"); }
+  bool end_object() { return close("}"); }
+  bool parse_error(size_t /*position*/, const std::string& /*token*/, const nlohmann::json::exception& /*error*/) {
+    return false;
   }
-  return true;
-}
 
-// The lengths keep the number within the range of a double.
-bool skip_number(Scanner& in) {
-  const auto digits = [&](size_t most) {
-    const size_t count = in.take_while([](char c) { return is_digit(c); }).size();
-    return count > 0 && count <= most;
-  };
-  in.take('-');
-  if (!(in.take('0') || digits(20)) || (in.take('.') && !digits(30))) return false;
-  if (!in.take('e')) return true;
-  in.take('-');
-  return digits(2);
-}
+  std::string& text() { return printer_.text(); }
 
-bool skip_scalar(Scanner& in) {
-  if (in.peek() == '"') return skip_string(in);
-  if (in.peek() == '-' || is_digit(in.peek())) return skip_number(in);
-  return in.take("true") || in.take("false") || in.take("null");
+ private:
+  void begin_value() {
+    if (!names_.empty() && names_.back().empty()) printer_.element();
+  }
+  bool add(const Value& value) {
+    begin_value();
+    printer_.value(value);
+    return !printer_.overflowed();
+  }
+  bool open(std::string_view bracket) {
+    begin_value();
+    printer_.open(bracket);
+    names_.emplace_back();
+    return depth_ + names_.size() <= kMaxDepth;
+  }
+  bool close(std::string_view bracket) {
+    printer_.close(bracket);
+    std::ranges::sort(names_.back());
+    const bool repeats = std::ranges::adjacent_find(names_.back()) != names_.back().end();
+    names_.pop_back();
+    return !repeats && !printer_.overflowed();
+  }
+
+  unsigned depth_;
+  Printer printer_{kMaxValueBytes};
+  std::vector<std::vector<uint64_t>> names_;  // hashed, for each open container
+};
+
+Value parse_stored(std::string_view text) {
+  Size size;
+  Result<Value> value = parse(text, size);
+  if (!value) reject(value.error().message == kTooLarge ? kTooLarge : kDamagedText);
+  return std::move(*value);
 }
 
 }  // namespace
@@ -143,23 +167,28 @@ Result<Value> parse(std::string_view text, Size& total, unsigned depth) {
   return builder.finish();
 }
 
-[[gnu::flatten]] bool is_compact(std::string_view text, unsigned depth) {
-  Scanner in{text};
-  char closers[kMaxDepth];
-  size_t open = 0;
-  while (true) {
-    if (open > 0 && closers[open - 1] == '}' && !(skip_string(in) && in.take(':'))) return false;
-    if (const bool is_object = in.take('{'); is_object || in.take('[')) {
-      if (depth + open >= kMaxDepth) return false;
-      closers[open++] = is_object ? '}' : ']';
-      if (in.peek() != closers[open - 1]) continue;
-    } else if (!skip_scalar(in)) {
-      return false;
-    }
-    while (open > 0 && in.take(closers[open - 1])) --open;
-    if (open == 0) return in.at_end();
-    if (!in.take(',')) return false;
-  }
+Result<std::string> canonical_text(std::string_view text, unsigned depth) {
+  if (TextCopier copier(depth);
+      text.find('\0') == std::string_view::npos && nlohmann::json::sax_parse(text.begin(), text.end(), &copier))
+    return std::move(copier.text());
+  Size size;
+  const Result<Value> value = parse(text, size, depth);
+  return value ? print(*value) : value.error();
+}
+
+Value stored_scalar(std::string_view text) {
+  if (text.size() >= 2 && text[0] == '"') return Value::of(unescaped(text.substr(1, text.size() - 2)));
+  if (text == "true" || text == "false") return Value::of(text == "true");
+  if (text == "null") return {};
+  if (double real = 0; text.find('.') != std::string_view::npos &&
+                       std::from_chars(text.data(), text.data() + text.size(), real).ec == std::errc())
+    return Value::of(real);
+  return parse_stored(text);
+}
+
+std::string unescaped(std::string_view text) {
+  if (text.find('\\') == std::string_view::npos) return std::string(text);
+  return std::move(*parse_stored('"' + std::string(text) + '"').as<std::string>());
 }
 
 }  // namespace capstan::json

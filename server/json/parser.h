@@ -11,8 +11,13 @@ namespace capstan::json {
 // value. A repeated name keeps its first position and its last value.
 Result<Value> parse(std::string_view text, Size& total, unsigned depth = 0);
 
-// A quick check for stored text that goes into a reply unparsed. True means that it follows JSON's grammar and has no
-// white space. False means that parse() has to decide.
-bool is_compact(std::string_view text, unsigned depth);
+// Returns the text as parse() and print() would leave it. It builds no Value, so their limits on size apply only to a
+// text with repeated names.
+Result<std::string> canonical_text(std::string_view text, unsigned depth);
+
+// --- for stored text; both throw a Rejection if it is damaged
+Value stored_scalar(std::string_view text);
+// Takes the text of a string without its quotes.
+std::string unescaped(std::string_view text);
 
 }  // namespace capstan::json

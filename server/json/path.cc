@@ -1,12 +1,16 @@
 #include "server/json/path.h"
 
+#include <algorithm>
 #include <charconv>
 
 #include "server/json/parser.h"
+#include "server/json/printer.h"
 #include "server/json/scanner.h"
 
 namespace capstan::json {
 namespace {
+
+constexpr std::string_view kBlanks = " \t\r\n";
 
 bool is_among(char c, std::string_view characters) { return characters.find(c) != std::string_view::npos; }
 
@@ -17,7 +21,8 @@ class PathParser {
 
   bool run() {
     const std::string_view text = path_.text;
-    path_.is_legacy = text != "$" && !text.starts_with("$.") && !text.starts_with("$[");
+    const size_t second = text.find_first_not_of(kBlanks, 1);
+    path_.is_legacy = text != "$" && !(text.starts_with('$') && second < text.size() && is_among(text[second], ".["));
     if (text == ".") return true;
     if (!path_.is_legacy) {
       in_.take("$");
@@ -28,16 +33,16 @@ class PathParser {
   }
 
   Error error() const {
-    if (budget_.exhausted()) return invalid(kTooMuchWork);
     const size_t position = path_.text.size() - in_.rest.size() + 1;
     return invalid("ERR invalid JSON path at byte " + std::to_string(position).append(reason_));
   }
 
  private:
   using Kind = Expression::Kind;
+  static constexpr size_t kStepsPerPart = 24;  // bounds the memory of a command with many paths
 
   void skip_space() {
-    in_.take_while([](char c) { return is_among(c, " \t\r\n"); });
+    in_.take_while([](char c) { return is_among(c, kBlanks); });
   }
 
   [[gnu::noinline]] bool token(std::string_view text) {
@@ -52,8 +57,17 @@ class PathParser {
 
   // --- segments
 
+  // Skips blanks only if a segment follows.
+  bool at_segment() {
+    const size_t next = in_.rest.find_first_not_of(kBlanks);
+    if (next >= in_.rest.size() || !is_among(in_.rest[next], ".[")) return false;
+    in_.rest.remove_prefix(next);
+    return true;
+  }
+
   bool segments(std::vector<Segment>& out) {
-    while (in_.peek() == '.' || in_.peek() == '[') {
+    while (at_segment()) {
+      budget_.charge(kStepsPerPart);
       Segment& segment = out.emplace_back();
       segment.descends = in_.take(".") && in_.peek() == '.';
       in_.take(".");
@@ -82,6 +96,7 @@ class PathParser {
   }
 
   bool bracket_item(Selector& selector) {
+    budget_.charge(kStepsPerPart);
     if (token("*")) {
       selector.kind = Selector::Kind::kWildcard;
       return true;
@@ -121,7 +136,7 @@ class PathParser {
       if (in_.at_end()) return false;
       const char c = in_.peek();
       if (c == '"' || (escaped && c != '\'')) text.append(is_among(c, "\"\\/bfnrtu") ? 1 : 2, '\\');
-      text.push_back(c);
+      static_cast<unsigned char>(c) < ' ' ? text += json::escaped({&c, 1}) : text += c;
     }
     text.push_back('"');
     Value value;
@@ -142,7 +157,11 @@ class PathParser {
   size_t last() const { return path_.expressions.size() - 1; }
 
   [[gnu::noinline]] Expression& add(Kind kind, std::vector<size_t> operands = {}) {
+    budget_.charge(kStepsPerPart);
     Expression& expression = path_.expressions.emplace_back();
+    expression.is_constant = kind != Kind::kFromCurrent && std::ranges::all_of(operands, [this](size_t each) {
+                               return path_.expressions[each].is_constant;
+                             });
     expression.kind = kind;
     expression.operands = std::move(operands);
     return expression;
@@ -178,24 +197,52 @@ class PathParser {
         {"<", Kind::kLess},   {">", Kind::kGreater},   {"=~", Kind::kMatches}};
     if (!operand()) return false;
     const size_t left = last();
+    if (path_.expressions[left].is_condition()) return true;
     for (const auto& [text, kind] : kOperators) {
       if (!token(text)) continue;
-      if (!operand() || (kind == Kind::kMatches && !compile_literal(path_.expressions.back()))) return false;
+      if (!value_operand()) return false;
       add(kind, {left, last()});
-      return true;
+      return kind != Kind::kMatches || compile_literal() ||
+             fail(": the regular expression is invalid, unsupported or too large");
     }
-    return path_.expressions[left].kind != Kind::kLiteral;
+    return path_.expressions[left].is_query();
   }
 
-  bool compile_literal(Expression& expression) {
-    if (expression.kind != Kind::kLiteral) return true;
-    if (!budget_.spend(kMaxPatternMemory / 8)) return false;  // bounds the memory of a command with many patterns
-    if (const auto* const text = expression.literal.as<std::string>())
-      expression.pattern = Pattern::compile(*text, budget_);
-    return expression.pattern || fail(": the regular expression is invalid, unsupported or too large");
+  // Returns false if the last expression has a literal that is no valid pattern.
+  bool compile_literal() {
+    Expression& expression = path_.expressions.back();
+    const Expression& source = path_.expressions[expression.operands[1]];
+    if (source.kind != Kind::kLiteral) return true;
+    budget_.charge(kMaxPatternMemory / 8);  // bounds the memory of a command with many patterns
+    if (const auto* const text = source.literal.as<std::string>())
+      expression.pattern = Pattern::compile(*text, expression.dialect, budget_);
+    return expression.pattern.has_value();
+  }
+
+  bool value_operand() { return operand() && !path_.expressions.back().is_condition(); }
+
+  bool function_call(Kind kind, Pattern::Dialect dialect) {
+    if (++nesting_ > kMaxPathNesting) return fail(": nested deeper than 32 levels");
+    if (!value_operand()) return false;
+    std::vector<size_t> arguments{last()};
+    if (kind == Kind::kMatches) {
+      if (!token(",") || !value_operand()) return false;
+      arguments.push_back(last());
+    } else if (kind != Kind::kLength && !path_.expressions.back().is_query()) {
+      return fail(": the function takes a path");
+    }
+    --nesting_;
+    add(kind, std::move(arguments)).dialect = dialect;
+    if (kind == Kind::kMatches) compile_literal();  // in RFC 9535, an invalid pattern matches nothing
+    return token(")");
   }
 
   bool operand() {
+    if (token("length(")) return function_call(Kind::kLength, {});
+    if (token("count(")) return function_call(Kind::kCount, {});
+    if (token("value(")) return function_call(Kind::kValue, {});
+    if (token("match(")) return function_call(Kind::kMatches, Pattern::Dialect::kMatch);
+    if (token("search(")) return function_call(Kind::kMatches, Pattern::Dialect::kSearch);
     if (const bool from_root = token("$"); from_root || token("@")) {
       std::vector<Segment> query;
       if (!segments(query)) return false;
@@ -230,9 +277,8 @@ bool Path::is_static() const {
 }
 
 Result<Path> parse_path(std::string_view text, Budget& budget) {
-  constexpr size_t kStepsPerByte = 16;  // bounds the memory of a command with many paths
   if (text.size() > kMaxPathBytes) return invalid("ERR JSON path exceeds the limit of 16 KiB");
-  if (!budget.spend(kStepsPerByte * text.size())) return invalid(kTooMuchWork);
+  budget.charge(8 + text.size() / 4);
   if (!is_utf8(text)) return invalid("ERR invalid JSON path: it is not UTF-8");
   Path path{.text = text};
   PathParser parser(path, budget);

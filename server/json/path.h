@@ -32,7 +32,10 @@ struct Expression {
     kLiteral,
     kFromCurrent,
     kFromRoot,
-    kOr,
+    kLength,
+    kCount,
+    kValue,
+    kOr,  // this and the following ones are conditions
     kAnd,
     kNot,
     kEqual,
@@ -41,13 +44,18 @@ struct Expression {
     kGreaterOrEqual,
     kLess,
     kGreater,
-    kMatches,
+    kMatches,  // "=~", match() and search()
   };
   Kind kind = Kind::kLiteral;
   Value literal;
-  std::optional<Pattern> pattern;  // of a literal behind "=~"
+  bool is_constant = false;  // it does not depend on "@"
+  Pattern::Dialect dialect = Pattern::Dialect::kOperator;
+  std::optional<Pattern> pattern;  // of kMatches with a valid literal
   std::vector<Segment> segments;   // of kFromCurrent and kFromRoot
   std::vector<size_t> operands;    // indexes into Path::expressions
+
+  bool is_query() const { return kind == Kind::kFromCurrent || kind == Kind::kFromRoot; }
+  bool is_condition() const { return kind >= Kind::kOr; }
 };
 
 struct Path {
@@ -61,7 +69,7 @@ struct Path {
   bool is_static() const;
 };
 
-// The result views `text`. Its names are valid UTF-8.
+// The result views `text`. Its names are valid UTF-8. It throws a Rejection if it exhausts the budget.
 Result<Path> parse_path(std::string_view text, Budget& budget);
 
 }  // namespace capstan::json

@@ -16,13 +16,20 @@ namespace capstan::json {
 
 class Pattern {
  public:
-  // Returns nullopt if the syntax is invalid or a limit is exceeded.
-  static std::optional<Pattern> compile(std::string_view text, Budget& budget);
-  // Whether any part of the text matches. Returns false once the budget is exhausted.
-  bool search(std::string_view text, Budget& budget) const;
+  enum class Dialect : uint8_t {
+    kOperator,  // of "=~": any part of the text matches
+    kSearch,    // the same, but as in RFC 9485 a dot does not match a carriage return
+    kMatch,     // like kSearch, but the whole text matches
+  };
+
+  // Returns nullopt if the syntax is invalid or the pattern is too large.
+  static std::optional<Pattern> compile(std::string_view text, Dialect dialect, Budget& budget);
+  bool matches(std::string_view text, Budget& budget) const;
 
  private:
   std::shared_ptr<const re2::RE2> compiled_;
+  size_t width_ = 0;  // the most instructions that one byte can take
+  bool is_anchored_ = false;
 };
 
 }  // namespace capstan::json

@@ -57,7 +57,6 @@ void Printer::close(std::string_view bracket) {
 }
 
 void Printer::scalar(const Value& value) {
-  if (value.is<Unparsed>()) return raw(value.as<Unparsed>()->text);
   if (value.is<std::string>()) return quoted(*value.as<std::string>());
   if (value.is<bool>()) return raw(*value.as<bool>() ? "true" : "false");
   if (value.is<uint64_t>()) return raw(std::to_string(*value.as<uint64_t>()));
@@ -78,6 +77,12 @@ void Printer::value(const Value& value) {
     this->value(value.child(i));
   }
   close(object != nullptr ? "}" : "]");
+}
+
+std::string escaped(std::string_view bytes) {
+  Printer printer(SIZE_MAX);
+  printer.value(Value::of(std::string(bytes)));
+  return printer.text().substr(1, printer.text().size() - 2);
 }
 
 Result<std::string> print(const Value& value) {

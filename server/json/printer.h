@@ -30,6 +30,7 @@ class Printer {
   void close(std::string_view bracket);
   void raw(std::string_view bytes);
 
+  bool is_compact() const { return format_.is_compact(); }
   bool overflowed() const { return overflowed_; }
   std::string& text() { return text_; }
 
@@ -46,6 +47,8 @@ class Printer {
   bool overflowed_ = false;
 };
 
+// Returns the text of a string, without its quotes.
+std::string escaped(std::string_view bytes);
 // Fails if the text exceeds kMaxBytes.
 Result<std::string> print(const Value& value);
 

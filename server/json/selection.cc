@@ -1,114 +1,117 @@
 #include "server/json/selection.h"
 
 #include <algorithm>
+#include <map>
 #include <span>
+
+#include "server/json/comparison.h"
 
 namespace capstan::json {
 namespace {
 
 class Selection {
  public:
-  Selection(Value& root, const Path& path, Budget& budget) : root_(root), path_(path), budget_(budget) {}
+  Selection(Document& document, const Path& path)
+      : document_(document), path_(path), results_(path.expressions.size()) {}
 
-  Result<Matches> run(size_t segments) {
-    Matches matches = follow(root_, std::span(path_.segments).first(segments));
-    if (!step()) return invalid(budget_.exhausted() ? kTooMuchWork : kTooManyMatches);
+  Matches follow(Node& start, std::span<const Segment> segments) {
+    Matches matches{&start}, parents;
+    for (size_t i = 0; i < segments.size() && !matches.empty(); ++i) {
+      parents.swap(matches);
+      matches.clear();
+      for (Node* const parent : parents) apply(segments[i], *parent, matches);
+    }
     return matches;
   }
 
  private:
   using Kind = Expression::Kind;
+  // It is used again if the expression does not depend on the candidate.
+  struct LastResult {
+    std::optional<bool> holds;
+    std::optional<Operand> values;
+  };
 
-  bool step() { return budget_.spend(1) && !too_many_; }
-
-  static Match child_of(const Match& parent, size_t index) {
-    return {&parent.value->child(index), parent.depth + 1,
-            parent.depth == 0 ? static_cast<uint32_t>(index) : parent.top};
-  }
-
-  void add(const Match& parent, size_t index, Matches& out) {
-    too_many_ |= out.size() == kMaxValues;
-    if (step()) out.push_back(child_of(parent, index));
-  }
-
-  Matches follow(Value& start, std::span<const Segment> segments) {
-    if (segments.empty()) return {Match{&start}};
-    Matches matches, parents;
-    apply(segments[0], {&start}, matches);
-    for (size_t i = 1; i < segments.size() && !matches.empty(); ++i) {
-      parents.swap(matches);
-      matches.clear();
-      for (const Match& parent : parents) apply(segments[i], parent, matches);
-    }
-    return matches;
+  void add(const Node& node, Matches& out) {
+    if (out.size() == kMaxValues) reject(kTooManyMatches);
+    out.push_back(&document_.keep(node));
   }
 
   // Descent uses no recursion, because nested filters would multiply its depth.
-  void apply(const Segment& segment, Match parent, Matches& out) {
-    for (Matches waiting; step(); waiting.pop_back()) {
-      for (size_t i = 0; i < segment.selectors.size() && step(); ++i) pick(segment.selectors[i], parent, out);
-      for (size_t i = segment.descends ? parent.value->child_count() : 0; i-- > 0 && step();) {
-        if (parent.value->child(i).child_count() > 0) waiting.push_back(child_of(parent, i));
-      }
-      if (waiting.empty()) return;
-      parent = waiting.back();
+  void apply(const Segment& segment, Node& start, Matches& out) {
+    if (segment.descends) document_.prefetch(start);
+    for (Matches waiting{&start}; !waiting.empty();) {
+      Node& parent = *waiting.back();
+      waiting.pop_back();
+      for (const Selector& selector : segment.selectors) pick(selector, parent, out);
+      if (!segment.descends) return;
+      const size_t earlier = waiting.size();
+      document_.for_each_child(parent, [&](Node& child) {
+        if (is_container(document_.type(child))) add(child, waiting);
+      });
+      std::reverse(waiting.begin() + earlier, waiting.end());
     }
   }
 
-  void pick(const Selector& selector, const Match& parent, Matches& out) {
-    if (selector.kind == Selector::Kind::kName) return pick_member(selector.name, parent, out);
-    if (selector.kind == Selector::Kind::kIndex || selector.kind == Selector::Kind::kSlice)
-      return pick_elements(selector, parent, out);
-    for (size_t i = 0; i < parent.value->child_count() && step(); ++i) {
-      if (selector.kind == Selector::Kind::kWildcard || holds(selector.filter, parent.value->child(i)))
-        add(parent, i, out);
+  void pick(const Selector& selector, Node& parent, Matches& out) {
+    document_.budget().charge(1);
+    const Type type = document_.type(parent);
+    if (selector.kind == Selector::Kind::kName) {
+      if (type != Type::kObject) return;
+      if (Node child = document_.member(parent, selector.name); document_.exists(child)) add(child, out);
+    } else if (selector.kind == Selector::Kind::kIndex || selector.kind == Selector::Kind::kSlice) {
+      if (type == Type::kArray) pick_items(selector, parent, out);
+    } else {
+      document_.for_each_child(parent, [&](Node& child) {
+        if (selector.kind == Selector::Kind::kWildcard || passes(selector.filter, child)) add(child, out);
+      });
     }
   }
 
-  void pick_member(std::string_view name, const Match& parent, Matches& out) {
-    const Object* const object = parent.value->as<Object>();
-    if (object == nullptr) return;
-    size_t i = 0;
-    while (i < object->size() && (*object)[i].name != name) ++i;
-    budget_.spend_bytes((i + 1) * (8 + name.size()));
-    if (i < object->size()) add(parent, i, out);
-  }
-
-  void pick_elements(const Selector& selector, const Match& parent, Matches& out) {
-    const auto size = static_cast<int64_t>(parent.value->child_count());
-    if (!parent.value->is<Array>() || size == 0 || selector.step == 0) return;
+  void pick_items(const Selector& selector, Node& array, Matches& out) {
+    const auto size = static_cast<int64_t>(document_.child_count(array));
+    if (size == 0 || selector.step == 0) return;
     const int64_t start = selector.start < 0 ? selector.start + size : selector.start;
     if (selector.kind == Selector::Kind::kIndex) {
-      if (start >= 0 && start < size) add(parent, static_cast<size_t>(start), out);
+      if (start >= 0 && start < size) add(document_.item(array, static_cast<size_t>(start)), out);
       return;
     }
     const int64_t stride = std::clamp(selector.step, -size, size);
     const int64_t lowest = stride < 0 ? -1 : 0;
+    const int64_t first = std::clamp(start, lowest, lowest + size);
     const int64_t end = std::clamp(selector.end < 0 ? selector.end + size : selector.end, lowest, lowest + size);
-    for (int64_t i = std::clamp(start, lowest, lowest + size); (stride < 0 ? i > end : i < end) && step(); i += stride)
-      add(parent, static_cast<size_t>(i), out);
+    const size_t earlier = out.size();
+    const int64_t count = (end - first + stride + (stride < 0 ? 1 : -1)) / stride;
+    if (count <= 0) return;
+    const ItemRange range{static_cast<size_t>(std::min(first, first + (count - 1) * stride)),
+                          static_cast<size_t>(count), static_cast<size_t>(std::abs(stride))};
+    document_.for_each_in(array, range, [&](Node& item) { add(item, out); });
+    if (stride < 0) std::reverse(out.begin() + earlier, out.end());
   }
 
   // --- filters
 
-  Matches query(const Expression& expression, Value& current) {
-    budget_.spend(1);
-    return follow(expression.kind == Kind::kFromRoot ? root_ : current, expression.segments);
+  bool passes(size_t filter, Node& candidate) {
+    const size_t kept = document_.kept_nodes();
+    const bool result = holds(filter, candidate);
+    document_.free_nodes(std::max(kept, constant_nodes_));
+    return result;
   }
 
-  // Returns nullptr unless the operand has exactly one value.
-  const Value* operand(size_t index, Value& current) {
-    const Expression& expression = path_.expressions[index];
-    if (expression.kind == Kind::kLiteral) return &expression.literal;
-    const Matches matches = query(expression, current);
-    return matches.size() == 1 ? matches[0].value : nullptr;
+  Matches query(const Expression& expression, Node& current) {
+    return follow(expression.kind == Kind::kFromRoot ? document_.root() : current, expression.segments);
   }
 
-  bool holds(size_t index, Value& current) {
-    if (!step()) return false;
-    const Expression& expression = path_.expressions[index];
+  bool holds(size_t index, Node& current) {
+    document_.budget().charge(1);
+    std::optional<bool>& known = results_[index].holds;
+    if (!known || !path_.expressions[index].is_constant) known = test(path_.expressions[index], current);
+    return *known;
+  }
+
+  bool test(const Expression& expression, Node& current) {
     const Kind kind = expression.kind;
-    if (kind == Kind::kFromCurrent || kind == Kind::kFromRoot) return !query(expression, current).empty();
+    if (expression.is_query()) return !query(expression, current).empty();
     if (kind == Kind::kNot) return !holds(expression.operands[0], current);
     if (kind != Kind::kOr && kind != Kind::kAnd) return comparison_holds(expression, current);
     for (const size_t each : expression.operands) {
@@ -117,46 +120,109 @@ class Selection {
     return kind == Kind::kAnd;
   }
 
-  bool comparison_holds(const Expression& expression, Value& current) {
+  // The result is valid until the expression is evaluated again.
+  Operand& values(size_t index, Node& current) {
+    const Expression& expression = path_.expressions[index];
+    std::optional<Operand>& result = results_[index].values;
+    if (result && expression.is_constant) return *result;
+    compute(expression, current, result.emplace(document_));
+    if (expression.is_constant) constant_nodes_ = document_.kept_nodes();
+    return *result;
+  }
+
+  void compute(const Expression& expression, Node& current, Operand& out) {
+    if (expression.kind == Kind::kLiteral) return out.add(expression.literal);
+    if (expression.kind == Kind::kLength) return add_lengths(values(expression.operands[0], current), out);
+    const Matches matches =
+        query(expression.is_query() ? expression : path_.expressions[expression.operands[0]], current);
+    if (expression.kind == Kind::kCount) return out.add(Value::of<int64_t>(std::ssize(matches)));
+    if (expression.kind == Kind::kValue && matches.size() != 1) return;
+    for (Node* const match : matches) out.add(*match);
+  }
+
+  void add_lengths(const Operand& of, Operand& out) {
+    const auto begins_character = [](char c) { return (c & 0xc0) != 0x80; };
+    for (const Operand::Item& item : of.items()) {
+      if (item.type == Type::kString) out.add(Value::of<int64_t>(std::ranges::count_if(item.text, begins_character)));
+      if (item.container != nullptr) out.add(Value::of(static_cast<int64_t>(document_.child_count(*item.container))));
+    }
+  }
+
+  bool comparison_holds(const Expression& expression, Node& current) {
     const Kind kind = expression.kind;
-    const Value* const left = operand(expression.operands[0], current);
-    const Value* const right = operand(expression.operands[1], current);
-    if (left == nullptr || right == nullptr) return kind == Kind::kNotEqual;
-    if (kind == Kind::kMatches)
-      return matches_pattern(*left, *right, path_.expressions[expression.operands[1]].pattern);
-    const std::partial_ordering order = compare(*left, *right, budget_);
-    if (std::is_eq(order)) return kind == Kind::kEqual || kind == Kind::kLessOrEqual || kind == Kind::kGreaterOrEqual;
-    if (kind == Kind::kLess || kind == Kind::kLessOrEqual) return std::is_lt(order);
-    if (kind == Kind::kGreater || kind == Kind::kGreaterOrEqual) return std::is_gt(order);
-    return kind == Kind::kNotEqual;
+    const Expression& first = path_.expressions[expression.operands[0]];
+    const Expression& second = path_.expressions[expression.operands[1]];
+    Operand& left = values(expression.operands[0], current);
+    Operand& right = values(expression.operands[1], current);
+    if (kind == Kind::kMatches) return matches_pattern(expression, left, right);
+    if ((kind == Kind::kLess || kind == Kind::kLessOrEqual) && left.is_less(right)) return true;
+    if ((kind == Kind::kGreater || kind == Kind::kGreaterOrEqual) && right.is_less(left)) return true;
+    if (kind == Kind::kLess || kind == Kind::kGreater) return false;
+    // In RFC 9535 two missing values are equal. In Redis two paths without a match are not.
+    const bool both_missing = left.items().empty() && right.items().empty() && !(first.is_query() && second.is_query());
+    return (both_missing || left.equals(right)) != (kind == Kind::kNotEqual);
   }
 
-  bool matches_pattern(const Value& text, const Value& source, const std::optional<Pattern>& compiled) {
-    if (!text.is<std::string>() || !source.is<std::string>()) return false;
-    const std::string_view subject = *text.as<std::string>();
-    if (compiled) return compiled->search(subject, budget_);
-    if (std::exchange(last_source_, &source) != &source)
-      last_pattern_ = Pattern::compile(*source.as<std::string>(), budget_);
-    return last_pattern_ && last_pattern_->search(subject, budget_);
+  bool matches_pattern(const Expression& expression, const Operand& texts, const Operand& sources) {
+    for (const Operand::Item& source : sources.items()) {
+      document_.budget().charge(1 + texts.items().size());
+      if (source.type != Type::kString) continue;
+      const std::optional<Pattern>& pattern =
+          expression.pattern ? expression.pattern : compiled(source.text, expression.dialect);
+      const auto matches = [&](const Operand::Item& item) {
+        return item.type == Type::kString && pattern->matches(item.text, document_.budget());
+      };
+      if (pattern && std::ranges::any_of(texts.items(), matches)) return true;
+    }
+    return false;
   }
 
-  Value& root_;
+  const std::optional<Pattern>& compiled(const std::string& source, Pattern::Dialect dialect) {
+    constexpr size_t kMostCached = 64;
+    if (patterns_.size() > kMostCached) patterns_.clear();
+    const auto [found, is_new] = patterns_.try_emplace({source.substr(0, kMaxPatternBytes + 1), dialect});
+    if (is_new) found->second = Pattern::compile(source, dialect, document_.budget());
+    return found->second;
+  }
+
+  Document& document_;
   const Path& path_;
-  Budget& budget_;
-  bool too_many_ = false;
-  // The last regular expression that came from the document.
-  const Value* last_source_ = nullptr;
-  std::optional<Pattern> last_pattern_;
+  std::vector<LastResult> results_;  // by expression
+  size_t constant_nodes_ = 0;        // constants may refer to the document's nodes up to here
+  std::map<std::pair<std::string, Pattern::Dialect>, std::optional<Pattern>> patterns_;  // those from the document
 };
 
 }  // namespace
 
-Result<Matches> select(Value& root, const Path& path, Budget& budget) {
-  return Selection(root, path, budget).run(path.segments.size());
+Matches select(Document& document, const Path& path) {
+  return Selection(document, path).follow(document.root(), path.segments);
 }
 
-Result<Matches> select_parents(Value& root, const Path& path, Budget& budget) {
-  return Selection(root, path, budget).run(path.segments.size() - 1);
+Matches select_parents(Document& document, const Path& path) {
+  return Selection(document, path).follow(document.root(), std::span(path.segments).first(path.segments.size() - 1));
+}
+
+std::vector<size_t> deepest_first(const Matches& matches) {
+  std::vector<size_t> order(matches.size());
+  for (size_t i = 0; i < matches.size(); ++i) order[i] = (kMaxDepth - matches[i]->depth) * matches.size() + i;
+  std::sort(order.begin(), order.end());
+  for (size_t& rank : order) rank %= matches.size();
+  return order;
+}
+
+void keep_outermost(Document& document, const Path& path, Matches& matches) {
+  const auto may_overlap = [](const Segment& segment) { return segment.descends || segment.selectors.size() > 1; };
+  if (matches.size() < 2 || std::ranges::none_of(path.segments, may_overlap)) return;
+  std::vector<std::pair<std::string, Node*>> by_address;
+  for (Node* const match : matches) by_address.emplace_back(document.address(*match), match);
+  std::sort(by_address.begin(), by_address.end());
+  matches.clear();
+  std::string_view outer;
+  for (const auto& [address, match] : by_address) {
+    if (!matches.empty() && address.starts_with(outer)) continue;
+    outer = address;
+    matches.push_back(match);
+  }
 }
 
 }  // namespace capstan::json

@@ -1,35 +1,63 @@
 #include "server/json/text.h"
 
-#include "server/json/elements.h"
 #include "server/json/parser.h"
-#include "server/json/printer.h"
 #include "server/json/scanner.h"
 
 namespace capstan::json {
+namespace {
+
+void print_prefetched(Document& document, Node& node, Printer& printer) {
+  if (printer.overflowed()) return;
+  const bool is_complete = document.has_complete_text(node);
+  if (is_complete && (printer.is_compact() || !is_container(document.type(node)))) return printer.raw(node.value.text);
+  const bool is_object = document.type(node) == Type::kObject;
+  printer.open(is_object ? "{" : "[");
+  document.for_each_child(node, [&](Node& child) {
+    is_object ? printer.member(child.key) : printer.element();
+    print_prefetched(document, child, printer);
+  });
+  printer.close(is_object ? "}" : "]");
+}
+
+}  // namespace
 
 Result<std::string> element_text(std::string_view id, std::string_view text) {
   const bool is_root = id == kJsonRootId;
   if (!is_root && !is_utf8(id)) return invalid("ERR the name of a member must be UTF-8");
-  Size size;
-  const Result<Value> value = parse(text, size, is_root ? 0 : 1);
-  if (!value) return value.error();
-  if (is_root && value->is<Object>() && value->child_count() > 0)
+  Result<std::string> canonical = canonical_text(text, is_root ? 0 : 1);
+  if (canonical && is_root && canonical->starts_with('{') && *canonical != kObjectRoot)
     return invalid("ERR resolve the root with {} to keep the members, or replace them with JSON.SET");
-  return print(*value);
+  return canonical;
 }
 
-std::string from_elements(const Elements& elements) {
-  for (const auto& [id, value] : elements) {
-    if (id == kJsonRootId && !value.starts_with('{')) return value;
-  }
+// As a member, so that an object is one text.
+TextDocument::TextDocument(std::string_view text, Budget& budget)
+    : document_(source_, budget), value_(document_.element("value")) {
+  source_.add({value_.key, text});
+}
+
+void print(Document& document, Node& node, Printer& printer) {
+  if (printer.overflowed()) return;
+  if (!document.has_complete_text(node)) document.prefetch(node);
+  print_prefetched(document, node, printer);
+}
+
+std::string text_of(Document& document, Node& node) {
   Printer printer(SIZE_MAX);
-  printer.open("{");
-  for (const StoredMember& member : ordered_members(elements)) {
-    printer.member(member.name);
-    printer.raw(member.text);
-  }
-  printer.close("}");
+  print(document, node, printer);
+  document.budget().charge(printer.text().size() / 16);
   return std::move(printer.text());
+}
+
+std::string document_text(ElementSource& source) {
+  Budget budget = Budget::unlimited();
+  Document document(source, budget);
+  return text_of(document, document.root());
+}
+
+Value scalar_of(Document& document, Node& node) {
+  document.budget().charge(document.open(node).value.text.size() / 32);
+  return stored_scalar(node.value.text);
 }
 
 }  // namespace capstan::json

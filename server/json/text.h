@@ -1,22 +1,39 @@
-// Converts between JSON text and the elements that store a document (quorum/model/json_elements.h). The messages of
-// errors are ready to be replied.
+// The text of stored values. The messages of errors are ready to be replied.
 #pragma once
 
 #include <string>
 #include <string_view>
-#include <utility>
-#include <vector>
 
-#include "base/result.h"
+#include "server/json/document.h"
+#include "server/json/printer.h"
 
 namespace capstan::json {
-
-using Elements = std::vector<std::pair<std::string, std::string>>;  // id, value
 
 // Returns the canonical compact text for a member or for the root element. The root element cannot have members,
 // because those are elements of their own.
 Result<std::string> element_text(std::string_view id, std::string_view text);
-// Takes the elements in any order, and does not check their texts.
-std::string from_elements(const Elements& elements);
+
+// A value that is not stored, as a document.
+class TextDocument {
+ public:
+  // The text is canonical.
+  TextDocument(std::string_view text, Budget& budget);
+
+  Document& tree() { return document_; }
+  Node& value() { return value_; }
+
+ private:
+  MemorySource source_;
+  Document document_;
+  Node value_;
+};
+
+// --- these may throw a Rejection
+void print(Document& document, Node& node, Printer& printer);
+// The compact text, of any length.
+std::string text_of(Document& document, Node& node);
+std::string document_text(ElementSource& source);
+// Precondition: the node is no container.
+Value scalar_of(Document& document, Node& node);
 
 }  // namespace capstan::json

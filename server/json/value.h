@@ -1,7 +1,6 @@
 // A JSON value in memory. Objects keep the order of their members, and integers stay apart from floats.
 #pragma once
 
-#include <compare>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -18,11 +17,6 @@ class Value;
 struct Member;
 using Array = std::vector<Value>;
 using Object = std::vector<Member>;  // the names differ
-
-// Compact text that is only passed on to a reply.
-struct Unparsed {
-  std::string text;
-};
 
 class Value {
  public:
@@ -54,8 +48,6 @@ class Value {
   bool is_null() const { return is<std::monostate>(); }
   // Exact for all three types of numbers.
   std::optional<long double> number() const;
-  // As JSON.TYPE replies it.
-  std::string_view type_name() const;
 
   // The elements of an array, or the values of an object. Other types have none.
   size_t child_count() const;
@@ -67,7 +59,7 @@ class Value {
   Value(std::in_place_type_t<T> type, T& content) : content_(type, std::move(content)) {}
 
   // uint64_t holds only integers above the range of int64_t.
-  std::variant<std::monostate, bool, int64_t, uint64_t, double, std::string, Array, Object, Unparsed> content_;
+  std::variant<std::monostate, bool, int64_t, uint64_t, double, std::string, Array, Object> content_;
 };
 
 struct Member {
@@ -87,18 +79,8 @@ class MemberIndex {
   std::vector<uint32_t> by_name_;  // empty for a small object
 };
 
-// Pays for a MemberIndex. Returns false if that exhausts the budget.
-bool spend_on_index(const Object& object, Budget& budget);
-
-// Counts the bytes of strings and names only, so it never exceeds the size of the text.
-Size size_of(const Value& value);
+size_t count_values(const Value& value);
 // A scalar has depth 0.
 unsigned depth_of(const Value& value);
-
-enum class Numbers : uint8_t { kByValue, kByTypeAndValue };
-// Ignores the order of members. The result is meaningless once the budget is exhausted.
-bool equal(const Value& a, const Value& b, Numbers numbers, Budget& budget);
-// Only two numbers or two strings can be less or greater.
-std::partial_ordering compare(const Value& a, const Value& b, Budget& budget);
 
 }  // namespace capstan::json

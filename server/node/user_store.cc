@@ -138,9 +138,8 @@ void UserStore::change(const acl::Author& author, const Edit& edit, const Done& 
       return Error{ErrorCode::kInvalid, "not applied, because this connection's own user has changed meanwhile"};
     const Result<std::string> text = edited_text(edit);
     if (!text) return text.error();
-    if (!supports(node_.peers()->compatibility().version(), Capability::kNewCommands)) {
-      if (Result<> readable = acl::check_for_older_nodes(*text); !readable) return readable;
-    }
+    if (Result<> readable = acl::check_for_older_nodes(*text, node_.peers()->compatibility().version()); !readable)
+      return readable;
     map.settings[std::string(kUsersSetting)] = {*text, map.epoch};
     return {};
   };

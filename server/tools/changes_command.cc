@@ -130,7 +130,8 @@ void print_changes(backup::FeedClient& source, backup::Subscription& subscriptio
 
 Report run_changes(const GlobalOptions& options, const ChangesArguments& arguments) try {
   FeedEndpoint source(options.server, arguments.source, arguments.follow ? wait_forever("source") : nullptr);
-  backup::Subscription subscription(source.client, "changes " + arguments.name, kChangesLeaseMs, arguments.read);
+  backup::Subscription subscription(source.client, std::string(backup::kChangesSubscriberPrefix) + arguments.name,
+                                    kChangesLeaseMs, arguments.read);
   if (arguments.stop) {
     subscription.cancel();
     log_feed_event("the cluster no longer keeps changes for " + arguments.name);

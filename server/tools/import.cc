@@ -466,19 +466,13 @@ Report finish_imports(const GlobalOptions& options, const ImportArguments& argum
               (evicts ? ", and evicts the keys that exceed its maxmemory.\n" : ".\n")};
 }
 
-std::string check_source_address(const std::string& address) {
-  const size_t colon = address.rfind(':');
-  std::string port = colon == std::string::npos ? "" : address.substr(colon + 1);
-  return CLI::Range(1, 65535)(port).empty() ? "" : "expected HOST:PORT";
-}
-
 }  // namespace
 
 Action define_import(CLI::App& command) {
   const auto arguments = std::make_shared<ImportArguments>();
   CLI::Option* const file = command.add_option("file", arguments->file, "An RDB file");
   CLI::Option* const from = command.add_option("--from", arguments->source_address, "HOST:PORT of a live Redis");
-  from->check(check_source_address)->excludes(file);
+  from->check(check_host_and_port)->excludes(file);
   CLI::Option* const finish =
       command.add_flag("--finish", arguments->finish, "Keep what an interrupted import has left, and restore its TTLs");
   command.add_flag("--force", arguments->force, "Even if that is incomplete")->needs(finish);

@@ -33,7 +33,8 @@ COVERED_ELSEWHERE = {
     **{"bf." + name: "bloom" for name in "add card exists info insert madd mexists reserve".split()},
     **dict.fromkeys(("bf.loadchunk", "bf.scandump"), "bloom_format"),
     **{"json." + name: "json_replies" for name in """arrappend arrindex arrinsert arrlen arrpop arrtrim clear debug
-       debug|dryrun debug|help debug|memory del forget get merge mget mset numincrby nummultby objkeys objlen resp set
+       debug|dryrun debug|help debug|memory del forget get merge mget mset numincrby nummultby numpowby
+       objkeys objlen resp set
        strappend strlen toggle type""".split()},
     "capstan|metrics": "monitoring",
     "capstan|transactions": "transaction_monitoring",

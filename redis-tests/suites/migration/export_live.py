@@ -72,7 +72,7 @@ def test_documents_and_field_ttls(context):
     wide = json.dumps({f"member {-i}": "x" * 300 for i in range(600)})
     fields = [word for i in range(300) for word in (i, i)]
     run_all(source, [["JSON.SET", "wide", "$", wide], ["HSETEX", "h", "PXAT", FAR_MS, "FIELDS", 300, *fields]])
-    odd = json.dumps({name: [1] for name in ["z", 'q"', "b\\", "\\n", "", "é", "a.b", "'"]})
+    odd = json.dumps({name: [1] for name in ["z", 'q"', "b\\", "\\n", "\n", "", "é", "a.b", "'"]})
     with exporting(context, source, target) as exporter:
         for name, *words in [["SET", "$", "[1]"], ["SET", "$", odd], ["ARRAPPEND", "$.*", 2], ["DEL", "$.z"],
                              ["SET", "$.z", "null"], ["DEL", "$.*"], ["SET", "$", "7"]]:

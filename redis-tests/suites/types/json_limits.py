@@ -68,7 +68,7 @@ def test_paths(context):
         ("32 levels", "GET", "$[?" + "(" * 5000),
         ("32 levels", "GET", "$" + "[?@" * 33 + "]" * 33),
         ("matches", "DEL", "$" + "[0,0]" * 50),
-        ("matches", "TYPE", "$" + "..*" * 20),
+        ("exceeds the limit", "TYPE", "$" + "..*" * 20),
         ("steps", "DEL", "$" + "..[?$" * 32 + "]" * 32),
         ("steps", "GET", "$..[?@=~'(a?){1000}b']"),
         ("steps", "GET", *["$[?@=~'a%d']" % number for number in range(1000)]),
@@ -99,8 +99,8 @@ def test_a_command_loads_only_the_members_that_it_reaches(context):
     with context.server().connect() as client:
         client.call("JSON.SET", "k", "$", '{"n":1}')
         for name in "abc":
-            assert client.call("JSON.SET", "k", name, json.dumps("x" * 11 * MIB)).value == b"OK"
-        assert b"32 MiB" in client.call("JSON.GET", "k").value
+            assert client.call("JSON.SET", "k", name, json.dumps("x" * 22 * MIB)).value == b"OK"
+        assert b"64 MiB" in client.call("JSON.GET", "k").value
         assert client.call("JSON.NUMINCRBY", "k", "n", 1).value == b"2"
         assert client.call("JSON.OBJLEN", "k").value == 4
         assert client.call("JSON.MERGE", "k", "$", '{"a":null,"b":null,"c":0}').value == b"OK"

@@ -54,11 +54,48 @@ JSON.GET k $.l.length() => -ERR invalid JSON path
 JSON.GET k '' => -ERR invalid JSON path
 JSON.SET k '$["\ud800"]' 1 => -ERR invalid JSON path
 
+JSON.SET k $ '[{"i":1,"t":["red","big"]},{"i":2,"t":["né"]},{"i":3,"t":[],"u":[1,5]}]' => +OK
+JSON.GET k "$[?(@.t[*] == 'red')].i" => $[1]
+JSON.GET k "$[?(@.t[*] != 'red')].i" => $[2,3]
+JSON.GET k "$[?@.t[*] =~ '^b' || @.u[*] > 4].i" => $[1,3]
+JSON.GET k "$[?$[2].u[*] == @.i].i" => $[1]
+JSON.GET k "$[?@.i < $[0,1].i].i" => $[1]
+JSON.GET k "$[?@.x == @.y].i" => $[]
+JSON.GET k "$[?value(@.t[*]) == @.y].i" => $[1,3]
+JSON.GET k "$ [?length(@.t [0]) == 2] .i" => $[2]
+JSON.GET k "$[?length(@) == count(@..[0]) || length(@) > 2].i" => $[3]
+JSON.GET k "$..[?match(@, 'r.')]" => $[]
+JSON.GET k "$..[?match(@, 'n.') || search(@, 'i')]" => $["big","né"]
+JSON.GET k "$[?!match(@.t[0], '(')].i" => $[1,2,3]
+JSON.GET k "$[?length(@)]" => -ERR invalid JSON path
+JSON.GET k "$[?count(1) == 1]" => -ERR invalid JSON path
+JSON.GET k "$[?match(@, 'a') == true]" => -ERR invalid JSON path
+JSON.DEL k "$[?(@.t[*] != 'red')]" => :2
+
+JSON.NUMPOWBY k $.o.n 3 => $[125] <> [:125]
+JSON.NUMPOWBY k o.n -1 => $0.008 <> [,0.008]
+JSON.NUMPOWBY k $.l[1] 2000 => -ERR result is not a number
+JSON.GET k FORMAT EXPAND $.o.l .s q => -ERR FORMAT argument is not supported on RESP2 <> [[[]] [$é] []]
+JSON.GET k FORMAT EXPAND1 $.l $.l[*] => -ERR FORMAT <> [[$[1,2.0,"x"]] [:1 ,2 $"x"]]
+JSON.GET k FORMAT STRING n => -ERR FORMAT <> $1
+JSON.GET k FORMAT STRINGS n => -ERR wrong reply format
+JSON.ARRPOP k FORMAT EXPAND $..l => -ERR FORMAT <> [$x nil]
+JSON.ARRPOP k FORMAT EXPAND l => -ERR FORMAT <> -ERR Legacy paths
+JSON.SET k format [1,2] FORMAT JSON => +OK
+JSON.GET k format n => ${"format":[1,2],"n":1}
+JSON.ARRPOP k format 0 => $1
+JSON.MERGE k format 1 FORMAT BSON => -ERR wrong format
+JSON.SET k $.q [[0.3,3.14159,2049,1e-9],0.12345] FPHA FP16 NX => +OK
+JSON.GET k q => $[[0.3,3.14,2048.0,0.0],0.12345]
+JSON.SET k $.q [0.1,0.123456789] FPHA FP32 => +OK
+JSON.GET k q => $[0.1,0.12345679]
+JSON.SET k $.q [65520] FPHA FP16 => -ERR value out of range
+JSON.SET k $.q [1] FPHA FP8 => -ERR invalid FPHA type
+
 JSON.SET k $.n 2 NX => nil
 JSON.SET k $.q 2 XX => nil
 JSON.SET k $.q.r 2 => nil
 JSON.SET k $.q 2 NX XX => -ERR syntax error
-JSON.SET k $.q [1.5] FPHA FP16 => -ERR syntax error
 JSON.SET k $..q 2 => -ERR wrong static path
 JSON.SET k $.l[3] 2 => -ERR array index out of range
 JSON.SET k $ [1,] => -ERR invalid JSON at byte 4
@@ -143,6 +180,7 @@ def test_only_changes_are_reported(context):
     server = context.server({"notify-keyspace-events": "Kd"})
     idle = ["set $.n 1 NX", "del $.q", "toggle $.n", "arrpop $.o.l", "clear $.s", "arrinsert $..l 2 0"]
     changes = ["set $ " + DOCUMENT, "mset n 2", "merge n 3", "numincrby $..n 1", "nummultby n 2", "toggle t",
+               "numpowby n 2",
                'strappend s "x"', "arrappend l 1", "arrinsert l 0 1", "arrpop l", "arrtrim l 0 0", "clear l",
                "del z", "del"]
     with server.connect() as client, server.connect() as subscriber:
@@ -155,3 +193,10 @@ def test_only_changes_are_reported(context):
 def test_debug_help_names_the_subcommands(context):
     lines = context.server().call("JSON.DEBUG", "HELP").plain()
     assert {b"MEMORY", b"DRYRUN", b"HELP"} <= {line.split()[0] for line in lines}
+
+
+def test_expanded_replies_have_maps_and_booleans(context):
+    with context.server().connect(3) as client:
+        client.call("JSON.SET", "k", "$", '{"a":{"b":true}}')
+        reply = client.call("JSON.GET", "k", "FORMAT", "EXPAND")
+        assert reply.raw.split() == b"*1 *1 %1 $1 a %1 $1 b #t".split()

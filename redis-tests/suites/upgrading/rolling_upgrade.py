@@ -220,6 +220,22 @@ def test_new_kinds_of_data_wait_for_the_last_node(context):
     assert [cluster.insist(cluster.nodes[0], *command).value for command in commands] == [1, b"OK", 1, b"OK"]
 
 
+@needs_release(THIRD)
+def test_nested_json_writes_stay_readable_for_released_nodes(context):
+    cluster = released_cluster(context, THIRD, 1)
+    cluster.insist(cluster.nodes[0], "JSON.SET", "j", "$", '{"a":{"n":0,"pad":"%s"}}' % ("x" * 9000))
+    for count, node in enumerate(cluster.nodes, 1):
+        upgrade(context, cluster, node)
+        cluster.settle()
+        if node is cluster.nodes[-1]:
+            wait_for_version(cluster)
+        else:
+            assert b"protocol version 4" in node.call("ACL", "SETUSER", "u", "+json.numpowby").raw
+        assert node.call(*local("JSON.NUMINCRBY", "j", "a.n", 1)).value == b"%d" % count
+        wait_for(lambda: all(each.call(*local("JSON.GET", "j", "a.n")).value == b"%d" % count
+                             for each in cluster.nodes), "all nodes read the sum", DEADLINE_S)
+
+
 @needs_release(SECOND)
 def test_acl_rules_wait_until_every_node_can_parse_them(context):
     cluster = released_cluster(context, SECOND, 1)
@@ -325,7 +341,7 @@ def a_node_is_rolled_back_and_upgraded_again(release, context):
     wait_until_equal(cluster.nodes)
     assert not any("outdated" in node.log() for node in cluster.nodes)
     assert not second.call("CAPSTAN", "COMPACT").is_error
-    assert inspect(second, "status").stdout.count("format 4") == 2
+    assert inspect(second, "status").stdout.count("format 5") == 2
 
 
 def the_switch_waits_for_every_node_and_is_final(release, context):

@@ -31,7 +31,10 @@ uint64_t key_length(Evaluation& evaluation, const KeyRef& key, ElementKind kind)
   if (kind == ElementKind::kEntry) return Stream(evaluation, key).length();
   if (kind == ElementKind::kBloom) return bloom_item_count(evaluation, key);
   // A member has two elements, and an object two more.
-  if (kind == ElementKind::kJson) return (evaluation.collections().find(key, kind).size - 1) / 2;
+  if (kind == ElementKind::kJson) {
+    const uint64_t edits = evaluation.document(key).edit_count();
+    return (std::max(evaluation.collections().find(key, kind).size, edits + 1) - edits - 1) / 2;
+  }
   if (kind != ElementKind::kString) return evaluation.collections().find(key, kind).size;
   uint64_t length = 0;
   evaluation.strings().size(key, length);

@@ -3,8 +3,10 @@
 #include <algorithm>
 #include <array>
 #include <bit>
+#include <stdexcept>
 
 #include "quorum/model/element_value.h"
+#include "quorum/model/json_elements.h"
 
 namespace capstan::backup {
 namespace {
@@ -12,7 +14,22 @@ namespace {
 // In place of the kind: a hash field with a deadline. Earlier releases refuse it.
 constexpr uint8_t kExpiringField = 0x80 | static_cast<uint8_t>(ElementKind::kField);
 
+// The same for an edit of a JSON document.
+constexpr uint8_t kJsonEdit = 0x80 | static_cast<uint8_t>(ElementKind::kJson);
+
+bool has_element(std::string_view changes, bool (*test)(const ElementImage&)) {
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    Decoder body(change.body);
+    for (ElementImage element; change.has_elements() && element.decode(body);) {
+      if (test(element)) return true;
+    }
+  }
+  return false;
+}
+
 bool has_valid_body(const Change& change) {
+  if (change.is_note()) return true;  // a target skips it
   Decoder body(change.body);
   if (change.type == Change::Type::kSplice) {
     const uint64_t offset = body.varint();
@@ -46,13 +63,15 @@ bool Change::decode(Decoder& in) {
   key = in.bytes();
   expire_at_ms = in.signed_varint();
   body = in.bytes();
-  if (type > Type::kAddSibling || !is_backed_up(database) || expire_at_ms < kNeverExpires) in.fail();
+  if (type > Type::kJsonPatches || !is_backed_up(database) || expire_at_ms < kNeverExpires) in.fail();
   return in.ok();
 }
 
 void ElementImage::encode(std::string& bytes) const {
   Encoder out(bytes);
-  out.u8(expire_at_ms != kNeverExpires ? kExpiringField : static_cast<uint8_t>(kind));
+  out.u8(expire_at_ms != kNeverExpires ? kExpiringField
+         : is_json_edit(kind, id)      ? kJsonEdit
+                                       : static_cast<uint8_t>(kind));
   if (expire_at_ms != kNeverExpires) out.signed_varint(expire_at_ms);
   out.bytes(id);
   out.varint(siblings.size());
@@ -66,7 +85,9 @@ void ElementImage::encode(std::string& bytes) const {
 bool ElementImage::decode(Decoder& in) {
   if (in.remaining() == 0) return false;
   const uint8_t head = in.u8();
-  kind = head == kExpiringField ? ElementKind::kField : static_cast<ElementKind>(head);
+  kind = head == kExpiringField ? ElementKind::kField
+         : head == kJsonEdit    ? ElementKind::kJson
+                                : static_cast<ElementKind>(head);
   expire_at_ms = head == kExpiringField ? in.signed_varint() : kNeverExpires;
   if (head == kExpiringField && expire_at_ms < 0) in.fail();
   id = in.bytes();
@@ -106,14 +127,21 @@ bool are_valid_changes(std::string_view changes) {
 }
 
 bool has_new_data(std::string_view changes) {
+  return has_element(
+      changes, [](const ElementImage& each) { return each.expire_at_ms != kNeverExpires || is_new_kind(each.kind); });
+}
+
+bool has_json_edits(std::string_view changes) {
+  return has_element(changes, [](const ElementImage& each) { return is_json_edit(each.kind, each.id); });
+}
+
+void require_notes(std::string_view changes, Change::Type type) {
   Decoder in(changes);
   for (Change change; change.decode(in);) {
-    Decoder body(change.body);
-    for (ElementImage element; change.has_elements() && element.decode(body);) {
-      if (element.expire_at_ms != kNeverExpires || is_new_kind(element.kind)) return true;
-    }
+    if (change.type == type || change.database == kBulkDatabase) return;
   }
-  return false;
+  if (has_json_edits(changes))
+    throw std::runtime_error("GAP the subscription had ended, so the feed lacks changes of JSON documents");
 }
 
 void Transaction::encode(std::string& bytes) const {

@@ -29,6 +29,9 @@ struct Change {
     kUpdate = 2,      // replaces only the elements in `body`
     kSplice = 3,      // `body` is an offset, and the bytes to write there
     kAddSibling = 4,  // adds a value beside an element's others; sent to a target, but never part of a feed
+    // These notes follow a change of a JSON document that has edits, and repeat it for readers that know no edits.
+    kJsonMembers = 5,  // `body` has the changed top-level members as elements, with their edits applied
+    kJsonPatches = 6,  // `body` has patches (server/json/patch.h)
   };
 
   Type type = Type::kClear;
@@ -37,7 +40,8 @@ struct Change {
   int64_t expire_at_ms = kNeverExpires;
   std::string_view body;
 
-  bool has_elements() const { return type != Type::kClear && type != Type::kSplice; }
+  bool is_note() const { return type > Type::kAddSibling; }
+  bool has_elements() const { return type != Type::kClear && type != Type::kSplice && !is_note(); }
   bool affects(SlotRange slots) const {
     return type == Type::kClear || holds_code(database) || slots == SlotRange() || slots.contains(slot_of(key));
   }
@@ -69,6 +73,12 @@ void encode_string_change(const Change& change, Hlc timestamp, std::string_view 
 bool are_valid_changes(std::string_view changes);
 // Whether they need Capability::kNewCommands: for the deadline of a hash field, or for a kind of element.
 bool has_new_data(std::string_view changes);
+// Whether they need Capability::kJsonEdits.
+bool has_json_edits(std::string_view changes);
+
+// Throws std::runtime_error if a record's changes edit a JSON document without such notes. The feed lacks them for the
+// time in which no subscriber needed them.
+void require_notes(std::string_view changes, Change::Type type);
 
 // The changes of one record.
 struct Transaction {

@@ -38,16 +38,21 @@ std::optional<std::string> copy_whole_key(Evaluation& evaluation, const KeyRef& 
   const uint64_t overhead = evaluation.collections().find(key, *kind).size * kCopiedElementBytes;
   const auto fits = [&] { return overhead + copy.size() <= max_bytes; };
   if (!fits()) return std::nullopt;
-  evaluation.collections().walk(key, 0, false, [&](const Element& element) {
+  const auto add = [&](const Element& element) {
     if (!evaluation.collections().is_expired(element)) append_to_bulk_chunk(element, copy);
     return fits();
-  });
+  };
+  EvaluatedDocument document = evaluation.document(key);
+  const uint64_t edits = document.edit_count();
+  if (edits > 0) document.for_each_copied_edit(0, edits, add);
+  evaluation.collections().walk(key, edits, false, add);
   return fits() ? std::optional(std::move(copy)) : std::nullopt;
 }
 
 // The ranks of a hash or set change when a pending record is applied, so those go by their hashes.
 std::string copy_key_piece(Evaluation& evaluation, const KeyRef& key, uint64_t count, uint64_t& cursor) {
   constexpr uint64_t kElementsPerScan = 16;
+  constexpr uint64_t kFirstEditCursor = uint64_t{1} << 62;  // the edits of a JSON document follow by rank
   const ElementKind kind = evaluation.keys().kind(key).value_or(ElementKind::kString);
   std::string copy = begin_copy(kind, kNeverExpires);
   if (kind == ElementKind::kString) return copy;
@@ -64,9 +69,17 @@ std::string copy_key_piece(Evaluation& evaluation, const KeyRef& key, uint64_t c
     cursor = cursor + added < collections.find(key, kind).size ? cursor + added : 0;
     return copy;
   }
-  do {
-    cursor = collections.scan(key, cursor, kElementsPerScan, [&](const Element& element) { add(element); });
-  } while (cursor != 0 && has_room());
+  if (cursor < kFirstEditCursor) {
+    do {
+      cursor = collections.scan(key, cursor, kElementsPerScan, [&](const Element& element) { add(element); });
+    } while (cursor != 0 && has_room());
+    if (cursor != 0 || kind != ElementKind::kJson) return copy;
+    cursor = kFirstEditCursor;
+  }
+  EvaluatedDocument document = evaluation.document(key);
+  const uint64_t edits = document.edit_count();
+  const uint64_t next = document.for_each_copied_edit(cursor - kFirstEditCursor, edits, add);
+  cursor = next < edits ? kFirstEditCursor + next : 0;
   return copy;
 }
 

@@ -1,73 +1,74 @@
-// Input: a JSON path and a document. The document must survive storage, and the path must select the same values from
-// the members that it reaches as from the whole document.
-#include <algorithm>
+// Input: a JSON path and a document. The document must survive storage, and removing the matches must remove exactly
+// their values. A document that is refused stands for damaged text, which must be safe to read.
+#include <set>
 
-#include "server/json/edits.h"
+#include "server/json/editor.h"
 #include "server/json/element_reader.h"
 #include "server/json/parser.h"
-#include "server/json/printer.h"
-#include "server/json/reach.h"
+#include "server/json/selection.h"
+#include "server/json/text.h"
 #include "server/testing/fuzz/targets.h"
 
 namespace capstan::fuzz {
 namespace {
 
-void check_json_reach(json::Value root, const json::Path& path, const json::Matches& expected) {
-  const json::Reach reach(path, json::Use::kWhole);
-  if (!root.is<json::Object>() || reach.all != json::Need::kNothing) return;
-  std::erase_if(*root.as<json::Object>(), [&](const json::Member& member) {
-    return std::ranges::count(reach.members, member.name, &json::Reach::Named::name) == 0;
-  });
-  json::Budget budget;
-  const json::Matches matches = json::select(root, path, budget).value();
-  CHECK(matches.size() == expected.size());
-  for (size_t i = 0; i < matches.size(); ++i)
-    CHECK(*json::print(*matches[i].value) == *json::print(*expected[i].value));
+size_t json_values_in(json::Document& document, json::Node& node) {
+  json::Size size;
+  return json::count_values(json::parse(json::text_of(document, node), size).value());
 }
 
-void check_json_erasure(json::Value& root, json::Matches& matches) {
-  size_t remaining = json::size_of(root).values;
-  json::keep_outermost(matches);
-  for (const json::Match& match : matches) remaining -= json::size_of(*match.value).values;
-  json::erase_matches(root, matches, json::Erase::kAll);
-  CHECK(json::size_of(root).values == remaining);
+void check_json_erasure(json::Document& document, const json::Path& path, json::Matches& matches) {
+  size_t remaining = json_values_in(document, document.root());
+  json::keep_outermost(document, path, matches);
+  for (json::Node* const match : matches) remaining -= json_values_in(document, *match);
+  json::Size written;
+  json::Editor editor(document, {}, written);
+  for (json::Node* const match : matches) editor.remove(*match);
+  CHECK(json_values_in(document, document.root()) == remaining);
+  editor.finish();
+  CHECK(json_values_in(document, document.root()) == remaining);
 }
 
-// Returns an empty text for a refused document.
-std::string json_text_after_storage(std::string_view document) {
-  json::Elements elements;
-  for (json::ElementReader reader(document); !reader.done();) {
-    const Result<json::Elements> more = reader.next();
-    if (!more) return {};
-    elements.insert(elements.end(), more->begin(), more->end());
+// Returns false for a refused document.
+bool store_json(std::string_view text, json::MemorySource& source) {
+  std::set<std::string> ids;
+  for (json::ElementReader reader(text); !reader.done();) {
+    const Result<json::Elements> elements = reader.next();
+    if (!elements) return false;
+    for (const auto& [id, value] : *elements) {
+      if (!ids.insert(id).second) return false;
+      source.add({id, value});
+    }
   }
-  return json::from_elements(elements);
+  return true;
 }
 
-bool run_json_path(std::string_view input) {
+bool run_json_path(std::string_view input) try {
   const std::vector<std::string_view> fields = split_fields(input);
   json::Budget budget;
   json::Size size;
   const Result<json::Path> path = json::parse_path(fields[0], budget);
-  const std::string_view document =
+  const std::string_view text =
       fields.size() > 1 ? fields[1] : R"({"a":[1,2.5,{"a":"xy 12","b":[null,true]}],"b":{"c":"^x","é":[[]]},"n":2})";
-  Result<json::Value> root = json::parse(document, size);
-  CHECK(root || !json::is_compact(document, 0), document);
-  const std::string stored = json_text_after_storage(document);
-  CHECK(stored.empty() || json::parse(stored, size).ok(), document);
-  if (!root || !path) return false;
-  const std::string text = *json::print(*root);
-  CHECK(json_text_after_storage(text) == text, text);
-  Result<json::Matches> matches = json::select(*root, *path, budget);
-  if (!matches) return false;
-  check_json_reach(*root, *path, *matches);
-  if (!path->is_root()) check_json_erasure(*root, *matches);
-  return true;
+  const Result<json::Value> root = json::parse(text, size);
+  if (json::MemorySource source; store_json(text, source))
+    CHECK(root && json::document_text(source) == *json::print(*root), text);
+  if (!path) return false;
+  json::MemorySource source;
+  if (root) CHECK(store_json(*json::print(*root), source), text);
+  if (!root) source.add({"a", text});
+  json::Document document(source, budget);
+  json::Matches matches = json::select(document, *path);
+  if (root && !path->is_root()) check_json_erasure(document, *path, matches);
+  return root.ok();
+} catch (const json::Rejection&) {
+  return false;
 }
 
 Inputs json_path_samples() {
   return {".",
           "a[2].b[-1]",
+          R"($ ..[?length(@) == count(@.*) || match(value(@..a), 'x.*') && @.* != $.a[*]])",
           "$..*..[0,0,'a']",
           R"($["b"]['\u00e9','\''].*)",
           "$.a[1:,:-1,::-2,0:9:3]",

@@ -4,6 +4,7 @@
 
 #include <array>
 #include <map>
+#include <set>
 #include <vector>
 
 #include "quorum/model/json_elements.h"
@@ -111,7 +112,21 @@ std::string_view operation_name(const Change& change) {
   return change.body.empty() ? "expire" : "update";
 }
 
-void add_body(const Change& change, std::string& out) {
+// Puts the members of the key's note in place of the stored ones. `rest` has the changes that follow.
+void apply_members_note(const Change& change, Decoder rest, std::vector<ElementImage>& elements) {
+  for (Change note; note.decode(rest) && note.key == change.key && note.database == change.database;) {
+    if (note.type != Change::Type::kJsonMembers) continue;
+    std::vector<ElementImage> members;
+    std::set<std::string_view> ids;
+    Decoder body(note.body);
+    for (ElementImage member; member.decode(body); ids.insert(member.id)) members.push_back(member);
+    std::erase_if(elements,
+                  [&](const ElementImage& each) { return each.kind == ElementKind::kJson && ids.contains(each.id); });
+    elements.insert(elements.end(), members.begin(), members.end());
+  }
+}
+
+void add_body(const Change& change, const Decoder& rest, std::string& out) {
   Decoder body(change.body);
   if (change.type == Change::Type::kSplice) {
     add_text(out, "type", "string");
@@ -120,6 +135,7 @@ void add_body(const Change& change, std::string& out) {
   }
   std::vector<ElementImage> elements;
   for (ElementImage element; element.decode(body);) elements.push_back(element);
+  apply_members_note(change, rest, elements);
   if (elements.empty()) return;
   const ElementImage& visible = visible_element(elements);
   add_text(out, "type", kind_name(visible.kind));
@@ -153,10 +169,11 @@ DatabaseMap add_swap(std::string_view changes, SlotRange slots, std::string& out
 std::string changes_as_json(std::string_view changes, SlotRange slots, const std::optional<std::string>& pattern) {
   std::string out;
   const DatabaseMap map = add_swap(changes, slots, out);
+  require_notes(changes, Change::Type::kJsonMembers);
   Decoder in(changes);
   for (Change change; change.decode(in);) {
     const bool has_key = change.type != Change::Type::kClear;
-    if (change.database >= kUserDatabases || !change.affects(slots)) continue;
+    if (change.is_note() || change.database >= kUserDatabases || !change.affects(slots)) continue;
     if (has_key && pattern && !resp::glob_match(*pattern, change.key)) continue;
     next_item(out) += '{';
     add_text(out, "op", operation_name(change));
@@ -165,7 +182,7 @@ std::string changes_as_json(std::string_view changes, SlotRange slots, const std
     if (selected != change.database) add_name(out, "stored_db") += std::to_string(change.database);
     if (has_key) add_text(out, "key", change.key);
     if (!has_key) add_slots(slots, out);
-    add_body(change, out);
+    add_body(change, in, out);
     if (change.expire_at_ms != kNeverExpires) add_name(out, "expires") += std::to_string(change.expire_at_ms);
     out += '}';
   }

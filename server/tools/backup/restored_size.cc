@@ -44,7 +44,7 @@ void RestoredSize::KeySize::apply(const Change& change) {
 void RestoredSize::add(SlotRange slots, std::string_view changes) {
   Decoder in(changes);
   for (Change change; change.decode(in);) {
-    if (holds_code(change.database) || !change.affects(slots)) continue;
+    if (change.is_note() || holds_code(change.database) || !change.affects(slots)) continue;
     Keys& keys = tracked_[change.database];
     if (change.type != Change::Type::kClear) {
       change_key(keys, change);

@@ -4,6 +4,7 @@
 
 #include "base/number_text.h"
 #include "quorum/model/hyperloglog.h"
+#include "server/json/numbers.h"
 #include "server/rdb/format.h"
 #include "server/rdb/import_state.h"
 #include "server/tools/export/target_script.h"
@@ -86,13 +87,26 @@ bool are_equal_hyperloglogs(std::string_view here, std::string_view there) {
   return hyperloglog::merge(here, ours) && hyperloglog::merge(there, theirs) && ours == theirs;
 }
 
+// RedisJSON prints the floats of a typed array with fewer digits than it stores. This puts the exact ones in their
+// place.
+void restore_typed_floats(const nlohmann::json& exact, nlohmann::json& printed, bool is_item, unsigned depth = 0) {
+  if (exact.type() != printed.type() || exact.size() != printed.size() || depth > json::kMaxDepth) return;
+  if (is_item && exact.is_number_float() && json::is_printed_as(exact.get<double>(), printed.get<double>()))
+    printed = exact;
+  if (!exact.is_structured()) return;
+  auto child = printed.begin();
+  for (const nlohmann::json& each : exact)
+    restore_typed_floats(each, *child++, exact.is_array() && depth > 0, depth + 1);
+}
+
 // Ignores the order of members, and how strings and doubles are spelt.
 void expect_same_json(std::string_view at, const std::string& here, const std::string& there) {
-  const auto canonical = [](const std::string& text) {
-    const nlohmann::json value = nlohmann::json::parse(text, nullptr, false);
-    return value.is_discarded() ? text : value.dump();
-  };
-  if (here != there) expect_same("value", at, canonical(here), canonical(there));
+  if (here == there) return;
+  const nlohmann::json ours = nlohmann::json::parse(here, nullptr, false);
+  nlohmann::json theirs = nlohmann::json::parse(there, nullptr, false);
+  if (ours.is_discarded() || theirs.is_discarded()) return expect_same("value", at, here, there);
+  restore_typed_floats(ours, theirs, false);
+  expect_same("value", at, ours.dump(), theirs.dump());
 }
 
 int64_t time_in(const Reply& reply) {

@@ -11,10 +11,12 @@ using backup::ElementImage;
 
 // The image of a whole key begins with the elements of its visible type.
 KeyDelta::KeyDelta(std::span<const Change> changes)
-    : key(changes[0].key),
+    : history(changes),
+      key(changes[0].key),
       replaces(changes[0].type == Change::Type::kReplace),
       expire_at_ms(changes.back().expire_at_ms) {
   for (const Change& change : changes) {
+    if (change.is_note()) continue;
     if (change.type == Change::Type::kSplice) {
       kind = ElementKind::kString;
       splices.push_back(change.body);

@@ -19,6 +19,7 @@ struct KeyDelta {
   // Precondition: there is a change, and only the first may replace the key.
   explicit KeyDelta(std::span<const backup::Change> changes);
 
+  std::span<const backup::Change> history;  // with the notes
   std::string_view key;
   bool replaces = false;
   bool has_type_conflict = false;

@@ -151,6 +151,11 @@ void ExportReader::take_prefixes(ChangeBatch& batch) {
 // Every shard has the functions and the DatabaseMap, and shard 0 never ends.
 void ExportReader::add_changes(std::string_view changes, ShardId shard, ChangeBatch& batch) {
   const SlotRange slots = position_.table.slots_of(shard);
+  try {
+    require_notes(changes, Change::Type::kJsonPatches);
+  } catch (const std::runtime_error& gap) {
+    throw NeedsNewCopy(gap.what());
+  }
   for_each_encoded<Change>(changes, [&](const Change& change) {
     if (change.database == kScriptDatabase || !change.affects(slots)) return;
     if (change.database == kBulkDatabase) return note_bulk_write(change, slots, position_);

@@ -1,7 +1,7 @@
 #include "server/tools/export/json_export.h"
 
-#include "server/json/elements.h"
-#include "server/json/printer.h"
+#include "server/json/patch.h"
+#include "server/json/text.h"
 
 namespace capstan::tools {
 
@@ -25,56 +25,87 @@ function ops.members(at, last)
     end
   end
 end
+
+-- The feed may repeat a patch after later ones, which then follow again. So a path may be missing or have another type.
+-- key, path, value
+function ops.patch(at, last)
+  local reply = redis.pcall('JSON.SET', unpack(ARGV, at, last))
+  local problem = type(reply) == 'table' and reply.err
+  if problem and not (problem:find('out of range') or problem:find('static path')) then error(reply) end
+end
 )lua";
 
 namespace {
 
-std::string member_path(std::string_view name) {
-  std::string path = "$[\"";
-  for (const char byte : name) {
-    if (byte == '"' || byte == '\\') path += '\\';
-    path += byte;
+using backup::Change;
+using backup::ElementImage;
+
+std::string member_path(std::string_view name) { return '$' + json::member_step(name); }
+
+// `written` has the delta's elements that are no edits.
+void export_members(const KeyDelta& delta, json::MemorySource& written, Operations& out) {
+  std::vector<std::string> words;
+  bool has_root = false;
+  for (const ElementImage& element : delta.elements) {
+    if (element.id == kJsonRootId) {
+      const std::string_view value = element.siblings.empty() ? json::kObjectRoot : element.siblings[0].bytes;
+      if (!value.starts_with('{')) return out.add({"JSON.SET", delta.key, "$", value});
+      has_root = true;
+    } else if (has_json_text(element.id) &&
+               (element.siblings.empty() || written.contains(json::order_id(element.id)))) {
+      words.insert(words.end(), {member_path(element.id), ""});  // a member with a new position moves to the end
+    }
   }
-  return path + "\"]";
+  json::Budget budget = json::Budget::unlimited();
+  json::Document document(written, budget);
+  document.for_each_child(document.root(), [&](json::Node& member) {
+    words.insert(words.end(), {member_path(member.key), json::text_of(document, member)});
+  });
+  out.add({"members", delta.key, has_root ? "1" : "0"}, std::vector<std::string_view>(words.begin(), words.end()));
 }
 
-std::string object_text(const std::vector<json::StoredMember>& members) {
-  json::Printer printer(SIZE_MAX);
-  printer.open("{");
-  for (const json::StoredMember& member : members) {
-    printer.member(member.name);
-    printer.raw(member.text);
+void export_patch(std::string_view key, const json::Patch& patch, Operations& out) {
+  if (patch.kind == json::Patch::Kind::kSet) return out.add({"patch", key, patch.path, patch.texts[0]});
+  if (patch.kind == json::Patch::Kind::kDelete) {
+    const bool is_top_level = patch.path == member_path(patch.element);
+    return is_top_level ? out.add({"members", key, "0", patch.path, ""}) : out.add({"JSON.DEL", key, patch.path});
   }
-  printer.close("}");
-  return std::move(printer.text());
+  out.add({"JSON.ARRTRIM", key, patch.path, "0", std::to_string(patch.first - 1)});
+  out.add_in_parts({"JSON.ARRAPPEND", key, patch.path},
+                   std::vector<std::string_view>(patch.texts.begin(), patch.texts.end()));
+}
+
+// Leaves out the patches of a member that was written again later.
+void export_patches(const KeyDelta& delta, Operations& out) {
+  std::map<std::string_view, const Change*> last_writes;
+  for (const Change& change : delta.history) {
+    if (!change.has_elements()) continue;
+    for_each_encoded<ElementImage>(change.body, [&](const ElementImage& element) {
+      if (has_json_text(element.id)) last_writes[element.id] = &change;
+    });
+  }
+  for (const Change& change : delta.history) {
+    if (change.type != Change::Type::kJsonPatches) continue;
+    for_each_encoded<json::Patch>(change.body, [&](const json::Patch& patch) {
+      const auto written = last_writes.find(patch.element);
+      if (written == last_writes.end() || written->second < &change) export_patch(delta.key, patch, out);
+    });
+  }
 }
 
 }  // namespace
 
-void export_json(const KeyDelta& delta, Operations& out) {
-  json::Elements written;
-  std::vector<std::string> words;
-  bool has_root = false;
-  for (const backup::ElementImage& element : delta.elements) {
-    const std::string_view value = element.siblings.empty() ? json::kObjectRoot : element.siblings[0].bytes;
-    if (element.id == kJsonRootId) {
-      if (!value.starts_with('{')) return out.add({"JSON.SET", delta.key, "$", value});
-      has_root = true;
-    } else if (!element.siblings.empty()) {
-      written.emplace_back(element.id, value);
-    } else if (has_json_text(element.id)) {
-      words.insert(words.end(), {member_path(element.id), ""});
-    }
+void export_json(const KeyDelta& delta, Operations& out) try {
+  json::MemorySource written;
+  for (const ElementImage& element : delta.elements) {
+    if (!element.siblings.empty() && (delta.replaces || !is_json_edit(element.id)))
+      written.add({element.id, element.siblings[0].bytes, element.siblings[0].timestamp});
   }
-  const std::vector<json::StoredMember> members = json::ordered_members(written);
-  if (delta.replaces) return out.add({"JSON.SET", delta.key, "$", object_text(members)});
-  // A member with a new position moves to the end.
-  for (const json::StoredMember& member : members) {
-    if (member.position != UINT64_MAX) words.insert(words.end(), {member_path(member.name), ""});
-  }
-  for (const json::StoredMember& member : members)
-    words.insert(words.end(), {member_path(member.name), std::string(member.text)});
-  out.add({"members", delta.key, has_root ? "1" : "0"}, std::vector<std::string_view>(words.begin(), words.end()));
+  if (delta.replaces) return out.add({"JSON.SET", delta.key, "$", json::document_text(written)});
+  export_members(delta, written, out);
+  export_patches(delta, out);
+} catch (const json::Rejection& rejection) {
+  throw std::runtime_error("the key " + std::string(delta.key.substr(0, 100)) + ": " + rejection.message);
 }
 
 }  // namespace capstan::tools

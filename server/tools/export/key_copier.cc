@@ -85,7 +85,9 @@ uint64_t KeyCopier::add_piece(backup::Frame frame, ChangeBatch& batch) {
     if (change.database == kFunctionDatabase) return batch.add(change, {});
     if (change.type == Change::Type::kReplace) {
       keeps_key_ = can_keep(change);
-      is_document_ = change.body.starts_with(static_cast<char>(ElementKind::kJson));
+      Decoder body(change.body);
+      ElementImage first;
+      is_document_ = first.decode(body) && first.kind == ElementKind::kJson;
       if (is_document_ && next && next->scan != at_.scan && std::is_eq(compare_with_copy(change, *next))) {
         next->inside_key = false;  // the batch can end here, and the document begins the next piece
         return;

@@ -1,6 +1,7 @@
 #include "server/tools/export/sibling_choice.h"
 
 #include "base/hash.h"
+#include "quorum/model/json_elements.h"
 #include "resp/inline.h"
 #include "resp/number.h"
 
@@ -44,7 +45,7 @@ Policy SiblingChoice::policy_of(std::string_view key) const {
 
 std::optional<std::string> SiblingChoice::choose(std::string_view key, const backup::ElementImage& element,
                                                  ServerConnection& server) const {
-  const Policy policy = policy_of(key);
+  const Policy policy = is_json_edit(element.kind, element.id) ? Policy::kLww : policy_of(key);
   Versions versions;
   for (const backup::ElementImage::Value& value : element.siblings) {
     if (versions.empty() || !value.always_loses || policy == Policy::kManual)

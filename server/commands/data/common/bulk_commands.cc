@@ -79,6 +79,14 @@ Outcome copy_key(Call& call, const KeyRef& from, const KeyRef& to) {
     };
     ordered_by_id(kind) ? for_each_in_slice(call, from, {0, size}, slice, add)
                         : for_each_in_slice(call, from, slice, add);
+    if (kind != ElementKind::kJson) return elements;
+    std::erase_if(elements, [](const Element& element) { return is_json_edit(element.id); });
+    EvaluatedDocument document = evaluation.document(from);
+    const RankRange edits = part_of({0, document.edit_count()}, slice);
+    document.for_each_copied_edit(edits.first, edits.first + edits.count, [&](const Element& edit) {
+      add(edit);
+      return true;
+    });
     return elements;
   });
   if (writer == nullptr) return run.pause();

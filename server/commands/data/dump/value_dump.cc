@@ -1,6 +1,5 @@
 #include "server/commands/data/dump/value_dump.h"
 
-#include "server/commands/data/json/document_text.h"
 #include "server/commands/data/streams/idempotency_records.h"
 #include "server/rdb/output.h"
 #include "server/rdb/packed.h"
@@ -97,7 +96,7 @@ class ValueDumper {
 
   uint64_t dump_document() {
     out_.module_header(rdb::kJsonModule);
-    out_.module_text(document_text(evaluation_, key_));
+    out_.module_text(evaluation_.document(key_).text());
     out_.module_end();
     return 0;
   }

@@ -5,7 +5,9 @@
 
 #include "server/commands/data/json/families.h"
 #include "server/commands/data/json/stored_document.h"
-#include "server/json/printer.h"
+#include "server/commands/data/json/value_reply.h"
+#include "server/json/comparison.h"
+#include "server/json/text.h"
 #include "server/process/text.h"
 
 namespace capstan::json {
@@ -18,12 +20,12 @@ bool reply_null(Request& request) {
 
 // --- text
 
-void print_matches(Printer& printer, const Matches& matches, bool is_legacy) {
-  if (is_legacy) return printer.value(*matches[0].value);
+void print_matches(Printer& printer, Document& document, const Matches& matches, bool is_legacy) {
+  if (is_legacy) return print(document, *matches[0], printer);
   printer.open("[");
-  for (const Match& match : matches) {
+  for (Node* const match : matches) {
     printer.element();
-    printer.value(*match.value);
+    print(document, *match, printer);
   }
   printer.close("]");
 }
@@ -40,13 +42,16 @@ std::string_view* format_option(Format& format, std::string_view word) {
   return same_word(word, "space") ? &format.space : nullptr;
 }
 
-bool parse_get_arguments(Request& request, Format& format, std::vector<Path>& paths) {
+bool parse_get_arguments(Request& request, Format& format, Shape& shape, std::vector<Path>& paths) {
   const auto args = request.call.args;
   for (size_t i = 2; i < args.size(); ++i) {
     if (same_word(args[i], "noescape")) continue;  // it asks for unescaped UTF-8, which every reply has
     if (std::string_view* const option = format_option(format, args[i])) {
       if (++i == args.size()) return request.fail_arity();
       *option = args[i];
+    } else if (const std::optional<Shape> named = shape_option(request, i, "STRING")) {
+      shape = *named;
+      ++i;
     } else if (!request.path_at(i, paths.emplace_back())) {
       return false;
     }
@@ -54,44 +59,53 @@ bool parse_get_arguments(Request& request, Format& format, std::vector<Path>& pa
   return !paths.empty() || request.path_at(args.size(), paths.emplace_back());
 }
 
+// Each path gets an array of its matches, also a legacy path.
+bool reply_expanded(Request& request, StoredDocument& document, const std::vector<Path>& paths, Shape shape,
+                    const Format& format) {
+  request.reply().array(paths.size());
+  for (const Path& path : paths) {
+    const Matches matches = document.find(path);
+    request.reply().array(matches.size());
+    for (Node* const match : matches) reply_value(request, document.tree(), *match, shape, format);
+    document.tree().free_nodes(0);
+  }
+  return true;
+}
+
 bool get_text(Request& request) {
   Format format;
+  Shape shape = Shape::kText;
   std::vector<Path> paths;
-  if (!parse_get_arguments(request, format, paths)) return false;
-  Reach reach;
-  bool all_legacy = true;
-  for (const Path& path : paths) {
-    reach.add(path, format.is_compact() ? Use::kPrint : Use::kWhole);
-    all_legacy &= path.is_legacy;
-  }
+  if (!parse_get_arguments(request, format, shape, paths)) return false;
   StoredDocument document(request, 1);
-  if (!document.load(std::move(reach))) return false;
+  if (!document.check_lookup()) return false;
   if (!document.exists()) return reply_null(request);
+  if (shape != Shape::kText) return reply_expanded(request, document, paths, shape, format);
+  const bool all_legacy = std::ranges::all_of(paths, &Path::is_legacy);
   Printer printer(kMaxReplyBytes, format);
   std::set<std::string_view> printed;
   const bool several = paths.size() > 1;
   if (several) printer.open("{");
   for (const Path& path : paths) {
     if (several && !printed.insert(path.text).second) continue;
-    Matches matches;
-    if (!document.find(path, matches)) return false;
+    document.tree().free_nodes(0);
+    const Matches matches = document.find(path);
     if (all_legacy && matches.empty()) return request.fail_missing(path);
     if (several) printer.member(path.text);
-    print_matches(printer, matches, all_legacy);
+    print_matches(printer, document.tree(), matches, all_legacy);
   }
   if (several) printer.close("}");
   return reply_printed(request, printer);
 }
 
 bool get_from_key(Request& request, size_t key_index, const Path& path) {
-  request.held = {};  // the previous document is freed
   StoredDocument document(request, key_index);
   if (document.has_wrong_type()) return reply_null(request);
-  Matches matches;
-  if (!document.load(Reach(path, Use::kPrint)) || !document.find(path, matches)) return false;
+  if (!document.check_lookup()) return false;
+  const Matches matches = document.find(path);
   if (!document.exists() || (path.is_legacy && matches.empty())) return reply_null(request);
   Printer printer(kMaxReplyBytes);
-  print_matches(printer, matches, path.is_legacy);
+  print_matches(printer, document.tree(), matches, path.is_legacy);
   return reply_printed(request, printer);
 }
 
@@ -101,32 +115,34 @@ bool get_from_keys(Request& request) {
   if (!request.path_at(path_index, path)) return false;
   request.reply().array(path_index - 1);
   for (size_t i = 1; i < path_index; ++i) {
-    if (!request.spend(path.text.size()) || !get_from_key(request, i, path)) return false;
+    request.budget.charge(path.text.size());
+    if (!get_from_key(request, i, path)) return false;
   }
   return true;
 }
 
 // --- one result per match
 
-constexpr std::string_view kAnyType;
+constexpr std::optional<Type> kAnyType;
 
 // A match of another type is null for a JSONPath, and an error for a legacy path.
-bool reply_each(Target& target, std::string_view type, absl::FunctionRef<void(const Value&)> reply) {
+bool reply_each(Target& target, std::optional<Type> type, Document::Visitor reply) {
   Request& request = target.request;
   const bool is_legacy = target.path.is_legacy;
   if (!target.document.exists()) return is_legacy ? reply_null(request) : request.fail(kMissingKey);
   if (is_legacy && target.matches.empty()) return request.fail_missing(target.path);
   if (!is_legacy) request.reply().array(target.matches.size());
-  for (const Match& match : target.matches) {
-    if (type == kAnyType || match.value->type_name() == type) {
-      reply(*match.value);
+  for (Node* const match : target.matches) {
+    if (type == kAnyType || target.tree.type(*match) == type) {
+      reply(*match);
     } else if (is_legacy) {
       std::string error = "WRONGTYPE wrong type of path value - expected ";
-      return request.fail(error.append(type).append(" but found ").append(match.value->type_name()));
+      return request.fail(
+          error.append(type_name(*type)).append(" but found ").append(type_name(target.tree.type(*match))));
     } else {
       request.reply().null();
     }
-    if (!request.spend(1) || !request.check_reply_size()) return false;
+    if (!request.check_reply_size()) return false;
     if (is_legacy) break;
   }
   return true;
@@ -136,45 +152,55 @@ bool lacks_legacy_match(const Target& target) { return target.path.is_legacy && 
 
 bool read_type(Request& request) {
   Target target(request);
-  if (!request.at_most(3) || !target.open(Use::kNoMembers)) return false;
+  if (!request.at_most(3) || !target.open()) return false;
   if (request.is_resp3()) request.reply().array(1);
   if (!target.document.exists() || lacks_legacy_match(target)) return reply_null(request);
-  return reply_each(target, kAnyType, [&](const Value& value) { request.reply().bulk(value.type_name()); });
+  return reply_each(target, kAnyType, [&](Node& node) { request.reply().bulk(type_name(target.tree.type(node))); });
 }
 
-bool read_length(Request& request, std::string_view type) {
+bool read_length(Request& request, Type type) {
   Target target(request);
-  if (!request.at_most(3) || !target.open(type == "object" ? Use::kNames : Use::kNoMembers)) return false;
-  if (type == "object" && lacks_legacy_match(target)) return reply_null(request);
-  return reply_each(target, type, [&](const Value& value) {
-    const std::string* const text = value.as<std::string>();
-    request.reply().integer(static_cast<int64_t>(text != nullptr ? text->size() : value.child_count()));
+  if (!request.at_most(3) || !target.open()) return false;
+  if (type == Type::kObject && lacks_legacy_match(target)) return reply_null(request);
+  return reply_each(target, type, [&](Node& node) {
+    const size_t length =
+        type == Type::kString ? scalar_of(target.tree, node).as<std::string>()->size() : target.tree.child_count(node);
+    request.reply().integer(static_cast<int64_t>(length));
   });
 }
 
-bool string_length(Request& request) { return read_length(request, "string"); }
-bool array_length(Request& request) { return read_length(request, "array"); }
-bool object_length(Request& request) { return read_length(request, "object"); }
+bool string_length(Request& request) { return read_length(request, Type::kString); }
+bool array_length(Request& request) { return read_length(request, Type::kArray); }
+bool object_length(Request& request) { return read_length(request, Type::kObject); }
 
 bool object_keys(Request& request) {
   Target target(request);
-  if (!request.at_most(3) || !target.open(Use::kNames)) return false;
+  if (!request.at_most(3) || !target.open()) return false;
   if (lacks_legacy_match(target)) return reply_null(request);
-  return reply_each(target, "object", [&](const Value& value) {
-    request.reply().array(value.child_count());
-    for (const Member& member : *value.as<Object>()) request.reply().bulk(member.name);
-    request.budget.spend(value.child_count());
+  return reply_each(target, Type::kObject, [&](Node& node) {
+    std::vector<std::string_view> names;
+    target.tree.for_each_child(node, [&](Node& member) { names.push_back(member.key); });
+    request.reply().array(names.size());
+    for (const std::string_view name : names) request.reply().bulk(name);
   });
 }
 
 // `stop` is exclusive, and 0 stands for the end.
-int64_t index_in(const Array& array, const Value& wanted, int64_t start, int64_t stop, Budget& budget) {
-  const int64_t size = std::ssize(array);
+int64_t index_in(Document& document, Node& array, int64_t start, int64_t stop,
+                 absl::FunctionRef<bool(Node&)> is_wanted) {
+  const auto size = static_cast<int64_t>(document.child_count(array));
   const int64_t end = stop <= 0 ? size + stop : std::min(stop, size);
-  for (int64_t i = std::max<int64_t>(0, start < 0 ? size + start : std::min(start, size - 1)); i < end; ++i) {
-    if (equal(array[i], wanted, Numbers::kByTypeAndValue, budget)) return i;
+  int64_t index = std::max<int64_t>(0, start < 0 ? size + start : std::min(start, size - 1));
+  bool is_found = false;
+  // The ranges grow, so that an early match costs little.
+  for (int64_t count = 16; index < end && !is_found; count *= 64) {
+    document.for_each_in(array, {static_cast<size_t>(index), static_cast<size_t>(std::min(count, end - index))},
+                         [&](Node& item) {
+                           is_found = is_found || is_wanted(item);
+                           index += !is_found;
+                         });
   }
-  return -1;
+  return is_found ? index : -1;
 }
 
 bool array_index(Request& request) {
@@ -182,35 +208,25 @@ bool array_index(Request& request) {
   int64_t start = 0, stop = 0;
   if (!request.at_most(6) || !request.value_at(3, wanted)) return false;
   Target target(request);
-  if (!request.integer_at(4, start) || !request.integer_at(5, stop) || !target.open(Use::kNoMembers)) return false;
+  if (!request.integer_at(4, start) || !request.integer_at(5, stop) || !target.open()) return false;
   if (!target.document.exists()) return request.fail_missing(target.path);
-  return reply_each(target, "array", [&](const Value& value) {
-    request.reply().integer(index_in(*value.as<Array>(), wanted, start, stop, request.budget));
-  });
-}
-
-void reply_as_resp(Request& request, const Value& value) {
-  resp::Writer& reply = request.reply();
-  request.budget.spend(4);
-  if (value.is_null()) return reply.null();
-  if (value.is<bool>()) return reply.simple(*value.as<bool>() ? "true" : "false");
-  if (value.is<int64_t>()) return reply.integer(*value.as<int64_t>());
-  if (const auto number = value.number()) return reply_double(reply, static_cast<double>(*number));
-  if (value.is<std::string>()) return reply.bulk(*value.as<std::string>());
-  const Object* const object = value.as<Object>();
-  reply.array(1 + value.child_count() * (object != nullptr ? 2 : 1));
-  reply.simple(object != nullptr ? "{" : "[");
-  for (size_t i = 0; i < value.child_count(); ++i) {
-    if (object != nullptr) reply.bulk((*object)[i].name);
-    reply_as_resp(request, value.child(i));
-  }
+  TextDocument argument(NewValue::of(wanted).text, request.budget);
+  const Type type = argument.tree().type(argument.value());
+  // No item can be as deep as the limit.
+  const std::string form =
+      depth_of(wanted) < kMaxDepth ? normal_form(argument.tree(), argument.value(), Numbers::kByTypeAndValue) : "";
+  const auto is_wanted = [&](Node& item) {
+    return target.tree.type(item) == type && normal_form(target.tree, item, Numbers::kByTypeAndValue) == form;
+  };
+  return reply_each(target, Type::kArray,
+                    [&](Node& node) { request.reply().integer(index_in(target.tree, node, start, stop, is_wanted)); });
 }
 
 bool read_as_resp(Request& request) {
   Target target(request);
-  if (!request.at_most(3) || !target.open(Use::kWhole)) return false;
+  if (!request.at_most(3) || !target.open()) return false;
   if (!target.document.exists()) return reply_null(request);
-  return reply_each(target, kAnyType, [&](const Value& value) { reply_as_resp(request, value); });
+  return reply_each(target, kAnyType, [&](Node& node) { reply_value(request, target.tree, node, Shape::kTagged); });
 }
 
 constexpr CommandSpec kReads[] = {
@@ -219,7 +235,7 @@ constexpr CommandSpec kReads[] = {
     row<array_length>("json.arrlen", -2, kReadonly, "RO ACCESS", "The lengths of JSON arrays", kKeyAndOptionalPath),
     row<get_text>("json.get", -2, kReadonly, "RO ACCESS", "Parts of a document as JSON text",
                   "<key:key> [INDENT <indent:string>] [NEWLINE <newline:string>] [SPACE <space:string>] [NOESCAPE] "
-                  "[<path:string>…]"),
+                  "[FORMAT <format:string>] [<path:string>…]"),
     row<get_from_keys>("json.mget", -3, kReadonly, "RO ACCESS", "The same part of several documents as JSON text",
                        "<key:key>… <path:string>", {1, -2, 1}, Join::kArray),
     row<object_keys>("json.objkeys", -2, kReadonly, "RO ACCESS", "The member names of JSON objects",
@@ -236,17 +252,13 @@ constexpr CommandSpec kReads[] = {
 
 bool debug_memory(Request& request) {
   Target target(request, 2);
-  if (!request.at_most(4) || !target.open(Use::kPrint, 3)) return false;
+  if (!request.at_most(4) || !target.open(3)) return false;
   if (!target.document.exists()) {
     request.reply().raw(target.path.is_legacy ? resp::kZero : resp::kEmptyArray);
     return true;
   }
-  return reply_each(target, kAnyType, [&](const Value& value) {
-    Printer printer(SIZE_MAX);
-    printer.value(value);
-    request.budget.spend(printer.text().size() / 4);
-    request.reply().integer(std::ssize(printer.text()));
-  });
+  return reply_each(target, kAnyType,
+                    [&](Node& node) { request.reply().integer(std::ssize(text_of(target.tree, node))); });
 }
 
 std::span<const CommandSpec> read_commands() { return kReads; }

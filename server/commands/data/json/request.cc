@@ -6,7 +6,11 @@
 namespace capstan::json {
 
 Outcome Request::run(bool (*command)(Request&)) {
-  if (command(*this)) return Outcome::kDone;
+  try {
+    if (command(*this)) return Outcome::kDone;
+  } catch (const Rejection& rejection) {
+    error_ = rejection.message;
+  }
   reply().out().truncate(reply_start_);
   return refused_ ? refuse(call, *refused_) : reply_error(call, error_);
 }

@@ -14,7 +14,7 @@ namespace capstan::json {
 inline constexpr std::string_view kMissingKey = "ERR could not perform this operation on a key that doesn't exist";
 
 // One run of a command. A function of this folder that returns false has left the reason here, and that error then
-// replaces whatever the command has replied so far.
+// replaces whatever the command has replied so far. A Rejection ends the command in the same way.
 class Request {
  public:
   explicit Request(Call& of) : call(of), reply_start_(of.reply().position()) {}
@@ -23,7 +23,6 @@ class Request {
   resp::Writer& reply() { return call.reply(); }
   bool is_resp3() { return reply().protocol() == resp::Protocol::kResp3; }
   bool check_reply_size() { return reply().position() - reply_start_ <= kMaxReplyBytes || fail(kReplyTooLarge); }
-  bool spend(size_t steps) { return budget.spend(steps) || fail(kTooMuchWork); }
 
   // --- failures; all return false
   [[gnu::cold]] bool fail(std::string_view message);
@@ -48,7 +47,6 @@ class Request {
 
   Call& call;
   Budget budget;
-  Size held;  // of the documents: all that was loaded or added
   Size written;
 
  private:
@@ -81,7 +79,7 @@ constexpr CommandSpec row(std::string_view name, int arity, uint32_t flags, std:
           .key_use = key_use,
           .group = "json",
           .since = "8.0.0",
-          .complexity = "O(N) for N bytes in the top-level members that the path reaches",
+          .complexity = "O(N) for N bytes in the values that the command reads or writes",
           .summary = summary,
           .syntax = syntax,
           .join = join,

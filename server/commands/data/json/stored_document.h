@@ -1,17 +1,12 @@
-// The part of a stored document that a command can reach. The command changes it in memory and marks its changes.
-// Nothing is written before write(), so a command that fails changes nothing.
+// The document of one of a command's keys. Nothing is written before write(), so a command that fails changes nothing.
+// A command must be done with one document, up to prepare(), before it opens the next.
 #pragma once
 
-#include <map>
-#include <optional>
-#include <string>
 #include <string_view>
-#include <vector>
 
 #include "server/commands/data/json/request.h"
-#include "server/json/reach.h"
+#include "server/json/editor.h"
 #include "server/json/selection.h"
-#include "server/json/text.h"
 
 namespace capstan::json {
 
@@ -21,71 +16,39 @@ class StoredDocument {
   [[gnu::noinline]] ~StoredDocument();
 
   bool has_wrong_type() const { return stored_.lookup == Lookup::kWrongType; }
-  bool exists() const { return stored_.lookup == Lookup::kFound || root_changed_; }
-
-  // Call it once. It succeeds for a missing key too. A value of which only the existence is needed is loaded as null.
-  bool load(Reach reach);
-  Value& root() { return root_; }
+  // Call it before the methods below. It succeeds for a missing key too.
+  bool check_lookup();
+  bool exists() const { return stored_.lookup == Lookup::kFound || editor_.has_value(); }
+  Document& tree() { return document_; }
   // A missing key has no matches.
-  bool find(const Path& path, Matches& out);
+  Matches find(const Path& path) { return exists() ? select(document_, path) : Matches(); }
 
-  // --- changes
-  // Marks a match that changes. A marked root replaces the whole document.
-  void mark(const Match& match);
-  void mark_member(std::string_view name);
-  // A stored element that is only incremented adds up with concurrent increments. The match holds the sum.
-  void mark_increment(const Match& match, const Number& addend);
-  // Checks the limits before a copy of `value` is put at that depth.
-  bool make_room(const Value& value, unsigned depth);
-  // Counts a value that is about to be overwritten as free again.
-  void release(const Value& value);
-
+  // The first change of a missing key must assign the root.
+  Editor& editor();
   // Computes the elements to write.
   bool prepare();
-  // Writes them and reports the event, unless nothing is marked.
+  // Writes them and reports the event, unless nothing has changed.
   void write(std::string_view event);
   bool save(std::string_view event);
 
  private:
-  struct Increment {
-    Number addend;
-    std::string sum;
-  };
-  struct Mark {
-    std::vector<Increment> increments;  // empty: the element is put or removed
-    bool remains = false;
-  };
-
-  CollectionOperations& collections() { return request_.call.eval().collections(); }
-  void for_each_id(absl::FunctionRef<void(std::string_view)> visit);
-  bool load_value(std::string_view text, Need need, unsigned depth, Value& out);
-  bool load_member(std::string_view name, std::string_view text, Need need);
-  bool load_all(Need need);
-  std::string_view element_of(const Match& match);
-  bool prepare_root();
-  bool prepare_members();
-  bool prepare_value(std::string_view id, const Value& value, const Mark& mark);
-  void put(std::string_view id, std::string value);
-  void remove_if_stored(std::string_view id);
-
   Request& request_;
-  KeyRef key_;
-  CollectionRead stored_;
-  Value root_;
-  bool root_changed_ = false;
-  std::map<std::string, Mark, std::less<>> marks_;  // by element id
-  Elements puts_;
-  std::vector<std::string> removals_;
+  const KeyRef key_;
+  const CollectionRead stored_;
+  EvaluatedDocument source_;
+  Document document_;
+  std::optional<Editor> editor_;
 };
 
 // A document with the matches of one path.
 struct Target {
-  explicit Target(Request& of, size_t key_index = 1) : request(of), document(of, key_index) {}
+  explicit Target(Request& of, size_t key_index = 1) : request(of), document(of, key_index), tree(document.tree()) {}
   [[gnu::noinline]] ~Target();
-  bool open(Use use, size_t path_index = 2);
+  bool open(size_t path_index = 2);
 
   Request& request;
   StoredDocument document;
+  Document& tree;
   Path path;
   Matches matches;
 };

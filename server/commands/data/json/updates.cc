@@ -5,32 +5,33 @@
 
 #include "server/commands/data/json/families.h"
 #include "server/commands/data/json/stored_document.h"
-#include "server/json/edits.h"
-#include "server/json/printer.h"
+#include "server/commands/data/json/value_reply.h"
+#include "server/json/numbers.h"
+#include "server/json/text.h"
 
 namespace capstan::json {
 namespace {
 
 struct Subject {
-  bool (*accepts)(const Value&);
+  bool (*accepts)(Type);
   std::string_view complaint;  // ends the error for a legacy path without such a match
 };
-constexpr Subject kNumbers{[](const Value& value) { return value.number().has_value(); }, " or not a number"};
-constexpr Subject kBooleans{[](const Value& value) { return value.is<bool>(); }, " or not a bool"};
-constexpr Subject kStrings{[](const Value& value) { return value.is<std::string>(); }, " or not a string"};
-constexpr Subject kArrays{[](const Value& value) { return value.is<Array>(); }, " or not an array"};
+constexpr Subject kNumbers{is_number, " or not a number"};
+constexpr Subject kBooleans{[](Type type) { return type == Type::kBoolean; }, " or not a bool"};
+constexpr Subject kStrings{[](Type type) { return type == Type::kString; }, " or not a string"};
+constexpr Subject kArrays{[](Type type) { return type == Type::kArray; }, " or not an array"};
 
-// Changes and marks one match, and sets its result.
-using Update = absl::FunctionRef<bool(const Match& match, Value& result)>;
+// Changes one match, and sets its result.
+using Update = absl::FunctionRef<bool(Node& match, Value& result)>;
 
 bool apply_update(Target& target, const Subject& subject, Update update, Value& outcome) {
   if (!target.document.exists()) return target.request.fail(kMissingKey);
   Array results(target.matches.size());
   size_t end = 0;  // behind the last accepted match
   for (const size_t i : deepest_first(target.matches)) {
-    const Match& match = target.matches[i];
-    if (!subject.accepts(*match.value)) continue;
-    if (!target.request.spend(1 + match.value->child_count()) || !update(match, results[i])) return false;
+    Node& match = *target.matches[i];
+    if (!subject.accepts(target.tree.type(match))) continue;
+    if (!update(match, results[i])) return false;
     end = std::max(end, i + 1);
   }
   if (target.path.is_legacy && end == 0) return target.request.fail_missing(target.path, subject.complaint);
@@ -77,14 +78,17 @@ bool update_numbers(Request& request, Arithmetic operation, std::string_view eve
   if (!request.value_at(3, operand)) return false;
   if (!operand.number()) return request.fail("ERR bad input number");
   Target target(request);
-  if (!target.open(Use::kNoMembers)) return false;
+  if (!target.open()) return false;
   if (request.is_resp3()) target.path.is_legacy = false;  // both kinds of path get an array
-  const auto update = [&](const Match& match, Value& result) {
-    const std::optional<Value> number = calculate(operation, *match.value, operand);
+  const auto update = [&](Node& match, Value& result) {
+    const Value before = scalar_of(target.tree, match);
+    if (!before.number()) return request.fail(kDamagedText);
+    const std::optional<Value> number = calculate(operation, before, operand);
     if (!number) return request.fail("ERR result is not a number");
-    const auto addend = operation == Arithmetic::kAdd ? stored_addend(*match.value, operand, *number) : std::nullopt;
-    *match.value = result = *number;
-    addend ? target.document.mark_increment(match, *addend) : target.document.mark(match);
+    const auto addend = operation == Arithmetic::kAdd ? stored_addend(before, operand, *number) : std::nullopt;
+    result = *number;
+    Editor& editor = target.document.editor();
+    addend ? editor.increment(match, *addend, NewValue::of(result)) : editor.assign(match, NewValue::of(result));
     return true;
   };
   if (!apply_update(target, kNumbers, update, outcome)) return false;
@@ -95,14 +99,14 @@ bool update_numbers(Request& request, Arithmetic operation, std::string_view eve
 
 bool increment(Request& request) { return update_numbers(request, Arithmetic::kAdd, "json.numincrby"); }
 bool multiply(Request& request) { return update_numbers(request, Arithmetic::kMultiply, "json.nummultby"); }
+bool raise_to_power(Request& request) { return update_numbers(request, Arithmetic::kRaise, "json.numpowby"); }
 
 bool toggle(Request& request) {
   Target target(request);
-  if (!target.open(Use::kNoMembers)) return false;
-  return run_update(target, kBooleans, "json.toggle", [&](const Match& match, Value& result) {
-    bool& flag = *match.value->as<bool>();
-    flag = !flag;
-    target.document.mark(match);
+  if (!target.open()) return false;
+  return run_update(target, kBooleans, "json.toggle", [&](Node& match, Value& result) {
+    const bool flag = match.value.text != "true";
+    target.document.editor().assign(match, NewValue::of(Value::of(flag)));
     result = target.path.is_legacy ? Value::of<std::string>(flag ? "true" : "false") : Value::of<int64_t>(flag);
     return true;
   });
@@ -114,35 +118,34 @@ bool string_append(Request& request) {
   if (!request.at_most(4) || !request.value_at(words - 1, suffix)) return false;
   if (!suffix.is<std::string>()) return request.fail("ERR the value to append is not a JSON string");
   Target target(request);
-  if (!target.open(Use::kNoMembers, words == 4 ? 2 : words)) return false;
-  return run_update(target, kStrings, "json.strappend", [&](const Match& match, Value& result) {
-    if (!target.document.make_room(suffix, match.depth)) return false;
-    target.document.mark(match);
-    result = Value::of<int64_t>(std::ssize(match.value->as<std::string>()->append(*suffix.as<std::string>())));
+  if (!target.open(words == 4 ? 2 : words)) return false;
+  return run_update(target, kStrings, "json.strappend", [&](Node& match, Value& result) {
+    Value text = scalar_of(target.tree, match);
+    result = Value::of<int64_t>(std::ssize(text.as<std::string>()->append(*suffix.as<std::string>())));
+    target.document.editor().assign(match, NewValue::of(text));
     return true;
   });
 }
 
 // --- arrays
 
+int64_t length_of(Target& target, Node& array) { return static_cast<int64_t>(target.tree.child_count(array)); }
+
 // Inserts the arguments from `first` on. Without an index they go to the end.
 bool insert_arguments(Request& request, size_t first, std::optional<int64_t> index, std::string_view event) {
-  Array values;
+  std::vector<NewValue> values;
   for (size_t i = first; i < request.call.args.size(); ++i) {
-    if (!request.value_at(i, values.emplace_back())) return false;
+    Value value;
+    if (!request.value_at(i, value)) return false;
+    values.push_back(NewValue::of(value));
   }
   Target target(request);
-  if (!target.open(Use::kNoMembers)) return false;
-  return run_update(target, kArrays, event, [&](const Match& match, Value& result) {
-    Array& array = *match.value->as<Array>();
-    const int64_t size = std::ssize(array), at = index.value_or(size);
+  if (!target.open()) return false;
+  return run_update(target, kArrays, event, [&](Node& match, Value& result) {
+    const int64_t size = length_of(target, match), at = index.value_or(size);
     if (at < -size || at > size) return request.fail("ERR index out of bounds");
-    for (const Value& value : values) {
-      if (!target.document.make_room(value, match.depth + 1)) return false;
-    }
-    array.insert(array.begin() + (at < 0 ? at + size : at), values.begin(), values.end());
-    target.document.mark(match);
-    result = Value::of<int64_t>(std::ssize(array));
+    target.document.editor().insert(match, static_cast<size_t>(at < 0 ? at + size : at), values);
+    result = Value::of<int64_t>(size + std::ssize(values));
     return true;
   });
 }
@@ -155,39 +158,52 @@ bool array_insert(Request& request) {
 }
 
 // Precondition: the array is not empty.
-int64_t nearest_index(const Array& array, int64_t index) {
-  return std::clamp<int64_t>(index < 0 ? index + std::ssize(array) : index, 0, std::ssize(array) - 1);
+int64_t nearest_index(int64_t size, int64_t index) {
+  return std::clamp<int64_t>(index < 0 ? index + size : index, 0, size - 1);
+}
+
+void reply_popped(Request& request, const Array& texts, Shape shape) {
+  request.reply().array(texts.size());
+  for (const Value& text : texts) {
+    TextDocument popped(text.is_null() ? "null" : *text.as<std::string>(), request.budget);
+    reply_value(request, popped.tree(), popped.value(), shape);
+  }
 }
 
 bool array_pop(Request& request) {
+  const std::optional<Shape> option = shape_option(request, 2, "STRINGS");
+  const Shape shape = option.value_or(Shape::kText);
+  const size_t path_index = option ? 4 : 2;
   int64_t index = -1;
   Target target(request);
-  if (!request.at_most(4) || !request.integer_at(3, index) || !target.open(Use::kNoMembers)) return false;
-  return run_update(target, kArrays, "json.arrpop", [&](const Match& match, Value& result) {
-    Array& array = *match.value->as<Array>();
-    if (array.empty()) return true;
-    const auto popped = array.begin() + nearest_index(array, index);
-    if (!set_to_text(request, *popped, result)) return false;
-    array.erase(popped);
-    target.document.mark(match);
+  if (!request.at_most(path_index + 2) || !request.integer_at(path_index + 1, index) || !target.open(path_index))
+    return false;
+  if (shape != Shape::kText && target.path.is_legacy)
+    return request.fail("ERR Legacy paths are supported only with FORMAT STRINGS");
+  const auto pop = [&](Node& match, Value& result) {
+    const int64_t size = length_of(target, match);
+    if (size == 0) return true;
+    Node item = target.tree.item(match, static_cast<size_t>(nearest_index(size, index)));
+    result = Value::of(text_of(target.tree, item));
+    target.document.editor().remove(item);
     return true;
-  });
+  };
+  Value outcome;
+  if (!apply_update(target, kArrays, pop, outcome)) return false;
+  shape == Shape::kText ? reply_outcome(request.reply(), outcome) : reply_popped(request, *outcome.as<Array>(), shape);
+  return target.document.save("json.arrpop");
 }
 
 bool array_trim(Request& request) {
   int64_t start = 0, stop = 0;
   Target target(request);
-  if (!request.integer_at(3, start) || !request.integer_at(4, stop) || !target.open(Use::kNoMembers)) return false;
-  return run_update(target, kArrays, "json.arrtrim", [&](const Match& match, Value& result) {
-    Array& array = *match.value->as<Array>();
-    if (const int64_t size = std::ssize(array); size > 0) {
-      const int64_t end = nearest_index(array, stop) + 1;
-      const int64_t first = std::min(end, start < 0 ? nearest_index(array, start) : start);
-      array.erase(array.begin() + end, array.end());
-      array.erase(array.begin(), array.begin() + first);
-      if (end - first != size) target.document.mark(match);
-    }
-    result = Value::of<int64_t>(std::ssize(array));
+  if (!request.integer_at(3, start) || !request.integer_at(4, stop) || !target.open()) return false;
+  return run_update(target, kArrays, "json.arrtrim", [&](Node& match, Value& result) {
+    const int64_t size = length_of(target, match);
+    const int64_t end = size == 0 ? 0 : nearest_index(size, stop) + 1;
+    const int64_t first = size == 0 ? 0 : std::min(end, start < 0 ? nearest_index(size, start) : start);
+    target.document.editor().trim(match, static_cast<size_t>(first), static_cast<size_t>(end));
+    result = Value::of(end - first);
     return true;
   });
 }
@@ -200,13 +216,15 @@ constexpr CommandSpec kUpdates[] = {
     row<array_insert>("json.arrinsert", -5, kGrows, "RW ACCESS INSERT", "Adds values to JSON arrays before an index",
                       "<key:key> <path:string> <index:integer> <value:string>…"),
     row<array_pop>("json.arrpop", -2, kWrite, "RW ACCESS DELETE", "Takes one element out of JSON arrays",
-                   "<key:key> [<path:string> [<index:integer>]]"),
+                   "<key:key> [FORMAT <format:string>] [<path:string> [<index:integer>]]"),
     row<array_trim>("json.arrtrim", 5, kWrite, "RW ACCESS DELETE", "Keeps only a range of JSON arrays",
                     "<key:key> <path:string> <start:integer> <stop:integer>"),
     row<increment>("json.numincrby", 4, kGrows, "RW ACCESS UPDATE", "Adds to JSON numbers",
                    "<key:key> <path:string> <value:double>"),
     row<multiply>("json.nummultby", 4, kGrows, "RW ACCESS UPDATE", "Multiplies JSON numbers",
                   "<key:key> <path:string> <value:double>"),
+    row<raise_to_power>("json.numpowby", 4, kGrows, "RW ACCESS UPDATE", "Raises JSON numbers to a power",
+                        "<key:key> <path:string> <value:double>"),
     row<string_append>("json.strappend", -3, kGrows, "RW ACCESS INSERT", "Appends to JSON strings",
                        "<key:key> [<path:string>] <value:string>"),
     row<toggle>("json.toggle", 3, kGrows, "RW ACCESS UPDATE", "Negates JSON booleans", "<key:key> <path:string>"),

@@ -4,41 +4,65 @@
 
 #include "server/commands/data/json/families.h"
 #include "server/commands/data/json/stored_document.h"
-#include "server/json/edits.h"
+#include "server/json/numbers.h"
+#include "server/json/text.h"
 #include "server/process/text.h"
 
 namespace capstan::json {
 namespace {
 
-// For a path without matches: creates the root or a member as null, and adds it to `matches`. It adds nothing if the
+// For a path without matches: adds the missing root or member to `matches`. It adds nothing if the
 // member's parent is missing or no object.
 bool create_match(Request& request, StoredDocument& document, const Path& path, Matches& matches) {
   if (path.is_root()) {
-    matches.push_back({&document.root()});
+    matches.push_back(&document.tree().root());
     return true;
   }
   if (!document.exists()) return request.fail("ERR new objects must be created at the root");
   if (!path.is_static()) return request.fail("ERR wrong static path");
   const Selector& last = path.segments.back().selectors[0];
   if (last.kind == Selector::Kind::kIndex) return request.fail("ERR array index out of range");
-  Matches parents;
-  if (!request.take(select_parents(document.root(), path, request.budget), parents)) return false;
-  if (Object* const object = parents.empty() ? nullptr : parents[0].value->as<Object>()) {
-    object->push_back({last.name, {}});
-    const uint32_t top = parents[0].depth == 0 ? static_cast<uint32_t>(object->size() - 1) : parents[0].top;
-    matches.push_back({&object->back().value, parents[0].depth + 1, top});
-  }
+  Document& tree = document.tree();
+  const Matches parents = select_parents(tree, path);
+  if (!parents.empty() && tree.type(*parents[0]) == Type::kObject)
+    matches.push_back(&tree.keep(tree.member(*parents[0], last.name)));
   return true;
 }
 
-// The last match takes the value itself instead of a copy.
-bool overwrite(StoredDocument& document, Matches& matches, Value& value) {
-  keep_outermost(matches);
-  for (const Match& match : matches) {
-    document.release(*match.value);
-    if (!document.make_room(value, match.depth)) return false;
-    document.mark(match);
-    *match.value = &match == &matches.back() ? std::exchange(value, {}) : Value(value);
+void overwrite(StoredDocument& document, const Path& path, Matches& matches, const Value& value) {
+  if (matches.empty()) return;
+  keep_outermost(document.tree(), path, matches);
+  const NewValue text = NewValue::of(value);
+  for (Node* const match : matches) document.editor().assign(*match, text);
+}
+
+// The options behind the value.
+struct ValueOptions {
+  bool only_new = false;
+  bool only_existing = false;
+  const FloatType* float_type = nullptr;
+};
+
+bool parse_value_options(Request& request, ValueOptions& options) {
+  const auto args = request.call.args;
+  for (size_t i = 4; i < args.size(); ++i) {
+    const bool is_format = same_word(args[i], "format");
+    if (!is_format && !same_word(args[i], "fpha")) {
+      if (options.only_new || options.only_existing) return request.fail("ERR syntax error");
+      options.only_new = same_word(args[i], "nx");
+      options.only_existing = same_word(args[i], "xx");
+      if (!options.only_new && !options.only_existing) return request.fail("ERR syntax error");
+    } else if (++i == args.size()) {
+      return request.fail_arity();
+    } else if (is_format) {
+      // Both name JSON text.
+      if (!same_word(args[i], "json") && !same_word(args[i], "string"))
+        return request.fail("ERR wrong format: use JSON or STRING");
+    } else {
+      options.float_type =
+          std::ranges::find_if(kFloatTypes, [&](const FloatType& type) { return same_word(args[i], type.name); });
+      if (options.float_type == std::end(kFloatTypes)) return request.fail("ERR invalid FPHA type");
+    }
   }
   return true;
 }
@@ -46,41 +70,36 @@ bool overwrite(StoredDocument& document, Matches& matches, Value& value) {
 // --- JSON.SET and JSON.MSET
 
 bool set_value(Request& request) {
-  const auto args = request.call.args;
-  const bool only_new = args.size() == 5 && same_word(args[4], "nx");
-  const bool only_existing = args.size() == 5 && same_word(args[4], "xx");
-  if (args.size() > 4 && !only_new && !only_existing) return request.fail("ERR syntax error");
+  ValueOptions options;
   Value value;
+  if (!parse_value_options(request, options) || !request.value_at(3, value)) return false;
+  if (options.float_type != nullptr && !round_arrays(value, *options.float_type))
+    return request.fail("ERR value out of range for the FPHA type");
   Target target(request);
-  if (!request.value_at(3, value) || !target.open(Use::kOverwrite)) return false;
+  if (!target.open()) return false;
   Matches& matches = target.matches;
-  if (matches.empty() ? only_existing : only_new) {
+  if (matches.empty() ? options.only_existing : options.only_new) {
     matches.clear();
   } else if (matches.empty() && !create_match(request, target.document, target.path, matches)) {
     return false;
   }
   matches.empty() ? request.reply().null() : request.reply().ok();
-  return overwrite(target.document, matches, value) && target.document.save("json.set");
+  overwrite(target.document, target.path, matches, value);
+  return target.document.save("json.set");
 }
 
 // Applies the triples of one key in their order. `triples` has the positions of their first arguments.
 bool prepare_triples(Request& request, StoredDocument& document, const std::vector<size_t>& triples) {
-  std::vector<Path> paths(triples.size());
-  Reach reach;
-  bool replaced = false;
-  for (size_t i = 0; i < triples.size(); ++i) {
-    if (!request.path_at(triples[i] + 1, paths[i])) return false;
-    replaced |= paths[i].is_root();
-    if (!replaced) reach.add(paths[i], Use::kOverwrite);
-  }
-  if (!document.load(std::move(reach))) return false;
-  for (size_t i = 0; i < triples.size(); ++i) {
+  if (!document.check_lookup()) return false;
+  for (const size_t first : triples) {
+    Path path;
     Value value;
-    Matches matches;
-    if (!request.value_at(triples[i] + 2, value) || !document.find(paths[i], matches)) return false;
-    if (matches.empty() && !create_match(request, document, paths[i], matches)) return false;
-    if (matches.empty()) return request.fail_missing(paths[i]);
-    if (!overwrite(document, matches, value)) return false;
+    if (!request.path_at(first + 1, path) || !request.value_at(first + 2, value)) return false;
+    Matches matches = document.find(path);
+    if (matches.empty() && !create_match(request, document, path, matches)) return false;
+    if (matches.empty()) return request.fail_missing(path);
+    overwrite(document, path, matches, value);
+    document.tree().free_nodes(0);
   }
   return document.prepare();
 }
@@ -107,43 +126,20 @@ bool set_values(Request& request) {
 
 // --- JSON.MERGE
 
-// A patch of the root reaches only the members that it names.
-Reach reach_of_patch(const Path& path, const Value& patch) {
-  if (!patch.is<Object>()) return {path, Use::kOverwrite};
-  if (!path.is_root()) return {path, Use::kWhole};
-  Reach reach(path, Use::kNoMembers);
-  for (const Member& member : *patch.as<Object>())
-    reach.members.push_back({member.name, member.value.is<Object>() ? Need::kValue : Need::kExistence});
-  return reach;
-}
-
-bool merge_object(Request& request, StoredDocument& document, const Matches& matches, const Value& patch) {
-  for (const size_t i : deepest_first(matches)) {
-    const Match& match = matches[i];
-    if (!document.make_room(patch, match.depth)) return false;
-    if (match.depth == 0 && match.value->is<Object>()) {
-      for (const Member& member : *patch.as<Object>()) document.mark_member(member.name);
-    } else {
-      document.mark(match);
-    }
-    merge_patch(*match.value, patch, request.budget);
-  }
-  return true;
-}
-
 bool merge_value(Request& request) {
+  ValueOptions options;
+  if (!parse_value_options(request, options)) return false;
+  if (options.only_new || options.only_existing || options.float_type != nullptr) return request.fail_arity();
   Value patch;
-  Path path;
-  Matches matches;
-  StoredDocument document(request, 1);
-  if (!request.value_at(3, patch) || !request.path_at(2, path)) return false;
-  if (!document.load(reach_of_patch(path, patch)) || !document.find(path, matches)) return false;
-  if (matches.empty() && !create_match(request, document, path, matches)) return false;
+  Target target(request);
+  if (!request.value_at(3, patch) || !target.open()) return false;
+  StoredDocument& document = target.document;
+  Matches& matches = target.matches;
+  if (matches.empty() && !create_match(request, document, target.path, matches)) return false;
   matches.empty() ? request.reply().null() : request.reply().ok();
-  const bool removes = patch.is_null();
-  if (!(patch.is<Object>() ? merge_object(request, document, matches, patch) : overwrite(document, matches, patch)))
-    return false;
-  if (removes) erase_matches(document.root(), matches, Erase::kOnlyMembers);
+  if (!document.exists()) document.editor().assign(target.tree.root(), {"null"});
+  if (!patch.is<Object>()) keep_outermost(target.tree, target.path, matches);
+  for (const size_t i : deepest_first(matches)) document.editor().merge(*matches[i], patch);
   return document.save("json.merge");
 }
 
@@ -151,8 +147,8 @@ bool merge_value(Request& request) {
 
 bool delete_values(Request& request) {
   Target target(request);
-  if (!request.at_most(3) || !target.open(Use::kOverwrite)) return false;
-  keep_outermost(target.matches);
+  if (!request.at_most(3) || !target.open()) return false;
+  keep_outermost(target.tree, target.path, target.matches);
   request.reply().integer(std::ssize(target.matches));
   if (target.path.is_root()) {
     Call& call = request.call;
@@ -160,26 +156,20 @@ bool delete_values(Request& request) {
       call.eval().notifier().notify(EventClass::kModule, "json.del", call.key(1));
     return true;
   }
-  for (const Match& match : target.matches) target.document.mark(match);
-  erase_matches(target.document.root(), target.matches, Erase::kAll);
+  for (Node* const match : target.matches) target.document.editor().remove(*match);
   return target.document.save("json.del");
-}
-
-Value cleared(const Value& value) {
-  if (value.is<Object>()) return Value::of(Object());
-  return value.is<Array>() ? Value::of(Array()) : Value::of<int64_t>(0);
 }
 
 bool clear_values(Request& request) {
   Target target(request);
-  if (!request.at_most(3) || !target.open(Use::kNames)) return false;
+  if (!request.at_most(3) || !target.open()) return false;
   if (!target.document.exists()) return request.fail(kMissingKey);
-  keep_outermost(target.matches);
+  keep_outermost(target.tree, target.path, target.matches);
   int64_t count = 0;
-  for (const Match& match : target.matches) {
-    if (match.value->child_count() == 0 && match.value->number().value_or(0) == 0) continue;
-    target.document.mark(match);
-    *match.value = cleared(*match.value);
+  for (Node* const match : target.matches) {
+    const Type type = target.tree.type(*match);
+    if (is_number(type) ? scalar_of(target.tree, *match).number() == 0 : target.tree.child_count(*match) == 0) continue;
+    target.document.editor().assign(*match, {is_number(type) ? "0" : type == Type::kArray ? "[]" : "{}"});
     ++count;
   }
   request.reply().integer(count);
@@ -191,13 +181,13 @@ constexpr CommandSpec kWrites[] = {
                       "Empties JSON arrays and objects, and sets numbers to 0", kKeyAndOptionalPath),
     row<delete_values>("json.del", -2, kWrite, "RW ACCESS DELETE", "Removes JSON values", kKeyAndOptionalPath),
     row<delete_values>("json.forget", -2, kWrite, "RW ACCESS DELETE", "Another name for JSON.DEL", kKeyAndOptionalPath),
-    row<merge_value>("json.merge", 4, kWrite | kDenyOom, "RW ACCESS UPDATE", "Applies a merge patch to JSON values",
-                     "<key:key> <path:string> <value:string>"),
+    row<merge_value>("json.merge", -4, kWrite | kDenyOom, "RW ACCESS UPDATE", "Applies a merge patch to JSON values",
+                     "<key:key> <path:string> <value:string> [FORMAT <format:string>]"),
     with_traits(kSetsPairs, row<set_values>("json.mset", -4, kWrite | kDenyOom, "RW ACCESS UPDATE",
                                             "Sets JSON values in several documents, all or none",
                                             "(<key:key> <path:string> <value:string>)…", {1, -1, 3})),
     row<set_value>("json.set", -4, kWrite | kDenyOom, "RW ACCESS UPDATE", "Sets a JSON document or values in it",
-                   "<key:key> <path:string> <value:string> [NX|XX]"),
+                   "<key:key> <path:string> <value:string> [NX|XX] [FPHA <type:string>] [FORMAT <format:string>]"),
 };
 
 }  // namespace

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <map>
+#include <set>
 
 #include "quorum/model/json_elements.h"
 #include "server/commands/data/common/arguments.h"
@@ -9,6 +10,7 @@
 #include "server/commands/data/keys/sibling_context.h"
 #include "server/commands/data/sorted_sets/sorted_set.h"
 #include "server/commands/data/streams/stream_layout.h"
+#include "server/eval/state_elements.h"
 #include "server/eval/version_editor.h"
 #include "server/json/text.h"
 #include "server/table/new_data.h"
@@ -38,7 +40,39 @@ std::string_view target_id(ElementKind kind, FieldName field) {
   return field.value_or(kind == ElementKind::kJson ? kJsonRootId : "");
 }
 
+// Whether it is the element with that id, or an edit within it.
+bool belongs_to(const ElementState& element, std::string_view id) {
+  return id == (is_json_edit(element.kind, element.id) ? json::element_of_edit(element.id) : element.id);
+}
+
 // --- SIBLINGS
+
+// Returns the state with the edits of a JSON document applied to its members.
+KeyState with_edits_applied(Call& call, const KeyState& state) {
+  std::set<std::string_view> edited;
+  for (const ElementState& element : state.elements()) {
+    if (is_json_edit(element.kind, element.id)) edited.insert(json::element_of_edit(element.id));
+  }
+  KeyState applied;
+  for (const ElementState& element : state.elements()) {
+    if (element.kind != ElementKind::kJson || !(is_json_edit(element.id) || edited.contains(element.id)))
+      applied.add(element);
+  }
+  StateElements elements;
+  elements.show(state, ElementKind::kJson);
+  for (const std::string_view id : edited) {
+    Versions versions;
+    // A version for each sibling. The counters of the timestamps keep their order.
+    std::vector<Sibling> siblings = member_siblings(elements, call.eval().keyspace().logs(), call.key(1), id);
+    for (Sibling& sibling : siblings) {
+      const Hlc written = versions.empty() ? sibling.hlc : std::max(sibling.hlc, Hlc{versions.back().hlc.value + 1});
+      versions.push_back({{sibling.dot.log, versions.size() + 1}, written, false, std::move(sibling.value), {}});
+    }
+    std::ranges::sort(versions, {}, &Version::dot);
+    if (!versions.empty()) applied.add({ElementKind::kJson, std::string(id), std::move(versions)});
+  }
+  return applied;
+}
 
 // Returns the type whose siblings the command lists. In a type conflict it may be a hidden one, or an absent one.
 std::optional<ElementKind> listed_kind(const KeyState& state, ElementKind visible, FieldName field) {
@@ -99,10 +133,17 @@ void write_siblings(Call& call, const KeyState& state, ElementKind kind, FieldNa
   SiblingContext context{kind, {}, table_epoch_of(call)};
   std::vector<Sibling> siblings;
   std::map<ElementKind, std::vector<const ElementState*>> other_types;
+  const auto is_listed = [&](const ElementState& element) {
+    if (element.kind != kind) return element.kind != ElementKind::kTtl;
+    return belongs_to(element, id) && !has_passed(deadline_of(element.versions), call.eval().now_ms());
+  };
+  std::optional<KeyState> applied;
   for (const ElementState& element : state.elements()) {
-    if (element.kind == ElementKind::kTtl || (element.kind == kind && element.id != id)) continue;
-    if (element.kind == kind && has_passed(deadline_of(element.versions), call.eval().now_ms())) continue;
-    context.add(element.versions);
+    if (is_listed(element)) context.add(element.versions);
+    if (!applied && is_json_edit(element.kind, element.id)) applied = with_edits_applied(call, state);
+  }
+  for (const ElementState& element : (applied ? *applied : state).elements()) {
+    if (!is_listed(element)) continue;
     if (element.kind == kind) {
       siblings = siblings_of(element.versions, kind);
     } else {
@@ -173,7 +214,8 @@ void replace_siblings(Call& call, const KeyState& state, const ResolveRequest& r
   VersionEditor& editor = call.eval().version_editor();
   editor.replace(key, kind, resolved, std::move(replaced));
   for (const ElementState& other : state.elements()) {
-    if (other.kind == kind || other.kind == ElementKind::kTtl) continue;
+    const bool is_own_edit = other.id != request.id() && belongs_to(other, request.id());
+    if ((other.kind == kind && !is_own_edit) || other.kind == ElementKind::kTtl) continue;
     if (std::all_of(other.versions.begin(), other.versions.end(), was_listed))
       editor.remove(key, other.kind, call.eval().keep(other.id));
   }

@@ -82,12 +82,6 @@ Outcome lset(Call& call, const KeyRef& key, uint64_t size) {
 constexpr size_t kLongPosition = 64;
 constexpr size_t kShortPosition = 16;
 
-// Between two positions, either of which may be empty: there is none.
-std::string position_within(std::string_view low, std::string_view high) {
-  if (!low.empty()) return high.empty() ? position_after(low) : position_between(low, high);
-  return high.empty() ? first_position() : position_before(high);
-}
-
 // Two writers that did this at the same time would double the elements: it is for log R alone.
 void shorten_positions(Call& call, const KeyRef& key, uint64_t size, uint64_t rank) {
   std::deque<Element> moved;

@@ -1,0 +1,135 @@
+"""Changes inside large JSON members: their cost, and their way through copies, feeds, backups and restarts."""
+
+import json
+import pathlib
+
+from suites.changes.changes import present, transactions
+from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes
+from suites.types.json_convergence import agreed_documents, ask
+from testbed.backup_tools import address, run_all, succeed
+from testbed.cluster import local
+from testbed.export_tools import exporting
+from testbed.harness import info
+from testbed.json_generator import Generator, words
+from testbed.resharding import split
+
+
+def track(points):
+    return {"track": {"name": "a", "points": [{"n": n, "note": "x" * 80} for n in range(points)]}}
+
+
+def document(server, key):
+    return json.loads(server.call("JSON.GET", key).value or '"missing"')
+
+
+def test_a_write_logs_only_its_change(context):
+    server = context.server()
+    run_all(server, [["JSON.SET", "k", "$", json.dumps(track(20_000))]])
+    commands = ["SET $.track.name 1", "NUMINCRBY $.track.points[777].n 1", "ARRAPPEND $.track.points 1",
+                "ARRINSERT $.track.points 9000 1", "ARRPOP $.track.points 0", "ARRTRIM $.track.points 1 -1",
+                'MERGE $.track {"a":{"b":1}}', "DEL $.track.points[5000]"]
+    with server.connect() as client:
+        for name, *arguments in map(str.split, commands):
+            before = int(info(client)["journal_bytes"])
+            run_all(server, [["JSON." + name, "k", *arguments]] * 100)
+            assert 0 < int(info(client)["journal_bytes"]) - before < 100 * 300, name
+
+
+def test_deleted_text_is_freed(context):
+    server = context.server()
+    for commands in ([["JSON.CLEAR", "k", "track.points"]], [["JSON.ARRPOP", "k", "track.points", 0]] * 2000):
+        run_all(server, [["JSON.SET", "k", "$", json.dumps(track(2000))], *commands])
+        assert document(server, "k") == track(0) and server.call("MEMORY", "USAGE", "k").value < 10_000
+
+
+def test_ten_thousand_members_arguments_and_matches(context):
+    count = 10_000
+    server, names = context.server(), ["m%d" % n for n in range(count)]
+    content = {"o": dict.fromkeys(names, 1), "ids": list(range(count)),
+               "l": [{"id": n, "s": name, "t": [n], "b": True} for n, name in enumerate(names)]}
+    with server.connect() as client:
+        def call(name, *arguments):
+            reply = client.call("JSON." + name, "k", *arguments)
+            assert not reply.is_error, (name, arguments[:2], reply)
+            return reply.plain()
+
+        call("SET", "$", json.dumps({"d": content, **content["o"]}))
+        for prefix in ("$.", "$.d.o.", "$.d.o.new"):
+            call("MSET", *[word for name in names for word in ("k", prefix + name, 2)][1:])
+            assert list(json.loads(call("GET", *[prefix + name for name in names])).values()) == [[2]] * count
+        for condition in ("@.id == $.d.ids[*]", "@.t == $.d.l[*].t", "@.id < count($..*)", "$..id", "@ != $.d.o",
+                          "match(@.s, @.s)", r"search(@.s, '\\p{L}')", "@.id <= $.d.l[*].id"):
+            assert len(call("TYPE", "$.d.l[?%s]" % condition)) == count
+        for name, *arguments in (["NUMINCRBY", "$..id", 1], ["TOGGLE", "$..b"], ["STRAPPEND", "$..s", '"x"'],
+                                 ["ARRINSERT", "$..t", 0, 1], ["ARRPOP", "$..t"], ["MERGE", "$.d.l[*]", '{"b":null}'],
+                                 ["ARRINSERT", "$.d.ids", 5, *range(count)], ["ARRTRIM", "$.d.ids", 5, count + 4],
+                                 ["MERGE", "$.d.o", json.dumps(dict.fromkeys(names))], ["DEL", "$.d.l[::2]"]):
+            call(name, *arguments)
+        assert document(server, "k")["d"] == {
+            "o": {"new" + name: 2 for name in names}, "ids": content["ids"],
+            "l": [{"id": n + 1, "s": "m%dx" % n, "t": [1]} for n in range(1, count, 2)]}
+
+
+def test_copies_backups_splits_and_restarts(context):
+    server, restored, expected = context.server({"shards": 4, "bulk-threshold": 64}), context.server(), track(100)
+    run_all(server, [["JSON.SET", "a", "$", json.dumps(expected)], ["JSON.DEL", "a", "track.name"]])
+    run_all(server, [["JSON.ARRAPPEND", "a", "track.points", n] for n in range(20_000)])
+    expected = {"track": {"points": expected["track"]["points"] + list(range(20_000))}}
+    cursor = present(context, [server])
+    run_all(server, [["COPY", "a", "{a}"], ["COPY", "a", "b"], local("COPY", "a", "{a}weak"),
+                     ["EVAL", "return redis.call('COPY', KEYS[1], KEYS[2])", 2, "a", "c"],
+                     ["RESTORE", "d", 0, server.call("DUMP", "a").value]])
+    copies = dict.fromkeys(["{a}", "b", "{a}weak", "c", "d"], expected)
+    assert {key: document(server, key) for key in copies} == copies
+    assert documents_in_feed(transactions(context, [server], cursor)) == copies
+    split(server, 3, 15000)
+    location = pathlib.Path(server.root, "backups")
+    succeed(context, "backup", "--from", address(server), "--to", location)
+    succeed(context, "restore", "--from", location, "--to", address(restored))
+    server.crash()
+    restored.restart()
+    for each in (server, restored):
+        assert {key: document(each, key) for key in copies} == copies
+
+
+def test_a_member_that_outgrew_one_command_can_be_restored(context):
+    server = context.server()
+    run_all(server, [["JSON.SET", "k", "$", '{"a":[]}'], *[["JSON.ARRAPPEND", "k", "a", '"%s"' % ("x" * 2**23)]] * 5])
+    assert server.call("RESTORE", "copy", 0, server.call("DUMP", "k").value).value == b"OK"
+    assert server.call("JSON.STRLEN", "copy", "$.a[*]").plain() == [2**23] * 5
+
+
+def documents_in_feed(lines):
+    keys = {}
+    for change in (change for line in lines for change in line):
+        if change["op"] != "update":
+            keys.pop(change["key"], None)
+        for element in change.get("elements", []):
+            keys.setdefault(change["key"], {})[element.get("member")] = element.get("value")
+    roots = {key: json.loads(members.pop(None, None) or "{}") for key, members in keys.items()}
+    return {key: {name: json.loads(text) for name, text in keys[key].items() if text} if root == {} else root
+            for key, root in roots.items()}
+
+
+def test_feeds_follow_concurrent_nested_writes(context):
+    (cluster, leader, a, b), target = conflict_cluster(context), context.server()
+    keys = ["k%d" % number for number in range(40)]
+    generator, cursor = Generator(context.random, keys), present(context, cluster.nodes)
+    ask(a, 'JSON.SET tally $ {"a":{"n":0,"l":[]}}')
+    run_all(leader, [["JSON.SET", key, "$", json.dumps(generator.value())] for key in keys])
+    exchange_writes(cluster, cluster.nodes)
+    with exporting(context, leader, target) as exporter:
+        for number in range(1, 30 if context.deep else 4):
+            cluster.isolate(a)
+            for node in context.random.sample(cluster.nodes, 3):
+                with node.connect() as client:
+                    client.call("CONSISTENCY", "STRONG" if node is leader else "LOCAL")
+                    client.pipeline([words(generator.command()) for _ in range(400)])
+                ask(node, "JSON.NUMINCRBY tally a.n 1")
+                ask(node, "JSON.ARRAPPEND tally a.l 0")
+            documents = agreed_documents(cluster, [*keys, "tally"])
+            assert documents["tally"] == {"a": {"n": 3 * number, "l": [0] * 3 * number}}
+            exporter.wait_current()
+            for key in [*keys, "tally"]:
+                assert document(target, key) == documents.get(key, "missing"), key
+    assert documents_in_feed(transactions(context, cluster.nodes, cursor)) == documents

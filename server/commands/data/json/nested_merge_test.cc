@@ -1,0 +1,240 @@
+// Nested writes to a JSON document on three replicas that exchange records late. Replica 0 writes the Raft log.
+#include <sstream>
+
+#include "base/random.h"
+#include "base/random_testing.h"
+#include "server/testing/test_replica.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(nested_merge_test)
+
+namespace {
+
+using namespace test_replica;
+
+constexpr ProtocolVersion kWithoutEdits = first_version(Capability::kJsonEdits) - 1;
+
+Script script_of(const std::string& text) {
+  Script script(1);
+  std::istringstream in(text);
+  for (std::string word; in >> word;) word == ";" ? void(script.emplace_back()) : script.back().push_back(word);
+  return script;
+}
+
+std::string bulk_text(const std::string& reply) {
+  const size_t start = reply.find('\n') + 1;
+  return reply.substr(start, reply.size() - start - 2);
+}
+
+class Group {
+ public:
+  explicit Group(uint64_t seed, ProtocolVersion version = kNewestProtocol) : random(seed) {
+    for (const uint64_t kind : {LogId::kAgreedBit, uint64_t{0}, uint64_t{0}})
+      replicas_.emplace_back(LogId{kind | (1 + random.below(uint64_t{1} << 60))}, &rules_, version);
+  }
+
+  std::string write(size_t replica, const std::string& commands) {
+    const Script script = script_of(commands);
+    const Record& record = replicas_[replica].begin(Hlc{++time_});
+    std::string replies = replicas_[replica].run(script);
+    if (!record.has_effect()) return replies;
+    Encoder out(encoded_.emplace_back());
+    encode_record(record, out);
+    Decoder in(encoded_.back());
+    replicas_[replica].write(records_.emplace_back(decode_record(record.dot.log, in).value()));
+    return replies;
+  }
+
+  // Drops the effects.
+  std::string ask(size_t replica, const std::string& commands) {
+    replicas_[replica].begin(Hlc{++time_});
+    return replicas_[replica].run(script_of(commands));
+  }
+  std::string get(size_t replica, const std::string& path = ".") {
+    return bulk_text(ask(replica, "JSON.GET k " + path));
+  }
+
+  // Returns a replica, which may have got some records.
+  size_t step() {
+    const size_t replica = random.below(replicas_.size());
+    if (random.chance(0.6)) return replica;
+    for (const Record& record : records_) {
+      if (random.chance(0.9)) replicas_[replica].deliver(record);
+    }
+    return replica;
+  }
+
+  void converge() {
+    for (TestReplica& replica : replicas_) {
+      for (const Record& record : records_) replica.deliver(record);
+    }
+    for (const size_t other : {1, 2}) BOOST_REQUIRE_EQUAL(get(0), get(other));
+  }
+
+  Random random;
+
+ private:
+  ResolveRules rules_;
+  std::deque<std::string> encoded_;
+  std::deque<Record> records_;
+  std::deque<TestReplica> replicas_;
+  uint64_t time_ = 0;
+};
+
+std::string padding(Random& random) { return '"' + std::string(random.chance(0.5) ? 3000 : 1, 'p') + '"'; }
+
+// Each replica sets and deletes members of its own, and all increment and append, in an object and in an array's item.
+bool independent_writes_survive(uint64_t seed, ProtocolVersion version) {
+  Group group(seed, version);
+  const std::string part = R"({"n":0,"list":[0],"m0":0,"m1":0,"m2":0})";
+  group.write(0,
+              R"(JSON.SET k $ {"a":{"pad":)" + padding(group.random) + R"(,"b":)" + part + R"(,"c":[)" + part + "]}}");
+  group.converge();
+  std::map<std::string, std::string> expected;
+  std::map<std::string, int> sums;
+  for (int step = 1; step <= 25; ++step) {
+    const size_t replica = group.step();
+    const std::string at = group.random.chance(0.5) ? "$.a.b" : "$.a.c[?@.list]", value = std::to_string(step);
+    const std::string own = at + ".m" + std::to_string(replica);
+    const uint64_t kind = group.random.below(5);
+    if (kind == 0) {
+      group.write(replica, "JSON.NUMINCRBY k " + at + ".n " + value);
+      expected[at + ".n"] = std::to_string(sums[at] += step);
+    } else if (kind == 1) {
+      group.write(replica, "JSON.ARRAPPEND k " + at + ".list " + value);
+      expected[at + ".list[?@==" + value + "]"] = value;
+    } else if (kind == 2) {
+      group.write(replica, "JSON.ARRINSERT k $.a.c 0 " + value);
+      expected["$.a.c[?@==" + value + "]"] = value;
+    } else {
+      group.write(replica, "JSON.MERGE k " + at + " {\"m" + std::to_string(replica) +
+                               "\":" + (kind == 3 ? value : "null") + "}");
+      expected[own] = kind == 3 ? value : "";
+    }
+  }
+  group.converge();
+  return std::ranges::all_of(expected,
+                             [&](const auto& each) { return group.get(1, each.first) == '[' + each.second + ']'; });
+}
+
+std::string any_value(Random& random, int depth) {
+  if (depth == 0 || random.chance(0.15)) return random.chance(0.04) ? padding(random) : std::to_string(random.below(3));
+  const std::string first = any_value(random, depth - 1), second = any_value(random, depth - 1);
+  return random.chance(0.5) ? '[' + first + ',' + second + ",7]" : R"({"a":)" + first + R"(,"b":)" + second + '}';
+}
+
+std::string any_command(Random& random) {
+  constexpr std::string_view kSteps[] = {".a", ".b", ".c", "[0]", "[-1]", ".*", "['a',1]", "['b',0,0]", "[1:]"};
+  std::string target = " k $";
+  for (uint64_t steps = random.chance(0.1) ? 0 : 1 + random.below(3); steps > 0; --steps)
+    target += kSteps[random.below(std::size(kSteps))];
+  const std::string value = ' ' + any_value(random, 2),
+                    index = ' ' + std::to_string(static_cast<int>(random.below(5)) - 2);
+  const std::string commands[] = {"JSON.SET" + target + value,
+                                  "JSON.MSET" + target + value + target + ".* 5",
+                                  "JSON.MERGE" + target + R"( {"a":null,"c":{"a":1}})",
+                                  "JSON.DEL" + target,
+                                  "JSON.NUMINCRBY" + target + (random.chance(0.8) ? "..* 1" : " 0.5"),
+                                  "JSON.ARRAPPEND" + target + value,
+                                  "JSON.ARRINSERT" + target + index + value + " 9",
+                                  "JSON.ARRPOP" + target + index,
+                                  "JSON.ARRTRIM" + target + index + " 3",
+                                  "JSON.SET k $ " + any_value(random, 4) + (random.chance(0.8) ? " NX" : "")};
+  return commands[random.below(std::size(commands))];
+}
+
+// Runs on a single node that rewrites every member.
+std::string replies_without_edits(const std::string& document, const std::string& commands) {
+  TestReplica single(LogId{LogId::kAgreedBit | 1}, nullptr, kWithoutEdits);
+  const Script load = script_of("JSON.SET k $ " + document);
+  single.begin(Hlc{1});
+  if (!document.empty()) single.run(load);
+  return single.run(script_of(commands));
+}
+
+// The order of members may change where concurrent writes have taken their positions.
+std::string sorted_bytes(std::string text) {
+  std::ranges::sort(text);
+  return text;
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(nested_writes_merge_only_with_edits) {
+  int failures_without_edits = 0;
+  with_new_seeds(60, [&](uint64_t seed) {
+    BOOST_TEST(independent_writes_survive(seed, kNewestProtocol), "seed " << seed);
+    failures_without_edits += failures_without_edits > 0 || !independent_writes_survive(seed, kWithoutEdits);
+  });
+  BOOST_TEST(failures_without_edits > 0);
+}
+
+BOOST_AUTO_TEST_CASE(a_merged_document_acts_like_its_text) {
+  with_new_seeds(100, [](uint64_t seed) {
+    Group group(seed);
+    group.write(0, "JSON.SET k $ " + any_value(group.random, 4));
+    group.converge();
+    for (int step = 0; step < 50; ++step) {
+      const size_t replica = group.step();
+      const std::string before = group.get(replica);
+      const std::string commands = any_command(group.random) + " ; JSON.GET k $ $..[0,1,-2] ; JSON.ARRLEN k $..*";
+      BOOST_TEST_CONTEXT("seed " << seed << ", replica " << replica << ": " << commands << " on " << before) {
+        if (!before.empty()) BOOST_REQUIRE(group.ask(replica, "COPY k c ; JSON.GET c").ends_with(before + "\r\n"));
+        const std::string replies = group.write(replica, commands), expected = replies_without_edits(before, commands);
+        if (sorted_bytes(replies) != sorted_bytes(expected)) BOOST_REQUIRE_EQUAL(replies, expected);
+      }
+    }
+    group.converge();
+  });
+}
+
+BOOST_AUTO_TEST_CASE(the_later_write_of_a_value_wins_and_the_other_is_a_sibling) {
+  const std::string writes[] = {"JSON.SET k $.a.b.x N", R"(JSON.SET k $.a.b {"x":N})",
+                                R"(JSON.SET k $ {"a":{"b":{"x":N}}})"};
+  with_new_seeds(60, [&](uint64_t seed) {
+    Group group(seed);
+    group.write(0, R"(JSON.SET k $ {"a":{"b":{"x":0},"pad":)" + padding(group.random) + "}}");
+    group.converge();
+    const size_t first = group.random.below(3), second = (first + 1 + group.random.below(2)) % 3;
+    for (const size_t replica : {first, second}) {
+      std::string command = writes[group.random.below(3)];
+      group.write(replica, command.replace(command.rfind('N'), 1, replica == first ? "1" : "2"));
+    }
+    group.converge();
+    BOOST_TEST_INFO_SCOPE("seed " << seed);
+    BOOST_TEST(group.get(1, "a.b.x") == "2");
+    const std::string siblings = group.ask(1, "SIBLINGS k FIELD a");
+    BOOST_TEST(siblings.find(R"("x":1)") < siblings.rfind(R"("x":2)"), siblings);
+    const size_t token = siblings.find('\n', 4) + 1;
+    group.write(1, "RESOLVE k FIELD a CONTEXT " + siblings.substr(token, siblings.find('\r', token) - token) + " {}");
+    BOOST_TEST(group.get(1) == R"({"a":{}})");
+  });
+}
+
+BOOST_AUTO_TEST_CASE(writes_around_an_edit) {
+  const std::string cases[][3] = {
+      {"DEL k", "JSON.SET k a.b.x 1", R"({"a":{"b":{"x":1}}})"},
+      {"JSON.DEL k a", "JSON.ARRAPPEND k a.c 1", R"({"a":{"c":[1]}})"},
+      {"JSON.DEL k a.b.x", "JSON.SET k a.b.x 1", R"({"a":{"b":{"x":1},"c":[{"n":1},{"n":2}]}})"},
+      {"JSON.ARRPOP k a.c 0", "JSON.SET k a.c[1].n 3", R"({"a":{"b":{"x":0},"c":[{"n":3}]}})"},
+      {"JSON.ARRPOP k a.c", "JSON.ARRPOP k a.c", R"({"a":{"b":{"x":0},"c":[{"n":1}]}})"},
+      {R"(JSON.SET k a {"c":[{"n":2}]})", "JSON.SET k a.c[0].n 3", R"({"a":{"c":[{"n":2}]}})"},
+      {"JSON.SET k a 5", "JSON.SET k a.b.x 1", R"({"a":5})"},
+  };
+  for (const auto& [first, second, expected] : cases) {
+    for (const size_t replica : {0, 1}) {
+      Group group(replica);
+      group.write(0, R"(JSON.SET k $ {"a":{"b":{"x":0},"c":[{"n":1},{"n":2}]}})");
+      group.converge();
+      group.write(replica, first);
+      group.write(2, second);
+      group.converge();
+      BOOST_TEST(group.get(1) == expected);
+    }
+  }
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan

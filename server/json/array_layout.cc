@@ -1,0 +1,80 @@
+#include "server/json/array_layout.h"
+
+#include "base/bytes.h"
+#include "quorum/model/position.h"
+#include "server/json/elements.h"
+
+namespace capstan::json {
+
+ArrayLayout::ArrayLayout(ElementBuffer& elements, TextReader& reader, const std::string& address, Fragment text)
+    : elements_(elements),
+      added_prefix_(added_prefix(address)),
+      removed_prefix_(removed_prefix(address, reader.fingerprint(text))),
+      in_text_(static_cast<uint32_t>(reader.child_count(text))),
+      removed_(elements.count(removed_prefix_, removed_prefix_ + slot_at(in_text_))),
+      added_(elements.count(added_prefix_, tagged(address, kItemTag))) {}
+
+std::string ArrayLayout::added_prefix(const std::string& address) { return tagged(address, kAddedItemTag); }
+
+std::string ArrayLayout::removed_prefix(const std::string& address, uint32_t fingerprint) {
+  std::string prefix = tagged(address, kRemovedItemTag);
+  Encoder(prefix).u32(fingerprint);
+  return prefix;
+}
+
+size_t ArrayLayout::remaining_before(uint32_t index_in_text) {
+  if (index_in_text >= in_text_) return in_text_ - removed_;
+  return index_in_text -
+         (removed_ == 0 ? 0 : elements_.count(removed_prefix_, removed_prefix_ + slot_at(index_in_text)));
+}
+
+size_t ArrayLayout::added_before(uint32_t index_in_text) {
+  if (index_in_text >= in_text_ || added_ == 0) return added_;
+  return elements_.count(added_prefix_, added_prefix_ + slot_at(index_in_text + 1));
+}
+
+ArrayLayout::Item ArrayLayout::at(size_t index) {
+  const size_t inserted = in_text_ == 0 ? 0 : added_before(in_text_ - 1);
+  const auto inserted_before = [&](uint32_t in_text) { return inserted == 0 ? 0 : added_before(in_text); };
+  // Finds the first item of the text up to which the array has more than `index` items.
+  auto low = static_cast<uint32_t>(std::min<size_t>(index - std::min(index, inserted), in_text_));
+  auto high = static_cast<uint32_t>(std::min<size_t>(index + removed_, in_text_));
+  if (index >= in_text_ - removed_ + inserted) low = in_text_;
+  while (low < high) {
+    const uint32_t middle = low + (high - low) / 2;
+    if (remaining_before(middle + 1) + inserted_before(middle) > index) {
+      high = middle;
+    } else {
+      low = middle + 1;
+    }
+  }
+  const size_t added_index = index - remaining_before(low);
+  if (low < in_text_ && added_index == inserted_before(low)) return {low};
+  return {.added = &elements_.at(added_prefix_, added_index)};
+}
+
+size_t ArrayLayout::index_of(std::string_view slot) {
+  const uint32_t index = index_in_slot(slot);
+  if (slot.size() == kSlotIndexBytes) return remaining_before(index) + added_before(index);
+  return remaining_before(index) + elements_.count(added_prefix_, added_prefix_ + std::string(slot));
+}
+
+std::vector<std::string> ArrayLayout::new_ids(size_t index, size_t count, LogId log) {
+  const Item next = index < size() ? at(index) : Item{kLastGap};
+  const size_t gap_bytes = added_prefix_.size() + kSlotIndexBytes;
+  const std::string gap = next.added != nullptr ? std::string(next.added->id.substr(0, gap_bytes))
+                                                : added_prefix_ + slot_at(next.index_in_text);
+  const std::string_view high = next.added != nullptr ? next.added->id.substr(gap.size()) : "";
+  const size_t before =
+      next.added != nullptr ? elements_.count(added_prefix_, next.added->id) : added_before(next.index_in_text);
+  const std::string_view previous = before > 0 ? elements_.at(added_prefix_, before - 1).id : "";
+  std::string position(previous.starts_with(gap) ? previous.substr(gap.size()) : "");
+  std::vector<std::string> ids;
+  while (ids.size() < count) {
+    position = position_of(log, position_within(position, high));
+    ids.push_back(gap + position);
+  }
+  return ids;
+}
+
+}  // namespace capstan::json

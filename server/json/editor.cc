@@ -1,0 +1,281 @@
+#include "server/json/editor.h"
+
+#include <algorithm>
+
+#include "base/number_text.h"
+#include "quorum/model/element_value.h"
+#include "quorum/model/float_error.h"
+#include "server/json/parser.h"
+#include "server/json/text.h"
+
+namespace capstan::json {
+namespace {
+
+// Rewriting a member up to this size costs about as much as storing an edit.
+constexpr size_t kSmallMemberBytes = 2048;
+// What an element takes beyond its id and value.
+constexpr size_t kElementOverheadBytes = 24;
+
+Value without_nulls(const Value& patch) {
+  if (!patch.is<Object>()) return patch;
+  Object members;
+  for (const Member& member : *patch.as<Object>()) {
+    if (!member.value.is_null()) members.push_back({member.name, without_nulls(member.value)});
+  }
+  return Value::of(std::move(members));
+}
+
+Number stored_number(std::string_view text) { return number_in(ElementKind::kJson, text).value_or(Number()); }
+
+std::string plus(std::string_view text, const Number& addend) {
+  std::string sum(text);
+  add_in_place(ElementKind::kJson, sum, addend);
+  return sum;
+}
+
+// Whether a read of `actual` may stand for the reply `sum`. Floats round differently when they are added apart.
+bool is_close(std::string_view actual, std::string_view sum, const Number& addend) {
+  const Number read = stored_number(actual), replied = stored_number(sum);
+  if (!read.is_real() || !replied.is_real()) return actual == sum;
+  return is_tolerable_error(read.as_real() - replied.as_real(), addend.as_real(),
+                            std::fabs(replied.as_real()) * 1e-15L);
+}
+
+}  // namespace
+
+NewValue NewValue::of(const Value& value) {
+  Result<std::string> text = print(value);
+  if (!text) reject(text.error().message);
+  return {std::move(*text), depth_of(value), count_values(value)};
+}
+
+void Editor::make_room(const NewValue& value, unsigned depth) {
+  if (depth + value.depth > kMaxDepth) reject(kTooDeep);
+  if (!written_.add({value.values, value.text.size()})) reject(kTooLarge);
+}
+
+Editor::MemberChanges& Editor::changes_of(Node& node) {
+  if (node.is_element()) {
+    const auto found = changes_.find(node.element_id());
+    return found != changes_.end() ? found->second : changes_[elements_.keep(node.element_id())];
+  }
+  MemberChanges& changes = changes_of(*node.parent);
+  changes.changes_items |= node.is_item;
+  return changes;
+}
+
+// An implied container would vanish with its last edit. The container was opened when its child was found.
+void Editor::store_implied(Node& container) {
+  if (!container.is_implied || !document_.open(container).is_implied) return;
+  if (container.is_element()) return elements_.put(container.element_id(), container.value.text);
+  put_override(container, container.value.text, container.position);
+}
+
+uint64_t Editor::take_position(std::string_view counter_id, uint64_t first) {
+  const Stored* const counter = elements_.find(counter_id);
+  const uint64_t position = counter != nullptr ? decode_position(counter->bytes) : first;
+  elements_.put(counter_id, elements_.keep(encode_position(position + 1)));
+  return position;
+}
+
+void Editor::put_edit(Node& node, std::string_view id, std::string_view bytes) {
+  changes_of(node).edit_bytes += id.size() + kElementOverheadBytes;
+  elements_.put(id, elements_.keep(bytes));
+}
+
+// Without text it deletes the member. Precondition: the node was opened before its edits were erased.
+void Editor::put_override(Node& node, std::string_view text, uint64_t position) {
+  if (node.value.element == node.original.element) changes_of(node).hidden_bytes += node.original.text.size();
+  put_edit(node, tagged(document_.address(node), text.empty() ? kDeletionTag : kValueTag),
+           Override{text, document_.reader().fingerprint(node.original), position}.encode());
+}
+
+void Editor::erase_edits(Node& node) {
+  if (elements_.may_have_edits()) elements_.erase_edits(document_.address(node));
+}
+
+// --- operations
+
+void Editor::assign_root(std::string_view text) {
+  elements_.erase_everything();
+  changes_.clear();
+  added_top_members_.reset();
+  elements_.put(kJsonRootId, text);
+  if (!text.starts_with('{')) return;
+  uint64_t position = 0;
+  TextReader::split_object(text, [&](std::string_view escaped_name, Fragment member) {
+    if (position == kMaxTopMembers) reject(kTooWide);
+    const std::string name = unescaped(escaped_name);
+    elements_.put(name, member.text);
+    elements_.put(order_id(name), elements_.keep(encode_position(position++)));
+  });
+  elements_.put(kJsonRootId, kObjectRoot);
+  elements_.put(kJsonNextId, elements_.keep(encode_position(position)));
+}
+
+void Editor::assign_top_member(Node& node, std::string_view text) {
+  if (!document_.exists(node)) {
+    elements_.put(order_id(node.key), elements_.keep(encode_position(take_position(kJsonNextId, 0))));
+    if (added_top_members_) ++*added_top_members_;
+  }
+  erase_edits(node);
+  elements_.put(node.key, text);
+}
+
+void Editor::assign(Node& node, const NewValue& value) {
+  make_room(value, node.depth);
+  if (node.depth == 0) return assign_root(elements_.keep(value.text));
+  if (node.is_element()) return assign_top_member(node, elements_.keep(value.text));
+  const uint64_t position = document_.exists(node)
+                                ? node.position
+                                : take_position(tagged(document_.address(*node.parent), kNextPositionTag), 1);
+  if (node.has_edits) erase_edits(node);
+  put_override(node, value.text, position);
+}
+
+void Editor::merge(Node& node, const Value& patch) {
+  if (patch.is_null() && node.depth > 0 && !node.is_item) {
+    if (document_.exists(node)) remove(node);
+    return;
+  }
+  if (!patch.is<Object>()) return assign(node, NewValue::of(patch));
+  if (document_.type(node) != Type::kObject) return assign(node, NewValue::of(without_nulls(patch)));
+  for (const Member& change : *patch.as<Object>()) {
+    document_.budget().charge(1);
+    Node child = document_.member(node, change.name);
+    merge(child, change.value);
+  }
+}
+
+// Writers add to an element of its own. The Raft log writes the sum, so that floats round as in Redis, and takes the
+// writers' part that the sum includes out of that element.
+void Editor::increment(Node& node, const Number& addend, const NewValue& sum) {
+  if (node.is_element()) return elements_.add(node.element_id(), addend, sum.text);
+  const std::string id = tagged(document_.address(node), kIncrementTag);
+  const Stored* const stored = document_.open(node).has_edits ? elements_.find(id) : nullptr;
+  const std::string_view before = stored != nullptr ? stored->bytes : "0";
+  if (is_weak() && options_.stores_edits) {
+    changes_of(node);
+    elements_.add(id, addend, plus(before, addend));
+  } else {
+    put_override(node, sum.text, node.position);
+    const Number part = stored_number(before);
+    if (stored == nullptr) return;
+    const Number inverse =
+        part.is_real() ? Number::real(-part.as_real()) : Number::integer(-std::max(part.as_integer(), -INT64_MAX));
+    if (part.as_real() != 0) elements_.add(id, inverse, plus(before, inverse));
+  }
+  if (!is_close(document_.open(node).value.text, sum.text, addend)) assign(node, sum);
+}
+
+void Editor::remove(Node& node) {
+  Node& parent = *node.parent;
+  store_implied(parent);
+  if (node.is_element()) {
+    erase_edits(node);
+    elements_.erase(node.key);
+    elements_.erase(order_id(node.key));
+    if (added_top_members_) --*added_top_members_;
+    return;
+  }
+  MemberChanges& changes = changes_of(node);
+  if (document_.open(node).has_edits) erase_edits(node);
+  if (!node.is_item) {
+    if (node.original.exists()) put_override(node, {}, 0);
+  } else if (!node.key.empty()) {
+    elements_.erase(node.original.element->id);
+  } else {
+    changes.hidden_bytes += node.original.text.size() + 1;
+    const uint32_t fingerprint = document_.reader().fingerprint(parent.value);
+    put_edit(node, ArrayLayout::removed_prefix(document_.address(parent), fingerprint) + node.slot(), "-");
+  }
+}
+
+void Editor::insert(Node& array, size_t index, std::span<const NewValue> values) {
+  for (const NewValue& value : values) make_room(value, array.depth + 1);
+  if (array.depth == 0) store_implied(array);
+  ArrayLayout layout = document_.layout(array);
+  changes_of(array).changes_items |= index < layout.size();
+  const std::vector<std::string> ids = layout.new_ids(index, values.size(), options_.log);
+  const std::string address = document_.address(array);
+  for (size_t i = 0; i < values.size(); ++i) {
+    if (options_.is_replicated && array.has_edits) {
+      // An earlier item in this slot may have had edits that its removal did not see.
+      std::string earlier = address;
+      append_step(earlier, kItemTag, std::string_view(ids[i]).substr(address.size() + 1));
+      elements_.erase_edits(earlier);
+    }
+    put_edit(array, ids[i], values[i].text);
+  }
+}
+
+void Editor::trim(Node& array, size_t first, size_t end) {
+  constexpr size_t kFewRemovals = 1000;
+  const size_t size = document_.child_count(array);
+  const size_t removals = size - (end - first);
+  // Each removal from the text is an edit. Where many would outweigh the text, the rest replaces the array.
+  if (removals > kFewRemovals && std::min(removals, document_.reader().child_count(array.value)) > end - first) {
+    Printer rest(kMaxBytes);
+    rest.open("[");
+    document_.for_each_in(array, {first, end - first}, [&](Node& item) {
+      rest.element();
+      print(document_, item, rest);
+    });
+    rest.close("]");
+    if (!rest.overflowed()) return assign(array, {std::move(rest.text())});
+  }
+  std::vector<Node> items;
+  for (const ItemRange range : {ItemRange{0, first}, ItemRange{end, size - end}})
+    document_.for_each_in(array, range, [&](Node& item) { items.push_back(item); });
+  for (Node& item : items) remove(item);
+}
+
+// --- rewriting
+
+// Returns false if the text would be too long.
+bool Editor::rewrite(Node& member) {
+  Printer printer(options_.stores_edits ? std::min(options_.max_member_bytes, kMaxBytes) : kMaxBytes);
+  print(document_, member, printer);
+  if (printer.overflowed()) return false;
+  erase_edits(member);
+  elements_.put(member.element_id(), elements_.keep(printer.text()));
+  return true;
+}
+
+// A rewritten text hides concurrent edits within the items that have changed or moved, and concurrent rewrites do not
+// merge. So a replicated shard rewrites only in the Raft log, and keeps the edits of writers.
+void Editor::finish_member(Node& member, const MemberChanges& changes) {
+  if (!options_.stores_edits) {
+    if (!rewrite(member)) reject(kTooLarge);
+    return;
+  }
+  if (is_weak()) return;
+  const std::string address = document_.address(member);
+  const size_t text_bytes = document_.open(member).original.text.size();
+  const uint64_t stored_edits = elements_.count_stored(address, tagged(address, kEndTag));
+  const bool is_small = text_bytes <= kSmallMemberBytes && stored_edits == 0;
+  if (is_small && !(options_.is_replicated && changes.changes_items) && rewrite(member)) return;
+
+  const std::string garbage_id = tagged(address, kGarbageTag);
+  const Stored* const counted = elements_.find(garbage_id);
+  const int64_t before = counted != nullptr ? parse_integer(counted->bytes).value_or(0) : 0;
+  int64_t garbage = before + static_cast<int64_t>(changes.hidden_bytes);
+  // A rewrite must be worth its cost, and must fit into the command's budget.
+  constexpr uint64_t kMostRewrittenEdits = 500'000;
+  const auto threshold = static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, stored_edits}));
+  if (garbage + static_cast<int64_t>(changes.edit_bytes) > threshold && stored_edits <= kMostRewrittenEdits) {
+    const bool has_weak_edits = options_.is_replicated && std::ranges::any_of(elements_.all(address), &Stored::is_weak);
+    if (!has_weak_edits && rewrite(member)) return;
+    garbage = -static_cast<int64_t>(kMaxBytes);  // so that the next attempt is far away
+  }
+  if (garbage != before) elements_.put(garbage_id, elements_.keep(std::to_string(garbage)));
+}
+
+void Editor::finish() {
+  for (const auto& [id, changes] : changes_) {
+    Node member = document_.element(id);
+    if (document_.exists(member)) finish_member(member, changes);
+  }
+}
+
+}  // namespace capstan::json

@@ -1,0 +1,81 @@
+// Changes a document in its ElementBuffer. Every change inside a top-level member begins as an edit. finish() then
+// rewrites the members that are better off without edits. All methods may throw a Rejection.
+#pragma once
+
+#include <absl/container/btree_map.h>
+
+#include <span>
+
+#include "server/json/document.h"
+#include "server/json/value.h"
+
+namespace capstan::json {
+
+struct WriteOptions {
+  LogId log;
+  bool is_replicated = false;  // writes may be concurrent
+  bool stores_edits = true;    // otherwise every changed member is rewritten
+  size_t max_member_bytes = kMaxBytes;
+};
+
+// A value from a command's arguments.
+struct NewValue {
+  static NewValue of(const Value& value);
+
+  std::string text;
+  unsigned depth = 0;
+  size_t values = 1;
+};
+
+class Editor {
+ public:
+  // `written` counts the new values of all documents of the command.
+  Editor(Document& document, const WriteOptions& options, Size& written)
+      : document_(document), elements_(document.elements()), options_(options), written_(written) {}
+
+  // The node may be a missing member.
+  void assign(Node& node, const NewValue& value);
+  // Applies a merge patch (RFC 7396). The node may be a missing member.
+  void merge(Node& node, const Value& patch);
+  // Like assigning the sum, but it adds up with concurrent increments.
+  void increment(Node& node, const Number& addend, const NewValue& sum);
+  // Precondition: the node exists and is not the root.
+  void remove(Node& node);
+  void insert(Node& array, size_t index, std::span<const NewValue> values);
+  // Keeps the items in [first, end).
+  void trim(Node& array, size_t first, size_t end);
+
+  // How many top-level members were added, less the removed ones. Nullopt after the root was replaced.
+  std::optional<int64_t> added_top_members() const { return added_top_members_; }
+  void finish();
+
+ private:
+  // What the command has done within a top-level member, or within a root that is no object.
+  struct MemberChanges {
+    bool changes_items = false;  // other than by appending
+    size_t hidden_bytes = 0;
+    size_t edit_bytes = 0;
+  };
+
+  bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
+  void make_room(const NewValue& value, unsigned depth);
+  MemberChanges& changes_of(Node& node);
+  void store_implied(Node& container);
+  uint64_t take_position(std::string_view counter_id, uint64_t first);
+  void put_edit(Node& node, std::string_view id, std::string_view bytes);
+  void put_override(Node& node, std::string_view text, uint64_t position);
+  void assign_root(std::string_view text);
+  void assign_top_member(Node& node, std::string_view text);
+  void erase_edits(Node& node);
+  void finish_member(Node& member, const MemberChanges& changes);
+  bool rewrite(Node& member);
+
+  Document& document_;
+  ElementBuffer& elements_;
+  const WriteOptions options_;
+  Size& written_;
+  std::optional<int64_t> added_top_members_ = 0;
+  absl::btree_map<std::string_view, MemberChanges> changes_;  // by element id
+};
+
+}  // namespace capstan::json

@@ -1,0 +1,245 @@
+#include "server/json/text_reader.h"
+
+#include <algorithm>
+#include <list>
+#include <utility>
+
+#include "base/hash.h"
+
+namespace capstan::json {
+
+struct Outline {
+  // The hash of a member's name or the index of an item, and where that child begins in its container.
+  using Start = std::pair<uint32_t, uint32_t>;
+  struct LargeValue {
+    uint32_t size = 0;
+    uint32_t fingerprint = 0;  // this and the rest are computed on first use
+    uint32_t children = 0;
+    std::vector<Start> starts = {};  // sorted
+  };
+
+  absl::flat_hash_map<uint32_t, LargeValue> values;  // by their offset in the element
+  size_t memory_bytes = 256;
+  bool is_cached = false;
+};
+
+namespace {
+
+constexpr size_t kCachedOutlineBytes = size_t{16} << 20;
+constexpr size_t kBytesBetweenItemStarts = 256;
+
+class OutlineCache {
+ public:
+  // Returns an empty outline for a new version.
+  std::shared_ptr<Outline> get(uint64_t version) {
+    const auto [found, is_new] = by_version_.try_emplace(version);
+    if (is_new) {
+      found->second = recent_.emplace(recent_.end(), version, std::make_shared<Outline>());
+      recent_.back().second->is_cached = true;
+      bytes_ += recent_.back().second->memory_bytes;
+    }
+    recent_.splice(recent_.end(), recent_, found->second);
+    return recent_.back().second;
+  }
+
+  void grow(Outline& outline, size_t bytes) {
+    if (!outline.is_cached) return;
+    outline.memory_bytes += bytes;
+    for (bytes_ += bytes; bytes_ > kCachedOutlineBytes && recent_.size() > 1; recent_.pop_front()) {
+      const auto& [version, oldest] = recent_.front();
+      oldest->is_cached = false;
+      bytes_ -= oldest->memory_bytes;
+      by_version_.erase(version);
+    }
+  }
+
+ private:
+  using Recent = std::list<std::pair<uint64_t, std::shared_ptr<Outline>>>;
+
+  Recent recent_;  // the least recently used comes first
+  absl::flat_hash_map<uint64_t, Recent::iterator> by_version_;
+  size_t bytes_ = 0;
+};
+
+thread_local OutlineCache outline_cache;
+
+// `at` is the opening quote.
+size_t string_end(std::string_view text, size_t at) {
+  for (++at; at < text.size(); ++at) {
+    if (text[at] == '"') return at + 1;
+    at += text[at] == '\\';
+  }
+  reject(kDamagedText);
+}
+
+// Returns the end of the value at `at`, and reports the start and the end of each string and container in it.
+template <typename Report>
+size_t scan_value(std::string_view text, size_t at, Report report) {
+  uint32_t starts[kMaxDepth];
+  size_t depth = 0;
+  while (at < text.size()) {
+    const char c = text[at];
+    if (c == '"') {
+      const size_t start = std::exchange(at, string_end(text, at));
+      report(start, at);
+      if (depth == 0) return at;
+    } else if (c == '{' || c == '[') {
+      if (depth == kMaxDepth) break;
+      starts[depth++] = static_cast<uint32_t>(at++);
+    } else if (c == '}' || c == ']') {
+      if (depth == 0) return at;
+      report(starts[--depth], ++at);
+      if (depth == 0) return at;
+    } else if (c == ',' && depth == 0) {
+      return at;
+    } else {
+      ++at;
+    }
+  }
+  reject(kDamagedText);
+}
+
+uint32_t offset_of(Fragment value) { return static_cast<uint32_t>(value.text.data() - value.element->bytes.data()); }
+uint32_t short_hash(std::string_view bytes) { return std::max<uint32_t>(1, static_cast<uint32_t>(hash64(bytes))); }
+
+// Steps through the children of a container.
+struct ChildCursor {
+  Fragment container;
+  const Outline* outline;
+  size_t at = 1;  // in the container's text
+  std::string_view name = {};
+  Fragment child = {};
+
+  bool next() {
+    const std::string_view text = container.text;
+    if (at + 1 >= text.size()) return false;
+    if (text[0] == '{') {
+      const size_t end = string_end(text, at);
+      name = text.substr(at + 1, end - at - 2);
+      at = end + 1;
+    }
+    const size_t end = child_end();
+    if (end <= at || end >= text.size()) reject(kDamagedText);
+    child = {container.element, text.substr(at, end - at)};
+    at = end + 1;
+    return true;
+  }
+
+  size_t child_end() const {
+    if (outline != nullptr) {
+      const auto found = outline->values.find(offset_of(container) + static_cast<uint32_t>(at));
+      if (found != outline->values.end()) return at + found->second.size;
+    }
+    return scan_value(container.text, at, [](size_t, size_t) {});
+  }
+};
+
+Outline::LargeValue& large_value(Outline& outline, Fragment value) {
+  const auto found = outline.values.find(offset_of(value));
+  if (found == outline.values.end()) reject(kDamagedText);
+  return found->second;
+}
+
+const Outline::LargeValue& with_starts(Outline& outline, Fragment container) {
+  Outline::LargeValue& value = large_value(outline, container);
+  if (value.children != 0) return value;
+  std::vector<Outline::Start> starts;
+  uint32_t count = 0;
+  ChildCursor cursor{container, &outline};
+  for (size_t start = cursor.at; cursor.next(); start = cursor.at, ++count) {
+    if (container.text[0] == '{') {
+      starts.emplace_back(short_hash(cursor.name), start);
+    } else if (count == 0 || start - starts.back().second >= kBytesBetweenItemStarts) {
+      starts.emplace_back(count, start);
+    }
+  }
+  std::sort(starts.begin(), starts.end());
+  value.starts = starts;  // a copy has no spare capacity
+  value.children = count;
+  outline_cache.grow(outline, starts.size() * sizeof(Outline::Start));
+  return value;
+}
+
+}  // namespace
+
+Outline* TextReader::outline_of(Fragment value) {
+  if (value.text.size() < kLargeTextBytes) return nullptr;
+  const Stored& element = *value.element;
+  std::shared_ptr<Outline>& outline = outlines_[&element];
+  if (outline) return outline.get();
+  outline = outline_cache.get(element.version != 0 ? element.version : hash64(element.bytes));
+  if (outline->values.empty()) {
+    scan_value(element.bytes, 0, [&](size_t start, size_t end) {
+      if (end - start >= kLargeTextBytes)
+        outline->values[static_cast<uint32_t>(start)].size = static_cast<uint32_t>(end - start);
+    });
+    outline_cache.grow(*outline, outline->values.capacity() * sizeof(*outline->values.begin()));
+  }
+  return outline.get();
+}
+
+void TextReader::for_each_child(Fragment container, Visitor visit) {
+  for (ChildCursor cursor{container, outline_of(container)}; cursor.next();) {
+    budget_.charge(1 + (cursor.name.size() + std::min(cursor.child.text.size(), kLargeTextBytes)) / 64);
+    visit(cursor.name, cursor.child);
+  }
+}
+
+void TextReader::split_object(std::string_view text, Visitor visit) {
+  for (ChildCursor cursor{{nullptr, text}, nullptr}; cursor.next();) visit(cursor.name, cursor.child);
+}
+
+size_t TextReader::child_count(Fragment container) {
+  if (Outline* const outline = outline_of(container)) return with_starts(*outline, container).children;
+  size_t count = 0;
+  budget_.charge(1 + container.text.size() / 64);
+  for (ChildCursor cursor{container, nullptr}; cursor.next();) ++count;
+  return count;
+}
+
+Fragment TextReader::item(Fragment array, size_t index) {
+  Outline* const outline = outline_of(array);
+  ChildCursor cursor{array, outline};
+  if (outline != nullptr) {
+    const auto& starts = with_starts(*outline, array).starts;
+    const auto& [first, offset] = *std::prev(std::ranges::upper_bound(starts, index, {}, &Outline::Start::first));
+    index -= first;
+    cursor.at = offset;
+  }
+  budget_.charge(1 + std::min(array.text.size(), kBytesBetweenItemStarts) / 64);
+  while (cursor.next()) {
+    if (index-- == 0) return cursor.child;
+  }
+  return {};
+}
+
+Fragment TextReader::member(Fragment object, std::string_view escaped_name) {
+  Outline* const outline = outline_of(object);
+  ChildCursor cursor{object, outline};
+  budget_.charge(1 + (outline == nullptr ? object.text.size() : escaped_name.size()) / 64);
+  if (outline == nullptr) {
+    while (cursor.next()) {
+      if (cursor.name == escaped_name) return cursor.child;
+    }
+    return {};
+  }
+  const auto& starts = with_starts(*outline, object).starts;
+  const uint32_t hash = short_hash(escaped_name);
+  for (auto at = std::ranges::lower_bound(starts, Outline::Start(hash, 0)); at != starts.end() && at->first == hash;
+       ++at) {
+    budget_.charge(1);
+    cursor.at = at->second;
+    if (cursor.next() && cursor.name == escaped_name) return cursor.child;
+  }
+  return {};
+}
+
+uint32_t TextReader::fingerprint(Fragment value) {
+  if (!value.exists()) return 0;
+  Outline* const outline = outline_of(value);
+  if (outline == nullptr) return short_hash(value.text);
+  uint32_t& hash = large_value(*outline, value).fingerprint;
+  return hash != 0 ? hash : hash = short_hash(value.text);
+}
+
+}  // namespace capstan::json

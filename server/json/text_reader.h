@@ -1,0 +1,50 @@
+// Finds values in stored text without parsing it. For a large text it uses an outline: where each large value ends, and
+// where the children of a large container begin. An outline takes one pass over the text, and each thread caches the
+// outlines that it has used last.
+#pragma once
+
+#include <absl/container/flat_hash_map.h>
+
+#include <memory>
+
+#include "server/json/element_source.h"
+#include "server/json/limits.h"
+
+namespace capstan::json {
+
+// The compact text of one value.
+struct Fragment {
+  const Stored* element = nullptr;  // whose bytes contain the text; nullptr for a small computed value
+  std::string_view text;
+
+  bool exists() const { return !text.empty(); }
+};
+
+struct Outline;
+
+class TextReader {
+ public:
+  // A name is escaped, and has no quotes. Items have none.
+  using Visitor = absl::FunctionRef<void(std::string_view name, Fragment child)>;
+
+  explicit TextReader(Budget& budget) : budget_(budget) {}
+
+  void for_each_child(Fragment container, Visitor visit);
+  // The same for a text that is not stored and is read only once.
+  static void split_object(std::string_view text, Visitor visit);
+  size_t child_count(Fragment container);
+  // Both return an empty fragment if the child is missing.
+  Fragment item(Fragment array, size_t index);
+  Fragment member(Fragment object, std::string_view escaped_name);
+  // A hash of the text, which edits store. It is 0 only for an empty fragment.
+  uint32_t fingerprint(Fragment value);
+
+ private:
+  // Returns nullptr for a small value.
+  Outline* outline_of(Fragment value);
+
+  Budget& budget_;
+  absl::flat_hash_map<const Stored*, std::shared_ptr<Outline>> outlines_;
+};
+
+}  // namespace capstan::json
