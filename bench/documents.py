@@ -13,6 +13,7 @@ import statistics
 import subprocess
 
 import servers
+from testbed.data_files import journal_bytes
 from testbed.resp import encode
 
 MEMBERS = {f"member{number}": "x" * 85 for number in range(1000)}
@@ -42,18 +43,17 @@ def cpu_us(server: servers.Server, requests: bytes) -> float:
     return float((server.cpu_s() - before_s) / REQUESTS * 1e6)
 
 
-def nested_cost(server: servers.Server, command: str, points: int) -> str:
-    def journal_bytes() -> int:
-        lines = subprocess.check_output(["redis-cli", "-p", str(server.port), "INFO"], text=True)
-        return int(lines.split("\njournal_bytes:")[1].split()[0])
-
+def nested_cost(command: str, points: int) -> str:
+    server = servers.capstan("everysec", "--io-threads", "1")
     draw, count = random.Random(1), 50_000
     requests = b"".join(encode(*command.format(draw.randrange(points)).split()) for _ in range(count))
     track = {"name": "a", "points": [{"n": number, "note": "x" * 80} for number in range(points)]}
     server.command("JSON.SET", "k", "$", json.dumps({"track": track}))
-    before_s, before_bytes = server.cpu_s(), journal_bytes()
+    before_s, before_bytes = server.cpu_s(), journal_bytes(server.directory)
     subprocess.run(["redis-cli", "-p", str(server.port), "--pipe"], input=requests, capture_output=True, check=True)
-    return f"{(server.cpu_s() - before_s) / count * 1e6:.1f} µs, {(journal_bytes() - before_bytes) // count} B"
+    seconds, written = server.cpu_s() - before_s, journal_bytes(server.directory) - before_bytes
+    server.stop()
+    return f"{seconds / count * 1e6:.1f} µs, {written // count} B"
 
 
 def main() -> None:
@@ -69,10 +69,8 @@ def main() -> None:
         print(f"| {pair[0][0].split()[0]} | {pair[1][0].split()[0]} | {ours:.2f} / {plain:.2f} | {ours / plain:.2f} |")
     print("\n| command | 5 kB | 500 kB | 5 MB |\n|---|---:|---:|---:|")
     for command in NESTED:
-        server = servers.capstan("everysec", "--io-threads", "1")  # no journal segment is released during a row
-        costs = [nested_cost(server, command, points) for points in (50, 5000, 50_000)]
+        costs = [nested_cost(command, points) for points in (50, 5000, 50_000)]
         print(f"| `{command.format('i')}` | {' | '.join(costs)} |")
-        server.stop()
 
 
 if __name__ == "__main__":

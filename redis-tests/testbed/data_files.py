@@ -2,6 +2,7 @@
 
 import base64
 import os
+import pathlib
 import random
 import re
 import subprocess
@@ -61,3 +62,9 @@ def maintain(server: Server, *arguments: str) -> dict[str, int]:
     assert not reply.is_error, reply.value
     fields = reply.plain()
     return {name.decode(): value for name, value in zip(fields[::2], fields[1::2])}
+
+
+def journal_bytes(directory: str) -> int:
+    """The bytes written to the journal segments under the directory. It holds until a segment is reused."""
+    files = [path for path in pathlib.Path(directory).rglob("journal/*/*") if path.name[0].isdigit()]
+    return sum(len(path.read_bytes().rstrip(b"\0")) for path in files)

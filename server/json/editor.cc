@@ -43,12 +43,6 @@ bool is_close(std::string_view actual, std::string_view sum, const Number& adden
 
 }  // namespace
 
-NewValue NewValue::of(const Value& value) {
-  Result<std::string> text = print(value);
-  if (!text) reject(text.error().message);
-  return {std::move(*text), depth_of(value), count_values(value)};
-}
-
 void Editor::make_room(const NewValue& value, unsigned depth) {
   if (depth + value.depth > kMaxDepth) reject(kTooDeep);
   if (!written_.add({value.values, value.text.size()})) reject(kTooLarge);
@@ -62,6 +56,23 @@ Editor::MemberChanges& Editor::changes_of(Node& node) {
   MemberChanges& changes = changes_of(*node.parent);
   changes.changes_items |= node.is_item;
   return changes;
+}
+
+// For a member without edits.
+bool Editor::rewrites_small(size_t text_bytes, bool changes_items) const {
+  return text_bytes <= kSmallMemberBytes && !is_weak() && !(options_.is_replicated && changes_items);
+}
+
+// A shortcut with the result of finish(): replaces a part of the open node's text in its member.
+bool Editor::splice(Node& node, std::string_view replaced, std::string_view text) {
+  if (!options_.changes_once || elements_.may_have_edits() || !node.value.exists()) return false;
+  bool changes_items = false;
+  for (const Node* inner = &node; inner != nullptr; inner = inner->parent) changes_items |= inner->is_item;
+  const Stored& member = *node.value.element;
+  if (!rewrites_small(std::max(member.bytes.size(), text.size()), changes_items)) return false;
+  const auto offset = static_cast<size_t>(replaced.data() - member.bytes.data());
+  elements_.put(member.id, elements_.keep(std::string(member.bytes).replace(offset, replaced.size(), text)));
+  return true;
 }
 
 // An implied container would vanish with its last edit. The container was opened when its child was found.
@@ -126,6 +137,7 @@ void Editor::assign(Node& node, const NewValue& value) {
   make_room(value, node.depth);
   if (node.depth == 0) return assign_root(elements_.keep(value.text));
   if (node.is_element()) return assign_top_member(node, elements_.keep(value.text));
+  if (splice(node, document_.open(node).value.text, value.text)) return;
   const uint64_t position = document_.exists(node)
                                 ? node.position
                                 : take_position(tagged(document_.address(*node.parent), kNextPositionTag), 1);
@@ -151,6 +163,7 @@ void Editor::merge(Node& node, const Value& patch) {
 // writers' part that the sum includes out of that element.
 void Editor::increment(Node& node, const Number& addend, const NewValue& sum) {
   if (node.is_element()) return elements_.add(node.element_id(), addend, sum.text);
+  if (splice(node, document_.open(node).value.text, sum.text)) return;
   const std::string id = tagged(document_.address(node), kIncrementTag);
   const Stored* const stored = document_.open(node).has_edits ? elements_.find(id) : nullptr;
   const std::string_view before = stored != nullptr ? stored->bytes : "0";
@@ -193,6 +206,10 @@ void Editor::remove(Node& node) {
 
 void Editor::insert(Node& array, size_t index, std::span<const NewValue> values) {
   for (const NewValue& value : values) make_room(value, array.depth + 1);
+  if (values.size() == 1 && !document_.open(array).has_edits && index == document_.child_count(array)) {
+    const std::string_view end = array.value.text.substr(array.value.text.size() - 1, 0);
+    if (splice(array, end, (index > 0 ? "," : "") + values[0].text)) return;
+  }
   if (array.depth == 0) store_implied(array);
   ArrayLayout layout = document_.layout(array);
   changes_of(array).changes_items |= index < layout.size();
@@ -253,8 +270,7 @@ void Editor::finish_member(Node& member, const MemberChanges& changes) {
   const std::string address = document_.address(member);
   const size_t text_bytes = document_.open(member).original.text.size();
   const uint64_t stored_edits = elements_.count_stored(address, tagged(address, kEndTag));
-  const bool is_small = text_bytes <= kSmallMemberBytes && stored_edits == 0;
-  if (is_small && !(options_.is_replicated && changes.changes_items) && rewrite(member)) return;
+  if (stored_edits == 0 && rewrites_small(text_bytes, changes.changes_items) && rewrite(member)) return;
 
   const std::string garbage_id = tagged(address, kGarbageTag);
   const Stored* const counted = elements_.find(garbage_id);

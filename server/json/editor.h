@@ -7,7 +7,7 @@
 #include <span>
 
 #include "server/json/document.h"
-#include "server/json/value.h"
+#include "server/json/parser.h"
 
 namespace capstan::json {
 
@@ -15,16 +15,8 @@ struct WriteOptions {
   LogId log;
   bool is_replicated = false;  // writes may be concurrent
   bool stores_edits = true;    // otherwise every changed member is rewritten
+  bool changes_once = false;   // the command calls assign(), increment() or insert() once, and then uses no node
   size_t max_member_bytes = kMaxBytes;
-};
-
-// A value from a command's arguments.
-struct NewValue {
-  static NewValue of(const Value& value);
-
-  std::string text;
-  unsigned depth = 0;
-  size_t values = 1;
 };
 
 class Editor {
@@ -60,6 +52,8 @@ class Editor {
   bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
   void make_room(const NewValue& value, unsigned depth);
   MemberChanges& changes_of(Node& node);
+  bool rewrites_small(size_t text_bytes, bool changes_items) const;
+  bool splice(Node& node, std::string_view replaced, std::string_view text);
   void store_implied(Node& container);
   uint64_t take_position(std::string_view counter_id, uint64_t first);
   void put_edit(Node& node, std::string_view id, std::string_view bytes);

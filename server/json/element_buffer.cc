@@ -64,9 +64,12 @@ bool ElementBuffer::contains(std::string_view id) {
 
 std::vector<const Stored*> ElementBuffer::top_level() {
   std::vector<const Stored*> elements;
+  elements.reserve(32);
+  const bool is_unchanged = entries_.empty() && removed_.empty();
   source_.for_each_top_level([&](const Stored& element) {
     budget_.charge(1);
-    if (!entries_.contains(element.id) && !removed_.contains(element.id)) elements.push_back(copy(element));
+    if (is_unchanged || (!entries_.contains(element.id) && !removed_.contains(element.id)))
+      elements.push_back(copy(element));
   });
   budget_.charge(entries_.size());
   for (const auto& [id, entry] : entries_) {

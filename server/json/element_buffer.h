@@ -80,7 +80,7 @@ class ElementBuffer {
   Budget& budget_;
   const bool has_stored_edits_;
   uint32_t generation_ = 1;
-  char first_block_[1024];
+  char first_block_[2048];
   std::pmr::monotonic_buffer_resource memory_{first_block_, sizeof first_block_};
   absl::btree_map<std::string_view, Entry> entries_;  // the changed, the loaded and the large elements
   absl::btree_set<std::string_view> loaded_;          // prefixes, of which none begins with another

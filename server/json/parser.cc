@@ -1,5 +1,7 @@
 #include "server/json/parser.h"
 
+#include <absl/container/inlined_vector.h>
+
 #include <algorithm>
 #include <charconv>
 #include <nlohmann/json.hpp>
@@ -115,10 +117,15 @@ class TextCopier {
     return false;
   }
 
-  std::string& text() { return printer_.text(); }
+  bool copy(std::string_view text) {
+    printer_.text().reserve(text.size());
+    return text.find('\0') == std::string_view::npos && nlohmann::json::sax_parse(text.begin(), text.end(), this);
+  }
+  NewValue finish() { return {std::move(printer_.text()), deepest_, values_}; }
 
  private:
   void begin_value() {
+    ++values_;
     if (!names_.empty() && names_.back().empty()) printer_.element();
   }
   bool add(const Value& value) {
@@ -130,6 +137,7 @@ class TextCopier {
     begin_value();
     printer_.open(bracket);
     names_.emplace_back();
+    deepest_ = std::max(deepest_, static_cast<unsigned>(names_.size()));
     return depth_ + names_.size() <= kMaxDepth;
   }
   bool close(std::string_view bracket) {
@@ -141,8 +149,10 @@ class TextCopier {
   }
 
   unsigned depth_;
+  unsigned deepest_ = 0;
+  size_t values_ = 0;
   Printer printer_{kMaxValueBytes};
-  std::vector<std::vector<uint64_t>> names_;  // hashed, for each open container
+  absl::InlinedVector<absl::InlinedVector<uint64_t, 8>, 4> names_;  // hashed, for each open container
 };
 
 Value parse_stored(std::string_view text) {
@@ -168,12 +178,27 @@ Result<Value> parse(std::string_view text, Size& total, unsigned depth) {
 }
 
 Result<std::string> canonical_text(std::string_view text, unsigned depth) {
-  if (TextCopier copier(depth);
-      text.find('\0') == std::string_view::npos && nlohmann::json::sax_parse(text.begin(), text.end(), &copier))
-    return std::move(copier.text());
+  if (TextCopier copier(depth); copier.copy(text)) return copier.finish().text;
   Size size;
   const Result<Value> value = parse(text, size, depth);
   return value ? print(*value) : value.error();
+}
+
+NewValue NewValue::of(const Value& value) {
+  Result<std::string> text = print(value);
+  if (!text) reject(text.error().message);
+  return {std::move(*text), depth_of(value), count_values(value)};
+}
+
+NewValue NewValue::read(std::string_view text, Size& total) {
+  if (TextCopier copier(0); text.size() <= kMaxBytes && !parse_integer(text) && copier.copy(text)) {
+    NewValue value = copier.finish();
+    if (!total.add({value.values, text.size()})) reject(kTooLarge);
+    return value;
+  }
+  const Result<Value> value = parse(text, total);
+  if (!value) reject(value.error().message);
+  return of(*value);
 }
 
 Value stored_scalar(std::string_view text) {

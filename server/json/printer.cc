@@ -7,7 +7,8 @@ namespace capstan::json {
 
 void Printer::raw(std::string_view bytes) {
   overflowed_ |= bytes.size() > max_bytes_ - text_.size();
-  if (!overflowed_ && !bytes.empty()) text_.append(bytes);
+  if (overflowed_ || bytes.empty()) return;
+  bytes.size() == 1 ? text_ += bytes[0] : text_ += bytes;
 }
 
 void Printer::quoted(std::string_view bytes) {

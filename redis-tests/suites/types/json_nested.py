@@ -8,8 +8,8 @@ from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writ
 from suites.types.json_convergence import agreed_documents, ask
 from testbed.backup_tools import address, run_all, succeed
 from testbed.cluster import local
+from testbed.data_files import journal_bytes
 from testbed.export_tools import exporting
-from testbed.harness import info
 from testbed.json_generator import Generator, words
 from testbed.resharding import split
 
@@ -28,11 +28,10 @@ def test_a_write_logs_only_its_change(context):
     commands = ["SET $.track.name 1", "NUMINCRBY $.track.points[777].n 1", "ARRAPPEND $.track.points 1",
                 "ARRINSERT $.track.points 9000 1", "ARRPOP $.track.points 0", "ARRTRIM $.track.points 1 -1",
                 'MERGE $.track {"a":{"b":1}}', "DEL $.track.points[5000]"]
-    with server.connect() as client:
-        for name, *arguments in map(str.split, commands):
-            before = int(info(client)["journal_bytes"])
-            run_all(server, [["JSON." + name, "k", *arguments]] * 100)
-            assert 0 < int(info(client)["journal_bytes"]) - before < 100 * 300, name
+    for name, *arguments in map(str.split, commands):
+        before = journal_bytes(server.root)
+        run_all(server, [["JSON." + name, "k", *arguments]] * 100)
+        assert 0 < journal_bytes(server.root) - before < 100 * 300, name
 
 
 def test_deleted_text_is_freed(context):
@@ -132,4 +131,6 @@ def test_feeds_follow_concurrent_nested_writes(context):
             exporter.wait_current()
             for key in [*keys, "tally"]:
                 assert document(target, key) == documents.get(key, "missing"), key
-    assert documents_in_feed(transactions(context, cluster.nodes, cursor)) == documents
+    from_feed = documents_in_feed(transactions(context, cluster.nodes, cursor))
+    for key in [*keys, "tally"]:
+        assert from_feed.get(key) == documents.get(key), (key, from_feed.get(key), documents.get(key))

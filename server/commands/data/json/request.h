@@ -6,6 +6,7 @@
 #include <string>
 #include <string_view>
 
+#include "server/json/parser.h"
 #include "server/json/path.h"
 #include "server/table/command.h"
 
@@ -42,6 +43,7 @@ class Request {
   // An absent path is the legacy root.
   bool path_at(size_t index, Path& out);
   bool value_at(size_t index, Value& out);
+  NewValue text_at(size_t index) { return NewValue::read(call.args[index], arguments_); }
   // Leaves `out` unchanged if the argument is absent.
   bool integer_at(size_t index, int64_t& out);
 

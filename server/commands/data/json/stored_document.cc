@@ -15,7 +15,7 @@ StoredDocument::~StoredDocument() = default;
 
 bool StoredDocument::check_lookup() { return is_usable(stored_.lookup) || request_.fail_lookup(stored_.lookup); }
 
-Editor& StoredDocument::editor() {
+Editor& StoredDocument::editor(bool changes_once) {
   if (editor_) return *editor_;
   Evaluation& eval = request_.call.eval();
   WriteOptions options{eval.log(), eval.dependencies().replicated()};
@@ -23,6 +23,7 @@ Editor& StoredDocument::editor() {
   const Policy policy = options.is_replicated ? eval.conflicts().policy(key_) : Policy::kLww;
   const bool merges = policy == Policy::kLww || policy == Policy::kUnion || policy == Policy::kConcat;
   options.stores_edits = merges && supports(eval.protocol_version(), Capability::kJsonEdits);
+  options.changes_once = changes_once;
   options.max_member_bytes = request_.call.max_string_bytes;
   return editor_.emplace(document_, options, request_.written);
 }

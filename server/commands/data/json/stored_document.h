@@ -23,8 +23,8 @@ class StoredDocument {
   // A missing key has no matches.
   Matches find(const Path& path) { return exists() ? select(document_, path) : Matches(); }
 
-  // The first change of a missing key must assign the root.
-  Editor& editor();
+  // The first change of a missing key must assign the root. See WriteOptions for `changes_once`.
+  Editor& editor(bool changes_once = false);
   // Computes the elements to write.
   bool prepare();
   // Writes them and reports the event, unless nothing has changed.
@@ -45,6 +45,8 @@ struct Target {
   explicit Target(Request& of, size_t key_index = 1) : request(of), document(of, key_index), tree(document.tree()) {}
   [[gnu::noinline]] ~Target();
   bool open(size_t path_index = 2);
+  // For a command that makes one change at each match.
+  Editor& editor() { return document.editor(matches.size() == 1); }
 
   Request& request;
   StoredDocument document;

@@ -87,7 +87,7 @@ bool update_numbers(Request& request, Arithmetic operation, std::string_view eve
     if (!number) return request.fail("ERR result is not a number");
     const auto addend = operation == Arithmetic::kAdd ? stored_addend(before, operand, *number) : std::nullopt;
     result = *number;
-    Editor& editor = target.document.editor();
+    Editor& editor = target.editor();
     addend ? editor.increment(match, *addend, NewValue::of(result)) : editor.assign(match, NewValue::of(result));
     return true;
   };
@@ -106,7 +106,7 @@ bool toggle(Request& request) {
   if (!target.open()) return false;
   return run_update(target, kBooleans, "json.toggle", [&](Node& match, Value& result) {
     const bool flag = match.value.text != "true";
-    target.document.editor().assign(match, NewValue::of(Value::of(flag)));
+    target.editor().assign(match, NewValue::of(Value::of(flag)));
     result = target.path.is_legacy ? Value::of<std::string>(flag ? "true" : "false") : Value::of<int64_t>(flag);
     return true;
   });
@@ -122,7 +122,7 @@ bool string_append(Request& request) {
   return run_update(target, kStrings, "json.strappend", [&](Node& match, Value& result) {
     Value text = scalar_of(target.tree, match);
     result = Value::of<int64_t>(std::ssize(text.as<std::string>()->append(*suffix.as<std::string>())));
-    target.document.editor().assign(match, NewValue::of(text));
+    target.editor().assign(match, NewValue::of(text));
     return true;
   });
 }
@@ -134,17 +134,13 @@ int64_t length_of(Target& target, Node& array) { return static_cast<int64_t>(tar
 // Inserts the arguments from `first` on. Without an index they go to the end.
 bool insert_arguments(Request& request, size_t first, std::optional<int64_t> index, std::string_view event) {
   std::vector<NewValue> values;
-  for (size_t i = first; i < request.call.args.size(); ++i) {
-    Value value;
-    if (!request.value_at(i, value)) return false;
-    values.push_back(NewValue::of(value));
-  }
+  for (size_t i = first; i < request.call.args.size(); ++i) values.push_back(request.text_at(i));
   Target target(request);
   if (!target.open()) return false;
   return run_update(target, kArrays, event, [&](Node& match, Value& result) {
     const int64_t size = length_of(target, match), at = index.value_or(size);
     if (at < -size || at > size) return request.fail("ERR index out of bounds");
-    target.document.editor().insert(match, static_cast<size_t>(at < 0 ? at + size : at), values);
+    target.editor().insert(match, static_cast<size_t>(at < 0 ? at + size : at), values);
     result = Value::of<int64_t>(size + std::ssize(values));
     return true;
   });
@@ -185,7 +181,7 @@ bool array_pop(Request& request) {
     if (size == 0) return true;
     Node item = target.tree.item(match, static_cast<size_t>(nearest_index(size, index)));
     result = Value::of(text_of(target.tree, item));
-    target.document.editor().remove(item);
+    target.editor().remove(item);
     return true;
   };
   Value outcome;
@@ -202,7 +198,7 @@ bool array_trim(Request& request) {
     const int64_t size = length_of(target, match);
     const int64_t end = size == 0 ? 0 : nearest_index(size, stop) + 1;
     const int64_t first = size == 0 ? 0 : std::min(end, start < 0 ? nearest_index(size, start) : start);
-    target.document.editor().trim(match, static_cast<size_t>(first), static_cast<size_t>(end));
+    target.editor().trim(match, static_cast<size_t>(first), static_cast<size_t>(end));
     result = Value::of(end - first);
     return true;
   });

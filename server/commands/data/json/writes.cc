@@ -29,13 +29,6 @@ bool create_match(Request& request, StoredDocument& document, const Path& path, 
   return true;
 }
 
-void overwrite(StoredDocument& document, const Path& path, Matches& matches, const Value& value) {
-  if (matches.empty()) return;
-  keep_outermost(document.tree(), path, matches);
-  const NewValue text = NewValue::of(value);
-  for (Node* const match : matches) document.editor().assign(*match, text);
-}
-
 // The options behind the value.
 struct ValueOptions {
   bool only_new = false;
@@ -71,10 +64,13 @@ bool parse_value_options(Request& request, ValueOptions& options) {
 
 bool set_value(Request& request) {
   ValueOptions options;
-  Value value;
-  if (!parse_value_options(request, options) || !request.value_at(3, value)) return false;
-  if (options.float_type != nullptr && !round_arrays(value, *options.float_type))
-    return request.fail("ERR value out of range for the FPHA type");
+  if (!parse_value_options(request, options)) return false;
+  Value rounded;
+  if (options.float_type != nullptr) {
+    if (!request.value_at(3, rounded)) return false;
+    if (!round_arrays(rounded, *options.float_type)) return request.fail("ERR value out of range for the FPHA type");
+  }
+  const NewValue value = options.float_type != nullptr ? NewValue::of(rounded) : request.text_at(3);
   Target target(request);
   if (!target.open()) return false;
   Matches& matches = target.matches;
@@ -84,7 +80,8 @@ bool set_value(Request& request) {
     return false;
   }
   matches.empty() ? request.reply().null() : request.reply().ok();
-  overwrite(target.document, target.path, matches, value);
+  keep_outermost(target.tree, target.path, matches);
+  for (Node* const match : matches) target.editor().assign(*match, value);
   return target.document.save("json.set");
 }
 
@@ -93,12 +90,13 @@ bool prepare_triples(Request& request, StoredDocument& document, const std::vect
   if (!document.check_lookup()) return false;
   for (const size_t first : triples) {
     Path path;
-    Value value;
-    if (!request.path_at(first + 1, path) || !request.value_at(first + 2, value)) return false;
+    if (!request.path_at(first + 1, path)) return false;
+    const NewValue value = request.text_at(first + 2);
     Matches matches = document.find(path);
     if (matches.empty() && !create_match(request, document, path, matches)) return false;
     if (matches.empty()) return request.fail_missing(path);
-    overwrite(document, path, matches, value);
+    keep_outermost(document.tree(), path, matches);
+    for (Node* const match : matches) document.editor().assign(*match, value);
     document.tree().free_nodes(0);
   }
   return document.prepare();
