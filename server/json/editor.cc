@@ -261,7 +261,7 @@ bool Editor::rewrite(Node& member) {
 
 // A rewritten text hides concurrent edits within the items that have changed or moved, and concurrent rewrites do not
 // merge. So a replicated shard rewrites only in the Raft log, and keeps the edits of writers.
-void Editor::finish_member(Node& member, const MemberChanges& changes) {
+void Editor::finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes) {
   if (!options_.stores_edits) {
     if (!rewrite(member)) reject(kTooLarge);
     return;
@@ -279,7 +279,8 @@ void Editor::finish_member(Node& member, const MemberChanges& changes) {
   // A rewrite must be worth its cost, and must fit into the command's budget.
   constexpr uint64_t kMostRewrittenEdits = 500'000;
   const auto threshold = static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, stored_edits}));
-  if (garbage + static_cast<int64_t>(changes.edit_bytes) > threshold && stored_edits <= kMostRewrittenEdits) {
+  if (garbage + static_cast<int64_t>(changes.edit_bytes) > threshold && stored_edits <= kMostRewrittenEdits &&
+      knows_weak_writes()) {
     const bool has_weak_edits = options_.is_replicated && std::ranges::any_of(elements_.all(address), &Stored::is_weak);
     if (!has_weak_edits && rewrite(member)) return;
     garbage = -static_cast<int64_t>(kMaxBytes);  // so that the next attempt is far away
@@ -287,10 +288,10 @@ void Editor::finish_member(Node& member, const MemberChanges& changes) {
   if (garbage != before) elements_.put(garbage_id, elements_.keep(std::to_string(garbage)));
 }
 
-void Editor::finish() {
+void Editor::finish(absl::FunctionRef<bool()> knows_weak_writes) {
   for (const auto& [id, changes] : changes_) {
     Node member = document_.element(id);
-    if (document_.exists(member)) finish_member(member, changes);
+    if (document_.exists(member)) finish_member(member, changes, knows_weak_writes);
   }
 }
 

@@ -39,7 +39,8 @@ class Editor {
 
   // How many top-level members were added, less the removed ones. Nullopt after the root was replaced.
   std::optional<int64_t> added_top_members() const { return added_top_members_; }
-  void finish();
+  // `knows_weak_writes` says whether it is safe to give up edits in order to free space.
+  void finish(absl::FunctionRef<bool()> knows_weak_writes);
 
  private:
   // What the command has done within a top-level member, or within a root that is no object.
@@ -61,7 +62,7 @@ class Editor {
   void assign_root(std::string_view text);
   void assign_top_member(Node& node, std::string_view text);
   void erase_edits(Node& node);
-  void finish_member(Node& member, const MemberChanges& changes);
+  void finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes);
   bool rewrite(Node& member);
 
   Document& document_;

@@ -10,6 +10,7 @@ from testbed.backup_tools import address, run_all, succeed
 from testbed.cluster import local
 from testbed.data_files import journal_bytes
 from testbed.export_tools import exporting
+from testbed.harness import wait_for
 from testbed.json_generator import Generator, words
 from testbed.resharding import split
 
@@ -39,6 +40,19 @@ def test_deleted_text_is_freed(context):
     for commands in ([["JSON.CLEAR", "k", "track.points"]], [["JSON.ARRPOP", "k", "track.points", 0]] * 2000):
         run_all(server, [["JSON.SET", "k", "$", json.dumps(track(2000))], *commands])
         assert document(server, "k") == track(0) and server.call("MEMORY", "USAGE", "k").value < 10_000
+
+
+def test_text_is_not_rewritten_while_a_replica_is_away(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    run_all(leader, [["JSON.SET", key, "$", json.dumps(track(200))] for key in ("k", "strong")])
+    exchange_writes(cluster, cluster.nodes)
+    cluster.isolate(a)
+    assert leader.call("CONSISTENCY", "EVENTUAL", "W", "ALL", "TIMEOUT", 300, "SET", "x", 1).value[:2] == b"NO"
+    ask(a, "JSON.NUMINCRBY k track.points[-1].n 1")
+    run_all(leader, [["JSON.ARRTRIM", key, "track.points", -1, -1] for key in ("k", "strong")])
+    assert [point["n"] for point in agreed_documents(cluster, ["k"])["k"]["track"]["points"]] == [200]
+    wait_for(lambda: run_all(leader, [["JSON.SET", "strong", "track.name", 1], ["MEMORY", "USAGE", "strong"]])[1]
+             < 5000, "a later write frees the text")
 
 
 def test_ten_thousand_members_arguments_and_matches(context):
@@ -111,7 +125,7 @@ def documents_in_feed(lines):
 
 
 def test_feeds_follow_concurrent_nested_writes(context):
-    (cluster, leader, a, b), target = conflict_cluster(context), context.server()
+    (cluster, leader, a, _), target = conflict_cluster(context), context.server()
     keys = ["k%d" % number for number in range(40)]
     generator, cursor = Generator(context.random, keys), present(context, cluster.nodes)
     ask(a, 'JSON.SET tally $ {"a":{"n":0,"l":[]}}')

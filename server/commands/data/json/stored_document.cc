@@ -30,7 +30,7 @@ Editor& StoredDocument::editor(bool changes_once) {
 
 bool StoredDocument::prepare() {
   if (!editor_) return true;
-  editor_->finish();
+  editor_->finish([this] { return request_.call.eval().dependencies().knows_weak_writes(); });
   // A member has two elements, and so has the document itself.
   if (const int64_t added = editor_->added_top_members().value_or(0);
       added > 0 && stored_.size - source_.edit_count() + 2 * added > 2 * kMaxTopMembers + 2)
