@@ -68,6 +68,7 @@ void Document::apply_edits(Node& node) {
     node.is_implied = true;
   }
   if (node.position == 0 && !node.original.exists()) node.position = kNoPosition;
+  if (increment != nullptr && side_ == Side::kLoser && !node.value.exists()) node.value.text = "0";
   if (increment == nullptr || !number_in(ElementKind::kJson, node.value.text)) return;
   std::string sum(node.value.text);
   add_in_place(ElementKind::kJson, sum, number_in(ElementKind::kJson, increment->bytes).value_or(Number()));
@@ -355,6 +356,12 @@ void Document::for_each_item(Node& array, Visitor visit) {
     ++index;
   });
   show_added(kLastGap);
+  if (side_ == Side::kWinner) return;
+  // The edits of items that are gone come last, so that a sibling shows them.
+  for (const std::string_view slot : edited) {
+    Node orphan = child_of(array, {.key = slot, .is_item = true}, true);
+    if (!item_in_slot(array, slot) && exists(orphan)) visit(orphan);
+  }
 }
 
 }  // namespace capstan::json

@@ -13,6 +13,10 @@ namespace {
 
 // Rewriting a member up to this size costs about as much as storing an edit.
 constexpr size_t kSmallMemberBytes = 2048;
+// Above these, edits and hidden text cost so much that a replicated shard gives up merging with writes under way.
+constexpr size_t kManyEdits = 1000;
+constexpr int64_t kMuchGarbageBytes = 1 << 20;
+constexpr size_t kLongSlotBytes = 512;
 // What an element takes beyond its id and value.
 constexpr size_t kElementOverheadBytes = 24;
 
@@ -58,9 +62,9 @@ Editor::MemberChanges& Editor::changes_of(Node& node) {
   return changes;
 }
 
-// For a member without edits.
-bool Editor::rewrites_small(size_t text_bytes, bool changes_items) const {
-  return text_bytes <= kSmallMemberBytes && !is_weak() && !(options_.is_replicated && changes_items);
+// Whether concurrent edits still apply if a change rewrites a member that has no edits.
+bool Editor::merges_as_text(bool changes_items) const {
+  return !is_weak() && !(options_.is_replicated && changes_items);
 }
 
 // A shortcut with the result of finish(): replaces a part of the open node's text in its member.
@@ -69,7 +73,7 @@ bool Editor::splice(Node& node, std::string_view replaced, std::string_view text
   bool changes_items = false;
   for (const Node* inner = &node; inner != nullptr; inner = inner->parent) changes_items |= inner->is_item;
   const Stored& member = *node.value.element;
-  if (!rewrites_small(std::max(member.bytes.size(), text.size()), changes_items)) return false;
+  if (std::max(member.bytes.size(), text.size()) > kSmallMemberBytes || !merges_as_text(changes_items)) return false;
   const auto offset = static_cast<size_t>(replaced.data() - member.bytes.data());
   elements_.put(member.id, elements_.keep(std::string(member.bytes).replace(offset, replaced.size(), text)));
   return true;
@@ -89,8 +93,14 @@ uint64_t Editor::take_position(std::string_view counter_id, uint64_t first) {
   return position;
 }
 
+void Editor::count_edit(Node& node, std::string_view id) {
+  MemberChanges& changes = changes_of(node);
+  ++changes.edits;
+  changes.edit_bytes += id.size() + kElementOverheadBytes;
+}
+
 void Editor::put_edit(Node& node, std::string_view id, std::string_view bytes) {
-  changes_of(node).edit_bytes += id.size() + kElementOverheadBytes;
+  count_edit(node, id);
   elements_.put(id, elements_.keep(bytes));
 }
 
@@ -168,7 +178,7 @@ void Editor::increment(Node& node, const Number& addend, const NewValue& sum) {
   const Stored* const stored = document_.open(node).has_edits ? elements_.find(id) : nullptr;
   const std::string_view before = stored != nullptr ? stored->bytes : "0";
   if (is_weak() && options_.stores_edits) {
-    changes_of(node);
+    count_edit(node, id);
     elements_.add(id, addend, plus(before, addend));
   } else {
     put_override(node, sum.text, node.position);
@@ -224,23 +234,28 @@ void Editor::insert(Node& array, size_t index, std::span<const NewValue> values)
     }
     put_edit(array, ids[i], values[i].text);
   }
+  // Slots grow while insertions keep halving one gap.
+  if (ids.back().size() > address.size() + kLongSlotBytes) assign_items(array, {0, layout.size() + values.size()});
+}
+
+// Returns false if the text would be too long.
+bool Editor::assign_items(Node& array, ItemRange kept) {
+  Printer text(std::min(options_.max_member_bytes, kMaxBytes - written_.bytes) / 2);
+  text.open("[");
+  document_.for_each_in(array, kept, [&](Node& item) {
+    text.element();
+    print(document_, item, text);
+  });
+  text.close("]");
+  if (!text.overflowed()) assign(array, {std::move(text.text())});
+  return !text.overflowed();
 }
 
 void Editor::trim(Node& array, size_t first, size_t end) {
-  constexpr size_t kFewRemovals = 1000;
   const size_t size = document_.child_count(array);
-  const size_t removals = size - (end - first);
-  // Each removal from the text is an edit. Where many would outweigh the text, the rest replaces the array.
-  if (removals > kFewRemovals && std::min(removals, document_.reader().child_count(array.value)) > end - first) {
-    Printer rest(kMaxBytes);
-    rest.open("[");
-    document_.for_each_in(array, {first, end - first}, [&](Node& item) {
-      rest.element();
-      print(document_, item, rest);
-    });
-    rest.close("]");
-    if (!rest.overflowed()) return assign(array, {std::move(rest.text())});
-  }
+  // Each removal from the text is an edit. Where many would outweigh the rest, that replaces the array.
+  const size_t removals = std::min(size - (end - first), document_.reader().child_count(array.value));
+  if (removals > std::max(kManyEdits, end - first) && assign_items(array, {first, end - first})) return;
   std::vector<Node> items;
   for (const ItemRange range : {ItemRange{0, first}, ItemRange{end, size - end}})
     document_.for_each_in(array, range, [&](Node& item) { items.push_back(item); });
@@ -259,18 +274,20 @@ bool Editor::rewrite(Node& member) {
   return true;
 }
 
-// A rewritten text hides concurrent edits within the items that have changed or moved, and concurrent rewrites do not
-// merge. So a replicated shard rewrites only in the Raft log, and keeps the edits of writers.
+// docs/model.md, "JSON documents", says when a replicated shard may rewrite, and what concurrent edits then become.
 void Editor::finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes) {
   if (!options_.stores_edits) {
     if (!rewrite(member)) reject(kTooLarge);
     return;
   }
-  if (is_weak()) return;
   const std::string address = document_.address(member);
   const size_t text_bytes = document_.open(member).original.text.size();
   const uint64_t stored_edits = elements_.count_stored(address, tagged(address, kEndTag));
-  if (stored_edits == 0 && rewrites_small(text_bytes, changes.changes_items) && rewrite(member)) return;
+  const bool changes_most = changes.edits > kManyEdits && changes.edit_bytes > text_bytes / 2;
+  const bool is_cheap = text_bytes <= kSmallMemberBytes || changes.hidden_bytes > text_bytes / 2;
+  if (stored_edits == 0 && (changes_most || (is_cheap && merges_as_text(changes.changes_items))) && rewrite(member))
+    return;
+  if (is_weak()) return;
 
   const std::string garbage_id = tagged(address, kGarbageTag);
   const Stored* const counted = elements_.find(garbage_id);
@@ -279,8 +296,10 @@ void Editor::finish_member(Node& member, const MemberChanges& changes, absl::Fun
   // A rewrite must be worth its cost, and must fit into the command's budget.
   constexpr uint64_t kMostRewrittenEdits = 500'000;
   const auto threshold = static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, stored_edits}));
-  if (garbage + static_cast<int64_t>(changes.edit_bytes) > threshold && stored_edits <= kMostRewrittenEdits &&
-      knows_weak_writes()) {
+  const bool is_urgent =
+      !options_.is_replicated || stored_edits + changes.edits > kManyEdits || garbage > kMuchGarbageBytes;
+  if (is_urgent && garbage + static_cast<int64_t>(changes.edit_bytes) > threshold &&
+      stored_edits <= kMostRewrittenEdits && knows_weak_writes()) {
     const bool has_weak_edits = options_.is_replicated && std::ranges::any_of(elements_.all(address), &Stored::is_weak);
     if (!has_weak_edits && rewrite(member)) return;
     garbage = -static_cast<int64_t>(kMaxBytes);  // so that the next attempt is far away

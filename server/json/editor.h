@@ -47,21 +47,24 @@ class Editor {
   struct MemberChanges {
     bool changes_items = false;  // other than by appending
     size_t hidden_bytes = 0;
+    size_t edits = 0;
     size_t edit_bytes = 0;
   };
 
   bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
   void make_room(const NewValue& value, unsigned depth);
   MemberChanges& changes_of(Node& node);
-  bool rewrites_small(size_t text_bytes, bool changes_items) const;
+  bool merges_as_text(bool changes_items) const;
   bool splice(Node& node, std::string_view replaced, std::string_view text);
   void store_implied(Node& container);
   uint64_t take_position(std::string_view counter_id, uint64_t first);
+  void count_edit(Node& node, std::string_view id);
   void put_edit(Node& node, std::string_view id, std::string_view bytes);
   void put_override(Node& node, std::string_view text, uint64_t position);
   void assign_root(std::string_view text);
   void assign_top_member(Node& node, std::string_view text);
   void erase_edits(Node& node);
+  bool assign_items(Node& array, ItemRange kept);
   void finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes);
   bool rewrite(Node& member);
 

@@ -15,8 +15,8 @@ from testbed.json_generator import Generator, words
 from testbed.resharding import split
 
 
-def track(points):
-    return {"track": {"name": "a", "points": [{"n": n, "note": "x" * 80} for n in range(points)]}}
+def track(points, note_bytes=80):
+    return {"track": {"name": "a", "points": [{"n": n, "note": "x" * note_bytes} for n in range(points)]}}
 
 
 def document(server, key):
@@ -44,15 +44,24 @@ def test_deleted_text_is_freed(context):
 
 def test_text_is_not_rewritten_while_a_replica_is_away(context):
     cluster, leader, a, _ = conflict_cluster(context)
-    run_all(leader, [["JSON.SET", key, "$", json.dumps(track(200))] for key in ("k", "strong")])
+    run_all(leader, [["JSON.SET", key, "$", json.dumps(track(900, 2000))] for key in ("k", "strong")])
     exchange_writes(cluster, cluster.nodes)
     cluster.isolate(a)
     assert leader.call("CONSISTENCY", "EVENTUAL", "W", "ALL", "TIMEOUT", 300, "SET", "x", 1).value[:2] == b"NO"
     ask(a, "JSON.NUMINCRBY k track.points[-1].n 1")
     run_all(leader, [["JSON.ARRTRIM", key, "track.points", -1, -1] for key in ("k", "strong")])
-    assert [point["n"] for point in agreed_documents(cluster, ["k"])["k"]["track"]["points"]] == [200]
+    assert [point["n"] for point in agreed_documents(cluster, ["k"])["k"]["track"]["points"]] == [900]
     wait_for(lambda: run_all(leader, [["JSON.SET", "strong", "track.name", 1], ["MEMORY", "USAGE", "strong"]])[1]
              < 5000, "a later write frees the text")
+
+
+def test_weak_writes_do_not_inflate_an_array(context):
+    _, _, node, _ = conflict_cluster(context)
+    run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'), local("JSON.SET", "all", "$", json.dumps([0] * 10_000)),
+                   local("JSON.NUMINCRBY", "all", "$[*]", 1),
+                   *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2000)]])
+    assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 2000, 2), *range(1998, -1, -2)]
+    assert ask(node, "MEMORY USAGE k") < 100_000 and ask(node, "MEMORY USAGE all") < 25_000
 
 
 def test_ten_thousand_members_arguments_and_matches(context):

@@ -235,6 +235,19 @@ BOOST_AUTO_TEST_CASE(writes_around_an_edit) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(an_edit_outlasts_the_removal_of_other_items_or_is_a_sibling) {
+  for (const bool assigns : {false, true}) {
+    Group group(assigns);
+    group.write(0, R"(JSON.SET k $ {"l":[")" + std::string(9000, 'p') + R"(",{"n":0}]})");
+    group.converge();
+    group.write(0, assigns ? "JSON.SET k l [1]" : "JSON.ARRPOP k l 0");
+    group.write(1, "JSON.NUMINCRBY k l[-1].n 9");
+    group.converge();
+    BOOST_TEST(group.get(2, "l") == (assigns ? "[1]" : R"([{"n":9}])"));
+    BOOST_TEST(group.ask(2, "SIBLINGS k FIELD l").find(R"({"n":9}])") != std::string::npos);
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan
