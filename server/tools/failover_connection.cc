@@ -47,7 +47,18 @@ void FailoverConnection::connect() {
 
 void FailoverConnection::discover_nodes() {
   const OtherNodes others = other_nodes(*server_, nodes_[current_]);
-  if (others.usable) nodes_.insert(nodes_.end(), others.announced.begin(), others.announced.end());
+  if (!others.usable) return;
+  for (const ConnectionOptions& node : others.announced) {
+    if (std::ranges::count(nodes_, node.address(), &ConnectionOptions::address) == 0) nodes_.push_back(node);
+  }
+}
+
+void FailoverConnection::refresh_nodes() try {
+  if (server_) discover_nodes();
+} catch (const ConnectionError&) {
+  next_node();
+} catch (const ReplyError&) {
+  return;
 }
 
 void FailoverConnection::next_node() {

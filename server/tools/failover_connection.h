@@ -27,6 +27,8 @@ class FailoverConnection {
   void on_failure(FailureHandler handler) { handler_ = std::move(handler); }
   // Those that were given, and those that the first to answer has named.
   const std::vector<ConnectionOptions>& nodes() const { return nodes_; }
+  // Adds the nodes that have joined since, if the current node answers.
+  void refresh_nodes();
 
  private:
   void connect();

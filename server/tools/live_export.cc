@@ -9,6 +9,7 @@
 #include "server/tools/export/batch_translation.h"
 #include "server/tools/export/export_reader.h"
 #include "server/tools/import/import_target.h"
+#include "server/tools/weak_writes.h"
 
 namespace capstan::tools {
 namespace {
@@ -37,6 +38,15 @@ void cancel_export_subscription(backup::FeedClient& source, const std::string& n
   backup::Subscription(source, name, 0, {}).cancel();
 }
 
+void add_export_warning(Report& report, const std::string& warning) {
+  report.fields["warnings"].push_back(warning);
+  report.text += "Warning: " + printable(warning) + ".\n";
+}
+
+void warn_of_skipped_content(Report& report, const ExportPosition& position) {
+  if (position.has_skipped) add_export_warning(report, "the export has left out content that the target cannot take");
+}
+
 class LiveExport {
  public:
   LiveExport(const GlobalOptions& options, const LiveExportOptions& arguments)
@@ -54,8 +64,7 @@ class LiveExport {
     resumes ? resume() : start();
     for (bool is_done = false; !is_done;) is_done = attempt();
     subscription_->try_cancel();
-    return report("Exported " + std::to_string(keys_) + " keys and " + std::to_string(changes_) +
-                  " further changes. The target is ready for clients.\n");
+    return final_report();
   } catch (const std::runtime_error& error) {
     std::cerr << "capstan-admin: " << printable(error.what()) << '\n';
     Report failed = report("");
@@ -73,6 +82,14 @@ class LiveExport {
     if (is_same_cluster()) throw std::runtime_error("source and target are the same cluster");
     require_no_eviction(target_->server());
     read_rules();
+    warn_of_unknown_nodes();
+  }
+
+  void warn_of_unknown_nodes() {
+    if (source_.connection.call_for_json({"CAPSTAN", "NODES"}).size() <= source_.connection.nodes().size()) return;
+    log_feed_event(
+        "warning: the source was not reached at its announced address, so the export cannot fail over to its other "
+        "nodes or wait for their weak writes; name them all with --from");
   }
 
   // An import may be following this very target. The user may lack the permission to ask.
@@ -120,6 +137,8 @@ class LiveExport {
     ExportReader(source_.client, arguments_.read, trial, nullptr).read(batch);
     require_whole_batches();
     require_same_rules(trial);
+    if (trial.has_skipped && !arguments_.skip_unsupported)
+      throw NeedsNewCopy("an earlier run has left out content, so continuing needs --skip-unsupported");
     UnsupportedContent ignored;
     translate_batch(batch, *target_, siblings_, trial, ignored);
     return true;
@@ -285,6 +304,7 @@ class LiveExport {
   void commit(const ChangeBatch& batch) {
     const TargetWrites writes = translate_batch(batch, *target_, siblings_, position_, unsupported_);
     require_support("The target has the changes before it");
+    position_.has_skipped |= !unsupported_.findings().kinds.empty();
     target_->commit(writes, position_);
     reached_ms_ = position_.time_ms;
     waits_for_target_ = false;
@@ -295,13 +315,17 @@ class LiveExport {
     std::cerr << "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
   }
 
-  // Without --follow, the target needs only the writes from before the start of this run.
-  bool has_all_writes(ExportReader& reader, int64_t read_ms) {
+  // Without --follow, the writers may go on, so the nodes are asked once and later writes are not awaited.
+  bool has_all_writes(const ExportReader& reader, int64_t read_ms) {
     constexpr int64_t kIdleMs = 500;
     if (!position_.is_consistent()) return false;
-    if (!arguments_.follow) return position_.time_ms >= start_ms_;
-    if (!reader.is_caught_up() || read_ms < reader.last_write_ms() + kIdleMs) return false;
-    const bool first = !std::exchange(waits_for_weak_writes_, reader.has_unread_weak_writes());
+    if (arguments_.follow && (!reader.is_caught_up() || read_ms < reader.last_write_ms() + kIdleMs)) return false;
+    if (arguments_.follow || !weak_writes_ || !weak_writes_->has_table(position_.table)) {
+      weak_writes_.emplace(source_, position_.table);
+      asked_ms_ = source_.client.read(0, {}).time_ms;
+    }
+    if (!arguments_.follow && position_.time_ms <= asked_ms_) return false;
+    const bool first = !std::exchange(waits_for_weak_writes_, !weak_writes_->are_exported(position_));
     if (waits_for_weak_writes_) wait("source", "a node has weak writes that have not reached the leader", first);
     return !waits_for_weak_writes_;
   }
@@ -318,6 +342,7 @@ class LiveExport {
 
   void maintain(const ExportReader& reader, ProgressBar& bar) {
     renew_subscription(reader);
+    source_.connection.refresh_nodes();
     read_rules();
     require_same_rules(position_);
     require_no_eviction(target_->server());
@@ -352,17 +377,29 @@ class LiveExport {
             table(rows, {"unsupported", "count", "first-keys"}) + outcome};
   }
 
+  Report final_report() const {
+    Report result = report("Exported " + std::to_string(keys_) + " keys and " + std::to_string(changes_) +
+                           " further changes. The target is ready for clients.\n");
+    warn_of_skipped_content(result, position_);
+    if (weak_writes_ && !weak_writes_->unreached_nodes().empty())
+      add_export_warning(result,
+                         "the target may lack EVENTUAL and LOCAL writes of nodes that the export did not reach: " +
+                             cell_text(weak_writes_->unreached_nodes()));
+    return result;
+  }
+
   const GlobalOptions& options_;
   const LiveExportOptions& arguments_;
   FeedEndpoint source_;
-  const int64_t start_ms_ = source_.client.read(0, {}).time_ms;  // by the source's clock
-  std::optional<ExportTarget> target_;                           // nullopt: disconnected
-  std::string run_id_;                                           // of the target
+  std::optional<ExportTarget> target_;  // nullopt: disconnected
+  std::string run_id_;                  // of the target
   std::optional<backup::Subscription> subscription_;
   SiblingChoice siblings_;
   UnsupportedContent unsupported_;
   ExportPosition position_;
   std::optional<ChangedKeys> changed_;
+  std::optional<WeakWrites> weak_writes_;
+  int64_t asked_ms_ = 0;    // for those, by the source's clock
   int64_t reached_ms_ = 0;  // the time of the last committed position
   std::string resumed_at_;
   int attempts_ = 0;  // from that position
@@ -399,7 +436,9 @@ Report finish_live_export(const GlobalOptions& options, const LiveExportOptions&
   } catch (const std::runtime_error& error) {
     text += "The source keeps its changes until export --stop: " + printable(error.what()) + ".\n";
   }
-  return {true, {{"time", time}}, text};
+  Report report{true, {{"time", time}}, text};
+  warn_of_skipped_content(report, position);
+  return report;
 }
 
 Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {

@@ -112,11 +112,8 @@ def test_errors_that_allow_resuming(context):
     assert "noeviction" in run_export(context, source, target)["error"]
     run(target, "CONFIG SET maxmemory-policy noeviction")
     with exporting(context, source, target) as exporter:
-        run(source, "RPUSH list a; BF.ADD filter a; RPUSH list b")
-        assert unsupported(exporter.report()) == {"Bloom filters": ["filter"]}
-    with exporting(context, source, target, "--skip-unsupported") as exporter:
         run(target, "CONFIG SET maxmemory 1")
-        run(source, "DEL filter; RPUSH list c")
+        run(source, "RPUSH list c")
         assert "maxmemory" in exporter.report()["error"]
     run(target, "CONFIG SET maxmemory 0 client-query-buffer-limit 1mb")
     run_all(source, [["SET", "long", "x" * 2_000_000]])
@@ -126,6 +123,20 @@ def test_errors_that_allow_resuming(context):
         run(source, "RPUSH list d")
         assert "taken over" in first.report()["error"]
         assert second.cut_over()["keys"] == 0
+    assert_exported(source, target)
+
+
+def test_resuming_remembers_skipped_content(context):
+    source, target = context.server(), context.reference_server()
+    with exporting(context, source, target) as exporter:
+        run(source, "RPUSH list a; BF.ADD filter a; RPUSH list b")
+        assert unsupported(exporter.report()) == {"Bloom filters": ["filter"]}
+    with exporting(context, source, target, "--skip-unsupported") as exporter:
+        exporter.wait_current()
+    assert "--skip-unsupported" in run_export(context, source, target)["error"]
+    report = run_export(context, source, target, "--skip-unsupported")
+    assert report["ok"] and report["keys"] == 0 and "left out" in report["warnings"][0], report
+    run(source, "DEL filter")
     assert_exported(source, target)
 
 
@@ -266,6 +277,44 @@ def test_conflicts(context):
     assert run(target, "MGET manual sum max; HGET hidden f") == [[b"c", b"2.5", b"9"], b"v"]
     assert run(target, "XRANGE jobs - +") == run(source, "XRANGE jobs - +")
     assert run(target, "XAUTOCLAIM jobs g c 60000 0 JUSTID")[0][1] == [late]
+
+
+def test_weak_writes_of_other_nodes(context):
+    cluster, target = context.cluster(3, {"shards": 1}), context.reference_server()
+    source = cluster.wait_for_leader()
+    other = cluster.others(source)[0]
+    run(other, "SET early 1")
+    cluster.isolate(other)
+    run(other, "CONSISTENCY LOCAL SET late 1")
+    with Exporter(context, source, target) as exporter:
+        exporter.wait_for(lambda: "weak writes" in exporter.log(), "the export waits")
+        cluster.heal()
+        report = exporter.report()
+    assert report["ok"] and "warnings" not in report and run(target, "GET late") == [b"1"], report
+    with TargetRelay(source, lambda command: False) as tunnel:
+        with Exporter(context, source, target, "--replace", "--from", address(tunnel)) as exporter:
+            assert other.name in exporter.report()["warnings"][0] and "--from" in exporter.log()
+    other.kill()
+    assert run_export(context, source, target, "--replace")["warnings"][0].endswith(": " + other.name)
+
+
+def test_replacing_the_nodes(context):
+    cluster, target = context.elastic_cluster(1, shards=1), context.reference_server()
+    with exporting(context, cluster["n1"], target) as exporter:
+        exporter.source = cluster.join("n2", "n1")
+        cluster.wait_for_moves()
+        positions = set()  # an idle export stores one each time it looks for new nodes
+
+        def has_looked():
+            positions.update(run(target, "HGET capstan-export:state position"))
+            return len(positions) > 2
+
+        exporter.wait_for(has_looked, "the export knows n2")
+        cluster.retry("n2", "CAPSTAN", "LEAVE", "n1")
+        cluster.left("n1")
+        exporter.wait_current()
+        assert "warnings" not in exporter.cut_over()
+    assert_exported(cluster["n2"], target)
 
 
 def test_tls_and_acls(context):

@@ -138,15 +138,10 @@ std::optional<Frame> FeedClient::read_other_replica(ShardId shard, const FeedCur
   return found;
 }
 
-bool FeedClient::has_unread_weak_writes(ShardId shard, const Clock& reader) {
-  const auto is_unread = [&](const Dot& dot) { return !dot.log.agreed() && !reader.covers(dot); };
-  bool found = false;
-  ask_each_node_({"CONSISTENCY", "LOCAL", "CHANGEFEED", "HISTORY", address_of(shard), to_bytes(FeedCursor())},
-                 [&](const std::string& reply) {
-                   const Clock clock = parse_feed_reply<Frame>(reply).next.clock;
-                   return found = std::any_of(clock.begin(), clock.end(), is_unread);
-                 });
-  return found;
+Clock FeedClient::replica_clock(const Transport& node, ShardId shard) const {
+  const std::string reply =
+      node({"CONSISTENCY", "LOCAL", "CHANGEFEED", "HISTORY", address_of(shard), to_bytes(FeedCursor())});
+  return parse_feed_reply<Frame>(reply).next.clock;
 }
 
 // A follower may have weak writes that are still on their way to the leader.

@@ -58,8 +58,8 @@ class FeedClient {
   std::vector<Frame> read_present();
   // Splits and merges wait for as long as this is called often. A failover or a pause can still let one through.
   void delay_handovers(const SlotTable& table);
-  // Whether a replica that answers has weak writes that a reader at this clock lacks.
-  bool has_unread_weak_writes(ShardId shard, const Clock& reader);
+  // The clock of one node's replica, which may have weak writes that the leader lacks.
+  Clock replica_clock(const Transport& node, ShardId shard) const;
   void promote() { transport_({"CAPSTAN", "PROMOTE"}); }
 
  private:

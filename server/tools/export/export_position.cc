@@ -24,7 +24,7 @@ void ExportPosition::encode(Encoder& out) const {
   for (const std::string& key : bulk_writes) out.bytes(key);
   out.u8(rules.has_value());
   if (rules) out.u64(*rules);
-  for (const bool flag : {is_fallback, had_conflicts, had_field_ttls}) out.u8(flag);
+  for (const bool flag : {is_fallback, had_conflicts, had_field_ttls, has_skipped}) out.u8(flag);
 }
 
 ExportPosition ExportPosition::decode(Decoder& in) {
@@ -45,7 +45,8 @@ ExportPosition ExportPosition::decode(Decoder& in) {
   position.databases = databases.value_or(DatabaseMap());
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) position.bulk_writes.emplace(in.bytes());
   if (in.u8() != 0) position.rules = in.u64();
-  for (bool* const flag : {&position.is_fallback, &position.had_conflicts, &position.had_field_ttls})
+  for (bool* const flag :
+       {&position.is_fallback, &position.had_conflicts, &position.had_field_ttls, &position.has_skipped})
     *flag = in.u8() != 0;
   return position;
 }

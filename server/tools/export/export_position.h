@@ -38,6 +38,7 @@ struct ExportPosition {
   bool is_fallback = false;           // it began with kPrepared
   bool had_conflicts = false;
   bool had_field_ttls = false;
+  bool has_skipped = false;  // unsupported content
 
   // Whether the target has a state that the source has had.
   bool is_consistent() const { return phase != Phase::kCopying && phase != Phase::kCatchingUp && bulk_writes.empty(); }

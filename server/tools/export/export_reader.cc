@@ -172,10 +172,4 @@ bool ExportReader::can_commit(const ChangeBatch& batch) const {
   return cut_->is_whole() && (position_.bulk_writes.empty() || batch.bytes() >= kLargestAtomicBulkBytes);
 }
 
-bool ExportReader::has_unread_weak_writes() {
-  return std::ranges::any_of(position_.feeds, [this](const FeedCut::Start& feed) {
-    return source_.has_unread_weak_writes(feed.shard, feed.cursor.clock);
-  });
-}
-
 }  // namespace capstan::tools

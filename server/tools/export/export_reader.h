@@ -30,7 +30,6 @@ class ExportReader {
   bool has_more() const { return has_more_; }
   // Whether the batches so far have everything that the leaders had when the last read() began.
   bool is_caught_up() const { return is_caught_up_; }
-  bool has_unread_weak_writes();
 
   // When a change last arrived that cannot be an expiry or eviction, on the monotonic clock.
   int64_t last_write_ms() const { return last_write_ms_; }

@@ -1,0 +1,45 @@
+#include "server/tools/weak_writes.h"
+
+#include <algorithm>
+
+namespace capstan::tools {
+
+WeakWrites::WeakWrites(FeedEndpoint& source, const SlotTable& table) : table_(table) {
+  for (const Json& row : source.connection.call_for_json({"CAPSTAN", "NODES"}))
+    unreached_.insert(to_object(row).at("name").get<std::string>());
+  source.connection.refresh_nodes();
+  for (const ConnectionOptions& node : source.connection.nodes()) ask(source.client, node);
+}
+
+void WeakWrites::ask(const backup::FeedClient& source, const ConnectionOptions& node) try {
+  ServerConnection server(node);
+  const backup::Transport transport = [&](const std::vector<std::string>& command) {
+    return server.call(command).get<std::string>();
+  };
+  for (const ShardId shard : table_.ids()) {
+    try {
+      clocks_.emplace(shard, source.replica_clock(transport, shard));
+    } catch (const ReplyError& error) {
+      if (error.has_prefix("NOPERM") || error.has_prefix("LOADING")) return;  // otherwise it has no such replica
+    }
+  }
+  for (const Json& row : server.call_for_rows({"CAPSTAN", "NODES"})) {
+    if (row.at("myself") == 1) unreached_.erase(row.at("name").get<std::string>());
+  }
+} catch (const ConnectionError&) {
+  return;
+} catch (const ReplyError&) {
+  return;
+}
+
+bool WeakWrites::are_exported(const ExportPosition& position) const {
+  for (const backup::FeedCut::Start& feed : position.feeds) {
+    const auto is_unread = [&](const Dot& dot) { return !dot.log.agreed() && !feed.cursor.clock.covers(dot); };
+    for (auto [each, end] = clocks_.equal_range(feed.shard); each != end; ++each) {
+      if (std::any_of(each->second.begin(), each->second.end(), is_unread)) return false;
+    }
+  }
+  return true;
+}
+
+}  // namespace capstan::tools

@@ -1,0 +1,27 @@
+// Asks each node of the source for its weak writes, which reach the feed only through the shard's leader.
+#pragma once
+
+#include "server/tools/export/export_position.h"
+#include "server/tools/feed_endpoint.h"
+
+namespace capstan::tools {
+
+class WeakWrites {
+ public:
+  WeakWrites(FeedEndpoint& source, const SlotTable& table);
+
+  bool has_table(const SlotTable& table) const { return table.ranges() == table_.ranges(); }
+  // Whether the position includes all weak writes that the nodes had when they were asked.
+  bool are_exported(const ExportPosition& position) const;
+  // The names of the nodes that are down, or whose addresses the tool cannot use.
+  const std::set<std::string>& unreached_nodes() const { return unreached_; }
+
+ private:
+  void ask(const backup::FeedClient& source, const ConnectionOptions& node);
+
+  SlotTable table_;
+  std::multimap<ShardId, Clock> clocks_;
+  std::set<std::string> unreached_;
+};
+
+}  // namespace capstan::tools
