@@ -256,7 +256,7 @@ std::vector<std::string_view> Document::edited_children(const std::string& addre
     Decoder in(edit->id.substr(prefix.size()));
     keys.push_back(in.bytes());
     if (tag == kItemTag) in.u32();
-    from.assign(edit->id.substr(0, edit->id.size() - in.remaining())) += kEndTag;
+    from.assign(edit->id.substr(0, edit->id.size() - in.remaining())) += static_cast<char>(kEndTag);
     if (from <= edit->id) reject(kDamagedText);
   }
   std::sort(keys.begin(), keys.end());

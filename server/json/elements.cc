@@ -23,7 +23,7 @@ uint64_t decode_position(std::string_view bytes) {
 }
 
 void append_step(std::string& address, Tag tag, std::string_view name_or_slot) {
-  Encoder(address += tag).bytes(name_or_slot);
+  Encoder(address += static_cast<char>(tag)).bytes(name_or_slot);
 }
 
 std::string address_of_element(std::string_view id) {

@@ -37,7 +37,7 @@ enum Tag : char {
   kEndTag = 'z',           // above all ids within the address
 };
 
-inline std::string tagged(std::string address, Tag tag) { return std::move(address += tag); }
+inline std::string tagged(std::string address, Tag tag) { return std::move(address += static_cast<char>(tag)); }
 // Appends the part of a child's address that precedes an item's fingerprint.
 void append_step(std::string& address, Tag tag, std::string_view name_or_slot);
 // The address of a top-level member or of the root element.

@@ -30,14 +30,14 @@ def test_compressed_values_are_read_changed_and_expired_from_disk(context):
     assert inspect(server, "verify").returncode == 0
 
 
-def test_a_released_directory_gets_format_4(context):
+def test_a_released_directory_gets_the_newest_format(context):
     context.require_capstan()
     shards = SCENARIOS["one_node_clean"][1]
     server = context.server(directives(shards), start=False)
     expected = unpack("35fb935", "one_node_clean", [server])
     assert inspect(server, "status").stdout.count("format 3") == shards
     maintain(server.start(), "COMPACT")
-    assert inspect(server, "status").stdout.count("format 4") == shards
+    assert inspect(server, "status").stdout.count("format 5") == shards
     wait_until_holds([server.crash()], "STRONG", expected)
     assert inspect(server, "verify").returncode == 0
 

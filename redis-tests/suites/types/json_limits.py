@@ -69,7 +69,7 @@ def test_paths(context):
         ("32 levels", "GET", "$" + "[?@" * 33 + "]" * 33),
         ("matches", "DEL", "$" + "[0,0]" * 50),
         ("exceeds the limit", "TYPE", "$" + "..*" * 20),
-        ("steps", "DEL", "$" + "..[?$" * 32 + "]" * 32),
+        ("steps", "DEL", "$" + "..[?@" * 32 + "]" * 32),
         ("steps", "GET", "$..[?@=~'(a?){1000}b']"),
         ("steps", "GET", *["$[?@=~'a%d']" % number for number in range(1000)]),
         ("regular expression", "GET", r"$..[?@=~'\pL{999}']"),
