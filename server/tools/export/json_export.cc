@@ -27,11 +27,17 @@ function ops.members(at, last)
 end
 
 -- The feed may repeat a patch after later ones, which then follow again. So a path may be missing or have another type.
--- key, path, value
+-- RedisJSON and valkey-json then answer these errors.
+local PATH_ERRORS = {'out of range', 'static path', 'OUTOFBOUNDARIES', 'NONEXISTENT', 'non%-object', 'is not an '}
+
+-- A command with its arguments.
 function ops.patch(at, last)
-  local reply = redis.pcall('JSON.SET', unpack(ARGV, at, last))
-  local problem = type(reply) == 'table' and reply.err
-  if problem and not (problem:find('out of range') or problem:find('static path')) then error(reply) end
+  local reply = redis.pcall(unpack(ARGV, at, last))
+  if type(reply) ~= 'table' or not reply.err then return end
+  for _, text in ipairs(PATH_ERRORS) do
+    if reply.err:find(text) then return end
+  end
+  error(reply)
 end
 )lua";
 
@@ -65,13 +71,14 @@ void export_members(const KeyDelta& delta, json::MemorySource& written, Operatio
 }
 
 void export_patch(std::string_view key, const json::Patch& patch, Operations& out) {
-  if (patch.kind == json::Patch::Kind::kSet) return out.add({"patch", key, patch.path, patch.texts[0]});
+  if (patch.kind == json::Patch::Kind::kSet) return out.add({"patch", "JSON.SET", key, patch.path, patch.texts[0]});
   if (patch.kind == json::Patch::Kind::kDelete) {
     const bool is_top_level = patch.path == member_path(patch.element);
-    return is_top_level ? out.add({"members", key, "0", patch.path, ""}) : out.add({"JSON.DEL", key, patch.path});
+    return is_top_level ? out.add({"members", key, "0", patch.path, ""})
+                        : out.add({"patch", "JSON.DEL", key, patch.path});
   }
-  out.add({"JSON.ARRTRIM", key, patch.path, "0", std::to_string(patch.first - 1)});
-  out.add_in_parts({"JSON.ARRAPPEND", key, patch.path},
+  out.add({"patch", "JSON.ARRTRIM", key, patch.path, "0", std::to_string(patch.first - 1)});
+  out.add_in_parts({"patch", "JSON.ARRAPPEND", key, patch.path},
                    std::vector<std::string_view>(patch.texts.begin(), patch.texts.end()));
 }
 
