@@ -1,7 +1,7 @@
 groups:
   - name: capstan
     rules:
-      # One alert for each problem of docs/health.md. The labels `problem` and `severity` come from the server, and
+      # One alert for each problem of docs/monitoring.md. The labels `problem` and `severity` come from the server, and
       # `capstan-admin status` has the details and the remedy.
       - alert: CapstanNoLeader
         expr: kvstore_problem{problem="no-leader"} == 1

@@ -22,11 +22,11 @@ constexpr Difference kDifferences[] = {
      "64 MiB unless `proto-max-bulk-len` says otherwise, and never more than 512 MiB",
      "a value passes through the journal and between nodes; one that is larger is seldom meant"},
     {"`RENAME`, `COPY`, `SUNIONSTORE` and their like, where more than 512 MiB are written", "possible",
-     "an error in a cluster, unless it [works in slices](large-collections.md)",
+     "an error in a cluster, unless it [works in slices](types.md#commands-on-large-collections)",
      "what a command changes is agreed by the nodes as a whole"},
     {"`XSETID` below a deleted entry; `lag` and `entries-read` in `XINFO`",
      "7.0 allows the one and miscounts the others",
-     "as in Redis 8.8; [streams.md](streams.md#differences-from-redis) has all differences of streams",
+     "as in Redis 8.8; [types.md](types.md#differences-from-redis) has all differences of streams",
      "an ID must not be used twice, and a group that has read everything has no lag"},
     {"the number of arguments", "2,147,483,647", "1,048,576", "every limit that a client can reach is bounded"},
     {"inline commands with a NUL byte", "the line ends there", "the byte is part of the word",
@@ -137,7 +137,7 @@ constexpr Difference kDifferences[] = {
      "the default is half of the cores, at most 8"},
     {"`CONFIG SET port`, `bind`", "possible", "an error unless the value stays", "the sockets are opened at the start"},
     {"`tls-cluster`", "TLS between nodes, of the versions that `tls-protocols` names",
-     "always TLS 1.3, with certificates on both sides", "only Capstan nodes use these links; see [tls.md](tls.md)"},
+     "always TLS 1.3, with certificates on both sides", "only Capstan nodes use these links; see [security.md](security.md#tls)"},
     {"`CONFIG SET tls-cluster`, `tls-port`", "possible", "an error", "the sockets are opened at the start"},
     {"`tls-replication`", "TLS to the master", "TLS for MIGRATE", "`tls-cluster` covers replication"},
     {"`CONFIG SET consistency`", "-", "replaces all rules; a word `;` stands between two", "ours"},
@@ -145,7 +145,7 @@ constexpr Difference kDifferences[] = {
      "an error at the start, unless they say that there is none",
      "not there yet, and ignoring them would leave a server open, or alone"},
     {"`ACL SETUSER`, `ACL DELUSER`, `ACL LOAD`", "one server, until it restarts", "stored, and shared by the cluster",
-     "[acl.md](acl.md) has the details and the other differences"},
+     "[security.md](security.md#users-and-permissions) has the details and the other differences"},
     {"`INFO latencystats`, `LATENCY HISTOGRAM`", "exact to two digits", "powers of two",
      "a counter per power is enough"},
     {"`SHUTDOWN NOSAVE`", "loses what was not saved", "leaves out the flush; nothing is lost", "the journal has it"},
@@ -263,7 +263,7 @@ void write_commands(std::string& page) {
   line(page, "\n## Commands\n");
   line(page,
        "Each command has all the options that it has in Redis 7.0. [consistency.md](consistency.md) and "
-       "[streams.md](streams.md) name those that need STRONG in a cluster. `since` is the version of Redis that "
+       "[types.md](types.md#streams) name those that need STRONG in a cluster. `since` is the version of Redis that "
        "brought the command, or of Valkey if Redis lacks it, or `capstan` for ours. The arguments are written in the "
        "grammar of `server/table/syntax.h`.");
   for (const RedisGroup& group : kRedisGroups) write_group(page, group.name);

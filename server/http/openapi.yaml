@@ -267,7 +267,7 @@ paths:
   /ready:
     get:
       operationId: ready
-      summary: Succeeds while this node is ready for clients. See docs/health.md.
+      summary: Succeeds while this node is ready for clients. See docs/monitoring.md.
       parameters:
         - name: strict
           in: query

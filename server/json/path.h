@@ -1,4 +1,4 @@
-// JSONPath and the legacy paths, as a tree (docs/json.md, "Paths").
+// JSONPath and the legacy paths, as a tree (docs/types.md, "Paths").
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// The regular expressions of filters (docs/json.md, "Filters"). RE2 cannot be interrupted, so each call first charges
+// The regular expressions of filters (docs/types.md, "Filters"). RE2 cannot be interrupted, so each call first charges
 // the budget for its worst case.
 #pragma once
 

@@ -85,7 +85,7 @@ Result<std::vector<std::string>> prepare_commands(const Configuration& configura
     if (!list.empty()) warnings.push_back(heading + list);
   };
   warn_of("directives that have no meaning here (see docs/compatibility.md): ", configuration.without_meaning());
-  warn_of("sentinel options that have no effect (see docs/sentinel.md): ", configuration.unused_sentinel_options());
+  warn_of("sentinel options that have no effect (see docs/clients.md): ", configuration.unused_sentinel_options());
   warn_of("ignored environment variables: ", configuration.ignored_variables());
   return warnings;
 }

@@ -1,4 +1,4 @@
-"""The lock of docs/locks.md, extracted from the page and run through a failover."""
+"""The lock of docs/transactions.md, extracted from the page and run through a failover."""
 
 import sqlite3
 
@@ -33,7 +33,7 @@ def through(node, method):
 def test_a_paused_holder_is_fenced_off_across_a_failover(context):
     context.require_capstan()
     recipe = {}
-    exec("\n".join(code_blocks("docs/locks.md", "python")), recipe)
+    exec("\n".join(code_blocks("docs/transactions.md", "python")), recipe)
     add_to_balance = recipe["add_to_balance"]
     db = sqlite3.connect(":memory:", isolation_level=None)
     db.executescript("CREATE TABLE accounts (id, balance, fence); INSERT INTO accounts VALUES (7, 0, 0)")

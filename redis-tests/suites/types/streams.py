@@ -143,7 +143,7 @@ def test_example_of_the_manual(context):
     _, _, follower, _ = leader_and_followers(context)
     handled = []
     client = redis.Redis(follower.host, follower.port)
-    exec(code_blocks("docs/streams.md", "python")[0], {"r": client, "handle": handled.append})
+    exec(code_blocks("docs/types.md", "python")[0], {"r": client, "handle": handled.append})
     assert handled == [{b"item": b"book"}] and client.xpending("orders", "billing")["pending"] == 0
 
 
@@ -249,7 +249,7 @@ def test_a_waiting_claim_follows_a_handover(context):
 def test_the_manuals_queue_repeats_refused_commands(context):
     """The installed redis-py turns the replies into exceptions, whose classes and texts depend on its version."""
     recipe = {}
-    exec(code_blocks("docs/streams.md", "python")[1], recipe)
+    exec(code_blocks("docs/types.md", "python")[1], recipe)
     parser = redis.connection.DefaultParser(1024)
     errors = [parser.parse_error(code + " reason") for code in ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "OVERLOADED")]
 
@@ -266,7 +266,7 @@ def test_exactly_once_queue_of_the_manual(context):
     """Replies get lost, a worker dies with its orders, and the leader is killed under both producer and workers."""
     cluster, leader, *followers = leader_and_followers(context)
     recipe = {}
-    exec(code_blocks("docs/streams.md", "python")[1], recipe)
+    exec(code_blocks("docs/types.md", "python")[1], recipe)
     recipe["CLAIM_AFTER_MS"] = 1  # so workers also take orders from each other
     orders = 150
 

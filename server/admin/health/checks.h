@@ -1,4 +1,4 @@
-// The one definition of health: every kind of problem, how to detect it, and its remedy. docs/health.md and
+// The one definition of health: every kind of problem, how to detect it, and its remedy. docs/monitoring.md and
 // deploy/prometheus/alerts.yml have an entry for each.
 #pragma once
 
