@@ -25,7 +25,7 @@ spec:
             seccompProfile: {type: RuntimeDefault}
           containers:
             - name: backup
-              image: capstan:0.1.0
+              image: capstan:0.4.0
               args: [capstan-admin, backup, --from, "capstan:6379", --to, $(BACKUP_LOCATION), --keep, "14"]
               env:
                 - name: BACKUP_LOCATION

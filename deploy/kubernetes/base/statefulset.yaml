@@ -42,7 +42,7 @@ spec:
                   matchLabels: {app.kubernetes.io/name: capstan}
       containers:
         - name: capstan
-          image: capstan:0.1.0
+          image: capstan:0.4.0
           args: [/etc/capstan/capstan.conf]
           env:
             - name: POD_NAMESPACE
