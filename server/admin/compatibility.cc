@@ -20,34 +20,34 @@ struct Difference {
 constexpr Difference kDifferences[] = {
     {"the size of a value", "512 MiB unless `proto-max-bulk-len` says otherwise",
      "64 MiB unless `proto-max-bulk-len` says otherwise, and never more than 512 MiB",
-     "a value passes through the journal and between nodes; one that is larger is seldom meant"},
+     "each value passes through the journal and between nodes in one record"},
     {"`RENAME`, `COPY`, `SUNIONSTORE` and their like, where more than 512 MiB are written", "possible",
      "an error in a cluster, unless it [works in slices](types.md#commands-on-large-collections)",
-     "what a command changes is agreed by the nodes as a whole"},
+     "the command's changes must fit one Raft entry"},
     {"`XSETID` below a deleted entry; `lag` and `entries-read` in `XINFO`",
-     "7.0 allows the one and miscounts the others",
-     "as in Redis 8.8; [types.md](types.md#differences-from-redis) has all differences of streams",
+     "7.0 allows that `XSETID`, and miscounts both fields",
+     "as in Redis 8.8; [types.md](types.md#differences-from-redis-streams) has all differences of streams",
      "an ID must not be used twice, and a group that has read everything has no lag"},
-    {"the number of arguments", "2,147,483,647", "1,048,576", "every limit that a client can reach is bounded"},
-    {"inline commands with a NUL byte", "the line ends there", "the byte is part of the word",
-     "words are bytes everywhere else"},
-    {"`WATCH`", "`EXEC` fails if the key was written to", "it fails if the key is another than it was",
+    {"the number of arguments", "2,147,483,647", "1,048,576", "it bounds the memory of a request"},
+    {"inline commands with a NUL byte", "the line ends there", "the byte is part of the argument",
+     "arguments are binary everywhere else"},
+    {"`WATCH`", "`EXEC` fails if the key was written to", "it fails if the key's state has changed",
      "states are compared, so a push that was popped again, or an `LTRIM` that cut nothing, is no change"},
     {"keys in several shards", "`CROSSSLOT` in a cluster", "one transaction on the plain port",
      "see [transactions.md](transactions.md)"},
     {"`SWAPDB`", "leaves client-side caches as they are", "invalidates them",
      "they would hold the other database's values"},
-    {"`SELECT`", "`databases` of them", "always 16", "`databases` may name fewer, but not more"},
+    {"`SELECT`", "as many databases as `databases` says", "always 16", "`databases` may name fewer, but not more"},
     {"`GEOSEARCH` and its like over a pole", "may leave members out", "find them all",
      "an area with a pole in it spans all longitudes"},
     {"`BYPOLYGON`, centered near a pole or the 180th meridian", "Valkey may leave members out", "finds them all",
      "the search covers the polygon's whole bounding box"},
     {"`SAVE`, `BGSAVE`, `LASTSAVE`", "write an RDB file", "flush all changes to LMDB",
-     "data are durable by the journal already; a flush only shortens the next start"},
+     "the journal already makes writes durable; a flush only shortens the next start"},
     {"`MIGRATE`", "blocks the server", "blocks its client; not in transactions or scripts",
      "see [migration.md](migration.md), also for `RESTORE`"},
     {"`SYNC`, `REPLCONF`", "feed a replica", "serve only `redis-cli --rdb`", "nodes replicate by their own protocol"},
-    {"`save`", "when to write an RDB file", "accepted, shown, no meaning", "the same"},
+    {"`save`", "when to write an RDB file", "has no effect", "the journal makes writes durable"},
     {"`appendonly`", "`no` by default", "always `yes`",
      "the journal is always written; `appendfsync` says when it is synced"},
     {"`appendfsync always`", "synced once per turn of the event loop", "the same",
@@ -64,10 +64,10 @@ constexpr Difference kDifferences[] = {
      "another leader must not show it again"},
     {"`CLIENT PAUSE` in a cluster", "holds all clients of the master", "holds the clients of one node",
      "send it to every node"},
-    {"`OBJECT ENCODING`", "how the value is stored", "how Redis would store it as it is",
-     "what changed in place is not stored otherwise here"},
-    {"the order of a hash's fields", "that of their coming, up to 512 short ones", "the same, but up to 128",
-     "a row of more would be long to write anew with each change; neither server promises an order"},
+    {"`OBJECT ENCODING`", "how the value is stored", "the encoding that Redis would choose for the present value",
+     "Capstan has its own encodings"},
+    {"the order of a hash's fields", "insertion order, for up to 512 short fields", "the same, but up to 128",
+     "a larger row would be slow to rewrite at each change; neither server promises an order"},
     {"a score of −0", "`0` while the sorted set is small, else `-0`", "always `0`",
      "the order by score does not tell them apart"},
     {"`ZRANGE … BYLEX` and its like, where scores differ", "unspecified",
@@ -75,13 +75,12 @@ constexpr Difference kDifferences[] = {
     {"`OBJECT REFCOUNT`", "references to the object", "2147483647 for small integers, else 1",
      "nothing is shared here"},
     {"`DEBUG`", "many subcommands", "`SLEEP`, `OBJECT`, `SET-ACTIVE-EXPIRE`, `HELP`",
-     "the rest speaks of Redis' inside; `SLEEP` stops one worker"},
+     "the others concern Redis' internals; `SLEEP` stops one worker"},
     {"`DEBUG OBJECT`", "address and serialized length", "address 0; the length is that in memory",
      "values are not stored in RDB form"},
     {"`WAIT`", "waits for replicas that have the writes",
-     "waits for nodes that have them on their disks; those of a majority have when a reply comes; one node has no "
-     "others",
-     "a STRONG write is agreed by a majority"},
+     "waits for replicas that have them on disk; a single node has none",
+     "see [consistency.md](consistency.md#durability)"},
     {"`WAITAOF`", "counts syncs of the append-only file", "the local count is 1 when the journals are synced",
      "it is what a client needs to know with `appendfsync everysec`"},
     {"`CLIENT LIST`, `CLIENT INFO`", "later versions put `watch` and `capa` between older fields",
@@ -125,7 +124,7 @@ constexpr Difference kDifferences[] = {
     {"`READONLY`, `READWRITE`", "an error without a cluster", "OK; reads are LOCAL, except on the redirect port",
      "they choose a level here"},
     {"`CLUSTER MEET`, `ADDSLOTS`, `SETSLOT`, `FAILOVER`, `RESET`, …", "change the topology", "unknown subcommands",
-     "`cluster join` and `CAPSTAN LEAVE` change the members, and elections choose the leaders"},
+     "[cluster.md](cluster.md) shows how to add and remove nodes, split shards and move leaders"},
     {"`CLUSTER NODES`, `SHARDS`, `ROLE`, `INFO replication`", "a node is a master or a replica",
      "a node that leads any shard is a master, one that leads none a replica; offsets are indices of the shards' logs",
      "a node leads some shards and follows in others"},
@@ -140,19 +139,19 @@ constexpr Difference kDifferences[] = {
      "always TLS 1.3, with certificates on both sides", "only Capstan nodes use these links; see [security.md](security.md#tls)"},
     {"`CONFIG SET tls-cluster`, `tls-port`", "possible", "an error", "the sockets are opened at the start"},
     {"`tls-replication`", "TLS to the master", "TLS for MIGRATE", "`tls-cluster` covers replication"},
-    {"`CONFIG SET consistency`", "-", "replaces all rules; a word `;` stands between two", "ours"},
+    {"`CONFIG SET consistency`", "-", "replaces all rules; separate them with ` ; `", "Redis lacks this directive"},
     {"`cluster-enabled`, `replicaof`, `loadmodule`", "possible",
-     "an error at the start, unless they say that there is none",
-     "not there yet, and ignoring them would leave a server open, or alone"},
+     "an error at the start, unless they turn the feature off",
+     "ignoring them would start a server without its cluster, master or module"},
     {"`ACL SETUSER`, `ACL DELUSER`, `ACL LOAD`", "one server, until it restarts", "stored, and shared by the cluster",
      "[security.md](security.md#users-and-permissions) has the details and the other differences"},
     {"`INFO latencystats`, `LATENCY HISTOGRAM`", "exact to two digits", "powers of two",
      "a counter per power is enough"},
     {"`SHUTDOWN NOSAVE`", "loses what was not saved", "leaves out the flush; nothing is lost", "the journal has it"},
     {"`PUBLISH` in `EXEC` of a client that listens to the channel itself", "the message is within the reply of `EXEC`",
-     "it comes behind the reply, as in Redis 7.2", "as an element too many it breaks the protocol"},
+     "it follows the reply, as in Redis 7.2", "an extra element in the reply would break the protocol"},
     {"keyspace notifications in a cluster", "each node's subscribers hear of its own keys",
-     "on the plain port, subscribers of all nodes hear of all keys; what a leader that is lost did last may go unsaid",
+     "on the plain port, subscribers of all nodes hear of all keys; a crashed leader's last events may be lost",
      "any node serves any key"},
     {"texts of `HELP`, `COMMAND DOCS`, `LATENCY DOCTOR`, `MEMORY DOCTOR`", "Redis'", "our own words",
      "they are for people"},
@@ -272,8 +271,8 @@ void write_commands(std::string& page) {
 
 void write_differences(std::string& page) {
   line(page, "\n## Differences\n");
-  line(page, "A command line that is valid in Redis 7.0 means the same here and gets the same reply, but for these:\n");
-  line(page, "| what | in Redis | here | why |");
+  line(page, "A command line that is valid in Redis 7.0 means the same here and gets the same reply, except for these:\n");
+  line(page, "| Topic | In Redis | In Capstan | Reason |");
   line(page, "|---|---|---|---|");
   for (const Difference& row : kDifferences) {
     line(page, "| " + cell(row.what) + " | " + cell(row.redis) + " | " + cell(row.here) + " | " + cell(row.why) + " |");
@@ -289,12 +288,11 @@ void write_directives(std::string& page) {
     std::string& list = directive.means_nothing() ? nothing : meaning;
     list.append(list.empty() ? "" : ", ").append("`").append(directive.name).append("`");
   }
-  line(page, "`conf/capstan.conf` explains those that mean something here: " + meaning +
+  line(page, "`conf/capstan.conf` explains the directives that have an effect: " + meaning +
                  ", and `include`, "
                  "`rename-command`.\n");
   line(page,
-       "Redis has these, too; they are accepted and shown by CONFIG GET, and the server says at its start which of "
-       "them it was given, but there is nothing here that they could tune: " +
+       "These directives of Redis and Valkey have no effect. The server accepts them, warns about them at its start, and shows them in CONFIG GET: " +
            nothing + ".");
 }
 
@@ -304,9 +302,10 @@ std::string compatibility_page() {
   std::string page;
   line(page, "# Compatibility with Redis\n");
   line(page, "<!-- Written by `capstan-server --print-compatibility`; a test compares. -->\n");
+  line(page, "This page lists the [missing commands](#missing-commands), the [differences](#differences) in behaviour, and all [commands](#commands) and [directives](#directives).\n");
   write_missing(page);
-  write_commands(page);
   write_differences(page);
+  write_commands(page);
   write_directives(page);
   return page;
 }

@@ -1,4 +1,4 @@
-// The limits of JSON values and paths (docs/types.md, "Limits"). All errors of this library are ready to be replied.
+// The limits of JSON values and paths (docs/types.md, "JSON limits"). All errors here are ready to be replied.
 #pragma once
 
 #include <cstddef>

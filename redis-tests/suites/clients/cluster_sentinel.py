@@ -12,6 +12,7 @@ from compare.normalise import equal
 from compare.versions import in_older_words
 from testbed.entry_tree import ROOT
 from testbed.harness import ServerFailed, free_port, info, wait_for
+from suites.start.manual import code_blocks
 
 NAME = "capstan"
 OF_A_MASTER = ("MASTER", "REPLICAS", "SLAVES", "SENTINELS", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM", "FAILOVER")
@@ -210,3 +211,7 @@ def test_the_shipped_example(context):
         return master["flags"] == b"master" and int(master["port"]) in [server.port for server in servers]
 
     wait_for(names_a_leader, "mymaster is one of the nodes", DEADLINE_S)
+    (snippet,) = [block for block in code_blocks("docs/clients.md", "python") if "Sentinel" in block]
+    ports = str([server.directives[SENTINEL] for server in servers])
+    exec(snippet.replace("(26379, 26380, 26381)", ports), {})
+    assert servers[0].call("GET", "greeting").value == b"hello"

@@ -81,7 +81,7 @@ def run_snippets(context, language, interpreter, ending=""):
         assert "assert" in program
         output_of(interpreter, input=program + ending, cwd=NODE)
 
-    blocks = code_blocks("docs/clients.md", language)
+    blocks = [block for block in code_blocks("docs/clients.md", language) if "Sentinel" not in block]
     run(blocks)
     assert node.call("FLUSHALL").value == b"OK"
     for other in cluster.others(node):

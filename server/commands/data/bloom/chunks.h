@@ -1,4 +1,4 @@
-// The chunks of BF.SCANDUMP and BF.LOADCHUNK (docs/types.md, "Stored format").
+// The chunks of BF.SCANDUMP and BF.LOADCHUNK (lmdb-store/FORMAT.md).
 //
 // An iterator is the address of the next block, so additions do not disturb a dump. The layers travel in the last
 // chunk, where their counts cover all the bits that were dumped.

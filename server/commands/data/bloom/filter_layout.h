@@ -1,4 +1,4 @@
-// The ids and values of a Bloom filter's elements (docs/types.md, "Stored format").
+// The ids and values of a Bloom filter's elements (lmdb-store/FORMAT.md).
 #pragma once
 
 #include <algorithm>

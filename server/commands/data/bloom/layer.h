@@ -1,5 +1,5 @@
 // One layer of a Bloom filter: its size, and the bits that stand for an item. Pure. The description and the choice of
-// bits are stored formats (docs/types.md).
+// bits are stored formats (lmdb-store/FORMAT.md).
 //
 // A layer has one or more parts with the same number of blocks. An item sets a few bits in one block of each part.
 #pragma once
