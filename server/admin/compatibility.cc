@@ -74,7 +74,7 @@ constexpr Difference kDifferences[] = {
      "exact if members ascend with their scores, else unspecified", "members are ordered by score first"},
     {"`OBJECT REFCOUNT`", "references to the object", "2147483647 for small integers, else 1",
      "nothing is shared here"},
-    {"`DEBUG`", "many subcommands", "`SLEEP`, `OBJECT`, `SET-ACTIVE-EXPIRE`, `HELP`",
+    {"`DEBUG`", "many subcommands", "`SLEEP`, `OBJECT`, `SET-ACTIVE-EXPIRE`, and two for tests that `HELP` lists",
      "the others concern Redis' internals; `SLEEP` stops one worker"},
     {"`DEBUG OBJECT`", "address and serialized length", "address 0; the length is that in memory",
      "values are not stored in RDB form"},
@@ -136,7 +136,8 @@ constexpr Difference kDifferences[] = {
      "the default is half of the cores, at most 8"},
     {"`CONFIG SET port`, `bind`", "possible", "an error unless the value stays", "the sockets are opened at the start"},
     {"`tls-cluster`", "TLS between nodes, of the versions that `tls-protocols` names",
-     "always TLS 1.3, with certificates on both sides", "only Capstan nodes use these links; see [security.md](security.md#tls)"},
+     "always TLS 1.3, with certificates on both sides",
+     "only Capstan nodes use these links; see [security.md](security.md#tls)"},
     {"`CONFIG SET tls-cluster`, `tls-port`", "possible", "an error", "the sockets are opened at the start"},
     {"`tls-replication`", "TLS to the master", "TLS for MIGRATE", "`tls-cluster` covers replication"},
     {"`CONFIG SET consistency`", "-", "replaces all rules; separate them with ` ; `", "Redis lacks this directive"},
@@ -271,7 +272,8 @@ void write_commands(std::string& page) {
 
 void write_differences(std::string& page) {
   line(page, "\n## Differences\n");
-  line(page, "A command line that is valid in Redis 7.0 means the same here and gets the same reply, except for these:\n");
+  line(page,
+       "A command line that is valid in Redis 7.0 means the same here and gets the same reply, except for these:\n");
   line(page, "| Topic | In Redis | In Capstan | Reason |");
   line(page, "|---|---|---|---|");
   for (const Difference& row : kDifferences) {
@@ -292,7 +294,8 @@ void write_directives(std::string& page) {
                  ", and `include`, "
                  "`rename-command`.\n");
   line(page,
-       "These directives of Redis and Valkey have no effect. The server accepts them, warns about them at its start, and shows them in CONFIG GET: " +
+       "These directives of Redis and Valkey have no effect. The server accepts them, warns about them at its start, "
+       "and shows them in CONFIG GET: " +
            nothing + ".");
 }
 
@@ -302,7 +305,9 @@ std::string compatibility_page() {
   std::string page;
   line(page, "# Compatibility with Redis\n");
   line(page, "<!-- Written by `capstan-server --print-compatibility`; a test compares. -->\n");
-  line(page, "This page lists the [missing commands](#missing-commands), the [differences](#differences) in behaviour, and all [commands](#commands) and [directives](#directives).\n");
+  line(page,
+       "This page lists the [missing commands](#missing-commands), the [differences](#differences) in behaviour, and "
+       "all [commands](#commands) and [directives](#directives).\n");
   write_missing(page);
   write_differences(page);
   write_commands(page);
