@@ -18,6 +18,7 @@ inline constexpr size_t kMaxPathBytes = size_t{16} << 10;
 inline constexpr unsigned kMaxPathNesting = 32;
 inline constexpr size_t kMaxPatternBytes = 4096;
 inline constexpr size_t kMaxPatternMemory = size_t{256} << 10;
+inline constexpr size_t kMaxLargePatternMemory = size_t{4} << 20;  // for a few patterns of a command
 inline constexpr size_t kMaxSteps = 20'000'000;
 // From this size on, a text is read through an outline instead of from its start.
 inline constexpr size_t kLargeTextBytes = 1024;

@@ -30,6 +30,8 @@ double nearest_of(const FloatType& type, double number) {
 std::optional<Value> calculate(Arithmetic operation, const Value& a, const Value& b) {
   if (const int64_t* x = a.as<int64_t>(), *y = b.as<int64_t>(); x != nullptr && y != nullptr) {
     if (const std::optional<int64_t> exact = calculate_exactly(operation, *x, *y)) return Value::of(*exact);
+    // A large exponent would lose its parity as a double.
+    if (operation == Arithmetic::kRaise && *x == -1) return Value::of(*y % 2 == 0 ? 1.0 : -1.0);
   }
   const auto x = static_cast<double>(a.number().value()), y = static_cast<double>(b.number().value());
   const double result = operation == Arithmetic::kAdd        ? x + y

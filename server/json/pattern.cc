@@ -20,36 +20,61 @@ std::string with_strict_dots(std::string_view text) {
   return out;
 }
 
+// A valid pattern that matched nothing would make its negation select every value.
+std::nullopt_t too_large(Pattern::Dialect dialect) {
+  if (dialect != Pattern::Dialect::kOperator) reject("ERR the regular expression is too large");
+  return std::nullopt;
+}
+
+std::shared_ptr<const re2::RE2> compile_re2(const std::string& text, Budget& budget) {
+  re2::RE2::Options options(re2::RE2::Quiet);
+  options.set_never_capture(true);
+  std::shared_ptr<const re2::RE2> compiled;
+  for (const size_t memory : {kMaxPatternMemory, kMaxLargePatternMemory}) {
+    options.set_max_mem(static_cast<int64_t>(memory));
+    compiled = std::make_shared<const re2::RE2>(text, options);
+    if (compiled->error_code() != re2::RE2::ErrorPatternTooLarge) break;
+    budget.charge(kMaxSteps / 10);
+  }
+  return compiled;
+}
+
 }  // namespace
 
 std::optional<Pattern> Pattern::compile(std::string_view text, Dialect dialect, Budget& budget) {
   constexpr size_t kStepsPerInstruction = 16;
-  if (text.size() > kMaxPatternBytes) return std::nullopt;
+  if (text.size() > kMaxPatternBytes) return too_large(dialect);
   const auto has_pair = [&](auto test) { return std::adjacent_find(text.begin(), text.end(), test) != text.end(); };
   // A Unicode class has hundreds of ranges, and so may a range that ignores case.
   const bool has_classes =
       has_pair([](char a, char b) { return a == '\\' ? b == 'p' || b == 'P' : a == '(' && b == '?'; });
   budget.charge((has_classes ? 256 : 16) * (1 + text.size()));
-  re2::RE2::Options options(re2::RE2::Quiet);
-  options.set_max_mem(kMaxPatternMemory);
-  options.set_never_capture(true);
   Pattern pattern;
-  pattern.compiled_ = std::make_shared<const re2::RE2>(
-      dialect == Dialect::kOperator ? std::string(text) : with_strict_dots(text), options);
-  if (pattern.compiled_->error_code() == re2::RE2::ErrorPatternTooLarge) budget.charge(kMaxSteps / 10);
+  pattern.compiled_ = compile_re2(dialect == Dialect::kOperator ? std::string(text) : with_strict_dots(text), budget);
+  const re2::RE2::ErrorCode error = pattern.compiled_->error_code();
+  if (error == re2::RE2::ErrorPatternTooLarge || error == re2::RE2::ErrorRepeatSize) return too_large(dialect);
   if (!pattern.compiled_->ok()) return std::nullopt;
   pattern.width_ = static_cast<size_t>(pattern.compiled_->ProgramSize());
   budget.charge(kStepsPerInstruction * pattern.width_);
-  // Only a counted repetition multiplies the pattern. Few of a class's instructions run at one byte.
-  if (!has_pair([](char a, char b) { return a == '{' && is_digit(b); }))
-    pattern.width_ = std::min(pattern.width_, 8 * (1 + text.size()));
   pattern.is_anchored_ = dialect == Dialect::kMatch;
+  // Only a counted repetition multiplies the pattern. Few of a class's instructions run at one byte. Without groups,
+  // each byte starts at most one more copy, and only one copy is active if the repetition has a single start.
+  size_t counted = 0;
+  for (size_t i = 1; i < text.size(); ++i) counted += text[i - 1] == '{' && is_digit(text[i]);
+  const size_t one_copy = 8 * (1 + text.size());
+  // A group or an assertion may match the empty string, so all its copies can be active at once.
+  const bool repeats_empty = has_pair(
+      [](char a, char b) { return b == '{' && std::string_view(")^$ABEbz").find(a) != std::string_view::npos; });
+  const bool has_one_start =
+      pattern.is_anchored_ && counted == 1 && !repeats_empty && text.find_first_of("(*+?") == text.npos;
+  if (counted == 0 || has_one_start) pattern.width_ = std::min(pattern.width_, one_copy);
+  pattern.width_per_byte_ = repeats_empty ? pattern.width_ : one_copy;
   return pattern;
 }
 
 bool Pattern::matches(std::string_view text, Budget& budget) const {
   constexpr size_t kInstructionsPerStep = 8;
-  budget.charge(4 + (1 + text.size()) * width_ / kInstructionsPerStep);
+  budget.charge(4 + (1 + text.size()) * std::min(width_, (1 + text.size()) * width_per_byte_) / kInstructionsPerStep);
   const re2::StringPiece piece(text.data(), text.size());
   return is_anchored_ ? re2::RE2::FullMatch(piece, *compiled_) : re2::RE2::PartialMatch(piece, *compiled_);
 }

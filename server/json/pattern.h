@@ -22,13 +22,15 @@ class Pattern {
     kMatch,     // like kSearch, but the whole text matches
   };
 
-  // Returns nullopt if the syntax is invalid or the pattern is too large.
+  // Returns nullopt if the syntax is invalid. For a pattern that is too large, kOperator does too, and the others
+  // throw.
   static std::optional<Pattern> compile(std::string_view text, Dialect dialect, Budget& budget);
   bool matches(std::string_view text, Budget& budget) const;
 
  private:
   std::shared_ptr<const re2::RE2> compiled_;
-  size_t width_ = 0;  // the most instructions that one byte can take
+  size_t width_ = 0;           // the most instructions that one byte can take
+  size_t width_per_byte_ = 0;  // the width is also at most this times the length of the text
   bool is_anchored_ = false;
 };
 

@@ -72,6 +72,9 @@ def test_paths(context):
         ("steps", "DEL", "$" + "..[?@" * 32 + "]" * 32),
         ("steps", "GET", "$..[?@=~'(a?){1000}b']"),
         ("steps", "GET", *["$[?@=~'a%d']" % number for number in range(1000)]),
+        ("regular expression", "DEL", r"$..[?!match(@,'\pL{999}')]"),
+        ("regular expression", "DEL", "$..[?!search(@,'a{1,2000}')]"),
+        ("regular expression", "DEL", "$..[?!search(@,'%s')]" % ("a" * 5000)),
         ("regular expression", "GET", r"$..[?@=~'\pL{999}']"),
         ("regular expression", "GET", "$..[?@=~'(a{999}){999}']"),
         ("regular expression", "GET", "$..[?@=~'%s']" % ("(" * 5000)))
@@ -93,6 +96,14 @@ def test_wide_objects_and_ambiguous_patterns_are_within_the_limits(context):
         assert client.call("JSON.GET", "k", "$.text[?@=~'(a+)+b']").value == b"[]"
         assert client.call("JSON.MERGE", "k", "wide", json.dumps(dict.fromkeys(list(wide)[::2]))).value == b"OK"
         assert client.call("JSON.DEL", "k", "$.wide.*").value == 50_000
+
+
+def test_counted_repetitions_are_within_the_limits(context):
+    with context.server().connect() as client:
+        client.call("JSON.SET", "k", "$", json.dumps(["abcdéfg"] * 10_000 + [""]))
+        for function in ("match", "search"):
+            for pattern in (".{1,255}", r"\p{L}{1,20}", r"[\pL\pN]{3,64}"):
+                assert client.call("JSON.GET", "k", f"$[?!{function}(@,'{pattern}')]").value == b'[""]', pattern
 
 
 def test_a_command_loads_only_the_members_that_it_reaches(context):

@@ -74,6 +74,8 @@ JSON.DEL k "$[?(@.t[*] != 'red')]" => :2
 
 JSON.NUMPOWBY k $.o.n 3 => $[125] <> [:125]
 JSON.NUMPOWBY k o.n -1 => $0.008 <> [,0.008]
+JSON.SET minus $ -1 => +OK
+JSON.NUMPOWBY minus $ -4611686018427387905 => $[-1.0] <> [,-1]
 JSON.NUMPOWBY k $.l[1] 2000 => -ERR result is not a number
 JSON.GET k FORMAT EXPAND $.o.l .s q => -ERR FORMAT argument is not supported on RESP2 <> [[[]] [$é] []]
 JSON.GET k FORMAT EXPAND1 $.l $.l[*] => -ERR FORMAT <> [[$[1,2.0,"x"]] [:1 ,2 $"x"]]
