@@ -163,8 +163,8 @@ void FlushScheduler::checkpoint(std::function<void(Result<>)> done) {
   waiters_.push_back({shard_.journal->end(), std::move(done)});
 }
 
-Result<> FlushScheduler::flush_now(lmdb_store::Position position) {
-  if (!shard_.keyspace->flusher().needs_flush()) return {};
+Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_clean) {
+  if (!even_if_clean && !shard_.keyspace->flusher().needs_flush()) return {};
   const auto now = begin_flush(position, lmdb_store::Flusher::kWhole);
   Result<> result = now->run();
   while (shard_.keyspace->flusher().finish()) {

@@ -50,7 +50,7 @@ class FlushScheduler {
   // --- these block the worker
   void wait_for_job();
   // Precondition: no job is under way, and the shard's entries below `position` are applied.
-  Result<> flush_now(lmdb_store::Position position);
+  Result<> flush_now(lmdb_store::Position position, bool even_if_clean = false);
   // Flushes with the given state of the group. Returns false if that is not possible now.
   bool store_group(const StoredGroup& stored);
 

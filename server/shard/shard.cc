@@ -101,6 +101,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
     const LogId fresh_log{LogId::kAgreedBit | with_identity_tag(shard.services.platform.random_word(),
                                                                 std::max(generation, Generation::kEviction))};
     if (Result<> done = recovery->finish_single_node(tail_cut, shard.options.boot, fresh_log); !done) return done;
+    if (Result<> done = shard.maintenance.prevent_downgrade(); !done) return done;
     const auto only_log = std::make_shared<SingleNodeLog>(shard.id, shard.log, journal, *shard.keyspace, shard.clock,
                                                           shard.options.boot, shard.options.tail_may_be_lost);
     records_.set_logs(only_log, only_log);

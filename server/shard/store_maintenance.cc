@@ -108,6 +108,15 @@ void StoreMaintenance::decide(LossDecisions::Kind kind, Done done) {
   });
 }
 
+// A node must start on a full disk too.
+Result<> StoreMaintenance::prevent_downgrade() {
+  if (environment_ == nullptr || environment_->damaged() || environment_->format() != lmdb_store::kCompressedFormat)
+    return {};
+  environment_->allow_format(lmdb_store::kNewestFormat);
+  const Result<> flushed = flushes_.flush_now(shard_.journal->end(), true);
+  return flushed || flushed.error().code == ErrorCode::kFull || environment_->damaged() ? Result<>() : flushed;
+}
+
 // The caller's time only tells when to look again: it is a wall clock's.
 void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   last_turn_ms_ = now_ms;

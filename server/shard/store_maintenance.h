@@ -26,6 +26,9 @@ class StoreMaintenance {
     scrub_rate_ = bytes_per_second;
     scrub_interval_ms_ = interval_ms;
   }
+  // For a single node before its first write: makes release 0.3 refuse the file, because it would ignore JSON edits in
+  // the journal. A cluster's stored protocol version does that there.
+  Result<> prevent_downgrade();
   // Once per loop iteration, before the flush scheduler's turn. The version tells which file formats are allowed.
   void turn(int64_t now_ms, ProtocolVersion version) {
     if (now_ms != last_turn_ms_ || awaited_) advance(now_ms, version);

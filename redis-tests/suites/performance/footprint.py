@@ -30,6 +30,16 @@ def test_compressed_values_are_read_changed_and_expired_from_disk(context):
     assert inspect(server, "verify").returncode == 0
 
 
+def test_a_single_node_raises_the_format_before_its_first_write(context):
+    context.require_capstan()
+    server = context.server(directives(SCENARIOS["one_node_clean"][1]), start=False)
+    expected = unpack("45f0768", "one_node_clean", [server])
+    assert "format 4" in inspect(server, "status").stdout
+    server.start().kill()
+    assert "format 4" not in inspect(server, "status").stdout
+    wait_until_holds([server.start()], "STRONG", expected)
+
+
 def test_a_released_directory_gets_the_newest_format(context):
     context.require_capstan()
     shards = SCENARIOS["one_node_clean"][1]
