@@ -114,6 +114,11 @@ def test_shows_siblings_of_every_type(context):
                 assert not cluster[node].call(*local(*line.split())).is_error
         cluster.heal()
         cluster.wait_until_serves(cluster["n1"])
+        for node in cluster.nodes:
+            assert not node.call("CONFIG", "SET", "resolve", "j manual").is_error
+        wait_for(lambda: cluster["n1"].call("JSON.GET", "j").raw.startswith(b"-CONFLICT"), "siblings", DEADLINE_S)
+        console.visit(cluster["n1"], "keys", key="j")
+        console.wait_for("#content", '(members: "a")')
         for key, name, values, read in (("z", "m", ["-inf", "0"], "ZSCORE"), ("j", "a", ["[1.0]", "{}"], "JSON.GET")):
             console.visit(cluster["n1"], "keys", key=key)
             console.wait_for("#key-state", "3 replicas agree")

@@ -62,6 +62,15 @@ async function describe({ store, key, isOpen }, nodes, pathOf) {
   return nodes;
 }
 
+// One member with unresolved siblings fails a read of the whole page. Returns the others, and an error that names it.
+async function describeEach(tree, all, pathOf) {
+  const results = await Promise.allSettled(all.map((node) => describe(tree, [node], pathOf)));
+  const names = all.filter((_, i) => results[i].reason).map(({ step }) => JSON.stringify(step));
+  const error = results.find(({ reason }) => reason)?.reason;
+  if (error) error.message += ` (members: ${names.join(", ")})`;
+  return { nodes: all.filter((_, i) => !results[i].reason), error };
+}
+
 export async function readRoot(tree) {
   const [root] = await describe(tree, [{ path: "$" }], () => "$");
   return root;
@@ -92,6 +101,9 @@ export async function readChildren(tree, { path, type }, start, filter) {
     try {
       return { nodes: await describe(tree, nodes, pathOf), end, total };
     } catch (error) {
+      if (error.code === "CONFLICT" && type === "object") {
+        return { ...(await describeEach(tree, nodes, pathOf)), end, total };
+      }
       if (!(error instanceof Changed) || attempt === ATTEMPTS) return { nodes: [], error, end, total };
     }
   }
