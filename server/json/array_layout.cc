@@ -53,12 +53,6 @@ ArrayLayout::Item ArrayLayout::at(size_t index) {
   return {.added = &elements_.at(added_prefix_, added_index)};
 }
 
-size_t ArrayLayout::index_of(std::string_view slot) {
-  const uint32_t index = index_in_slot(slot);
-  if (slot.size() == kSlotIndexBytes) return remaining_before(index) + added_before(index);
-  return remaining_before(index) + elements_.count(added_prefix_, added_prefix_ + std::string(slot));
-}
-
 std::vector<std::string> ArrayLayout::new_ids(size_t index, size_t count, LogId log) {
   const Item next = index < size() ? at(index) : Item{kLastGap};
   const size_t gap_bytes = added_prefix_.size() + kSlotIndexBytes;

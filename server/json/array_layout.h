@@ -27,8 +27,6 @@ class ArrayLayout {
   size_t size() const { return in_text_ - removed_ + added_; }
   // Precondition: index < size().
   Item at(size_t index);
-  // Counts the items before a slot, which need not be occupied.
-  size_t index_of(std::string_view slot);
   // Returns the ids for `count` items that `log` inserts before the index.
   std::vector<std::string> new_ids(size_t index, size_t count, LogId log);
 

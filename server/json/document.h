@@ -71,6 +71,8 @@ class Document {
   bool exists(Node& node);
   // Precondition: the index exists.
   Node item(Node& array, size_t index);
+  // Precondition: the array is open.
+  std::optional<Node> item_in_slot(Node& array, std::string_view slot);
   // Scalars have no children.
   size_t child_count(Node& node);
   void for_each_child(Node& node, Visitor visit);
@@ -88,8 +90,7 @@ class Document {
   std::string address(Node& node);
   ArrayLayout layout(Node& array) { return {elements_, reader_, address(array), open(array).value}; }
   // Follows an edit's address, and leaves the rest of the id in `id`. The result may be a missing member. It stops
-  // early
-  // where a concurrent write hides the edit.
+  // early where a concurrent write hides the edit.
   Node& locate(std::string_view& id);
   // Whether the edit has lost against a later write. A copy must leave it out, because copies have new timestamps.
   bool has_lost(std::string_view id);
@@ -105,7 +106,6 @@ class Document {
   void append_address(Node& node, std::string& out);
   uint32_t item_fingerprint(const Node& item, const std::string& step);
   Node child_of(Node& parent, Node child, bool may_have_edits);
-  std::optional<Node> item_in_slot(Node& array, std::string_view slot);
   std::vector<std::string_view> edited_children(const std::string& address, Tag tag);
   void for_each_top_member(Visitor visit);
   void for_each_member(Node& object, Visitor visit);

@@ -37,6 +37,16 @@ std::string_view element_of_edit(std::string_view id) {
   return in.u8() == kMemberTag ? in.bytes() : kJsonRootId;
 }
 
+bool is_layout_edit(std::string_view id) {
+  Decoder in(id.substr(kJsonEditPrefix.size()));
+  for (;;) {
+    const auto tag = static_cast<char>(in.u8());
+    if (!in.ok() || (tag != kMemberTag && tag != kItemTag)) return tag == kAddedItemTag || tag == kRemovedItemTag;
+    in.bytes();
+    if (tag == kItemTag) in.u32();
+  }
+}
+
 std::string slot_at(uint32_t index) {
   std::string slot;
   Encoder(slot).u32(__builtin_bswap32(index));

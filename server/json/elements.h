@@ -44,6 +44,8 @@ void append_step(std::string& address, Tag tag, std::string_view name_or_slot);
 std::string address_of_element(std::string_view id);
 // The id of the top-level member or root element that an edit lies in.
 std::string_view element_of_edit(std::string_view id);
+// Whether the edit adds or removes an item of an array.
+bool is_layout_edit(std::string_view id);
 
 // A *slot* names an item for good. An item of the array's text has its index there. An added item has the index of the
 // item of the text that follows it, or kLastGap, and then a list position (quorum/model/position.h).

@@ -9,10 +9,13 @@
 namespace capstan::json {
 namespace {
 
+// A node, or the removed item in a slot of that node.
 struct ChangedValue {
   Node* node = nullptr;
-  bool is_whole = false;
-  size_t first_item = SIZE_MAX;
+  std::string_view removed_slot = {};
+
+  // The array that it is or was an item of, or nullptr.
+  Node* array() const { return !removed_slot.empty() ? node : node->is_item ? node->parent : nullptr; }
 };
 
 // A reader may lack an implied container, and servers differ in how a path spells unusual names.
@@ -31,56 +34,99 @@ std::optional<ChangedValue> change_by(Document& document, std::string_view id) {
   }
   const char tag = id.empty() ? char{kValueTag} : id[0];
   if (outer != &node || node.is_implied || !node.value.exists() || (tag >= kIncrementTag && tag <= kValueTag))
-    return ChangedValue{outer, true};
+    return ChangedValue{outer};
   if ((tag != kAddedItemTag && tag != kRemovedItemTag) || document.type(node) != Type::kArray) return std::nullopt;
-  const std::string_view slot = id.substr(std::min(id.size(), tag == kAddedItemTag ? 1 : 1 + sizeof(uint32_t)));
-  return ChangedValue{&node, false, document.layout(node).index_of(slot)};
+  Decoder in(id.substr(1));
+  if (tag == kRemovedItemTag && in.u32() != document.reader().fingerprint(node.value)) return std::nullopt;
+  const std::string_view slot = in.rest();
+  const std::optional<Node> item = document.item_in_slot(node, slot);
+  return item ? ChangedValue{&document.open(document.keep(*item))} : ChangedValue{&node, slot};
+}
+
+// An item's prefix lacks its fingerprint, so it also covers the edits of earlier items in the slot.
+std::string prefix_of(Document& document, const ChangedValue& change) {
+  Node* const array = change.array();
+  if (array == nullptr) return document.address(*change.node);
+  std::string prefix = document.address(*array);
+  append_step(prefix, kItemTag, change.removed_slot.empty() ? change.node->slot() : std::string(change.removed_slot));
+  return prefix;
+}
+
+void add_item_step(Document& document, Node& array, std::string slot, Patch& patch) {
+  patch.items.push_back({document.address(array), document.reader().fingerprint(array.value),
+                         static_cast<uint32_t>(document.reader().child_count(array.value)), std::move(slot)});
 }
 
 void add_path(Document& document, Node& node, Patch& patch) {
   if (node.depth > 0) add_path(document, *node.parent, patch);
-  if (node.is_element()) patch.element = node.element_id();
-  if (node.is_item) {
-    patch.path += '[' + std::to_string(document.layout(*node.parent).index_of(node.slot())) + ']';
-  } else {
-    patch.path += node.depth == 0 ? "$" : member_step(node.key);
-  }
+  if (node.is_item) return add_item_step(document, *node.parent, node.slot(), patch);
+  (patch.items.empty() ? patch.path : patch.items.back().path) += node.depth == 0 ? "$" : member_step(node.key);
 }
 
 Patch patch_of(Document& document, const ChangedValue& change) {
   Node& node = *change.node;
   Patch patch;
+  patch.prefix = prefix_of(document, change);
   add_path(document, node, patch);
-  if (!node.value.exists()) {
-    patch.kind = Patch::Kind::kDelete;
-  } else if (change.is_whole || change.first_item == 0) {
-    patch.texts.push_back(text_of(document, node));
-  } else {
-    patch.kind = Patch::Kind::kTail;
-    patch.first = change.first_item;
-    document.for_each_in(node, {patch.first, document.child_count(node) - patch.first},
-                         [&](Node& item) { patch.texts.push_back(text_of(document, item)); });
+  if (!change.removed_slot.empty()) {
+    add_item_step(document, node, std::string(change.removed_slot), patch);
+  } else if (node.value.exists()) {
+    patch.text = text_of(document, node);
+    for (const Stored* const edit : document.elements().all(patch.prefix)) {
+      if (is_layout_edit(edit->id)) patch.layout_edits.emplace_back(edit->id);
+    }
   }
   return patch;
+}
+
+// An array is cheaper to send whole if many of its items change.
+std::map<std::string, ChangedValue> changes_by_prefix(Document& document, std::span<const std::string> ids) {
+  constexpr size_t kItemsPerCheck = 64;
+  constexpr size_t kItemsPerPatch = 8;
+  std::map<std::string, ChangedValue> changes;
+  std::map<std::string, size_t> changed_items;
+  for (const std::string& id : ids) {
+    const std::optional<ChangedValue> change = change_by(document, id);
+    if (!change || !changes.emplace(prefix_of(document, *change), *change).second) continue;
+    const ChangedValue array{change->array()};
+    if (array.node == nullptr) continue;
+    const std::string prefix = prefix_of(document, array);
+    const size_t count = ++changed_items[prefix];
+    if (count % kItemsPerCheck == 0 && count * kItemsPerPatch > document.child_count(*array.node))
+      changes.emplace(prefix, array);
+  }
+  return changes;
 }
 
 }  // namespace
 
 void Patch::encode(std::string& bytes) const {
   Encoder out(bytes);
-  out.u8(static_cast<uint8_t>(kind));
-  out.bytes(element);
   out.bytes(path);
-  out.varint(first);
-  out.varint(texts.size());
-  for (const std::string& text : texts) out.bytes(text);
+  out.bytes(text);
+  out.bytes(prefix);
+  out.varint(items.size());
+  for (const ItemStep& item : items) {
+    out.bytes(item.array_address);
+    out.u32(item.fingerprint);
+    out.u32(item.items_in_text);
+    out.bytes(item.slot);
+    out.bytes(item.path);
+  }
+  out.varint(layout_edits.size());
+  for (const std::string& id : layout_edits) out.bytes(id);
 }
 
 bool Patch::decode(Decoder& in) {
   if (in.remaining() == 0) return false;
-  *this = {static_cast<Kind>(in.u8()), std::string(in.bytes()), std::string(in.bytes()), in.varint()};
-  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) texts.emplace_back(in.bytes());
-  if (kind > Kind::kTail || (kind == Kind::kSet && texts.size() != 1)) in.fail();
+  const auto next = [&] { return std::string(in.bytes()); };
+  *this = {next(), {}, next(), next(), {}};
+  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) {
+    ItemStep item{next(), in.u32(), in.u32(), next(), next()};
+    items.push_back(std::move(item));
+  }
+  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) layout_edits.push_back(next());
+  if (!prefix.starts_with(kJsonEditPrefix)) in.fail();
   return in.ok();
 }
 
@@ -94,18 +140,11 @@ std::string member_step(std::string_view name) {
 }
 
 std::vector<Patch> patches_for(Document& document, std::span<const std::string> ids) {
-  std::map<std::string, ChangedValue> by_address;
-  for (const std::string& id : ids) {
-    const std::optional<ChangedValue> change = change_by(document, id);
-    if (!change) continue;
-    ChangedValue& sum = by_address[document.address(*change->node)];
-    sum = {change->node, sum.is_whole || change->is_whole, std::min(sum.first_item, change->first_item)};
-  }
   std::vector<ChangedValue> changes;
-  std::string_view outer;
-  for (const auto& [address, change] : by_address) {
-    if (!outer.empty() && address.starts_with(outer)) continue;
-    if (change.is_whole) outer = address;
+  std::string outer;
+  for (const auto& [prefix, change] : changes_by_prefix(document, ids)) {
+    if (!outer.empty() && prefix.starts_with(outer)) continue;
+    outer = prefix;
     changes.push_back(change);
   }
   std::ranges::stable_sort(changes, {},

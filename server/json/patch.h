@@ -10,19 +10,22 @@
 
 namespace capstan::json {
 
-// Patches give values, so a sequence of them can be applied again from an earlier point.
+// Sets or removes one value. A patch names items by their slots, so a sequence of patches can be applied again from an
+// earlier point. To find a slot's index, the reader keeps the ids of the document's layout edits, as ArrayLayout does.
 struct Patch {
-  enum class Kind : uint8_t {
-    kSet = 0,     // the one text is the value
-    kDelete = 1,  // of a member
-    kTail = 2,    // the texts are the array's items from `first` on
+  struct ItemStep {
+    std::string array_address;
+    uint32_t fingerprint = 0;  // of the array's text
+    uint32_t items_in_text = 0;
+    std::string slot;
+    std::string path = {};  // the member steps that follow
   };
 
-  Kind kind = Kind::kSet;
-  std::string element;  // the id of the top-level member or root element that it lies in
-  std::string path = {};
-  uint64_t first = 0;
-  std::vector<std::string> texts = {};
+  std::string path;  // up to the first array
+  std::vector<ItemStep> items;
+  std::string text;                       // empty for a removal
+  std::string prefix;                     // of the ids of all edits within the value
+  std::vector<std::string> layout_edits;  // the ids of those within the value
 
   void encode(std::string& bytes) const;
   // Returns false at the end of the input, and if it is malformed.

@@ -46,6 +46,7 @@ void FailoverConnection::connect() {
 }
 
 void FailoverConnection::discover_nodes() {
+  next_discovery_ms_ = monotonic_ms() + 1000;
   const OtherNodes others = other_nodes(*server_, nodes_[current_]);
   if (!others.usable) return;
   for (const ConnectionOptions& node : others.announced) {
@@ -72,6 +73,7 @@ Json FailoverConnection::call_for_json(const std::vector<std::string>& command) 
   for (bool first = true;; first = false) {
     std::string failure;
     try {
+      if (monotonic_ms() >= next_discovery_ms_) refresh_nodes();
       if (!server_) connect();
       return server_->call(command);
     } catch (const ConnectionError& error) {

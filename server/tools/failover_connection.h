@@ -25,8 +25,8 @@ class FailoverConnection {
   ServerConnection& server() { return server_.value(); }
   // Replaces the time limit of retries.
   void on_failure(FailureHandler handler) { handler_ = std::move(handler); }
-  // Those that were given, and those that the first to answer has named.
-  const std::vector<ConnectionOptions>& nodes() const { return nodes_; }
+  // Those that were given, and those that the cluster has named. Calls refresh them once a second.
+  std::vector<ConnectionOptions> nodes() const { return nodes_; }
   // Adds the nodes that have joined since, if the current node answers.
   void refresh_nodes();
 
@@ -39,6 +39,7 @@ class FailoverConnection {
   size_t current_ = 0;
   std::optional<ServerConnection> server_;
   bool discovered_ = false;
+  int64_t next_discovery_ms_ = 0;
   FailureHandler handler_;
 };
 

@@ -38,13 +38,11 @@ void cancel_export_subscription(backup::FeedClient& source, const std::string& n
   backup::Subscription(source, name, 0, {}).cancel();
 }
 
-void add_export_warning(Report& report, const std::string& warning) {
-  report.fields["warnings"].push_back(warning);
-  report.text += "Warning: " + printable(warning) + ".\n";
-}
-
 void warn_of_skipped_content(Report& report, const ExportPosition& position) {
-  if (position.has_skipped) add_export_warning(report, "the export has left out content that the target cannot take");
+  if (!position.has_skipped) return;
+  const std::string warning = "the export has left out content that the target cannot take";
+  report.fields["warnings"].push_back(warning);
+  report.text += "Warning: " + warning + ".\n";
 }
 
 class LiveExport {
@@ -89,7 +87,7 @@ class LiveExport {
     if (source_.connection.call_for_json({"CAPSTAN", "NODES"}).size() <= source_.connection.nodes().size()) return;
     log_feed_event(
         "warning: the source was not reached at its announced address, so the export cannot fail over to its other "
-        "nodes or wait for their weak writes; name them all with --from");
+        "nodes, and its cut-over will fail; name them all with --from");
   }
 
   // An import may be following this very target. The user may lack the permission to ask.
@@ -291,7 +289,7 @@ class LiveExport {
       keys_ += reader.copied_keys() - keys;
       const bool is_due = is_second_over();
       if (reader.can_commit(batch)) {
-        if (!batch.empty() || is_due || position_.phase != phase) commit(batch);
+        if (!batch.empty() || is_due || position_.phase != phase || target_->has_queue()) commit(batch);
         if (phase != ExportPhase::kCopying) changes_ += batch.changes();
         batch = {};
         if (ends && has_all_writes(reader, start_ms)) return require_no_conflicts();
@@ -305,6 +303,8 @@ class LiveExport {
     const TargetWrites writes = translate_batch(batch, *target_, siblings_, position_, unsupported_);
     require_support("The target has the changes before it");
     position_.has_skipped |= !unsupported_.findings().kinds.empty();
+    const bool is_inside_bulk_write = position_.phase == ExportPhase::kFollowing && !position_.is_consistent();
+    if (is_inside_bulk_write && target_->queue(writes, position_)) return;
     target_->commit(writes, position_);
     reached_ms_ = position_.time_ms;
     waits_for_target_ = false;
@@ -320,13 +320,17 @@ class LiveExport {
     constexpr int64_t kIdleMs = 500;
     if (!position_.is_consistent()) return false;
     if (arguments_.follow && (!reader.is_caught_up() || read_ms < reader.last_write_ms() + kIdleMs)) return false;
-    if (arguments_.follow || !weak_writes_ || !weak_writes_->has_table(position_.table)) {
+    if (arguments_.follow || !weak_writes_ || !weak_writes_->obstacle().empty() ||
+        !weak_writes_->has_table(position_.table)) {
       weak_writes_.emplace(source_, position_.table);
       asked_ms_ = source_.client.read(0, {}).time_ms;
     }
-    if (!arguments_.follow && position_.time_ms <= asked_ms_) return false;
-    const bool first = !std::exchange(waits_for_weak_writes_, !weak_writes_->are_exported(position_));
-    if (waits_for_weak_writes_) wait("source", "a node has weak writes that have not reached the leader", first);
+    std::string obstacle = weak_writes_->obstacle();
+    if (obstacle.empty() && !arguments_.follow && position_.time_ms <= asked_ms_) return false;
+    if (obstacle.empty() && !weak_writes_->are_exported(position_))
+      obstacle = "a node has weak writes that have not reached the leader";
+    const bool first = !std::exchange(waits_for_weak_writes_, !obstacle.empty());
+    if (waits_for_weak_writes_) wait("source", obstacle, first);
     return !waits_for_weak_writes_;
   }
 
@@ -342,7 +346,7 @@ class LiveExport {
 
   void maintain(const ExportReader& reader, ProgressBar& bar) {
     renew_subscription(reader);
-    source_.connection.refresh_nodes();
+    target_->keep_alive();
     read_rules();
     require_same_rules(position_);
     require_no_eviction(target_->server());
@@ -381,10 +385,6 @@ class LiveExport {
     Report result = report("Exported " + std::to_string(keys_) + " keys and " + std::to_string(changes_) +
                            " further changes. The target is ready for clients.\n");
     warn_of_skipped_content(result, position_);
-    if (weak_writes_ && !weak_writes_->unreached_nodes().empty())
-      add_export_warning(result,
-                         "the target may lack EVENTUAL and LOCAL writes of nodes that the export did not reach: " +
-                             cell_text(weak_writes_->unreached_nodes()));
     return result;
   }
 

@@ -8,6 +8,10 @@ WeakWrites::WeakWrites(FeedEndpoint& source, const SlotTable& table) : table_(ta
   for (const Json& row : source.connection.call_for_json({"CAPSTAN", "NODES"}))
     unreached_.insert(to_object(row).at("name").get<std::string>());
   source.connection.refresh_nodes();
+  // Hints come first: one that is delivered meanwhile is then in a replica's clock.
+  ask_each_node(source.connection)({"INFO", "quorum"}, [this](const std::string& info) {
+    return has_hints_ = info.find("\nhints:") != std::string::npos && info.find("\nhints:0\r") == std::string::npos;
+  });
   for (const ConnectionOptions& node : source.connection.nodes()) ask(source.client, node);
 }
 
@@ -30,6 +34,12 @@ void WeakWrites::ask(const backup::FeedClient& source, const ConnectionOptions& 
   return;
 } catch (const ReplyError&) {
   return;
+}
+
+std::string WeakWrites::obstacle() const {
+  if (!unreached_.empty())
+    return "nodes that may have further weak writes are down, or must be named with --from: " + cell_text(unreached_);
+  return has_hints_ ? "a node has weak writes that it has not yet handed to their replicas" : "";
 }
 
 bool WeakWrites::are_exported(const ExportPosition& position) const {

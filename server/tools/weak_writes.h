@@ -13,15 +13,16 @@ class WeakWrites {
   bool has_table(const SlotTable& table) const { return table.ranges() == table_.ranges(); }
   // Whether the position includes all weak writes that the nodes had when they were asked.
   bool are_exported(const ExportPosition& position) const;
-  // The names of the nodes that are down, or whose addresses the tool cannot use.
-  const std::set<std::string>& unreached_nodes() const { return unreached_; }
+  // Why the answers may lack some weak writes, so that the nodes must be asked again; empty if they are complete.
+  std::string obstacle() const;
 
  private:
   void ask(const backup::FeedClient& source, const ConnectionOptions& node);
 
   SlotTable table_;
   std::multimap<ShardId, Clock> clocks_;
-  std::set<std::string> unreached_;
+  std::set<std::string> unreached_;  // the names of nodes
+  bool has_hints_ = false;
 };
 
 }  // namespace capstan::tools

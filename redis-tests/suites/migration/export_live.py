@@ -11,6 +11,7 @@ from testbed.resharding import merge, split
 from testbed.sample_data import FAR_MS, LIBRARY, fill, run_all
 from testbed.write_commands import NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted
 from suites.cluster.admin_tool import report as admin_report
+from suites.consistency.cluster_hints import homes_and_fallbacks
 from suites.monitoring.health import QUIET, expect_problem
 
 
@@ -79,6 +80,24 @@ def test_documents_and_field_ttls(context):
             run_all(source, [["JSON." + name, "doc", *words]])
             exporter.wait_current()
             assert run(target, "JSON.GET doc; JSON.GET wide") == run(source, "JSON.GET doc; JSON.GET wide")
+        exporter.cut_over()
+    assert_exported(source, target)
+
+
+def test_array_edits_copy_little(context):
+    source, target = context.server(), context.server()
+    run_all(source, [["JSON.SET", "doc", "$", json.dumps({"l": [{"n": [i], "t": "x" * 1000} for i in range(1000)]})]])
+    edits = """JSON.ARRPOP doc $.l 0; JSON.ARRINSERT doc $.l 3 '{"n":[]}' 7; JSON.ARRINSERT doc $.l[2:9].n 0 1;
+        JSON.DEL doc $.l[500]; JSON.ARRTRIM doc $.l 1 -2; JSON.SET doc $.l[600].t 1; JSON.ARRAPPEND doc $.l 8"""
+    run(source, edits)
+    with exporting(context, source, target) as exporter:
+        before = figure(target, "total_net_input_bytes")
+        for _ in range(3):
+            run(source, edits)
+            exporter.wait_current()
+            assert run(target, "JSON.GET doc") == run(source, "JSON.GET doc")
+        assert figure(target, "total_net_input_bytes") - before < 100_000
+        run(source, "JSON.ARRTRIM doc $.l 300 -1;" + edits)
         exporter.cut_over()
     assert_exported(source, target)
 
@@ -292,10 +311,26 @@ def test_weak_writes_of_other_nodes(context):
         report = exporter.report()
     assert report["ok"] and "warnings" not in report and run(target, "GET late") == [b"1"], report
     with TargetRelay(source, lambda command: False) as tunnel:
-        with Exporter(context, source, target, "--replace", "--from", address(tunnel)) as exporter:
-            assert other.name in exporter.report()["warnings"][0] and "--from" in exporter.log()
-    other.kill()
-    assert run_export(context, source, target, "--replace")["warnings"][0].endswith(": " + other.name)
+        error = run_export(context, source, target, "--replace", "--from", address(tunnel), timeout=2)["error"]
+    assert other.name in error and "--from" in error
+    cluster.isolate(other)
+    run(other, "CONSISTENCY LOCAL SET last 1")
+    other.terminate()
+    assert f": {other.name}." in run_export(context, source, target, timeout=2)["error"]
+    other.start()
+    cluster.heal()
+    assert run_export(context, source, target)["ok"] and run(target, "GET last") == [b"1"]
+
+
+def test_hinted_writes(context):
+    cluster, (source, *_), (fallback, _) = homes_and_fallbacks(context, {"shards": 1})
+    target = context.reference_server()
+    cluster.isolate(fallback)
+    wait_for(lambda: not fallback.call("CONSISTENCY", "LOCAL", "SET", "k", 1).is_error, "a blind write", DEADLINE_S)
+    with Exporter(context, source, target) as exporter:
+        exporter.wait_for(lambda: "weak writes" in exporter.log(), "the export waits")
+        cluster.heal()
+        assert exporter.report()["ok"] and run(target, "GET k") == [b"1"]
 
 
 def test_replacing_the_nodes(context):
@@ -303,11 +338,11 @@ def test_replacing_the_nodes(context):
     with exporting(context, cluster["n1"], target) as exporter:
         exporter.source = cluster.join("n2", "n1")
         cluster.wait_for_moves()
-        positions = set()  # an idle export stores one each time it looks for new nodes
+        positions = set()  # an idle export stores one, and looks for new nodes, once a second
 
         def has_looked():
             positions.update(run(target, "HGET capstan-export:state position"))
-            return len(positions) > 2
+            return len(positions) > 3
 
         exporter.wait_for(has_looked, "the export knows n2")
         cluster.retry("n2", "CAPSTAN", "LEAVE", "n1")
@@ -339,7 +374,12 @@ def test_bulk_writes_beyond_one_batch(context):
     for _ in range(20):
         run_all(source, [["XADD", "x", "*", "f", context.random.randbytes(1900)] for _ in range(1000)])
     run(source, "XGROUP CREATE x g 0; XREADGROUP GROUP g c COUNT 15000 STREAMS x >; XTRIM x MAXLEN 19000")
-    with exporting(context, source, target) as exporter:
+
+    def audit():
+        old, new, restored = run(target, "MULTI; XLEN x; XLEN renamed; XLEN restored; EXEC")[-1]
+        assert {old, new} == {0, 19000} and restored in (0, 19000)
+
+    with exporting(context, source, target) as exporter, Load().repeat(audit, pause_s=0.01):
         run_all(source, [["RESTORE", "restored", 0, run(source, "DUMP x")[0]], ["RENAME", "x", "renamed"]])
         exporter.cut_over()
     assert_exported(source, target)

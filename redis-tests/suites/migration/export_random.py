@@ -28,6 +28,10 @@ COMMANDS = {
 FIELD_TTLS = {"hash": COMMANDS["hash"] + "; HPEXPIREAT K T FIELDS 2 M M; HPERSIST K FIELDS 1 M"}
 DOCUMENTS = {"json": """JSON.SET K $ {"a":1,"b":[1]}; JSON.SET K $ {}; JSON.SET K $ [2]; JSON.SET K $.c N;
     JSON.SET K $.d {"e":[]}; JSON.DEL K $.c; JSON.NUMINCRBY K $.a N; JSON.ARRAPPEND K $..e N; JSON.ARRAPPEND K $ N"""}
+ARRAYS = {"json": """JSON.SET K $ {"l":[[1,2],{"e":[3]},4,[5],6,7]} NX; JSON.ARRINSERT K $.l N [1,[2]] {"e":[0,1]};
+    JSON.ARRINSERT K $.l 0 N; JSON.ARRINSERT K $.l[:4] 0 N; JSON.ARRAPPEND K $.l [8,9]; JSON.ARRAPPEND K $.l[2:6].e N;
+    JSON.ARRPOP K $.l N; JSON.ARRPOP K $.l[1:5].e 0; JSON.DEL K $.l[:5][1]; JSON.SET K $.l[3] [3,4];
+    JSON.NUMINCRBY K $.l[:6][0] N; JSON.SET K $.l[4].e [5,6]; JSON.ARRTRIM K $.l 1 40"""}
 ANY_TYPE = "DEL K; RENAME K L; COPY K L REPLACE; MOVE K 1; PEXPIREAT K T; PEXPIREAT K T; PERSIST K"
 RULES = "string:1 max ; string:2 union ; hash:1 min ; hash:2 concat ; zset:1 max"
 DIRECTIVES = {"bulk-threshold": 64, "resolve": RULES.split(), "strong-timeout": 1000}
@@ -40,7 +44,7 @@ class Writer:
 
     def command(self):
         pick, below = self.random.choice, self.random.randrange
-        kind = pick([*self.commands, "list", "stream"])
+        kind = pick([*self.commands, *(kind for kind in ("list", "stream") if kind in self.commands)])
         draws = {
             "K": lambda: f"mixed:{below(4)}" if below(8) == 0 else f"{kind}:{below(4)}",
             "L": lambda: f"{kind}:{below(6)}",
@@ -191,6 +195,12 @@ def test_documents(context):
     """A second Capstan stands in for a Redis with the JSON module."""
     context.require_deep()
     with Trial(context, context.server(), {**COMMANDS, **FIELD_TTLS, **DOCUMENTS}) as trial:
+        trial.run(rounds=1)
+
+
+def test_json_arrays(context):
+    context.require_deep()
+    with Trial(context, context.server(), ARRAYS) as trial:
         trial.run(rounds=1)
 
 

@@ -117,6 +117,7 @@ class BatchTranslator {
       out_.add({"expect", delta.key, kind_name(*delta.kind)});
     }
     if (delta.kind == ElementKind::kPosition) index_list(delta, out_);
+    if (delta.kind == ElementKind::kJson) index_document(delta, out_);
     if (delta.kind == ElementKind::kEntry) add_stream(delta, true);
     add_expiry(delta);
   }

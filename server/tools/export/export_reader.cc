@@ -167,9 +167,9 @@ void ExportReader::add_changes(std::string_view changes, ShardId shard, ChangeBa
 }
 
 bool ExportReader::can_commit(const ChangeBatch& batch) const {
-  constexpr size_t kLargestAtomicBulkBytes = 32 << 20;
+  constexpr size_t kBulkBatchBytes = 8 << 20;
   if (position_.phase != Phase::kFollowing) return !cut_->is_inside_reordering() && !copier_.is_inside_document();
-  return cut_->is_whole() && (position_.bulk_writes.empty() || batch.bytes() >= kLargestAtomicBulkBytes);
+  return cut_->is_whole() && (position_.bulk_writes.empty() || batch.bytes() >= kBulkBatchBytes);
 }
 
 }  // namespace capstan::tools

@@ -27,7 +27,8 @@ bool is_transient_at_target(const ReplyError& error) {
 }
 
 ExportTarget::ExportTarget(const ConnectionOptions& options)
-    : server_(options),
+    : options_(options),
+      server_(options),
       features_(TargetFeatures::probe(server_)),
       script_sha_(server_.call({"SCRIPT", "LOAD", target_script()}).get<std::string>()) {
   const Json state = server_.call({"HMGET", std::string(kExportStateKey), "token", "position", "error"});
@@ -100,42 +101,78 @@ void ExportTarget::finish(ExportPosition position) {
   run({}, "");
 }
 
+// Redis counts a MULTI against its client-query-buffer-limit, which is 1 GiB by default.
+bool ExportTarget::queue(const TargetWrites& writes, const ExportPosition& position) {
+  constexpr size_t kMostQueuedBytes = 512 << 20;
+  queued_bytes_ += writes.operations.bytes().size();
+  if (queued_bytes_ > kMostQueuedBytes) return false;
+  add_to_transaction(writes, to_bytes(position));
+  return true;
+}
+
+void ExportTarget::keep_alive() {
+  if (!transaction_) return;
+  transaction_->call({"SELECT", "0"});
+  queued_.push_back(Queued::kMayFail);
+}
+
 std::vector<std::string> ExportTarget::run(const TargetWrites& writes, const std::string& position) {
+  queued_bytes_ = 0;
+  std::vector<std::string> result;
+  if (transaction_ || !writes.functions.empty()) {
+    add_to_transaction(writes, position);
+    execute_transaction();
+  } else {
+    for (const resp::Reply& item : resp::array_items(send_script(server_, writes.operations, position)))
+      result.emplace_back(item.text);
+  }
+  return result;
+}
+
+resp::Reply ExportTarget::send_script(ServerConnection& server, const Operations& operations,
+                                      const std::string& position) {
   const std::string next_token = new_token();
   const std::initializer_list<std::string_view> words = {"EVALSHA", script_sha_, "1",     kExportStateKey,
                                                          token_,    next_token,  position};
   std::string head;
-  append_array_header(head, words.size() + writes.operations.words());
+  append_array_header(head, words.size() + operations.words());
   for (const std::string_view word : words) append_bulk(head, word);
-  const resp::Reply reply = run_with_functions(writes, head);
+  server.socket().send(head);
+  server.socket().send(operations.bytes());
+  const resp::Reply reply = server.socket().read_reply();
   if (reply.is_error()) throw ReplyError(std::string(reply.text));
   token_ = next_token;
-  std::vector<std::string> result;
-  for (const resp::Reply& item : resp::array_items(reply)) result.emplace_back(item.text);
-  return result;
+  return reply;
 }
 
-// Returns the script's reply. FUNCTION DELETE fails for a library that is new.
-resp::Reply ExportTarget::run_with_functions(const TargetWrites& writes, const std::string& head) {
-  RespSocket& socket = server_.socket();
-  if (!writes.functions.empty()) server_.call({"MULTI"});
-  for (const std::vector<std::string>& command : writes.functions) server_.call(command);
-  socket.send(head);
-  socket.send(writes.operations.bytes());
-  resp::Reply reply = socket.read_reply();
-  if (writes.functions.empty() || reply.is_error()) return reply;
-  socket.send_command({"EXEC"});
-  reply = socket.read_reply();
-  if (reply.is_error()) return reply;
+// FUNCTION DELETE fails for a library that is new.
+void ExportTarget::add_to_transaction(const TargetWrites& writes, const std::string& position) {
+  if (!transaction_) transaction_.emplace(options_).call({"MULTI"});
+  for (const std::vector<std::string>& command : writes.functions) {
+    transaction_->call(command);
+    queued_.push_back(command[1] == "DELETE" ? Queued::kMayFail : Queued::kFunction);
+  }
+  send_script(*transaction_, writes.operations, position);
+  queued_.push_back(Queued::kScript);
+}
+
+void ExportTarget::execute_transaction() {
+  transaction_->socket().send_command({"EXEC"});
+  const resp::Reply reply = transaction_->socket().read_reply();
+  if (reply.is_error()) throw ReplyError(std::string(reply.text));
   const std::vector<resp::Reply> replies = resp::array_items(reply);
-  const resp::Reply& of_script = replies.at(writes.functions.size());
-  for (size_t i = 0; i < writes.functions.size() && !of_script.is_error(); ++i) {
-    if (!replies[i].is_error() || writes.functions[i][1] == "DELETE") continue;
-    const std::string problem = "FUNCTION: " + std::string(replies[i].text);
+  std::string problem;
+  for (size_t i = 0; i < queued_.size(); ++i) {
+    if (queued_[i] == Queued::kFunction && replies.at(i).is_error())
+      problem = "FUNCTION: " + std::string(replies[i].text);
+    if (queued_[i] != Queued::kScript) continue;
+    if (replies.at(i).is_error()) throw ReplyError(std::string(replies[i].text));
+    if (problem.empty()) continue;
     server_.call({"HSET", std::string(kExportStateKey), "error", problem});
     throw ReplyError("INCOMPLETE " + problem);
   }
-  return of_script;
+  queued_.clear();
+  transaction_.reset();
 }
 
 }  // namespace capstan::tools

@@ -39,6 +39,11 @@ class ExportTarget {
 
   // Deletes all keys and functions.
   void clear();
+  // Queues the writes in a MULTI, which the next commit() executes. Returns false if the queue has no room for them.
+  bool queue(const TargetWrites& writes, const ExportPosition& position);
+  bool has_queue() const { return transaction_.has_value(); }
+  // Keeps the target from closing an idle MULTI.
+  void keep_alive();
   // Applies both atomically. Throws ReplyError with SUPERSEDED if another connection has written since.
   void commit(const TargetWrites& writes, const ExportPosition& position) { run(writes, to_bytes(position)); }
   // Restores the TTLs, and deletes the export's own keys. It can be repeated.
@@ -47,9 +52,17 @@ class ExportTarget {
  private:
   // An empty position deletes the state.
   std::vector<std::string> run(const TargetWrites& writes, const std::string& position);
-  resp::Reply run_with_functions(const TargetWrites& writes, const std::string& head);
+  resp::Reply send_script(ServerConnection& server, const Operations& operations, const std::string& position);
+  void add_to_transaction(const TargetWrites& writes, const std::string& position);
+  void execute_transaction();
 
+  enum class Queued : uint8_t { kScript, kFunction, kMayFail };
+
+  const ConnectionOptions options_;
   ServerConnection server_;
+  std::optional<ServerConnection> transaction_;  // inside a MULTI
+  std::vector<Queued> queued_;
+  size_t queued_bytes_ = 0;
   TargetFeatures features_;
   std::string script_sha_;
   std::string token_;
