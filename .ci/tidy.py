@@ -41,7 +41,7 @@ LAYERS = {
     "server": ["process", "stats", "json", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
                "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
                "admin/commands", "connection_commands", "startup", "tools/connection", "tools/import", "tools/backup",
-               "tools/export", "tools/compare", "tools/rdb_export", "tools", "testing"],
+               "tools/export", "tools/compare", "tools/rdb_export", "tools/init", "tools", "testing"],
     "quorum": ["model", "quorums", "writers", "repair", "testing"],
     "cluster": ["map", "net", "membership"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],

@@ -1,6 +1,7 @@
 // Preloaded into a server under test, to imitate other kernels and file systems:
 //   LMDB_PAGE_BYTES  the page size that LMDB is told, and gives to new files
 //   FREE_BLOCKS      the number of free 4 KiB blocks, on a file system that prefers transfers of 1 MiB
+//   FILE_SYSTEM_TYPE the magic number of every file system, in hexadecimal
 // Data files are always mapped at an address that is not a multiple of 8 KiB, as a kernel with 4 KiB pages may do.
 
 #include <dlfcn.h>
@@ -57,6 +58,7 @@ extern "C" void* mmap64(void* address, size_t bytes, int protection, int flags, 
 
 extern "C" int statfs(const char* path, struct statfs* status) noexcept {
   const auto result = static_cast<int>(syscall(SYS_statfs, path, status));
+  if (const char* const type = std::getenv("FILE_SYSTEM_TYPE")) status->f_type = std::strtol(type, nullptr, 16);
   if (const char* const blocks = std::getenv("FREE_BLOCKS")) {
     status->f_bavail = std::strtoull(blocks, nullptr, 10);
     status->f_frsize = 4096;

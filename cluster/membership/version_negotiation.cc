@@ -26,7 +26,7 @@ bool VersionNegotiation::receive(unsigned node, ProtocolVersion supported, Proto
 
 void VersionNegotiation::raise_to_common_version() {
   ProtocolVersion common = members_.empty() ? 0 : supported_[self_];
-  for (const unsigned node : members_) common = std::min(common, node < supported_.size() ? supported_[node] : 0);
+  for (const unsigned node : members_) common = std::min(common, supported_by(node));
   active_ = std::max(active_, common);
 }
 

@@ -27,6 +27,8 @@ class VersionNegotiation {
 
   // The caller stores a new value durably before it acts on it.
   ProtocolVersion active() const { return active_; }
+  // 0: not heard from yet.
+  ProtocolVersion supported_by(unsigned node) const { return node < supported_.size() ? supported_[node] : 0; }
   // Records a peer's versions. Returns false if the two nodes cannot work together.
   [[nodiscard]] bool receive(unsigned node, ProtocolVersion supported, ProtocolVersion active);
 

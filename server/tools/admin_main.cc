@@ -5,6 +5,7 @@
 
 #include "base/text_file.h"
 #include "server/process/version.h"
+#include "server/tools/option_file.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
@@ -21,6 +22,7 @@ struct Subcommand {
 };
 
 constexpr Subcommand kSubcommands[] = {
+    {"init", "Write the configuration, secrets and certificates of a secure cluster", define_init},
     {"status", "Show the nodes, the shards and the moves in progress", define_status},
     {"leave", "Move a node's replicas away, then remove it from the cluster", define_leave},
     {"rebalance", "Remove all pins, and spread the replicas over the nodes", define_rebalance},
@@ -48,6 +50,7 @@ constexpr Subcommand kSubcommands[] = {
 
 void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.set_help_flag("--help", "Show this help");
+  app.set_help_all_flag("--help-all", "Show the options of all subcommands too");
   app.set_version_flag("--version", "capstan-admin " + std::string(kCapstanVersion), "Show the version");
   app.add_option("-h,--host", options.server.host, "Any node of the cluster")->capture_default_str();
   app.add_option("-p,--port", options.server.port, "Its client port")
@@ -62,14 +65,25 @@ void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.add_flag("--json", options.json, "Print one JSON object instead of tables");
 }
 
-int run_action(const Action& action, GlobalOptions& options) {
+// Only those of the command line: a password in the environment is no mistake.
+void reject_connection_options(const CLI::App& app) {
+  for (const CLI::Option* const option : app.parse_order()) {
+    if (option->get_name() != "--json")
+      throw CLI::ValidationError("init connects to no server, and takes no " + option->get_name());
+  }
+}
+
+// `file` is nullptr if the action takes no defaults from it.
+int run_action(const Action& action, GlobalOptions& options, OptionFile* file) {
   Report report;
   try {
+    if (file != nullptr) file->apply();
     options.server.tls = options.tls.load();
     report = action(options);
   } catch (const std::exception& error) {
     report = {false, {{"error", error.what()}}, ""};
     std::cerr << "capstan-admin: " << printable(error.what()) << '\n';
+    if (file != nullptr && dynamic_cast<const ConnectionError*>(&error) != nullptr) std::cerr << file->hint();
   }
   report.fields["ok"] = report.ok;
   std::cout << (options.json ? json_text(report.fields) + "\n" : report.text) << std::flush;
@@ -85,9 +99,10 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error) {
 }
 
 int run(int argc, char** argv) {
-  CLI::App app("Administers a running Capstan cluster.", "capstan-admin");
+  CLI::App app("Sets up and administers a Capstan cluster.", "capstan-admin");
   GlobalOptions options;
   define_global_options(app, options);
+  OptionFile file(app);
   app.fallthrough()->require_subcommand(1);
   std::map<const CLI::App*, std::pair<Action, bool>> actions;
   for (const Subcommand& subcommand : kSubcommands) {
@@ -96,12 +111,13 @@ int run(int argc, char** argv) {
   }
   try {
     app.parse(argc, argv);
+    if (app.got_subcommand("init")) reject_connection_options(app);
   } catch (const CLI::ParseError& error) {
     return report_usage(app, error);
   }
   const auto& [action, prints_json_lines] = actions.at(app.get_subcommands().front());
   options.json &= !prints_json_lines;
-  return run_action(action, options);
+  return run_action(action, options, app.got_subcommand("init") ? nullptr : &file);
 }
 
 }  // namespace

@@ -27,7 +27,9 @@ bool is_wrong_option(std::string_view error) {
 FailoverConnection::FailoverConnection(const ConnectionOptions& options, const std::vector<std::string>& addresses,
                                        FailureHandler handler)
     : handler_(std::move(handler)) {
-  for (const std::string& address : addresses) nodes_.push_back(options.at(address));
+  for (const std::string& address : addresses) {
+    if (!address.empty()) nodes_.push_back(options.at(address));
+  }
   if (nodes_.empty()) nodes_.push_back(options);
   while (!server_ && !handler_) {
     try {

@@ -43,8 +43,10 @@ void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function
   });
 }
 
-CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses) {
-  const auto check = [](const std::string& address) -> std::string {
+CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses,
+                              bool may_be_empty) {
+  const auto check = [may_be_empty](const std::string& address) -> std::string {
+    if (may_be_empty && address.empty()) return "";
     const size_t colon = address.rfind(':');
     const int64_t port = colon == std::string::npos ? 0 : parse_integer(address.substr(colon + 1)).value_or(0);
     return colon > 0 && port >= 1 && port <= 65535 ? "" : "expected host:port";
@@ -55,7 +57,7 @@ CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<s
 }
 
 void add_source_options(CLI::App& command, std::vector<std::string>& addresses, backup::ReadOptions& read) {
-  add_nodes_option(command, "--from", addresses);
+  add_nodes_option(command, "--from", addresses, true);
   command.add_option("--buffer-mb", read.buffer_mb, "The disk space for changes on each source node")
       ->check(CLI::Range(1, 1 << 20))
       ->capture_default_str();

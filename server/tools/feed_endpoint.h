@@ -31,7 +31,9 @@ FailoverConnection::FailureHandler wait_forever(const char* side);
 // Makes the endpoint wait for its cluster without a limit. `meanwhile` runs after every failed attempt.
 void retry_forever(FeedEndpoint& endpoint, const char* side, const std::function<void()>& meanwhile);
 
-CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses);
+// `may_be_empty`: an empty value counts as none, because a systemd unit cannot leave the option out.
+CLI::Option* add_nodes_option(CLI::App& command, const char* name, std::vector<std::string>& addresses,
+                              bool may_be_empty = false);
 void add_source_options(CLI::App& command, std::vector<std::string>& addresses, backup::ReadOptions& read);
 
 }  // namespace capstan::tools

@@ -1,9 +1,18 @@
 // capstan-admin status: the cluster as one node sees it, and the problems of all nodes.
+#include <thread>
+
+#include "base/clock.h"
 #include "server/tools/health_report.h"
 #include "server/tools/move_watcher.h"
 
 namespace capstan::tools {
 namespace {
+
+struct StatusArguments {
+  bool is_strict = false;
+  bool must_be_safe = false;
+  int wait_s = 0;
+};
 
 void add_round_trips(ServerConnection& server, Json& nodes) {
   constexpr std::string_view kField = "link=up,rtt_us=";
@@ -63,7 +72,51 @@ Json basic_health(ServerConnection& server, const Json& nodes, const Json& shard
   return {{"entries", entries}, {"missing", Json::array()}};
 }
 
-Report status(const GlobalOptions& options, bool is_strict) {
+// Earlier releases lack the survey, and the user may lack the permission.
+Json fetch_setup(ServerConnection& server) try {
+  return call_survey(server, {"CAPSTAN", "HEALTH", "SETUP"});
+} catch (const ReplyError&) {
+  return {{"entries", Json::array()}, {"versions", Json::array()}};
+}
+
+// The first three releases all report 0.1.0, but each has added fields to INFO.
+std::string own_version(ServerConnection& server) {
+  std::map<std::string, std::string> info = server.info("default");
+  if (info["capstan_version"] != "0.1.0") return info["capstan_version"];
+  if (info.contains("health_critical")) return "0.3";
+  return info.contains("feed_loading") ? "0.2" : "0.1";
+}
+
+void add_versions(const Json& setup, const std::string& own, Json& nodes) {
+  Json versions = to_object(setup.at("versions"));
+  for (Json& node : nodes)
+    node["version"] = node.at("myself") == 1 ? Json(own) : versions[node.at("name").get<std::string>()];
+}
+
+void add_setup(const Json& setup, bool must_be_safe, Report& report) {
+  report.fields["unsafe"] = setup.at("entries");
+  for (const Json& entry : setup.at("entries")) {
+    const std::string nodes = report.fields.at("nodes").empty() ? "" : " (" + cell_text(entry.at("nodes")) + ")";
+    report.text += "Unsafe for production" + nodes + ": " + cell_text(entry.at("message")) + ".\n  " +
+                   cell_text(entry.at("remedy")) + "\n";
+  }
+  if (!must_be_safe) return;
+  const bool is_complete = setup.contains("missing") && setup.at("missing").empty();
+  if (!is_complete) report.text += "Not all nodes have reported their set-up.\n";
+  report.ok &= is_complete && setup.at("entries").empty();
+}
+
+std::string status_tables(const Json& nodes, const Json& shards, const Json& moves, const Json& exports) {
+  std::vector<std::string> move_columns{"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"};
+  if (!moves.empty() && is_transfer(moves.back())) move_columns.insert(move_columns.end(), {"kind", "into", "slots"});
+  return table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows", "version"}) +
+         table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "keys", "bytes",
+                                             "commands-per-second", "spanning-percent"}) +
+         table(moves, move_columns) + table(exports, {"export-to", "lag-seconds"});
+}
+
+// Leaves the report on `setup` to the caller.
+Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
   ServerConnection server(options.server);
   Json nodes = server.call_for_rows({"CAPSTAN", "NODES"});
   add_round_trips(server, nodes);
@@ -71,6 +124,9 @@ Report status(const GlobalOptions& options, bool is_strict) {
   const Json moves = current_moves(server);
   const Json exports = current_exports(server);
   std::optional<Json> health = fetch_health(server);
+  setup = fetch_setup(server);
+  const std::string version = own_version(server);
+  add_versions(setup, version, nodes);
   const bool is_basic = !health;
   if (is_basic) health = basic_health(server, nodes, shards);
   const Json& entries = health->at("entries");
@@ -80,12 +136,8 @@ Report status(const GlobalOptions& options, bool is_strict) {
     problems.push_back(cell_text(entry.at("message")));
     ok &= !is_strict && entry.at("severity") != "critical";
   }
-  std::vector<std::string> move_columns{"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"};
-  if (!moves.empty() && is_transfer(moves.back())) move_columns.insert(move_columns.end(), {"kind", "into", "slots"});
-  std::string text = table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows"}) +
-                     table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "keys", "bytes",
-                                                         "commands-per-second", "spanning-percent"}) +
-                     table(moves, move_columns) + table(exports, {"export-to", "lag-seconds"});
+  std::string text = status_tables(nodes, shards, moves, exports);
+  if (nodes.empty()) text += "Version: " + printable(version) + "\n";
   text += missing_nodes_text(*health) + problems_text(entries);
   const bool has_all_reports = health->at("missing").empty();
   if (problems.empty() && nodes.empty()) {
@@ -102,16 +154,35 @@ Report status(const GlobalOptions& options, bool is_strict) {
            {"moves", moves},
            {"exports", exports},
            {"problems", problems},
-           {"health", entries}},
+           {"health", entries},
+           {"version", version}},
           text};
+}
+
+// Does not wait for an unsafe set-up, which never ends by itself.
+Report await_status(const GlobalOptions& options, const StatusArguments& arguments) {
+  const int64_t deadline_ms = monotonic_ms() + int64_t{arguments.wait_s} * 1000;
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(250))) {
+    try {
+      Json setup;
+      Report report = status(options, arguments.is_strict || arguments.must_be_safe, setup);
+      if (!report.ok && monotonic_ms() < deadline_ms) continue;
+      add_setup(setup, arguments.must_be_safe, report);
+      return report;
+    } catch (const ConnectionError&) {
+      if (monotonic_ms() >= deadline_ms) throw;
+    }
+  }
 }
 
 }  // namespace
 
 Action define_status(CLI::App& command) {
-  const auto is_strict = std::make_shared<bool>(false);
-  command.add_flag("--strict", *is_strict, "Fail on warnings too");
-  return [is_strict](const GlobalOptions& options) { return status(options, *is_strict); };
+  const auto arguments = std::make_shared<StatusArguments>();
+  command.add_flag("--strict", arguments->is_strict, "Fail on warnings too");
+  command.add_flag("--production", arguments->must_be_safe, "Fail on warnings, and on unsafe set-ups");
+  command.add_option("--wait", arguments->wait_s, "Seconds to wait for problems to end")->check(CLI::Range(0, 86'400));
+  return [arguments](const GlobalOptions& options) { return await_status(options, *arguments); };
 }
 
 }  // namespace capstan::tools

@@ -34,6 +34,7 @@ inline std::string check_host_and_port(const std::string& address) {
 }
 
 // Each declares its arguments, and returns the action that runs once they are parsed.
+Action define_init(CLI::App& command);
 Action define_status(CLI::App& command);
 Action define_leave(CLI::App& command);
 Action define_rebalance(CLI::App& command);

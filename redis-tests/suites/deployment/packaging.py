@@ -10,7 +10,7 @@ import shutil
 from testbed.builds import build_from_head, needs_build
 from testbed.debian_roots import in_root, new_root
 from testbed.entry_tree import ROOT
-from testbed.harness import Skip, free_port
+from testbed.harness import Skip, free_port, info
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 from suites.start.manual_links import links, resolves
 
@@ -55,6 +55,8 @@ def check_command_lines(prefix):
     for line, expected in (
         *((program + " --vers", "--version") for program in PROGRAMS),
         ("capstan-admin -p 1 res", "reshard restore"),
+        ("capstan-admin in", "init"),
+        ("capstan-admin init --ren", "--renew"),
         ("capstan-admin --json se", "self-test"),
         ("capstan-admin backup --kee", "--keep --keep-days"),
         ("capstan-admin status --kee", ""),
@@ -92,14 +94,24 @@ def test_cmake_install(context):
         check_installation(folder / "a prefix")
 
 
+def check_versions(context, prefix, version):
+    assert info(context.server(), "server")["capstan_version"] == version
+    for program in PROGRAMS:
+        assert re.findall(r"\d+\.\d+\.\d+", output(prefix / "bin" / program, "--version"))[0] == version
+    pages = {page.name: gzip.decompress(page.read_bytes()).decode() for page in prefix.glob("share/man/*/*")}
+    assert [f'"Capstan {version}"' in text for text in pages.values()] == [True] * 5
+    assert "[NAME=]HOST" in pages["capstan-admin.1.gz"]
+    manifests = [DEPLOY / "docker/Dockerfile", *DEPLOY.rglob("*.yaml")]
+    assert {tag for file in manifests for tag in re.findall(r"capstan:(\d+\.[\d.]+)", file.read_text())} == {version}
+
+
 def test_debian_package(context):
     with scratch_folder() as folder:
         package, root = make_package(context, folder), folder / "root"
         output("dpkg-deb", "--raw-extract", package, root)
         control = dict(re.findall(r"(?m)^(\w+): (.*)", (root / "DEBIAN/control").read_text()))
-        server = root / "usr/bin/capstan-server"
         assert control["Package"] == "capstan" and "liblmdb" in control["Depends"]
-        assert f"v={control['Version']} " in output(server, "--version")
+        check_versions(context, root / "usr", control["Version"])
         in_etc = {f"/{file.relative_to(root)}" for file in root.glob("etc/*/*")}
         assert in_etc == set((root / "DEBIAN/conffiles").read_text().split())
         unit = (root / "usr/lib/systemd/system/capstan.service").read_text()

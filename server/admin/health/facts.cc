@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "lmdb-store/io/sync_timer.h"
+#include "server/acl/user.h"
 #include "server/admin/node_report.h"
 #include "server/backup/standby_store.h"
 #include "server/node/layout_keeper.h"
@@ -78,6 +79,9 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
     facts.disk_used_bytes = disk.capacity - disk.free;
     facts.disk_free_bytes = disk.available;
   }
+  const auto& users = worker.host().access().users();
+  if (const auto found = users.find(acl::kDefaultUser); found != users.end())
+    facts.is_default_user_open = found->second->enabled() && found->second->nopass();
   if (node.peers() != nullptr) add_cluster_facts(node, facts);
   return facts;
 }

@@ -4,6 +4,8 @@
 #include "server/admin/health/activity.h"
 #include "server/admin/health/diagnosis.h"
 #include "server/admin/health/facts.h"
+#include "server/admin/health/setup.h"
+#include "server/node/membership/membership.h"
 #include "server/node/node.h"
 
 namespace capstan::health {
@@ -12,6 +14,15 @@ namespace {
 void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, const std::function<void(Rows)>& done) {
   collect_from_workers<Rows>(
       caller, [=](Worker& worker, Rows& rows) { rows = report(worker, count); }, done);
+}
+
+// A release without this topic answers with no rows.
+Survey setup_survey(Node& node, const Rows& rows, const NodePoll::Answers& answers, Texts missing) {
+  for (const auto& [name, bytes] : answers) {
+    if (bytes == encode_rows({})) missing.push_back(name);
+  }
+  const cluster::MapSnapshot map = node.peers() != nullptr ? node.peers()->membership().agent().map() : nullptr;
+  return {merge_setup(rows, map), std::move(missing), node_versions(rows, node)};
 }
 
 }  // namespace
@@ -70,6 +81,8 @@ void NodeMonitor::answer(Question question, const TakeRows& done) {
       return sign(history_.rows(question.limit));
     case Topic::kActivity:
       return gather_facts(worker_, [sign](const Facts& facts) { sign(activity_rows(facts)); });
+    case Topic::kSetup:
+      return gather_facts(worker_, [sign](const Facts& facts) { sign(setup_rows(facts)); });
     case Topic::kSlowCommands:
       return gather_rows(worker_, slow_command_rows, question.limit, sign);
     case Topic::kHotKeys:
@@ -110,6 +123,8 @@ Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers&
       return {merge_slow_commands(std::move(rows), question.limit), missing};
     case Topic::kHotKeys:
       return {merge_hot_keys(rows, question.limit), missing};
+    case Topic::kSetup:
+      return setup_survey(worker_.node(), rows, answers, std::move(missing));
     case Topic::kHistory:
       break;
   }

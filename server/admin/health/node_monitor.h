@@ -11,7 +11,7 @@
 
 namespace capstan::health {
 
-enum class Topic : uint8_t { kProblems, kHistory, kActivity, kSlowCommands, kHotKeys };
+enum class Topic : uint8_t { kProblems, kHistory, kActivity, kSlowCommands, kHotKeys, kSetup };
 
 struct Question {
   Topic topic = Topic::kProblems;
@@ -23,7 +23,8 @@ struct Question {
 
 struct Survey {
   Rows entries;
-  Texts missing;  // the nodes that have not answered
+  Texts missing;                                     // the nodes that have not answered
+  std::map<std::string, std::string> versions = {};  // by node; only for kSetup
 };
 
 class NodeMonitor final : public NodeObserver {

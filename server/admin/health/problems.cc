@@ -14,21 +14,6 @@ namespace {
 // An election or a node's start passes without a line in the log.
 constexpr int64_t kLogAfterMs = 1500;
 
-// The row has the remedy too, because the receiver may be of a release that lacks the check.
-Row problem_row(const Check& check, const std::string& subject, const Finding& finding, int64_t age_ms) {
-  Texts shards;
-  for (const ShardId shard : finding.shards) shards.push_back(std::to_string(shard));
-  return Row()
-      .set("problem", check.name)
-      .set("severity", check.severity_name())
-      .set("message", finding.message)
-      .set("remedy", check.remedy)
-      .set("age-seconds", age_ms / 1000)
-      .set("subject", subject)
-      .set("shards", std::move(shards))
-      .set("may-be-stale", finding.may_be_stale);
-}
-
 // The message may contain a file's name.
 std::string log_text(const Check& check, const Finding& finding) {
   std::string text;
@@ -98,6 +83,21 @@ Rows ProblemTracker::rows() const {
 std::set<std::string_view> ProblemTracker::names() const {
   const std::lock_guard lock(mutex_);
   return names_;
+}
+
+// The row has the remedy too, because the receiver may be of a release that lacks the check.
+Row problem_row(const Check& check, const std::string& subject, const Finding& finding, int64_t age_ms) {
+  Texts shards;
+  for (const ShardId shard : finding.shards) shards.push_back(std::to_string(shard));
+  return Row()
+      .set("problem", check.name)
+      .set("severity", check.severity_name())
+      .set("message", finding.message)
+      .set("remedy", check.remedy)
+      .set("age-seconds", age_ms / 1000)
+      .set("subject", subject)
+      .set("shards", std::move(shards))
+      .set("may-be-stale", finding.may_be_stale);
 }
 
 Row silent_node_problem(const std::string& node) {

@@ -35,6 +35,8 @@ class ProblemTracker {
   std::set<std::string_view> names_;
 };
 
+// For merge_problems().
+Row problem_row(const Check& check, const std::string& subject, const Finding& finding, int64_t age_ms);
 // A row for a node that was asked and has not answered.
 Row silent_node_problem(const std::string& node);
 // Takes rows with the further field "node", and returns the entries of CAPSTAN HEALTH. `has_all_nodes`: every leader

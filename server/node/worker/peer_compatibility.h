@@ -34,6 +34,8 @@ class PeerCompatibility {
   // Any thread. The comma-separated names of the connected nodes whose policies differ from this node's.
   std::string nodes_with_other_policies() const;
 
+  // The newest version that the node stated last, or 0.
+  ProtocolVersion supported_by(unsigned node) const { return negotiation_.supported_by(node); }
   // The messages to send first on a link, and again after refresh() returned true.
   std::string announcement() const;
   // Takes a version message, or the first message of a link. After an error the link must be closed.

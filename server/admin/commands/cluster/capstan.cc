@@ -92,6 +92,8 @@ Outcome help(Call& call) {
           "    Makes the cluster a read-only standby. It keeps its data until a link has a complete copy.",
           "HEALTH [LOCAL]",
           "    The problems of all nodes, or those that this one finds, each with a remedy.",
+          "HEALTH SETUP",
+          "    Set-ups that are unsafe for production, and the version of each node.",
           "HINTS",
           "    The hints that this node stores for unreachable replicas, by shard.",
           "HISTORY [<seconds>]",
@@ -159,7 +161,7 @@ constexpr CommandSpec survey_row(std::string_view name, uint32_t flags, CommandF
 
 constexpr CommandSpec kSubcommands[] = {
     survey_row("activity", 0, capstan_activity, "Lists the transactions, backups, imports and lag of all nodes"),
-    survey_row("health", 0, capstan_health, "Lists the problems of all nodes, each with a remedy", "[LOCAL]"),
+    survey_row("health", 0, capstan_health, "Lists the problems of all nodes, each with a remedy", "[LOCAL|SETUP]"),
     survey_row("history", 0, capstan_history, "Replies the recent throughput, latency, memory and disk of all nodes",
                "[<seconds:integer>]"),
     survey_row("hotkeys", kAdmin, capstan_hotkeys, "Lists the keys that the clients of all nodes use most",

@@ -17,12 +17,19 @@ constexpr uint32_t kMaxSurveyEntries = 1000;
 NodeMonitor::Done survey_sender(const SendReply& send, bool upgrading = false) {
   return [send, upgrading](const health::Survey& survey) {
     send([&survey, upgrading](resp::Writer& writer) {
-      writer.map(upgrading ? 3 : 2);
+      writer.map((upgrading ? 3U : 2U) + (survey.versions.empty() ? 0U : 1U));
       writer.bulk("entries");
       writer.array(survey.entries.size());
       for (const health::Row& entry : survey.entries) entry.write(writer);
       write_entry(writer, "missing", survey.missing);
       if (upgrading) write_entry(writer, "upgrading", uint64_t{1});
+      if (survey.versions.empty()) return;
+      writer.bulk("versions");
+      writer.map(survey.versions.size());
+      for (const auto& [node, version] : survey.versions) {
+        writer.bulk(node);
+        writer.bulk(version);
+      }
     });
   };
 }
@@ -49,6 +56,7 @@ Outcome capstan_activity(Call& call) { return reply_survey(call, {health::Topic:
 
 Outcome capstan_health(Call& call) {
   if (call.args.size() == 2) return reply_survey(call, {health::Topic::kProblems});
+  if (call.args.size() == 3 && same_word(call.args[2], "setup")) return reply_survey(call, {health::Topic::kSetup});
   if (call.args.size() > 3 || !same_word(call.args[2], "local")) return reply_syntax_error(call);
   return on_first_worker(
       call, [](Node& node, const SendReply& send) { NodeMonitor::of(node).own_problems(survey_sender(send)); });

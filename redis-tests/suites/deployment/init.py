@@ -1,0 +1,120 @@
+"""capstan-admin init, and the admin.conf that it writes. production.py runs a cluster from these files."""
+
+import json
+import os
+import subprocess
+
+from testbed.programs import output, require, scratch_folder
+
+HOSTS = ["127.0.0.1@dc1/a", "db=DB-2.Example.test:7000@dc1/b", "[0::1]:7001@dc1/c"]
+
+
+def admin(context, *arguments, wrap=(), **variables):
+    context.require_capstan()
+    program = os.path.join(os.path.dirname(context.program), "capstan-admin")
+    return subprocess.run([*wrap, program, *map(str, arguments)], capture_output=True, text=True, timeout=120, umask=0,
+                          env={**os.environ, "REDISCLI_AUTH": "", **variables})
+
+
+def init(context, directory, *arguments):
+    done = admin(context, "--json", "init", "--dir", directory, *arguments, REDISCLI_AUTH="unused")
+    assert done.returncode == 0, done.stderr
+    return [(node["name"], node["address"]) for node in json.loads(done.stdout)["nodes"]]
+
+
+def files(directory):
+    return {str(path.relative_to(directory)): path.read_text() for path in directory.rglob("*") if path.is_file()}
+
+
+def check_node(context, folder, authority, *name):
+    require("openssl")
+    for purpose in ("sslserver", "sslclient"):
+        output("openssl", "verify", "-x509_strict", "-purpose", purpose, "-CAfile", authority / "ca.crt", *name,
+               folder / "node.crt")
+    with scratch_folder() as scratch:
+        (scratch / "a.conf").write_text((folder / "capstan.conf").read_text().replace("/etc/capstan", str(folder)))
+        output(context.program, "--check-config", scratch / "a.conf")
+
+
+def test_a_new_cluster(context):
+    with scratch_folder() as folder:
+        first, second = folder / "first", folder / "it's $(second)"
+        assert init(context, f"{first}/", *HOSTS, "--shards", 6) == [
+            ("n1", "127.0.0.1:6379"), ("db", "db-2.example.test:7000"), ("n3", "[::1]:7001")]
+        check_node(context, first / "n1", first, "-verify_ip", "127.0.0.1")
+        check_node(context, first / "db", first, "-verify_hostname", "db-2.example.test")
+        check_node(context, first / "n3", first, "-verify_ip", "::1")
+        written = files(first)
+        for line in ("shards 6", "cluster node n3 [::1]:7001 zone dc1/c", "http-allowed-hosts db-2.example.test"):
+            assert line in written["db/capstan.conf"].splitlines()
+        assert {path.stat().st_mode & 0o777 for path in folder.rglob("*")} == {0o600, 0o700}
+        assert [name for name, text in written.items() if written["ca.key"] in text] == ["ca.key"]
+        assert [address for _, address in init(context, second, "::1", "[::2]", "a")] == [
+            "[::1]:6379", "[::2]:6379", "a:6379"]
+        secrets = ["ca.key", "password", "cluster-secret", "backup.key", "prometheus/capstan-password", "n1/node.key"]
+        assert len({each[name] for each in (written, files(second)) for name in secrets}) == 2 * len(secrets)
+
+
+def test_adding_and_renewing(context):
+    with scratch_folder() as folder:
+        old, new = folder / "old", folder / "new"
+        init(context, old, *HOSTS, "--days", 1)
+        with open(old / "n1/capstan.conf", "a") as file:
+            file.write("maxclients 500\n")
+        before = files(old)
+        assert init(context, old, "--add", "::2") == [("n4", "[::2]:6379")]
+        assert before.items() < files(old).items() and files(old)["n4/capstan.conf"].count("cluster join") == 3
+        before = files(old)
+        names = [name for name, _ in init(context, new, "--renew", old)]
+        assert names == ["db", "n1", "n3", "n4"] and files(old) == before
+        assert {name for name, _ in files(new).items() ^ before.items()} == {
+            f"{name}/node.{kind}" for name in names for kind in ("crt", "key")}
+        check_node(context, new / "n4", old, "-verify_ip", "::2")
+        output("openssl", "x509", "-checkend", 729 * 86400, "-in", new / "n1/node.crt")
+        assert subprocess.run(["openssl", "x509", "-checkend", "90000", "-in", old / "n1/node.crt"]).returncode == 1
+        (old / "ca.key").write_text(before["n1/node.key"])
+        assert "ca.key" in admin(context, "init", "--dir", old, "--add", "e").stderr and not (old / "n5").exists()
+
+
+def test_a_failure_changes_nothing(context):
+    with scratch_folder() as folder:
+        old, new = folder / "old", folder / "new"
+        init(context, old, "a", "b", "c")
+        (folder / "link").symlink_to("nowhere")
+        before = files(folder), sorted(folder.rglob("*"))
+        for host in ("", "c\nport 1", "c,DNS:d", "*.c", "c d", "10.0.0.256", "10.1", "0.0.0.0", "::", "[c]:7000", "c:",
+                     "c:80", "c:60000", "..=c", "x/y=c", "c@", "root@10.0.0.3", "ç", "c" * 64, "c" * 100_000):
+            assert admin(context, "init", "--dir", new, "a", "b", host).returncode == 2, host
+        for arguments in ("a b", "a b c --add d", "--add d --shards 2", "a b c -p 7000", "a b c --shards 0"):
+            assert admin(context, "init", "--dir", new, *arguments.split()).returncode == 2, arguments
+        for directory, arguments, error in (
+            (new, "a b A", "already uses port 6379"), (new, "a b a:7379", "already uses port 7379"),
+            (new, "a b n1=c", "two nodes"), (new, "a b password=c", "cannot be called"), (new, "--add d", "ca.crt"),
+            (old, "--add c", "n3 already"), (old, "a b c", "exists"), (old, f"--renew {old}", "exists"),
+            (folder / "link", "a b c", "exists"), (new / "below", "a b c", "No such file"),
+        ):
+            done = admin(context, "init", "--dir", directory, *arguments.split())
+            assert done.returncode == 1 and error in done.stderr, done
+        small_files = ["prlimit", "--fsize=700", "--core=0"]
+        assert admin(context, "init", "--dir", new, "a", "b", "c", wrap=small_files).returncode != 0
+        assert (files(folder), sorted(folder.rglob("*"))) == before
+
+
+def test_default_options(context):
+    server = context.server({"requirepass": "two #words"})
+    with scratch_folder() as folder:
+        def run(text, *arguments, **variables):
+            (folder / "admin.conf").write_text(f"# comment\r\nport 1\r\nport {server.port}\r\n{text}")
+            return admin(context, "--config", folder / "admin.conf", *arguments, **variables)
+
+        assert run("pass two #words", "status").returncode == 0
+        assert run("pass wrong", "status", REDISCLI_AUTH="two #words").returncode == 0
+        assert run("pass wrong\ntls yes", "status", "-a", "two #words", "--tls=no").returncode == 0
+        (folder / "key").write_text("ab" * 32)
+        assert run("pass two #words\nkey-file key", "backup", "--from", "", "--to", folder / "b").returncode == 0
+        assert "encrypted" in run("", "list", folder / "b").stderr
+        for line in ("hunter2", "pass=hunter2 x", "replace yes", "port 0", "tls maybe", "host"):
+            done = run(line, "status")
+            assert done.returncode == 1 and "line 4" in done.stderr and "hunter2" not in done.stderr, done
+        assert "tls yes" in run("cacert ca.crt", "status").stderr
+        assert "cannot open" in admin(context, "--config", folder / "none", "-p", server.port, "status").stderr

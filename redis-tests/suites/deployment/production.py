@@ -1,0 +1,130 @@
+"""Runs every block of commands in docs/production.md, in order, on testbed/machines.py. docs/deployment.md lists what
+is substituted."""
+
+import contextlib
+import pathlib
+import re
+import subprocess
+
+from testbed.entry_tree import ROOT
+from testbed.harness import wait_for
+from testbed.machines import machines
+from testbed.programs import output, require, scratch_folder
+from suites.deployment.packaging import make_package
+
+ADMIN, REDIS = "10.0.0.10", "10.0.0.9"
+AT_REDIS = f"REDISCLI_AUTH=REDIS_PASSWORD redis-cli -h {REDIS} "
+AT_CLUSTER = "REDISCLI_AUTH=APP_PASSWORD redis-cli --user app --tls --cacert cluster/ca.crt -h 10.0.0.%d "
+
+
+class Reader:
+    def __init__(self, site):
+        self.site = site
+        page = pathlib.Path(ROOT, "docs/production.md").read_text().replace("./capstan package\n", "")
+        if output("stat", "-fc", "%T", site.folder).strip() in ("tmpfs", "overlayfs"):
+            page = page.replace("--production", "--strict")
+        self.blocks = [(section.split("\n")[0], block) for section in re.split(r"(?m)^#+ ", page)
+                       for block in re.findall(r"(?s)```\w*\n(.*?)```", section)]
+
+    def run(self, script):
+        return self.site.run(ADMIN, script).strip()
+
+    def follow(self, heading):
+        assert self.blocks[0][0] == heading
+        text = ""
+        while self.blocks and self.blocks[0][0] == heading:
+            block = self.blocks.pop(0)[1]
+            text += self.with_second_terminal(block) if block.endswith("--follow\n") else self.run(block) + "\n"
+        print(text)
+        return text
+
+    def with_second_terminal(self, block):
+        """Runs the next block meanwhile, and then presses Ctrl-C."""
+        log = self.site.path(ADMIN, "/var/log/terminal")
+        with log.open("w") as file:
+            command = self.site.command(ADMIN, "echo $$ >/run/terminal; exec env " + block)
+            tool = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=file, stderr=file)
+        wait_for(lambda: "Following" in log.read_text() or tool.poll() is not None, "the tool follows", 120)
+        text = self.run(self.blocks.pop(0)[1] + "kill -INT $(cat /run/terminal)")
+        assert tool.wait(120) == 0
+        return text + log.read_text()
+
+    def serves_its_certificate(self, number):
+        served = self.run(f"openssl s_client -connect 10.0.0.{number}:6379")
+        return self.run(f"cat cluster/n{number}/node.crt") in served
+
+
+@contextlib.contextmanager
+def after_installing(context):
+    context.require_capstan()
+    require("redis-cli")
+    with machines(ADMIN, REDIS, *(f"10.0.0.{number}" for number in range(1, 5))) as site, scratch_folder() as folder:
+        output("install", "-D", "-t", site.path(ADMIN, "/root/build/package"), make_package(context, folder))
+        reader = Reader(site)
+        reader.follow("Install the package")
+        yield reader
+
+
+def test_the_start(context):
+    with after_installing(context) as reader:
+        assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
+        assert reader.follow("Connect an application").split() == ["OK", "PONG"]
+        assert "is complete" in reader.run("systemctl start capstan-backup")
+        assert "add --no-config" in reader.run("! capstan-admin -h 127.0.0.1 status 2>&1")
+        assert "may not read" in reader.run("! runuser -u nobody capstan-admin status 2>&1")
+        assert "NOAUTH" in reader.run("redis-cli -h 10.0.0.1 --tls --cacert cluster/ca.crt PING")
+
+
+def test_names_ipv6_and_lost_disks(context):
+    context.require_deep()
+    require("curl")
+    with after_installing(context) as reader:
+        reader.run("""for i in 1 2 3 10; do
+          ssh 10.0.0.$i "ip address add fd00::$i/64 dev eth0 nodad; echo 10.0.0.1 db.example.test >/etc/hosts"; done
+          ssh 10.0.0.1 'echo 127.0.1.1 db.example.test >/etc/hosts'""")
+        hosts = "db.example.test@eu/a [fd00::2]:6380@eu/b 10.0.0.3@eu/c --shards 2"
+        reader.blocks = [(title, block.replace("10.0.0.1 10.0.0.2 10.0.0.3", hosts)) for title, block in reader.blocks]
+        assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
+        curl = "curl -sSg --cacert cluster/ca.crt -u prometheus:$(cat cluster/prometheus/capstan-password) https://"
+        for address in ("db.example.test:8379", "[fd00::2]:8380"):
+            assert "kvstore_keys" in reader.run(curl + address + "/metrics")
+        assert "NOPERM" in reader.run(curl + "10.0.0.3:8379/kv/k")
+        client = "REDISCLI_AUTH=$(cat cluster/password) redis-cli --tls --cacert cluster/ca.crt -h 10.0.0.3 "
+        reader.run(client + "SET k v; systemctl start capstan-backup")
+        lose = """for i in {0}; do ssh 10.0.0.$i 'systemctl stop capstan && rm -r /var/lib/capstan/*'; done
+          for i in {0}; do ssh 10.0.0.$i systemctl start capstan; done; capstan-admin status --strict --wait 120"""
+        reader.run(lose.format("3"))
+        assert reader.run(client + "GET k") == "v"
+        reader.run(lose.format("1 2 3"))
+        reader.blocks = [each for each in reader.blocks if each[0] == "Restore the cluster"]
+        assert "now belongs" in reader.follow("Restore the cluster")
+        assert "1 keys" in reader.run("systemctl start capstan-backup")
+
+
+def test_the_whole_page(context):
+    context.require_deep()
+    require("redis-server", "prometheus", "promtool", "openssl")
+    with after_installing(context) as reader:
+        reader.site.run(REDIS, "redis-server --daemonize yes --requirepass REDIS_PASSWORD --repl-diskless-sync-delay 0")
+        assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
+        assert reader.follow("Connect an application").split() == ["OK", "PONG"]
+        wait_for(lambda: reader.run(AT_REDIS + "MSET $(seq 2000) || true") == "OK", "Redis is filled")
+        assert "1000 keys" in reader.follow("Import from Redis")
+        reader.follow("Monitor")
+        reader.follow("Back up")
+        wait_for(lambda: "is complete" in reader.run("cat /var/log/capstan-archive.out"), "archiving has begun", 120)
+        assert "encrypted" in reader.run("! capstan-admin --no-config list /var/backups/capstan 2>&1")
+        assert reader.follow("Rehearse a restore").split()[-1] == "1000"
+        assert "Restored" in reader.follow("Restore the cluster")
+        assert "status has noticed" in reader.follow("Lose and replace a node")
+        assert reader.run(AT_CLUSTER % 4 + "CONSISTENCY LOCAL GET 1999") == "2000"
+        reader.follow("Split shards")
+        assert reader.run(AT_CLUSTER % 2 + "SET written later") == "OK"
+        reader.follow("Renew the certificates")
+        wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 4))), "the new certificates are in use", 60)
+        assert "1001 keys" in reader.follow("Go back to Redis")
+        assert reader.run(AT_REDIS + "MGET 1 written").split() == ["2", "later"] and not reader.blocks
+        assert "1001 keys" in reader.run("systemctl start capstan-backup")
+        reader.run("kill -0 $(cat /run/capstan-archive.pid /run/prometheus.pid)")
+        query = "promtool query instant http://127.0.0.1:9090 'up{instance!~\"10.0.0.3.*\"}' || true"
+        wait_for(lambda: reader.run(query).count("=> 1 ") == 3, "Prometheus scrapes the nodes", 120, 0.5)

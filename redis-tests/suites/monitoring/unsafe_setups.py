@@ -1,0 +1,102 @@
+"""What capstan-admin status says about versions, and about set-ups that are unsafe for production."""
+
+import pathlib
+import re
+
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip, info, wait_for
+from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
+from testbed.surveys import survey
+from suites.cluster.admin_tool import admin, report
+from suites.deployment.other_machines import start_on
+
+ANY_DISK = {"health-min-free-disk": 0, "health-max-sync-time": 60_000}
+EXT4, TMPFS, NFS = "ef53", "01021994", "6969"
+
+
+def unsafe(context, node, *options):
+    entries = report(context, node, "status", *options)["unsafe"]
+    manual = pathlib.Path(ROOT, "docs/admin.md").read_text()
+    assert all(f"| `{entry['problem']}` |" in manual for entry in entries)
+    return {entry["problem"]: entry["nodes"] for entry in entries}
+
+
+def wait_for_versions(context, node, *expected):
+    wait_for(lambda: tuple(row["version"] for row in report(context, node, "status")["nodes"]) == expected,
+             f"the versions are {expected}", DEADLINE_S, 0.05)
+
+
+def test_a_single_node(context):
+    context.require_capstan()
+    directives = {**ANY_DISK, "bind": ["127.0.0.1", "-192.0.2.1"]}  # no machine has that address
+    server = start_on(context, context.server(directives, start=False), FILE_SYSTEM_TYPE=EXT4)
+    status = report(context, server, "status", "--production")
+    assert status["version"] == info(server, "server")["capstan_version"]
+    of_this_machine = set(unsafe(context, server))
+    assert of_this_machine <= {"file-limit-low"} and status["ok"] == (not of_this_machine)
+    server.call("CONFIG", "SET", "protected-mode", "no")
+    assert set(unsafe(context, server)) - of_this_machine == {"no-password", "plain-client-port"}
+    server.call("ACL", "SETUSER", "default", ">secret")
+    assert set(unsafe(context, server, "-a", "secret")) - of_this_machine == {"plain-client-port"}
+
+
+def test_the_machine(context):
+    context.require_capstan()
+    directives = {**ANY_DISK, "bind": "127.0.0.1", "protected-mode": "no", "acl-recovery-password": "x",
+                  "maxclients": 99}
+    for kind, name in ((TMPFS, "volatile-storage"), (NFS, "network-storage")):
+        server = context.server(directives, start=False, wrap=["prlimit", "--nofile=1024"])
+        start_on(context, server, FILE_SYSTEM_TYPE=kind)
+        assert set(unsafe(context, server)) == {name, "file-limit-low", "temporary-access"}
+        assert [report(context, server, "status", flag)["ok"] for flag in ("--strict", "--production")] == [True, False]
+
+
+def test_a_cluster_on_one_machine(context):
+    first, _, last = context.cluster(3, {**CALM, **ANY_DISK}, network="loopback").nodes
+    version = info(first, "server")["capstan_version"]
+    done = admin(context, first, "status", "--strict", "--wait", "60")
+    assert done.returncode == 0 and "is healthy" in done.stdout
+    wait_for_versions(context, first, version, version, version)
+    text = admin(context, first, "status").stdout
+    assert re.search(rf"(?m)^n3 .* {version}$", text) and "Unsafe for production (n1,n2,n3): one machine" in text
+    assert not {"no-cluster-secret", "plain-cluster-port"} & set(unsafe(context, first))
+    assert "shared-machine" not in str(survey(first, "HEALTH"))
+    last.kill()
+    wait_for_versions(context, first, version, version, None)
+    assert unsafe(context, first)["shared-machine"] == ["n1", "n2"]
+    assert not report(context, first, "status", "--wait", "1")["ok"]
+
+
+def test_an_open_cluster_port(context):
+    cluster = context.cluster(3, CALM, start=False)
+    if cluster.network.kind != "namespaces":
+        raise Skip("needs addresses other than loopback")
+    found = unsafe(context, cluster.start().nodes[0])
+    assert "n1" in found["no-cluster-secret"] and "n1" in found["plain-cluster-port"]
+
+
+def names_an_earlier_release(commit, context):
+    cluster = context.cluster(3, CALM, start=False)
+    new, old, _ = cluster.nodes
+    old.program, name = released_server(commit), f"0.{PROTOCOL_VERSIONS[commit]}"
+    cluster.start()
+    version = info(new, "server")["capstan_version"]
+    wait_for_versions(context, new, version, name, version if commit == THIRD else "0.4")
+    wait_for_versions(context, old, None, name, None)
+    assert all("Not all nodes" in admin(context, node, "status", "--production").stdout for node in (new, old))
+
+
+@needs_release(FIRST)
+def test_release_0_1(context):
+    names_an_earlier_release(FIRST, context)
+
+
+@needs_release(SECOND)
+def test_release_0_2(context):
+    names_an_earlier_release(SECOND, context)
+
+
+@needs_release(THIRD)
+def test_release_0_3(context):
+    names_an_earlier_release(THIRD, context)

@@ -1,0 +1,193 @@
+#include "server/admin/health/setup.h"
+
+#include <absl/strings/str_cat.h>
+#include <linux/magic.h>
+#include <sys/resource.h>
+#include <sys/vfs.h>
+
+#include <algorithm>
+
+#include "base/text_file.h"
+#include "server/admin/health/facts.h"
+#include "server/admin/health/problems.h"
+#include "server/node/node.h"
+#include "server/process/platform.h"
+#include "server/process/version.h"
+
+namespace capstan::health {
+namespace {
+
+// Nodes with the same message share one entry.
+void report_setup(Findings& findings, const std::string& message) { findings[message] = {message, {}, false}; }
+
+// ---- the machine
+
+void find_file_system(const Facts& facts, Findings& findings, const std::map<uint32_t, const char*>& names) {
+  struct statfs status {};
+  if (::statfs(facts.settings->directory.c_str(), &status) != 0) return;
+  if (const auto found = names.find(static_cast<uint32_t>(status.f_type)); found != names.end())
+    report_setup(findings, absl::StrCat("the data directory is on ", found->second));
+}
+
+void find_volatile_storage(const Facts& facts, Findings& findings) {
+  find_file_system(facts, findings,
+                   {{TMPFS_MAGIC, "tmpfs, which a reboot empties"},
+                    {RAMFS_MAGIC, "ramfs, which a reboot empties"},
+                    {OVERLAYFS_SUPER_MAGIC, "an overlay file system, which is deleted with its container"}});
+}
+
+void find_network_storage(const Facts& facts, Findings& findings) {
+  constexpr uint32_t kCifs = 0xff534d42, kSmb2 = 0xfe534d42, kCeph = 0x00c36400;  // older headers lack them
+  find_file_system(facts, findings,
+                   {{NFS_SUPER_MAGIC, "NFS"}, {kCifs, "SMB"}, {kSmb2, "SMB"}, {kCeph, "CephFS"}, {V9FS_MAGIC, "9P"}});
+}
+
+// The server raises its soft limit by itself.
+void find_low_file_limit(const Facts&, Findings& findings) {
+  rlimit limit{};
+  if (getrlimit(RLIMIT_NOFILE, &limit) == 0 && limit.rlim_max < Settings().max_clients)
+    report_setup(findings, absl::StrCat("the server may open only ", limit.rlim_max, " files and connections"));
+}
+
+// ---- access
+
+bool is_loopback_host(std::string_view host) {
+  if (host.starts_with('-')) host.remove_prefix(1);  // as in `bind`
+  return host == "localhost" || host == "::1" ||
+         (host.starts_with("127.") && host.find_first_not_of("0123456789.") == std::string_view::npos);
+}
+
+bool binds_only_loopback(const Settings& settings) { return std::ranges::all_of(settings.bind, is_loopback_host); }
+
+bool serves_other_machines(const Facts& facts) {
+  return !binds_only_loopback(*facts.settings) && !(facts.settings->protected_mode && facts.is_default_user_open);
+}
+
+bool has_plain_port(const Settings& settings) {
+  return (settings.port | settings.redirect_port | settings.sentinel_port | settings.http_port) != 0;
+}
+
+bool has_nodes_off_loopback(const Settings& settings) {
+  const auto is_remote = [](const cluster::Node& node) { return !node.removed && !is_loopback_host(node.host); };
+  return settings.cluster && std::ranges::any_of(settings.cluster->all, is_remote);
+}
+
+void find_missing_password(const Facts& facts, Findings& findings) {
+  const Settings& settings = *facts.settings;
+  const bool admits_anyone =
+      has_plain_port(settings) ||
+      (settings.has_tls_port() && settings.tls.client_certificate != cluster::ClientCertificate::kRequired);
+  if (facts.is_default_user_open && serves_other_machines(facts) && admits_anyone)
+    report_setup(findings, "clients on other machines need no password");
+}
+
+// Without a secret, the default `bind` does not apply to the cluster port.
+void find_missing_secret(const Facts& facts, Findings& findings) {
+  const Settings& settings = *facts.settings;
+  if (!settings.cluster || !settings.cluster->secret.empty()) return;
+  const bool uses_bind = settings.bind != Settings().bind || !settings.announce_ip.empty();
+  if (has_nodes_off_loopback(settings) || (uses_bind && !binds_only_loopback(settings)))
+    report_setup(findings, "other machines can join the cluster without a secret");
+}
+
+void find_plain_clients(const Facts& facts, Findings& findings) {
+  if (serves_other_machines(facts) && has_plain_port(*facts.settings))
+    report_setup(findings, "clients on other machines can connect without TLS");
+}
+
+void find_plain_links(const Facts& facts, Findings& findings) {
+  if (has_nodes_off_loopback(*facts.settings) && !facts.settings->tls_cluster)
+    report_setup(findings, "the traffic between nodes is not encrypted");
+}
+
+void find_temporary_access(const Facts& facts, Findings& findings) {
+  const Settings& settings = *facts.settings;
+  if (!settings.acl_recovery_password.empty()) report_setup(findings, "acl-recovery-password is set");
+  if (!settings.cluster) return;
+  // The spelling of the current secret with its file's white space is among the older ones.
+  const auto is_previous = [&](const std::string& secret) { return trim_spaces(secret) != settings.cluster->secret; };
+  if (std::ranges::any_of(settings.cluster->older_secrets, is_previous))
+    report_setup(findings, "the previous cluster secret is still accepted");
+}
+
+constexpr Check kSetupChecks[] = {
+    {"volatile-storage", Severity::kWarning, find_volatile_storage, "Put dir on a disk or a persistent volume."},
+    {"network-storage", Severity::kWarning, find_network_storage,
+     "Put dir on a block device with ext4 or XFS. LMDB's locks and memory maps need a local file system."},
+    {"file-limit-low", Severity::kWarning, find_low_file_limit, "Raise LimitNOFILE or ulimit -Hn to 65536."},
+    {"no-password", Severity::kWarning, find_missing_password, "Set requirepass, or turn the default user off."},
+    {"no-cluster-secret", Severity::kWarning, find_missing_secret,
+     "Give all nodes a cluster secret; docs/security.md shows how to do that without downtime."},
+    {"plain-client-port", Severity::kWarning, find_plain_clients,
+     "Move the clients to the TLS ports, and set the plain ports to 0."},
+    {"plain-cluster-port", Severity::kWarning, find_plain_links,
+     "Stop all nodes, and start them with certificates and tls-cluster yes."},
+    {"temporary-access", Severity::kWarning, find_temporary_access,
+     "When the recovery or rotation is complete, remove the directive and restart the node."},
+};
+
+// No node can find it alone.
+constexpr Check kSharedMachine{"shared-machine", Severity::kWarning, nullptr,
+                               "Run each node on its own machine, or give the nodes of each machine their own zone."};
+
+// `nodes` run on one machine. A single voter that is indispensable is the problem no-fault-tolerance.
+Finding find_shared_machine(const std::set<std::string>& nodes, const cluster::ClusterMap& map) {
+  Finding finding{"one machine has so many replicas of {shards} that its failure leaves no majority", {}, false};
+  for (const auto& [id, shard] : map.shards) {
+    const auto here = std::ranges::count_if(
+        shard.replicas, [&](const cluster::PlacedReplica& each) { return each.voter && nodes.contains(each.node); });
+    if (here > 1 && 2 * here >= std::ranges::count_if(shard.replicas, &cluster::PlacedReplica::voter))
+      finding.shards.insert(id);
+  }
+  return finding;
+}
+
+}  // namespace
+
+// Containers share the boot id of their machine, whatever their names and addresses are.
+Rows setup_rows(const Facts& facts) {
+  Rows rows{Row().set("version", kCapstanVersion).set("machine", current_platform().boot_identity())};
+  for (const Check& check : kSetupChecks) {
+    Findings findings;
+    check.find(facts, findings);
+    for (const auto& [subject, finding] : findings) rows.push_back(problem_row(check, subject, finding, 0));
+  }
+  return rows;
+}
+
+Rows merge_setup(const Rows& reported, const cluster::MapSnapshot& map) {
+  Rows problems;
+  std::map<std::string, std::set<std::string>> machines;
+  for (const Row& row : reported) {
+    if (!row.text("problem").empty()) problems.push_back(row);
+    if (map && !row.text("machine").empty()) machines[row.text("machine")].insert(row.text("node"));
+  }
+  for (const auto& [machine, nodes] : machines) {
+    const Finding finding = find_shared_machine(nodes, *map);
+    if (finding.shards.empty()) continue;
+    for (const std::string& node : nodes)
+      problems.push_back(problem_row(kSharedMachine, machine, finding, 0).set("node", node));
+  }
+  Rows entries = merge_problems(problems, false);
+  for (Row& entry : entries) entry.erase("age-seconds");
+  return entries;
+}
+
+// Earlier releases report no version, and no node is asked while the cluster's protocol lacks surveys.
+std::map<std::string, std::string> node_versions(const Rows& reported, Node& node) {
+  constexpr ProtocolVersion kLastNamedAfterProtocol = 4;  // release 0.N introduced protocol N
+  std::map<std::string, std::string> versions;
+  for (const Row& row : reported) {
+    if (!row.text("version").empty()) versions[row.text("node")] = row.text("version");
+  }
+  if (node.peers() == nullptr) return versions;
+  const PeerStates& peers = node.peer_states();
+  for (unsigned peer = 0; peer < peers.names().size(); ++peer) {
+    const ProtocolVersion protocol = node.peers()->compatibility().supported_by(peer);
+    if (peers.connected(peer) && protocol != 0 && protocol <= kLastNamedAfterProtocol)
+      versions.emplace(peers.names()[peer], absl::StrCat("0.", protocol));
+  }
+  return versions;
+}
+
+}  // namespace capstan::health

@@ -1,0 +1,26 @@
+// CAPSTAN HEALTH SETUP: set-ups that work but are unsafe for production, and the nodes' versions. These are no problems
+// in the sense of checks.h: a cluster for development is healthy with them. docs/admin.md has an entry for each.
+#pragma once
+
+#include <map>
+
+#include "cluster/map/cluster_map.h"
+#include "server/admin/health/rows.h"
+
+namespace capstan {
+class Node;
+}
+
+namespace capstan::health {
+
+struct Facts;
+
+// One row with this node's "version" and "machine", and a problem_row() for each finding.
+Rows setup_rows(const Facts& facts);
+
+// These take the setup_rows() of all nodes, each with the further field "node". `map` is nullptr on a single node.
+Rows merge_setup(const Rows& reported, const cluster::MapSnapshot& map);
+// By node. Leaves out the nodes that are not connected. On worker 0.
+std::map<std::string, std::string> node_versions(const Rows& reported, Node& node);
+
+}  // namespace capstan::health

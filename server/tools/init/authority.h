@@ -1,0 +1,32 @@
+// A cluster's own certificate authority, and its random secrets. All functions throw on failure.
+#pragma once
+
+#include "cluster/map/nodes.h"
+#include "cluster/net/openssl.h"
+
+namespace capstan::tools::init {
+
+struct PemPair {
+  std::string certificate;
+  std::string key;
+};
+
+class Authority {
+ public:
+  static PemPair create();
+  explicit Authority(const PemPair& pem);
+
+  // For both ends of a connection, with a new key.
+  PemPair issue(const cluster::Node& node, int days) const;
+
+ private:
+  cluster::OwnedCertificate certificate_;
+  cluster::OwnedKey key_;
+};
+
+// 256 bits in hexadecimal.
+std::string random_secret();
+// As in an ACL rule.
+std::string password_hash(std::string_view password);
+
+}  // namespace capstan::tools::init

@@ -1,0 +1,22 @@
+// The directory that `init` writes: the CA and the secrets, a folder for each node, and one for Prometheus
+// (docs/admin.md). The nodes' folders are its only list of nodes.
+//
+// Each function writes one new directory and returns the nodes in it, or throws and changes nothing. Certificates are
+// valid for `days`.
+#pragma once
+
+#include <filesystem>
+
+#include "cluster/map/nodes.h"
+
+namespace capstan::tools::init {
+
+using NodeList = std::vector<cluster::Node>;
+
+NodeList create_cluster(const std::filesystem::path& directory, const NodeList& hosts, int shards, int days);
+// Adds the folder of a node that joins the running cluster.
+NodeList add_host(const std::filesystem::path& directory, const cluster::Node& host, int days);
+// Copies `previous`, with a new key and certificate for each node.
+NodeList renew_certificates(const std::filesystem::path& directory, const std::filesystem::path& previous, int days);
+
+}  // namespace capstan::tools::init

@@ -1,0 +1,108 @@
+#include "server/tools/init/config_texts.h"
+
+#include <absl/strings/substitute.h>
+
+#include "cluster/net/address.h"
+#include "server/tools/init/host.h"
+
+namespace capstan::tools::init {
+namespace {
+
+constexpr char kServerConfig[] = R"(# `man capstan.conf` explains every directive. Check your changes with:
+#     capstan-server --check-config /etc/capstan/capstan.conf
+
+dir /var/lib/capstan
+logfile /var/log/capstan/capstan.log
+
+# All ports use TLS: for clients, for Redis Cluster clients, and for HTTP with the console and the metrics.
+$0
+port 0
+tls-port $1
+tls-redirect-port $2
+tls-http-port $3
+tls-cluster yes
+tls-cert-file /etc/capstan/node.crt
+tls-key-file /etc/capstan/node.key
+tls-ca-cert-file /etc/capstan/ca.crt
+
+# Clients log in with a password, and need no certificate.
+tls-auth-clients no
+requirepass-file /etc/capstan/password
+user prometheus on #$4 +capstan|metrics
+
+cluster-secret-file /etc/capstan/cluster-secret
+cluster me $5
+$6)";
+
+constexpr char kAdminConfig[] = R"(# Default options of capstan-admin. Paths start at this file's directory.
+host $0
+port $1
+tls yes
+cacert ca.crt
+pass $2
+key-file backup.key
+)";
+
+constexpr char kPrometheusConfig[] = R"(global:
+  scrape_interval: 15s
+  evaluation_interval: 15s
+
+rule_files:
+  - /usr/share/capstan/prometheus/alerts.yml
+
+scrape_configs:
+  # The dashboards and the alerts select this job name.
+  - job_name: capstan
+    scheme: https
+    tls_config: {ca_file: capstan-ca.crt}
+    basic_auth: {username: prometheus, password_file: capstan-password}
+    static_configs:
+      - targets:
+)";
+
+std::string node_line(const cluster::Node& node) {
+  return "cluster node " + node.name + " " + cluster::host_and_port(node.host, node.port) +
+         (node.zone.empty() ? "" : " zone " + node.zone) + "\n";
+}
+
+}  // namespace
+
+std::string bootstrap_lines(std::span<const cluster::Node> nodes, int shards) {
+  std::string text;
+  for (const cluster::Node& node : nodes) text += node_line(node);
+  return text + "\n# The number at the first start. Afterwards leave it, and use `capstan-admin reshard`.\nshards " +
+         std::to_string(shards) + "\n";
+}
+
+std::string join_lines(const cluster::Node& node, std::span<const cluster::Node> members) {
+  std::string text = node_line(node);
+  for (const cluster::Node& member : members) {
+    text += absl::Substitute("cluster join $0 cluster-port $1\n", cluster::host_and_port(member.host, member.port),
+                             member.cluster_port);
+  }
+  return text;
+}
+
+// A name is not bound, because Debian resolves a machine's own name to 127.0.1.1.
+std::string server_config(const cluster::Node& node, const std::string& membership,
+                          const std::string& prometheus_hash) {
+  const std::string listening = (is_ip_address(node.host) ? "bind " : "bind * -::*\nhttp-allowed-hosts ") + node.host;
+  return absl::Substitute(kServerConfig, listening, node.port, node.port + kRedirectPortOffset,
+                          node.port + kHttpPortOffset, prometheus_hash, node.name, membership);
+}
+
+std::string admin_config(const cluster::Node& node, std::string_view password) {
+  return absl::Substitute(kAdminConfig, node.host, node.port, std::string(password));
+}
+
+std::string prometheus_config(std::span<const cluster::Node> nodes) {
+  std::string text = kPrometheusConfig;
+  for (const cluster::Node& node : nodes) text += "          - \"" + http_address(node) + "\"\n";
+  return text;
+}
+
+std::string http_address(const cluster::Node& node) {
+  return cluster::host_and_port(node.host, static_cast<uint16_t>(node.port + kHttpPortOffset));
+}
+
+}  // namespace capstan::tools::init

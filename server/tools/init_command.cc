@@ -1,0 +1,94 @@
+// The arguments and the output of init. init/cluster_directory.h does the work.
+#include "base/slot.h"
+#include "cluster/net/address.h"
+#include "server/tools/init/cluster_directory.h"
+#include "server/tools/init/config_texts.h"
+#include "server/tools/init/host.h"
+#include "server/tools/subcommand.h"
+
+namespace capstan::tools {
+namespace {
+
+struct InitArguments {
+  std::string directory;
+  std::vector<std::string> hosts;
+  std::string added;
+  std::string renewed;
+  int shards = 1;
+  int days = 730;
+};
+
+std::string check_init_host(const std::string& text) try {
+  constexpr size_t kLongest = 512;
+  if (text.size() > kLongest) return "a host is too long";
+  init::parse_host(text);
+  return "";
+} catch (const std::runtime_error& error) {
+  return '"' + printable(text) + "\": " + error.what();
+}
+
+Report init_report(const std::filesystem::path& directory, const init::NodeList& nodes, const std::string& next_steps) {
+  Json rows = Json::array();
+  for (const cluster::Node& node : nodes) {
+    rows.push_back({{"name", node.name},
+                    {"address", cluster::host_and_port(node.host, node.port)},
+                    {"zone", node.zone.empty() ? Json() : Json(node.zone)},
+                    {"https", init::http_address(node)},
+                    {"folder", (directory / node.name).string()}});
+  }
+  return {true,
+          {{"nodes", rows}},
+          table(rows, {"name", "address", "zone", "https", "folder"}) +
+              "Copy each folder to its machine, and run there as root:\n" + next_steps};
+}
+
+Report run_init(const InitArguments& arguments) {
+  const std::string& directory = arguments.directory;
+  const std::string install = "  install -o capstan -g capstan -m 600 FOLDER/";
+  const std::string start = install + "* /etc/capstan/\n  systemctl enable --now capstan\n";
+  if (!arguments.renewed.empty()) {
+    return init_report(directory, init::renew_certificates(directory, arguments.renewed, arguments.days),
+                       install + "node.* /etc/capstan/\n  systemctl reload capstan\nFrom now on, use " +
+                           printable(directory) + " in place of " + printable(arguments.renewed) + ".\n");
+  }
+  if (!arguments.added.empty()) {
+    return init_report(directory, init::add_host(directory, init::parse_host(arguments.added), arguments.days),
+                       start + "Then add the https address to the targets of Prometheus.\n");
+  }
+  init::NodeList hosts(arguments.hosts.size());
+  std::ranges::transform(arguments.hosts, hosts.begin(), init::parse_host);
+  return init_report(directory, init::create_cluster(directory, hosts, arguments.shards, arguments.days),
+                     start + "Keep " + printable(directory) +
+                         " safe and off the nodes: it has the CA's key, the password and the key of the backups.\n");
+}
+
+}  // namespace
+
+Action define_init(CLI::App& command) {
+  const auto arguments = std::make_shared<InitArguments>();
+  command.add_option("--dir", arguments->directory, "The directory to create; with --add, the existing one")
+      ->required()
+      ->check([](const std::string& path) -> std::string { return path.empty() ? "must not be empty" : ""; });
+  CLI::Option* const hosts =
+      command.add_option("hosts", arguments->hosts, "Three or more of [NAME=]HOST[:PORT][@ZONE]")
+          ->check(check_init_host);
+  command.add_option("--shards", arguments->shards, "The initial number of shards")
+      ->check(CLI::Range(1, int{kSlots}))
+      ->capture_default_str()
+      ->needs(hosts);
+  command.add_option("--days", arguments->days, "How long the nodes' certificates are valid")
+      ->check(CLI::Range(1, 3650))
+      ->capture_default_str();
+  CLI::Option* const add = command.add_option("--add", arguments->added, "A host that joins the running cluster");
+  add->check(check_init_host)->excludes(hosts);
+  command.add_option("--renew", arguments->renewed, "Copy this directory, with new certificates from its CA")
+      ->check(CLI::ExistingDirectory)
+      ->excludes(hosts, add);
+  command.callback([arguments] {
+    if (arguments->added.empty() && arguments->renewed.empty() && arguments->hosts.size() < cluster::kDefaultReplicas)
+      throw CLI::ValidationError("init needs three or more hosts, so that one may fail, or else --add or --renew");
+  });
+  return [arguments](const GlobalOptions&) { return run_init(*arguments); };
+}
+
+}  // namespace capstan::tools

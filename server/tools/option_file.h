@@ -1,0 +1,27 @@
+// admin.conf: values for the options that neither the command line nor the environment gives. CLI11's own files would
+// override the environment, could set flags such as --replace, and have no paths relative to the file.
+#pragma once
+
+#include <CLI/CLI.hpp>
+
+namespace capstan::tools {
+
+class OptionFile {
+ public:
+  // Adds --config and --no-config. This object must not move afterwards.
+  explicit OptionFile(CLI::App& app);
+
+  // After parsing. Throws if the file is malformed, or if --config names one that cannot be read.
+  void apply();
+  // A line that explains a failed connection, or nothing.
+  const std::string& hint() const { return hint_; }
+
+ private:
+  void apply_line(const std::string& line);
+
+  CLI::App& app_;
+  std::string path_ = "/etc/capstan/admin.conf";
+  std::string hint_;
+};
+
+}  // namespace capstan::tools
