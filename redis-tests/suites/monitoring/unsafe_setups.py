@@ -82,7 +82,7 @@ def names_an_earlier_release(commit, context):
     old.program, name = released_server(commit), f"0.{PROTOCOL_VERSIONS[commit]}"
     cluster.start()
     version = info(new, "server")["capstan_version"]
-    wait_for_versions(context, new, version, name, version if commit == THIRD else "0.4")
+    wait_for_versions(context, new, version, name, "0.4")
     wait_for_versions(context, old, None, name, None)
     assert all("Not all nodes" in admin(context, node, "status", "--production").stdout for node in (new, old))
 

@@ -16,11 +16,13 @@ void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, 
       caller, [=](Worker& worker, Rows& rows) { rows = report(worker, count); }, done);
 }
 
-// A release without this topic answers with no rows.
-Survey setup_survey(Node& node, const Rows& rows, const NodePoll::Answers& answers, Texts missing) {
-  for (const auto& [name, bytes] : answers) {
-    if (bytes == encode_rows({})) missing.push_back(name);
-  }
+bool peers_know(Topic topic, Node& node) {
+  constexpr ProtocolVersion kFirstWithSetup = 4;
+  return topic != Topic::kSetup ||
+         (node.peers() != nullptr && node.peers()->compatibility().version() >= kFirstWithSetup);
+}
+
+Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
   const cluster::MapSnapshot map = node.peers() != nullptr ? node.peers()->membership().agent().map() : nullptr;
   return {merge_setup(rows, map), std::move(missing), node_versions(rows, node)};
 }
@@ -98,9 +100,11 @@ void NodeMonitor::own_problems(const Done& done) {
 // This node answers last, so that it already knows of a peer that failed meanwhile.
 void NodeMonitor::survey(Question question, const Done& done) {
   constexpr int64_t kTimeoutMs = 2000;
-  poll_.ask(to_bytes(question), kTimeoutMs, [this, question, done](const NodePoll::Answers& answers) {
+  const auto finish = [this, question, done](const NodePoll::Answers& answers) {
     answer(question, [this, question, done, answers](Rows own) { done(merge(question, std::move(own), answers)); });
-  });
+  };
+  if (!peers_know(question.topic, worker_.node())) return finish({});
+  poll_.ask(to_bytes(question), kTimeoutMs, finish);
 }
 
 Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers& answers) const {
@@ -124,7 +128,7 @@ Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers&
     case Topic::kHotKeys:
       return {merge_hot_keys(rows, question.limit), missing};
     case Topic::kSetup:
-      return setup_survey(worker_.node(), rows, answers, std::move(missing));
+      return setup_survey(worker_.node(), rows, std::move(missing));
     case Topic::kHistory:
       break;
   }

@@ -173,7 +173,7 @@ Rows merge_setup(const Rows& reported, const cluster::MapSnapshot& map) {
   return entries;
 }
 
-// Earlier releases report no version, and no node is asked while the cluster's protocol lacks surveys.
+// No other node is asked until the cluster uses protocol 4.
 std::map<std::string, std::string> node_versions(const Rows& reported, Node& node) {
   constexpr ProtocolVersion kLastNamedAfterProtocol = 4;  // release 0.N introduced protocol N
   std::map<std::string, std::string> versions;
