@@ -11,7 +11,7 @@ namespace capstan::tools {
 
 OptionFile::OptionFile(CLI::App& app) : app_(app) {
   CLI::Option* const named = app.add_option("--config", path_, "A file of default options")->capture_default_str();
-  app.add_flag("--no-config", "Do not read that file")->excludes(named);
+  app.add_flag("--no-config")->description("Do not read that file")->excludes(named);
 }
 
 void OptionFile::apply() {
