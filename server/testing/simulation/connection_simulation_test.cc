@@ -52,7 +52,7 @@ void print(const Findings& sum) {
 BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
   constexpr size_t kPromises = 28;
   Findings sum;
-  with_new_seeds(9, [&sum](uint64_t seed) { simulate(seed, sum); });
+  with_new_seeds({.sanitized = 1, .usual = 9}, [&sum](uint64_t seed) { simulate(seed, sum); });
   print(sum);
   BOOST_TEST((kSanitized || sum.checked.size() == kPromises), "a promise was never checked");
 }

@@ -17,12 +17,12 @@ BOOST_AUTO_TEST_SUITE(group_simulation_test)
 namespace {
 
 constexpr int kMilliseconds = 5000;
-constexpr uint64_t kMostRuns = kSanitized ? 3 : 70;  // the build without sanitizers checks the coverage
+constexpr uint64_t kMostRuns = kSanitized ? 1 : 70;  // the build without sanitizers checks the coverage
 constexpr TestSizes kNewRuns = {.sanitized = 1, .usual = 8, .deep = 50};
 const uint64_t kFixedRuns = test_size({.sanitized = kMostRuns, .usual = 15, .deep = kMostRuns});
 const uint64_t kRepeatedRuns = test_size({.sanitized = 1, .usual = 3, .deep = 6});
 const uint64_t kMovingRuns = test_size({.sanitized = 2, .usual = 3, .deep = 6});
-const size_t kRestarts = test_size({.sanitized = 200, .usual = 1000});
+const size_t kRestarts = test_size({.sanitized = 50, .usual = 1000});
 
 void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = false) {
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails

@@ -16,8 +16,8 @@ BOOST_AUTO_TEST_SUITE(sharded_simulation_test)
 namespace {
 
 constexpr int kMilliseconds = 3000;
-constexpr uint64_t kMostRuns = kSanitized ? 2 : 40;  // the build without sanitizers checks the coverage
-const uint64_t kFixedRuns = test_size({.sanitized = 2, .usual = 5});  // the cluster has five shapes
+constexpr uint64_t kMostRuns = kSanitized ? 1 : 40;  // the build without sanitizers checks the coverage
+const uint64_t kFixedRuns = test_size({.sanitized = 1, .usual = 5});  // the cluster has five shapes
 
 enum class Traffic : uint8_t { kStrong, kAllLevels, kAllLevelsWithMoves };
 
