@@ -103,11 +103,12 @@ int run(int argc, char** argv) {
   GlobalOptions options;
   define_global_options(app, options);
   OptionFile file(app);
-  app.fallthrough()->require_subcommand(1);
+  app.require_subcommand(1);
   std::map<const CLI::App*, std::pair<Action, bool>> actions;
   for (const Subcommand& subcommand : kSubcommands) {
     CLI::App* const command = app.add_subcommand(subcommand.name, subcommand.summary);
     actions[command] = {subcommand.define(*command), subcommand.prints_json_lines};
+    command->fallthrough();  // last, because newer CLI11 then counts the global options among the subcommand's
   }
   try {
     app.parse(argc, argv);
