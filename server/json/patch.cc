@@ -1,6 +1,7 @@
 #include "server/json/patch.h"
 
 #include <algorithm>
+#include <bit>
 #include <map>
 
 #include "server/json/scanner.h"
@@ -79,10 +80,10 @@ Patch patch_of(Document& document, const ChangedValue& change) {
   return patch;
 }
 
-// An array is cheaper to send whole if many of its items change.
+// An array is cheaper to send whole if its text is shorter than the patches of its items.
 std::map<std::string, ChangedValue> changes_by_prefix(Document& document, std::span<const std::string> ids) {
-  constexpr size_t kItemsPerCheck = 64;
-  constexpr size_t kItemsPerPatch = 8;
+  constexpr size_t kManyItems = 64;
+  constexpr size_t kBytesPerPatch = 512;
   std::map<std::string, ChangedValue> changes;
   std::map<std::string, size_t> changed_items;
   for (const std::string& id : ids) {
@@ -92,8 +93,11 @@ std::map<std::string, ChangedValue> changes_by_prefix(Document& document, std::s
     if (array.node == nullptr) continue;
     const std::string prefix = prefix_of(document, array);
     const size_t count = ++changed_items[prefix];
-    if (count % kItemsPerCheck == 0 && count * kItemsPerPatch > document.child_count(*array.node))
-      changes.emplace(prefix, array);
+    if (count < kManyItems || !std::has_single_bit(count) || changes.contains(prefix)) continue;
+    if (document.child_count(*array.node) > count * kBytesPerPatch) continue;
+    Printer text(count * kBytesPerPatch);
+    print(document, *array.node, text);
+    if (!text.overflowed()) changes.emplace(prefix, array);
   }
   return changes;
 }

@@ -80,14 +80,18 @@ class LiveExport {
     if (is_same_cluster()) throw std::runtime_error("source and target are the same cluster");
     require_no_eviction(target_->server());
     read_rules();
-    warn_of_unknown_nodes();
+    require_all_nodes();
   }
 
-  void warn_of_unknown_nodes() {
-    if (source_.connection.call_for_json({"CAPSTAN", "NODES"}).size() <= source_.connection.nodes().size()) return;
-    log_feed_event(
-        "warning: the source was not reached at its announced address, so the export cannot fail over to its other "
-        "nodes, and its cut-over will fail; name them all with --from");
+  // The cut-over asks every node for its weak writes.
+  void require_all_nodes() {
+    std::vector<std::string> announced;
+    for (const Json& row : source_.connection.call_for_json({"CAPSTAN", "NODES"}))
+      announced.push_back(to_object(row).at("address").get<std::string>());
+    source_.connection.refresh_nodes();
+    if (announced.size() <= source_.connection.nodes().size()) return;
+    throw std::runtime_error("the export needs all nodes of the source. Connect to one of " + cell_text(announced) +
+                             ", or list your addresses for all of them with --from");
   }
 
   // An import may be following this very target. The user may lack the permission to ask.

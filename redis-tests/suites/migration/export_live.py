@@ -96,8 +96,10 @@ def test_array_edits_copy_little(context):
             run(source, edits)
             exporter.wait_current()
             assert run(target, "JSON.GET doc") == run(source, "JSON.GET doc")
-        assert figure(target, "total_net_input_bytes") - before < 100_000
-        run(source, "JSON.ARRTRIM doc $.l 300 -1;" + edits)
+        run(source, "JSON.ARRAPPEND doc $.l" + " 1" * 256)
+        exporter.wait_current()
+        assert figure(target, "total_net_input_bytes") - before < 300_000
+        run(source, "JSON.ARRTRIM doc $.l 950 -1;" + edits)
         exporter.cut_over()
     assert_exported(source, target)
 
@@ -312,11 +314,11 @@ def test_weak_writes_of_other_nodes(context):
     assert report["ok"] and "warnings" not in report and run(target, "GET late") == [b"1"], report
     with TargetRelay(source, lambda command: False) as tunnel:
         error = run_export(context, source, target, "--replace", "--from", address(tunnel), timeout=2)["error"]
-    assert other.name in error and "--from" in error
+    assert address(other) in error and "--from" in error
     cluster.isolate(other)
     run(other, "CONSISTENCY LOCAL SET last 1")
     other.terminate()
-    assert f": {other.name}." in run_export(context, source, target, timeout=2)["error"]
+    assert f": {other.name}." in run_export(context, source, target, "--replace", timeout=2)["error"]
     other.start()
     cluster.heal()
     assert run_export(context, source, target)["ok"] and run(target, "GET last") == [b"1"]

@@ -21,6 +21,7 @@ std::string unusable_commands(ServerConnection& server, const std::string& examp
 }
 
 constexpr const char* kRequiredCommands =
+    "MULTI, EXEC,"
     "EVALSHA s 0, EVAL_RO s 0, SELECT 0, SCAN 0, TYPE k, EXISTS k, UNLINK k, PERSIST k, PEXPIREAT k 1, PEXPIRETIME k,"
     "SET k v, SETRANGE k 0 v, HSET k f v, HGET k f, HMGET k f, HDEL k f, HSCAN k 0, HINCRBY k f 1, SADD k v, SREM k v,"
     "ZADD k 1 v, ZREM k v, LPUSH k v, RPUSH k v, LLEN k, LINDEX k 0, LRANGE k 0 0, LSET k 0 v, LREM k 0 v, LTRIM k 0 0,"
