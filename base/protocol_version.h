@@ -61,6 +61,7 @@ enum class Capability : ProtocolVersion {
   kLargeTransactions = 4,  // branches work in slices, stage bulk writes and copy keys in pieces
   kLowDiskReports = 4,     // followers report a nearly full disk
   kPeekKeys = 4,           // copies of keys that decide no siblings
+  kSetupSurveys = 4,       // nodes report their version and unsafe set-ups
   kRepeatedWaits = 4,      // STRONG ID of ended waits, and of scans on the redirect port
   kRuns = 4,               // a pipeline's requests as one transaction
   kTimeWindows = 4,        // of branches, and reruns of a transaction

@@ -17,9 +17,8 @@ void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, 
 }
 
 bool peers_know(Topic topic, Node& node) {
-  constexpr ProtocolVersion kFirstWithSetup = 4;
   return topic != Topic::kSetup ||
-         (node.peers() != nullptr && node.peers()->compatibility().version() >= kFirstWithSetup);
+         (node.peers() != nullptr && supports(node.peers()->compatibility().version(), Capability::kSetupSurveys));
 }
 
 Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
