@@ -133,7 +133,7 @@ class LiveExport {
       throw std::runtime_error("the target has keys or functions; use --replace to delete them");
     if (!stored) return false;
     if (stored->phase == ExportPhase::kFinishing)
-      throw std::runtime_error("a cut-over to the target was interrupted; complete it with export --finish");
+      throw std::runtime_error("a cut-over to the target was interrupted; complete it with " + finish_command());
     ExportPosition trial = *stored;
     ChangeBatch batch;
     ExportReader(source_.client, arguments_.read, trial, nullptr).read(batch);
@@ -264,11 +264,26 @@ class LiveExport {
   // Only an export that follows waits without a limit.
   void wait(const char* side, const std::string& error, bool first) {
     wait_forever(side)(error, first);
-    if (first || !should_end()) waiting_since_ms_ = monotonic_ms();
-    if (monotonic_ms() - waiting_since_ms_ < int64_t{options_.server.timeout_s} * 1000) return;
+    if (!has_timed_out(first)) return;
     throw std::runtime_error(std::string("the ") + side + " is unavailable: " + error +
-                             ". Repeat the export, or keep the target's state with export --finish");
+                             ". Repeat the export, or keep the target's state with " + finish_command());
   }
+
+  void wait_for_weak_writes(const std::string& obstacle, bool first) {
+    if (first) log_feed_event("waiting, because " + obstacle);
+    if (!has_timed_out(first)) return;
+    throw std::runtime_error(obstacle +
+                             ". The target may lack EVENTUAL and LOCAL writes, and is not ready for clients. "
+                             "Repeat the export when all nodes are up, or accept that with " +
+                             finish_command());
+  }
+
+  bool has_timed_out(bool first) {
+    if (first || !should_end()) waiting_since_ms_ = monotonic_ms();
+    return monotonic_ms() - waiting_since_ms_ >= int64_t{options_.server.timeout_s} * 1000;
+  }
+
+  std::string finish_command() const { return "export --finish --to " + arguments_.target.address(); }
 
   // --- copying and following
 
@@ -334,7 +349,7 @@ class LiveExport {
     if (obstacle.empty() && !weak_writes_->are_exported(position_))
       obstacle = "a node has weak writes that have not reached the leader";
     const bool first = !std::exchange(waits_for_weak_writes_, !obstacle.empty());
-    if (waits_for_weak_writes_) wait("source", obstacle, first);
+    if (waits_for_weak_writes_) wait_for_weak_writes(obstacle, first);
     return !waits_for_weak_writes_;
   }
 
@@ -345,12 +360,14 @@ class LiveExport {
     const std::vector<std::string> keys = target_->conflicted_keys();
     if (keys.empty()) return;
     throw std::runtime_error("the source answers CONFLICT for keys such as " + cell_text(keys) +
-                             ". Resolve them and repeat the export, or keep their newest values with export --finish");
+                             ". Resolve them and repeat the export, or keep their newest values with " +
+                             finish_command());
   }
 
   void maintain(const ExportReader& reader, ProgressBar& bar) {
     renew_subscription(reader);
     target_->keep_alive();
+    warn_of_failed_nodes();
     read_rules();
     require_same_rules(position_);
     require_no_eviction(target_->server());
@@ -360,6 +377,17 @@ class LiveExport {
     bar.show(1, std::to_string(changes_) + " changes applied, " + std::to_string(lag_ms / 1000) + "." +
                     std::to_string(lag_ms % 1000 / 100) + " s behind" +
                     (export_must_end != 0 ? "; cutting over once the source is idle" : ""));
+  }
+
+  // The operator should know this before stopping the applications.
+  void warn_of_failed_nodes() {
+    std::vector<std::string> failed;
+    for (const Json& row : source_.connection.call_for_json({"CAPSTAN", "NODES"})) {
+      if (const Json node = to_object(row); node.at("health") == "failed")
+        failed.push_back(node.at("name").get<std::string>());
+    }
+    if (std::exchange(failed_nodes_, failed) == failed || failed.empty()) return;
+    log_feed_event("warning: without " + cell_text(failed) + ", the cut-over will fail and need " + finish_command());
   }
 
   // The feeds of merged shards stay for as long as a restarted target may need them.
@@ -405,6 +433,7 @@ class LiveExport {
   std::optional<WeakWrites> weak_writes_;
   int64_t asked_ms_ = 0;    // for those, by the source's clock
   int64_t reached_ms_ = 0;  // the time of the last committed position
+  std::vector<std::string> failed_nodes_;
   std::string resumed_at_;
   int attempts_ = 0;  // from that position
   uint64_t keys_ = 0;

@@ -37,8 +37,7 @@ void WeakWrites::ask(const backup::FeedClient& source, const ConnectionOptions& 
 }
 
 std::string WeakWrites::obstacle() const {
-  if (!unreached_.empty())
-    return "nodes that may have further weak writes are down, or must be named with --from: " + cell_text(unreached_);
+  if (!unreached_.empty()) return "the export cannot ask " + cell_text(unreached_) + " for weak writes";
   return has_hints_ ? "a node has weak writes that it has not yet handed to their replicas" : "";
 }
 

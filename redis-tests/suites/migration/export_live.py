@@ -318,7 +318,10 @@ def test_weak_writes_of_other_nodes(context):
     cluster.isolate(other)
     run(other, "CONSISTENCY LOCAL SET last 1")
     other.terminate()
-    assert f": {other.name}." in run_export(context, source, target, "--replace", timeout=2)["error"]
+    with exporting(context, source, target, "--replace", timeout=3) as exporter:
+        exporter.wait_for(lambda: f"warning: without {other.name}," in exporter.log(), "the export warns")
+        exporter.process.send_signal(signal.SIGINT)
+        assert f"cannot ask {other.name} " in exporter.report()["error"]
     other.start()
     cluster.heal()
     assert run_export(context, source, target)["ok"] and run(target, "GET last") == [b"1"]
