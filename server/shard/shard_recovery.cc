@@ -30,7 +30,7 @@ Result<> ShardRecovery::check_kind_of_data() const {
   if (!takes_single_node_data_ && of_single_node) {
     return Error{ErrorCode::kInvalid,
                  "the data are those of a single node: to start a cluster from them, list only this node and let the "
-                 "others join"};
+                 "others join; to discard them and be a new member, empty the data directory"};
   }
   if (!shard_.clustered && of_cluster) {
     return Error{ErrorCode::kInvalid, "the data are those of a node of a cluster: give its `cluster` directives"};

@@ -79,6 +79,7 @@ int run_action(const Action& action, GlobalOptions& options, OptionFile* file) {
   try {
     if (file != nullptr) file->apply();
     options.server.tls = options.tls.load();
+    if (file != nullptr) options.server = file->choose_node(options.server);
     report = action(options);
   } catch (const std::exception& error) {
     report = {false, {{"error", error.what()}}, ""};

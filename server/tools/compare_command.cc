@@ -39,7 +39,8 @@ Report comparison_report(const compare::Outcome& outcome) {
   if (changing > 0)
     text += std::to_string(changing) + " of these keys kept changing on both servers. Compare again without writers.\n";
   if (outcome.postponed_ttls > 0)
-    text += std::to_string(outcome.postponed_ttls) + " keys have TTLs that are postponed until the cut-over.\n";
+    text += std::to_string(outcome.postponed_ttls) +
+            " keys have TTLs that are postponed for now; the cut-over restores them.\n";
   return {rows.empty(),
           {{"keys", outcome.keys},
            {"ignored", outcome.ignored_keys},

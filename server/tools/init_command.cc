@@ -14,6 +14,7 @@ struct InitArguments {
   std::vector<std::string> hosts;
   std::string added;
   std::string renewed;
+  std::string previous;
   int shards = 1;
   int days = 730;
 };
@@ -45,7 +46,7 @@ Report init_report(const std::filesystem::path& directory, const init::NodeList&
 Report run_init(const InitArguments& arguments) {
   const std::string& directory = arguments.directory;
   const std::string install = "  install -o capstan -g capstan -m 600 FOLDER/";
-  const std::string start = install + "* /etc/capstan/\n  systemctl enable --now capstan\n";
+  const std::string start = install + "* /etc/capstan/\n  systemctl enable capstan && systemctl restart capstan\n";
   if (!arguments.renewed.empty()) {
     return init_report(directory, init::renew_certificates(directory, arguments.renewed, arguments.days),
                        install + "node.* /etc/capstan/\n  systemctl reload capstan\nFrom now on, use " +
@@ -53,13 +54,15 @@ Report run_init(const InitArguments& arguments) {
   }
   if (!arguments.added.empty()) {
     return init_report(directory, init::add_host(directory, init::parse_host(arguments.added), arguments.days),
-                       start + "Then add the https address to the targets of Prometheus.\n");
+                       start + "Then add the node to admin/admin.conf, prometheus/prometheus.yml and their copies.\n");
   }
   init::NodeList hosts(arguments.hosts.size());
   std::ranges::transform(arguments.hosts, hosts.begin(), init::parse_host);
-  return init_report(directory, init::create_cluster(directory, hosts, arguments.shards, arguments.days),
+  return init_report(directory,
+                     init::create_cluster(directory, arguments.previous, hosts, arguments.shards, arguments.days),
                      start + "Keep " + printable(directory) +
-                         " safe and off the nodes: it has the CA's key, the password and the key of the backups.\n");
+                         " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
+                         "for /etc/capstan on the machine that takes the backups.\n");
 }
 
 }  // namespace
@@ -75,6 +78,9 @@ Action define_init(CLI::App& command) {
   command.add_option("--shards", arguments->shards, "The initial number of shards")
       ->check(CLI::Range(1, int{kSlots}))
       ->capture_default_str()
+      ->needs(hosts);
+  command.add_option("--secrets-from", arguments->previous, "Keep the CA, passwords and backup key of this directory")
+      ->check(CLI::ExistingDirectory)
       ->needs(hosts);
   command.add_option("--days", arguments->days, "How long the nodes' certificates are valid")
       ->check(CLI::Range(1, 3650))

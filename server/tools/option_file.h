@@ -4,6 +4,8 @@
 
 #include <CLI/CLI.hpp>
 
+#include "server/tools/connection/resp_socket.h"
+
 namespace capstan::tools {
 
 class OptionFile {
@@ -13,6 +15,9 @@ class OptionFile {
 
   // After parsing. Throws if the file is malformed, or if --config names one that cannot be read.
   void apply();
+  // Connects to each address of the line `nodes`, and returns the first that answers. A host or port overrides that
+  // line.
+  ConnectionOptions choose_node(const ConnectionOptions& options) const;
   // A line that explains a failed connection, or nothing.
   const std::string& hint() const { return hint_; }
 
@@ -22,6 +27,7 @@ class OptionFile {
   CLI::App& app_;
   std::string path_ = "/etc/capstan/admin.conf";
   std::string hint_;
+  std::vector<std::string> nodes_;
 };
 
 }  // namespace capstan::tools

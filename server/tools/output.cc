@@ -5,6 +5,7 @@
 #include <algorithm>
 #include <iostream>
 
+#include "base/clock.h"
 #include "server/tools/backup/json_string.h"
 #include "server/tools/import/rdb_survey.h"
 
@@ -82,6 +83,11 @@ void ProgressBar::show(double fraction, const std::string& detail) {
   bar.resize(kWidth, '.');
   const std::string line = "[" + bar + "] " + std::to_string(percent) + "% " + detail;
   if (!visible_ || line == shown_) return;
+  // A log gets at most one line a second that differs only in the percentage.
+  if (isatty(STDERR_FILENO) == 0 && percent < 100 && shown_.ends_with("% " + detail) &&
+      monotonic_ms() < shown_ms_ + 1000)
+    return;
+  shown_ms_ = monotonic_ms();
   shown_ = line;
   std::cerr << (isatty(STDERR_FILENO) != 0 ? "\r" + line + "\x1b[K" : line + "\n");
 }

@@ -37,6 +37,7 @@ class ProgressBar {
  private:
   const bool visible_;
   std::string shown_;
+  int64_t shown_ms_ = 0;
 };
 
 }  // namespace capstan::tools

@@ -6,7 +6,7 @@ import subprocess
 
 from testbed.programs import output, require, scratch_folder
 
-HOSTS = ["127.0.0.1@dc1/a", "db=DB-2.Example.test:7000@dc1/b", "[0::1]:7001@dc1/c"]
+HOSTS = ["192.0.2.1@dc1/a", "db=DB-2.Example.test:7000@dc1/b", "[0::3]:7001@dc1/c"]
 
 
 def admin(context, *arguments, wrap=(), **variables):
@@ -40,17 +40,17 @@ def test_a_new_cluster(context):
     with scratch_folder() as folder:
         first, second = folder / "first", folder / "it's $(second)"
         assert init(context, f"{first}/", *HOSTS, "--shards", 6) == [
-            ("n1", "127.0.0.1:6379"), ("db", "db-2.example.test:7000"), ("n3", "[::1]:7001")]
-        check_node(context, first / "n1", first, "-verify_ip", "127.0.0.1")
+            ("n1", "192.0.2.1:6379"), ("db", "db-2.example.test:7000"), ("n3", "[::3]:7001")]
+        check_node(context, first / "n1", first, "-verify_ip", "192.0.2.1")
         check_node(context, first / "db", first, "-verify_hostname", "db-2.example.test")
-        check_node(context, first / "n3", first, "-verify_ip", "::1")
+        check_node(context, first / "n3", first, "-verify_ip", "::3")
         written = files(first)
-        for line in ("shards 6", "cluster node n3 [::1]:7001 zone dc1/c", "http-allowed-hosts db-2.example.test"):
+        for line in ("shards 6", "cluster node n3 [::3]:7001 zone dc1/c", "http-allowed-hosts db-2.example.test"):
             assert line in written["db/capstan.conf"].splitlines()
         assert {path.stat().st_mode & 0o777 for path in folder.rglob("*")} == {0o600, 0o700}
         assert [name for name, text in written.items() if written["ca.key"] in text] == ["ca.key"]
-        assert [address for _, address in init(context, second, "::1", "[::2]", "a")] == [
-            "[::1]:6379", "[::2]:6379", "a:6379"]
+        assert [address for _, address in init(context, second, "::3", "[::2]", "a")] == [
+            "[::3]:6379", "[::2]:6379", "a:6379"]
         secrets = ["ca.key", "password", "cluster-secret", "backup.key", "prometheus/capstan-password", "n1/node.key"]
         assert len({each[name] for each in (written, files(second)) for name in secrets}) == 2 * len(secrets)
 
@@ -76,6 +76,25 @@ def test_adding_and_renewing(context):
         assert "ca.key" in admin(context, "init", "--dir", old, "--add", "e").stderr and not (old / "n5").exists()
 
 
+def test_a_successor_keeps_what_clients_and_backups_need(context):
+    with scratch_folder() as folder:
+        init(context, folder / "old", *HOSTS)
+        init(context, folder / "new", "a", "b", "c", "--secrets-from", folder / "old")
+        old, new = files(folder / "old"), files(folder / "new")
+        check_node(context, folder / "new/n2", folder / "old", "-verify_hostname", "b")
+        assert new["n1/password"] == old["password"] and new["n1/cluster-secret"] != old["cluster-secret"]
+        assert {name for name in new if new[name] == old["backup.key"]} == {"backup.key", "admin/backup.key"}
+
+
+def test_the_first_node_that_answers_is_used(context):
+    stopped, server = context.server(), context.server()
+    stopped.kill()
+    with scratch_folder() as folder:
+        (folder / "admin.conf").write_text(f"nodes 127.0.0.1:{stopped.port} 127.0.0.1:{server.port}")
+        assert admin(context, "--config", folder / "admin.conf", "status").returncode == 0
+        assert admin(context, "--config", folder / "admin.conf", "-p", stopped.port, "status").returncode == 1
+
+
 def test_a_failure_changes_nothing(context):
     with scratch_folder() as folder:
         old, new = folder / "old", folder / "new"
@@ -89,6 +108,7 @@ def test_a_failure_changes_nothing(context):
             assert admin(context, "init", "--dir", new, *arguments.split()).returncode == 2, arguments
         for directory, arguments, error in (
             (new, "a b A", "already uses port 6379"), (new, "a b a:7379", "already uses port 7379"),
+            (new, "a b 127.0.0.1", "loopback"), (new, "a b admin=c", "cannot be called"),
             (new, "a b n1=c", "two nodes"), (new, "a b password=c", "cannot be called"), (new, "--add d", "ca.crt"),
             (old, "--add c", "n3 already"), (old, "a b c", "exists"), (old, f"--renew {old}", "exists"),
             (folder / "link", "a b c", "exists"), (new / "below", "a b c", "No such file"),
@@ -113,7 +133,7 @@ def test_default_options(context):
         (folder / "key").write_text("ab" * 32)
         assert run("pass two #words\nkey-file key", "backup", "--from", "", "--to", folder / "b").returncode == 0
         assert "encrypted" in run("", "list", folder / "b").stderr
-        for line in ("hunter2", "pass=hunter2 x", "replace yes", "port 0", "tls maybe", "host"):
+        for line in ("hunter2", "pass=hunter2 x", "replace yes", "port 0", "tls maybe", "host", "nodes", "nodes hunter2"):
             done = run(line, "status")
             assert done.returncode == 1 and "line 4" in done.stderr and "hunter2" not in done.stderr, done
         assert "tls yes" in run("cacert ca.crt", "status").stderr

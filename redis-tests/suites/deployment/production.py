@@ -69,6 +69,7 @@ def test_the_start(context):
     with after_installing(context) as reader:
         assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
         assert reader.follow("Connect an application").split() == ["OK", "PONG"]
+        reader.run("capstan-admin backup --to /var/backups/capstan")  # as root
         assert "is complete" in reader.run("systemctl start capstan-backup")
         assert "add --no-config" in reader.run("! capstan-admin -h 127.0.0.1 status 2>&1")
         assert "may not read" in reader.run("! runuser -u nobody capstan-admin status 2>&1")
@@ -90,15 +91,10 @@ def test_names_ipv6_and_lost_disks(context):
             assert "kvstore_keys" in reader.run(curl + address + "/metrics")
         assert "NOPERM" in reader.run(curl + "10.0.0.3:8379/kv/k")
         client = "REDISCLI_AUTH=$(cat cluster/password) redis-cli --tls --cacert cluster/ca.crt -h 10.0.0.3 "
-        reader.run(client + "SET k v; systemctl start capstan-backup")
-        lose = """for i in {0}; do ssh 10.0.0.$i 'systemctl stop capstan && rm -r /var/lib/capstan/*'; done
-          for i in {0}; do ssh 10.0.0.$i systemctl start capstan; done; capstan-admin status --strict --wait 120"""
-        reader.run(lose.format("3"))
+        reader.run(client + "SET k v")
+        reader.run("ssh 10.0.0.3 'systemctl stop capstan && rm -r /var/lib/capstan/* && systemctl start capstan'")
+        reader.run("capstan-admin status --strict --wait 120")
         assert reader.run(client + "GET k") == "v"
-        reader.run(lose.format("1 2 3"))
-        reader.blocks = [each for each in reader.blocks if each[0] == "Restore the cluster"]
-        assert "now belongs" in reader.follow("Restore the cluster")
-        assert "1 keys" in reader.run("systemctl start capstan-backup")
 
 
 def test_the_whole_page(context):
@@ -122,9 +118,16 @@ def test_the_whole_page(context):
         assert reader.run(AT_CLUSTER % 2 + "SET written later") == "OK"
         reader.follow("Renew the certificates")
         wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 4))), "the new certificates are in use", 60)
+        now = reader.run("date -u +%FT%T.%3NZ")
+        wait_for(lambda: max(re.findall(r"\d+-\S+Z", reader.run("capstan-admin list /var/backups/capstan"))) > now,
+                 "the archive is current", 120)
+        reader.run("""for i in 1 2 4; do ssh 10.0.0.$i systemctl stop capstan; done
+          for i in 1 2 3; do ssh 10.0.0.$i 'rm -r /var/lib/capstan/*'; done""")
+        assert "now belongs" in reader.follow("Lose all nodes")
+        reader.run("cp cluster/prometheus/* /etc/prometheus/; systemctl reload prometheus")
         assert "1001 keys" in reader.follow("Go back to Redis")
         assert reader.run(AT_REDIS + "MGET 1 written").split() == ["2", "later"] and not reader.blocks
         assert "1001 keys" in reader.run("systemctl start capstan-backup")
         reader.run("kill -0 $(cat /run/capstan-archive.pid /run/prometheus.pid)")
-        query = "promtool query instant http://127.0.0.1:9090 'up{instance!~\"10.0.0.3.*\"}' || true"
+        query = "promtool query instant http://127.0.0.1:9090 'up{instance!~\"10.0.0.4.*\"}' || true"
         wait_for(lambda: reader.run(query).count("=> 1 ") == 3, "Prometheus scrapes the nodes", 120, 0.5)

@@ -34,11 +34,15 @@ def test_a_single_node(context):
     status = report(context, server, "status", "--production")
     assert status["version"] == info(server, "server")["capstan_version"]
     of_this_machine = set(unsafe(context, server))
-    assert of_this_machine <= {"file-limit-low"} and status["ok"] == (not of_this_machine)
+    assert of_this_machine - {"file-limit-low"} == {"single-node"} and not status["ok"]
     server.call("CONFIG", "SET", "protected-mode", "no")
     assert set(unsafe(context, server)) - of_this_machine == {"no-password", "plain-client-port"}
     server.call("ACL", "SETUSER", "default", ">secret")
     assert set(unsafe(context, server, "-a", "secret")) - of_this_machine == {"plain-client-port"}
+    with server.connect() as client:
+        for line in ("AUTH secret", "ACL SETUSER open on nopass", "CONFIG SET appendfsync no"):
+            assert not client.call(*line.split()).is_error
+    assert {"no-password", "no-fsync"} < set(unsafe(context, server, "-a", "secret"))
 
 
 def test_the_machine(context):
@@ -48,7 +52,7 @@ def test_the_machine(context):
     for kind, name in ((TMPFS, "volatile-storage"), (NFS, "network-storage")):
         server = context.server(directives, start=False, wrap=["prlimit", "--nofile=1024"])
         start_on(context, server, FILE_SYSTEM_TYPE=kind)
-        assert set(unsafe(context, server)) == {name, "file-limit-low", "temporary-access"}
+        assert set(unsafe(context, server)) == {name, "file-limit-low", "temporary-access", "single-node"}
         assert [report(context, server, "status", flag)["ok"] for flag in ("--strict", "--production")] == [True, False]
 
 

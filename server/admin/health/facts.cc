@@ -79,9 +79,11 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
     facts.disk_used_bytes = disk.capacity - disk.free;
     facts.disk_free_bytes = disk.available;
   }
-  const auto& users = worker.host().access().users();
-  if (const auto found = users.find(acl::kDefaultUser); found != users.end())
-    facts.is_default_user_open = found->second->enabled() && found->second->nopass();
+  for (const auto& [name, user] : worker.host().access().users()) {
+    const bool is_open = user->enabled() && user->nopass();
+    facts.is_any_user_open |= is_open;
+    facts.is_default_user_open |= is_open && name == acl::kDefaultUser;
+  }
   if (node.peers() != nullptr) add_cluster_facts(node, facts);
   return facts;
 }

@@ -52,6 +52,7 @@ struct Facts {
   uint64_t disk_free_bytes = 0;
   int64_t slowest_sync_ms = 0;
   bool is_default_user_open = false;  // it is enabled, and needs no password
+  bool is_any_user_open = false;
 
   // --- in a cluster
   cluster::MapSnapshot map;                     // nullptr before the bootstrap

@@ -49,6 +49,17 @@ void find_low_file_limit(const Facts&, Findings& findings) {
     report_setup(findings, absl::StrCat("the server may open only ", limit.rlim_max, " files and connections"));
 }
 
+void find_single_node(const Facts& facts, Findings& findings) {
+  if (!facts.settings->cluster) report_setup(findings, "this node has the only copy of the data");
+}
+
+void find_unsynced_journal(const Facts& facts, Findings& findings) {
+  if (facts.settings->append_fsync == Fsync::kNo)
+    report_setup(
+        findings,
+        "with appendfsync no, a power failure can lose many acknowledged writes, except a cluster's STRONG ones");
+}
+
 // ---- access
 
 bool is_loopback_host(std::string_view host) {
@@ -77,7 +88,7 @@ void find_missing_password(const Facts& facts, Findings& findings) {
   const bool admits_anyone =
       has_plain_port(settings) ||
       (settings.has_tls_port() && settings.tls.client_certificate != cluster::ClientCertificate::kRequired);
-  if (facts.is_default_user_open && serves_other_machines(facts) && admits_anyone)
+  if (facts.is_any_user_open && serves_other_machines(facts) && admits_anyone)
     report_setup(findings, "clients on other machines need no password");
 }
 
@@ -115,7 +126,10 @@ constexpr Check kSetupChecks[] = {
     {"network-storage", Severity::kWarning, find_network_storage,
      "Put dir on a block device with ext4 or XFS. LMDB's locks and memory maps need a local file system."},
     {"file-limit-low", Severity::kWarning, find_low_file_limit, "Raise LimitNOFILE or ulimit -Hn to 65536."},
-    {"no-password", Severity::kWarning, find_missing_password, "Set requirepass, or turn the default user off."},
+    {"single-node", Severity::kWarning, find_single_node, "Run a cluster of three nodes; see docs/production.md."},
+    {"no-fsync", Severity::kWarning, find_unsynced_journal, "Set appendfsync to everysec or always."},
+    {"no-password", Severity::kWarning, find_missing_password,
+     "Give a password to each user that ACL LIST shows with nopass, or turn it off."},
     {"no-cluster-secret", Severity::kWarning, find_missing_secret,
      "Give all nodes a cluster secret; docs/security.md shows how to do that without downtime."},
     {"plain-client-port", Severity::kWarning, find_plain_clients,

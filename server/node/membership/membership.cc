@@ -171,7 +171,9 @@ std::vector<std::string> Membership::answer_guest(const cluster::Guest& guest,
                                                   std::span<const std::string_view> request) {
   if (request.size() < 4 || request[1] != kMapMessageVersion) return {};
   if (!agent_.map() || !supports(node_.peers()->compatibility().version(), Capability::kClusterMap))
-    return {"wait", "not all nodes of the cluster have connected with protocol version 2"};
+    return {
+        "wait",
+        "an initial node of the cluster has never connected, or lacks protocol version 2; see capstan-admin status"};
   if (request[2] == "join") return admit(guest, request[3]);
   WordReader in(request.subspan(3));
   const auto known = in.number<cluster::Epoch>();

@@ -1,9 +1,11 @@
 #include <fcntl.h>
+#include <sys/stat.h>
 #include <unistd.h>
 
 #include <cstdio>
 #include <filesystem>
 #include <system_error>
+#include <tuple>
 
 #include "server/tools/backup/object_store.h"
 
@@ -29,6 +31,12 @@ class OpenFile {
 
   const std::string& path() const { return path_; }
   void sync() const { check(::fsync(fd_), "sync"); }
+  // A backup by root must not lock out the service that owns the location. Some file systems have no owners.
+  void give_to_owner_of(const std::filesystem::path& directory) const {
+    struct stat status {};
+    if (::geteuid() == 0 && ::stat(directory.c_str(), &status) == 0 && status.st_uid != 0)
+      std::ignore = ::fchown(fd_, status.st_uid, status.st_gid);
+  }
   void write(std::string_view bytes) const {
     while (!bytes.empty()) bytes.remove_prefix(check(::write(fd_, bytes.data(), bytes.size()), "write"));
   }
@@ -55,7 +63,9 @@ class OpenFile {
 class DirectoryWriter final : public ObjectWriter {
  public:
   explicit DirectoryWriter(std::filesystem::path path)
-      : path_(std::move(path)), file_(path_.string() + ".partial", O_WRONLY | O_CREAT | O_EXCL) {}
+      : path_(std::move(path)), file_(path_.string() + ".partial", O_WRONLY | O_CREAT | O_EXCL) {
+    file_.give_to_owner_of(path_.parent_path());
+  }
   ~DirectoryWriter() override { ::unlink(file_.path().c_str()); }
 
   void append(std::string_view bytes) override { file_.write(bytes); }

@@ -32,6 +32,13 @@ Files read_shared_files(const fs::path& directory) {
   return files;
 }
 
+Files new_shared_files() {
+  const PemPair authority = Authority::create();
+  Files files{{"ca.crt", authority.certificate}, {"ca.key", authority.key}};
+  for (const char* name : kSecrets) files[name] = random_secret() + "\n";
+  return files;
+}
+
 cluster::Node read_node(const fs::path& folder) {
   const std::string path = folder / "capstan.conf";
   const RE2 membership(R"((?i)cluster\s+((?:me|node|join)\s.*))");
@@ -78,28 +85,29 @@ Files certificate_files(const Files& shared, const cluster::Node& node, int days
 }
 
 Files node_files(const Files& shared, const cluster::Node& node, const std::string& membership, int days) {
-  if (node.name == "prometheus" || shared.contains(node.name))
+  if (node.name == "prometheus" || node.name == "admin" || shared.contains(node.name))
     throw std::runtime_error("a node cannot be called " + node.name + ", because init writes a file of that name");
   const std::string_view password = trim_spaces(shared.at("password"));
   if (password.find_first_of("\r\n") != std::string_view::npos) throw std::runtime_error("password has several lines");
   Files files = certificate_files(shared, node, days);
-  for (const char* name : {"password", "cluster-secret", "backup.key"}) files[name] = shared.at(name);
+  for (const char* name : {"password", "cluster-secret"}) files[name] = shared.at(name);
   files["capstan.conf"] = server_config(node, membership, password_hash(trim_spaces(shared.at(kPrometheusPassword))));
-  files["admin.conf"] = admin_config(node, password);
+  files["admin.conf"] = admin_config({&node, 1}, password);
   return files;
 }
 
 }  // namespace
 
-NodeList create_cluster(const fs::path& directory, const NodeList& hosts, int shards, int days) {
+NodeList create_cluster(const fs::path& directory, const fs::path& previous, const NodeList& hosts, int shards,
+                        int days) {
   NodeList nodes;
   for (const cluster::Node& host : hosts) append_node(nodes, host);
-  const PemPair authority = Authority::create();
-  Files files{{"ca.crt", authority.certificate},
-              {"ca.key", authority.key},
-              {"prometheus/capstan-ca.crt", authority.certificate},
-              {"prometheus/prometheus.yml", prometheus_config(nodes)}};
-  for (const char* name : kSecrets) files[name] = random_secret() + "\n";
+  Files files = previous.empty() ? new_shared_files() : read_shared_files(previous);
+  files["cluster-secret"] = random_secret() + "\n";  // keeps out a surviving node of the previous cluster
+  files["admin/ca.crt"] = files["prometheus/capstan-ca.crt"] = files.at("ca.crt");
+  files["admin/backup.key"] = files.at("backup.key");
+  files["admin/admin.conf"] = admin_config(nodes, trim_spaces(files.at("password"))) + "key-file backup.key\n";
+  files["prometheus/prometheus.yml"] = prometheus_config(nodes);
   const std::string membership = bootstrap_lines(nodes, shards);
   for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, node, membership, days));
   write_new_directory(directory, files);
@@ -119,7 +127,7 @@ NodeList add_host(const fs::path& directory, const cluster::Node& host, int days
 NodeList renew_certificates(const fs::path& directory, const fs::path& previous, int days) {
   Files files = read_shared_files(previous);
   NodeList nodes = read_nodes(previous);
-  put_folder(files, "prometheus", read_folder(previous / "prometheus"));
+  for (const char* name : {"admin", "prometheus"}) put_folder(files, name, read_folder(previous / name));
   for (const cluster::Node& node : nodes) {
     put_folder(files, node.name, read_folder(previous / node.name));
     put_folder(files, node.name, certificate_files(files, node, days));

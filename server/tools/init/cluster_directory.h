@@ -1,5 +1,5 @@
-// The directory that `init` writes: the CA and the secrets, a folder for each node, and one for Prometheus
-// (docs/admin.md). The nodes' folders are its only list of nodes.
+// The directory that `init` writes: the CA and the secrets, a folder for each node, one for the admin machine and one
+// for Prometheus (docs/admin.md). The nodes' folders are its only list of nodes.
 //
 // Each function writes one new directory and returns the nodes in it, or throws and changes nothing. Certificates are
 // valid for `days`.
@@ -13,7 +13,9 @@ namespace capstan::tools::init {
 
 using NodeList = std::vector<cluster::Node>;
 
-NodeList create_cluster(const std::filesystem::path& directory, const NodeList& hosts, int shards, int days);
+// With `previous`, the cluster keeps the CA, the passwords and the backup key of that directory.
+NodeList create_cluster(const std::filesystem::path& directory, const std::filesystem::path& previous,
+                        const NodeList& hosts, int shards, int days);
 // Adds the folder of a node that joins the running cluster.
 NodeList add_host(const std::filesystem::path& directory, const cluster::Node& host, int days);
 // Copies `previous`, with a new key and certificate for each node.

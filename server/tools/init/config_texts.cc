@@ -35,12 +35,10 @@ cluster me $5
 $6)";
 
 constexpr char kAdminConfig[] = R"(# Default options of capstan-admin. Paths start at this file's directory.
-host $0
-port $1
+nodes$0
 tls yes
 cacert ca.crt
-pass $2
-key-file backup.key
+pass $1
 )";
 
 constexpr char kPrometheusConfig[] = R"(global:
@@ -91,8 +89,10 @@ std::string server_config(const cluster::Node& node, const std::string& membersh
                           node.port + kHttpPortOffset, prometheus_hash, node.name, membership);
 }
 
-std::string admin_config(const cluster::Node& node, std::string_view password) {
-  return absl::Substitute(kAdminConfig, node.host, node.port, std::string(password));
+std::string admin_config(std::span<const cluster::Node> nodes, std::string_view password) {
+  std::string addresses;
+  for (const cluster::Node& node : nodes) addresses += " " + cluster::host_and_port(node.host, node.port);
+  return absl::Substitute(kAdminConfig, addresses, std::string(password));
 }
 
 std::string prometheus_config(std::span<const cluster::Node> nodes) {

@@ -10,7 +10,7 @@ std::string bootstrap_lines(std::span<const cluster::Node> nodes, int shards);
 std::string join_lines(const cluster::Node& node, std::span<const cluster::Node> members);
 
 std::string server_config(const cluster::Node& node, const std::string& membership, const std::string& prometheus_hash);
-std::string admin_config(const cluster::Node& node, std::string_view password);
+std::string admin_config(std::span<const cluster::Node> nodes, std::string_view password);
 std::string prometheus_config(std::span<const cluster::Node> nodes);
 
 std::string http_address(const cluster::Node& node);

@@ -60,6 +60,10 @@ std::array<int, 4> ports_of(const cluster::Node& node) {
   return {node.port, node.port + kRedirectPortOffset, node.port + kHttpPortOffset, node.cluster_port};
 }
 
+bool is_on_loopback(const cluster::Node& node) {
+  return node.host == "localhost" || node.host == "::1" || (is_ip_address(node.host) && node.host.starts_with("127."));
+}
+
 std::string next_name(const std::vector<cluster::Node>& nodes) {
   size_t highest = nodes.size();
   for (const cluster::Node& node : nodes) {
@@ -73,6 +77,8 @@ std::string next_name(const std::vector<cluster::Node>& nodes) {
 bool is_ip_address(const std::string& host) { return canonical_address(host).has_value(); }
 
 cluster::Node parse_host(std::string text) {
+  if (text.find("://") != std::string::npos) throw std::runtime_error("give the host without a scheme");
+  if (text.find(',') != std::string::npos) throw std::runtime_error("separate the hosts with spaces");
   cluster::Node node;
   if (const size_t equals = text.find('='); equals != std::string::npos) {
     node.name = text.substr(0, equals);
@@ -84,7 +90,7 @@ cluster::Node parse_host(std::string text) {
     node.zone = text.substr(at + 1);
     // With a dot, it is more likely the USER@HOST of ssh.
     if (!cluster::is_zone(node.zone) || node.zone.find('.') != std::string::npos)
-      throw std::runtime_error("@ must be followed by a zone without dots, such as dc1 or dc1/rack2");
+      throw std::runtime_error("give the host without a user; @ comes before a zone such as dc1 or dc1/rack2");
     text.erase(at);
   }
   node.port = take_port(text);
@@ -98,6 +104,8 @@ void append_node(std::vector<cluster::Node>& nodes, cluster::Node node) {
   if (node.name.empty()) node.name = next_name(nodes);
   for (const cluster::Node& other : nodes) {
     if (absl::EqualsIgnoreCase(other.name, node.name)) throw std::runtime_error("two nodes are called " + node.name);
+    if (is_on_loopback(other) != is_on_loopback(node))
+      throw std::runtime_error("other machines cannot reach a node on loopback");
     for (const int port : ports_of(node)) {
       if (other.host == node.host && std::ranges::count(ports_of(other), port) > 0)
         throw std::runtime_error(other.name + " already uses port " + std::to_string(port) + " of " + node.host);
