@@ -1,6 +1,7 @@
 #include "server/tools/weak_writes.h"
 
 #include <algorithm>
+#include <memory>
 
 namespace capstan::tools {
 
@@ -9,14 +10,24 @@ WeakWrites::WeakWrites(FeedEndpoint& source, const SlotTable& table) : table_(ta
     unreached_.insert(to_object(row).at("name").get<std::string>());
   source.connection.refresh_nodes();
   // Hints come first: one that is delivered meanwhile is then in a replica's clock.
-  ask_each_node(source.connection)({"INFO", "quorum"}, [this](const std::string& info) {
-    return has_hints_ = info.find("\nhints:") != std::string::npos && info.find("\nhints:0\r") == std::string::npos;
-  });
-  for (const ConnectionOptions& node : source.connection.nodes()) ask(source.client, node);
+  // A node counts as reached only if it answers both questions on one connection.
+  std::vector<std::unique_ptr<ServerConnection>> servers;
+  for (const ConnectionOptions& node : source.connection.nodes()) {
+    try {
+      auto server = std::make_unique<ServerConnection>(node);
+      const std::string hints = server->info("quorum")["hints"];  // a single node lacks the field
+      has_hints_ |= !hints.empty() && hints != "0";
+      servers.push_back(std::move(server));
+    } catch (const ConnectionError&) {
+      continue;
+    } catch (const ReplyError&) {
+      continue;
+    }
+  }
+  for (const auto& server : servers) ask(source.client, *server);
 }
 
-void WeakWrites::ask(const backup::FeedClient& source, const ConnectionOptions& node) try {
-  ServerConnection server(node);
+void WeakWrites::ask(const backup::FeedClient& source, ServerConnection& server) try {
   const backup::Transport transport = [&](const std::vector<std::string>& command) {
     return server.call(command).get<std::string>();
   };

@@ -17,7 +17,7 @@ class WeakWrites {
   std::string obstacle() const;
 
  private:
-  void ask(const backup::FeedClient& source, const ConnectionOptions& node);
+  void ask(const backup::FeedClient& source, ServerConnection& server);
 
   SlotTable table_;
   std::multimap<ShardId, Clock> clocks_;

@@ -28,7 +28,8 @@ end
 
 -- The feed may repeat a patch after later ones, which then follow again. So a path may be missing or have another type.
 -- RedisJSON and valkey-json then answer these errors.
-local PATH_ERRORS = {'out of ', 'static path', 'OUTOFBOUNDARIES', 'NONEXISTENT', 'non%-object', 'is not an '}
+local PATH_ERRORS = {'out of range', 'out of bounds',
+                     'static path', 'OUTOFBOUNDARIES', 'NONEXISTENT', 'non%-object', 'is not an '}
 
 local function call_at_path(...)
   local reply = redis.pcall(...)
