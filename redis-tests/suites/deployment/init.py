@@ -133,7 +133,8 @@ def test_default_options(context):
         (folder / "key").write_text("ab" * 32)
         assert run("pass two #words\nkey-file key", "backup", "--from", "", "--to", folder / "b").returncode == 0
         assert "encrypted" in run("", "list", folder / "b").stderr
-        for line in ("hunter2", "pass=hunter2 x", "replace yes", "port 0", "tls maybe", "host", "nodes hunter2"):
+        for line in ("hunter2", "pass=hunter2 x", "replace yes", "port 0", "tls maybe", "host", "nodes",
+                     "nodes hunter2"):
             done = run(line, "status")
             assert done.returncode == 1 and "line 4" in done.stderr and "hunter2" not in done.stderr, done
         assert "tls yes" in run("cacert ca.crt", "status").stderr
