@@ -31,6 +31,9 @@ struct SocketAddress {
 
 // Whether the text has the form of an IP address or a host name.
 bool is_host(const std::string& text);
+bool is_ip_address(const std::string& host);
+// Judges by the text alone, and resolves no name.
+bool is_loopback_host(const std::string& host);
 
 // "127.0.0.1:7001", "[::1]:7001"
 std::string host_and_port(const std::string& host, uint16_t port);

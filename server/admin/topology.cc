@@ -1,7 +1,5 @@
 #include "server/admin/topology.h"
 
-#include <arpa/inet.h>
-
 #include <algorithm>
 #include <array>
 #include <charconv>
@@ -12,12 +10,6 @@
 
 namespace capstan {
 namespace {
-
-bool is_address(const std::string& host) {
-  std::array<unsigned char, sizeof(in6_addr)> ignored;
-  return inet_pton(AF_INET, host.c_str(), ignored.data()) == 1 ||
-         inet_pton(AF_INET6, host.c_str(), ignored.data()) == 1;
-}
 
 std::string range_text(const SlotRange& range) {
   const std::string first = std::to_string(range.first);
@@ -362,7 +354,7 @@ std::vector<Topology::Holder> advertised(std::vector<Topology::Holder> holders, 
 
 void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
   const ClientAddress& node = holder.member->address;
-  const bool named = !is_address(node.host);
+  const bool named = !cluster::is_ip_address(node.host);
   writer.map(7 + (named ? 1 : 0) + (node.tls ? 1 : 0));
   write_field(writer, "id", holder.member->id);
   write_number(writer, "port", node.port_for_cluster_clients());

@@ -8,6 +8,7 @@
 #include <algorithm>
 
 #include "base/text_file.h"
+#include "cluster/net/address.h"
 #include "server/admin/health/facts.h"
 #include "server/admin/health/problems.h"
 #include "server/node/node.h"
@@ -62,13 +63,12 @@ void find_unsynced_journal(const Facts& facts, Findings& findings) {
 
 // ---- access
 
-bool is_loopback_host(std::string_view host) {
-  if (host.starts_with('-')) host.remove_prefix(1);  // as in `bind`
-  return host == "localhost" || host == "::1" ||
-         (host.starts_with("127.") && host.find_first_not_of("0123456789.") == std::string_view::npos);
+// A leading '-' marks an optional address.
+bool binds_only_loopback(const Settings& settings) {
+  return std::ranges::all_of(settings.bind, [](const std::string& host) {
+    return cluster::is_loopback_host(host.substr(host.starts_with('-') ? 1 : 0));
+  });
 }
-
-bool binds_only_loopback(const Settings& settings) { return std::ranges::all_of(settings.bind, is_loopback_host); }
 
 bool serves_other_machines(const Facts& facts) {
   return !binds_only_loopback(*facts.settings) && !(facts.settings->protected_mode && facts.is_default_user_open);
@@ -79,7 +79,9 @@ bool has_plain_port(const Settings& settings) {
 }
 
 bool has_nodes_off_loopback(const Settings& settings) {
-  const auto is_remote = [](const cluster::Node& node) { return !node.removed && !is_loopback_host(node.host); };
+  const auto is_remote = [](const cluster::Node& node) {
+    return !node.removed && !cluster::is_loopback_host(node.host);
+  };
   return settings.cluster && std::ranges::any_of(settings.cluster->all, is_remote);
 }
 

@@ -10,15 +10,12 @@
 #include "server/tools/backup/encryption.h"
 
 namespace capstan::backup {
-namespace {
 
 std::string sha256_hex(std::string_view bytes) {
   unsigned char digest[SHA256_DIGEST_LENGTH];
   SHA256(reinterpret_cast<const unsigned char*>(bytes.data()), bytes.size(), digest);
   return absl::BytesToHexString({reinterpret_cast<const char*>(digest), sizeof digest});
 }
-
-}  // namespace
 
 void sign_s3_request(std::string_view method, std::string_view url, std::string_view body,
                      const S3Credentials& credentials, const std::string& region, S3Headers& headers) {

@@ -17,4 +17,6 @@ using S3Headers = std::map<std::string, std::string>;  // by their names in lowe
 void sign_s3_request(std::string_view method, std::string_view url, std::string_view body,
                      const S3Credentials& credentials, const std::string& region, S3Headers& headers);
 
+std::string sha256_hex(std::string_view bytes);
+
 }  // namespace capstan::backup

@@ -47,15 +47,14 @@ TargetFeatures TargetFeatures::probe(ServerConnection& server) {
   if (const std::string missing = unusable_commands(server, kRequiredCommands); !missing.empty())
     throw std::runtime_error("the target's user needs these commands on all keys: " + missing);
   const auto has = [&](const char* examples) { return unusable_commands(server, examples).empty(); };
-  TargetFeatures features{
-      .flushes = has("FLUSHDB"),
-      .swaps = has("SWAPDB 0 1"),
-      .functions = has("FUNCTION LOAD s, FUNCTION DELETE f, FUNCTION FLUSH, FUNCTION LIST, MULTI, EXEC"),
-      .json = has("JSON.SET k $ 1, JSON.DEL k, JSON.TYPE k, JSON.ARRPOP k, JSON.ARRINSERT k $ 0 1,"
-                  "ZSCORE k v, ZLEXCOUNT k - +, ZREMRANGEBYLEX k - +"),
-      .field_ttls = has("HPEXPIREAT k 1 FIELDS 1 f, HPEXPIRETIME k FIELDS 1 f"),
-      .released_entries = has("XNACK k g FAIL IDS 1 1"),
-      .idempotency = has("XIDMPRECORD k p m 1, XCFGSET k IDMP-MAXSIZE 1")};
+  TargetFeatures features{.flushes = has("FLUSHDB"),
+                          .swaps = has("SWAPDB 0 1"),
+                          .functions = has("FUNCTION LOAD s, FUNCTION DELETE f, FUNCTION FLUSH, FUNCTION LIST"),
+                          .json = has("JSON.SET k $ 1, JSON.DEL k, JSON.TYPE k, JSON.ARRPOP k, JSON.ARRINSERT k $ 0 1,"
+                                      "ZSCORE k v, ZLEXCOUNT k - +, ZREMRANGEBYLEX k - +"),
+                          .field_ttls = has("HPEXPIREAT k 1 FIELDS 1 f, HPEXPIRETIME k FIELDS 1 f"),
+                          .released_entries = has("XNACK k g FAIL IDS 1 1"),
+                          .idempotency = has("XIDMPRECORD k p m 1, XCFGSET k IDMP-MAXSIZE 1")};
   while (features.databases < kUserDatabases && try_call(server, {"SELECT", std::to_string(features.databases)}))
     ++features.databases;
   server.call({"SELECT", "0"});

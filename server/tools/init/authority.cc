@@ -3,12 +3,11 @@
 #include <absl/strings/escaping.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
-#include <openssl/sha.h>
 #include <openssl/x509v3.h>
 
 #include <stdexcept>
 
-#include "server/tools/init/host.h"
+#include "cluster/net/address.h"
 
 namespace capstan::tools::init {
 namespace {
@@ -101,7 +100,7 @@ PemPair Authority::issue(const cluster::Node& node, int days) const {
                   {NID_ext_key_usage, "serverAuth,clientAuth"},
                   {NID_subject_key_identifier, "hash"},
                   {NID_authority_key_identifier, "keyid"},
-                  {NID_subject_alt_name, (is_ip_address(node.host) ? "IP:" : "DNS:") + node.host}},
+                  {NID_subject_alt_name, (cluster::is_ip_address(node.host) ? "IP:" : "DNS:") + node.host}},
                  certificate_.get(), key_.get());
 }
 
@@ -110,13 +109,6 @@ std::string random_secret() {
   std::string bytes(kBytes, '\0');
   require_openssl(RAND_priv_bytes(unsigned_data(bytes), kBytes) == 1);
   return absl::BytesToHexString(bytes);
-}
-
-std::string password_hash(std::string_view password) {
-  std::string hash(SHA256_DIGEST_LENGTH, '\0');
-  require_openssl(EVP_Digest(password.data(), password.size(), unsigned_data(hash), nullptr, EVP_sha256(), nullptr) ==
-                  1);
-  return absl::BytesToHexString(hash);
 }
 
 }  // namespace capstan::tools::init

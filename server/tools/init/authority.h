@@ -26,7 +26,5 @@ class Authority {
 
 // 256 bits in hexadecimal.
 std::string random_secret();
-// As in an ACL rule.
-std::string password_hash(std::string_view password);
 
 }  // namespace capstan::tools::init

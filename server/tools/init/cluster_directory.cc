@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/text_file.h"
+#include "server/tools/backup/s3_signature.h"
 #include "server/tools/init/authority.h"
 #include "server/tools/init/config_texts.h"
 #include "server/tools/init/host.h"
@@ -91,7 +92,8 @@ Files node_files(const Files& shared, const cluster::Node& node, const std::stri
   if (password.find_first_of("\r\n") != std::string_view::npos) throw std::runtime_error("password has several lines");
   Files files = certificate_files(shared, node, days);
   for (const char* name : {"password", "cluster-secret"}) files[name] = shared.at(name);
-  files["capstan.conf"] = server_config(node, membership, password_hash(trim_spaces(shared.at(kPrometheusPassword))));
+  files["capstan.conf"] =
+      server_config(node, membership, backup::sha256_hex(trim_spaces(shared.at(kPrometheusPassword))));
   files["admin.conf"] = admin_config({&node, 1}, password);
   return files;
 }

@@ -84,7 +84,8 @@ std::string join_lines(const cluster::Node& node, std::span<const cluster::Node>
 // A name is not bound, because Debian resolves a machine's own name to 127.0.1.1.
 std::string server_config(const cluster::Node& node, const std::string& membership,
                           const std::string& prometheus_hash) {
-  const std::string listening = (is_ip_address(node.host) ? "bind " : "bind * -::*\nhttp-allowed-hosts ") + node.host;
+  const std::string listening =
+      (cluster::is_ip_address(node.host) ? "bind " : "bind * -::*\nhttp-allowed-hosts ") + node.host;
   return absl::Substitute(kServerConfig, listening, node.port, node.port + kRedirectPortOffset,
                           node.port + kHttpPortOffset, prometheus_hash, node.name, membership);
 }

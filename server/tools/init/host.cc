@@ -60,10 +60,6 @@ std::array<int, 4> ports_of(const cluster::Node& node) {
   return {node.port, node.port + kRedirectPortOffset, node.port + kHttpPortOffset, node.cluster_port};
 }
 
-bool is_on_loopback(const cluster::Node& node) {
-  return node.host == "localhost" || node.host == "::1" || (is_ip_address(node.host) && node.host.starts_with("127."));
-}
-
 std::string next_name(const std::vector<cluster::Node>& nodes) {
   size_t highest = nodes.size();
   for (const cluster::Node& node : nodes) {
@@ -73,8 +69,6 @@ std::string next_name(const std::vector<cluster::Node>& nodes) {
 }
 
 }  // namespace
-
-bool is_ip_address(const std::string& host) { return canonical_address(host).has_value(); }
 
 cluster::Node parse_host(std::string text) {
   if (text.find("://") != std::string::npos) throw std::runtime_error("give the host without a scheme");
@@ -104,7 +98,7 @@ void append_node(std::vector<cluster::Node>& nodes, cluster::Node node) {
   if (node.name.empty()) node.name = next_name(nodes);
   for (const cluster::Node& other : nodes) {
     if (absl::EqualsIgnoreCase(other.name, node.name)) throw std::runtime_error("two nodes are called " + node.name);
-    if (is_on_loopback(other) != is_on_loopback(node))
+    if (cluster::is_loopback_host(other.host) != cluster::is_loopback_host(node.host))
       throw std::runtime_error("other machines cannot reach a node on loopback");
     for (const int port : ports_of(node)) {
       if (other.host == node.host && std::ranges::count(ports_of(other), port) > 0)

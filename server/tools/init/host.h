@@ -12,7 +12,6 @@ inline constexpr int kHttpPortOffset = 2000;
 // Parses [NAME=]HOST[:PORT][@ZONE], and throws if it is malformed. The parts of the result need no quoting in a
 // configuration file, a certificate or a path.
 cluster::Node parse_host(std::string text);
-bool is_ip_address(const std::string& host);
 // Calls a node without a name n1, n2 and so on. Throws if its name or one of its ports is taken.
 void append_node(std::vector<cluster::Node>& nodes, cluster::Node node);
 
