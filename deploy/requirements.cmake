@@ -88,6 +88,7 @@ if(CAPSTAN_TOOLS)
   require_package(CLI11 CLI11 libcli11-dev 2.1)
   require_module(CURL libcurl libcurl libcurl4-openssl-dev 7.88)
   require_module(PUGIXML pugixml pugixml libpugixml-dev 1.13)
+  require_module(ZLIB zlib zlib zlib1g-dev 1.2.11)
   require_module(ZSTD libzstd zstd libzstd-dev 1.5)
 endif()
 

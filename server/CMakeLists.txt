@@ -122,7 +122,7 @@ if(CAPSTAN_SANITIZE)
 endif()
 target_link_libraries(capstan-tools PUBLIC capstan-feed-format capstan-rdb capstan-json capstan-cluster absl::flat_hash_set
     nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::PUGIXML
-    ${RE2_LIBRARY} PkgConfig::ZSTD absl::strings absl::time)
+    ${RE2_LIBRARY} PkgConfig::ZLIB PkgConfig::ZSTD absl::strings absl::time)
 
 # Optimising CLI11 and nlohmann-json would dominate the build.
 add_executable(capstan-admin)

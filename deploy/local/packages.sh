@@ -5,7 +5,8 @@
 server_packages=(g++ cmake ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev libfmt-dev
   libabsl-dev libjemalloc-dev libssl-dev nlohmann-json3-dev liblua5.1-0-dev lua-cjson-dev lua-bitop-dev liblzf-dev
   liblz4-dev libre2-dev redis-tools mold)
-build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev python3)
+build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev
+  python3)
 packaging_packages=(dpkg-dev file)
 test_libraries=(libboost-test-dev libhiredis-dev)
 # With nodejs and npm besides, unless `node` and `npm` are there already.
@@ -54,6 +55,7 @@ can_do_without() {  # package
     lua-*-dev) has_library "lua5.1-${1:4:-4}" ;;
     ruby-sidekiq) has_program sidekiq ;;
     libcurl4-openssl-dev) has_library libcurl ;;
+    zlib1g-dev) has_library zlib ;;
     libabsl-dev) has_library absl_base ;;
     lib*-dev) has_library "${1%-dev}" || has_library "${1:3:-4}" ;;
     *) has_program "$1" ;;

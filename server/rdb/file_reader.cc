@@ -9,9 +9,20 @@
 namespace capstan::rdb {
 namespace {
 
+[[noreturn]] void refuse_header(std::string_view header) {
+  constexpr std::pair<std::string_view, const char*> kContainers[] = {
+      {"\x1f\x8b", "gzip"}, {"\x28\xb5\x2f\xfd", "zstd"}, {"\xfd\x37zXZ", "xz"},
+      {"BZh", "bzip2"},     {"\x04\x22\x4d\x18", "LZ4"},  {"PK\3\4", "ZIP"}};
+  for (const auto& [magic, name] : kContainers) {
+    if (header.starts_with(magic)) throw FormatError(std::string("not an RDB file: unpack this ") + name + " data");
+  }
+  require(!header.starts_with("VCS"), "Valkey has compressed the whole file: save it with `rdbcompression yes`");
+  throw FormatError("not an RDB file");
+}
+
 unsigned read_header(Input& in) {
   std::string_view header = in.raw(9);
-  require(header.starts_with("REDIS") || header.starts_with("VALKEY"), "not an RDB file");
+  if (!header.starts_with("REDIS") && !header.starts_with("VALKEY")) refuse_header(header);
   header.remove_prefix(header.starts_with("REDIS") ? 5 : 6);
   unsigned version = 0;
   const char* const end = header.data() + header.size();
@@ -52,19 +63,24 @@ void read_slot_import(Input& in, std::bitset<kSlots>& slots) {
   throw FormatError(problem);
 }
 
-void read_key(Input& in, Key& key, unsigned version, bool loses_metadata, const HashTemplates& templates,
-              FileVisitor& visitor) {
+void read_key(Input& in, Key& key, bool loses_metadata, const HashTemplates& templates, FileVisitor& visitor) {
   key.module = key.type == Type::kModule ? in.length() : 0;
   visitor.on_key(key);
   if (loses_metadata) visitor.on_unsupported("key metadata of modules");
   if (key.type == Type::kModule) {
     read_module_fields(in, key.module, visitor).finish();
-  } else if (has_templates(version) && has_template_id(key.type)) {
+  } else if (has_templates(key.version) && has_template_id(key.type)) {
     templates.read_hash(in, key.type, visitor);
   } else {
-    read_value(in, key.type, version, visitor).finish();
+    read_value(in, key.type, key.version, visitor).finish();
   }
   visitor.on_key_end();
+}
+
+// Types count up from 0, and opcodes down from 255, except for those of Redis Enterprise.
+bool is_opcode(uint8_t code) {
+  constexpr uint8_t kLowestOpcode = 0x80;
+  return code >= kLowestOpcode || Opcode{code} == Opcode::kEnterpriseLru || Opcode{code} == Opcode::kEnterpriseSlot;
 }
 
 // Reads what follows an opcode. Some opcodes describe the next key.
@@ -75,6 +91,8 @@ void read_metadata(Input& in, Opcode opcode, Key& next, FileVisitor& visitor) {
     case Opcode::kResizeDatabase:
       return in.skip_lengths(2);
     case Opcode::kIdle:
+    case Opcode::kEnterpriseLru:
+    case Opcode::kEnterpriseSlot:
       return in.skip_lengths(1);
     case Opcode::kFrequency:
       in.byte();
@@ -108,13 +126,13 @@ void read_file_end(Input& in, unsigned version) {
     const auto stored = static_cast<uint64_t>(in.int64());
     require(stored == computed || stored == 0, "wrong checksum");  // 0 with `rdbchecksum no`
   }
-  require(in.at_end(), "more data follows the snapshot, as in an append-only file");
+  // Azure's page blobs are padded with zeros.
+  while (!in.at_end()) require(in.byte() == 0, "more data follows the snapshot, as in an append-only file");
 }
 
 }  // namespace
 
 void read_file(Input& in, FileVisitor& visitor) {
-  constexpr uint8_t kLowestOpcode = 0x80;  // types count up from 0, and opcodes down from 255
   HashTemplates templates;
   Key key;
   std::bitset<kSlots> slots_in_transit;
@@ -122,22 +140,23 @@ void read_file(Input& in, FileVisitor& visitor) {
   bool in_value = false;
   try {
     const unsigned version = read_header(in);
+    key.version = version;
     for (uint8_t code = in.byte(); Opcode{code} != Opcode::kEnd; code = in.byte()) {
-      if (version == kValkeyVersion && Opcode{code} == Opcode::kSlotImport) {
+      if (is_valkey_version(version) && Opcode{code} == Opcode::kSlotImport) {
         read_slot_import(in, slots_in_transit);
       } else if (Opcode{code} == Opcode::kKeyMetadata) {
         loses_metadata = !skip_key_metadata(in);
       } else if (has_templates(version) && Opcode{code} == Opcode::kHashTemplate) {
         templates.read_template(in);
-      } else if (code >= kLowestOpcode) {
+      } else if (is_opcode(code)) {
         read_metadata(in, Opcode{code}, key, visitor);
       } else {
         key.type = Type{code};
         if (!is_known_type(key.type, version)) refuse_type(in, code);
         key.name = in.string();
-        key.in_transit = version == kValkeyVersion && slots_in_transit[slot_of(key.name)];
+        key.in_transit = is_valkey_version(version) && slots_in_transit[slot_of(key.name)];
         in_value = true;
-        read_key(in, key, version, std::exchange(loses_metadata, false), templates, visitor);
+        read_key(in, key, std::exchange(loses_metadata, false), templates, visitor);
         in_value = false;
         key.expire_at_ms.reset();
       }
@@ -158,7 +177,8 @@ void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, 
   const bool has_metadata = Opcode{code} == Opcode::kKeyMetadata;
   const bool loses_metadata = has_metadata && !skip_key_metadata(in);
   key.type = Type{has_metadata ? in.byte() : code};
-  read_key(in, key, parts->version, loses_metadata, {}, visitor);
+  key.version = parts->version;
+  read_key(in, key, loses_metadata, {}, visitor);
 }
 
 }  // namespace capstan::rdb

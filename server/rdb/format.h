@@ -18,15 +18,19 @@ inline void require(bool condition, const char* problem) {
   if (!condition) throw FormatError(problem);
 }
 
-inline constexpr unsigned kWrittenVersion = 10;      // Redis 7.0
-inline constexpr unsigned kNewestRedisVersion = 15;  // Redis 8.10
-inline constexpr unsigned kValkeyVersion = 80;       // Valkey 9
+inline constexpr unsigned kWrittenVersion = 10;       // Redis 7.0
+inline constexpr unsigned kNewestRedisVersion = 15;   // Redis 8.10
+inline constexpr unsigned kValkeyVersion = 80;        // Valkey 9.0
+inline constexpr unsigned kNewestValkeyVersion = 81;  // Valkey 9.2
+constexpr bool is_valkey_version(uint64_t version) {
+  return version >= kValkeyVersion && version <= kNewestValkeyVersion;
+}
 constexpr bool is_known_version(uint64_t version) {
-  return version <= kNewestRedisVersion || version == kValkeyVersion;
+  return version <= kNewestRedisVersion || is_valkey_version(version);
 }
 
 // Whether the version has the additions of Redis 8.10.
-constexpr bool has_templates(unsigned version) { return version >= 15 && version != kValkeyVersion; }
+constexpr bool has_templates(unsigned version) { return version >= 15 && !is_valkey_version(version); }
 
 enum class Type : uint8_t {
   kString = 0,
@@ -50,6 +54,7 @@ enum class Type : uint8_t {
   kSetListpack = 20,
   kStream3 = 21,  // adds the active time of consumers
   kValkeyHashWithTtls = 22,
+  kValkeyPathHash = 23,
   kEarlyHashWithTtls = 22,  // this and the next are of the release candidates of Redis 7.4
   kEarlyHashListpackWithTtls = 23,
   kHashWithTtls = 24,
@@ -64,6 +69,10 @@ enum class Type : uint8_t {
   kTemplateArrayById = 32,
 };
 
+constexpr bool is_path_hash(Type type, unsigned version) {
+  return type == Type::kValkeyPathHash && version > kValkeyVersion;
+}
+
 // The version for the trailer of a payload that Capstan has written.
 constexpr unsigned written_version(Type type) {
   if (type == Type::kHashWithTtls) return 12;
@@ -72,6 +81,8 @@ constexpr unsigned written_version(Type type) {
 }
 
 enum class Opcode : uint8_t {
+  kEnterpriseLru = 107,  // this and the next are Redis Enterprise's, and describe the next key
+  kEnterpriseSlot = 121,
   kHashTemplate = 242,  // Redis 8.10
   kKeyMetadata = 243,   // Redis 8.6
   kSlotImport = 243,    // Valkey 9

@@ -76,7 +76,8 @@ struct Key {
   std::optional<int64_t> expire_at_ms;
   // It belongs to a slot that another Valkey node was still moving to this one, so it may be incomplete.
   bool in_transit = false;
-  uint64_t module = 0;  // with Type::kModule: its id
+  uint64_t module = 0;   // with Type::kModule: its id
+  unsigned version = 0;  // of the file or payload, which decides the meaning of some types
 };
 
 class FileVisitor : public ValueVisitor {

@@ -161,6 +161,19 @@ Steps skip_array(Input& in, Type, ValueVisitor& visitor) {
   }
 }
 
+// Each path is followed by a plain hash.
+Steps skip_path_hash(Input& in, ValueVisitor& visitor) {
+  visitor.on_unsupported("the path hash type");
+  for (uint64_t paths = in.length(); paths > 0; --paths) {
+    in.string();
+    for (uint64_t fields = in.length(); fields > 0; --fields) {
+      in.string();
+      in.string();
+      co_yield {};
+    }
+  }
+}
+
 Steps read_string(Input& in, Type, ValueVisitor& visitor) {
   visitor.on_string(in.string());
   co_return;
@@ -225,13 +238,14 @@ Shape shape_of(Type type, uint64_t module) {
 }
 
 bool is_known_type(Type type, unsigned version) {
-  if (version == kValkeyVersion && type > Type::kValkeyHashWithTtls) return false;
+  if (is_valkey_version(version) && type > Type::kValkeyHashWithTtls) return is_path_hash(type, version);
   return find_reader(type) != nullptr && (type <= Type::kArray || has_templates(version));
 }
 
 Steps read_value(Input& in, Type type, unsigned version, ValueVisitor& visitor) {
   // Since their fork, Redis and Valkey give different meanings to the same numbers.
-  if (version == kValkeyVersion && type == Type::kValkeyHashWithTtls) return read_valkey_hash_with_ttls(in, visitor);
+  if (is_valkey_version(version) && type == Type::kValkeyHashWithTtls) return read_valkey_hash_with_ttls(in, visitor);
+  if (is_path_hash(type, version)) return skip_path_hash(in, visitor);
   if (is_known_type(type, version)) return find_reader(type)->read(in, type, visitor);
   throw FormatError("unknown value type " + std::to_string(static_cast<int>(type)));
 }

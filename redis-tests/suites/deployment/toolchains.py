@@ -38,7 +38,7 @@ def test_cmake_lists_all_unmet_requirements(context):
         assert "xxHash 0.8 or later (Debian: libxxhash-dev): found 0.7.4" in errors, errors
         assert "libcurl 7.88 or later (Debian: libcurl4-openssl-dev): not found" in errors, errors
         assert "found 0.9.90" in configure(folder, {"lmdb": "0.9.90"})
-        tools = dict.fromkeys(("libcurl", "libzstd", "pugixml", "hiredis"))
+        tools = dict.fromkeys(("libcurl", "libzstd", "pugixml", "zlib", "hiredis"))
         server_only = ["-DCAPSTAN_TOOLS=OFF", "-DCAPSTAN_TESTS=OFF"]
         server_only += [f"-DCMAKE_DISABLE_FIND_PACKAGE_{name}=ON" for name in ("CLI11", "Boost")]
         assert configure(folder, {"lmdb": "0.9.35", "libxxhash": "0.8.3", **tools}, *server_only) == ""

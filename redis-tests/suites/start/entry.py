@@ -259,12 +259,12 @@ def test_up_installs_only_what_the_server_needs(context):
     here = context.tree()
     here.hide_programs("apt-get", "dpkg-query")
     here.program("cmake", 'echo "$*" >>cmake-calls')
-    tool_libraries = "*curl|*pugixml|*zstd|*hiredis"
+    tool_libraries = "*curl|*pugixml|*zstd|*zlib|*hiredis"
     here.program("pkg-config", 'case "$*" in %s) exit 1;; esac' % tool_libraries)
     here.succeeds("up", "--single")
     with open(here.path("cmake-calls"), encoding="utf-8") as calls:
         assert "-DCAPSTAN_TOOLS=OFF -DCAPSTAN_TESTS=OFF\n" in calls.read()
-    assert here.refuses("build").endswith("packages: libcurl4-openssl-dev libpugixml-dev libzstd-dev\n")
+    assert here.refuses("build").endswith("packages: libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev\n")
 
 
 def test_up_works_after_the_tools_could_not_be_configured(context):

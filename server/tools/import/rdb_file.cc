@@ -7,6 +7,7 @@
 #include <cstring>
 
 #include "base/number_text.h"
+#include "server/tools/import/gzip_source.h"
 
 namespace capstan::tools {
 namespace {
@@ -53,7 +54,15 @@ void RdbFile::check(bool ok, const char* action) const {
   if (!ok) throw std::runtime_error(std::string("cannot ") + action + " " + path_ + ": " + std::strerror(errno));
 }
 
-RdbFile RdbFile::open(const std::string& path) { return {::open(path.c_str(), O_RDONLY), "r", path}; }
+RdbFile RdbFile::open(const std::string& path) {
+  RdbFile file{::open(path.c_str(), O_RDONLY | O_NONBLOCK), "r", path};  // a FIFO would wait for a writer
+  struct stat status {};
+  file.check(fstat(fileno(file.file_.get()), &status) == 0, "examine");
+  if (!S_ISREG(status.st_mode))
+    throw std::runtime_error(path + " is not a regular file, and the import has to read it more than once");
+  file.opened_revision_ = file.revision();
+  return file;
+}
 
 RdbFile RdbFile::create(const std::string& path) {
   unlink(path.c_str());
@@ -68,21 +77,34 @@ RdbFile RdbFile::temporary(const std::string& path) {
   return file;
 }
 
-uint64_t RdbFile::size() const {
+RdbFile::Revision RdbFile::revision() const {
   struct stat status {};
   check(fstat(fileno(file_.get()), &status) == 0, "examine");
-  return static_cast<uint64_t>(status.st_size);
+  return {status.st_size, status.st_mtim.tv_sec, status.st_mtim.tv_nsec};
+}
+
+uint64_t RdbFile::size() const { return static_cast<uint64_t>(std::get<0>(revision())); }
+
+void RdbFile::require_unchanged() const {
+  if (opened_revision_ && opened_revision_ != revision())
+    throw std::runtime_error(path_ + " has changed during the import");
 }
 
 rdb::Input::Source RdbFile::reader(std::function<void(double)> progress) {
+  require_unchanged();
   check(std::fseek(file_.get(), 0, SEEK_SET) == 0, "rewind");
+  std::string magic(kGzipMagic.size(), '\0');
+  check(pread(fileno(file_.get()), magic.data(), magic.size(), 0) >= 0, "read");
   const auto total = static_cast<double>(std::max<uint64_t>(size(), 1));
-  return [this, total, report = std::move(progress), block = std::string(64 << 10, '\0')]() mutable {
+  rdb::Input::Source stored = [this, total, report = std::move(progress),
+                               block = std::string(64 << 10, '\0')]() mutable {
     report(static_cast<double>(std::ftell(file_.get())) / total);
     const size_t count = std::fread(block.data(), 1, block.size(), file_.get());
     check(std::ferror(file_.get()) == 0, "read");
+    require_unchanged();
     return std::string_view(block.data(), count);
   };
+  return magic == kGzipMagic ? gzip_source(std::move(stored)) : std::move(stored);
 }
 
 rdb::Input::Source RdbFile::downloader(RespSocket& socket, std::function<void()> progress) {

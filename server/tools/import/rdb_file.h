@@ -3,6 +3,8 @@
 
 #include <cstdio>
 #include <memory>
+#include <optional>
+#include <tuple>
 
 #include "server/tools/connection/resp_socket.h"
 #include "server/tools/import/rdb_survey.h"
@@ -11,6 +13,7 @@ namespace capstan::tools {
 
 class RdbFile {
  public:
+  // Only a regular file can be read several times, so any other is refused.
   static RdbFile open(const std::string& path);
   // Replaces an earlier file. Only the owner may read the new one.
   static RdbFile create(const std::string& path);
@@ -18,7 +21,8 @@ class RdbFile {
   static RdbFile temporary(const std::string& path);
 
   uint64_t size() const;
-  // Reads from the start. `progress` is told the fraction that was read.
+  // Reads from the start, and decompresses gzip. `progress` is told the fraction that was read. If the file has changed
+  // since open(), this call or the next read throws.
   rdb::Input::Source reader(std::function<void(double)> progress);
   // Reads the snapshot that answers SYNC or PSYNC, and appends it to the file on the way.
   rdb::Input::Source downloader(RespSocket& socket, std::function<void()> progress);
@@ -26,11 +30,16 @@ class RdbFile {
   void publish(const std::string& path);
 
  private:
+  using Revision = std::tuple<int64_t, int64_t, int64_t>;  // the size, and the seconds and nanoseconds of mtime
+
   RdbFile(int descriptor, const char* mode, std::string path);
   void check(bool ok, const char* action) const;
+  Revision revision() const;
+  void require_unchanged() const;
 
   std::unique_ptr<FILE, int (*)(FILE*)> file_;
   std::string path_;
+  std::optional<Revision> opened_revision_;
   bool unnamed_ = false;
 };
 

@@ -50,7 +50,7 @@ bool TargetLimits::admit(std::span<const std::string_view> command) const { retu
 bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits) {
   const bool is_known_module = limits.is_upgraded && rdb::shape_of(key.type, key.module) != rdb::Shape::kOther;
   return key.database >= kUserDatabases || key.in_transit || (key.type == rdb::Type::kModule && !is_known_module) ||
-         key.type == rdb::Type::kArray;
+         key.type == rdb::Type::kArray || rdb::is_path_hash(key.type, key.version);
 }
 
 void RdbSurvey::on_key(const rdb::Key& key) {
@@ -62,14 +62,30 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   payload_bytes_ = 0;
   if (is_unsupported_key(key, limits_)) return;
   shapes.insert(rdb::shape_of(key.type, key.module));
-  if (repeated_keys_) repeated_keys_->add(key.database, key.name);
+  if (repeated_keys_) add_key_name(key);
   if (key.type == rdb::Type::kModule) restored_ = rdb::ElementCheck(limits_.string_bytes);
 }
 
+// A small compressed file can repeat a few keys billions of times. A cache of recent names finds that at once, before
+// the names fill the disk or the memory.
+void RdbSurvey::add_key_name(const rdb::Key& key) {
+  constexpr size_t kRecentNames = 1 << 14;
+  repeated_keys_->add(key.database, key.name);
+  recent_names_.resize(kRecentNames);
+  const uint64_t hash = hash64(key.name) + key.database;
+  if (std::exchange(recent_names_[hash % kRecentNames], hash) == hash) require_unique_keys();
+}
+
+void RdbSurvey::require_unique_keys() const {
+  const std::optional<std::string> name = repeated_keys_->find();
+  if (!name) return;
+  rdb::require(!name->empty(), "the RDB data repeats the empty key; it may be truncated and padded with zeros");
+  throw rdb::FormatError("the RDB data repeats the key " + name->substr(0, kShownBytes));
+}
+
 void RdbSurvey::on_file_end() {
-  const std::optional<std::string> name = repeated_keys_ ? repeated_keys_->find() : std::nullopt;
+  if (repeated_keys_) require_unique_keys();
   repeated_keys_.reset();
-  if (name) throw rdb::FormatError("the RDB data repeats the key " + name->substr(0, kShownBytes));
 }
 
 void RdbSurvey::on_key_end() {

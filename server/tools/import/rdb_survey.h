@@ -89,6 +89,8 @@ class RdbSurvey final : public rdb::FileVisitor {
   void on_function_library(std::string_view source) override;
   void on_aux_field(std::string_view name, std::string_view value) override;
   void on_unsupported(std::string_view what) override;
+  void add_key_name(const rdb::Key& key);
+  void require_unique_keys() const;
   void add_element(std::span<const std::string_view> element, size_t more_bytes);
   // Sets `needed`, or notes that the target cannot store `what`.
   void need_upgraded_target(bool& needed, std::string_view what);
@@ -100,7 +102,8 @@ class RdbSurvey final : public rdb::FileVisitor {
   TargetLimits limits_;
   CodeCheck check_;
   std::optional<RepeatedKeys> repeated_keys_;
-  rdb::ElementCheck restored_{0};  // of the current key
+  std::vector<uint64_t> recent_names_;  // a direct-mapped cache of their hashes
+  rdb::ElementCheck restored_{0};       // of the current key
   const rdb::Key* key_ = nullptr;
   uint64_t payload_bytes_ = 0;       // of the current key, as a payload
   std::set<std::string_view> lost_;  // the kinds of content that the current key loses
