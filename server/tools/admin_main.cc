@@ -1,4 +1,6 @@
 // capstan-admin: administers a running cluster through any of its nodes (docs/admin.md).
+#include <algorithm>
+#include <cmath>
 #include <csignal>
 #include <iostream>
 #include <map>
@@ -65,6 +67,29 @@ void define_global_options(CLI::App& app, GlobalOptions& options) {
   app.add_flag("--json", options.json, "Print one JSON object instead of tables");
 }
 
+// CLI11 reads an integer with a leading zero as octal, and an empty one as 0.
+std::string make_decimal(std::string& text) {
+  const size_t first = text.find_first_of("0123456789");
+  if (first == std::string::npos) return "expected a whole number";
+  const size_t end = std::min(text.find_first_not_of("0123456789", first), text.size());
+  text.erase(first, std::min(text.find_first_not_of('0', first), end - 1) - first);
+  return "";
+}
+
+// CLI::Range lets NaN pass.
+std::string check_not_nan(const std::string& text) {
+  return std::isnan(std::strtod(text.c_str(), nullptr)) ? "expected a number" : "";
+}
+
+void add_number_checks(CLI::App& app) {
+  for (CLI::Option* const option : app.get_options()) {
+    const std::string type = option->get_type_name();
+    if (type.starts_with("INT") || type.starts_with("UINT")) option->transform(CLI::Validator(make_decimal, ""));
+    if (type.starts_with("FLOAT")) option->check(check_not_nan);
+  }
+  for (CLI::App* const command : app.get_subcommands([](CLI::App*) { return true; })) add_number_checks(*command);
+}
+
 // Only those of the command line: a password in the environment is no mistake.
 void reject_connection_options(const CLI::App& app) {
   for (const CLI::Option* const option : app.parse_order()) {
@@ -111,6 +136,7 @@ int run(int argc, char** argv) {
     actions[command] = {subcommand.define(*command), subcommand.prints_json_lines};
     command->fallthrough();  // last, because newer CLI11 then counts the global options among the subcommand's
   }
+  add_number_checks(app);
   try {
     app.parse(argc, argv);
     if (app.got_subcommand("init")) reject_connection_options(app);

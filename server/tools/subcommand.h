@@ -1,6 +1,8 @@
 // The subcommands of capstan-admin. Each has its own file and a row in admin_main.cc.
 #pragma once
 
+#include <absl/strings/numbers.h>
+
 #include <CLI/CLI.hpp>
 #include <functional>
 #include <string>
@@ -29,8 +31,9 @@ using Action = std::function<Report(const GlobalOptions&)>;
 // Validates an option's value for ConnectionOptions::at().
 inline std::string check_host_and_port(const std::string& address) {
   const size_t colon = address.rfind(':');
-  std::string port = colon == std::string::npos ? "" : address.substr(colon + 1);
-  return CLI::Range(1, 65535)(port).empty() ? "" : "expected HOST:PORT";
+  int port = 0;
+  const bool has_port = colon != std::string::npos && absl::SimpleAtoi(address.substr(colon + 1), &port);
+  return has_port && port >= 1 && port <= UINT16_MAX ? "" : "expected HOST:PORT";
 }
 
 // Each declares its arguments, and returns the action that runs once they are parsed.
