@@ -16,13 +16,14 @@ struct InitArguments {
   std::string renewed;
   std::string previous;
   int shards = 1;
-  int days = 730;
+  init::CertificateOptions certificates;
 };
 
+template <auto kParse>
 std::string check_init_host(const std::string& text) try {
   constexpr size_t kLongest = 512;
   if (text.size() > kLongest) return "a host is too long";
-  init::parse_host(text);
+  kParse(text);
   return "";
 } catch (const std::runtime_error& error) {
   return '"' + printable(text) + "\": " + error.what();
@@ -48,21 +49,22 @@ Report run_init(const InitArguments& arguments) {
   const std::string install = "  install -o capstan -g capstan -m 600 FOLDER/";
   const std::string start = install + "* /etc/capstan/\n  systemctl enable capstan && systemctl restart capstan\n";
   if (!arguments.renewed.empty()) {
-    return init_report(directory, init::renew_certificates(directory, arguments.renewed, arguments.days),
+    return init_report(directory, init::renew_certificates(directory, arguments.renewed, arguments.certificates),
                        install + "node.* /etc/capstan/\n  systemctl reload capstan\nFrom now on, use " +
                            printable(directory) + " in place of " + printable(arguments.renewed) + ".\n");
   }
   if (!arguments.added.empty()) {
-    return init_report(directory, init::add_host(directory, init::parse_host(arguments.added), arguments.days),
+    return init_report(directory,
+                       init::add_host(directory, init::parse_host(arguments.added), arguments.certificates.days),
                        start + "Then add the node to admin/admin.conf, prometheus/prometheus.yml and their copies.\n");
   }
   init::NodeList hosts(arguments.hosts.size());
   std::ranges::transform(arguments.hosts, hosts.begin(), init::parse_host);
-  return init_report(directory,
-                     init::create_cluster(directory, arguments.previous, hosts, arguments.shards, arguments.days),
-                     start + "Keep " + printable(directory) +
-                         " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
-                         "for /etc/capstan on the machine that takes the backups.\n");
+  return init_report(
+      directory, init::create_cluster(directory, arguments.previous, hosts, arguments.shards, arguments.certificates),
+      start + "Keep " + printable(directory) +
+          " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
+          "for /etc/capstan on the machine that takes the backups.\n");
 }
 
 }  // namespace
@@ -74,7 +76,7 @@ Action define_init(CLI::App& command) {
       ->check([](const std::string& path) -> std::string { return path.empty() ? "must not be empty" : ""; });
   CLI::Option* const hosts =
       command.add_option("hosts", arguments->hosts, "Three or more of [NAME=]HOST[:PORT][@ZONE]")
-          ->check(check_init_host);
+          ->check(check_init_host<init::parse_host>);
   command.add_option("--shards", arguments->shards, "The initial number of shards")
       ->check(CLI::Range(1, int{kSlots}))
       ->capture_default_str()
@@ -82,14 +84,20 @@ Action define_init(CLI::App& command) {
   command.add_option("--secrets-from", arguments->previous, "Keep the CA, passwords and backup key of this directory")
       ->check(CLI::ExistingDirectory)
       ->needs(hosts);
-  command.add_option("--days", arguments->days, "How long the nodes' certificates are valid")
+  command.add_option("--days", arguments->certificates.days, "How long the nodes' certificates are valid")
       ->check(CLI::Range(1, 3650))
       ->capture_default_str();
   CLI::Option* const add = command.add_option("--add", arguments->added, "A host that joins the running cluster");
-  add->check(check_init_host)->excludes(hosts);
+  add->check(check_init_host<init::parse_host>)->excludes(hosts);
   command.add_option("--renew", arguments->renewed, "Copy this directory, with new certificates from its CA")
       ->check(CLI::ExistingDirectory)
       ->excludes(hosts, add);
+  command
+      .add_option("--shared-name", arguments->certificates.shared_names,
+                  "A further DNS name or address for all certificates, such as a load balancer's; may be repeated")
+      ->allow_extra_args(false)
+      ->check(check_init_host<init::parse_shared_name>)
+      ->excludes(add);
   command.callback([arguments] {
     if (arguments->added.empty() && arguments->renewed.empty() && arguments->hosts.size() < cluster::kDefaultReplicas)
       throw CLI::ValidationError("init needs three or more hosts, so that one may fail, or else --add or --renew");

@@ -2,6 +2,8 @@
 
 import json
 import os
+import re
+import shutil
 import subprocess
 
 from testbed.programs import output, require, scratch_folder
@@ -76,6 +78,97 @@ def test_adding_and_renewing(context):
         assert "ca.key" in admin(context, "init", "--dir", old, "--add", "e").stderr and not (old / "n5").exists()
 
 
+def test_renewing_copies_what_the_user_has_added(context):
+    def entries(directory):
+        return {str(path.relative_to(directory)): (path.lstat().st_mode, path.is_file() and path.read_bytes())
+                for path in directory.rglob("*")}
+
+    with scratch_folder() as folder:
+        old, new = folder / "old", folder / "elsewhere/new"
+        init(context, old, "a", "b", "c")
+        for path in (new.parent, old / "n1/conf.d/empty", old / "templates"):
+            path.mkdir(parents=True)
+        for name, data in {"users.txt": b"\xff\xfe\0\r", ".hidden": b"", "n1/conf.d/a.conf": b"x", "../outside": b"o",
+                           "admin/large": bytes(17 << 20), "templates/capstan.conf": b"maxclients 5"}.items():
+            (old / name).write_bytes(data)
+        with open(old / "n1/ca.crt", "a") as file:
+            file.write("another CA\n")
+        shutil.copytree(old / "n1", old / "n1.bak")
+        for name, mode in {"users.txt": 0o440, "n1/conf.d/a.conf": 0o755, "n1/conf.d": 0o550, "n2": 0o750}.items():
+            (old / name).chmod(mode)
+        for name, target in {"n2/conf.d": "../n1/conf.d", "absolute": old / "users.txt", "out": "../outside",
+                             "back": "../old/users.txt", "dangling": "nowhere", "loop": "loop", "here": "."}.items():
+            (old / name).symlink_to(target)
+        before = entries(old)
+        assert [name for name, _ in init(context, new, "--renew", old)] == ["n1", "n2", "n3"]
+        old.rename(folder / "gone")
+        assert {name for name, _ in entries(new).items() ^ before.items()} == {
+            f"n{number}/node.{kind}" for number in (1, 2, 3) for kind in ("crt", "key")}
+        assert os.readlink(new / "n2/conf.d") == "../n1/conf.d" and new.stat().st_mode & 0o777 == 0o700
+        for directory in (new, folder / "gone"):
+            (directory / "n1/conf.d").chmod(0o700)
+
+
+def test_renewing_writes_through_no_link(context):
+    with scratch_folder() as folder:
+        old = folder / "old"
+        init(context, old, "a", "b", "c")
+        for name in ("n1", "n2/node.key"):
+            (old / name).symlink_to((old / name).rename(folder / os.path.basename(name)))
+        before = files(folder)
+        os.mkfifo(old / "pipe")
+        assert f"{old}/pipe" in admin(context, "init", "--dir", old / "new", "--renew", old).stderr
+        (old / "pipe").unlink()
+        assert files(folder) == before
+        init(context, old / "new", "--renew", old)
+        assert before.items() < files(folder).items() and set(os.listdir(old / "new")) == set(os.listdir(old)) - {"new"}
+        for name in ("n1", "n2"):
+            check_node(context, old / "new" / name, old)
+
+
+def test_shared_names(context):
+    with scratch_folder() as folder:
+        old, new, successor = folder / "old", folder / "new", folder / "successor"
+        init(context, old, "--shared-name", "LB.example.test", *HOSTS, "--shared-name", "[fd00::9]")
+        init(context, old, "--add", "::2")
+        init(context, new, "--renew", old, "--shared-name", "192.0.2.1", "--shared-name", "lb.example.test")
+        init(context, successor, "a", "b", "c", "--secrets-from", new)
+        assert (successor / "shared-names").read_text() == "lb.example.test\nfd00::9\n192.0.2.1\n"
+        for node in (old / "n1", old / "n4", new / "db", successor / "n2"):
+            check_node(context, node, old, "-verify_hostname", "lb.example.test", "-verify_ip", "fd00::9")
+            assert re.search(r"(?m)^http-allowed-hosts.* lb\.example\.test$", (node / "capstan.conf").read_text())
+        check_node(context, new / "db", old, "-verify_hostname", "db-2.example.test", "-verify_ip", "192.0.2.1")
+        for name in ("", "lb:6379", "*.example.test", "a,DNS:b", "lb@dc1", "0.0.0.0"):
+            assert admin(context, "init", "--dir", folder / "x", "--renew", old, "--shared-name", name).returncode == 2
+        assert admin(context, "init", "--dir", old, "--add", "e", "--shared-name", "lb").returncode == 2
+        for text in ("a,DNS:b", "\n".join(f"lb{i}" for i in range(101))):
+            (old / "shared-names").write_text(text)
+            assert "shared-names: " in admin(context, "init", "--dir", old, "--add", "e").stderr
+
+
+def test_numbers_are_decimal(context):
+    server = context.server()
+    with scratch_folder() as folder:
+        for text, number in (("010", 10), ("09", 9), ("+0012", 12), ("0x010", 16)):
+            init(context, folder / text, "a", "b", "c", "--shards", text)
+            assert f"shards {number}" in (folder / text / "n1/capstan.conf").read_text().splitlines()
+        (folder / "admin.conf").write_text(f"port 0{server.port}")
+        for options in (["--config", folder / "admin.conf"], ["-p", f"0{server.port}"]):
+            assert admin(context, *options, "key", "k", "-n", "09").returncode == 0
+        assert admin(context, "-p", f"0{server.port}", "prune", folder, "--keep", "09").returncode != 2
+        for arguments in (["key", "k", "-n", ""], ["archive", "--to", folder, "--interval", "nan"],
+                          ["compare", "--with", "127.0.0.1:0177777"], ["compare", "--with", "127.0.0.1:0x1f"]):
+            assert admin(context, "-p", server.port, *arguments).returncode == 2, arguments
+
+
+def test_hosts_that_look_like_something_else(context):
+    with scratch_folder() as folder:
+        assert [address for _, address in init(context, folder / "new", "db4@dc1", "admin:6379@dc1", "backup")] == [
+            "db4:6379", "admin:6379", "backup:6379"]
+        done = admin(context, "init", "--dir", folder / "new", "--add", "ada@db5", USER="ada")
+        assert done.returncode == 2 and "without a user" in done.stderr
+
+
 def test_a_successor_keeps_what_clients_and_backups_need(context):
     with scratch_folder() as folder:
         init(context, folder / "old", *HOSTS)
@@ -102,7 +195,9 @@ def test_a_failure_changes_nothing(context):
         (folder / "link").symlink_to("nowhere")
         before = files(folder), sorted(folder.rglob("*"))
         for host in ("", "c\nport 1", "c,DNS:d", "*.c", "c d", "10.0.0.256", "10.1", "0.0.0.0", "::", "[c]:7000", "c:",
-                     "c:80", "c:60000", "..=c", "x/y=c", "c@", "root@10.0.0.3", "ç", "c" * 64, "c" * 100_000):
+                     "c:80", "c:60000", "..=c", "x/y=c", "c@", "root@10.0.0.3", "ç", "c" * 64, "c" * 100_000,
+                     "root@db4", "x=ubuntu@db4", "root@db4:7000", "root@db4@dc1", "224.0.0.1", "255.255.255.255",
+                     "0.1.2.3", "ff02::1", "fe90::1", "::ffff:10.0.0.3", "010.0.0.3", "c..d", "10.0.0.0/24"):
             assert admin(context, "init", "--dir", new, "a", "b", host).returncode == 2, host
         for arguments in ("a b", "a b c --add d", "--add d --shards 2", "a b c -p 7000", "a b c --shards 0"):
             assert admin(context, "init", "--dir", new, *arguments.split()).returncode == 2, arguments
@@ -112,6 +207,8 @@ def test_a_failure_changes_nothing(context):
             (new, "a b n1=c", "two nodes"), (new, "a b password=c", "cannot be called"), (new, "--add d", "ca.crt"),
             (old, "--add c", "n3 already"), (old, "a b c", "exists"), (old, f"--renew {old}", "exists"),
             (folder / "link", "a b c", "exists"), (new / "below", "a b c", "No such file"),
+            (new, "127.0.0.1 127.0.0.2 localhost", "already uses"), (new, "a b shared-names=c", "cannot be called"),
+            (new, " ".join(f"h{i}" for i in range(1025)), "at most 1024"),
         ):
             done = admin(context, "init", "--dir", directory, *arguments.split())
             assert done.returncode == 1 and error in done.stderr, done

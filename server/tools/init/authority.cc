@@ -1,6 +1,7 @@
 #include "server/tools/init/authority.h"
 
 #include <absl/strings/escaping.h>
+#include <absl/strings/str_join.h>
 #include <openssl/pem.h>
 #include <openssl/rand.h>
 #include <openssl/x509v3.h>
@@ -93,14 +94,17 @@ Authority::Authority(const PemPair& pem)
     throw std::runtime_error("ca.crt and ca.key are not a certificate and its key: " + cluster::take_openssl_error());
 }
 
-PemPair Authority::issue(const cluster::Node& node, int days) const {
-  return certify(node.name, days,
+PemPair Authority::issue(const std::string& name, const std::vector<std::string>& hosts, int days) const {
+  const std::string alternative_names = absl::StrJoin(hosts, ",", [](std::string* out, const std::string& host) {
+    *out += (cluster::is_ip_address(host) ? "IP:" : "DNS:") + host;
+  });
+  return certify(name, days,
                  {{NID_basic_constraints, "critical,CA:FALSE"},
                   {NID_key_usage, "critical,digitalSignature"},
                   {NID_ext_key_usage, "serverAuth,clientAuth"},
                   {NID_subject_key_identifier, "hash"},
                   {NID_authority_key_identifier, "keyid"},
-                  {NID_subject_alt_name, (cluster::is_ip_address(node.host) ? "IP:" : "DNS:") + node.host}},
+                  {NID_subject_alt_name, alternative_names}},
                  certificate_.get(), key_.get());
 }
 

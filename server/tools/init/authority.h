@@ -1,7 +1,9 @@
 // A cluster's own certificate authority, and its random secrets. All functions throw on failure.
 #pragma once
 
-#include "cluster/map/nodes.h"
+#include <string>
+#include <vector>
+
 #include "cluster/net/openssl.h"
 
 namespace capstan::tools::init {
@@ -16,8 +18,8 @@ class Authority {
   static PemPair create();
   explicit Authority(const PemPair& pem);
 
-  // For both ends of a connection, with a new key.
-  PemPair issue(const cluster::Node& node, int days) const;
+  // For both ends of a connection, with a new key. The certificate is valid for each of `hosts`.
+  PemPair issue(const std::string& name, const std::vector<std::string>& hosts, int days) const;
 
  private:
   cluster::OwnedCertificate certificate_;

@@ -1,8 +1,10 @@
 #include "server/tools/init/cluster_directory.h"
 
+#include <absl/strings/str_join.h>
 #include <re2/re2.h>
 
 #include <algorithm>
+#include <optional>
 
 #include "base/text_file.h"
 #include "server/tools/backup/s3_signature.h"
@@ -17,6 +19,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr char kPrometheusPassword[] = "prometheus/capstan-password";
+constexpr char kSharedNames[] = "shared-names";
 constexpr const char* kSecrets[] = {"password", "cluster-secret", "backup.key", kPrometheusPassword};
 
 std::string read_required(const fs::path& path) {
@@ -40,16 +43,42 @@ Files new_shared_files() {
   return files;
 }
 
-cluster::Node read_node(const fs::path& folder) {
+// Returns the lines of the directory's list and `options.shared_names`, each once.
+std::vector<std::string> all_shared_names(const fs::path& directory, const CertificateOptions& options) {
+  constexpr size_t kMaxNames = 100;
+  const fs::path path = directory / kSharedNames;
+  const bool has_list = !directory.empty() && exists(symlink_status(path));
+  const Result<std::string> text = has_list ? read_text_file(path) : std::string();
+  if (!text) throw std::runtime_error(text.error().message);
+  std::vector<std::string> names;
+  const auto add = [&names](const std::string& line) {
+    if (line.empty()) return;
+    if (std::string name = parse_shared_name(line); std::ranges::count(names, name) == 0) names.push_back(name);
+    if (names.size() > kMaxNames) throw std::runtime_error("a cluster has at most 100 shared names");
+  };
+  try {
+    std::ranges::for_each(visible_lines(*text), add);
+  } catch (const std::runtime_error& error) {
+    throw std::runtime_error(path.string() + ": " + error.what());
+  }
+  std::ranges::for_each(options.shared_names, add);
+  return names;
+}
+
+// Returns nullopt for a folder of the user's: one without a certificate and a cluster, or a copy of a node's folder.
+std::optional<cluster::Node> read_node(const fs::path& folder) {
   const std::string path = folder / "capstan.conf";
-  const RE2 membership(R"((?i)cluster\s+((?:me|node|join)\s.*))");
+  static const RE2 membership(R"((?i)cluster\s+((?:me|node|join)\s.*))");
   std::vector<std::string> lines;
   for (const std::string& line : visible_lines(read_required(path))) {
     if (std::string rest; RE2::FullMatch(line, membership, &rest)) lines.push_back(rest);
   }
+  if (lines.empty() && !exists(folder / "node.crt")) return std::nullopt;
   const Result<cluster::Nodes> nodes = cluster::parse_nodes(lines);
   if (!nodes) throw std::runtime_error(path + ": " + nodes.error().message);
-  if (nodes->me != folder.filename().string() || nodes->self().host.empty())
+  const bool has_own_name = nodes->me == folder.filename().string();
+  if (!has_own_name && !lines.empty() && exists(folder.parent_path() / nodes->me / "capstan.conf")) return std::nullopt;
+  if (!has_own_name || nodes->self().host.empty())
     throw std::runtime_error(path + " needs `cluster me` and `cluster node` lines with the name of its folder");
   return nodes->self();
 }
@@ -57,43 +86,59 @@ cluster::Node read_node(const fs::path& folder) {
 NodeList read_nodes(const fs::path& directory) {
   NodeList nodes;
   for (const fs::directory_entry& entry : fs::directory_iterator(directory)) {
-    if (!entry.path().filename().string().starts_with('.') && exists(entry.path() / "capstan.conf"))
-      nodes.push_back(read_node(entry.path()));
+    std::error_code broken_link;
+    if (entry.path().filename().string().starts_with('.') || !entry.is_directory(broken_link)) continue;
+    if (!exists(entry.path() / "capstan.conf")) continue;
+    if (const std::optional<cluster::Node> node = read_node(entry.path())) nodes.push_back(*node);
   }
   if (nodes.empty()) throw std::runtime_error(directory.string() + " has no folder of a node");
   std::ranges::sort(nodes, {}, &cluster::Node::name);
   return nodes;
 }
 
-Files read_folder(const fs::path& folder) {
-  Files files;
-  for (const fs::directory_entry& entry : fs::directory_iterator(folder)) {
-    if (!entry.is_regular_file()) continue;
-    const Result<std::string> text = read_text_file(entry.path());
-    if (!text) throw std::runtime_error(text.error().message);
-    files[entry.path().filename()] = *text;
-  }
-  return files;
-}
-
 void put_folder(Files& all, const fs::path& folder, const Files& files) {
   for (const auto& [name, text] : files) all[folder / name] = text;
 }
 
-Files certificate_files(const Files& shared, const cluster::Node& node, int days) {
-  const PemPair issued = Authority(PemPair{shared.at("ca.crt"), shared.at("ca.key")}).issue(node, days);
-  return {{"ca.crt", shared.at("ca.crt")}, {"node.crt", issued.certificate}, {"node.key", issued.key}};
-}
+// Issues the certificates of one directory.
+class Issuer {
+ public:
+  // `directory` is the existing one, if there is any.
+  Issuer(const Files& shared, const fs::path& directory, const CertificateOptions& options)
+      : authority_(PemPair{shared.at("ca.crt"), shared.at("ca.key")}),
+        shared_names_(all_shared_names(directory, options)),
+        days_(options.days) {}
 
-Files node_files(const Files& shared, const cluster::Node& node, const std::string& membership, int days) {
-  if (node.name == "prometheus" || node.name == "admin" || shared.contains(node.name))
+  std::vector<std::string> hosts_of(const cluster::Node& node) const {
+    std::vector<std::string> hosts{node.host};
+    std::ranges::remove_copy(shared_names_, std::back_inserter(hosts), node.host);
+    return hosts;
+  }
+
+  Files certificate_files(const cluster::Node& node) const {
+    const PemPair issued = authority_.issue(node.name, hosts_of(node), days_);
+    return {{"node.crt", issued.certificate}, {"node.key", issued.key}};
+  }
+
+  void put_shared_names(Files& files) const {
+    if (!shared_names_.empty()) files[kSharedNames] = absl::StrJoin(shared_names_, "\n") + "\n";
+  }
+
+ private:
+  Authority authority_;
+  std::vector<std::string> shared_names_;
+  int days_;
+};
+
+Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node& node, const std::string& membership) {
+  if (node.name == "prometheus" || node.name == "admin" || node.name == kSharedNames || shared.contains(node.name))
     throw std::runtime_error("a node cannot be called " + node.name + ", because init writes a file of that name");
   const std::string_view password = trim_spaces(shared.at("password"));
   if (password.find_first_of("\r\n") != std::string_view::npos) throw std::runtime_error("password has several lines");
-  Files files = certificate_files(shared, node, days);
-  for (const char* name : {"password", "cluster-secret"}) files[name] = shared.at(name);
-  files["capstan.conf"] =
-      server_config(node, membership, backup::sha256_hex(trim_spaces(shared.at(kPrometheusPassword))));
+  Files files = issuer.certificate_files(node);
+  for (const char* name : {"ca.crt", "password", "cluster-secret"}) files[name] = shared.at(name);
+  files["capstan.conf"] = server_config(node, issuer.hosts_of(node), membership,
+                                        backup::sha256_hex(trim_spaces(shared.at(kPrometheusPassword))));
   files["admin.conf"] = admin_config({&node, 1}, password);
   return files;
 }
@@ -101,40 +146,48 @@ Files node_files(const Files& shared, const cluster::Node& node, const std::stri
 }  // namespace
 
 NodeList create_cluster(const fs::path& directory, const fs::path& previous, const NodeList& hosts, int shards,
-                        int days) {
+                        const CertificateOptions& options) {
   NodeList nodes;
   for (const cluster::Node& host : hosts) append_node(nodes, host);
   Files files = previous.empty() ? new_shared_files() : read_shared_files(previous);
+  const Issuer issuer(files, previous, options);
+  issuer.put_shared_names(files);
   files["cluster-secret"] = random_secret() + "\n";  // keeps out a surviving node of the previous cluster
   files["admin/ca.crt"] = files["prometheus/capstan-ca.crt"] = files.at("ca.crt");
   files["admin/backup.key"] = files.at("backup.key");
   files["admin/admin.conf"] = admin_config(nodes, trim_spaces(files.at("password"))) + "key-file backup.key\n";
   files["prometheus/prometheus.yml"] = prometheus_config(nodes);
   const std::string membership = bootstrap_lines(nodes, shards);
-  for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, node, membership, days));
+  for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, issuer, node, membership));
   write_new_directory(directory, files);
   return nodes;
 }
 
 NodeList add_host(const fs::path& directory, const cluster::Node& host, int days) {
   const Files shared = read_shared_files(directory);
+  const Issuer issuer(shared, directory, {days, {}});
   const NodeList members = read_nodes(directory);
   NodeList nodes = members;
   append_node(nodes, host);
   const cluster::Node& added = nodes.back();
-  write_new_directory(directory / added.name, node_files(shared, added, join_lines(added, members), days));
+  write_new_directory(directory / added.name, node_files(shared, issuer, added, join_lines(added, members)));
   return {added};
 }
 
-NodeList renew_certificates(const fs::path& directory, const fs::path& previous, int days) {
-  Files files = read_shared_files(previous);
+NodeList renew_certificates(const fs::path& directory, const fs::path& previous, const CertificateOptions& options) {
+  const Files shared = read_shared_files(previous);
+  const Issuer issuer(shared, previous, options);
   NodeList nodes = read_nodes(previous);
-  for (const char* name : {"admin", "prometheus"}) put_folder(files, name, read_folder(previous / name));
+  Files replaced;
+  if (!options.shared_names.empty()) issuer.put_shared_names(replaced);
   for (const cluster::Node& node : nodes) {
-    put_folder(files, node.name, read_folder(previous / node.name));
-    put_folder(files, node.name, certificate_files(files, node, days));
+    put_folder(replaced, node.name, issuer.certificate_files(node));
+    // The user may have added other CAs to the node's copy.
+    const Result<std::string> trusted = read_text_file(previous / node.name / "ca.crt");
+    if (!trusted || trusted->find(trim_spaces(shared.at("ca.crt"))) == std::string::npos)
+      put_folder(replaced, node.name, {{"ca.crt", shared.at("ca.crt")}});
   }
-  write_new_directory(directory, files);
+  write_new_directory(directory, replaced, previous);
   return nodes;
 }
 

@@ -1,8 +1,7 @@
 // The directory that `init` writes: the CA and the secrets, a folder for each node, one for the admin machine and one
 // for Prometheus (docs/admin.md). The nodes' folders are its only list of nodes.
 //
-// Each function writes one new directory and returns the nodes in it, or throws and changes nothing. Certificates are
-// valid for `days`.
+// Each function writes one new directory and returns the nodes in it, or throws and changes nothing.
 #pragma once
 
 #include <filesystem>
@@ -13,12 +12,19 @@ namespace capstan::tools::init {
 
 using NodeList = std::vector<cluster::Node>;
 
-// With `previous`, the cluster keeps the CA, the passwords and the backup key of that directory.
+struct CertificateOptions {
+  int days = 730;
+  // Every node's certificate is also valid for these hosts, and for those that the existing directory lists.
+  std::vector<std::string> shared_names;
+};
+
+// With `previous`, the cluster keeps the CA, the passwords, the backup key and the shared names of that directory.
 NodeList create_cluster(const std::filesystem::path& directory, const std::filesystem::path& previous,
-                        const NodeList& hosts, int shards, int days);
+                        const NodeList& hosts, int shards, const CertificateOptions& options);
 // Adds the folder of a node that joins the running cluster.
 NodeList add_host(const std::filesystem::path& directory, const cluster::Node& host, int days);
-// Copies `previous`, with a new key and certificate for each node.
-NodeList renew_certificates(const std::filesystem::path& directory, const std::filesystem::path& previous, int days);
+// Copies all of `previous`, with a new key and certificate for each node.
+NodeList renew_certificates(const std::filesystem::path& directory, const std::filesystem::path& previous,
+                            const CertificateOptions& options);
 
 }  // namespace capstan::tools::init

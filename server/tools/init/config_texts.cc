@@ -82,10 +82,14 @@ std::string join_lines(const cluster::Node& node, std::span<const cluster::Node>
 }
 
 // A name is not bound, because Debian resolves a machine's own name to 127.0.1.1.
-std::string server_config(const cluster::Node& node, const std::string& membership,
+std::string server_config(const cluster::Node& node, std::span<const std::string> hosts, const std::string& membership,
                           const std::string& prometheus_hash) {
-  const std::string listening =
-      (cluster::is_ip_address(node.host) ? "bind " : "bind * -::*\nhttp-allowed-hosts ") + node.host;
+  std::string listening = "bind " + (cluster::is_ip_address(node.host) ? node.host : "* -::*");
+  std::string dns_names;
+  for (const std::string& host : hosts) {
+    if (!cluster::is_ip_address(host)) dns_names += " " + host;
+  }
+  if (!dns_names.empty()) listening += "\nhttp-allowed-hosts" + dns_names;
   return absl::Substitute(kServerConfig, listening, node.port, node.port + kRedirectPortOffset,
                           node.port + kHttpPortOffset, prometheus_hash, node.name, membership);
 }

@@ -9,7 +9,9 @@ namespace capstan::tools::init {
 std::string bootstrap_lines(std::span<const cluster::Node> nodes, int shards);
 std::string join_lines(const cluster::Node& node, std::span<const cluster::Node> members);
 
-std::string server_config(const cluster::Node& node, const std::string& membership, const std::string& prometheus_hash);
+// `hosts` are the names and addresses by which clients reach the node.
+std::string server_config(const cluster::Node& node, std::span<const std::string> hosts, const std::string& membership,
+                          const std::string& prometheus_hash);
 std::string admin_config(std::span<const cluster::Node> nodes, std::string_view password);
 std::string prometheus_config(std::span<const cluster::Node> nodes);
 

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <array>
+#include <cstdlib>
 #include <optional>
 #include <stdexcept>
 
@@ -26,16 +27,45 @@ std::optional<std::string> canonical_address(const std::string& host) {
 
 // Resolvers take names such as 10.1 and 0x7f000001 for addresses.
 bool is_dns_name(const std::string& name) {
-  const std::string label = "[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?";
-  return cluster::is_host(name) && RE2::FullMatch(name, "(" + label + "[.])*" + label) &&
-         !RE2::FullMatch(name, "(.*[.])?([0-9]+|0x[0-9a-f]*)");
+  static const RE2 labels("([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?[.])+");
+  static const RE2 numeric("(.*[.])?([0-9]+|0x[0-9a-f]*)");
+  return cluster::is_host(name) && RE2::FullMatch(name + ".", labels) && !RE2::FullMatch(name, numeric);
+}
+
+// Precondition: the address is canonical.
+void require_connectable(const std::string& address) {
+  static const RE2 special(R"((0|22[4-9]|23[0-9])\..*|255\.255\.255\.255|::|(fe[89ab].|ff[0-9a-f]{2}):.*)");
+  if (RE2::FullMatch(address, special))
+    throw std::runtime_error("no one can connect to a wildcard, link-local, multicast or broadcast address");
+  if (address.starts_with("::ffff:") && address.find('.') != std::string::npos)
+    throw std::runtime_error("give the IPv4 address without ::ffff:");
+}
+
+// HOST@ZONE has the form of ssh's USER@HOST, so only the names tell them apart.
+bool is_login_name(const std::string& text) {
+  constexpr std::string_view kUsualLogins[] = {"root",   "admin",  "administrator", "user",     "deploy",    "ansible",
+                                               "debian", "ubuntu", "centos",        "ec2-user", "azureuser", "vagrant"};
+  const char* const own = std::getenv("USER");
+  return std::ranges::count(kUsualLogins, absl::AsciiStrToLower(text)) > 0 || (own != nullptr && text == own);
+}
+
+// Removes the zone from the text.
+std::string take_zone(std::string& text) {
+  const size_t at = text.find('@');
+  if (at == std::string::npos) return "";
+  std::string zone = text.substr(at + 1);
+  text.erase(at);
+  if (!cluster::is_zone(zone) || zone.find('.') != std::string::npos)
+    throw std::runtime_error("give the host without a user; @ comes before a zone such as dc1 or dc1/rack2");
+  if (is_login_name(text))
+    throw std::runtime_error("give the host without a user; for a host of that name, write " + text + ":6379@" + zone);
+  return zone;
 }
 
 std::string canonical_host(const std::string& text) {
   const bool has_brackets = text.starts_with('[') && text.ends_with(']');
   if (const auto address = canonical_address(has_brackets ? text.substr(1, text.size() - 2) : text)) {
-    if (*address == "0.0.0.0" || *address == "::" || address->starts_with("fe80:"))
-      throw std::runtime_error("other nodes cannot connect to a wildcard or link-local address");
+    require_connectable(*address);
     return *address;
   }
   std::string name = absl::AsciiStrToLower(text);
@@ -61,9 +91,10 @@ std::array<int, 4> ports_of(const cluster::Node& node) {
 }
 
 std::string next_name(const std::vector<cluster::Node>& nodes) {
+  static const RE2 numbered("n([0-9]{1,9})");
   size_t highest = nodes.size();
   for (const cluster::Node& node : nodes) {
-    if (size_t number = 0; RE2::FullMatch(node.name, "n([0-9]{1,9})", &number)) highest = std::max(highest, number);
+    if (size_t number = 0; RE2::FullMatch(node.name, numbered, &number)) highest = std::max(highest, number);
   }
   return "n" + std::to_string(highest + 1);
 }
@@ -80,17 +111,17 @@ cluster::Node parse_host(std::string text) {
       throw std::runtime_error("a name has up to 64 letters, digits, '.', '_' or '-', and a letter or digit first");
     text.erase(0, equals + 1);
   }
-  if (const size_t at = text.find('@'); at != std::string::npos) {
-    node.zone = text.substr(at + 1);
-    // With a dot, it is more likely the USER@HOST of ssh.
-    if (!cluster::is_zone(node.zone) || node.zone.find('.') != std::string::npos)
-      throw std::runtime_error("give the host without a user; @ comes before a zone such as dc1 or dc1/rack2");
-    text.erase(at);
-  }
+  node.zone = take_zone(text);
   node.port = take_port(text);
   node.cluster_port = static_cast<uint16_t>(node.port + cluster::kClusterPortOffset);
   node.host = canonical_host(text);
   return node;
+}
+
+std::string parse_shared_name(const std::string& text) try {
+  return canonical_host(text);
+} catch (const std::runtime_error& error) {
+  throw std::runtime_error(std::string(error.what()) + "; a shared name has no port, zone or wildcard");
 }
 
 void append_node(std::vector<cluster::Node>& nodes, cluster::Node node) {
@@ -100,8 +131,10 @@ void append_node(std::vector<cluster::Node>& nodes, cluster::Node node) {
     if (absl::EqualsIgnoreCase(other.name, node.name)) throw std::runtime_error("two nodes are called " + node.name);
     if (cluster::is_loopback_host(other.host) != cluster::is_loopback_host(node.host))
       throw std::runtime_error("other machines cannot reach a node on loopback");
+    // A node with a name listens on all addresses.
+    if (other.host != node.host && other.host != "localhost" && node.host != "localhost") continue;
     for (const int port : ports_of(node)) {
-      if (other.host == node.host && std::ranges::count(ports_of(other), port) > 0)
+      if (std::ranges::count(ports_of(other), port) > 0)
         throw std::runtime_error(other.name + " already uses port " + std::to_string(port) + " of " + node.host);
     }
   }
