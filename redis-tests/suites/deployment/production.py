@@ -38,6 +38,9 @@ class Reader:
         print(text)
         return text
 
+    def skip_to(self, heading):
+        del self.blocks[:[title for title, _ in self.blocks].index(heading)]
+
     def with_second_terminal(self, block):
         """Runs the next block meanwhile, and then presses Ctrl-C."""
         log = self.site.path(ADMIN, "/var/log/terminal")
@@ -50,7 +53,8 @@ class Reader:
         return text + log.read_text()
 
     def serves_its_certificate(self, number):
-        served = self.run(f"openssl s_client -connect 10.0.0.{number}:6379")
+        served = self.run(f"openssl s_client -connect 10.0.0.{number}:6379 -CAfile cluster/ca.crt -verify_return_error "
+                          "-verify_hostname capstan.example.com")
         return self.run(f"cat cluster/n{number}/node.crt") in served
 
 
@@ -66,6 +70,7 @@ def after_installing(context):
 
 
 def test_the_start(context):
+    require("openssl")
     with after_installing(context) as reader:
         assert "9 of 9 checks passed" in reader.follow("Start a secure cluster")
         assert reader.follow("Connect an application").split() == ["OK", "PONG"]
@@ -74,6 +79,11 @@ def test_the_start(context):
         assert "add --no-config" in reader.run("! capstan-admin -h 127.0.0.1 status 2>&1")
         assert "may not read" in reader.run("! runuser -u nobody capstan-admin status 2>&1")
         assert "NOAUTH" in reader.run("redis-cli -h 10.0.0.1 --tls --cacert cluster/ca.crt PING")
+        old = reader.run("echo app >cluster/users.txt; cp -a cluster/n1 cluster/n1.bak; cat cluster/n3/node.crt")
+        reader.skip_to("Renew the certificates")
+        reader.follow("Renew the certificates")
+        assert reader.run("cat cluster/users.txt") == "app" and reader.run("cat cluster/n3/node.crt") != old
+        wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 3))), "the new certificates are in use", 60)
 
 
 def test_names_ipv6_and_lost_disks(context):
@@ -95,6 +105,10 @@ def test_names_ipv6_and_lost_disks(context):
         reader.run("ssh 10.0.0.3 'systemctl stop capstan && rm -r /var/lib/capstan/* && systemctl start capstan'")
         reader.run("capstan-admin status --strict --wait 120")
         assert reader.run(client + "GET k") == "v"
+        reader.skip_to("Renew the certificates")
+        reader.run("ln -s 10.0.0.1 /run/machines/db.example.test; ln -s 10.0.0.2 /run/machines/fd00::2")
+        reader.follow("Renew the certificates")
+        assert reader.run("ssh 10.0.0.2 cat /etc/capstan/node.crt") == reader.run("cat cluster/n2/node.crt")
 
 
 def test_the_whole_page(context):
