@@ -11,7 +11,8 @@ from testbed.harness import Skip
 FIRST = "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208"
 SECOND = "35fb93537c1e4e36755d7860563c59b085913653"
 THIRD = "45f0768b84920aef52faed7319d391695a03c004"
-PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3}
+FOURTH = "1a1cdbc5e9d4cb422a3868f9e64e2692b5bd8c99"
+PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4}
 
 
 def run(*command, **options):
