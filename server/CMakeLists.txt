@@ -3,6 +3,9 @@ add_library(capstan-feed-format)
 capstan_batch(capstan-feed-format backup/format)
 target_link_libraries(capstan-feed-format PUBLIC capstan-quorum capstan-base)
 
+add_library(capstan-errors process/error_table.cc)
+target_link_libraries(capstan-errors PUBLIC capstan-resp)
+
 add_library(capstan-rdb)
 capstan_batch(capstan-rdb rdb)
 target_link_libraries(capstan-rdb PUBLIC capstan-resp capstan-base absl::btree PRIVATE capstan-json PkgConfig::LZF)
@@ -61,7 +64,7 @@ capstan_batch(${commands_target} commands/data/hashes commands/data/lists comman
 capstan_batch(${commands_target} commands/data/sorted_sets)
 capstan_batch(${commands_target} commands/data/streams)
 capstan_batch(${commands_target} commands/data/keys)
-target_link_libraries(capstan-server PUBLIC capstan-feed-format capstan-rdb capstan-json
+target_link_libraries(capstan-server PUBLIC capstan-errors capstan-feed-format capstan-rdb capstan-json
     PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA)
 target_link_libraries(${commands_target} PRIVATE PkgConfig::LUA)
 
@@ -77,6 +80,9 @@ if(CAPSTAN_SANITIZE)
       COMMAND ${CMAKE_AR} m $<TARGET_FILE:capstan-server> "$<FILTER:$<TARGET_OBJECTS:capstan-server-admin>,INCLUDE,[.]o$>")
 endif()
 capstan_batch(capstan-server-admin config process)
+get_target_property(admin_sources capstan-server-admin SOURCES)
+list(FILTER admin_sources EXCLUDE REGEX "process/error_table[.]cc$")  # it is in capstan-errors
+set_target_properties(capstan-server-admin PROPERTIES SOURCES "${admin_sources}")
 include(http/sources.cmake)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
@@ -120,7 +126,7 @@ target_compile_options(capstan-tools PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-tools PRIVATE -O0)
 endif()
-target_link_libraries(capstan-tools PUBLIC capstan-feed-format capstan-rdb capstan-json capstan-cluster absl::flat_hash_set
+target_link_libraries(capstan-tools PUBLIC capstan-errors capstan-feed-format capstan-rdb capstan-json capstan-cluster absl::flat_hash_set
     nlohmann_json::nlohmann_json Threads::Threads PRIVATE PkgConfig::CURL PkgConfig::OPENSSL PkgConfig::PUGIXML
     ${RE2_LIBRARY} PkgConfig::ZLIB PkgConfig::ZSTD absl::strings absl::time)
 

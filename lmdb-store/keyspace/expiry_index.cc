@@ -73,9 +73,15 @@ int64_t ExpiryIndex::next_expiry_ms(int64_t now_ms) try {
   return now_ms;
 }
 
-bool ExpiryIndex::any_between(int64_t from_ms, int64_t end_ms) const {
-  const auto unflushed = unflushed_.lower_bound({from_ms, 0});
-  if (unflushed != unflushed_.end() && unflushed->first < end_ms) return true;
+bool ExpiryIndex::visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take) const {
+  bool refused = false;
+  for (auto it = unflushed_.lower_bound({from_ms, 0}); it != unflushed_.end() && it->first < end_ms; ++it) {
+    rows_.key_rows().for_each_at(it->second, [&](const TableRow* row) {
+      if (!row->absent() && !lost_.contains(row->sort_key) && is_due(reader_.info(*row, end_ms), it->first))
+        refused |= !take(sort_key_database(row->sort_key), row->key());
+    });
+    if (refused) return true;
+  }
   std::string from(8, '\0');
   store_be64(from.data(), static_cast<uint64_t>(from_ms));
   const std::unique_ptr<ReadView> view = rows_.open_view();
@@ -84,7 +90,8 @@ bool ExpiryIndex::any_between(int64_t from_ms, int64_t end_ms) const {
     const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
     CHECK(entry.ok(), entry.error().message);
     if (static_cast<int64_t>(entry->word) >= end_ms) return false;
-    if (read_if_due(*view, *entry, end_ms)) return true;
+    const std::optional<StoredRow> row = read_if_due(*view, *entry, end_ms);
+    if (row && !take(sort_key_database(row->word), row->id)) return true;
   }
   return false;
 }

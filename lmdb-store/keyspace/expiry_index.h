@@ -34,8 +34,12 @@ class ExpiryIndex {
   void rewind() { position_.clear(); }
   // A lower bound of the TTLs that expired_keys() has yet to report; INT64_MAX if there are none.
   int64_t next_expiry_ms(int64_t now_ms);
-  // Whether a key expires at or after from_ms, and before end_ms. Throws DamagedData.
-  bool any_between(int64_t from_ms, int64_t end_ms) const;
+  // Passes on the keys with an entry at or after from_ms and before end_ms, until `take` refuses one. Returns whether
+  // it has. Throws DamagedData.
+  bool visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take) const;
+  bool any_between(int64_t from_ms, int64_t end_ms) const {
+    return visit_between(from_ms, end_ms, [](Database, std::string_view) { return false; });
+  }
   // The number of TTLs set since the start, and of fields that got a deadline.
   uint64_t ttl_writes() const { return ttl_writes_; }
 

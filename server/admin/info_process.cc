@@ -64,6 +64,7 @@ void write_server(InfoText& text, const InfoContext& context) {
   const uint16_t sentinel_port =
       context.client.tls ? context.settings.tls_sentinel_port : context.settings.sentinel_port;
   text.field("tcp_port", sentinel ? sentinel_port : context.settings.main_port());
+  text.field("on_redirect_port", context.client.listener == ListenerKind::kRedirect ? 1 : 0);
   text.field("server_time_usec", context.now_ms * 1000);
   text.field("uptime_in_seconds", uptime_ms / 1000);
   text.field("uptime_in_days", uptime_ms / kDayMs);

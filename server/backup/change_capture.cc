@@ -15,6 +15,7 @@
 #include "server/backup/transfer_state.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/json/elements.h"
+#include "server/json/patch.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 
 namespace capstan::backup {
@@ -37,6 +38,20 @@ bool may_reveal_elements(const KeyEffect& effect, const CollectionForm& form) {
     written += element.action != ElementEffect::Action::kRemove;
   }
   return changes_root && written < form.count;
+}
+
+// Whether the changes update a top-level member of a document that no portable path can name.
+bool updates_unportable_member(std::string_view changes) {
+  Decoder in(changes);
+  for (Change change; change.decode(in);) {
+    Decoder body(change.body);
+    for (ElementImage element; change.type == Change::Type::kUpdate && element.decode(body);) {
+      if (element.kind != ElementKind::kJson) continue;
+      const std::string_view id = is_json_edit(element.id) ? json::element_of_edit(element.id) : element.id;
+      if (!id.starts_with(kJsonInternalByte) && !json::is_portable_name(id)) return true;
+    }
+  }
+  return false;
 }
 
 }  // namespace
@@ -176,14 +191,16 @@ void ChangeCapture::add_notes(const Record& record, const KeyEffect& effect, siz
   const TableRow* const row = row_of(effect.database, effect.key);
   CollectionForm form;
   if (row == nullptr || (parse_collection_form(row->payload(), form) && form.kind != ElementKind::kJson)) return;
-  if ((form.met & lmdb_store::kMetEdits) == 0 && !has_json_edits(std::string_view(out).substr(start))) return;
+  const std::string_view changes = std::string_view(out).substr(start);
+  const bool needs_whole_key = notes_.patches && updates_unportable_member(changes);
+  if ((form.met & lmdb_store::kMetEdits) == 0 && !has_json_edits(changes) && !needs_whole_key) return;
   keyspace_.applier().finish(effect.database, effect.key);
   const auto is_staging = [&](const KeyEffect& other) {
     return other.database == kBulkDatabase && other.key == effect.key;
   };
   const bool is_bulk = std::ranges::any_of(record.keys, is_staging);
-  if (is_bulk && row_of(kBulkDatabase, effect.key) != nullptr) return;
-  if (is_bulk || has_implied_root(effect)) {
+  if (is_bulk && !needs_whole_key && row_of(kBulkDatabase, effect.key) != nullptr) return;
+  if (is_bulk || needs_whole_key || has_implied_root(effect)) {
     out.resize(start);
     add_key(effect.database, effect.key, row_of(effect.database, effect.key), out);
   }

@@ -10,9 +10,11 @@
 #include "server/backup/format/status_reply.h"
 #include "server/backup/released_link.h"
 #include "server/backup/standby_steps.h"
+#include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
 #include "server/backup/transfer_state.h"
 #include "server/commands/data/common/help.h"
+#include "server/commands/data/dump/cut_over_notes.h"
 
 namespace capstan::backup {
 namespace {
@@ -20,7 +22,37 @@ namespace {
 constexpr size_t kMaxSubscribers = 32;
 constexpr size_t kMaxSubscriberName = 300;
 
+// DETAILS and NOTE are options of STATUS and SUBSCRIBE, because an export's user may run only these subcommands.
+Outcome feed_details(Call& call, const FeedControl& control) {
+  if (call.args.size() != 4 || !same_word(call.args[3], "details")) return reply_syntax_error(call);
+  const std::optional<CutOverNotes> notes = CutOverNotes::load(call.eval());
+  if (!notes) return Outcome::kFetch;
+  FeedDetails details{.cut_over_notes = notes->all()};
+  for (const Subscriber& subscriber : control.subscribers) {
+    if (subscriber.expires_ms > call.now_ms || subscriber.name == kArchiveSubscriber)
+      details.subscribers.push_back(subscriber.name);
+  }
+  for (const rdb::UnfinishedImport& each : applied_imports(call.eval().keyspace(), call.now_ms))
+    details.imports.push_back(each.describe());
+  call.reply().bulk(to_bytes(details));
+  return Outcome::kDone;
+}
+
+Outcome feed_note(Call& call) {
+  const std::string_view name = call.args[3];
+  const std::string_view text = call.args[5];
+  if (!name.starts_with(kExportSubscriberPrefix) || std::max(name.size(), text.size()) > kMaxSubscriberName)
+    return reply_error(call, kMalformedArgument);
+  std::optional<CutOverNotes> notes = CutOverNotes::load(call.eval());
+  if (!notes) return Outcome::kFetch;
+  notes->set(name, text);
+  notes->save(call.eval());
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
 Outcome feed_status(Call& call, FeedControl& control) {
+  if (call.args.size() > 3) return feed_details(call, control);
   StatusReply reply{status_of(call, control)};
   const SlotTable& table = call.router->table();
   if (is_resharded(table)) reply.changed_table = table;
@@ -33,9 +65,11 @@ Outcome feed_status(Call& call, FeedControl& control) {
 }
 
 Outcome feed_subscribe(Call& call, FeedControl& control) {
+  if (call.args.size() == 6 && same_word(call.args[4], "note")) return feed_note(call);
   const std::string_view name = call.args[3];
   const auto numbers = trailing_numbers<3>(call);
-  if (!numbers || name.size() > kMaxSubscriberName) return reply_error(call, kMalformedArgument);
+  if (call.args.size() != 7 || !numbers || name.size() > kMaxSubscriberName)
+    return reply_error(call, kMalformedArgument);
   const auto [lease_ms, buffer_bytes, acknowledged_ms] = *numbers;
   std::erase_if(control.subscribers, [&](const Subscriber& other) {
     // INFO reports the archive's lag until it is stopped.
@@ -127,11 +161,11 @@ constexpr CommandSpec kSubcommands[] = {
     feed_row("standby", -5, kWrite, AllKeys::kWrites, with_control<feed_standby>,
              "Runs one step of an installation, a promotion or a demotion",
              "<shard:key> <step:string> <copy:integer> [<flag:string>…]"),
-    with_traits(kRunsDuringImport, feed_row("status", 3, 0, AllKeys::kReads, with_control<feed_status>,
-                                            "Returns a shard's size and role", "<shard:key>")),
-    feed_row("subscribe", 7, kWrite, AllKeys::kReads, with_control<feed_subscribe>,
+    with_traits(kRunsDuringImport, feed_row("status", -3, 0, AllKeys::kReads, with_control<feed_status>,
+                                            "Returns a shard's size and role", "<shard:key> [DETAILS]")),
+    feed_row("subscribe", -6, kWrite, AllKeys::kReads, with_control<feed_subscribe>,
              "Starts, renews or ends the logging of changes",
-             "<shard:key> <name:string> <lease:integer> <bytes:integer> <acknowledged:integer>"),
+             "<shard:key> <name:string> (<lease:integer> <bytes:integer> <acknowledged:integer>|NOTE <text:string>)"),
 };
 
 constexpr CommandSpec kCommands[] = {

@@ -40,6 +40,8 @@ bool lists_no_writes(const resp::Reply& libraries, std::string_view name) {
 }  // namespace
 
 bool WritePause::holds(const CommandSpec& spec, std::span<const std::string_view> words) {
+  // A cut-over must get past the pause that has stopped the writers. It subscribes and demotes, which changes no key.
+  if ((spec.flags & kChangeFeed) != 0 && (spec.name == "subscribe" || spec.name == "demote")) return false;
   // Redis also holds a read that may rewrite its key: PFCOUNT.
   if ((spec.flags & (kWrite | kMayReplicate)) == 0)
     return (spec.flags & kReadonly) != 0 && spec.key_use.starts_with("RW");

@@ -198,12 +198,14 @@ uint64_t CollectionOperations::live_size(const KeyRef& key) {
   return state_.view.element_count() - expired;
 }
 
-uint64_t CollectionOperations::remove_expired_fields(const KeyRef& key, uint64_t limit) {
+uint64_t CollectionOperations::remove_expired_fields(const KeyRef& key, uint64_t limit,
+                                                     std::optional<int64_t> before_ms) {
+  const int64_t time_ms = before_ms.value_or(field_time_ms());
   const LoadedKey& loaded = state_.view.load(key);
   if (loaded.fields_expired) return state_.view.element_count();  // load() has removed the key
-  if (!loaded.exists || !has_passed(loaded.first_deadline_ms, field_time_ms())) return 0;
+  if (!loaded.exists || !has_passed(loaded.first_deadline_ms, time_ms)) return 0;
   std::vector<std::string_view> ids;
-  state_.view.elements().visit_expired(field_time_ms(), [&](std::string_view id) {
+  state_.view.elements().visit_expired(time_ms, [&](std::string_view id) {
     ids.push_back(state_.writes.effects.keep(id));
     return ids.size() < limit;
   });

@@ -82,8 +82,8 @@ class CollectionOperations {
   // Whether any field may have a deadline.
   bool has_deadlines(const KeyRef& key) { return state_.view.load(key).first_deadline_ms != kNeverExpires; }
   // For active expiry, on a key of any type: removes up to `limit` expired fields, or the key if all have expired.
-  // Returns how many fields that were.
-  uint64_t remove_expired_fields(const KeyRef& key, uint64_t limit);
+  // Returns how many fields that were. `before_ms` replaces the present time for the fields.
+  uint64_t remove_expired_fields(const KeyRef& key, uint64_t limit, std::optional<int64_t> before_ms = {});
 
   // --- writes; ids and values are borrowed, so they must be arguments of the command or come from Evaluation::keep()
   // Creates a missing key, and keeps the TTL. Returns the number of distinct ids that the write set had not put before.

@@ -21,9 +21,7 @@ struct ChangedValue {
 
 // A reader may lack an implied container, and servers differ in how a path spells unusual names.
 bool needs_whole_parent(const Node& node) {
-  return !node.is_element() &&
-         (node.parent->is_implied ||
-          (!node.is_item && (node.key.empty() || node.key[0] == ' ' || std::ranges::any_of(node.key, needs_escape))));
+  return !node.is_element() && (node.parent->is_implied || (!node.is_item && !is_portable_name(node.key)));
 }
 
 std::optional<ChangedValue> change_by(Document& document, std::string_view id) {
@@ -132,6 +130,10 @@ bool Patch::decode(Decoder& in) {
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) layout_edits.push_back(next());
   if (!prefix.starts_with(kJsonEditPrefix)) in.fail();
   return in.ok();
+}
+
+bool is_portable_name(std::string_view name) {
+  return !name.empty() && name.front() != ' ' && name.back() != ' ' && std::ranges::none_of(name, needs_escape);
 }
 
 std::string member_step(std::string_view name) {

@@ -32,6 +32,8 @@ struct Patch {
   bool decode(Decoder& in);
 };
 
+// Whether all servers read member_step() as this name. They disagree on spaces at the ends, and on escapes.
+bool is_portable_name(std::string_view name);
 // The step of a JSONPath to a member.
 std::string member_step(std::string_view name);
 

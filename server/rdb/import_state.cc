@@ -11,7 +11,8 @@ void UnfinishedImport::merge(const UnfinishedImport& of_other_shard) {
 
 std::string UnfinishedImport::describe() const {
   if (source == kPromotedWithHeldTtls)
-    return "the promoted cluster has TTLs that an import was holding; those keys do not expire until import --finish";
+    return "the promoted cluster has TTLs that an import was holding; those keys expire a week late until import "
+           "--finish";
   if (source == kPromotedOverLimit)
     return "the promoted cluster's keys may exceed its maxmemory; it evicts nothing until import --finish";
   const std::string name = "the import of " + source;

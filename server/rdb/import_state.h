@@ -7,6 +7,8 @@
 #include <string>
 #include <string_view>
 
+#include "server/rdb/postponed_ttl.h"
+
 namespace capstan::rdb {
 
 // Ordered from the most to the least complete.
@@ -39,16 +41,6 @@ struct UnfinishedImport {
   void merge(const UnfinishedImport& of_other_shard);
   std::string describe() const;
 };
-
-// An import holds the TTL of a key or hash field by moving it into one of these ranges, which begin some 170,000 years
-// ahead (server/tools/import/expiry_hold.h).
-inline constexpr int64_t kHeldRangeMs = int64_t{1} << 44;
-inline constexpr int64_t kHeldRanges = 128;
-
-constexpr int64_t held_range_start_ms(int64_t range) { return 5'432'100'000'000'000 + range * kHeldRangeMs; }
-constexpr bool is_held_time(int64_t expire_at_ms) {
-  return expire_at_ms >= held_range_start_ms(0) && expire_at_ms < held_range_start_ms(kHeldRanges);
-}
 
 // CAPSTAN PROMOTE FORCE leaves the marks of a stopped import with these sources, so that `import --finish` ends its
 // work.

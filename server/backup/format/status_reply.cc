@@ -1,6 +1,11 @@
 #include "server/backup/format/status_reply.h"
 
 namespace capstan::backup {
+namespace {
+
+constexpr uint8_t kDetailsTag = 0xD1;  // a StatusReply begins with kFeedVersion
+
+}  // namespace
 
 void encode_table(const SlotTable& table, Encoder& out) {
   out.varint(table.epoch());
@@ -38,6 +43,31 @@ StatusReply StatusReply::decode(Decoder& in) {
   reply.changed_table = decode_table(in);
   reply.is_retired = in.u8() != 0;
   return reply;
+}
+
+void FeedDetails::encode(Encoder& out) const {
+  out.u8(kDetailsTag);
+  for (const std::vector<std::string>* const texts : {&subscribers, &imports}) {
+    out.varint(texts->size());
+    for (const std::string& text : *texts) out.bytes(text);
+  }
+  for (const auto& [name, text] : cut_over_notes) {
+    out.bytes(name);
+    out.bytes(text);
+  }
+}
+
+FeedDetails FeedDetails::decode(Decoder& in) {
+  FeedDetails details;
+  if (in.u8() != kDetailsTag) in.fail();
+  for (std::vector<std::string>* const texts : {&details.subscribers, &details.imports}) {
+    for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) texts->emplace_back(in.bytes());
+  }
+  while (in.ok() && in.remaining() > 0) {
+    const std::string_view name = in.bytes();
+    details.cut_over_notes.emplace(name, in.bytes());
+  }
+  return details;
 }
 
 }  // namespace capstan::backup

@@ -1,7 +1,9 @@
 // The reply of CHANGEFEED STATUS, and the encoding of a slot table that backups and standbys share with it.
 #pragma once
 
+#include <map>
 #include <optional>
+#include <vector>
 
 #include "server/backup/format/feed_messages.h"
 
@@ -23,6 +25,17 @@ struct StatusReply {
   SlotTable table() const { return changed_table ? *changed_table : SlotTable::even(feed.shards); }
   void encode(Encoder& out) const;
   static StatusReply decode(Decoder& in);
+};
+
+// The reply of CHANGEFEED STATUS with DETAILS. A leader of an earlier release replies an error, or something that does
+// not decode as this.
+struct FeedDetails {
+  std::vector<std::string> subscribers;
+  std::vector<std::string> imports;  // a description of each unfinished one
+  std::map<std::string, std::string, std::less<>> cut_over_notes;
+
+  void encode(Encoder& out) const;
+  static FeedDetails decode(Decoder& in);
 };
 
 }  // namespace capstan::backup

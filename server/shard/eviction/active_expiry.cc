@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/rdb/postponed_ttl.h"
 #include "server/shard/replica/replica_view.h"
 
 namespace capstan {
@@ -73,34 +74,56 @@ void ActiveExpiry::remove_slice(int64_t now_ms, bool needs_room) {
   behind_ = shard_.keyspace->expiry().expired_keys(
       cutoff_ms_, count, keys, [this](Database database, std::string_view name) { return is_busy(database, name); });
   debt_ -= std::min<uint64_t>(debt_, keys.empty() ? count : keys.size());
-  if (keys.empty() || propose(keys, now_ms)) {
+  if (keys.empty() || propose(keys, now_ms, std::nullopt)) {
     caught_up_ = !behind_;
   } else {
     behind_ = false;  // without room they expire later; readers do not see them
     shard_.keyspace->expiry().rewind();
   }
   if (!behind_ && std::exchange(skipped_locked_key_, false)) shard_.keyspace->expiry().rewind();
+  if (!behind_ && !needs_room) remove_postponed(now_ms);
+}
+
+// Removes the keys and fields whose TTL an import has postponed and never restored, once their extra week is over.
+void ActiveExpiry::remove_postponed(int64_t now_ms) try {
+  constexpr int64_t kIdleIntervalMs = 1000;
+  if (std::abs(searched_ms_ - postponed_search_ms_) < kIdleIntervalMs) return;
+  const lmdb_store::ExpiryIndex& index = shard_.keyspace->expiry();
+  const bool has_any = index.any_between(rdb::held_range_start_ms(0), rdb::held_range_start_ms(rdb::kHeldRanges));
+  for (int64_t range = 0; has_any && range < rdb::kHeldRanges; ++range) {
+    const int64_t start_ms = rdb::held_range_start_ms(range);
+    const int64_t due_ms = start_ms + std::min(searched_ms_ - rdb::kPostponementMs, rdb::kPostponedEndMs);
+    std::vector<std::pair<Database, std::string>> keys;
+    index.visit_between(start_ms + rdb::kFirstHeldMs, due_ms, [&](Database database, std::string_view name) {
+      if (!is_busy(database, name)) keys.emplace_back(database, name);
+      return keys.size() < max_slice_keys();
+    });
+    if (!keys.empty() && propose(keys, now_ms, due_ms)) return;
+  }
+  postponed_search_ms_ = searched_ms_;
+} catch (const lmdb_store::DamagedData&) {
+  postponed_search_ms_ = searched_ms_;  // the rest expires after the salvage
 }
 
 // False: the index has listed the key for the deadline of a field.
-bool ActiveExpiry::expires_whole(const KeyRef& key) try {
+bool ActiveExpiry::expires_whole(const KeyRef& key, int64_t due_ms) try {
   if (ReplicaView(shard_).has_pending_write(key.database, key.name)) return false;
   const lmdb_store::TableRow* const row = shard_.keyspace->rows().find(key.database, key.name, key.hash, true).row;
   if (row == nullptr) return false;
-  const lmdb_store::KeyInfo info = shard_.keyspace->reader().info(*row, searched_ms_);
+  const lmdb_store::KeyInfo info = shard_.keyspace->reader().info(*row, due_ms);
   return info.expired && !info.fields_expired;
 } catch (const lmdb_store::DamagedData&) {
   return false;
 }
 
 // Fields wait for a bulk write, and for a long read, which would otherwise have to start again.
-uint64_t ActiveExpiry::remove_fields(const KeyRef& key, uint64_t limit) try {
+uint64_t ActiveExpiry::remove_fields(const KeyRef& key, uint64_t limit, std::optional<int64_t> due_ms) try {
   Evaluation& evaluation = records_.evaluation();
   if (evaluation.locks().delays_write(key) || evaluation.locks().excludes(key, true)) {
     skipped_locked_key_ = true;
     return 0;
   }
-  const uint64_t removed = evaluation.collections().remove_expired_fields(key, limit);
+  const uint64_t removed = evaluation.collections().remove_expired_fields(key, limit, due_ms);
   behind_ |= removed >= limit;
   return removed;
 } catch (const lmdb_store::DamagedData&) {
@@ -108,7 +131,8 @@ uint64_t ActiveExpiry::remove_fields(const KeyRef& key, uint64_t limit) try {
   return 0;
 }
 
-bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms) {
+bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms,
+                           std::optional<int64_t> due_ms) {
   constexpr uint64_t kFieldsPerKey = 4;  // a field is cheaper to remove than a key
   const uint64_t max_fields = std::min(kFieldsPerKey * slice_keys(), max_slice_keys());
   const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
@@ -119,9 +143,9 @@ bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& 
   uint64_t removed_fields = 0;
   for (const auto& [database, name] : keys) {
     const KeyRef key(database, evaluation.keep(name));
-    if (!expires_whole(key)) {
+    if (!expires_whole(key, due_ms.value_or(searched_ms_))) {
       // Every hash loses a field at least, because the index lists a key again only after a change.
-      removed_fields += remove_fields(key, max_fields - std::min(removed_fields, max_fields - 1));
+      removed_fields += remove_fields(key, max_fields - std::min(removed_fields, max_fields - 1), due_ms);
       continue;
     }
     evaluation.effects().remove(database, key.name);

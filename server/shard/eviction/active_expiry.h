@@ -47,10 +47,13 @@ class ActiveExpiry {
   uint64_t max_slice_keys() const;
   size_t slice_keys() const;
   void remove_slice(int64_t now_ms, bool needs_room);
-  bool propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms);
+  void remove_postponed(int64_t now_ms);
+  // The keys have entries before `due_ms`, which is the present unless their TTLs are postponed.
+  bool propose(const std::vector<std::pair<Database, std::string>>& keys, int64_t now_ms,
+               std::optional<int64_t> due_ms);
   bool is_busy(Database database, std::string_view name);
-  bool expires_whole(const KeyRef& key);
-  uint64_t remove_fields(const KeyRef& key, uint64_t limit);
+  bool expires_whole(const KeyRef& key, int64_t due_ms);
+  uint64_t remove_fields(const KeyRef& key, uint64_t limit, std::optional<int64_t> due_ms);
 
   ShardState& shard_;
   RecordCommitter& records_;
@@ -63,7 +66,8 @@ class ActiveExpiry {
   bool holds_writes_ = false;
   bool skipped_locked_key_ = false;
   int64_t searched_ms_ = 0;
-  int64_t cutoff_ms_ = 0;  // the last search took what had expired by then
+  int64_t postponed_search_ms_ = 0;  // when a search of the postponed TTLs last found nothing
+  int64_t cutoff_ms_ = 0;            // the last search took what had expired by then
   int64_t spared_since_ms_ = INT64_MAX;
   uint64_t ttl_writes_ = 0;  // of the keyspace, at the last turn
   uint64_t debt_ = 0;        // TTLs that were set while behind_, less the slices since

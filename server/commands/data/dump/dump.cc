@@ -376,7 +376,7 @@ constexpr CommandSpec kCommands[] = {
      .join = Join::kOk,
      .all_keys = AllKeys::kWrites},
     {.name = "rdb.imports",
-     .arity = 1,
+     .arity = -1,
      .flags = kAdmin | kNoscript | kNoMulti,
      .keys = {},
      .scope = Scope::kEveryShard,
@@ -387,7 +387,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Internal to capstan-admin: lists the unfinished imports of every shard",
-     .syntax = "",
+     .syntax = "[CHANGED]",
      .join = Join::kConcat},
 };
 

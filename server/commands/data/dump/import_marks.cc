@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/commands/data/common/arguments.h"
+#include "server/commands/data/dump/cut_over_notes.h"
 #include "server/rdb/import_state.h"
 
 namespace capstan {
@@ -19,6 +20,7 @@ constexpr std::string_view kImportInterruptedError =
     "LOADING an import was interrupted; repeat it, or run capstan-admin import --finish";
 constexpr std::string_view kImportStoppedError =
     "READONLY an import ended before its cut-over; repeat it, or run capstan-admin import --finish";
+constexpr std::string_view kImportFollowingError = "READONLY an import has not cut over yet";
 constexpr std::string_view kImportSupersededError = "ERR another process has taken over or discarded this import";
 constexpr std::string_view kImportSwapError = "ERR SWAPDB is not available until the import has finished";
 constexpr std::string_view kImportUnavailableError =
@@ -85,7 +87,8 @@ ImportMarks::iterator find_mark(ImportMarks& marks, uint64_t importer) {
 bool passes_marks(const CommandSpec& spec) {
   if (spec.is(kRunsDuringImport)) return true;
   if ((spec.flags & kChangeFeed) != 0) return (spec.flags & kWrite) != 0;
-  return (spec.flags & kScripting) != 0 || (spec.flags & (kReadonly | kWrite)) == 0;
+  if ((spec.flags & kScripting) != 0) return spec.is(kInvokesScript) || (spec.flags & kWrite) == 0;
+  return (spec.flags & (kReadonly | kWrite)) == 0;
 }
 
 // Returns the error for a client, or nothing.
@@ -96,9 +99,50 @@ std::string_view client_refusal(const ImportMarks& marks, const CommandSpec& spe
     if (mark.online && (spec.flags & kChangeFeed) == 0) continue;
     if (mark.state != ImportState::kStopped && mark.lease_end_ms <= now_ms) return kImportInterruptedError;
     if (mark.state == ImportState::kLoading) return kImportRunningError;
-    if (mark.state == ImportState::kStopped && (spec.flags & kWrite) != 0) error = kImportStoppedError;
+    if ((spec.flags & kWrite) != 0)
+      error = mark.state == ImportState::kStopped ? kImportStoppedError : kImportFollowingError;
   }
   return error;
+}
+
+// A note's name is this prefix and the import's source. Its text is data_digest() at the cut-over.
+constexpr std::string_view kImportNotePrefix = "import ";
+
+std::string data_digest(const lmdb_store::Keyspace& keyspace) {
+  uint64_t digest = 0;
+  for (Database database = 0; database <= kFunctionDatabase; ++database) {
+    if ((database >= kUserDatabases && database != kFunctionDatabase) || keyspace.slots().keys(database) == 0) continue;
+    for (Slot slot = 0; slot < kSlots; ++slot) digest += keyspace.slots().at(database, slot).digest;
+  }
+  return std::to_string(digest);
+}
+
+// A plain copy is no cut-over. It ends while it is loading, and with its own lease.
+Outcome end_import(Call& call, ImportMarks& marks, uint64_t importer) {
+  std::optional<CutOverNotes> notes = CutOverNotes::load(call.eval());
+  if (!notes) return Outcome::kFetch;
+  for (const ImportMark& mark : marks) {
+    if (mark.importer == importer && (mark.state != ImportState::kLoading || mark.lease_end_ms == 0))
+      notes->set(std::string(kImportNotePrefix) + mark.source, data_digest(call.eval().keyspace()));
+  }
+  notes->save(call.eval());
+  std::erase_if(marks, [importer](const ImportMark& mark) { return mark.importer == importer; });
+  return store_marks(call, marks);
+}
+
+// Replies the sources of the imports after whose cut-over the shard's data has changed.
+Outcome list_changed_imports(Call& call) {
+  const std::optional<CutOverNotes> notes = CutOverNotes::load(call.eval());
+  if (!notes) return Outcome::kFetch;
+  const std::string digest = data_digest(call.eval().keyspace());
+  std::vector<std::string_view> sources;
+  for (const auto& [name, text] : notes->all()) {
+    if (name.starts_with(kImportNotePrefix) && text != digest)
+      sources.push_back(std::string_view(name).substr(kImportNotePrefix.size()));
+  }
+  call.reply().array(sources.size());
+  for (const std::string_view source : sources) call.reply().bulk(source);
+  return Outcome::kDone;
 }
 
 // START replaces all marks, or with MERGE and ONLINE those of an earlier attempt at the same import.
@@ -114,6 +158,10 @@ Outcome start_import(Call& call, ImportMarks& marks, ImportMark mark) {
     return alone || other.source == mark.source || other.snapshot == mark.source;
   });
   if (marks.size() >= kMaxMarks) return reply_error(call, "ERR too many unfinished imports");
+  std::optional<CutOverNotes> notes = CutOverNotes::load(call.eval());
+  if (!notes) return Outcome::kFetch;
+  alone ? notes->remove_with_prefix(kImportNotePrefix) : notes->set(std::string(kImportNotePrefix) + mark.source, "");
+  notes->save(call.eval());
   marks.push_back(std::move(mark));
   return store_marks(call, marks);
 }
@@ -219,13 +267,15 @@ Outcome change_import_mark(Call& call) {
   if (mark == marks->end()) return reply_error(call, kImportSupersededError);
   mark->state = state.value_or(mark->state);
   mark->lease_end_ms = end_ms.value_or(mark->lease_end_ms);
-  if (is("end", 3)) std::erase_if(*marks, [id = mark->importer](const auto& own) { return own.importer == id; });
-  return store_marks(call, *marks);
+  return is("end", 3) ? end_import(call, *marks, mark->importer) : store_marks(call, *marks);
 }
 
 Outcome list_import_marks(Call& call) {
   if (!supports(call.eval().protocol_version(), Capability::kImportMarks))
     return reply_error(call, kImportUnavailableError);
+  if (call.args.size() > 1)
+    return call.args.size() == 2 && same_word(call.args[1], "changed") ? list_changed_imports(call)
+                                                                       : reply_syntax_error(call);
   const std::optional<ImportMarks> marks = read_marks(call.eval());
   if (!marks) return Outcome::kFetch;
   resp::Writer& reply = call.reply();

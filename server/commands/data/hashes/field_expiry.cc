@@ -7,6 +7,7 @@
 #include "server/commands/data/common/collection.h"
 #include "server/commands/data/hashes/field_arguments.h"
 #include "server/eval/bulk_format.h"
+#include "server/rdb/postponed_ttl.h"
 #include "server/table/new_data.h"
 
 namespace capstan {
@@ -96,7 +97,8 @@ Outcome httl(Call& call, const KeyRef& key, uint64_t /*size*/) {
   if (!fields) return Outcome::kDone;
   return reply_for_fields(call, key, *fields, false, [&](FieldEditor&, const Element& field) {
     if (field.expire_at_ms == kNeverExpires) return call.reply().integer(kNoDeadline);
-    const int64_t time_ms = field.expire_at_ms - (absolute ? 0 : call.eval().now_ms());
+    const int64_t left_ms = std::max<int64_t>(rdb::effective_time(field.expire_at_ms) - call.eval().now_ms(), 0);
+    const int64_t time_ms = absolute ? field.expire_at_ms : left_ms;
     call.reply().integer(seconds ? time_ms / 1000 + (time_ms % 1000 != 0) : time_ms);
   });
 }

@@ -5,6 +5,7 @@
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/expiry_time.h"
 #include "server/commands/data/keys/expire_options.h"
+#include "server/rdb/postponed_ttl.h"
 
 namespace capstan {
 namespace {
@@ -58,7 +59,8 @@ Outcome reply_ttl(Call& call, TimeForm form) {
     if (at_ms == kNeverExpires) {
       time = kNoTtl;
     } else {
-      const int64_t time_ms = form.absolute ? at_ms : std::max<int64_t>(at_ms - call.eval().now_ms(), 0);
+      const int64_t time_ms =
+          form.absolute ? at_ms : std::max<int64_t>(rdb::effective_time(at_ms) - call.eval().now_ms(), 0);
       time = form.seconds ? to_seconds(time_ms) : time_ms;
     }
   }
