@@ -5,11 +5,16 @@ import itertools
 import json
 from typing import Any, Iterator
 
-from testbed.harness import Server
-from testbed.import_tools import Importer, address
+from testbed.harness import Server, info, wait_for
+from testbed.import_tools import DEADLINE_S, SOURCE, Importer, address
 from testbed.resp import Closed, Connection
 from testbed.sample_data import as_map, value_of
 
+# Programs have these users from the manual of release 0.4.
+RELEASED_USERS = [
+    "source on >secret ~* +changefeed|status +changefeed|subscribe +changefeed|read +changefeed|history +consistency "
+    "+capstan|nodes +config|get +info", "target on >secret ~* +@all -@dangerous +info +flushdb +swapdb +flushall"]
+AS_USERS = ["--user", "source", "--pass", "secret", "--to-user", "target", "--to-pass", "secret"]
 _markers = itertools.count()
 
 
@@ -45,13 +50,19 @@ def exporting(context: Any, source: Any, target: Any, *options: Any, timeout: in
         yield exporter
 
 
+def replica_of(context: Any, primary: Server) -> Server:
+    replica: Server = context.reference_server({**SOURCE, "replicaof": [primary.host, primary.port]})
+    wait_for(lambda: "state=online" in info(primary).get("slave0", ""), "the replica is online", DEADLINE_S)
+    return replica
+
+
 def _stream_of(client: Connection, key: bytes) -> dict[Any, Any]:
     """Leaves out the differences that docs/export.md lists."""
-    info = as_map(client.call("XINFO", "STREAM", key, "FULL", "COUNT", 0).plain())
-    view: dict[Any, Any] = {name: info[name] for name in (b"last-generated-id", b"entries-added", b"entries")}
-    view["deleted"] = b"0-0" if info[b"max-deleted-entry-id"] == b"0-1" else info[b"max-deleted-entry-id"]
-    for group in map(as_map, info[b"groups"]):
-        read = group[b"entries-read"] and min(group[b"entries-read"], info[b"entries-added"])
+    stream = as_map(client.call("XINFO", "STREAM", key, "FULL", "COUNT", 0).plain())
+    view: dict[Any, Any] = {name: stream[name] for name in (b"last-generated-id", b"entries-added", b"entries")}
+    view["deleted"] = b"0-0" if stream[b"max-deleted-entry-id"] == b"0-1" else stream[b"max-deleted-entry-id"]
+    for group in map(as_map, stream[b"groups"]):
+        read = group[b"entries-read"] and min(group[b"entries-read"], stream[b"entries-added"])
         consumers = [as_map(consumer)[b"name"] for consumer in group[b"consumers"]]
         view["group", group[b"name"]] = group[b"last-delivered-id"], read, consumers, group[b"pending"]
     return view

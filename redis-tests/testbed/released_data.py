@@ -13,12 +13,14 @@ import contextlib
 import hashlib
 import json
 import os
+import shutil
 import subprocess
 import tempfile
 import types
 
 from testbed.backup_tools import LIBRARY, Tool, address, wait_archived
 from testbed.cluster import CALM, Cluster, NotNow, local, wait_until_right
+from testbed.export_tools import exporting
 from testbed.harness import Server
 from testbed.resharding import merge, split
 
@@ -32,6 +34,7 @@ SCENARIOS = {
 }
 DATABASES = (0, 1, 15)
 LARGE = 600  # elements: several pages
+YEAR_2100_MS = 4_102_444_800_000
 YEAR_2200_MS = 7_258_118_400_000
 IDEMPOTENT_INCREMENT = ("CONSISTENCY", "STRONG", "ID", "released", 7, "INCRBY", "once", 5)
 READS = {
@@ -106,6 +109,9 @@ def later_features():
         yield "XDEL", key, "2-0"
     yield "JSON.SET", "json", "$", '{"text": "a", "number": 1, "nested": [1, {"b": null}]}'
     yield "JSON.NUMINCRBY", "json", "$.number", 2
+    yield "JSON.SET", "json:edited", "$", json.dumps({"list": [{"n": n, "pad": "." * 100} for n in range(100)]})
+    yield "JSON.ARRINSERT", "json:edited", "$.list", 3, '"added"'
+    yield "JSON.NUMINCRBY", "json:edited", "$.list[50].n", 1000
     yield "BF.MADD", "bloom", *range(0, 1000, 2)
     for key, count in (("small:deadlines", 5), ("large:deadlines", LARGE)):
         yield "HSETEX", key, "PXAT", YEAR_2200_MS, "FIELDS", count, *range(2 * count)
@@ -252,6 +258,24 @@ def save_backup(program, archive):
         pack(staging, node, archive)
 
 
+def exported_keys():
+    yield "SET", "session", 1, "PXAT", YEAR_2100_MS
+    yield "SET", "far", 1, "PXAT", YEAR_2200_MS
+    yield "RPUSH", "list", "a", "b"
+    yield "XADD", "stream", "1-1", "field", "value"
+    yield "XGROUP", "CREATE", "stream", "group", 0
+
+
+def save_export(program, snapshot):
+    """The RDB file of a Redis whose export was killed while it followed."""
+    context = types.SimpleNamespace(program=program)
+    with Server(program) as source, Server("redis-server") as target:
+        write(source, "STRONG", exported_keys())
+        with exporting(context, source, target):
+            target.call("SAVE")
+        shutil.copy(os.path.join(target.directory, "dump.rdb"), snapshot)
+
+
 def pack(staging, node, archive):
     with open(os.path.join(staging, "expected.json"), "w", encoding="ascii") as file:
         json.dump(describe(node, "LOCAL"), file, sort_keys=True)
@@ -270,6 +294,7 @@ def main():
         save(options.server, scenario, archive)
         print("%s: %d bytes" % (archive, os.path.getsize(archive)))
     save_backup(options.server, os.path.join(ARCHIVES, options.release, "backup.tar.xz"))
+    save_export(options.server, os.path.join(ARCHIVES, options.release, "export.rdb"))
 
 
 if __name__ == "__main__":

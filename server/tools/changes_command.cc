@@ -140,7 +140,7 @@ Report run_changes(const GlobalOptions& options, const ChangesArguments& argumen
   print_changes(source.client, subscription, arguments, options.server.timeout_s);
   return {};
 } catch (const backup::FeedGap& gap) {
-  if (std::string_view(gap.what()).ends_with("older state"))
+  if (gap.is_older_state())
     throw std::runtime_error("the cursor is ahead of the cluster, which has gone back to an older state");
   throw std::runtime_error("the cursor is too old: the cluster no longer has the changes that follow it");
 } catch (const backup::Interrupted&) {

@@ -1,6 +1,6 @@
 // capstan-admin export: copies all data out of a cluster, to a file or to a running server.
 #include "server/tools/export_file.h"
-#include "server/tools/live_export.h"
+#include "server/tools/export_recovery.h"
 
 namespace capstan::tools {
 namespace {
@@ -10,7 +10,6 @@ struct ExportArguments {
   std::vector<std::string> target;
   TlsArguments target_tls;
   bool finish = false;
-  bool force = false;
   bool stop = false;
 };
 
@@ -30,7 +29,8 @@ CLI::Option* define_live_export(CLI::App& command, ExportArguments& arguments) {
   CLI::Option* const dry_run = command.add_flag("--dry-run", live.dry_run, "Only run the checks")->excludes(follow);
   CLI::Option* const finish =
       command.add_flag("--finish", arguments.finish, "Keep what an interrupted export has left, and restore its TTLs");
-  command.add_flag("--force", arguments.force, "Even if that is incomplete")->needs(finish);
+  command.add_flag("--fence", live.fence, "Make the source refuse writes at the cut-over")->needs(follow);
+  command.add_flag("--force", live.force, kForceHelp);
   CLI::Option* const stop =
       command.add_flag("--stop", arguments.stop, "Stop keeping changes for the target")->excludes(finish);
   for (CLI::Option* const mode : {finish, stop})
@@ -47,8 +47,10 @@ Action define_export(CLI::App& command) {
   const Action to_file = define_file_export(command);
   command.add_flag("--skip-unsupported", arguments->live.skip_unsupported, "Leave out what the target cannot take");
   CLI::Option* const to = define_live_export(command, *arguments);
-  command.callback([to, file = command.get_option("file")] {
+  command.callback([arguments, to, file = command.get_option("file")] {
     if (file->empty() && to->empty()) throw CLI::RequiredError("A file or --to");
+    if (arguments->live.force && !arguments->live.replace && !arguments->finish)
+      throw CLI::RequiresError("--force", "--replace or --finish");
   });
   return [arguments, to_file](const GlobalOptions& options) {
     if (arguments->target.empty()) return to_file(options);
@@ -56,7 +58,7 @@ Action define_export(CLI::App& command) {
     live.target = live.target.at(arguments->target[0]);
     live.target.timeout_s = options.server.timeout_s;
     live.target.tls = arguments->target_tls.load();
-    if (arguments->finish) return finish_live_export(options, live, arguments->force);
+    if (arguments->finish) return finish_live_export(options, live);
     return arguments->stop ? stop_live_export(options, live) : run_live_export(options, live);
   };
 }

@@ -10,8 +10,8 @@
 namespace capstan::tools {
 namespace {
 
-// The server refuses the export too, but once the file has begun it cannot tell the client why. Earlier releases lack
-// the command, and the user may lack the permission.
+// The server refuses the export too, but once the file has begun it cannot tell the client why. So this question is
+// only for the message, and may fail.
 void require_no_import(const ConnectionOptions& options) try {
   ServerConnection server(options);
   const std::vector<UnfinishedImport> imports = unfinished_imports(server, "STRONG");

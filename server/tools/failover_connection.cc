@@ -10,12 +10,6 @@
 namespace capstan::tools {
 namespace {
 
-bool is_transient_reply(const ReplyError& error) {
-  const auto prefixes = {"TRYAGAIN",   "UNCERTAIN", "CLUSTERDOWN", "NOREPLICAS",
-                         "OVERLOADED", "LOADING",   "BUSY",        "ERR max number of clients"};
-  return std::any_of(prefixes.begin(), prefixes.end(), [&](const char* prefix) { return error.has_prefix(prefix); });
-}
-
 // The port does not speak the protocol that the options ask for, or one side refuses the other's certificate.
 bool is_wrong_option(std::string_view error) {
   const auto signs = {"needs TLS", "does not speak TLS", "certificate", "unknown ca", "protocol error"};
@@ -82,9 +76,9 @@ Json FailoverConnection::call_for_json(const std::vector<std::string>& command) 
       if (!discovered_ && is_wrong_option(error.what())) throw;
       failure = error.what();
     } catch (const ReplyError& error) {
-      if (error.has_prefix("GAP")) throw backup::FeedGap(error.what());
-      if (error.has_prefix("PROMOTED")) throw backup::Promoted(error.what());
-      if (!is_transient_reply(error) && !(handler_ && error.has_prefix("MISCONF"))) throw;
+      if (error.is(ErrorKind::kGap, ErrorKind::kOlderState)) throw backup::FeedGap(error.what());
+      if (error.is(ErrorKind::kPromoted)) throw backup::Promoted(error.what());
+      if (!error.is_transient() && !(handler_ && error.is(ErrorKind::kDiskFull))) throw;
       failure = error.what();
     }
     next_node();

@@ -7,13 +7,15 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/number_text.h"
+#include "server/tools/export_recovery.h"
 #include "server/tools/import/code_check.h"
 #include "server/tools/import/cut_over.h"
 #include "server/tools/import/rdb_file.h"
 #include "server/tools/import/rdb_loader.h"
+#include "server/tools/import/source_fence.h"
 #include "server/tools/import/source_follower.h"
 #include "server/tools/import/target_memory.h"
-#include "server/tools/live_export.h"
+#include "server/tools/import_finish.h"
 #include "server/tools/subcommand.h"
 
 namespace capstan::tools {
@@ -28,6 +30,7 @@ struct ImportArguments {
   TlsArguments source_tls;
   bool follow = false;
   bool fallback = false;
+  bool fence = false;
   bool replace = false;
   bool merge = false;
   bool skip_unsupported = false;
@@ -51,25 +54,6 @@ std::string download_path(const std::string& source, const std::string& target) 
   return std::filesystem::absolute(temporary_directory()) / name;
 }
 
-// Unlike DBSIZE, INFO is answered while an import keeps clients away.
-uint64_t keys_by_info(ServerConnection& server) {
-  uint64_t keys = 0;
-  for (const auto& [database, counts] : server.info("keyspace"))
-    keys += std::stoull(counts.substr(counts.find('=') + 1));
-  return keys;
-}
-
-// A user who may not mark the target cannot take over from a marked import. PEXPIREAT without a valid time changes
-// nothing, but shows whether there is a mark.
-void require_permission_for_marks(ImportTarget& target) {
-  if (!target.mark_problem().starts_with("NOPERM")) return;
-  RespSocket& socket = target.control().socket();
-  socket.send_command({"PEXPIREAT", "", "never"});
-  const bool refused = socket.read_reply().text.find(" an import ") != std::string_view::npos;
-  if (refused || !target.unfinished().empty())
-    throw std::runtime_error("the target has an unfinished import that this user cannot end: " + target.mark_problem());
-}
-
 class Import {
  public:
   Import(const GlobalOptions& options, const ImportArguments& arguments)
@@ -84,7 +68,9 @@ class Import {
 
   Report run() {
     require_empty_target();
+    require_unused_target();
     if (arguments_.fallback) check_fallback(options_.server, source_options());
+    if (arguments_.fence) SourceFence::check(source_options());
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
     if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
       return report(false, "Nothing was imported. Use --skip-unsupported to import the rest.\n");
@@ -99,13 +85,15 @@ class Import {
       hold_.release(target_.pipeline());
       target_.reconnect();  // the server may have closed a connection that was idle during the load
       evicts_ = memory_.check_result();
-      if (arguments_.fallback) prepare_fallback(options_.server, source_options());
+      has_fallback_ = arguments_.fallback && !holds_writes(source_options());
+      if (has_fallback_) prepare_fallback(options_.server, source_options());
+      if (fence_) fence_->verify();
       target_.finish();
     } catch (const OverLimit& error) {
       loaded_ = true;
-      return failure(error.what());
+      return failure(error);
     } catch (const std::runtime_error& error) {
-      return failure(error.what());
+      return failure(error);
     }
     remove_download();
     return success();
@@ -123,12 +111,30 @@ class Import {
       throw std::runtime_error("the target has keys; use --replace to delete them, or --merge to keep them");
   }
 
+  // A supervisor may repeat the import when the applications have long moved to the target.
+  void require_unused_target() {
+    if (arguments_.force || arguments_.source_address.empty() || !(arguments_.replace || arguments_.merge)) return;
+    if (target_.may_not_mark() && arguments_.replace && arguments_.follow && target_.has_keys()) {
+      throw std::runtime_error("cannot check whether clients have written to the target since a cut-over (" +
+                               target_.mark_problem() + "). To delete its keys, add --force");
+    }
+    for (const std::string& source : target_.changed_since_cut_over()) {
+      if (arguments_.merge ? source != mark_.source : !target_.has_keys()) continue;
+      throw std::runtime_error("the target has changed since the cut-over from " + source +
+                               ". To overwrite those changes, add --force");
+    }
+  }
+
   void survey(const rdb::Input::Source& input) {
     const bool replaces_all = arguments_.replace;
     survey_ = RdbSurvey(target_.limits(), [this, replaces_all](RdbSurvey::Code code, std::string_view source) {
       return check_target_code(target_, code, source, replaces_all);
     });
     survey_rdb(input, target_.limits().string_bytes, survey_);
+    if (!survey_.is_export_target) return;
+    if (!arguments_.source_address.empty())
+      throw std::runtime_error("the source is the target of an unfinished export; end that with export --finish");
+    print_warning("the file is from the target of an unfinished export, so it may lack keys and have postponed TTLs");
   }
 
   RdbFile verify_file() {
@@ -148,8 +154,7 @@ class Import {
   RdbFile download() {
     const ConnectionOptions source = source_options();
     ServerConnection questions(source);
-    require_no_export(questions);
-    const auto keys = static_cast<double>(keys_by_info(questions));
+    const auto keys = static_cast<double>(questions.count_stored_keys());
     RdbFile file = RdbFile::temporary(mark_.snapshot);
     ProgressBar bar(!options_.json);
     const auto progress = [&] { bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading"); };
@@ -162,7 +167,7 @@ class Import {
 
   void check_target(RdbFile& file) {
     target_.reconnect();  // the server may have closed a connection that was idle during the download
-    require_permission_for_marks(target_);
+    target_.require_permission_for_marks();
     std::vector<Command> commands = loader_commands(survey_);
     if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
     if (arguments_.merge && arguments_.follow) commands.push_back({"DEL", "k"});
@@ -173,14 +178,18 @@ class Import {
                                        {"HPEXPIREAT", "k", "1", "FIELDS", "1", "f"}});
     }
     // The examples name the key `k`, which a user with key patterns may not write.
-    const std::string denied = target_.check_permissions(commands, false);
-    if (!denied.empty()) throw std::runtime_error("the target would refuse the import: " + denied);
+    const std::optional<std::string> denied = target_.check_permissions(commands, false);
+    if (denied && !denied->empty()) throw std::runtime_error("the target would refuse the import: " + *denied);
+    if (!denied && target_.has_keys())
+      throw std::runtime_error(
+          "the target's user needs MULTI, so that the import can check its permissions before it overwrites keys");
     if (!target_.mark_problem().empty()) check_key_permissions(file);
     for (const UnfinishedImport& earlier : target_.unfinished()) {
       if (earlier.source == arguments_.source_address) check_same_source(earlier);
     }
     require_memory();
     require_empty_target();  // clients may have written meanwhile
+    require_unused_target();
     if (arguments_.follow)
       follower_.emplace(target_, hold_,
                         FollowOptions{arguments_.merge, arguments_.skip_unsupported, survey_.is_from_valkey});
@@ -208,7 +217,8 @@ class Import {
       void on_unsupported(std::string_view) override {}
       WritePipeline pipeline;
     } prober(target_.control().socket());
-    prober.pipeline.on_reply([](const resp::Reply& reply, uint64_t) { return !reply.text.starts_with("NOPERM"); });
+    prober.pipeline.on_reply(
+        [](const resp::Reply& reply, uint64_t) { return ReplyError(reply.text).is(ErrorKind::kInvalid); });
     const auto keep_alive = [this](double) {
       if (source_) source_->keep_alive();
     };
@@ -225,7 +235,7 @@ class Import {
                                             : ". Keep that data with import --finish, or discard it with FLUSHALL";
     if (survey_.keys == 0) throw std::runtime_error("the source is empty, and " + earlier.describe() + advice);
     if (!has_download) {
-      if (arguments_.replace && 2 * survey_.keys < keys_by_info(target_.control()))
+      if (arguments_.replace && 2 * survey_.keys < target_.control().count_stored_keys())
         throw std::runtime_error("the source has under half the target's keys, and " + earlier.describe() + advice);
       return;
     }
@@ -257,15 +267,15 @@ class Import {
   void load(RdbFile& file, bool clears_target) {
     loaded_ = false;
     WritePipeline& pipeline = target_.pipeline();
-    if (clears_target) pipeline.add({"FLUSHALL"});
-    if (arguments_.replace) pipeline.add({"FUNCTION", "FLUSH"});
-    pipeline.drain();
     ProgressBar bar(!options_.json);
     const auto progress = [&](double fraction) {
       bar.show(fraction, "loading");
       if (source_) source_->keep_alive();
     };
     rdb::Input in(file.reader(progress), target_.limits().string_bytes);
+    if (clears_target) pipeline.add({"FLUSHALL"});
+    if (arguments_.replace) pipeline.add({"FUNCTION", "FLUSH"});
+    pipeline.drain();
     LoadOptions how{target_.limits(), arguments_.merge, arguments_.follow ? &hold_ : nullptr, survey_.refused_code};
     if (arguments_.merge && arguments_.follow) how.loaded_keys = &follower_->source_keys();
     counts_ = load_rdb(in, pipeline, how);
@@ -301,7 +311,7 @@ class Import {
       std::signal(SIGINT, request_cut_over);
       std::signal(SIGTERM, request_cut_over);
     }
-    std::cerr << "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
+    std::cerr << following_message(arguments_.fence);
     ProgressBar bar(!options_.json);
     for (int64_t next_report_ms = 0; cut_over_requested == 0; follower_->step()) {
       if (monotonic_ms() < next_report_ms) continue;
@@ -309,8 +319,9 @@ class Import {
       if (!options_.json) bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
       next_report_ms = monotonic_ms() + kReportIntervalMs;
     }
-    bar.show(1, "cutting over once the source is idle");
-    cut_over(*source_, *follower_, options_.server.timeout_s);
+    if (arguments_.fence && !fence_) fence_.emplace(source_options());
+    bar.show(1, fence_ ? "cutting over" : "cutting over once the source is idle");
+    cut_over(*source_, *follower_, options_.server.timeout_s, fence_.has_value());
     return true;
   } catch (const SnapshotNeeded& reason) {
     follower_->settle();
@@ -366,8 +377,10 @@ class Import {
     return ", in which some keys may lack writes" + (names.empty() ? "" : " (such as " + names + ")");
   }
 
-  Report failure(const std::string& problem) {
-    const std::string error = is_superseded(problem) ? problem : problem + ". " + abandon();
+  Report failure(const std::runtime_error& problem) {
+    std::string error = problem.what();
+    if (!is_reply_error(problem, ErrorKind::kSuperseded)) error += ". " + abandon();
+    if (fence_) error += ". " + fence_->describe();
     std::cerr << "capstan-admin: " << printable(error) << '\n';
     Report failed = report(false, "");
     failed.fields["error"] = error;
@@ -379,8 +392,13 @@ class Import {
         "Imported " + std::to_string(counts_.keys) + " keys; " + std::to_string(counts_.expired) + " had expired.\n";
     const uint64_t commands = follower_ ? follower_->commands() : 0;
     if (follower_) text += "Cut over after " + std::to_string(commands) + " further commands.\n";
-    if (arguments_.fallback)
-      text += "To keep the source current, run export --to " + printable(mark_.source) + " --follow now.\n";
+    if (follower_) text += fence_ ? fence_->describe() + ".\n" : kUnfencedNote;
+    if (arguments_.fallback && !has_fallback_)
+      print_warning("CLIENT PAUSE keeps the import from recording the fallback in the source; --fence avoids that");
+    if (arguments_.fallback) {
+      text += "To keep the source current, run export --to " + printable(mark_.source) +
+              (has_fallback_ ? " --follow now.\n" : " --follow --replace after the pause.\n");
+    }
     if (evicts_) text += "The keys exceed the target's maxmemory, so it evicts some of them.\n";
     Json others = Json::array();
     std::string error;
@@ -394,7 +412,7 @@ class Import {
     Report done = report(error.empty(), text);
     done.fields.update(
         {{"imported", counts_.keys}, {"expired", counts_.expired}, {"commands", commands}, {"unfinished", others}});
-    done.fields["evicts"] = evicts_;
+    done.fields.update({{"evicts", evicts_}, {"fenced", fence_.has_value()}, {"fallback", has_fallback_}});
     if (!error.empty()) {
       std::cerr << "capstan-admin: " << printable(error) << '\n';
       done.fields["error"] = error;
@@ -424,47 +442,11 @@ class Import {
   ExpiryHold hold_;
   std::optional<RedisSource> source_;
   std::optional<SourceFollower> follower_;
+  std::optional<SourceFence> fence_;
+  bool has_fallback_ = false;
   bool loaded_ = false;  // the follower has begun, or the whole snapshot has turned out too large
   bool evicts_ = false;
 };
-
-void require_whole_data(const ImportTarget& target) {
-  for (const UnfinishedImport& found : target.unfinished()) {
-    if (found.state > ImportState::kFollowing)
-      throw std::runtime_error(found.describe() + ". Repeat it, or accept the incomplete data with --finish --force");
-  }
-}
-
-// The TTLs are restored by now, so a mark that stays must not report them as held. Returns whether keys get evicted.
-bool check_finished_size(ImportTarget& target, bool allow_eviction) try {
-  return TargetMemory(target, allow_eviction).check_result();
-} catch (const OverLimit&) {
-  target.note_overfull();
-  throw;
-}
-
-// Accepts what unfinished imports have left. It needs no source, and can be repeated.
-Report finish_imports(const GlobalOptions& options, const ImportArguments& arguments) {
-  ImportTarget target(options.server);
-  require_permission_for_marks(target);
-  if (!arguments.force) require_whole_data(target);
-  const size_t imports = target.unfinished().size();
-  std::string text;
-  for (const UnfinishedImport& found : target.unfinished()) text += "Accepted: " + printable(found.describe()) + ".\n";
-  target.adopt();
-  if (!arguments.force) require_whole_data(target);  // an import may have been running until now
-  ExpiryHold unmarked;                               // the one range that an import without marks uses
-  unmarked.assume_held();
-  const uint64_t restored =
-      imports > 0 || arguments.force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
-  target.reconnect();  // the server may have closed a connection that was idle during the scan
-  const bool evicts = imports > 0 && check_finished_size(target, arguments.allow_eviction);
-  target.finish();
-  return {true,
-          {{"imports", imports}, {"restored", restored}},
-          text + "Restored " + std::to_string(restored) + " TTLs. The target is open to clients" +
-              (evicts ? ", and evicts the keys that exceed its maxmemory.\n" : ".\n")};
-}
 
 }  // namespace
 
@@ -475,9 +457,11 @@ Action define_import(CLI::App& command) {
   from->check(check_host_and_port)->excludes(file);
   CLI::Option* const finish =
       command.add_flag("--finish", arguments->finish, "Keep what an interrupted import has left, and restore its TTLs");
-  command.add_flag("--force", arguments->force, "Even if that is incomplete")->needs(finish);
-  command.callback([file, from, finish] {
+  command.add_flag("--force", arguments->force, kForceHelp);
+  command.callback([arguments, file, from, finish] {
     if (file->empty() && from->empty() && finish->empty()) throw CLI::RequiredError("A file, --from or --finish");
+    if (arguments->force && finish->empty() && (from->empty() || !(arguments->replace || arguments->merge)))
+      throw CLI::RequiresError("--force", "--finish, or --from with --replace or --merge");
   });
   command.add_option("--from-user", arguments->source.user, "Its user name")->needs(from);
   command.add_option("--from-pass", arguments->source.password, "Its password")->envname("REDIS_SOURCE_AUTH");
@@ -493,6 +477,7 @@ Action define_import(CLI::App& command) {
   command.add_flag("--fallback", arguments->fallback, "Let export --follow continue from the cut-over, without a copy")
       ->needs(follow)
       ->excludes(merge);
+  command.add_flag("--fence", arguments->fence, "Make the source refuse writes at the cut-over")->needs(follow);
   command.add_flag("--online", arguments->online, "Serve the target's clients while merging")->needs(merge);
   command.add_flag(kAllowEvictionFlag, arguments->allow_eviction, kAllowEvictionHelp);
   CLI::Option* const skip =
@@ -501,7 +486,8 @@ Action define_import(CLI::App& command) {
       command.add_flag("--dry-run", arguments->dry_run, "Only run the checks")->excludes(follow);
   finish->excludes(file, from, replace, merge, skip, dry_run);
   return [arguments](const GlobalOptions& options) {
-    return arguments->finish ? finish_imports(options, *arguments) : Import(options, *arguments).run();
+    return arguments->finish ? finish_imports(options, arguments->force, arguments->allow_eviction)
+                             : Import(options, *arguments).run();
   };
 }
 

@@ -8,7 +8,10 @@
 #include "server/tools/backup/catalog.h"
 #include "server/tools/export/batch_translation.h"
 #include "server/tools/export/export_reader.h"
-#include "server/tools/import/import_target.h"
+#include "server/tools/export/target_size.h"
+#include "server/tools/export/target_status.h"
+#include "server/tools/export_ending.h"
+#include "server/tools/export_guard.h"
 #include "server/tools/weak_writes.h"
 
 namespace capstan::tools {
@@ -23,26 +26,12 @@ void request_export_end(int) {
   for (const int number : {SIGINT, SIGTERM}) std::signal(number, SIG_DFL);
 }
 
-// The feed of an earlier release omits the elements that the end of a type conflict makes visible.
-void require_current_source(FeedEndpoint& source) {
-  const auto lacks_export = [](const std::string& info) {
-    return info.find("export_lag_seconds") == std::string::npos;
-  };
-  bool is_older = lacks_export(source.connection.call({"INFO", "backup"}));
-  ask_each_node(source.connection)({"INFO", "backup"},
-                                   [&](const std::string& info) { return is_older |= lacks_export(info); });
-  if (is_older) throw std::runtime_error("a live export needs all nodes of the cluster upgraded to this release");
-}
+constexpr const char* kLiftSourceFence = "CAPSTAN PROMOTE lifts its fence";
 
-void cancel_export_subscription(backup::FeedClient& source, const std::string& name) {
-  backup::Subscription(source, name, 0, {}).cancel();
-}
-
-void warn_of_skipped_content(Report& report, const ExportPosition& position) {
-  if (!position.has_skipped) return;
-  const std::string warning = "the export has left out content that the target cannot take";
-  report.fields["warnings"].push_back(warning);
-  report.text += "Warning: " + warning + ".\n";
+// Whether a new connection may succeed.
+bool is_transient_at_target(const ReplyError& error) {
+  return error.is_transient() || error.is(ErrorKind::kReadOnly, ErrorKind::kDiskFull, ErrorKind::kNoScript,
+                                          ErrorKind::kSuperseded, ErrorKind::kDisturbed);
 }
 
 class LiveExport {
@@ -56,18 +45,20 @@ class LiveExport {
   Report run() try {
     check_both_sides();
     source_.connection.on_failure([this](const std::string& error, bool first) { wait("source", error, first); });
-    const bool resumes = !arguments_.dry_run && can_resume();
-    if (!resumes) check_content();
+    const bool resumes = can_resume();
+    if (!resumes || arguments_.dry_run) check_content();
     if (arguments_.dry_run) return report("The target can take the data.\n");
     resumes ? resume() : start();
-    for (bool is_done = false; !is_done;) is_done = attempt();
-    subscription_->try_cancel();
-    return final_report();
+    while (!attempt()) {
+    }
+    return end();
   } catch (const std::runtime_error& error) {
-    std::cerr << "capstan-admin: " << printable(error.what()) << '\n';
+    const std::string problem =
+        error.what() + (is_fenced_ ? std::string(". The source may refuse writes; ") + kLiftSourceFence : "");
+    std::cerr << "capstan-admin: " << printable(problem) << '\n';
     Report failed = report("");
     failed.ok = false;
-    failed.fields["error"] = error.what();
+    failed.fields["error"] = problem;
     return failed;
   }
 
@@ -75,42 +66,20 @@ class LiveExport {
   // --- checks, which change nothing
 
   void check_both_sides() {
-    require_current_source(source_);
-    require_no_import();
-    if (is_same_cluster()) throw std::runtime_error("source and target are the same cluster");
-    require_no_eviction(target_->server());
+    source_.require_current_release();
+    source_.require_no_import();
+    if (target_->features().is_capstan) source_.require_other_cluster(arguments_.target);
+    check_target();
     read_rules();
-    require_all_nodes();
+    source_.require_all_nodes();
+    if (arguments_.fence) source_.check_fence();
   }
 
-  // The cut-over asks every node for its weak writes.
-  void require_all_nodes() {
-    std::vector<std::string> announced;
-    for (const Json& row : source_.connection.call_for_json({"CAPSTAN", "NODES"}))
-      announced.push_back(to_object(row).at("address").get<std::string>());
-    source_.connection.refresh_nodes();
-    if (announced.size() <= source_.connection.nodes().size()) return;
-    throw std::runtime_error("the export needs all nodes of the source. Connect to one of " + cell_text(announced) +
-                             ", or list your addresses for all of them with --from");
-  }
-
-  // An import may be following this very target. The user may lack the permission to ask.
-  void require_no_import() try {
-    const std::vector<UnfinishedImport> imports = unfinished_imports(source_.connection.server(), "STRONG");
-    if (!imports.empty()) throw std::runtime_error(imports[0].describe() + "; complete it, or run import --finish");
-  } catch (const ReplyError&) {
-    return;
-  }
-
-  bool is_same_cluster() {
-    const LogId log = source_.client.status(0).log;
-    try {
-      const std::string reply = target_->server().call({"CHANGEFEED", "STATUS", ""}).get<std::string>();
-      return from_bytes<backup::StatusReply>(reply).value().feed.log == log;
-    } catch (const ReplyError& error) {
-      if (!error.has_prefix("ERR") && !error.has_prefix("NOPERM")) throw;
-      return false;
-    }
+  TargetStatus check_target() {
+    TargetStatus status = TargetStatus::read(target_->server());
+    status.require_no_eviction();
+    position_.replicas = std::max<uint64_t>(position_.replicas, status.replica_offsets.size());
+    return status;
   }
 
   void read_rules() {
@@ -122,44 +91,46 @@ class LiveExport {
       throw NeedsNewCopy("the source's resolve rules have changed, and the target has values that the old ones chose");
   }
 
-  void require_whole_batches() const {
-    if (!target_->failure().empty()) throw NeedsNewCopy("a write to the target has failed: " + target_->failure());
-  }
-
   // A supervisor repeats --replace, so that option discards an earlier export only if it cannot continue.
   bool can_resume() try {
     const std::optional<ExportPosition>& stored = target_->position();
-    if (!stored && !arguments_.replace && target_->has_data())
-      throw std::runtime_error("the target has keys or functions; use --replace to delete them");
-    if (!stored) return false;
+    if (!stored) {
+      if (arguments_.replace || !arguments_.dry_run) guard_.require_replaceable(*target_);
+      return false;
+    }
+    if (stored->phase == ExportPhase::kFinishing && arguments_.force) throw NeedsNewCopy("a cut-over was interrupted");
     if (stored->phase == ExportPhase::kFinishing)
-      throw std::runtime_error("a cut-over to the target was interrupted; complete it with " + finish_command());
+      throw std::runtime_error("a cut-over to the target was interrupted; complete it with " + guard_.finish_command());
     ExportPosition trial = *stored;
-    ChangeBatch batch;
-    ExportReader(source_.client, arguments_.read, trial, nullptr).read(batch);
-    require_whole_batches();
+    const ChangeBatch batch = guard_.read_next_batch(*target_, trial);
+    guard_.require_intact(*target_, *stored);
     require_same_rules(trial);
     if (trial.has_skipped && !arguments_.skip_unsupported)
       throw NeedsNewCopy("an earlier run has left out content, so continuing needs --skip-unsupported");
     UnsupportedContent ignored;
     translate_batch(batch, *target_, siblings_, trial, ignored);
     return true;
-  } catch (const NeedsNewCopy&) {
+  } catch (const NeedsNewCopy& reason) {
     if (!arguments_.replace) throw;
+    guard_.require_replaceable(*target_);
+    log_feed_event("cannot continue, because " + reason.cause);
     return false;
   }
 
   void check_content() {
     ProgressBar bar(!options_.json);
+    TargetSize size(target_->features().packs_sets);
     scan_source(source_.client, arguments_.read, [&](const ChangeBatch& batch, ExportPosition position) {
       translate_batch(batch, *target_, siblings_, position, unsupported_);
+      size.add(batch);
       if (is_second_over()) {
         bar.show(0, "checking the keys");
-        require_no_eviction(target_->server());  // also keeps the connection open
+        check_target();  // also keeps the connection open
       }
       return true;
     });
     require_support("Nothing was exported");
+    check_target().require_room(size.bytes());
   }
 
   void require_support(const std::string& outcome) const {
@@ -170,21 +141,41 @@ class LiveExport {
 
   // --- starting and reconnecting
 
+  // The checks are repeated, because reading all keys may have taken long.
   void start() {
-    if (!arguments_.replace && target_->has_data())
-      throw std::runtime_error("a client has written to the target meanwhile");
-    if (target_->position()) cancel_export_subscription(source_.client, target_->position()->subscriber);
+    source_.require_no_import();
+    if (!target_->position()) guard_.require_replaceable(*target_);
+    begin_copy();
+  }
+
+  void begin_copy() {
+    if (target_->position()) source_.cancel_subscription(target_->position()->subscriber);
     position_ = subscribe_export(source_.client, arguments_.target.address(), arguments_.read);
+    position_.replaced = arguments_.replace;
     subscription_.emplace(source_.client, position_.subscriber, kExportLeaseMs, arguments_.read);
     changed_.reset();
     keys_ = 0;
     try {
-      if (arguments_.replace && target_->has_data()) target_->clear();
-      target_->commit({}, position_);
+      const std::string run_id = check_target().run_id;
+      target_->begin(position_, target_->position() || (arguments_.replace && target_->has_data()));
+      arguments_.follow ? source_.note_following(name_, run_id) : source_.remove_note(name_);
     } catch (const ReplyError& error) {
-      if (!error.has_prefix("SUPERSEDED")) subscription_->try_cancel();
+      if (!error.is(ErrorKind::kSuperseded)) subscription_->try_cancel();
       throw;
     }
+  }
+
+  // The counters of a restarted target do not show whether others wrote before the restart.
+  void copy_again_after_restart() {
+    ExportPosition trial = *target_->position();
+    try {
+      guard_.read_next_batch(*target_, trial);
+    } catch (const NeedsNewCopy& reason) {
+      log_feed_event(reason.cause);
+    }
+    log_feed_event("the target has restarted or failed over; copying all keys again");
+    source_.require_no_import();
+    begin_copy();
   }
 
   // The commit fences off earlier connections, and fails if a batch of theirs came first.
@@ -192,15 +183,18 @@ class LiveExport {
     constexpr int kAttempts = 20;
     for (int attempt = 1;; ++attempt) try {
         if (!target_->position()) throw std::runtime_error("another process has finished the export");
-        require_whole_batches();
         position_ = *target_->position();
+        guard_.require_intact(*target_, position_);
+        if (target_->disturbance() == Disturbance::kRestart) return copy_again_after_restart();
+        position_.replaced |= arguments_.replace;
         target_->commit({}, position_);
         break;
       } catch (const ReplyError& error) {
-        if (!error.has_prefix("SUPERSEDED") || attempt == kAttempts) throw;
+        if (!error.is(ErrorKind::kSuperseded, ErrorKind::kDisturbed) || attempt == kAttempts) throw;
         target_.emplace(arguments_.target);
       }
     subscription_.emplace(source_.client, position_.subscriber, kExportLeaseMs, arguments_.read);
+    if (arguments_.follow) source_.note_following(position_.subscriber, check_target().run_id);
     if (position_.phase == ExportPhase::kPrepared && !changed_) changed_.emplace();
     log_feed_event("continuing from the target's state of " + backup::time_text(position_.time_ms));
   }
@@ -218,7 +212,7 @@ class LiveExport {
   // Returns false if only the reply to the last step of the cut-over was lost.
   bool reconnect() {
     target_.emplace(arguments_.target);
-    const bool has_restarted = target_->server().info("server")["run_id"] != run_id_;
+    const bool has_restarted = check_target().run_id != run_id_;
     if (const std::optional<ExportPosition>& stored = target_->position()) {
       if (!target_->is_own() && (!has_restarted || stored->phase == ExportPhase::kFinishing))
         throw std::runtime_error("another process has taken over the target");
@@ -235,25 +229,34 @@ class LiveExport {
     return true;
   }
 
-  // Returns whether the export is complete.
+  // Returns whether the target has all data, and no state of the export.
   bool attempt() {
     std::string failure;
     try {
-      if (!target_ && !reconnect()) return true;
-      run_id_ = target_->server().info("server")["run_id"];
-      if (position_.phase != ExportPhase::kFinishing) follow();
+      if (!target_ && !reconnect()) {
+        if (!final_count_) throw std::runtime_error("cannot tell whether the cut-over was completed; run compare");
+        return true;
+      }
+      run_id_ = check_target().run_id;
+      if (position_.phase != ExportPhase::kFinishing) {
+        follow();
+        check_cut_over();
+      }
       position_.phase = ExportPhase::kFinishing;
-      target_->finish(position_);
+      target_->restore(position_, false);
+      final_count_ = target_->count_after_end();
+      target_->end(false);
       return true;
     } catch (const ConnectionError& error) {
       failure = error.what();
     } catch (const ReplyError& error) {
       failure = error.what();
-      if (error.has_prefix("OOM"))
+      if (error.is(ErrorKind::kOutOfMemory))
         throw std::runtime_error("the target is full; raise its maxmemory, and repeat the export");
-      if (error.has_prefix("INCOMPLETE"))
+      if (error.is(ErrorKind::kIncomplete))
         throw NeedsNewCopy("a write to the target has failed:" + failure.substr(failure.find(' ')));
-      if (!is_transient_at_target(error) && !error.has_prefix("SUPERSEDED")) throw;
+      if (error.is(ErrorKind::kNoReplicas)) failure += " If an import has fenced the target, its user needs CONFIG";
+      if (!is_transient_at_target(error)) throw;
     }
     target_.reset();
     wait("target", failure, !std::exchange(waits_for_target_, true));
@@ -266,7 +269,7 @@ class LiveExport {
     wait_forever(side)(error, first);
     if (!has_timed_out(first)) return;
     throw std::runtime_error(std::string("the ") + side + " is unavailable: " + error +
-                             ". Repeat the export, or keep the target's state with " + finish_command());
+                             ". Repeat the export, or keep the target's state with " + guard_.finish_command());
   }
 
   void wait_for_weak_writes(const std::string& obstacle, bool first) {
@@ -275,15 +278,13 @@ class LiveExport {
     throw std::runtime_error(obstacle +
                              ". The target may lack EVENTUAL and LOCAL writes, and is not ready for clients. "
                              "Repeat the export when all nodes are up, or accept that with " +
-                             finish_command());
+                             guard_.finish_command());
   }
 
   bool has_timed_out(bool first) {
     if (first || !should_end()) waiting_since_ms_ = monotonic_ms();
     return monotonic_ms() - waiting_since_ms_ >= int64_t{options_.server.timeout_s} * 1000;
   }
-
-  std::string finish_command() const { return "export --finish --to " + arguments_.target.address(); }
 
   // --- copying and following
 
@@ -297,10 +298,14 @@ class LiveExport {
 
   void follow() {
     reached_ms_ = position_.time_ms;
+    const backup::SnapshotPosition& copy = position_.copy;
+    const bool is_at_start = copy.database == kFunctionDatabase && copy.scan == 0 && !copy.inside_key;
+    has_old_functions_ = is_at_start && target_->features().functions;
     ExportReader reader(source_.client, arguments_.read, position_, changed_ ? &*changed_ : nullptr);
     ProgressBar bar(!options_.json);
     for (ChangeBatch batch;;) {
       const bool ends = should_end();
+      if (ends && arguments_.fence && source_.fence_indexes().empty() && position_.is_consistent()) fence_source();
       const int64_t start_ms = monotonic_ms();
       const ExportPhase phase = position_.phase;
       const uint64_t keys = reader.copied_keys();
@@ -311,7 +316,7 @@ class LiveExport {
         if (!batch.empty() || is_due || position_.phase != phase || target_->has_queue()) commit(batch);
         if (phase != ExportPhase::kCopying) changes_ += batch.changes();
         batch = {};
-        if (ends && has_all_writes(reader, start_ms)) return require_no_conflicts();
+        if (ends && has_all_writes(reader, start_ms)) return;
       }
       if (is_due) maintain(reader, bar);
       if (!reader.has_more()) std::this_thread::sleep_for(std::chrono::milliseconds(10));
@@ -319,7 +324,9 @@ class LiveExport {
   }
 
   void commit(const ChangeBatch& batch) {
-    const TargetWrites writes = translate_batch(batch, *target_, siblings_, position_, unsupported_);
+    TargetWrites writes = translate_batch(batch, *target_, siblings_, position_, unsupported_);
+    if (std::exchange(has_old_functions_, false))
+      writes.functions.insert(writes.functions.begin(), {"FUNCTION", "FLUSH"});
     require_support("The target has the changes before it");
     position_.has_skipped |= !unsupported_.findings().kinds.empty();
     const bool is_inside_bulk_write = position_.phase == ExportPhase::kFollowing && !position_.is_consistent();
@@ -331,13 +338,20 @@ class LiveExport {
     changed_.reset();
     if (!arguments_.follow || std::exchange(is_following_, true)) return;
     for (const int number : {SIGINT, SIGTERM}) std::signal(number, request_export_end);
-    std::cerr << "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
+    std::cerr << following_message(arguments_.fence);
+  }
+
+  void fence_source() {
+    source_.require_no_import();
+    is_fenced_ = true;
+    source_.fence();
+    log_feed_event(std::string("the source now refuses writes; ") + kLiftSourceFence);
   }
 
   // Without --follow, the writers may go on, so the nodes are asked once and later writes are not awaited.
   bool has_all_writes(const ExportReader& reader, int64_t read_ms) {
     constexpr int64_t kIdleMs = 500;
-    if (!position_.is_consistent()) return false;
+    if (!position_.is_consistent() || (arguments_.fence && source_.fence_indexes().empty())) return false;
     if (arguments_.follow && (!reader.is_caught_up() || read_ms < reader.last_write_ms() + kIdleMs)) return false;
     if (arguments_.follow || !weak_writes_ || !weak_writes_->obstacle().empty() ||
         !weak_writes_->has_table(position_.table)) {
@@ -353,6 +367,20 @@ class LiveExport {
     return !waits_for_weak_writes_;
   }
 
+  // These come before the first TTL is restored, so that the export can be repeated.
+  void check_cut_over() {
+    source_.require_no_import();
+    require_no_conflicts();
+    check_target();
+    try {
+      await_replicas(target_->server(), position_.replicas, options_.server.timeout_s);
+    } catch (const ReplicasMissing& error) {
+      throw std::runtime_error(error.what() +
+                               std::string(". Otherwise repeat the export, or go on without them with ") +
+                               guard_.finish_command());
+    }
+  }
+
   void require_no_conflicts() {
     read_rules();
     require_same_rules(position_);
@@ -361,7 +389,7 @@ class LiveExport {
     if (keys.empty()) return;
     throw std::runtime_error("the source answers CONFLICT for keys such as " + cell_text(keys) +
                              ". Resolve them and repeat the export, or keep their newest values with " +
-                             finish_command());
+                             guard_.finish_command());
   }
 
   void maintain(const ExportReader& reader, ProgressBar& bar) {
@@ -370,7 +398,7 @@ class LiveExport {
     warn_of_failed_nodes();
     read_rules();
     require_same_rules(position_);
-    require_no_eviction(target_->server());
+    ExportGuard::require_recent(check_target().time_ms, position_);
     if (position_.phase == ExportPhase::kCopying)
       return bar.show(reader.copy_fraction(), std::to_string(keys_) + " keys copied");
     const int64_t lag_ms = std::max<int64_t>(source_.client.read(0, {}).time_ms - reached_ms_, 0);
@@ -381,16 +409,13 @@ class LiveExport {
 
   // The operator should know this before stopping the applications.
   void warn_of_failed_nodes() {
-    std::vector<std::string> failed;
-    for (const Json& row : source_.connection.call_for_json({"CAPSTAN", "NODES"})) {
-      if (const Json node = to_object(row); node.at("health") == "failed")
-        failed.push_back(node.at("name").get<std::string>());
-    }
+    const std::vector<std::string> failed = source_.failed_nodes();
     if (std::exchange(failed_nodes_, failed) == failed || failed.empty()) return;
-    log_feed_event("warning: without " + cell_text(failed) + ", the cut-over will fail and need " + finish_command());
+    log_feed_event("warning: without " + cell_text(failed) + ", the cut-over will fail and need " +
+                   guard_.finish_command());
   }
 
-  // The feeds of merged shards stay for as long as a restarted target may need them.
+  // The feeds of merged shards stay for a while, because a batch that has crossed the merge may still fail.
   void renew_subscription(const ExportReader& reader) try {
     const SlotTable table = source_.client.current_table();
     if (table.ranges() != position_.table.ranges() || std::exchange(epoch_, table.epoch()) != table.epoch())
@@ -413,18 +438,29 @@ class LiveExport {
             table(rows, {"unsupported", "count", "first-keys"}) + outcome};
   }
 
-  Report final_report() const {
+  Report end() {
+    subscription_->try_cancel();
+    source_.note_cut_over(position_.subscriber, *final_count_);
+    const Report ending = confirm_target(*target_, position_, final_count_, options_.server.timeout_s);
+    source_.require_fence();
     Report result = report("Exported " + std::to_string(keys_) + " keys and " + std::to_string(changes_) +
-                           " further changes. The target is ready for clients.\n");
-    warn_of_skipped_content(result, position_);
+                           " further changes. The target is ready for clients.\n" + ending.text);
+    result.fields.update(ending.fields);
+    result.fields["fenced"] = is_fenced_;
+    if (is_fenced_) result.text += std::string("The source refuses writes; ") + kLiftSourceFence + ".\n";
+    if (arguments_.follow && !is_fenced_) result.text += kUnfencedNote;
+    if (target_->features().is_capstan) result.text += "A Capstan target does not show other writers; run compare.\n";
     return result;
   }
 
   const GlobalOptions& options_;
   const LiveExportOptions& arguments_;
-  FeedEndpoint source_;
-  std::optional<ExportTarget> target_;  // nullopt: disconnected
-  std::string run_id_;                  // of the target
+  const std::string name_ = export_name(arguments_.target);
+  ExportSource source_;
+  const ExportGuard guard_{arguments_, source_};
+  std::optional<ExportTarget> target_;      // nullopt: disconnected
+  std::string run_id_;                      // of the target
+  std::optional<std::string> final_count_;  // the target's write count once the export's state is deleted
   std::optional<backup::Subscription> subscription_;
   SiblingChoice siblings_;
   UnsupportedContent unsupported_;
@@ -444,71 +480,15 @@ class LiveExport {
   int64_t waiting_since_ms_ = 0;
   bool waits_for_target_ = false;
   bool waits_for_weak_writes_ = false;
+  bool has_old_functions_ = false;  // the next batch is the first of a copy
   bool is_following_ = false;
+  bool is_fenced_ = false;
 };
 
 }  // namespace
 
 Report run_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {
   return LiveExport(options, arguments).run();
-}
-
-Report finish_live_export(const GlobalOptions& options, const LiveExportOptions& arguments, bool force) {
-  ExportTarget target(arguments.target);
-  if (!target.position()) throw std::runtime_error("the target has no unfinished export");
-  const ExportPosition position = *target.position();
-  if (!force && (!position.is_consistent() || !target.failure().empty()))
-    throw std::runtime_error("the target's data is incomplete. Repeat the export, or accept it with --finish --force");
-  target.finish(position);
-  const std::string time = backup::time_text(position.time_ms);
-  std::string text = "The target is ready for clients. It may lack the source's writes after " + time + ".\n";
-  try {
-    FeedEndpoint source(options.server, arguments.source,
-                        [](const std::string& error, bool) { throw ConnectionError(error); });
-    cancel_export_subscription(source.client, position.subscriber);
-  } catch (const std::runtime_error& error) {
-    text += "The source keeps its changes until export --stop: " + printable(error.what()) + ".\n";
-  }
-  Report report{true, {{"time", time}}, text};
-  warn_of_skipped_content(report, position);
-  return report;
-}
-
-Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& arguments) {
-  FeedEndpoint source(options.server, arguments.source);
-  const std::string address = arguments.target.address();
-  cancel_export_subscription(source.client, std::string(backup::kExportSubscriberPrefix) + address);
-  return {true, Json::object(), "The source keeps no changes for " + printable(address) + ".\n"};
-}
-
-void require_no_export(ServerConnection& server) try {
-  if (server.call({"EXISTS", std::string(kExportStateKey)}) == 1)
-    throw std::runtime_error("the source is the target of an unfinished export; end that with export --finish");
-} catch (const ReplyError&) {
-  return;  // an import's user need not read keys
-}
-
-void check_fallback(const ConnectionOptions& cluster, const ConnectionOptions& redis) try {
-  FeedEndpoint source(cluster, {});
-  require_current_source(source);
-  ExportTarget target(redis);
-  require_no_eviction(target.server());
-  if (target.server().info("replication")["role"] != "master") throw std::runtime_error("the target is a replica");
-} catch (const std::runtime_error& error) {
-  throw std::runtime_error("--fallback needs an export to " + redis.address() + ", which would fail: " + error.what());
-}
-
-void prepare_fallback(const ConnectionOptions& cluster, const ConnectionOptions& redis) {
-  FeedEndpoint source(cluster, {});
-  ExportTarget target(redis);
-  ExportPosition position = subscribe_export(source.client, redis.address(), {});
-  position.phase = ExportPhase::kPrepared;
-  position.is_fallback = true;
-  scan_source(source.client, {.load_percent = 100}, [&](const ChangeBatch&, const ExportPosition& scan) {
-    position.databases = scan.databases;
-    return scan.copy.database == kFunctionDatabase;
-  });
-  target.commit({}, position);
 }
 
 }  // namespace capstan::tools

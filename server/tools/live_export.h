@@ -11,21 +11,13 @@ struct LiveExportOptions {
   ConnectionOptions target;
   backup::ReadOptions read{.load_percent = 25};
   bool follow = false;
+  bool fence = false;
   bool replace = false;
+  bool force = false;
   bool skip_unsupported = false;
   bool dry_run = false;
 };
 
 Report run_live_export(const GlobalOptions& options, const LiveExportOptions& arguments);
-// Makes the target usable as it is. It does not need the source.
-Report finish_live_export(const GlobalOptions& options, const LiveExportOptions& arguments, bool force);
-// Ends the subscription. It does not need the target.
-Report stop_live_export(const GlobalOptions& options, const LiveExportOptions& arguments);
-
-// Throws if the server is the target of an unfinished export, and so has postponed TTLs.
-void require_no_export(ServerConnection& server);
-// For import --fallback. The first throws if the second would fail. The second records that both sides are equal now.
-void check_fallback(const ConnectionOptions& cluster, const ConnectionOptions& redis);
-void prepare_fallback(const ConnectionOptions& cluster, const ConnectionOptions& redis);
 
 }  // namespace capstan::tools

@@ -24,7 +24,7 @@ Json repair_shard(ServerConnection& server, int shard, bool force, int patience_
       result.erase("shards");
       return result;
     } catch (const ReplyError& error) {
-      if (!error.has_prefix("TRYAGAIN")) throw;
+      if (!error.is_transient()) throw;
       if (std::chrono::steady_clock::now() >= deadline) return {{"shard", shard}, {"error", error.what()}};
     }
   }

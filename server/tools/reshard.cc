@@ -125,7 +125,7 @@ std::string Resharder::send_once(const std::vector<std::string>& command) {
 // Somebody else's transfer, such as an automatic split, may come first. The step is then planned again.
 void Resharder::carry_out(const ReshardStep& step) {
   const std::string refusal = send_once(command_of(step));
-  const bool was_overtaken = refusal.starts_with("ERR another split or merge is running");
+  const bool was_overtaken = kind_of_error(refusal) == ErrorKind::kOtherTransfer;
   if (!refusal.empty() && !was_overtaken) throw std::runtime_error(refusal);
   wait_for_shards(true);
   if (was_overtaken) return;

@@ -13,8 +13,6 @@
 namespace capstan::tools {
 namespace {
 
-constexpr std::string_view kTooManyClients = "ERR max number of clients";
-
 struct StopArguments {
   std::string node;  // empty: the contacted one
   int wait_s = 600;
@@ -58,16 +56,14 @@ NodeView view_node(const ConnectionOptions& address, const Json& id) try {
 } catch (const ConnectionError& error) {
   return {.flaw = std::string("is unreachable: ") + error.what()};
 } catch (const ReplyError& error) {
-  if (!error.has_prefix(kTooManyClients))
-    throw ReplyError(std::string(error.what()) + " (at " + address.address() + ")");
+  if (!error.is(ErrorKind::kTooManyClients))
+    throw ReplyError(std::string(error.what()) + " (at " + address.address() + ")", error.kind);
   return {.flaw = "has reached maxclients"};
 }
 
-// By directive: how many replicas it needs. Empty if the user may not read the configuration.
-std::map<std::string, int64_t> configured_needs(ServerConnection& server, bool with_quorums) try {
-  const auto value_of = [&server](const std::string& name) -> std::string {
-    return server.call({"CONFIG", "GET", name}).at(1);
-  };
+// By directive: how many replicas it needs.
+std::map<std::string, int64_t> configured_needs(ServerConnection& server, bool with_quorums) {
+  const auto value_of = [&server](const std::string& name) { return server.config(name).value_or("0"); };
   std::map<std::string, int64_t> needs;
   if (server.info("replication").contains("min_slaves_good_slaves"))
     needs["min-replicas-to-write"] = std::stoll(value_of("min-replicas-to-write")) + 1;
@@ -77,8 +73,6 @@ std::map<std::string, int64_t> configured_needs(ServerConnection& server, bool w
     needs[name] = same_word(quorum, "all") ? INT64_MAX : parse_integer(quorum).value_or(0);
   }
   return needs;
-} catch (const ReplyError&) {
-  return {};
 }
 
 class StopCheck {
@@ -185,9 +179,7 @@ class StopCheck {
 std::string current_obstacle(StopCheck& check) try { return check.obstacle(); } catch (const ConnectionError& error) {
   return error.what();
 } catch (const ReplyError& error) {
-  if (!error.has_prefix("CLUSTERDOWN") && !error.has_prefix(kTooManyClients) &&
-      !error.has_prefix("ERR there is no such shard"))
-    throw;
+  if (!error.is_transient() && !error.is(ErrorKind::kNoSuchShard)) throw;
   return error.what();
 }
 

@@ -35,7 +35,7 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
   source.connection.on_failure([&](const std::string& error, bool first) {
     wait_forever("source")(error, first);
-    if (error.starts_with("LOADING")) link.note_loading_source();
+    if (kind_of_error(error) == ErrorKind::kLoading) link.note_loading_source();
     link.check_target();
   });
   try {

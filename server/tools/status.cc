@@ -29,7 +29,7 @@ Json current_moves(ServerConnection& server) {
   try {
     return server.call_for_rows({"CAPSTAN", "MOVES"});
   } catch (const ReplyError& error) {
-    if (error.has_prefix("NOPERM")) throw;
+    if (error.is_denial()) throw;
     return Json::array();
   }
 }

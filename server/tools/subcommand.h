@@ -28,6 +28,17 @@ struct Report {    // NOLINT(bugprone-exception-escape): Json's null constructor
 // Throws if it cannot do its work.
 using Action = std::function<Report(const GlobalOptions&)>;
 
+inline constexpr const char* kForceHelp =
+    "With --finish: keep incomplete data. Otherwise: overwrite what clients have written since a cut-over";
+
+// For the import and the export.
+inline const char* following_message(bool fences) {
+  return fences ? "Following the source. To fence it and cut over, press Ctrl-C.\n"
+                : "Following the source. To cut over, stop its writers, then press Ctrl-C.\n";
+}
+inline constexpr const char* kUnfencedNote =
+    "The source still takes writes, and the target will not get them. --fence prevents that.\n";
+
 // Validates an option's value for ConnectionOptions::at().
 inline std::string check_host_and_port(const std::string& address) {
   const size_t colon = address.rfind(':');

@@ -5,7 +5,7 @@
 
 namespace capstan::tools {
 
-WeakWrites::WeakWrites(FeedEndpoint& source, const SlotTable& table) : table_(table) {
+WeakWrites::WeakWrites(ExportSource& source, const SlotTable& table) : table_(table) {
   for (const Json& row : source.connection.call_for_json({"CAPSTAN", "NODES"}))
     unreached_.insert(to_object(row).at("name").get<std::string>());
   source.connection.refresh_nodes();
@@ -24,19 +24,18 @@ WeakWrites::WeakWrites(FeedEndpoint& source, const SlotTable& table) : table_(ta
       continue;
     }
   }
-  for (const auto& server : servers) ask(source.client, *server);
+  for (const auto& server : servers) ask(source, *server);
 }
 
-void WeakWrites::ask(const backup::FeedClient& source, ServerConnection& server) try {
+// A node without a replica passes the question on. After any error, the node counts as not reached.
+void WeakWrites::ask(const ExportSource& source, ServerConnection& server) try {
   const backup::Transport transport = [&](const std::vector<std::string>& command) {
     return server.call(command).get<std::string>();
   };
   for (const ShardId shard : table_.ids()) {
-    try {
-      clocks_.emplace(shard, source.replica_clock(transport, shard));
-    } catch (const ReplyError& error) {
-      if (error.has_prefix("NOPERM") || error.has_prefix("LOADING")) return;  // otherwise it has no such replica
-    }
+    const Clock& clock = clocks_.emplace(shard, source.client.replica_clock(transport, shard))->second;
+    const auto fence = source.fence_indexes().find(shard);
+    has_open_replica_ |= fence != source.fence_indexes().end() && clock.agreed() < fence->second;
   }
   for (const Json& row : server.call_for_rows({"CAPSTAN", "NODES"})) {
     if (row.at("myself") == 1) unreached_.erase(row.at("name").get<std::string>());
@@ -49,6 +48,7 @@ void WeakWrites::ask(const backup::FeedClient& source, ServerConnection& server)
 
 std::string WeakWrites::obstacle() const {
   if (!unreached_.empty()) return "the export cannot ask " + cell_text(unreached_) + " for weak writes";
+  if (has_open_replica_) return "a replica has not applied the fence, and may still take weak writes";
   return has_hints_ ? "a node has weak writes that it has not yet handed to their replicas" : "";
 }
 

@@ -2,13 +2,13 @@
 #pragma once
 
 #include "server/tools/export/export_position.h"
-#include "server/tools/feed_endpoint.h"
+#include "server/tools/export_source.h"
 
 namespace capstan::tools {
 
 class WeakWrites {
  public:
-  WeakWrites(FeedEndpoint& source, const SlotTable& table);
+  WeakWrites(ExportSource& source, const SlotTable& table);
 
   bool has_table(const SlotTable& table) const { return table.ranges() == table_.ranges(); }
   // Whether the position includes all weak writes that the nodes had when they were asked.
@@ -17,12 +17,13 @@ class WeakWrites {
   std::string obstacle() const;
 
  private:
-  void ask(const backup::FeedClient& source, ServerConnection& server);
+  void ask(const ExportSource& source, ServerConnection& server);
 
   SlotTable table_;
   std::multimap<ShardId, Clock> clocks_;
   std::set<std::string> unreached_;  // the names of nodes
   bool has_hints_ = false;
+  bool has_open_replica_ = false;  // which has not applied the source's fence
 };
 
 }  // namespace capstan::tools

@@ -139,6 +139,8 @@ def test_the_whole_page(context):
           for i in 1 2 3; do ssh 10.0.0.$i 'rm -r /var/lib/capstan/*'; done""")
         assert "now belongs" in reader.follow("Lose all nodes")
         reader.run("cp cluster/prometheus/* /etc/prometheus/; systemctl reload prometheus")
+        assert "NOREPLICAS" in reader.run(AT_REDIS + "SET late 1")
+        reader.blocks = [(title, block.replace("--replace", "--replace --force")) for title, block in reader.blocks]
         assert "1001 keys" in reader.follow("Go back to Redis")
         assert reader.run(AT_REDIS + "MGET 1 written").split() == ["2", "later"] and not reader.blocks
         assert "1001 keys" in reader.run("systemctl start capstan-backup")

@@ -175,6 +175,7 @@ def test_errors_that_need_a_new_copy(context):
         exporter.wait_current()
         assert "copying all keys again" in exporter.log()
     assert "different cluster" in run_export(context, context.server(), target, "--replace")["error"]
+    assert run_export(context, context.server(), target, "--replace", "--force", "--dry-run")["ok"]
     assert run_export(context, source, target, "--stop")["ok"]
     run(source, "RPUSH list d")
     assert "GAP" in run_export(context, source, target)["error"]
@@ -186,7 +187,7 @@ def test_loss_of_the_source(context):
     source, target = context.server(QUIET), context.reference_server(SOURCE)
     run(source, f"SET session 1 PXAT {FAR_MS}; RPUSH list a")
     with exporting(context, source, target):
-        assert run(target, "PEXPIRETIME session")[0] > 10 * FAR_MS
+        assert run(target, "PEXPIRETIME session") == [FAR_MS + 7 * 86_400_000]
     expect_problem(context, source, "export-lagging", "s behind")
     (row,) = admin_report(context, source, "status")["exports"]
     assert row["export-to"] == address(target) and row["lag-seconds"] >= 1
@@ -259,12 +260,12 @@ def test_fallback_and_changes_copy_little(context):
     items = [f"{i:05000}" for i in range(200)]  # 1 MB in each key
     run_all(target, [["RPUSH", "l", *items], ["SADD", "s", *items], ["HSET", "h", *items], ["SET", "t", "".join(items)],
                      *[["XADD", "x", "*", "f", item] for item in items]])
-    run(target, f"XGROUP CREATE x g 0; SET renewed 1 EX 9000; SET deleted 1; RPUSH changed a; PEXPIREAT s {FAR_MS}")
+    run(target, f"XGROUP CREATE x g 0; SET deleted 1; RPUSH changed a; PEXPIREAT s {FAR_MS}")
     with following(context, source, target, "--fallback") as importer:
-        run(target, "SELECT 1; SET swapped 1; SWAPDB 1 2")
+        run(target, "SET renewed 1 EX 3; SELECT 1; SET swapped 1; SWAPDB 1 2")
         importer.cut_over()
     run(source, "PERSIST renewed; DEL deleted; LPUSH changed b; SET new 1; SWAPDB 2 3")
-    run(target, "DEL renewed")  # as if it had expired there
+    wait_for(lambda: run(target, "EXISTS renewed") == [0], "the key expires there", DEADLINE_S)
     before = figure(target, "total_net_input_bytes")
     with exporting(context, source, target) as exporter:
         run(source, """LPUSH l a; RPOP l; LSET l 99 b; SADD s a; HSET h a b; APPEND t a; XADD x MAXLEN 200 * f v;

@@ -283,3 +283,11 @@ def test_documents_that_outgrew_one_command(context):
     assert kinds(compare(context, here, there)) == {}
     run_all(there, [["JSON.STRAPPEND", "k", "$.d", '"y"']])
     assert kinds(compare(context, here, there)) == {"k": "value"}
+
+
+def test_floats_of_two_capstans_are_compared_exactly(context):
+    here, there = context.server(), context.server()
+    for server, text in ((here, "[19.875]"), (there, "[19.9]")):
+        run_all(server, [["JSON.SET", "price", "$", text]])
+    for first, second in ((here, there), (there, here)):
+        assert kinds(compare(context, first, second)) == {"price": "value"}

@@ -324,8 +324,7 @@ def test_a_refused_write_is_marked_without_the_importer(context):
     for line in ("RPUSH own 1", "MOVE own 1", "COPY missing copy"):
         relay = TargetRelay(server, lambda command: command[0] == b"RDB.IMPORT" and b"stale" in command)
         with FakeSource() as source, relay, following(context, relay, source) as importer:
-            run_all(server, [["SET", "own", 1], ["COPY", "own", "own", "DB", 1]])
-            source.send(f"MULTI; {line}; SET later 1; EXEC")
+            source.send(f"SET own 1; COPY own own DB 1; MULTI; {line}; SET later 1; EXEC")
             importer.wait_for(relay.stopped.is_set, "it has read the reply")
         assert "lack writes" in run_import(context, server, "--finish").get("error", ""), line
 

@@ -1,5 +1,7 @@
 """capstan-admin import --follow, with every write command that a source can send."""
 
+import threading
+
 from compare.recording import recorded_commands
 from compare.versions import replicas_lose_field_ttls
 from testbed.cluster import CALM
@@ -207,11 +209,25 @@ def test_a_transaction_over_several_databases_is_one_of_the_target(context):
     assert contents(target) == {(0, b"a"): (-1, b"last"), (1, b"a"): (-1, b"3"), (2, b"a"): (-1, b"1")}
 
 
+class ClientWriter(TargetRelay):
+    """Sets the key `a` once the import follows, as a client of an unmarked target could."""
+
+    def __init__(self, node):
+        super().__init__(node)
+        self.written = threading.Event()
+
+    def answer(self, server, command):
+        if command == [b"EXISTS", b""] and not self.written.is_set():  # only the import's own connection may write
+            assert not server.call("SET", "a", "of a client").is_error
+            self.written.set()
+        return super().answer(server, command)
+
+
 def test_a_refused_command_is_repaired(context):
     """A client has changed the target. The wrong value reaches another key before the refusal arrives."""
     source, target = context.reference_server(SOURCE), shared["one"]
-    with following(context, target, source) as importer:
-        target.call("SET", "a", "of a client")
+    with ClientWriter(target) as relay, following(context, relay, source) as importer:
+        importer.wait_for(relay.written.is_set, "the key is set")
         run_all(source, [["MULTI"], ["RPUSH", "a", 1], ["COPY", "a", "b"], ["EXEC"], ["RENAME", "b", "c"]])
         assert "RPUSH (refused)" in copied_for(importer.cut_over())
     assert_holds(target, contents(source))

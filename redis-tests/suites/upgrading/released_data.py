@@ -4,16 +4,19 @@ import functools
 import hashlib
 import json
 import os
+import shutil
 import tarfile
 import tempfile
+import types
 
 from testbed.backup_tools import address, succeed
 from testbed.cluster import local, wait_until_right
+from testbed.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
 from testbed.released_data import (
     ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, differences, directives,
-    write,
+    exported_keys, write,
 )
-from testbed.released_server import FIRST
+from testbed.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
 from testbed.resharding import merge, split
 
 PREFIXES = ("strong:", "local:")
@@ -25,6 +28,8 @@ def tests(context):
             yield "%s_%s" % (release, scenario), functools.partial(opens_and_takes_writes, release, scenario)
         if not FIRST.startswith(release):
             yield release + "_backup", functools.partial(backup_is_restored, release)
+        if os.path.exists(os.path.join(ARCHIVES, release, "export.rdb")):
+            yield release + "_export", functools.partial(export_is_finished, release)
         for scenario in SCENARIOS:
             if context.deep or (scenario == "one_node_killed" and not FIRST.startswith(release)):
                 yield "%s_%s_splits" % (release, scenario), functools.partial(splits_and_merges, release, scenario)
@@ -77,6 +82,31 @@ def backup_is_restored(release, context):
     wait_until_holds([target], "LOCAL", expected)
     expect_siblings(target, ["siblings:"])
     expect_stored_code(target)
+
+
+def export_is_finished(release, context):
+    context.require_capstan()
+    source, target = context.server(), context.reference_server(start=False)
+    write(source, "STRONG", exported_keys())
+    shutil.copy(os.path.join(ARCHIVES, release, "export.rdb"), os.path.join(target.directory, "dump.rdb"))
+    assert run_export(context, source, target.start(), "--finish")["ok"]
+    assert_exported(source, target)
+
+
+@needs_release(FOURTH, "capstan-admin")
+def test_an_export_continues_through_an_upgrade(context):
+    released = types.SimpleNamespace(program=released_admin(FOURTH))
+    source, target = context.server(program=released_server(FOURTH)), context.reference_server()
+    write(source, "STRONG", [*exported_keys(), ("ACL", "SETUSER", *RELEASED_USERS[0].split())])
+    with exporting(released, source, target):
+        pass
+    assert "+rdb.imports" in run_export(context, source, target, *AS_USERS[:4])["error"]
+    with exporting(context, source, target) as exporter:
+        source.terminate()
+        source.program = context.program
+        source.start().call("SET", "later", 1, "EX", 9000)
+        assert exporter.cut_over()["keys"] == 0
+    assert_exported(source, target)
 
 
 def after_changes(context):

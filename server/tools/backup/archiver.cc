@@ -28,8 +28,7 @@ std::vector<std::string> manifests_and_adoptions(const std::vector<StoredObject>
 
 // Lost keys are repaired from other replicas, or by the operator.
 bool may_pass(const std::runtime_error& error) {
-  return dynamic_cast<const TemporaryError*>(&error) != nullptr ||
-         std::string_view(error.what()).starts_with("CORRUPT");
+  return dynamic_cast<const TemporaryError*>(&error) != nullptr || is_reply_error(error, ErrorKind::kDamaged);
 }
 
 }  // namespace
@@ -225,7 +224,7 @@ void Archiver::run(int64_t interval_ms) try {
       log_(std::string("waiting for the location: ") + error.what());
       interruptible_sleep(kPause);
     } catch (const std::runtime_error& error) {
-      if (std::string_view(error.what()).starts_with("ERR the source is a different cluster")) {
+      if (is_reply_error(error, ErrorKind::kOtherCluster)) {
         store_received();
         require_owner(Catalog(store_), source_);  // its refusal names the way forward
       }

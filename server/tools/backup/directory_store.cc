@@ -92,9 +92,12 @@ class DirectoryStore final : public ObjectStore {
     for (const auto& entry : std::filesystem::directory_iterator(path_)) {
       const std::string name = entry.path().filename();
       if (!name.starts_with(prefix)) continue;
-      std::error_code no_file;
-      const uint64_t size = entry.file_size(no_file);
-      if (!no_file) objects.push_back({name, size});
+      std::error_code error;
+      const uint64_t size = entry.file_size(error);
+      if (!error) objects.push_back({name, size});
+      // Another process may have pruned the file. After any other error, the list would hide a backup.
+      if (error && error != std::errc::no_such_file_or_directory && error != std::errc::is_a_directory)
+        throw_file_error(error.value(), "list", entry.path());
     }
     return objects;
   } catch (const std::filesystem::filesystem_error& error) {

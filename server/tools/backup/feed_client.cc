@@ -16,10 +16,6 @@ Message parse_feed_reply(const std::string& reply) {
   return std::move(*message);
 }
 
-bool begins_with(const std::exception& error, std::string_view text) {
-  return std::string_view(error.what()).starts_with(text);
-}
-
 }  // namespace
 
 FeedClient::FeedClient(Transport transport, AskEachNode ask_each_node)
@@ -73,10 +69,10 @@ std::string FeedClient::call_at(const char* subcommand, const std::string& addre
   while (true) {
     try {
       return transport_(arguments);
-    } catch (const std::runtime_error& error) {
-      if (begins_with(error, "ERR there is no such shard")) throw TableChanged();
+    } catch (const ReplyError& error) {
+      if (error.is(ErrorKind::kNoSuchShard)) throw TableChanged();
       const auto key = std::ranges::find(routing_keys_, arguments[2]);
-      if (key == routing_keys_.end() || !begins_with(error, "ERR shards have been split or merged")) throw;
+      if (key == routing_keys_.end() || !error.is(ErrorKind::kResharded)) throw;
       arguments[2] = '#' + std::to_string(key - routing_keys_.begin());
       routing_keys_.clear();
     }
@@ -86,6 +82,14 @@ std::string FeedClient::call_at(const char* subcommand, const std::string& addre
 // The empty key lies in shard 0, and every release accepts it.
 StatusReply FeedClient::status_reply(const std::string& address) {
   return parse_feed_reply<StatusReply>(call_at("STATUS", address, {}));
+}
+
+// An earlier release answers that the number of arguments is wrong.
+std::optional<FeedDetails> FeedClient::details(ShardId shard) try {
+  return from_bytes<FeedDetails>(call("STATUS", shard, {"DETAILS"}));
+} catch (const ReplyError& error) {
+  if (!error.is(ErrorKind::kInvalid, ErrorKind::kUnsupported)) throw;
+  return std::nullopt;
 }
 
 // A leader that has joined or had a state transfer lacks the changes from before that.
@@ -120,8 +124,8 @@ void FeedClient::delay_handovers(const SlotTable& table) {
       read_leader(shard, {{}, SnapshotPosition{kDatabases}}, {});
     } catch (const TableChanged&) {
       continue;  // the caller finds the handover in the feeds
-    } catch (const std::runtime_error& error) {
-      if (!begins_with(error, "CORRUPT")) throw;
+    } catch (const ReplyError& error) {
+      if (!error.is(ErrorKind::kDamaged)) throw;
     }
   }
   delayed_ms_ = monotonic_ms();

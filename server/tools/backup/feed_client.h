@@ -8,12 +8,18 @@
 #include <vector>
 
 #include "server/backup/format/status_reply.h"
+#include "server/tools/connection/reply_error.h"
 
 namespace capstan::backup {
+
+using tools::ErrorKind;
+using tools::ReplyError;
 
 // The error replies GAP and PROMOTED.
 struct FeedGap : std::runtime_error {
   using runtime_error::runtime_error;
+  // The source has lost writes that the reader has, so the reader may have their only copy.
+  bool is_older_state() const { return tools::kind_of_error(what()) == tools::ErrorKind::kOlderState; }
 };
 struct Promoted : std::runtime_error {
   using runtime_error::runtime_error;
@@ -49,6 +55,8 @@ class FeedClient {
   // Throws TableChanged if the shard has been deleted.
   std::string call(const char* subcommand, ShardId shard, std::vector<std::string> arguments);
   FeedStatus status(ShardId shard) { return status_reply(address_of(shard)).feed; }
+  // Returns nullopt if the node or the shard's leader runs an earlier release.
+  std::optional<FeedDetails> details(ShardId shard);
   bool is_retired(ShardId shard) { return status_reply(address_of(shard)).is_retired; }
   // Throws FeedGap if no replica that answers has the next changes.
   Frame read(ShardId shard, const FeedCursor& cursor, SlotRange slots = {});

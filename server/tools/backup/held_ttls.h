@@ -1,5 +1,5 @@
 // Follows the changes of a restore, to count the keys of its final state whose TTL, or a field's, an unfinished import
-// was holding (server/tools/import/expiry_hold.h).
+// was holding (server/rdb/postponed_ttl.h).
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

@@ -42,9 +42,8 @@ void wait_for_installation(FeedClient& target) {
 bool prepare_staging(FeedClient& target) try {
   wait_for_installation(target);
   return true;
-} catch (const std::runtime_error& error) {
-  const std::string_view text = error.what();
-  if (!text.starts_with("ERR unknown subcommand") && text.find("upgrade") == std::string_view::npos) throw;
+} catch (const ReplyError& error) {
+  if (!error.is(ErrorKind::kUnsupported)) throw;
   return false;
 }
 
@@ -139,7 +138,7 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
   }
   if (prepared.held_ttls > 0) {
     add_warning(prepared, std::to_string(prepared.held_ttls) +
-                              " keys have TTLs that an unfinished import was holding, so they do not expire. Run "
+                              " keys have TTLs that an unfinished import was holding, so they expire a week late. Run "
                               "`capstan-admin import --finish --force` to restore the TTLs.");
   }
   target.with_current_table([&] {

@@ -15,6 +15,7 @@ namespace {
 
 using CopyPhase = StagedCopy::Phase;
 
+constexpr const char* kOtherSourceError = "the source is a different cluster than before";
 constexpr int64_t kStandbyLeaseMs = 86'400'000;
 constexpr int64_t kIdleCommitMs = 1000;  // keeps the reported lag current
 constexpr int64_t kIdleStageMs = 10'000;
@@ -26,10 +27,6 @@ constexpr uint8_t kEarlyCommitTag = 0;
 
 // The standby's keys cannot be read, so the copy has to begin again.
 struct DamagedStandby : std::exception {};
-
-bool mentions(const std::exception& error, std::string_view text) {
-  return std::string_view(error.what()).find(text) != std::string_view::npos;
-}
 
 // Waits while a promotion of the shard is undecided.
 StandbyStatus unfenced_status(FeedClient& target, ShardId shard, const Log& log) {
@@ -48,8 +45,8 @@ StandbyStatus settled_status(FeedClient& target, ShardId shard, const Log& log) 
     if (!status.state.copy.is_handed_over()) return status;
     interruptible_sleep(kStandbyPollInterval);
   }
-} catch (const std::runtime_error& error) {
-  if (!mentions(error, "unknown subcommand") && !mentions(error, "upgrade")) throw;
+} catch (const ReplyError& error) {
+  if (!error.is(ErrorKind::kUnsupported)) throw;
   throw std::runtime_error(
       "the target runs an older release, which cannot follow this link safely; upgrade all its nodes first");
 }
@@ -255,7 +252,7 @@ void StandbyLink::load_cursors(TargetShard& shard, const std::string& cursors, i
     if (!is_early_commit || feed >= shard.feeds.size()) in.fail();
     if (in.ok()) shard.feeds[feed].early.emplace(id, "");
   }
-  if (!in.done()) throw std::runtime_error("the source is a different cluster than before");
+  if (!in.done()) throw ReplyError(kOtherSourceError, ErrorKind::kOtherCluster);
 }
 
 std::string StandbyLink::cursors_of(const TargetShard& shard) const {
@@ -314,7 +311,7 @@ std::optional<Frame> StandbyLink::read(Feed& feed, const FeedCursor& cursor) try
   // The source checks this only for a cursor that has a clock.
   const auto is_known = [&](const Dot& dot) { return frame.next.clock[dot.log] != 0; };
   if (cursor.clock.empty() && !feed.origin.empty() && std::none_of(feed.origin.begin(), feed.origin.end(), is_known))
-    throw std::runtime_error("the source is a different cluster than before");
+    throw ReplyError(kOtherSourceError, ErrorKind::kOtherCluster);
   if (is_copying() && !Handover::in(frame, cursor.clock).empty()) throw TableChanged();
   return frame;
 } catch (const TableChanged&) {
@@ -322,7 +319,7 @@ std::optional<Frame> StandbyLink::read(Feed& feed, const FeedCursor& cursor) try
   return std::nullopt;
 } catch (const FeedGap& gap) {
   // The subscription stays: a restarted link needs the source's feed to notice this again.
-  if (mentions(gap, "older state")) refuse_source("the source has gone back to an older state");
+  if (gap.is_older_state()) refuse_source("the source has gone back to an older state");
   log_("GAP: source shard " + std::to_string(feed.overlap.source) + " no longer has the next changes for shard " +
        std::to_string(feed.overlap.target) + "; copying it again");
   feed.needs_snapshot = needs_copy_ = true;
@@ -379,8 +376,8 @@ void StandbyLink::add_snapshot(TargetShard& shard, Feed& feed, const Frame& fram
     shard.loader.add(change, overlap.slots);
   });
   if (!frame.next.snapshot) feed.diff.reset();
-} catch (const std::runtime_error& error) {
-  if (!std::string_view(error.what()).starts_with("CORRUPT")) throw;
+} catch (const ReplyError& error) {
+  if (!error.is(ErrorKind::kDamaged)) throw;
   log_("shard " + std::to_string(feed.overlap.target) + " of the standby has damaged keys; copying all of it");
   shard.damaged = needs_copy_ = true;
   throw DamagedStandby();
@@ -578,10 +575,10 @@ void StandbyLink::run() try {
     const bool more = cut_ ? follow() : copy();
     if (!more) interruptible_sleep(kStandbyPollInterval);
   }
-} catch (const std::runtime_error& error) {
-  if (!mentions(error, "different cluster")) throw;
+} catch (const ReplyError& error) {
+  if (!error.is(ErrorKind::kOtherCluster)) throw;
   unsubscribe();
-  refuse_source("the source is a different cluster than before");
+  refuse_source(kOtherSourceError);
 }
 
 }  // namespace capstan::backup

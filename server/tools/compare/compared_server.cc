@@ -2,25 +2,28 @@
 
 #include <absl/strings/str_cat.h>
 
+#include <algorithm>
 #include <thread>
 
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/ids.h"
 #include "base/number_text.h"
+#include "server/tools/connection/same_cluster.h"
 
 namespace capstan::tools::compare {
 namespace {
 
-bool concerns_all_keys(std::string_view error) {
-  const std::string_view word = error.substr(0, error.find(' '));
-  return word == "NOPERM" || word == "NOAUTH" || word == "LOADING" || word == "MOVED" || word == "DENIED";
+bool concerns_all_keys(const ReplyError& error) {
+  return error.is_denial() || error.is(ErrorKind::kUnauthenticated, ErrorKind::kLoading, ErrorKind::kRedirected);
 }
 
-bool is_redirect_port(ServerConnection& server, int port) try {
-  return to_object(server.call({"CONFIG", "GET", "redirect-port"})).value("redirect-port", "") == std::to_string(port);
-} catch (const ReplyError&) {
-  return false;  // the user need not have CONFIG
+// A node of an earlier release does not report it in INFO, and its user need not have CONFIG.
+bool is_redirect_port(ServerConnection& server, std::map<std::string, std::string>& info, int port) {
+  if (info.contains("on_redirect_port")) return info["on_redirect_port"] == "1";
+  const std::optional<Json> pair = server.try_call({"CONFIG", "GET", "redirect-port"});
+  if (pair) return to_object(*pair).value("redirect-port", "") == std::to_string(port);
+  return info["cluster_enabled"] == "1" && info["tcp_port"] != std::to_string(port);
 }
 
 }  // namespace
@@ -44,30 +47,42 @@ ComparedServer::ComparedServer(const ConnectionOptions& options) try
     const std::optional<int64_t> database = name.starts_with("db") ? parse_integer(name.substr(2)) : std::nullopt;
     if (database && !is_capstan_) databases_.push_back(*database);
   }
-  if (is_capstan_ && is_redirect_port(connection_, options.port))
+  if (is_capstan_ && is_redirect_port(connection_, info, options.port))
     throw std::runtime_error(options.address() + " is a redirect port, which lists only some keys; use the plain port");
-  if (is_capstan_) connection_.call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(timeout_ms_ / 2)});
+  if (is_capstan_) {
+    connection_.call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(timeout_ms_ / 2)});
+    cluster_ = cluster_identity(options);
+  }
   error_of({"CLIENT", "NO-TOUCH", "ON"});  // keeps the order of eviction, where the server and the ACL allow it
-  has_field_ttls_ = !error_of({"HPEXPIRETIME"}).starts_with("ERR unknown command");
+  const std::optional<ReplyError> error = error_of({"HPEXPIRETIME"});
+  has_field_ttls_ = !error || !error->is(ErrorKind::kUnsupported);
 } catch (const ReplyError& error) {
-  if (error.has_prefix("NOAUTH") || error.has_prefix("WRONGPASS")) throw;  // these name the server already
-  throw ReplyError(options.address() + ": " + error.what());
+  if (error.is(ErrorKind::kUnauthenticated)) throw;  // it names the server already
+  throw ReplyError(options.address() + ": " + error.what(), error.kind);
 }
 
-std::string ComparedServer::error_of(const std::vector<std::string>& command) try {
+std::optional<ReplyError> ComparedServer::error_of(const std::vector<std::string>& command) try {
   connection_.call(command);
-  return {};
+  return std::nullopt;
 } catch (const ReplyError& error) {
-  return error.what();
+  return error;
 }
 
+void ComparedServer::fail(const ReplyError& error) {
+  throw ReplyError(connection_.socket().address() + ": " + error.what(), error.kind);
+}
+
+// A database with keys that cannot be selected would otherwise count as empty.
 bool ComparedServer::select(int64_t database) {
   if (database == selected_) return true;
-  const std::string error = error_of({"SELECT", std::to_string(database)});
-  if (error.starts_with("ERR")) return false;
-  if (!error.empty()) throw ReplyError(connection_.socket().address() + ": " + error);
-  selected_ = database;
-  return true;
+  const std::optional<ReplyError> error = error_of({"SELECT", std::to_string(database)});
+  if (!error) {
+    selected_ = database;
+  } else if (!error->is(ErrorKind::kInvalid, ErrorKind::kUnsupported) ||
+             std::ranges::count(databases_, database) != 0) {
+    fail(*error);
+  }
+  return !error;
 }
 
 Json ComparedServer::call(const std::vector<std::string>& command) {
@@ -75,8 +90,7 @@ Json ComparedServer::call(const std::vector<std::string>& command) {
     try {
       return connection_.call(command);
     } catch (const ReplyError& error) {
-      if (error.has_prefix("ERR") || concerns_all_keys(error.what()) || monotonic_ms() >= deadline_ms)
-        throw ReplyError(connection_.socket().address() + ": " + error.what());
+      if (!error.is_transient() || concerns_all_keys(error) || monotonic_ms() >= deadline_ms) fail(error);
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
@@ -92,7 +106,7 @@ Reply ComparedServer::read(Digest digest, int depth) {
   line.erase(0, 1);
   Reply reply;
   reply.is_error = type == '-';
-  if (reply.is_error && concerns_all_keys(line)) throw ReplyError(socket.address() + ": " + line);
+  if (reply.is_error && concerns_all_keys(ReplyError(line))) fail(ReplyError(line));
   if (reply.is_error || type == '+' || type == ':') {
     reply.text = std::move(line);
     return reply;

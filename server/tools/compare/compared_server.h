@@ -1,6 +1,7 @@
 // One of the two servers of a comparison: Capstan, Redis or Valkey. Only ordinary read commands are sent to it.
 #pragma once
 
+#include "base/ids.h"
 #include "server/tools/connection/server_connection.h"
 
 namespace capstan::tools::compare {
@@ -24,7 +25,10 @@ class ComparedServer {
 
   bool is_capstan() const { return is_capstan_; }
   bool is_cluster_node() const { return is_cluster_node_; }
-  const std::string& run_id() const { return run_id_; }
+  // Whether both are one server, or nodes of one Capstan cluster.
+  bool is_same_as(const ComparedServer& other) const {
+    return (!run_id_.empty() && run_id_ == other.run_id_) || (cluster_ && cluster_ == other.cluster_);
+  }
   // The databases that may have keys.
   const std::vector<int64_t>& databases() const { return databases_; }
   uint64_t received_bytes() const { return received_bytes_; }
@@ -41,7 +45,8 @@ class ComparedServer {
   Reply read(Digest digest, int depth = 0);
 
  private:
-  std::string error_of(const std::vector<std::string>& command);
+  std::optional<ReplyError> error_of(const std::vector<std::string>& command);
+  [[noreturn]] void fail(const ReplyError& error);
   std::string_view read_bytes(size_t size);
   std::string read_digest(size_t size);
 
@@ -51,6 +56,7 @@ class ComparedServer {
   bool is_cluster_node_ = false;
   bool has_field_ttls_ = false;
   std::string run_id_;
+  std::optional<LogId> cluster_;
   std::vector<int64_t> databases_;
   int64_t selected_ = 0;
   uint64_t received_bytes_ = 0;

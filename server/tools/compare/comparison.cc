@@ -4,7 +4,7 @@
 
 #include "base/clock.h"
 #include "resp/glob.h"
-#include "server/tools/export/target_script.h"
+#include "server/tools/connection/export_keys.h"
 
 namespace capstan::tools::compare {
 namespace {
@@ -143,7 +143,7 @@ class Comparison {
   Json list_libraries(Side side) try {
     return servers_[side].call({"FUNCTION", "LIST", "WITHCODE"});
   } catch (const ReplyError& error) {
-    if (std::string_view(error.what()).find("ERR unknown command") == std::string_view::npos) throw;
+    if (!error.is(ErrorKind::kUnsupported)) throw;
     return Json::array();
   }
 
@@ -159,8 +159,8 @@ class Comparison {
 }  // namespace
 
 Outcome compare_servers(ServerPair& servers, const Options& options, const Progress& progress) {
-  if (!servers[kHere].run_id().empty() && servers[kHere].run_id() == servers[kThere].run_id())
-    throw std::runtime_error("both addresses lead to the same server");
+  if (servers[kHere].is_same_as(servers[kThere]))
+    throw std::runtime_error("both addresses lead to the same server or cluster");
   if (servers[kHere].is_cluster_node()) throw std::runtime_error("only --with may name a node of a Redis Cluster");
   if (servers[kThere].is_cluster_node() && !options.subset)
     throw std::runtime_error("--with names a node of a Redis Cluster; compare with each master, using --subset");

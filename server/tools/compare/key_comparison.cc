@@ -100,12 +100,14 @@ void restore_typed_floats(const nlohmann::json& exact, nlohmann::json& printed, 
 }
 
 // Ignores the order of members, and how strings and doubles are spelt.
-void expect_same_json(std::string_view at, const std::string& here, const std::string& there) {
+void expect_same_json(std::string_view at, const std::string& here, const std::string& there, const Rules& rules) {
   if (here == there) return;
-  const nlohmann::json ours = nlohmann::json::parse(here, nullptr, false);
+  nlohmann::json ours = nlohmann::json::parse(here, nullptr, false);
   nlohmann::json theirs = nlohmann::json::parse(there, nullptr, false);
   if (ours.is_discarded() || theirs.is_discarded()) return expect_same("value", at, here, there);
-  restore_typed_floats(ours, theirs, false);
+  const auto [is_exact_here, is_exact_there] = rules.prints_exact_floats;
+  if (is_exact_here && !is_exact_there) restore_typed_floats(ours, theirs, false);
+  if (is_exact_there && !is_exact_here) restore_typed_floats(theirs, ours, false);
   expect_same("value", at, ours.dump(), theirs.dump());
 }
 
@@ -161,17 +163,18 @@ bool KeyComparison::turn_page(size_t elements) {
 }
 
 void KeyComparison::expect_same_deadline(std::string_view kind, std::string_view at, std::array<int64_t, 2> times) {
-  const bool is_postponed = times[kThere] >= kPostponedStartMs && times[kThere] < kPostponedStartMs + kPostponedRangeMs;
-  if (rules_.is_export_target && is_postponed) {
-    times[kThere] -= kPostponedStartMs;
-    has_postponed_ttl_ = true;
-  }
   for (int64_t& time : times) {
     if (rdb::is_held_time(time)) {
-      time = (time - rdb::held_range_start_ms(0)) % rdb::kHeldRangeMs;
+      time = rdb::time_held_in(time);
       has_postponed_ttl_ = true;
     }
     if (kind == "field-ttl") time = std::min(time, rdb::kMaxFieldDeadlineMs);  // only Valkey has later ones
+  }
+  // A fallback has real times until the export's first pass reaches them.
+  const int64_t restored = rules_.is_export_target ? real_time_in_target(times[kThere]) : times[kThere];
+  if (times[kHere] >= 0 && std::abs(restored - times[kHere]) < std::abs(times[kThere] - times[kHere])) {
+    times[kThere] = restored;
+    has_postponed_ttl_ = true;
   }
   const auto [earlier, later] = std::minmax(times[kHere], times[kThere]);
   if (earlier == later || (earlier >= 0 && later - earlier <= rules_.ttl_tolerance_ms)) return;
@@ -357,7 +360,7 @@ rdb::Steps KeyComparison::compare_document() {
     ask_both({"JSON.GET", key_, path});
     co_yield {};
     if (reply(kHere).text == "[]") throw Difference("unreadable", path, "no match", "");
-    expect_same_json(path, reply(kHere).text, reply(kThere).text);
+    expect_same_json(path, reply(kHere).text, reply(kThere).text, rules_);
   }
 }
 

@@ -14,6 +14,7 @@ struct Rules {
   int64_t ttl_tolerance_ms = 0;
   bool strict = false;  // includes the state of consumer groups that Redis does not replicate
   std::array<bool, 2> has_field_ttls{};
+  std::array<bool, 2> prints_exact_floats{};
   bool is_export_target = false;  // an export has postponed the other server's TTLs
   bool same_filter_layout = false;
 };

@@ -3,7 +3,7 @@
 #include <thread>
 
 #include "base/clock.h"
-#include "server/tools/export/target_script.h"
+#include "server/tools/connection/export_keys.h"
 
 namespace capstan::tools::compare {
 
@@ -11,6 +11,7 @@ ServerPair::ServerPair(const ConnectionOptions& here, const ConnectionOptions& t
     : here_(here), there_(there), rules_(rules), rate_(rate) {
   rules_.has_field_ttls = {here_.has_field_ttls(), there_.has_field_ttls()};
   rules_.is_export_target = !there_.is_cluster_node() && there_.call({"EXISTS", std::string(kExportStateKey)}) == 1;
+  rules_.prints_exact_floats = {here_.is_capstan(), there_.is_capstan()};
   rules_.same_filter_layout = here_.is_capstan() == there_.is_capstan();
 }
 

@@ -9,23 +9,18 @@
 namespace capstan::tools {
 namespace {
 
-// Empty if the server does not know the directive.
-std::string configured_value(ServerConnection& server, const char* name) {
-  const Json pair = server.call({"CONFIG", "GET", name});
-  return pair.empty() ? "" : pair.at(1).get<std::string>();
-}
-
 // An earlier release ignores maxmemory, and so does data that it has created.
 bool ignores_maxmemory(ServerConnection& server) try {
   return server.info("memory")["maxmemory_unconfirmed_shards"] != "0";
 } catch (const ReplyError& error) {
-  if (!error.has_prefix("NOPERM")) throw;
-  return configured_value(server, "maxmemory-evict-old-data").empty();
+  if (!error.is_denial()) throw;
+  return !server.config("maxmemory-evict-old-data");
 }
 
 // nullopt: this node evicts nothing.
 std::optional<EvictionLimit> eviction_limit(ServerConnection& server) {
-  EvictionLimit limit{std::stoull(configured_value(server, "maxmemory")), configured_value(server, "maxmemory-policy")};
+  EvictionLimit limit{std::stoull(server.config("maxmemory").value_or("0")),
+                      server.config("maxmemory-policy").value_or("")};
   if (limit.bytes == 0 || limit.policy == "noeviction" || ignores_maxmemory(server)) return std::nullopt;
   return limit;
 }

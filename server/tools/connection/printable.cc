@@ -1,5 +1,7 @@
 #include "server/tools/connection/printable.h"
 
+#include <iostream>
+
 namespace capstan::tools {
 namespace {
 
@@ -18,5 +20,7 @@ std::string printable(std::string_view bytes) {
   }
   return text;
 }
+
+void print_warning(std::string_view text) { std::cerr << "Warning: " + printable(text) + ".\n"; }
 
 }  // namespace capstan::tools

@@ -28,17 +28,33 @@ ServerConnection::ServerConnection(const ConnectionOptions& options) : socket_(o
   }
 }
 
-Json ServerConnection::call(const std::vector<std::string>& command) {
-  std::string request;
-  append_array_header(request, command.size());
-  for (const std::string& argument : command) append_bulk(request, argument);
-  socket_.send(request);
-  const resp::Reply reply = socket_.read_reply();
-  if (!reply.is_error()) return reply_to_json(reply);
-  const std::string error(reply.text);
+Json ServerConnection::call(const std::vector<std::string>& command) { return std::move(call_together({command})[0]); }
+
+std::optional<Json> ServerConnection::try_call(const std::vector<std::string>& command) try {
+  return call(command);
+} catch (const ReplyError& error) {
+  if (!error.is_denial() && !error.is(ErrorKind::kUnsupported)) throw;
+  return std::nullopt;
+}
+
+std::vector<Json> ServerConnection::call_together(const std::vector<std::vector<std::string>>& commands) {
+  std::string requests;
+  for (const std::vector<std::string>& command : commands) {
+    append_array_header(requests, command.size());
+    for (const std::string& argument : command) append_bulk(requests, argument);
+  }
+  socket_.send(requests);
+  std::vector<Json> replies;
+  std::optional<std::string> error;
+  while (replies.size() < commands.size()) {
+    const resp::Reply reply = socket_.read_reply();
+    if (reply.is_error() && !error) error = reply.text;
+    replies.push_back(reply_to_json(reply));
+  }
+  if (!error) return replies;
   // Source and target have separate credentials.
-  throw ReplyError(
-      error.starts_with("NOAUTH") || error.starts_with("WRONGPASS") ? error + " (" + socket_.address() + ")" : error);
+  const bool names_server = kind_of_error(*error) == ErrorKind::kUnauthenticated;
+  throw ReplyError(names_server ? *error + " (" + socket_.address() + ")" : *error);
 }
 
 Json ServerConnection::call_for_rows(const std::vector<std::string>& command) {
@@ -58,12 +74,23 @@ std::map<std::string, std::string> ServerConnection::info(const std::string& sec
   return fields;
 }
 
+std::optional<std::string> ServerConnection::config(const std::string& directive) {
+  const Json pair = call({"CONFIG", "GET", directive});
+  return pair.empty() ? std::nullopt : std::optional(pair.at(1).get<std::string>());
+}
+
 uint64_t ServerConnection::count_keys() {
   uint64_t keys = 0;
   for (int database = kUserDatabases - 1; database >= 0; --database) {  // ends in database 0
     call({"SELECT", std::to_string(database)});
     keys += call({"DBSIZE"}).get<uint64_t>();
   }
+  return keys;
+}
+
+uint64_t ServerConnection::count_stored_keys() {
+  uint64_t keys = 0;
+  for (const auto& [database, counts] : info("keyspace")) keys += std::stoull(counts.substr(counts.find('=') + 1));
   return keys;
 }
 

@@ -3,33 +3,37 @@
 
 #include <map>
 #include <nlohmann/json.hpp>
-#include <stdexcept>
+#include <optional>
 #include <string>
 #include <vector>
 
+#include "server/tools/connection/reply_error.h"
 #include "server/tools/connection/resp_socket.h"
 
 namespace capstan::tools {
 
 using Json = nlohmann::ordered_json;
 
-// An error reply.
-struct ReplyError : std::runtime_error {
-  using runtime_error::runtime_error;
-  bool has_prefix(std::string_view prefix) const { return std::string_view(what()).starts_with(prefix); }
-};
-
 class ServerConnection {
  public:
   // Connects and authenticates.
   explicit ServerConnection(const ConnectionOptions& options);
 
+  // Throws ReplyError for an error reply.
   Json call(const std::vector<std::string>& command);
+  // For a command that the server may lack or the user may not run, which gives nullopt. Other errors throw.
+  std::optional<Json> try_call(const std::vector<std::string>& command);
+  // Sends the commands at once. Reads all replies before it throws the first error.
+  std::vector<Json> call_together(const std::vector<std::vector<std::string>>& commands);
   // For a command that replies an array of maps.
   Json call_for_rows(const std::vector<std::string>& command);
   std::map<std::string, std::string> info(const std::string& section);
+  // Returns nullopt if the server does not know the directive.
+  std::optional<std::string> config(const std::string& directive);
   // In all databases.
   uint64_t count_keys();
+  // Those that this node stores, by INFO. Unlike DBSIZE, that is answered while an import keeps clients away.
+  uint64_t count_stored_keys();
   // For transfers between calls that do not fit one reply per request.
   RespSocket& socket() { return socket_; }
   // Of later replies; 0: none.

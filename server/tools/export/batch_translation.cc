@@ -90,6 +90,7 @@ class BatchTranslator {
   void add_key(KeyDelta delta) {
     if (delta.kind == ElementKind::kBloom || (delta.kind == ElementKind::kJson && !features_.json)) {
       unsupported_.add(delta.kind == ElementKind::kBloom ? "Bloom filters" : "JSON documents", delta.key);
+      forget_expiry(delta.key);
       return out_.add({"delete", delta.key});
     }
     choose_values(delta);
@@ -122,12 +123,30 @@ class BatchTranslator {
     add_expiry(delta);
   }
 
+  // The source may hold the time for an unfinished import. A real time in the range of release 0.4 would be mistaken
+  // for a postponed one.
+  int64_t real_time(int64_t time_ms) const {
+    if (rdb::is_postponed_time(time_ms)) return rdb::time_held_in(time_ms);
+    return position_.has_far_ttls && time_ms >= kFarStartMs && time_ms < kFarEndMs ? kFarEndMs : time_ms;
+  }
+
   void add_expiry(const KeyDelta& delta) {
+    const int64_t time_ms = real_time(delta.expire_at_ms);
+    if (delta.expire_at_ms != kNeverExpires && time_ms < rdb::kPostponedEndMs) {
+      position_.had_ttls = true;
+      return out_.add({"expire", delta.key, std::to_string(slot_of(delta.key)), std::to_string(time_ms),
+                       std::to_string(time_ms + rdb::kPostponementMs)});
+    }
+    forget_expiry(delta.key);
     if (delta.expire_at_ms != kNeverExpires) {
-      out_.add({"PEXPIREAT", delta.key, std::to_string(postponed_time(delta.expire_at_ms))});
+      out_.add({"PEXPIREAT", delta.key, std::to_string(time_ms)});
     } else if (!delta.replaces) {
       out_.add({"PERSIST", delta.key});
     }
+  }
+
+  void forget_expiry(std::string_view key) {
+    if (position_.had_ttls) out_.add({"HDEL", std::string(kExportTtlsPrefix) + std::to_string(slot_of(key)), key});
   }
 
   // An element without a choice gets its newest value, and is noted in the target until it is written again.
@@ -220,16 +239,27 @@ class BatchTranslator {
     out_.add_in_parts({remove, delta.key}, removed);
   }
 
-  // HSET removes a field's TTL.
+  // HSET removes a field's TTL. The hash's index has the real times of the postponed ones.
   void add_hash(const KeyDelta& delta) {
     add_unordered(delta, "HSET", "HDEL");
+    std::vector<std::string_view> postponed;
+    std::vector<std::string_view> others;
     for (const backup::ElementImage& field : delta.elements) {
-      if (field.expire_at_ms == kNeverExpires) continue;
-      if (!features_.field_ttls) return unsupported_.add("TTLs of hash fields", delta.key);
-      position_.had_field_ttls = true;
-      const int64_t time_ms = std::min(postponed_time(field.expire_at_ms), rdb::kMaxFieldDeadlineMs);
-      out_.add({"HPEXPIREAT", delta.key, std::to_string(time_ms), "FIELDS", "1", field.id});
+      const int64_t time_ms = real_time(field.expire_at_ms);
+      const bool has_ttl = field.expire_at_ms != kNeverExpires;
+      if (has_ttl && !features_.field_ttls) return unsupported_.add("TTLs of hash fields", delta.key);
+      const bool postpones = has_ttl && time_ms < rdb::kPostponedEndMs;
+      if (postpones) postponed.insert(postponed.end(), {field.id, computed_.emplace_back(std::to_string(time_ms))});
+      if (!postpones && position_.had_field_ttls && !delta.replaces) others.push_back(field.id);
+      if (!has_ttl) continue;
+      const int64_t deadline_ms =
+          postpones ? time_ms + rdb::kPostponementMs : std::min(time_ms, rdb::kMaxFieldDeadlineMs);
+      out_.add({"HPEXPIREAT", delta.key, std::to_string(deadline_ms), "FIELDS", "1", field.id});
     }
+    position_.had_field_ttls |= !postponed.empty();
+    const std::string index = std::string(kExportIndexPrefix).append(delta.key);
+    out_.add_in_parts({"HSET", index}, postponed);
+    out_.add_in_parts({"HDEL", index}, others);
   }
 
   void add_stream(const KeyDelta& delta, bool is_kept) {

@@ -3,7 +3,7 @@
 namespace capstan::tools {
 namespace {
 
-constexpr uint8_t kPositionVersion = 1;
+constexpr uint8_t kPositionVersion = 2;  // release 0.4 wrote 1, which ends after has_skipped
 
 }  // namespace
 
@@ -24,12 +24,15 @@ void ExportPosition::encode(Encoder& out) const {
   for (const std::string& key : bulk_writes) out.bytes(key);
   out.u8(rules.has_value());
   if (rules) out.u64(*rules);
-  for (const bool flag : {is_fallback, had_conflicts, had_field_ttls, has_skipped}) out.u8(flag);
+  for (const bool flag : {is_fallback, had_conflicts, had_field_ttls, has_skipped, had_ttls, has_far_ttls, replaced})
+    out.u8(flag);
+  out.varint(replicas);
 }
 
 ExportPosition ExportPosition::decode(Decoder& in) {
   ExportPosition position;
-  if (in.u8() != kPositionVersion) in.fail();
+  const uint8_t version = in.u8();
+  if (version == 0 || version > kPositionVersion) in.fail();
   position.phase = static_cast<Phase>(in.u8());
   position.subscriber = in.bytes();
   position.time_ms = in.signed_varint();
@@ -48,6 +51,10 @@ ExportPosition ExportPosition::decode(Decoder& in) {
   for (bool* const flag :
        {&position.is_fallback, &position.had_conflicts, &position.had_field_ttls, &position.has_skipped})
     *flag = in.u8() != 0;
+  position.has_far_ttls = position.phase != Phase::kPrepared;
+  if (version == 1) return position;
+  for (bool* const flag : {&position.had_ttls, &position.has_far_ttls, &position.replaced}) *flag = in.u8() != 0;
+  position.replicas = in.varint();
   return position;
 }
 

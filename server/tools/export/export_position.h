@@ -13,7 +13,9 @@ namespace capstan::tools {
 // The target's data cannot be brought up to date by changes.
 struct NeedsNewCopy : std::runtime_error {
   explicit NeedsNewCopy(const std::string& reason)
-      : runtime_error(reason + "; run the export with --replace to copy all data again") {}
+      : runtime_error(reason + "; run the export with --replace to copy all data again"), cause(reason) {}
+
+  std::string cause;
 };
 
 struct ExportPosition {
@@ -39,6 +41,10 @@ struct ExportPosition {
   bool had_conflicts = false;
   bool had_field_ttls = false;
   bool has_skipped = false;  // unsupported content
+  bool had_ttls = false;
+  bool has_far_ttls = false;  // release 0.4 has begun the export, and postponed TTLs in its own way
+  bool replaced = false;      // a run had --replace, so a supervisor may repeat that option
+  uint64_t replicas = 0;      // the most that the target has had
 
   // Whether the target has a state that the source has had.
   bool is_consistent() const { return phase != Phase::kCopying && phase != Phase::kCatchingUp && bulk_writes.empty(); }

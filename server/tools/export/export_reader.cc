@@ -100,7 +100,7 @@ std::optional<Frame> ExportReader::read_frames() try {
   return piece;
 } catch (const backup::FeedGap& gap) {
   // The target may then have the only copy of the newest data.
-  if (std::string_view(gap.what()).ends_with("older state")) throw;
+  if (gap.is_older_state()) throw;
   throw NeedsNewCopy(gap.what());
 }
 

@@ -2,6 +2,7 @@
 
 #include "server/json/patch.h"
 #include "server/json/text.h"
+#include "server/tools/export/export_position.h"
 
 namespace capstan::tools {
 
@@ -72,7 +73,13 @@ namespace {
 using backup::Change;
 using backup::ElementImage;
 
-std::string member_path(std::string_view name) { return '$' + json::member_step(name); }
+// The feed has the whole document for other names, unless release 0.4 has written it.
+std::string member_path(std::string_view name) {
+  if (!json::is_portable_name(name))
+    throw NeedsNewCopy("no path can name the JSON member \"" + std::string(name.substr(0, 100)) +
+                       "\", so all nodes of the source need an upgrade");
+  return '$' + json::member_step(name);
+}
 
 std::string document_index(std::string_view key) { return std::string(kExportIndexPrefix).append(key); }
 
@@ -146,7 +153,9 @@ void export_patches(const KeyDelta& delta, Operations& out) {
   for (const Change& change : delta.history) {
     if (change.type != Change::Type::kJsonPatches) continue;
     for_each_encoded<json::Patch>(change.body, [&](const json::Patch& patch) {
-      const auto written = last_writes.find(json::element_of_edit(patch.prefix));
+      const std::string_view member = json::element_of_edit(patch.prefix);
+      if (member != kJsonRootId) member_path(member);
+      const auto written = last_writes.find(member);
       if (written == last_writes.end() || written->second < &change) export_patch(delta.key, patch, out);
     });
   }

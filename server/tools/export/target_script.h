@@ -1,36 +1,34 @@
 // The Lua script through which an export writes its target (docs/export.md, "How it works").
 //
-// Its arguments are the token that the target must have, the next token, the next position, and then operations. An
-// operation is a Redis command in upper case, or one of the script's functions in lower case. Each begins with its
-// number of words.
+// Without arguments it returns the state (ExportTarget::StateField). Otherwise they are the token that the target must
+// have, the next token, the next position, the number of FUNCTION commands since the last batch or '' to accept any
+// changes, '1' if the batch may run above maxmemory, and then operations. An operation is a Redis command in upper
+// case, or one of the script's functions in lower case. Each begins with its number of words.
 #pragma once
 
 #include <string>
 #include <vector>
 
+#include "server/rdb/postponed_ttl.h"
+#include "server/tools/connection/export_keys.h"
 #include "server/tools/connection/resp_socket.h"
 
 namespace capstan::tools {
 
-// The export's own keys in the target. The last two prefixes are followed by a user's key of the same database.
-inline constexpr std::string_view kExportKeyPrefix = "capstan-export:";
-inline constexpr std::string_view kExportStateKey = "capstan-export:state";
-inline constexpr std::string_view kExportIndexPrefix = "capstan-export:index:";
-inline constexpr std::string_view kExportConflictsPrefix = "capstan-export:conflicts:";
+// Release 0.4 has postponed TTLs by moving them into the range that begins here, some 1,670 years ahead.
+inline constexpr int64_t kFarStartMs = int64_t{3} << 44;
+inline constexpr int64_t kFarEndMs = kFarStartMs + rdb::kPostponedEndMs;
 
-// Until the cut-over, expiry times are postponed into this range, because only the source may expire keys. It lies
-// below Redis' limit for hash fields, unlike the ranges of an import.
-inline constexpr int64_t kPostponedStartMs = int64_t{3} << 44;
-inline constexpr int64_t kPostponedRangeMs = int64_t{1} << 42;
-
-// Later times need no postponing, but must stay outside the range.
-constexpr int64_t postponed_time(int64_t time_ms) {
-  constexpr int64_t kEndMs = kPostponedStartMs + kPostponedRangeMs;
-  if (time_ms < kPostponedRangeMs) return kPostponedStartMs + time_ms;
-  return time_ms >= kPostponedStartMs && time_ms < kEndMs ? kEndMs : time_ms;
+// Returns the real time for an expiry time that an export has written.
+constexpr int64_t real_time_in_target(int64_t time_ms) {
+  if (time_ms >= kFarStartMs && time_ms < kFarEndMs) return time_ms - kFarStartMs;
+  return time_ms > rdb::kPostponementMs && time_ms - rdb::kPostponementMs < rdb::kPostponedEndMs
+             ? time_ms - rdb::kPostponementMs
+             : time_ms;
 }
 
-std::string target_script();
+// `write_commands` are the names in INFO commandstats whose calls the script counts. Without any, it counts nothing.
+std::string target_script(const std::vector<std::string>& write_commands);
 
 // Encodes operations as RESP arguments.
 class Operations {

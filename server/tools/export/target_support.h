@@ -14,16 +14,20 @@ struct TargetFeatures {
   uint64_t string_bytes = uint64_t{512} << 20;
   // Whether the server has the commands, and the user may run them.
   bool flushes = false;
+  bool flushes_all = false;
   bool swaps = false;
   bool functions = false;
   bool json = false;
   bool field_ttls = false;
   bool released_entries = false;
   bool idempotency = false;
-};
 
-// Throws if the server may evict keys, because a later change would then recreate a part of one.
-void require_no_eviction(ServerConnection& server);
+  bool packs_sets = false;
+  bool has_libraries = false;
+  bool is_capstan = false;
+  // In lower case, with subcommands as in INFO commandstats. It is empty for Capstan, whose nodes count only their own.
+  std::vector<std::string> write_commands;
+};
 
 // Counts each key once per kind, as long as it remembers the key.
 class UnsupportedContent {

@@ -3,11 +3,11 @@
 namespace capstan::tools {
 namespace {
 
-std::string code_error(ServerConnection& server, const std::vector<std::string>& command) try {
-  server.call(command);
+std::string code_error(const CommandCaller& call, const std::vector<std::string>& command) try {
+  call(command);
   return {};
 } catch (const ReplyError& error) {
-  if (!error.has_prefix("ERR")) throw;
+  if (!error.is(ErrorKind::kInvalid, ErrorKind::kUnsupported)) throw;
   return error.what();
 }
 
@@ -15,7 +15,7 @@ std::string code_error(ServerConnection& server, const std::vector<std::string>&
 
 // For a target without RDB.CHECK. The library is extended so that it fails after it has registered its functions, and
 // FUNCTION LOAD therefore stores nothing. Line numbers stay the same.
-std::string probe_library(ServerConnection& server, std::string_view source, bool has_earlier_release) {
+std::string probe_library(const CommandCaller& call, std::string_view source, bool has_earlier_release) {
   constexpr std::string_view kUndefinedName = "capstan_import_check_passed";
   const size_t newline = source.find('\n');
   std::string probe(source.substr(0, newline));
@@ -24,18 +24,19 @@ std::string probe_library(ServerConnection& server, std::string_view source, boo
     probe.append(has_earlier_release ? "\nlocal server = 0; " : "\n").append("(function(...) ");
     probe.append(source.substr(newline + 1)).append("\nend)() return ").append(kUndefinedName);
   }
-  const std::string error = code_error(server, {"FUNCTION", "LOAD", "REPLACE", probe});
+  const std::string error = code_error(call, {"FUNCTION", "LOAD", "REPLACE", probe});
   return error.find(kUndefinedName) == std::string::npos ? error : "";
 }
 
 std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::string_view source, bool replaces_all) {
   const bool is_script = code == RdbSurvey::Code::kScript;
+  const CommandCaller call = [&target](const auto& command) { target.control().call(command); };
   if (target.mark_problem().empty()) {
     const char* const library_kind = replaces_all ? "ALONE" : "MERGE";
-    return code_error(target.control(), {"RDB.CHECK", is_script ? "SCRIPT" : library_kind, std::string(source)});
+    return code_error(call, {"RDB.CHECK", is_script ? "SCRIPT" : library_kind, std::string(source)});
   }
-  return is_script ? code_error(target.control(), {"SCRIPT", "LOAD", std::string(source)})
-                   : probe_library(target.control(), source, target.has_earlier_release());
+  return is_script ? code_error(call, {"SCRIPT", "LOAD", std::string(source)})
+                   : probe_library(call, source, target.has_earlier_release());
 }
 
 }  // namespace capstan::tools

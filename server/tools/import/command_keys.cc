@@ -26,7 +26,7 @@ std::vector<std::string> ask_for_keys(Server& server, const Command& command) tr
   request.insert(request.end(), command.begin(), command.end());
   return server.call(request).template get<std::vector<std::string>>();
 } catch (const ReplyError& error) {
-  if (!error.has_prefix("ERR")) throw;
+  if (!error.is(ErrorKind::kInvalid)) throw;
   return {};
 }
 

@@ -10,7 +10,7 @@ namespace capstan::tools {
 
 // A replica is also idle if it is cut off, and it reports a dead link as up until its repl-timeout has passed. Only the
 // first primary of a chain sends PING, in order with its writes, so a new PING shows that they have arrived.
-void cut_over(RedisSource& source, SourceFollower& follower, int timeout_s) {
+void cut_over(RedisSource& source, SourceFollower& follower, int timeout_s, bool is_fenced) {
   constexpr int64_t kIdleMs = 500;
   constexpr int64_t kPingPeriodMs = 10'000;  // Redis' default repl-ping-replica-period
   const int64_t start_ms = monotonic_ms();
@@ -21,6 +21,7 @@ void cut_over(RedisSource& source, SourceFollower& follower, int timeout_s) {
     do {
       follower.step();
     } while (!follower.has_applied(status.offset));
+    if (is_fenced) return;
     if (asked_ms < follower.last_write_ms() + kIdleMs) continue;
     if (!status.is_replica || (!status.link_is_down && follower.idle_ping_offset() > start_offset)) return;
     if (!std::exchange(announced, true)) std::cerr << "The source is a replica. Waiting to hear from its primary.\n";

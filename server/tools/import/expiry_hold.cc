@@ -24,7 +24,7 @@ struct HeldRanges {
   std::optional<int64_t> real_time(std::string_view reply) const {
     const int64_t time = parse_integer(reply).value_or(-1);
     if (time < held_range_start_ms(first) || time >= held_range_start_ms(end)) return std::nullopt;
-    return (time - held_range_start_ms(0)) % kHeldRangeMs;
+    return rdb::time_held_in(time);
   }
 };
 
@@ -37,7 +37,8 @@ void append_request(std::string& requests, std::initializer_list<std::string_vie
 }
 
 resp::Reply require_success(const resp::Reply& reply) {
-  if (reply.is_error()) throw std::runtime_error("cannot restore the TTLs: " + std::string(reply.text));
+  if (reply.is_error())
+    throw ReplyError("cannot restore the TTLs: " + std::string(reply.text), kind_of_error(reply.text));
   return reply;
 }
 
@@ -89,8 +90,8 @@ uint64_t release_keys(WritePipeline& target, const Names& keys, HeldRanges range
 
 // A client of an online merge has replaced the hash, or its shard's leader is of a release without field TTLs.
 bool has_no_field_ttls(const resp::Reply& reply) {
-  return reply.is_error() && (reply.text.starts_with("WRONGTYPE") || reply.text.starts_with("ERR syntax") ||
-                              reply.text.starts_with("ERR unknown") || reply.text.ends_with("upgrade it"));
+  return reply.is_error() &&
+         ReplyError(reply.text).is(ErrorKind::kWrongType, ErrorKind::kUnsupported, ErrorKind::kInvalid);
 }
 
 struct HashScan {

@@ -1,6 +1,5 @@
-// While an import follows a live server, only that server may expire keys and hash fields: a command that renews a TTL
-// can arrive after the old TTL has passed. So expiry times are moved far into the future, and moved back at the end. A
-// held time encodes the real one, so restoring it needs nothing but the target.
+// Postpones the TTLs that an import writes, and restores them (server/rdb/postponed_ttl.h). A held time encodes the
+// real one, so restoring it needs nothing but the target.
 #pragma once
 
 #include "server/tools/import/write_pipeline.h"

@@ -7,6 +7,7 @@
 #include "base/clock.h"
 #include "base/protocol_version.h"
 #include "server/backup/format/status_reply.h"
+#include "server/tools/connection/printable.h"
 
 namespace capstan::tools {
 namespace {
@@ -19,14 +20,11 @@ std::string new_import_id() {
 }
 
 uint64_t read_directive(ServerConnection& server, const std::string& name) {
-  return std::stoull(server.call({"CONFIG", "GET", name}).at(1).get<std::string>());
+  return std::stoull(server.config(name).value_or(""));
 }
 
 // The user may not run the command, or this node or the shard's leader does not have it.
-bool is_unavailable(std::string_view error) {
-  return error.starts_with("NOPERM") || error.starts_with("ERR unknown") || error.starts_with("ERR this command") ||
-         (error.starts_with("ERR node") && error.ends_with("upgrade it"));
-}
+bool is_unavailable(const ReplyError& error) { return error.is_denial() || error.is(ErrorKind::kUnsupported); }
 
 // A user who may not ask is assumed to have a current target. A write that it then refuses ends the import.
 bool is_upgraded(ServerConnection& server) try {
@@ -34,13 +32,11 @@ bool is_upgraded(ServerConnection& server) try {
   const std::string version = server.info("cluster")["cluster_protocol_version"];  // a single node has none
   return version.empty() || supports(std::stoul(version), Capability::kNewCommands);
 } catch (const ReplyError& error) {
-  if (!is_unavailable(error.what())) throw;
+  if (!is_unavailable(error)) throw;
   return true;
 }
 
 }  // namespace
-
-bool is_superseded(std::string_view error) { return error.find("ERR another process") != std::string_view::npos; }
 
 std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const std::string& level) {
   std::map<std::string, UnfinishedImport> by_source;
@@ -76,11 +72,12 @@ void ImportTarget::read_unfinished() {
   while (mark_problem_.empty()) {
     try {
       unfinished_ = unfinished_imports(control(), "STRONG");
-      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}, {"RDB.USAGE"}}, true);
+      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}, {"RDB.USAGE"}}, true)
+                          .value_or("");
       return;
     } catch (const ReplyError& error) {
-      const bool upgrading = error.has_prefix("TRYAGAIN imports");
-      if (!upgrading && !is_unavailable(error.what())) throw;
+      const bool upgrading = error.is(ErrorKind::kUpgrading);
+      if (!upgrading && !is_unavailable(error)) throw;
       if (!upgrading || monotonic_ms() >= deadline_ms) mark_problem_ = error.what();
     }
     std::this_thread::sleep_for(std::chrono::milliseconds(100));
@@ -93,25 +90,55 @@ SlotTable ImportTarget::slot_table() {
     const std::string status = control().call({"CHANGEFEED", "STATUS", ""});
     if (const auto reply = from_bytes<backup::StatusReply>(status)) return reply->table();
   } catch (const ReplyError& error) {
-    if (!is_unavailable(error.what()) && !error.has_prefix("TRYAGAIN backups")) throw;
+    if (!is_unavailable(error) && !error.is(ErrorKind::kUpgrading)) throw;
   }
   const auto shards = read_directive(control(), "shards");
   if (shards < 1 || shards > kSlots) throw std::runtime_error("the target reports an invalid number of shards");
   return SlotTable::even(static_cast<uint32_t>(shards));
 }
 
-// A transaction checks each command's name and permissions when it is queued.
-std::string ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys) {
+// PEXPIREAT without a valid time changes nothing, but shows whether there is a mark.
+void ImportTarget::require_permission_for_marks() {
+  if (!may_not_mark()) return;
   RespSocket& socket = control().socket();
-  socket.send_command({"MULTI"});
-  if (socket.read_reply().is_error()) return {};
+  socket.send_command({"PEXPIREAT", "", "never"});
+  const ReplyError error(socket.read_reply().text);
+  const bool refused = error.is(ErrorKind::kLoading, ErrorKind::kReadOnly);
+  if (!refused && !error.is(ErrorKind::kInvalid, ErrorKind::kKeyDenied))
+    throw ReplyError(std::string("cannot check for an unfinished import: ") + error.what(), error.kind);
+  if (refused || !unfinished().empty())
+    throw std::runtime_error("the target has an unfinished import that this user cannot end: " + mark_problem());
+}
+
+bool ImportTarget::has_keys() try { return ServerConnection(options_).count_keys() > 0; } catch (const ReplyError&) {
+  return true;
+}
+
+// An earlier release takes no argument, and has noted no cut-over.
+std::vector<std::string> ImportTarget::changed_since_cut_over() try {
+  std::vector<std::string> sources;
+  if (!mark_problem_.empty()) return sources;
+  for (const Json& source : control().call({"RDB.IMPORTS", "CHANGED"})) {
+    if (source.is_string()) sources.push_back(source);
+  }
+  return sources;
+} catch (const ReplyError& error) {
+  if (!error.is(ErrorKind::kInvalid, ErrorKind::kUnsupported)) throw;
+  return {};
+}
+
+// A transaction checks each command's name and permissions when it is queued.
+std::optional<std::string> ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands,
+                                                           bool with_keys) {
+  if (!control().try_call({"MULTI"})) return std::nullopt;
   std::string problem;
   for (const std::vector<std::string>& command : commands) {
     try {
       control().call(command);
     } catch (const ReplyError& error) {
-      const bool counts = with_keys || std::string_view(error.what()).find("the keys") == std::string_view::npos;
-      if (problem.empty() && counts && is_unavailable(error.what())) problem = error.what();
+      if (error.is_transient()) throw;
+      const bool counts = with_keys || !error.is(ErrorKind::kKeyDenied);
+      if (problem.empty() && counts && is_unavailable(error)) problem = error.what();
     }
   }
   connect(control_);  // DISCARD may be denied
@@ -188,8 +215,10 @@ void ImportTarget::finish() {
   connect(control_);
   change_mark("END", {});
   // A single node would otherwise lose its last second in a power failure.
-  control().socket().send_command({"WAITAOF", "1", "0", std::to_string(options_.timeout_s * 900)});
-  control().socket().read_reply();
+  const std::optional<Json> synced =
+      control().try_call({"WAITAOF", "1", "0", std::to_string(options_.timeout_s * 900)});
+  if (!synced) print_warning("without WAITAOF, a power failure within the next second may undo the end of the import");
+  if (synced && synced->at(0) != 1) throw std::runtime_error("the target has not synced its journal in time");
   if (mark_problem_.empty()) unfinished_ = unfinished_imports(control(), "STRONG");
 }
 

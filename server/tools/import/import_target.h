@@ -14,9 +14,7 @@ namespace capstan::tools {
 
 using rdb::UnfinishedImport;
 
-// Whether the error says that the mark was removed or taken over.
-bool is_superseded(std::string_view error);
-// `level` is that of the question.
+// Lists the server's unfinished imports, read at consistency level `level`.
 std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const std::string& level);
 
 class ImportTarget {
@@ -31,14 +29,22 @@ class ImportTarget {
   const std::vector<UnfinishedImport>& unfinished() const { return unfinished_; }
   // Why the target cannot be marked: it is of an earlier release, or the user may not. Empty if it can.
   const std::string& mark_problem() const { return mark_problem_; }
-  bool has_earlier_release() const { return !mark_problem_.empty() && !mark_problem_.starts_with("NOPERM"); }
+  bool may_not_mark() const { return ReplyError(mark_problem_).is_denial(); }
+  bool has_earlier_release() const { return !mark_problem_.empty() && !may_not_mark(); }
   // For questions. It is independent of the pipeline.
   ServerConnection& control() { return *control_; }
   // Precondition: start() or adopt().
   WritePipeline& pipeline() { return *pipeline_; }
 
-  // Returns the error that one of the commands would get, or nothing. It does not change the target.
-  std::string check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys);
+  // Throws if the target has a mark, and the user may not take it over.
+  void require_permission_for_marks();
+  // True if it cannot tell, because an import keeps clients away or the user may not run DBSIZE.
+  bool has_keys();
+  // The sources of the imports after whose cut-over the target's data has changed.
+  std::vector<std::string> changed_since_cut_over();
+  // Returns the error that one of the commands would get, or an empty string. It does not change the target. Returns
+  // nullopt if the user may not run MULTI, which this check needs.
+  std::optional<std::string> check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys);
 
   // Marks the target, and takes over from an earlier attempt; with `alone`, from all other imports.
   void start(const UnfinishedImport& mark, bool alone);

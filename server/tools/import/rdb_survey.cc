@@ -7,6 +7,7 @@
 #include "quorum/model/element_kind.h"
 #include "resp/limits.h"
 #include "server/json/element_reader.h"
+#include "server/tools/connection/export_keys.h"
 
 namespace capstan::tools {
 namespace {
@@ -56,6 +57,7 @@ bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits) {
 void RdbSurvey::on_key(const rdb::Key& key) {
   key_ = &key;
   ++keys;
+  is_export_target |= key.database == 0 && key.name == kExportStateKey;
   if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
   filters += key.module == rdb::kFilterModule;

@@ -64,6 +64,7 @@ class RdbSurvey final : public rdb::FileVisitor {
   std::string stream_database = "0";
   std::string replication_id;  // it changes when the source restarts
   bool is_from_valkey = false;
+  bool is_export_target = false;  // of an unfinished export, so it has postponed TTLs and may lack keys
 
  private:
   static constexpr size_t kPositionBytes = 8;

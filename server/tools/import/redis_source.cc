@@ -10,7 +10,7 @@ namespace capstan::tools {
 namespace {
 
 // Valkey chooses the RDB version by the replica's, and closes the link if that cannot hold its data.
-constexpr std::string_view kAnnouncedVersion = "9.0.0";
+constexpr std::string_view kAnnouncedVersion = "9.2.0";
 // Redis' default repl-timeout. An idle source sends PING every 10 seconds.
 constexpr int64_t kMaxSilenceMs = 60'000;
 
@@ -21,13 +21,27 @@ std::string_view info_field(std::string_view info, const std::string& name) {
   return info.substr(0, info.find('\r'));
 }
 
+// A server that is loading, or a replica without its primary, accepts PSYNC later.
+std::string psync_advice(std::string_view reply) {
+  if (reply.starts_with("-NOMASTERLINK") || (reply.starts_with('-') && ReplyError(reply.substr(1)).is_transient()))
+    return {};
+  return ". The user needs PSYNC and REPLCONF, which managed services refuse. With such a service, stop the writers, "
+         "export a snapshot as an RDB file, run import FILE, and check the result with compare --with HOST:PORT";
+}
+
 }  // namespace
 
 RedisSource::RedisSource(ConnectionOptions options) : options_(std::move(options)) {
-  const std::string line = request_sync("-1");
+  std::string line;
+  try {
+    line = request_sync("-1");
+  } catch (const ReplyError& error) {
+    if (!error.is_denial() && !error.is(ErrorKind::kUnsupported, ErrorKind::kInvalid)) throw;
+    line = std::string("-") + error.what();
+  }
   std::string status;
   if (!(std::istringstream(line) >> status >> replication_id_ >> offset_) || status != "+FULLRESYNC")
-    throw std::runtime_error(options_.address() + " refused PSYNC: " + line);
+    throw std::runtime_error(options_.address() + " refused PSYNC: " + line + psync_advice(line));
 }
 
 std::string RedisSource::request_sync(const std::string& from_offset) {
@@ -122,7 +136,9 @@ Json RedisSource::call(const std::vector<std::string>& command) {
 SourceStatus RedisSource::status() {
   const std::string info = call({"INFO", "replication"});
   const std::string_view link = info_field(info, "master_link_status");
-  return {parse_integer(info_field(info, "master_repl_offset")).value_or(0), !link.empty(), link == "down"};
+  const std::optional<int64_t> offset = parse_integer(info_field(info, "master_repl_offset"));
+  if (!offset) throw std::runtime_error("the source does not report its replication offset");
+  return {*offset, !link.empty(), link == "down"};
 }
 
 // One transaction per key, because a node of a Redis Cluster refuses keys of several slots in one.

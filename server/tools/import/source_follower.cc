@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/number_text.h"
 #include "server/process/text.h"
+#include "server/tools/connection/export_keys.h"
 #include "server/tools/import/json_replay.h"
 #include "server/tools/import/rdb_loader.h"
 
@@ -33,9 +34,8 @@ bool overwrites(const Command& command) {
 
 // An error about the command or its keys, unlike one about the state of the cluster.
 bool is_refusal(const resp::Reply& reply) {
-  return reply.is_error() && !is_superseded(reply.text) &&
-         is_named(reply.text.substr(0, reply.text.find(' ')),
-                  {"ERR", "WRONGTYPE", "NOGROUP", "BUSYGROUP", "BUSYKEY", "INVALIDOBJ", "CROSSSLOT", "EXECABORT"});
+  return reply.is_error() &&
+         ReplyError(reply.text).is(ErrorKind::kInvalid, ErrorKind::kWrongType, ErrorKind::kUnsupported);
 }
 
 // A foreign Bloom filter is not imported, so its additions alone would make one with false negatives.
@@ -96,6 +96,9 @@ bool SourceFollower::settle() try {
 
 void SourceFollower::take(Words command) {
   const std::string_view name = command[0];
+  // An export writes this key first, in the transaction that flushes its target.
+  if (command.size() > 1 && command[1] == kExportStateKey && same_word(name, "hset"))
+    throw std::runtime_error("an export has begun to overwrite the source");
   if (is_named(name, {"multi", "exec"})) {
     in_transaction_ = same_word(name, "multi");
   } else if (same_word(name, "select")) {
@@ -342,7 +345,8 @@ bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
   const std::vector<Write>& writes = sent.group.writes;
   const auto is_refused = [this](const Write& write, const resp::Reply& result) {
     if (!result.is_error()) return rdb::has_failed(lower(write.command[0]), result.bytes);
-    if (!is_refusal(result)) throw std::runtime_error(write.command[0] + " failed: " + std::string(result.text));
+    if (!is_refusal(result))
+      throw ReplyError(write.command[0] + " failed: " + std::string(result.text), kind_of_error(result.text));
     if (swaps(write.command)) throw SnapshotNeeded("the target refused SWAPDB (" + std::string(result.text) + ")");
     if (write.keys.written.empty()) report(write.command[0] + " (" + std::string(result.text) + ")", {});
     return true;

@@ -77,7 +77,8 @@ void WritePipeline::check_oldest_batch() {
     const resp::Reply reply = socket_.read_reply();
     const uint64_t number = answered_++;
     if (!(handler_ && handler_(reply, number)) && reply.is_error())
-      throw std::runtime_error(describe_command(batch.bytes, i) + " failed: " + std::string(reply.text));
+      throw ReplyError(describe_command(batch.bytes, i) + " failed: " + std::string(reply.text),
+                       kind_of_error(reply.text));
   }
   in_flight_bytes_ -= batch.bytes.size();
   in_flight_.pop_front();

@@ -5,6 +5,7 @@
 #include <deque>
 #include <functional>
 
+#include "server/tools/connection/reply_error.h"
 #include "server/tools/connection/resp_socket.h"
 
 namespace capstan::tools {

@@ -1,0 +1,40 @@
+// Makes a Redis refuse the writes of all clients, by asking for more replicas than it can have. Unlike CLIENT PAUSE,
+// this answers an error and never ends by itself. The setting encodes its earlier value, so any process can lift it.
+#pragma once
+
+#include <optional>
+
+#include "server/tools/connection/server_connection.h"
+
+namespace capstan::tools {
+
+class RedisFence {
+ public:
+  // Throws if raise() would fail. It changes nothing.
+  static void check(ServerConnection& server);
+  // It can be repeated. Writers that wait in CLIENT PAUSE get their error too, if the user may end the pause.
+  static RedisFence raise(ServerConnection& server);
+  // Returns nullopt if the server has no fence, or the user may not read its configuration.
+  static std::optional<RedisFence> find(ServerConnection& server);
+
+  // These commands let the ones between them write. Send all of them in one MULTI.
+  std::vector<std::string> open_command() const;
+  std::vector<std::string> close_command() const;
+  // For a write that Redis refuses to queue behind a fence. The three commands go in one packet, and Redis serves no
+  // other client between them unless the write is longer than its read buffer.
+  Json call_through(ServerConnection& server, const std::vector<std::string>& command) const;
+
+  void lift(ServerConnection& server) const;
+  // For the operator.
+  std::string lift_advice() const;
+  // Why a restart of the server lifts the fence; empty if it does not.
+  const std::string& restart_problem() const { return restart_problem_; }
+
+ private:
+  explicit RedisFence(int64_t earlier_minimum) : earlier_minimum_(earlier_minimum) {}
+
+  int64_t earlier_minimum_;
+  std::string restart_problem_;
+};
+
+}  // namespace capstan::tools

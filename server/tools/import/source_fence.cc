@@ -1,0 +1,33 @@
+#include "server/tools/import/source_fence.h"
+
+#include <iostream>
+
+#include "server/tools/connection/printable.h"
+
+namespace capstan::tools {
+
+void SourceFence::check(const ConnectionOptions& source) try {
+  ServerConnection server(source);
+  RedisFence::check(server);
+} catch (const std::runtime_error& error) {
+  throw std::runtime_error(std::string("--fence cannot stop the source's writes: ") + error.what());
+}
+
+// The import itself counts as a replica.
+SourceFence::SourceFence(ConnectionOptions source, ServerConnection&& server)
+    : source_(std::move(source)), run_id_(server.info("server")["run_id"]), fence_(RedisFence::raise(server)) {
+  std::cerr << describe() << ".\n";
+  if (!fence_.restart_problem().empty())
+    print_warning("a restart of the source lifts its fence, because CONFIG REWRITE has failed: " +
+                  fence_.restart_problem());
+  if (server.info("replication").contains("slave1"))
+    print_warning("the source's replicas have no fence, so do not let one of them be promoted");
+}
+
+void SourceFence::verify() const {
+  ServerConnection server(source_);
+  if (!RedisFence::find(server) || server.info("server")["run_id"] != run_id_)
+    throw std::runtime_error("the source has restarted or its fence was lifted, so it may have taken more writes");
+}
+
+}  // namespace capstan::tools
