@@ -164,7 +164,7 @@ def test_status_after_a_finish_that_fails_for_memory(context):
     with link(context, [source], [target]) as tool:
         catch_up(tool, source, target)
     run_all(target, [("CAPSTAN", "PROMOTE", "FORCE"), ("CONFIG", "SET", *SETTINGS)])
-    assert "do not expire" in problems(context, target)
+    assert "expire a week late" in problems(context, target)
     assert "maxmemory" in run_import(context, target, "--finish")["error"]
     assert target.call("PEXPIRETIME", "held").value == 4_102_444_800_000
     [problem] = attempt(context, "-h", target.host, "-p", target.port, "status")["problems"]
