@@ -160,6 +160,7 @@ class Import {
     const auto progress = [&] { bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading"); };
     progress();
     source_.emplace(source);
+    if (arguments_.follow) source_->status();  // counts its replicas
     survey(file.downloader(source_->socket(), progress));
     if (!arguments_.follow) source_.reset();
     return file;
@@ -316,7 +317,7 @@ class Import {
     for (int64_t next_report_ms = 0; cut_over_requested == 0; follower_->step()) {
       if (monotonic_ms() < next_report_ms) continue;
       memory_.check_growth();
-      if (!options_.json) bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
+      bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
       next_report_ms = monotonic_ms() + kReportIntervalMs;
     }
     if (arguments_.fence && !fence_) fence_.emplace(source_options());

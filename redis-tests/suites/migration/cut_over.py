@@ -71,6 +71,15 @@ def test_a_promoted_replica_fails_the_cut_over(context):
     assert_exported(source, replica)
 
 
+def test_a_failover_of_the_source_fails_the_cut_over(context):
+    target, source = context.server(), context.reference_server(SOURCE)
+    replica = replica_of(context, source)
+    with following(context, target, source, timeout=2) as importer:
+        run(replica, "REPLICAOF NO ONE; SET late 1")
+        assert "a replica has left" in interrupt(importer)["error"]
+    assert run_import(context, target, "--from", address(replica), "--replace")["imported"] == 1
+
+
 def test_the_result_survives_a_crash(context):
     source = context.server()
     run_all(source, sessions(3))

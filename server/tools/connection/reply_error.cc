@@ -15,7 +15,6 @@ struct KindRow {
 // tools' own commands, and the causes for which a tool has its own remedy.
 constexpr KindRow kKindRows[] = {
     {"NOPERM this user has no permissions to access one of the keys", ErrorKind::kKeyDenied},
-    {"NOPERM No permissions to access a key", ErrorKind::kKeyDenied},
     {"NOPERM", ErrorKind::kDenied},
     {"NOAUTH", ErrorKind::kUnauthenticated},
     {"WRONGPASS", ErrorKind::kUnauthenticated},

@@ -94,6 +94,18 @@ uint64_t ServerConnection::count_stored_keys() {
   return keys;
 }
 
+std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>& info) {
+  constexpr std::string_view kOffset = ",offset=";
+  std::vector<int64_t> offsets;
+  for (const auto& [name, line] : info) {
+    const size_t at = name.starts_with("slave") ? line.find(kOffset) : std::string::npos;
+    if (at == std::string::npos || line.find(",port=0,") != std::string::npos) continue;
+    const bool is_online = line.find(",state=online,") != std::string::npos;
+    offsets.push_back(is_online ? std::stoll(line.substr(at + kOffset.size())) : -1);
+  }
+  return offsets;
+}
+
 Json to_object(const Json& pairs) {
   Json object = Json::object();
   for (size_t i = 0; i + 1 < pairs.size(); i += 2) object[pairs.at(i).get<std::string>()] = pairs.at(i + 1);

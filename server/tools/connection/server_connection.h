@@ -43,6 +43,10 @@ class ServerConnection {
   RespSocket socket_;
 };
 
+// Returns the offset of each replica in the fields of INFO replication, or -1 while it synchronizes. It leaves out
+// tools such as the import, which announce no port.
+std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>& info);
+
 // Converts a RESP2 map, in which names and values alternate.
 Json to_object(const Json& pairs);
 

@@ -15,15 +15,6 @@ constexpr std::chrono::milliseconds kStatusPollInterval(20);
 
 int64_t number_in(InfoFields& info, const std::string& name) { return parse_integer(info[name]).value_or(0); }
 
-// Tools that only download a snapshot announce no port.
-std::optional<int64_t> replica_offset(const std::string& line) {
-  constexpr std::string_view kOffset = ",offset=";
-  const size_t at = line.find(kOffset);
-  if (at == std::string::npos || line.find(",port=0,") != std::string::npos) return std::nullopt;
-  const bool is_online = line.find(",state=online,") != std::string::npos;
-  return is_online ? std::stoll(line.substr(at + kOffset.size())) : -1;
-}
-
 InfoFields await_persistence(ServerConnection& server, const std::function<bool(InfoFields&)>& is_done) {
   for (;; std::this_thread::sleep_for(kStatusPollInterval)) {
     if (InfoFields info = server.info("persistence"); is_done(info)) return info;
@@ -76,10 +67,7 @@ TargetStatus TargetStatus::read(ServerConnection& server) {
       .base_bytes =
           static_cast<uint64_t>(number_in(info, "used_memory_startup") + number_in(info, "mem_replication_backlog")),
       .offset = number_in(info, "master_repl_offset")};
-  for (int64_t i = 0; !is_capstan && i < number_in(info, "connected_slaves"); ++i) {
-    if (const auto offset = replica_offset(info["slave" + std::to_string(i)]))
-      status.replica_offsets.push_back(*offset);
-  }
+  if (!is_capstan) status.replica_offsets = replica_offsets_in(info);
   return status;
 }
 

@@ -21,6 +21,11 @@ void cut_over(RedisSource& source, SourceFollower& follower, int timeout_s, bool
     do {
       follower.step();
     } while (!follower.has_applied(status.offset));
+    // Sentinel tells the old primary of a failover only after the clients have moved.
+    if (!status.is_replica && status.has_lost_replicas) {
+      if (asked_ms - start_ms < int64_t{timeout_s} * 1000) continue;
+      throw std::runtime_error("a replica has left the source. If it has been promoted, the source lacks writes");
+    }
     if (is_fenced) return;
     if (asked_ms < follower.last_write_ms() + kIdleMs) continue;
     if (!status.is_replica || (!status.link_is_down && follower.idle_ping_offset() > start_offset)) return;

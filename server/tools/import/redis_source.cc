@@ -134,11 +134,14 @@ Json RedisSource::call(const std::vector<std::string>& command) {
 }
 
 SourceStatus RedisSource::status() {
-  const std::string info = call({"INFO", "replication"});
-  const std::string_view link = info_field(info, "master_link_status");
-  const std::optional<int64_t> offset = parse_integer(info_field(info, "master_repl_offset"));
+  std::map<std::string, std::string> info;
+  ask([&info](ServerConnection& client) { info = client.info("replication"); });
+  const std::optional<int64_t> offset = parse_integer(info["master_repl_offset"]);
   if (!offset) throw std::runtime_error("the source does not report its replication offset");
-  return {*offset, !link.empty(), link == "down"};
+  const size_t replicas = replica_offsets_in(info).size();
+  most_replicas_ = std::max(most_replicas_, replicas);
+  const std::string& link = info["master_link_status"];
+  return {*offset, !link.empty(), link == "down", replicas < most_replicas_};
 }
 
 // One transaction per key, because a node of a Redis Cluster refuses keys of several slots in one.

@@ -27,7 +27,8 @@ struct KeyCopy {
 struct SourceStatus {
   int64_t offset = 0;  // the end of its replication stream
   bool is_replica = false;
-  bool link_is_down = false;  // to its primary
+  bool link_is_down = false;       // to its primary
+  bool has_lost_replicas = false;  // since an earlier status
 };
 
 class RedisSource {
@@ -64,6 +65,7 @@ class RedisSource {
   std::optional<ServerConnection> client_;
   std::string replication_id_ = "?";
   int64_t offset_ = 0;
+  size_t most_replicas_ = 0;
   int64_t kept_alive_ms_ = 0;
   int64_t heard_ms_ = 0;  // 0: the stream has not begun
   bool broken_ = false;

@@ -13,14 +13,13 @@ void SourceFence::check(const ConnectionOptions& source) try {
   throw std::runtime_error(std::string("--fence cannot stop the source's writes: ") + error.what());
 }
 
-// The import itself counts as a replica.
 SourceFence::SourceFence(ConnectionOptions source, ServerConnection&& server)
     : source_(std::move(source)), run_id_(server.info("server")["run_id"]), fence_(RedisFence::raise(server)) {
   std::cerr << describe() << ".\n";
   if (!fence_.restart_problem().empty())
     print_warning("a restart of the source lifts its fence, because CONFIG REWRITE has failed: " +
                   fence_.restart_problem());
-  if (server.info("replication").contains("slave1"))
+  if (!replica_offsets_in(server.info("replication")).empty())
     print_warning("the source's replicas have no fence, so do not let one of them be promoted");
 }
 
