@@ -7,7 +7,9 @@
 //   FSYNC_IS_SLOW_WHILE  as long as it exists, each takes three seconds
 //   FSYNC_FINDS_NO_SPACE_WHEN  the file system claims to be btrfs; once that file exists, they fail with ENOSPC
 //   FLUSH_FINDS_NO_SPACE_WHILE  as long as it exists, they fail with ENOSPC for files named data.mdb
+//   WRITE_BACK_FAILS_WHEN  once that file exists, sync_file_range fails with EIO; as in Linux, no later sync reports it
 
+#include <fcntl.h>
 #include <linux/magic.h>
 #include <sys/syscall.h>
 #include <sys/vfs.h>
@@ -64,3 +66,9 @@ extern "C" int statfs(const char* path, struct statfs* status) noexcept {
 }
 extern "C" int fsync(int descriptor) { return sync(SYS_fsync, descriptor); }
 extern "C" int fdatasync(int descriptor) { return sync(SYS_fdatasync, descriptor); }
+extern "C" int sync_file_range(int descriptor, off64_t offset, off64_t size, unsigned flags) {
+  if (!exists("WRITE_BACK_FAILS_WHEN"))
+    return static_cast<int>(syscall(SYS_sync_file_range, descriptor, offset, size, flags));
+  errno = EIO;
+  return -1;
+}

@@ -144,10 +144,13 @@ class PosixFile : public File {
     return {};
   }
 
-  // Linux. What goes wrong the next datasync() tells.
-  void write_back(uint64_t offset, uint64_t size) override {
-    (void)::sync_file_range(descriptor_, static_cast<off64_t>(offset), static_cast<off64_t>(size),
-                            SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER);
+  // Linux reports a failed write-back once per open file. A sandbox may lack or forbid the call, which does no harm.
+  Result<> write_back(uint64_t offset, uint64_t size) override {
+    constexpr unsigned kAndWait = SYNC_FILE_RANGE_WAIT_BEFORE | SYNC_FILE_RANGE_WRITE | SYNC_FILE_RANGE_WAIT_AFTER;
+    if (::sync_file_range(descriptor_, static_cast<off64_t>(offset), static_cast<off64_t>(size), kAndWait) == 0)
+      return {};
+    const bool is_unsupported = errno == ENOSYS || errno == EOPNOTSUPP || errno == EINVAL || errno == EPERM;
+    return is_unsupported ? Result<>() : failure("cannot sync", path_);
   }
 
   Result<uint64_t> size() override {

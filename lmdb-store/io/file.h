@@ -31,8 +31,9 @@ class File {
   // again proves nothing (Rebello et al., "Can Applications Recover from fsync Failures?", USENIX ATC 2020).
   virtual Result<> datasync() = 0;
   // Has the disk take what was written to the range, and waits for that, without making it durable: a later datasync(),
-  // of this file or another, then has less to write at once. A hint, which nothing depends on.
-  virtual void write_back(uint64_t, uint64_t) {}
+  // of this file or another, then has less to write at once. Treat a failure like one of datasync(), which will not
+  // report it again.
+  virtual Result<> write_back(uint64_t, uint64_t) { return {}; }
   virtual Result<uint64_t> size() = 0;
   // Asks a copy-on-write file system to give the file blocks of its own and to overwrite them in place, so that
   // overwriting needs no space. A hint: btrfs takes it for an empty file only, and a later snapshot undoes it.

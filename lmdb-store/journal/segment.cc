@@ -269,7 +269,7 @@ Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string&
   for (uint64_t at = 0; done && at < bytes; at += zeros.size()) {
     const uint64_t size = std::min<uint64_t>(zeros.size(), bytes - at);
     done = (*file)->pwrite(std::string_view(zeros).substr(0, size), at);
-    if (done) (*file)->write_back(at, size);
+    if (done) done = (*file)->write_back(at, size);
   }
   // Delayed allocation: the last word on whether there is room is the sync's.
   if (done) done = (*file)->datasync();

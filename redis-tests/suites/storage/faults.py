@@ -187,6 +187,19 @@ def test_failed_fsync_stops_the_node(context):
     load.check()
 
 
+def test_a_segment_whose_write_back_failed_is_not_used(context):
+    context.require_capstan()
+    server, trigger = server_with_fsync(context, "WRITE_BACK_FAILS_WHEN", {"appendfsync": "always"})
+    touch(trigger)
+    written = []
+    with server.connect() as client, contextlib.suppress(Closed, ConnectionError):
+        write_until_refused(client, written, limit=20)
+    assert server.wait_exit(30.0) != 0 and re.search(r"cannot sync \S+/unfinished", server.log())
+    os.remove(trigger)
+    with server.start().connect() as client:
+        expect_written(client, written)
+
+
 def test_failed_fsync_of_a_leader(context):
     """It stops, another one leads, and nothing that was acknowledged is missing, there or when it is back."""
     cluster = context.cluster(start=False)
