@@ -246,6 +246,29 @@ class PosixFileSystem : public FileSystem {
     std::sort(names.begin(), names.end());
     return names;
   }
+
+  // It only appends, because a full disk may not give back space that was released.
+  void keep_spare(const std::string& path, uint64_t bytes) override {
+    const int descriptor = ::open(spare_of(path).c_str(), O_RDWR | O_CREAT | O_CLOEXEC, 0640);
+    if (descriptor < 0) return;
+    PosixFile spare(descriptor, spare_of(path));
+    if (const Result<uint64_t> size = spare.size(); size && *size < bytes)
+      static_cast<void>(spare.pwrite(std::string(bytes - *size, '\0'), *size));
+  }
+
+  Result<> replace_using_spare(const std::string& path, std::string_view content) override {
+    const std::string spare = spare_of(path);
+    const Result<std::unique_ptr<File>> file = open(spare, Open::kExisting);
+    if (!file) return file.error();
+    if (Result<> written = (*file)->pwrite(content, 0); !written) return written;
+    if (::truncate(spare.c_str(), static_cast<off_t>(content.size())) != 0) return failure("cannot truncate", spare);
+    if (Result<> synced = (*file)->datasync(); !synced) return synced;
+    if (::renameat2(AT_FDCWD, spare.c_str(), AT_FDCWD, path.c_str(), RENAME_EXCHANGE) == 0) return {};
+    return rename(spare, path);  // without an exchange, the spare serves once
+  }
+
+ private:
+  static std::string spare_of(const std::string& path) { return path + ".reserve"; }
 };
 
 }  // namespace

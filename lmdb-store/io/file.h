@@ -58,6 +58,14 @@ class FileSystem {
   virtual Result<> sync_directory(const std::string& path) = 0;
   // Names in the directory, sorted, without "." and ".."; kNotFound if there is no such directory.
   virtual Result<std::vector<std::string>> list(const std::string& path) = 0;
+
+  // Tries to keep a spare file of at least `bytes` beside the file at this path, for replace_using_spare().
+  virtual void keep_spare(const std::string&, uint64_t) {}
+  // Replaces the file's content atomically without allocating space, unless the file system is copy-on-write. The old
+  // file becomes the next spare, so call sync_directory() before and after. kNotFound if there is no spare.
+  virtual Result<> replace_using_spare(const std::string& path, std::string_view) {
+    return Error{ErrorCode::kNotFound, path + " has no spare file"};
+  }
 };
 
 FileSystem& posix_file_system();

@@ -119,7 +119,8 @@ void LayoutKeeper::change(const Edit& edit, int64_t timeout_ms, const Done& done
 // `done` is called only after a success, when all workers have the layout.
 Result<> LayoutKeeper::store(cluster::ShardLayout next, const Done& done) {
   const std::string directory = node_.worker(0).settings().directory + "/shards";
-  if (Result<> stored = replace_file(directory, kLayoutFile, encode_layout_file(next)); !stored) return stored;
+  if (Result<> stored = replace_file_even_if_full(directory, kLayoutFile, encode_layout_file(next)); !stored)
+    return stored;
   layout_ = std::move(next);
   has_work_ = true;
   node_.worker(0).on_every_worker([adopted = std::make_shared<const cluster::ShardLayout>(layout_)](
@@ -139,7 +140,7 @@ void LayoutKeeper::drive() {
   constexpr int64_t kRetryMs = 1000;
   Worker& worker = node_.worker(0);
   if (node_.shutting_down() || worker.monotonic_now_ms() < retry_ms_) return;
-  has_work_ = needs_driver(layout_);
+  has_work_ = needs_driver(layout_) || worker.executor().transfer_driver().has_postponed_end();
   const bool completed = layout_.transfer && report_.completed() == layout_.transfer->phase_revision;
   std::optional<cluster::ShardLayout> next = worker.executor().transfer_driver().tick(layout_, {completed});
   if (const Result<> stored = next ? store(std::move(*next), [](const Result<>&) {}) : Result<>(); !stored) {

@@ -19,6 +19,18 @@ Result<> replace_file(const std::string& directory, std::string_view name, const
   return files.sync_directory(directory);
 }
 
+Result<> replace_file_even_if_full(const std::string& directory, std::string_view name, const std::string& text) {
+  constexpr uint64_t kRoomToGrow = 4096;
+  lmdb_store::FileSystem& files = current_platform().files();
+  const std::string path = directory + "/" + std::string(name);
+  Result<> replaced = replace_file(directory, name, text, files);
+  const bool is_full = !replaced && replaced.error().code == ErrorCode::kFull;
+  if (is_full && files.sync_directory(directory) && files.replace_using_spare(path, text))
+    replaced = files.sync_directory(directory);
+  if (replaced) files.keep_spare(path, text.size() + kRoomToGrow);
+  return replaced;
+}
+
 Result<std::optional<std::string>> read_file(const std::string& directory, std::string_view name) {
   const Result<std::vector<std::string>> names = current_platform().files().list(directory);
   if (!names) return names.error();

@@ -27,6 +27,8 @@ class StepSender {
   void send(ShardId shard, const TransferRequest& request, OnReply on_reply);
   // The reply to the last step is ignored.
   void abandon();
+  // Whether the last step was refused for lack of disk space.
+  bool found_full_disk() const { return found_full_disk_; }
 
   void pause(int64_t milliseconds);
   // Pauses in proportion to the load, and to the time that the steps since the last such pause have taken.
@@ -47,6 +49,7 @@ class StepSender {
   int64_t resume_ms_ = 0;
   std::string logged_;
   int64_t logged_ms_ = 0;
+  bool found_full_disk_ = false;
 };
 
 }  // namespace capstan

@@ -34,6 +34,7 @@ std::optional<cluster::ShardLayout> TransferDriver::tick(const cluster::ShardLay
   if (layout.revision != layout_.revision) follow(layout);
   conditions_ = conditions;
   count_subscribers();
+  repeat_postponed_end();
   advance();
   if (!layout_.transfer && unread_.empty()) return std::nullopt;
   cluster::ShardLayout next = layout_;
@@ -129,8 +130,12 @@ void TransferDriver::cancel_attempt() {
 // Returns true once the shard has left the transfer. Erasing ends with a pass that finds nothing.
 bool TransferDriver::clean_up(ShardId shard, bool erases) {
   if (!progress_.ended.contains(shard)) {
-    sender_.send(shard, transfer_request(layout_, shard, Step::kEnd), [this, shard](const TransferReply* reply) {
-      if (reply != nullptr) progress_.ended.insert(shard);
+    const TransferRequest end = transfer_request(layout_, shard, Step::kEnd);
+    const bool drops_target = transfer().phase == TransferPhase::kCancelling && !transfer().merges;
+    sender_.send(shard, end, [this, shard, end, drops_target](const TransferReply* reply) {
+      const bool postpones = drops_target && sender_.found_full_disk();
+      if (postpones) postponed_end_ = end;
+      if (reply != nullptr || postpones) progress_.ended.insert(shard);
     });
     return false;
   }
@@ -143,6 +148,19 @@ bool TransferDriver::clean_up(ShardId shard, bool erases) {
     sender_.throttle();
   });
   return false;
+}
+
+// Deleting the target of a cancelled split is what frees the space, so it cannot wait for a record of the source. That
+// record only ends the subscription to the source's feed. If this driver stops first, the subscription's lease expires.
+void TransferDriver::repeat_postponed_end() {
+  constexpr int64_t kIntervalMs = 1000;
+  if (postponed_end_ && !layout_.shards.contains(postponed_end_->source)) postponed_end_.reset();
+  if (!postponed_end_ || monotonic_ms() - end_repeated_ms_ < kIntervalMs) return;
+  end_repeated_ms_ = monotonic_ms();
+  client_.send(postponed_end_->source, TransferStep{to_bytes(*postponed_end_)}, strong_within(kIntervalMs),
+               [this, id = postponed_end_->id](std::string_view bytes) {
+                 if (postponed_end_ && postponed_end_->id == id && TransferReply::decode(bytes)) postponed_end_.reset();
+               });
 }
 
 void TransferDriver::count_subscribers() {

@@ -35,6 +35,8 @@ class TransferDriver {
   void set_load(uint64_t commands_per_second) { sender_.set_load(commands_per_second); }
   // This node no longer leads.
   void stop();
+  // Whether tick() has work even though the layout has none.
+  bool has_postponed_end() const { return postponed_end_.has_value(); }
 
  private:
   using Step = TransferRequest::Step;
@@ -54,6 +56,7 @@ class TransferDriver {
   void measure();
   void cancel_attempt();
   bool clean_up(ShardId shard, bool erases);
+  void repeat_postponed_end();
   void count_subscribers();
   bool end_phase(cluster::ShardLayout& next);
 
@@ -67,7 +70,9 @@ class TransferDriver {
   int64_t closed_since_ms_ = 0;  // of this attempt
   int64_t next_attempt_ms_ = 0;
   int64_t counted_ms_ = 0;
-  std::set<ShardId> unread_;  // retired shards without subscribers
+  std::set<ShardId> unread_;                      // retired shards without subscribers
+  std::optional<TransferRequest> postponed_end_;  // for the source of a cancelled split, whose disk was full
+  int64_t end_repeated_ms_ = 0;
 };
 
 }  // namespace capstan
