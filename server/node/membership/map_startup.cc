@@ -204,7 +204,7 @@ Result<std::optional<ClusterMap>> load_map(const Settings& settings) {
 }
 
 Result<> store_map(const Settings& settings, const ClusterMap& map) {
-  return replace_file(shards_directory(settings), kMapFile, map.encode());
+  return replace_file_even_if_full(shards_directory(settings), kMapFile, map.encode());
 }
 
 Result<std::optional<cluster::Identity>> load_identity(const Settings& settings) {
