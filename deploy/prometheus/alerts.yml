@@ -122,7 +122,7 @@ groups:
         expr: kvstore_problem{problem="move-blocked"} == 1
         for: 5m
         annotations:
-          summary: "{{ $labels.instance }} knows a move, split or merge that waits for a failed node."
+          summary: "{{ $labels.instance }} knows a move, split or merge that waits for a failed node or for disk space."
 
       - alert: CapstanLinkRelayed
         expr: kvstore_problem{problem="link-relayed"} == 1

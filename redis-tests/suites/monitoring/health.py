@@ -236,7 +236,8 @@ def test_a_follower_whose_disk_fills(context):
         assert problems(leader)["disk-low"]["nodes"] == ["n3"] and "disk-low" not in problems(leader, "LOCAL")
         for number in range(40):
             cluster.insist(leader, "SET", number, incompressible(200_000))
-        expect_problem(context, node, "disk-full", "n3")
+        assert "empty its directory" in expect_problem(context, node, "disk-full", "n3")["remedy"]
+        assert not any("delete keys" in problem["remedy"] for problem in problems(leader).values())
         expect_problem(context, node, "replica-catching-up", "shard 0")
         assert Api(node).expect(503, "GET /ready")["code"] == "STALE"
         assert "n3 has a full disk" in report(context, leader, "safe-to-stop", "--wait", "1")["error"]

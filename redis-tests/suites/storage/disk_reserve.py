@@ -9,12 +9,13 @@ import tempfile
 from testbed.backup_tools import address, attempt, output, succeed
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.data_files import incompressible
-from testbed.harness import wait_for
-from testbed.resharding import begin, held_in_copying, slots_by_shard, wait_for_phase, wait_for_transfer
+from testbed.harness import info, wait_for
+from testbed.resharding import (begin, held_in_copying, slots_by_shard, wait_for_phase, wait_for_transfer,
+                                wait_until_copied)
 from suites.consistency.cluster_restarts import shard_field
 from suites.monitoring.health import expect_end, expect_problem, problems
 from suites.storage.faults import give_fault, server_with_fsync, touch
-from suites.storage.full_disks import small_disks
+from suites.storage.full_disks import fill as fill_disk, free, restart_without_room, small_disks
 from suites.transactions.shard_transactions import SHARDED, transact
 
 SMALL_SEGMENTS = False
@@ -93,6 +94,7 @@ def test_a_move_to_a_small_disk_can_be_taken_back(context):
         expect_writes(large, 1200)
         begin(large, "MOVE", 0, large.name, small.name)
         expect_problem(context, small, "disk-full", "except to delete")
+        expect_problem(context, small, "move-blocked", "the move of shard 0 lacks disk space on node n1")
         begin(large, "REBALANCE")
         wait_for(lambda: shutil.disk_usage(small.directory).free > 24 << 20, "the copy is deleted", DEADLINE_S)
         assert small.call("GET", "again:1199").value == VALUE
@@ -187,6 +189,42 @@ def test_a_split_without_space_can_be_cancelled(context):
         wait_for_transfer(server)
         assert len(slots_by_shard(server)) == 1 and server.call("DBSIZE").value == count
         expect_writes(server)
+
+
+def test_a_split_can_be_cancelled_without_a_free_byte(context):
+    with small_server(context, {"disk-reserve": 0, "io-threads": 1}) as server:
+        expect_writes(server, 50)
+        with held_in_copying(server):
+            begin(server, "SPLIT", 0)
+            wait_until_copied(server)
+            server.call("SAVE")
+            restart_without_room(server)
+            assert "CAPSTAN CANCEL" in expect_problem(context, server, "move-blocked", "the split of shard 0")["remedy"]
+            assert "no deletion" in problems(server)["disk-full"]["remedy"]
+            assert server.call("CAPSTAN", "CANCEL").value == b"OK"
+        wait_for_transfer(server)
+        wait_for(lambda: not os.path.exists(server.directory + "/shards/1"), "the copy is deleted")
+        free(server)
+        wait_for(lambda: not server.call("SET", "again:0", 1).is_error, "a write succeeds", DEADLINE_S)
+        wait_for(lambda: info(server, "backup")["feed_subscribers"] == "0", "the source leaves the split", DEADLINE_S)
+        assert len(slots_by_shard(server.crash())) == 1 and server.call("DBSIZE").value == 50
+
+
+def test_a_full_follower_deletes_the_copy_of_a_cancelled_split(context):
+    cluster = context.cluster(3, {**CALM, "io-threads": 1}, start=False)
+    small = cluster["n3"]
+    with small_disks(small):
+        leader = cluster.start().settle()
+        expect_writes(leader, 20)
+        with held_in_copying(leader):
+            begin(leader, "SPLIT", 0)
+            wait_until_copied(leader)
+            wait_for(lambda: os.path.exists(small.directory + "/shards/1"), "the follower has a copy")
+            fill_disk(small)
+            expect_problem(context, small, "move-blocked", "the split of shard 0 lacks disk space on node n3")
+            begin(leader, "CANCEL")
+        wait_for_transfer(*cluster.nodes)
+        wait_for(lambda: not os.path.exists(small.directory + "/shards/1"), "the copy is deleted")
 
 
 def test_a_restore_that_does_not_fit_ends_and_a_smaller_one_works(context):

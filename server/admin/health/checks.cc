@@ -147,8 +147,35 @@ void find_small_groups(const Facts& facts, Findings& findings) {
   }
 }
 
+// A node needs room for the copy that it receives, and the source of a split or merge needs room in its journal.
+void find_moves_without_space(const Facts& facts, Findings& findings) {
+  const bool is_full = on_any_worker(facts, &WorkerFacts::is_disk_full);
+  if (!is_full && !on_any_worker(facts, &WorkerFacts::is_in_reserve)) return;
+  const auto add = [&](const std::string& kind, ShardId shard, std::string_view remedy) {
+    const std::string subject = kind + " on " + facts.node;
+    report(findings, subject,
+           "the " + kind + " of {shards} lacks disk space" + (facts.map ? " on node " + facts.node : ""), shard);
+    findings[subject].remedy = remedy;
+  };
+  const auto holds = [&facts](ShardId id) {
+    return !facts.map || (facts.map->shards.contains(id) && facts.map->shards.at(id).find(facts.node));
+  };
+  if (const auto& transfer = facts.transfer; transfer && transfer->phase != cluster::TransferPhase::kAcquired &&
+                                             transfer->phase != cluster::TransferPhase::kErasing &&
+                                             (holds(transfer->target) || (is_full && holds(transfer->source)))) {
+    add(transfer->merges ? "merge" : "split", transfer->source,
+        "Enlarge the volume, or run CAPSTAN CANCEL, which deletes the copy.");
+  }
+  if (!facts.map) return;
+  for (const auto& [id, shard] : facts.map->shards) {
+    if (!shard.at_target() && cluster::replica_on(shard.target, facts.node))
+      add("move", id, "Enlarge the volume, or move the replica to another node. CAPSTAN REBALANCE takes a move back.");
+  }
+}
+
 // Each phase needs all participants, and a split or merge needs all nodes until its slots have moved.
 void find_blocked_moves(const Facts& facts, Findings& findings) {
+  find_moves_without_space(facts, findings);
   if (!facts.map) return;
   const std::optional<cluster::SlotTransfer>& transfer = facts.map->layout.transfer;
   for (const Topology::Member& member : facts.topology.members()) {
@@ -246,11 +273,34 @@ std::string disk_usage_text(const Facts& facts) {
                 ", other files ", other >> 20);
 }
 
+// Whether each shard of this node has another leader, and keeps a majority without this node.
+bool is_replaceable(const Facts& facts) {
+  return facts.map && std::ranges::all_of(facts.topology.shards(), [&facts](const ShardStatus& shard) {
+           const auto placed = facts.map->shards.find(shard.id);
+           if (placed == facts.map->shards.end() || !placed->second.find(facts.node)) return true;
+           const auto is_other_voter = [&facts](const auto& each) { return each.voter && each.node != facts.node; };
+           return !shard.leads && has_leader(facts, shard) &&
+                  std::ranges::count_if(placed->second.replicas, is_other_voter) >= 2;
+         });
+}
+
+// A deletion is a write too, so a full journal cannot take it.
+void report_disk(const Facts& facts, Findings& findings, const std::string& message) {
+  report_own(facts, findings, message + disk_usage_text(facts));
+  if (!on_any_worker(facts, &WorkerFacts::is_journal_full)) return;
+  findings[facts.node].remedy =
+      is_replaceable(facts)
+          ? "Enlarge the volume, or remove other programs' files from it. Or, if the others have no problem and their "
+            "data would fit, stop this node, empty its directory and start it again. Until then no deletion reaches it."
+          : "Enlarge the volume, or remove other programs' files from it. Until then the node takes no deletion. Never "
+            "delete journal segments.";
+}
+
 void find_full_disk(const Facts& facts, Findings& findings) {
   if (on_any_worker(facts, &WorkerFacts::is_disk_full)) {
-    report_own(facts, findings, "cannot write to its disk" + disk_usage_text(facts));
+    report_disk(facts, findings, "cannot write to its disk");
   } else if (on_any_worker(facts, &WorkerFacts::is_in_reserve)) {
-    report_own(facts, findings, "cannot write to its disk, except to delete" + disk_usage_text(facts));
+    report_disk(facts, findings, "cannot write to its disk, except to delete");
   }
 }
 
@@ -264,9 +314,7 @@ void find_low_disk(const Facts& facts, Findings& findings) {
   if (size == 0) return;
   const auto percent = static_cast<uint64_t>(100.0L * facts.disk_free_bytes / size);
   if (percent < facts.settings->health.min_free_disk_percent)
-    report_own(
-        facts, findings,
-        StrCat("has ", percent, " % of its disk free: ", facts.disk_free_bytes >> 20, " MiB", disk_usage_text(facts)));
+    report_disk(facts, findings, StrCat("has ", percent, " % of its disk free: ", facts.disk_free_bytes >> 20, " MiB"));
 }
 
 void find_reached_maxmemory(const Facts& facts, Findings& findings) {

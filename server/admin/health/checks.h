@@ -19,6 +19,7 @@ struct Finding {
   std::set<ShardId> shards;
   // It is about replicated state, and only followers have found it, so it may just have ended.
   bool may_be_stale = true;
+  std::string_view remedy = {};  // if it differs from that of the check
 
   std::string text() const;
 };
@@ -35,6 +36,7 @@ struct Check {
   std::string_view remedy;
   bool counts_after_max_lag = false;  // the state is normal until it has lasted for health-max-lag
 
+  std::string_view remedy_for(const Finding& finding) const { return finding.remedy.empty() ? remedy : finding.remedy; }
   std::string_view severity_name() const { return severity == Severity::kCritical ? "critical" : "warning"; }
 };
 

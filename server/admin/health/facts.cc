@@ -25,6 +25,7 @@ WorkerFacts worker_facts(Worker& worker) {
   constexpr int64_t kOverloadLastsMs = 10'000;
   WorkerFacts facts{.transactions = report_transactions(worker),
                     .journal_bytes = worker.journal().bytes_in_use(),
+                    .is_journal_full = worker.journal().full(),
                     .is_disk_full = worker.journal().full(),
                     .is_in_reserve = worker.journal().budget().in_reserve,
                     .is_overloaded = worker.stats().last_overload_ms() > monotonic_ms() - kOverloadLastsMs,
@@ -73,7 +74,8 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
               .now_ms = wall_ms(),
               .memory_bytes = memory_use().used_bytes,
               .clients = node.client_state().clients(),
-              .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms()};
+              .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms(),
+              .transfer = node.layouts().layout().transfer};
   std::error_code error;
   if (const auto disk = std::filesystem::space(worker.settings().directory, error); !error) {
     facts.disk_used_bytes = disk.capacity - disk.free;

@@ -31,7 +31,8 @@ struct WorkerFacts {
   std::vector<ReplicaFacts> replicas;
   TransactionReport transactions;
   uint64_t journal_bytes = 0;
-  bool is_disk_full = false;
+  bool is_journal_full = false;
+  bool is_disk_full = false;  // the journal is full, or a flush has failed
   bool is_in_reserve = false;
   bool is_overloaded = false;
   bool is_paused = false;
@@ -51,6 +52,7 @@ struct Facts {
   uint64_t disk_used_bytes = 0;
   uint64_t disk_free_bytes = 0;
   int64_t slowest_sync_ms = 0;
+  std::optional<cluster::SlotTransfer> transfer;
   bool is_default_user_open = false;  // it is enabled, and needs no password
   bool is_any_user_open = false;
 

@@ -65,7 +65,8 @@ bool ProblemTracker::update(const Check& check, const Facts& facts, Problems& pr
     problem.counts = !check.counts_after_max_lag || age_ms >= facts.settings->health.max_lag_s * 1000;
     any_counts |= problem.counts;
     if (problem.counts && age_ms >= kLogAfterMs && !std::exchange(problem.is_logged, true))
-      log_warning("problem " + log_text(check, problem.finding) + ". " + std::string(check.remedy));
+      log_warning("problem " + log_text(check, problem.finding) + ". " +
+                  std::string(check.remedy_for(problem.finding)));
   }
   return any_counts;
 }
@@ -93,7 +94,7 @@ Row problem_row(const Check& check, const std::string& subject, const Finding& f
       .set("problem", check.name)
       .set("severity", check.severity_name())
       .set("message", finding.message)
-      .set("remedy", check.remedy)
+      .set("remedy", check.remedy_for(finding))
       .set("age-seconds", age_ms / 1000)
       .set("subject", subject)
       .set("shards", std::move(shards))
