@@ -219,6 +219,11 @@ void Parser::restart() {
   pending_.clear();
 }
 
+void Parser::free_memory() {
+  if (pending_.empty()) std::vector<Range>().swap(pending_);
+  if (!failed_) std::string().swap(text_);
+}
+
 void Parser::finish() {
   at_ = searched_ = 0;
   expected_ = 0;

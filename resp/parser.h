@@ -68,6 +68,8 @@ class Parser {
 
   // Heap bytes held for a command in progress and for unescaped arguments.
   size_t memory() const { return pending_.capacity() * sizeof(Range) + text_.capacity(); }
+  // Frees what no command in progress needs. The arguments of the last command become invalid.
+  void free_memory();
 
  private:
   struct Range {

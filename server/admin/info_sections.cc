@@ -97,7 +97,7 @@ void write_stats(InfoText& text, const InfoContext& context) {
   text.field("expired_subkeys", total(report, &ShardStats::expired_fields));
   text.field("expired_keys", traffic.expired);
   text.field("evicted_keys", total(report, &ShardStats::evicted_keys));
-  text.field("evicted_clients", 0);
+  text.field("evicted_clients", total(report, &WorkerReport::evicted_clients));
   text.field("keyspace_hits", traffic.hits);
   text.field("keyspace_misses", traffic.misses);
   text.field("pubsub_channels", count_topics(report, TopicKind::kChannel));

@@ -66,6 +66,7 @@ void count(WorkerReport& report, const WorkerCounters& counters) {
   report.net_output_bytes = counters.net_output_bytes.get();
   report.query_buffer_disconnections = counters.query_buffer_disconnections.get();
   report.output_buffer_disconnections = counters.output_buffer_disconnections.get();
+  report.evicted_clients = counters.evicted_clients.get();
   report.error_replies = counters.error_replies.get();
   report.forwarded_commands = counters.forwarded_commands.get();
   report.turns = counters.turns.get();
@@ -88,7 +89,7 @@ WorkerReport report_worker(Worker& worker) {
     report.pubsub_clients += connection.session.has(kSubscribed);
     report.watching_clients += !connection.session.watched.empty();
     report.largest_output_bytes = std::max<uint64_t>(report.largest_output_bytes, connection.output_bytes());
-    report.client_memory_bytes += sizeof(Connection) + connection.input_bytes() + connection.output().capacity();
+    report.client_memory_bytes += connection.memory_bytes();
   });
   report.rates = worker.stats().rates();
   report.errors = worker.stats().errors();

@@ -67,6 +67,7 @@ struct WorkerReport {
   uint64_t net_output_bytes = 0;
   uint64_t query_buffer_disconnections = 0;
   uint64_t output_buffer_disconnections = 0;
+  uint64_t evicted_clients = 0;
   uint64_t error_replies = 0;
   uint64_t forwarded_commands = 0;
   uint64_t turns = 0;

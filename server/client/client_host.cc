@@ -56,7 +56,9 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   const auto bound = [](const OutputLimit& limit) {
     return std::min<size_t>(limit.hard_bytes == 0 ? SIZE_MAX : limit.hard_bytes, resp::Writer::kNoLimit);
   };
-  hard_output_bytes_ = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
+  auto& [evictable, exempt] = hard_output_bytes_;
+  evictable = exempt = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
+  for (size_t& bytes : evictable) bytes = std::min<size_t>(bytes, settings_->client_memory.hard_bytes);
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
   executor_.want_events(pubsub_.wanted_event_classes());
   dispatcher_.meter().schedule_sample();

@@ -81,8 +81,10 @@ class ClientHost final : public ReplySink {
   void adopt_layout(cluster::LayoutSnapshot layout);
   const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
-  // client-output-buffer-limit of ordinary clients, or of those that are subscribed; resp::Writer::kNoLimit: none.
-  size_t hard_output_bytes(bool subscribed) const { return hard_output_bytes_[subscribed]; }
+  // The lower of the hard limits of client-output-buffer-limit and maxmemory-clients; resp::Writer::kNoLimit: none.
+  size_t hard_output_bytes(const Session& session) const {
+    return hard_output_bytes_[session.no_evict][session.has(kSubscribed)];
+  }
   uint32_t flags() const { return flags_; }
   void set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : flags_ & ~flag; }
 
@@ -161,7 +163,7 @@ class ClientHost final : public ReplySink {
   SettingsSnapshot settings_;
   TurnContext turn_;
   resp::Limits limits_;
-  std::array<size_t, 2> hard_output_bytes_ = {};  // by "is subscribed"
+  std::array<std::array<size_t, 2>, 2> hard_output_bytes_ = {};  // by NO-EVICT, then by "is subscribed"
   uint32_t flags_ = 0;
   std::vector<unsigned> owners_;
   Random random_;

@@ -95,7 +95,10 @@ void ClientSet::add_received(Connection& connection, size_t bytes) {
 
 void ClientSet::process_received() {
   if (received_.size() > 1) host_.dispatcher().prefetch(received_);
-  for (const Received& received : received_) received.connection->process(received.bytes);
+  for (const Received& received : received_) {
+    received.connection->process(received.bytes);
+    eviction_.after_commands(*received.connection);
+  }
   received_.clear();
   received_bytes_ = 0;
 }
@@ -113,7 +116,9 @@ void ClientSet::resume_connections() {
   resumable.swap(resumable_);
   for (const uint64_t id : resumable) {
     Connection* const connection = find(id);
-    if (connection != nullptr) connection->resume();
+    if (connection == nullptr) continue;
+    connection->resume();
+    eviction_.after_commands(*connection);
   }
 }
 
@@ -129,10 +134,12 @@ void ClientSet::send(lmdb_store::Position written, bool needs_sync) {
     connection.send();
   }
   with_output_.clear();
+  eviction_.enforce_hard_limit();
 }
 
 void ClientSet::retire(Connection& connection) {
   host_.monitors().remove(connection);
+  eviction_.recount(connection);
   // At once: clients that come in this turn may have its place.
   host_.shared().dismiss_client();
   retired_.push_back(connection.session.id);
@@ -197,6 +204,7 @@ void ClientSet::tick(int64_t now_ms) {
   if (now_ms - last_check_ms_ < 1000) return;
   last_check_ms_ = now_ms;
   for_each([](Connection& connection) { connection.check_limits(); });
+  eviction_.close_stalled_clients();
 }
 
 }  // namespace capstan

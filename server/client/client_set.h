@@ -8,6 +8,7 @@
 #include <span>
 #include <vector>
 
+#include "server/client/client_eviction.h"
 #include "server/client/connection.h"
 #include "server/client/dispatcher.h"
 
@@ -54,6 +55,7 @@ class ClientSet {
   // with what other connections receive in this turn.
   std::span<char> receive_room();
   void add_received(Connection& connection, size_t bytes);
+  ClientEviction& eviction() { return eviction_; }
   // For one reply at a time that cannot be written in place.
   resp::OutputBuffer& reply_scratch() { return reply_scratch_; }
 
@@ -66,7 +68,7 @@ class ClientSet {
   void send(lmdb_store::Position written, bool needs_sync);
   bool has_work() const;
   void free_retired();
-  // Several times a second: ends an expired pause, and enforces idle timeouts and output limits.
+  // Several times a second: ends an expired pause, and enforces idle timeouts and memory limits.
   void tick(int64_t now_ms);
 
  private:
@@ -76,6 +78,7 @@ class ClientSet {
   Connection* admit(int descriptor, ClientPort port = {});
 
   ClientHost& host_;
+  ClientEviction eviction_{host_};
   std::vector<event*> accept_events_;
   absl::flat_hash_map<int, ClientPort> ports_;  // by descriptor
   std::vector<char> receive_buffer_;

@@ -69,6 +69,12 @@ void Connection::receive_into_own(size_t wanted) {
   }
   resume();
   receive_held_input();
+  host_.clients().eviction().after_commands(*this);
+}
+
+void Connection::note_progress() {
+  session.last_interaction_ms = host_.turn().monotonic_now_ms();
+  idle_since_ms_.reset();
 }
 
 // Input that TLS has buffered does not make the socket readable. Precondition: earlier input has been processed.
@@ -83,7 +89,7 @@ bool Connection::received(ssize_t result) {
   if (result > 0) [[likely]] {
     host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
     request_bytes_ += static_cast<size_t>(result);
-    session.last_interaction_ms = host_.turn().monotonic_now_ms();
+    note_progress();
     return true;
   }
   if (error == EAGAIN || error == EINTR) return false;
@@ -224,6 +230,12 @@ void Connection::keep(Place& place, std::string_view reply) {
   place_bytes_ += reply.size();
 }
 
+// send() counts the output buffer, but a reply behind an outstanding one does not get there.
+void Connection::note_output_growth() {
+  if (output_bytes() > host_.hard_output_bytes(session)) check_output_limit();
+  if (place_bytes_ >= ClientEviction::kSmallBytes) host_.clients().eviction().count(*this);
+}
+
 uint64_t Connection::open_place(WaitingCommand command) {
   places_.emplace_back();
   // CLIENT REPLY does not suppress the confirmation of a subscription.
@@ -258,7 +270,7 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
     if (!target.gather->add(part, reply, weight)) {
       target.gathered_bytes += reply.size();
       place_bytes_ += reply.size();
-      if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+      note_output_growth();
       return;
     }
     place_bytes_ -= target.gathered_bytes;
@@ -293,7 +305,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
     move_ready_places();
     host_.clients().list_output(*this);
   }
-  if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+  note_output_growth();
 }
 
 RetryGuard Connection::retry_guard() const {
@@ -352,6 +364,7 @@ void Connection::move_ready_places() {
     places_.clear();
     head_ = 0;
     outstanding_bytes_ = 0;
+    idle_since_ms_.reset();
     pipeline.note_all_replies_sent();
     session.set(kStalled, false);
     if (!input_.empty() || !reading_) host_.clients().resume_later(*this);
@@ -380,7 +393,7 @@ void Connection::push(std::string_view bytes) {
     output_.append(bytes);
     host_.clients().list_output(*this);
   }
-  if (output_bytes() > host_.hard_output_bytes(session.has(kSubscribed))) check_output_limit();
+  note_output_growth();
 }
 
 // ---- sending
@@ -396,6 +409,7 @@ void Connection::send() {
   size_t left = held_.empty() ? output_.size() : static_cast<size_t>(released_ - sent_);
   if (gateway_ != nullptr || socket_lost_) [[unlikely]] {
     if (gateway_ != nullptr) gateway_->on_replies(output_.view().substr(0, left));
+    if (left > 0) note_progress();
     output_.consume(left);
     sent_ += std::exchange(left, 0);
   }
@@ -405,6 +419,7 @@ void Connection::send() {
     if (bytes < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return lose_socket();
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
+      note_progress();
       request_bytes_ = 0;
       sent_ += static_cast<uint64_t>(bytes);
       left -= static_cast<size_t>(bytes);
@@ -415,6 +430,7 @@ void Connection::send() {
     want_writes(session.tls ? channel_.unsent() > 0 || (left > 0 && !channel_.handshaking()) : left > 0);
   if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
+  host_.clients().eviction().count(*this);
 }
 
 void Connection::want_writes(bool wanted) {
@@ -446,7 +462,7 @@ bool Connection::release(lmdb_store::Position synced) {
   return held_.empty();
 }
 
-// ---- limits and the end
+// ---- the end
 
 void Connection::close_after_output() {
   session.set(kClosing);
@@ -469,50 +485,6 @@ void Connection::close_now() {
 
 void Connection::close_for_tls(const Error& error) {
   log_verbose("closing TLS client " + session.peer_address + ": " + error.message);
-  close_now();
-}
-
-void Connection::check_limits() {
-  const int64_t idle_ms = host_.turn().monotonic_now_ms() - session.last_interaction_ms;
-  if (channel_.handshaking() && idle_ms > host_.settings().tls_handshake_timeout_ms)
-    return close_for_tls(channel_.unfinished());
-  const int64_t timeout_ms = host_.settings().timeout_s * 1000;
-  const bool waits_for_us = (session.flags & (kMonitoring | kSubscribed | kPostponed)) != 0 || outstanding() > 0;
-  if (timeout_ms > 0 && !waits_for_us && idle_ms > timeout_ms) return close_now();
-  notice_hangup();
-  check_output_limit();
-}
-
-void Connection::check_output_limit() {
-  const int64_t now_ms = host_.turn().monotonic_now_ms();
-  const Settings& settings = host_.settings();
-  const OutputLimit& limit = session.has(kSubscribed) ? settings.output_limit_pubsub : settings.output_limit_normal;
-  const size_t bytes = output_bytes();
-  const bool over_hard = limit.hard_bytes != 0 && bytes > limit.hard_bytes;
-  const bool over_soft = limit.soft_bytes != 0 && bytes > limit.soft_bytes;
-  if (!over_soft) {
-    over_soft_limit_since_ms_ = 0;
-  } else if (over_soft_limit_since_ms_ == 0) {
-    over_soft_limit_since_ms_ = now_ms;
-  }
-  const bool too_long = over_soft && now_ms - over_soft_limit_since_ms_ > limit.soft_seconds * 1000;
-  if (over_hard || too_long) close_for_output_limit();
-}
-
-bool Connection::gateway_limits_replies() const {
-  return gateway_ != nullptr && gateway_->max_reply_bytes() < host_.hard_output_bytes(false);
-}
-
-size_t Connection::max_reply_bytes() const {
-  if (!gateway_limits_replies()) [[likely]]
-    return host_.hard_output_bytes(session.has(kSubscribed));
-  const size_t limit = gateway_->max_reply_bytes();
-  return std::max(limit - std::min(limit, output_bytes()), Gateway::kShortReplyBytes);
-}
-
-void Connection::close_for_output_limit() {
-  if (dead_) return;
-  host_.stats().counters().output_buffer_disconnections.add();
   close_now();
 }
 

@@ -10,6 +10,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
@@ -114,14 +115,31 @@ class Connection {
   bool has_output() const { return !output_.empty(); }
   // Replies that wait to be sent, those behind an outstanding one included.
   size_t output_bytes() const { return output_.size() + place_bytes_; }
-  // Closes the connection if it is above its limit (client-output-buffer-limit).
+  bool holding() const { return !held_.empty(); }
+
+  // --- limits
+  // Called about once per second. Enforces timeouts and limits, notices clients that have gone, and frees empty
+  // buffers.
+  void check_limits();
+  // Closes the connection if its output exceeds client-output-buffer-limit or maxmemory-clients.
   void check_output_limit();
   void close_for_output_limit();
   // The size at which the next command stops building its reply, and answers kReplyOverLimit.
   size_t max_reply_bytes() const;
-  // Whether the gateway's limit is below client-output-buffer-limit. Then kReplyOverLimit is an ordinary reply.
+  // Whether the gateway's limit is below the server's. Then kReplyOverLimit is an ordinary reply.
   bool gateway_limits_replies() const;
-  bool holding() const { return !held_.empty(); }
+  // The field tot-mem of CLIENT LIST.
+  size_t memory_bytes() const {
+    const size_t requests = input_.capacity() + parser.memory() + outstanding_bytes_;
+    const size_t replies = output_.capacity() + places_.capacity() * sizeof(Place) + place_bytes_;
+    return sizeof(Connection) + requests + replies + session.memory_bytes();
+  }
+  // Whether the client has for seconds neither read its replies nor continued its unfinished request.
+  bool is_stalled() const;
+  // Closes the connection because of maxmemory-clients.
+  void evict();
+  // Precondition: the connection is dead, and no command is running.
+  void drop_buffers();
 
   // --- the end
   // After the output was sent; no further command is taken.
@@ -132,9 +150,6 @@ class Connection {
   bool has_ended() const { return ended_; }
   bool dead() const { return dead_; }
 
-  // Called about once per second: idle time, clients that have gone, output limits.
-  void check_limits();
-
   // One line of CLIENT LIST, without the newline.
   std::string describe() const;
   // Its field `flags`.
@@ -143,6 +158,7 @@ class Connection {
 
   // Is on the worker's list of connections to send at the end of the turn.
   bool listed = false;
+  size_t counted_bytes = 0;  // by ClientEviction
 
  private:
   struct Place {
@@ -200,6 +216,11 @@ class Connection {
   bool waits_for_rest_of_pipeline();
   void release_retryable_errors();
   void keep(Place& place, std::string_view reply);
+  void note_output_growth();
+  void note_progress();
+  bool waits_for_server() const;
+  bool is_idle_too_long() const;
+  void free_empty_buffers();
 
   ClientHost& host_;
   const int descriptor_;
@@ -229,6 +250,9 @@ class Connection {
   std::vector<Held> held_;
   uint64_t released_ = 0;  // while anything is held: bytes up to here may leave
   int64_t over_soft_limit_since_ms_ = 0;
+  // The first check_limits() after the last progress. The time of the progress itself would be that of its loop
+  // iteration's start, which a slow command can make arbitrarily old.
+  std::optional<int64_t> idle_since_ms_;
 };
 
 }  // namespace capstan

@@ -106,8 +106,6 @@ std::string Connection::describe() const {
   const bool transaction = is_in_transaction(session);
   std::string events = "r";
   if (writing_) events += 'w';
-  const size_t input = input_.capacity();
-  const size_t total = sizeof(Connection) + input + output_.capacity() + session.queue_bytes + parser.memory();
   std::string line;
   const auto field = [&line](std::string_view name, const auto& value) {
     if (!line.empty()) line += ' ';
@@ -133,14 +131,14 @@ std::string Connection::describe() const {
   field("multi", transaction ? static_cast<int64_t>(std::max(session.queue.size(), session.exec_commands)) : -1);
   field("qbuf", input_.size());
   field("qbuf-free", input_.capacity() - input_.size());
-  field("argv-mem", 0);
+  field("argv-mem", outstanding_bytes_);
   field("multi-mem", session.queue_bytes);
   field("rbs", output_.capacity());
   field("rbp", output_.capacity());
   field("obl", output_.size());
   field("oll", 0);
-  field("omem", output_.size());
-  field("tot-mem", total);
+  field("omem", output_bytes());
+  field("tot-mem", memory_bytes());
   field("events", events);
   field("cmd", session.last_command == nullptr ? std::string("NULL") : command_full_name(*session.last_command));
   field("user", AccessControl::user_name(session));

@@ -82,7 +82,7 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
       return false;
     }
     done = ahead_[i].end;
-    if (connection.output_bytes() > host_.hard_output_bytes(connection.session.has(kSubscribed))) [[unlikely]] {
+    if (connection.output_bytes() > host_.hard_output_bytes(connection.session)) [[unlikely]] {
       connection.check_output_limit();
       return false;
     }

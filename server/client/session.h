@@ -147,6 +147,12 @@ class Session {
     set(kInMulti, false);
   }
 
+  // The heap memory that a client can make grow.
+  size_t memory_bytes() const {
+    return queue_bytes + (queue.capacity() - queue.size()) * sizeof(TransactionCommand) + watched.memory_bytes() +
+           (subscriber ? subscriber->memory_bytes() : 0) + name.size() + library_name.size() + library_version.size();
+  }
+
   // CONSISTENCY <level> without a command; valid while kOwnLevel is set.
   Consistency consistency;
   // What the command that runs was asked to be (its prefix, the connection, a pattern, the default).

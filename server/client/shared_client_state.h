@@ -53,6 +53,10 @@ class SharedClientState {
   void dismiss_client() { clients_.fetch_sub(1, std::memory_order_relaxed); }
   uint32_t clients() const { return clients_.load(std::memory_order_relaxed); }
 
+  // The sum that maxmemory-clients bounds. A negative change wraps around.
+  uint64_t client_memory() const { return client_memory_.load(std::memory_order_relaxed); }
+  void add_client_memory(uint64_t change) { client_memory_.fetch_add(change, std::memory_order_relaxed); }
+
   // How many workers have subscribers. It is counted before a subscription is answered: whoever publishes after that
   // answer finds it.
   uint32_t subscribed_workers() const { return subscribed_workers_.load(std::memory_order_acquire); }
@@ -73,6 +77,7 @@ class SharedClientState {
   alignas(64) std::atomic<uint64_t> next_client_id_{1};
   std::array<std::atomic<uint64_t>, kCommandLogKinds> next_log_ids_{};
   std::atomic<uint32_t> clients_{0};
+  std::atomic<uint64_t> client_memory_{0};
   // Every PUBLISH looks at it: not beside what changes all the time.
   alignas(64) std::atomic<uint32_t> subscribed_workers_{0};
   std::atomic<uint32_t> tracking_clients_{0};

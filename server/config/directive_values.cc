@@ -3,6 +3,7 @@
 #include <filesystem>
 
 #include "resp/number.h"
+#include "server/config/client_memory_limits.h"
 #include "server/config/directives.h"
 #include "server/config/invalid_setting.h"
 #include "server/config/tls_directives.h"
@@ -112,6 +113,7 @@ std::string initial_value(const Directive& directive) {
 // Where the value said "auto", the number is 0 so far.
 Result<> choose_memory(Settings& settings, uint64_t machine_memory_bytes) {
   settings.machine_memory = machine_memory_bytes;
+  settings.client_memory = client_memory_limits(settings);
   if (settings.cache_memory == 0) settings.cache_memory = std::max(machine_memory_bytes / 2, 16 * kMebibyte);
   if (settings.dirty_memory == 0) {
     settings.dirty_memory = std::min(std::max(machine_memory_bytes / 8, 256 * kMebibyte), settings.cache_memory / 2);

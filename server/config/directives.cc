@@ -6,6 +6,7 @@
 #include "quorum/model/record.h"
 #include "resp/number.h"
 #include "server/acl/users.h"
+#include "server/config/client_memory_limits.h"
 #include "server/config/directive_rows.h"
 #include "server/config/invalid_setting.h"
 #include "server/config/value_text.h"
@@ -404,6 +405,7 @@ constexpr Directive kDirectives[] = {
          kFixed),
     integer("maxclients", "10000", 1, UINT32_MAX, [](S& s, V v) { s.max_clients = number_of<uint32_t>(v); }),
     memory("maxmemory", "0", 0, UINT64_MAX, [](S& s, V v) { s.eviction.max_bytes = number_of<uint64_t>(v); }),
+    own("maxmemory-clients", "auto", parse_client_memory, [](S& s, V v) { s.max_client_memory = v; }),
     yes_no("maxmemory-evict-old-data", "no", [](S& s, V v) { s.eviction.evicts_old_data = v == "yes"; }),
     choice("maxmemory-policy", "noeviction",
            "volatile-lru volatile-lfu volatile-random volatile-ttl allkeys-lru allkeys-lfu allkeys-random noeviction",

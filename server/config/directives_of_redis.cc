@@ -102,7 +102,6 @@ constexpr Directive kRedisDirectives[] = {
     also_named(integer("list-max-listpack-size", "-2", kMinInt, kMaxInt), "list-max-ziplist-size"),
     with(text("masterauth", ""), kSecret),
     text("masteruser", ""),
-    text("maxmemory-clients", "0"),
     integer("maxmemory-eviction-tenacity", "10", 0, 100),
     yes_no("no-appendfsync-on-rewrite", "no"),
     choice("oom-score-adj", "no", "no yes relative absolute"),

@@ -43,6 +43,12 @@ struct OutputLimit {
   int64_t soft_seconds = 0;
 };
 
+// maxmemory-clients: bounds on the memory of all connections together.
+struct ClientMemoryLimits {
+  uint64_t stalled_bytes = UINT64_MAX;  // above it, stalled clients are closed
+  uint64_t hard_bytes = UINT64_MAX;     // above it, active clients are closed too
+};
+
 // Of one of the logs of COMMANDLOG.
 struct CommandLogLimits {
   int64_t threshold = -1;  // negative: nothing is logged
@@ -151,7 +157,9 @@ struct Settings {
   uint64_t proto_inline_max_bytes = 64 << 10;
   uint64_t query_buffer_limit = 1ull << 30;
   ReportedPrimary reported_primary = ReportedPrimary::kAuto;
-  bool retry_safe_errors = false;  // every client is assumed to retry as go-redis does
+  bool retry_safe_errors = false;          // every client is assumed to retry as go-redis does
+  std::string max_client_memory = "auto";  // or bytes, or a percentage of maxmemory
+  ClientMemoryLimits client_memory;        // what that means on this machine
   OutputLimit output_limit_normal;
   OutputLimit output_limit_pubsub = {32 << 20, 8 << 20, 60};
   int64_t script_time_limit_ms = 15000;

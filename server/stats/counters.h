@@ -56,6 +56,7 @@ struct WorkerCounters {
   Counter net_output_bytes;
   Counter query_buffer_disconnections;   // client-query-buffer-limit
   Counter output_buffer_disconnections;  // client-output-buffer-limit
+  Counter evicted_clients;               // maxmemory-clients
   Counter error_replies;
   Counter forwarded_commands;  // to a shard of another worker
   Counter turns;
@@ -63,9 +64,9 @@ struct WorkerCounters {
 
   // CONFIG RESETSTAT, by the writer.
   void reset() {
-    for (Counter* const counter :
-         {&commands, &connections_received, &connections_rejected, &net_input_bytes, &net_output_bytes,
-          &query_buffer_disconnections, &output_buffer_disconnections, &error_replies, &forwarded_commands, &turns}) {
+    for (Counter* const counter : {&commands, &connections_received, &connections_rejected, &net_input_bytes,
+                                   &net_output_bytes, &query_buffer_disconnections, &output_buffer_disconnections,
+                                   &evicted_clients, &error_replies, &forwarded_commands, &turns}) {
       counter->set(0);
     }
     for (CommandCounters& command : by_command) command.reset();

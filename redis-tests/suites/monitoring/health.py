@@ -267,7 +267,7 @@ def test_memory_near_the_limit_of_the_control_group(context):
     with contextlib.closing(MemoryLimit(128 << 20)) as limit:
         if not limit.group:
             raise Skip("needs a control group")
-        with context.server(QUIET, wrap=limit.wrap) as server:
+        with context.server({**QUIET, "maxmemory-clients": 0}, wrap=limit.wrap) as server:
             for name in {"memory.max", "memory.limit_in_bytes"} & set(os.listdir(limit.group)):
                 pathlib.Path(limit.group, name).write_text(str(2 << 30))
             with server.connect() as client:

@@ -19,6 +19,7 @@ bool Subscriptions::add(Subscriber& subscriber, TopicKind kind, std::string_view
   Topic& topic = *found->second;
   if (!topic.subscribers.insert(&subscriber).second) return false;
   subscriber.topics_[static_cast<size_t>(kind)].insert(&topic);
+  subscriber.topic_bytes_ += sizeof topic + topic.name.size();
   return true;
 }
 
@@ -31,6 +32,7 @@ bool Subscriptions::remove(Subscriber& subscriber, TopicKind kind, std::string_v
 
 void Subscriptions::leave(Subscriber& subscriber, TopicKind kind, Topic& topic) {
   subscriber.topics_[static_cast<size_t>(kind)].erase(&topic);
+  subscriber.topic_bytes_ -= sizeof topic + topic.name.size();
   topic.subscribers.erase(&subscriber);
   if (!topic.subscribers.empty()) return;
   // By iterator: the key that is compared goes with the topic.

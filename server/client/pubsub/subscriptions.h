@@ -56,12 +56,15 @@ class Subscriber {
   Connection* const connection;
   const int64_t since_ms;  // its first subscription, on the monotonic clock
   size_t count(TopicKind kind) const { return topics_[static_cast<size_t>(kind)].size(); }
+  // An estimate, in which a topic counts in full for each of its subscribers.
+  size_t memory_bytes() const { return topic_bytes_; }
   const absl::flat_hash_set<Topic*>& topics(TopicKind kind) const { return topics_[static_cast<size_t>(kind)]; }
   bool idle() const;
 
  private:
   friend class Subscriptions;
   std::array<absl::flat_hash_set<Topic*>, kTopicKinds> topics_;
+  size_t topic_bytes_ = 0;
 };
 
 class Subscriptions {

@@ -1,0 +1,124 @@
+"""The memory of connections, maxmemory-clients, and the idle timeout."""
+
+import contextlib
+import os
+import pathlib
+import socket
+import time
+
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import Skip, info, wait_for
+from testbed.memory_limit import MemoryLimit
+from testbed.resp import encode
+from suites.clients.greedy_clients import statistic
+
+MB = 1 << 20
+VALUE = b"x" * (5 * MB)
+READS = encode("GET", "big") * 2
+
+
+def listed(server, client):
+    """The fields of the client's line in CLIENT LIST, or None."""
+    lines = server.call("CLIENT", "LIST").value.decode().splitlines()
+    clients = (dict(field.split("=", 1) for field in line.split()) for line in lines)
+    return next((fields for fields in clients if fields["addr"] == client.address), None)
+
+
+def total_memory(server):
+    return int(info(server, "memory")["mem_clients_normal"])
+
+
+def slow_client(stack, server):
+    """Its small receive buffer leaves large replies in the server."""
+    client = stack.enter_context(server.connect())
+    client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
+    return client
+
+
+def test_a_client_that_waits_or_reads_is_not_idle(context):
+    server = context.server({"timeout": 2})
+    server.call("SET", "big", VALUE)
+    with contextlib.ExitStack() as stack:
+        worker, reader = stack.enter_context(server.connect()), slow_client(stack, server)
+        worker.send("BLPOP", "jobs", 0)
+        reader.send_raw(READS * 2)
+
+        def has_reached(client, field, seconds):
+            assert reader.socket.recv(64 << 10), "the reader was closed"
+            return int(listed(server, client)[field]) >= seconds
+
+        wait_for(lambda: has_reached(worker, "age", 4), "the worker has waited beyond the timeout", interval=0.05)
+        server.call("RPUSH", "jobs", "job")
+        assert worker.read().plain() == [b"jobs", b"job"]
+        received = time.monotonic()
+        assert listed(server, reader) and listed(server, worker)["idle"] in ("0", "1")
+        assert worker.is_closed(DEADLINE_S) and time.monotonic() - received > 1.5
+
+
+def test_a_silent_connection_frees_its_buffers(context):
+    cluster = context.cluster(directives=CALM)
+    leader = cluster.settle()
+    follower = cluster.others(leader)[0]
+    with follower.connect() as client:
+        leader.pause()
+        client.send_raw(encode("SET", "k", "v") * 1000)
+        wait_for(lambda: int(listed(follower, client)["tot-mem"]) > 100_000, "the waiting commands are counted")
+        leader.resume()
+        for _ in range(1000):
+            client.read()
+        client.pipeline([["MULTI"], *[["PING"]] * 1000, ["DISCARD"]])
+        wait_for(lambda: int(listed(follower, client)["tot-mem"]) < 4096, "the buffers are freed")
+
+
+def test_subscriptions_and_watched_keys_count(context):
+    context.require_capstan()
+    server = context.server()
+    for command, ending in (("SUBSCRIBE", "UNSUBSCRIBE"), ("WATCH", "UNWATCH")):
+        with server.connect() as client:
+            client.pipeline([[command, "%0200d" % number] for number in range(500)])
+            assert int(listed(server, client)["tot-mem"]) > 100_000
+            client.call(ending)
+            wait_for(lambda: int(listed(server, client)["tot-mem"]) < 4096, "the memory is freed")
+
+
+def test_only_stalled_clients_are_closed_at_a_low_limit(context):
+    context.require_capstan()
+    server = context.server({"maxmemory-clients": "1mb", "io-threads": 2})
+    server.call("SET", "big", VALUE)
+    with contextlib.ExitStack() as stack:
+        idle, active, exempt, *stalled = [slow_client(stack, server) for _ in range(9)]
+        exempt.call("CLIENT", "NO-EVICT", "ON")
+        for client in (exempt, *stalled[2:]):
+            client.send_raw(READS)
+        stalled[0].send_raw(encode("SET", "k", VALUE)[:-10])
+        stalled[1].pipeline([["MULTI"], ["SET", "k", VALUE]])
+        wait_for(lambda: active.call("GET", "big").value == VALUE and statistic(server, "evicted_clients") == 6,
+                 "the stalled clients are closed", DEADLINE_S, 0.1)
+        assert not any(listed(server, client) for client in stalled)
+        assert exempt.read().value == exempt.read().value == VALUE and idle.call("PING").value == b"PONG"
+        assert "because of maxmemory-clients" in server.log()
+
+
+def test_the_sum_is_bounded_by_default(context):
+    """The server reads its limit at the start, so the test can lift it before the kernel would kill the server."""
+    context.require_capstan()
+    with contextlib.closing(MemoryLimit(128 * MB)) as limit:
+        if not limit.group:
+            raise Skip("needs a control group")
+        with context.server({"proto-max-bulk-len": "8mb"}, wrap=limit.wrap) as server, contextlib.ExitStack() as stack:
+            for name in {"memory.max", "memory.limit_in_bytes"} & set(os.listdir(limit.group)):
+                pathlib.Path(limit.group, name).write_text(str(2 << 30))
+            server.call("SET", "big", VALUE)
+            before = server.peak_rss_bytes()
+            for client in [slow_client(stack, server) for _ in range(40)]:
+                client.send_raw(READS)
+            wait_for(lambda: statistic(server, "evicted_clients") >= 37, "most clients are closed")
+            assert total_memory(server) < 33 * MB
+            for request in (READS * 50, encode("MGET", *["big"] * 100)):
+                client = slow_client(stack, server)
+                client.send_raw(request)
+                assert client.is_closed()
+            assert server.peak_rss_bytes() - before < 200 * MB
+            assert statistic(server, "client_output_buffer_limit_disconnections") == 0
+            server.call("CONFIG", "SET", "maxmemory-clients", 0)
+            assert server.call("MGET", *["big"] * 8).plain() == [VALUE] * 8

@@ -1,0 +1,41 @@
+#include "server/client/client_eviction.h"
+
+#include <algorithm>
+#include <tuple>
+#include <vector>
+
+#include "server/client/client_host.h"
+
+namespace capstan {
+
+void ClientEviction::recount(Connection& connection) {
+  size_t bytes = connection.memory_bytes();
+  if (bytes < kSmallBytes || connection.dead() || connection.session.no_evict) bytes = 0;
+  const uint64_t change = bytes - std::exchange(connection.counted_bytes, bytes);
+  if (change == 0) return;
+  own_bytes_ += change;
+  host_.shared().add_client_memory(change);
+}
+
+// Stalled clients go first, and among equals the largest.
+void ClientEviction::evict(bool only_stalled) {
+  const ClientMemoryLimits& limits = host_.settings().client_memory;
+  const uint64_t limit = only_stalled ? limits.stalled_bytes : limits.hard_bytes;
+  const auto is_over = [&] { return own_bytes_ > limit / host_.workers() && host_.shared().client_memory() > limit; };
+  if (!is_over()) return;
+  std::vector<std::tuple<bool, size_t, uint64_t, Connection*>> candidates;
+  host_.clients().for_each([&](Connection& connection) {
+    if (connection.counted_bytes != 0) recount(connection);
+    if (connection.counted_bytes == 0) return;
+    if (const bool is_stalled = connection.is_stalled(); is_stalled || !only_stalled)
+      candidates.emplace_back(is_stalled, connection.counted_bytes, connection.session.id, &connection);
+  });
+  std::ranges::sort(candidates, std::greater());
+  for (const auto& [is_stalled, bytes, id, connection] : candidates) {
+    if (!is_over()) return;
+    connection->evict();
+    connection->drop_buffers();
+  }
+}
+
+}  // namespace capstan
