@@ -36,6 +36,21 @@ std::string_view secret_of_file(std::string_view name) {
   return is_cluster_secret(name) || (directive != nullptr && directive->has(kSecret)) ? name : std::string_view();
 }
 
+bool is_known(std::string_view name) {
+  return find_directive(name) != nullptr || same_word(name, "include") || is_cluster_secret(name) ||
+         !secret_of_file(name).empty();
+}
+
+bool is_known_flag(std::string_view word) {
+  return word.starts_with("--") && is_known(word.substr(0, word.find_first_of(" \t")).substr(2));
+}
+
+bool may_hold_secret(std::string_view name) {
+  const Directive* const directive = find_directive(name);
+  if (directive == nullptr) return is_cluster_secret(name);
+  return directive->has(kSecret) || directive->has(kHidden);
+}
+
 std::string absolute(const std::string& path) {
   const std::unique_ptr<char, decltype(&std::free)> resolved(realpath(path.c_str(), nullptr), &std::free);
   return resolved ? std::string(resolved.get()) : path;
@@ -159,10 +174,8 @@ void Configuration::take_variable(std::string_view variable, std::string_view va
   std::string name = lower(variable.substr(kVariablePrefix.size()));
   std::replace(name.begin(), name.end(), '_', '-');
   const Directive* const directive = find_directive(name);
-  const bool known =
-      directive != nullptr || name == "include" || is_cluster_secret(name) || !secret_of_file(name).empty();
   // Kubernetes and Docker links set CAPSTAN_PORT to a URL for a service named capstan.
-  if (!known || (name.ends_with("port") && value.starts_with("tcp://"))) {
+  if (!is_known(name) || (name.ends_with("port") && value.starts_with("tcp://"))) {
     ignored_variables_.emplace_back(variable);
     return;
   }
@@ -183,15 +196,44 @@ Result<> Configuration::read_arguments(std::span<const std::string_view> words, 
     if (entry.starts_with(kVariablePrefix) && equals != entry.npos)
       take_variable(entry.substr(0, equals), entry.substr(equals + 1));
   }
-  while (!words.empty()) {
-    size_t count = 1;
-    while (count < words.size() && !words[count].starts_with("--")) ++count;
-    report(without_value(words[0]), words[0].starts_with("--") ? take(words[0].substr(2), words.subspan(1, count - 1))
-                                                               : wrong("a directive begins with --"));
-    words = words.subspan(count);
-  }
+  take_flags(words);
   apply_sentinel_aliases();
   return errors();
+}
+
+// As in Redis, a flag may have its first values in the same argument.
+Result<> Configuration::take_flag(std::string_view flag, std::span<const std::string_view> values) {
+  if (!flag.starts_with("--")) return wrong("a directive begins with --");
+  std::optional<std::vector<std::string>> words = split_words(flag);
+  if (!words) return wrong("unbalanced quotes");
+  words->insert(words->end(), values.begin(), values.end());
+  const std::vector<std::string_view> views = views_of(*words);
+  return take(views[0].substr(2), std::span(views).subspan(1));
+}
+
+void Configuration::take_flags(std::span<const std::string_view> words) {
+  std::string_view secret_before;  // the last known directive, if it may hold a secret
+  while (!words.empty()) {
+    const auto values_from = [&words](size_t end) {
+      while (end < words.size() && !words[end].starts_with("--")) ++end;
+      return words.subspan(1, end - 1);
+    };
+    const std::string_view flag = words[0].substr(0, words[0].find_first_of(" \t"));
+    const std::string_view name = flag.substr(flag.starts_with("--") ? 2 : 0);
+    std::span<const std::string_view> values = values_from(1);
+    Result<> taken = take_flag(words[0], values);
+    // As in Redis, a value may begin with "--". A known flag is no value, so a missing password is still an error.
+    if (!taken && values.empty() && flag == words[0] && words.size() > 1 && !is_known_flag(words[1])) {
+      values = values_from(2);
+      taken = take_flag(words[0], values);
+    }
+    // An unknown flag may be the rest of a secret.
+    const bool is_hidden = !is_known(name) && !secret_before.empty();
+    report(is_hidden ? "a flag after --" + std::string(secret_before) : without_value(is_known(name) ? flag : words[0]),
+           taken);
+    if (is_known(name)) secret_before = may_hold_secret(name) ? name : std::string_view();
+    words = words.subspan(1 + values.size());
+  }
 }
 
 SentinelOptions Configuration::sentinel_options() const {

@@ -43,6 +43,8 @@ class Configuration {
 
  private:
   void take_lines(const std::string& path, std::string_view text);
+  void take_flags(std::span<const std::string_view> words);
+  Result<> take_flag(std::string_view flag, std::span<const std::string_view> values);
   void take_variable(std::string_view variable, std::string_view value);
   Result<> take(std::string_view name, std::span<const std::string_view> words);
   Result<> take_secret_file(std::string_view name, std::string_view path);

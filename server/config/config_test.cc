@@ -187,6 +187,38 @@ BOOST_AUTO_TEST_CASE(the_command_line_comes_after_the_file) {
   BOOST_TEST(settings_of_words({"--port", "1", "x"}).error().message == "--port: wrong number of arguments");
 }
 
+BOOST_AUTO_TEST_CASE(a_flag_and_its_values_may_be_one_argument) {
+  const Result<Settings> settings =
+      settings_of_words({"--maxmemory 128mb", "--requirepass 'a b'", "--bind 127.0.0.1", "::1"});
+  BOOST_REQUIRE(settings.ok());
+  BOOST_TEST(settings->eviction.max_bytes == 128u << 20);
+  BOOST_TEST(settings->require_pass == "a b");
+  BOOST_TEST(settings->bind.size() == 2u);
+  BOOST_TEST(why(settings_of_words({"--maxmemory 128mb", "5"})) == "--maxmemory: wrong number of arguments");
+}
+
+BOOST_AUTO_TEST_CASE(a_value_may_begin_with_dashes_unless_it_is_a_known_flag) {
+  BOOST_TEST(settings_of_words({"--requirepass", "--x9", "--port", "1"})->require_pass == "--x9");
+  BOOST_TEST(why(settings_of_words({"--requirepass", "--port 1"})) == "--requirepass: wrong number of arguments");
+  BOOST_TEST(why(settings_of_words({"--requirepass", "a", "--x9"})) == "a flag after --requirepass: unknown directive");
+}
+
+BOOST_AUTO_TEST_CASE(maxmemory_clients_sets_two_limits) {
+  const auto limits_are = [](const std::vector<std::string_view>& words, uint64_t stalled, uint64_t hard) {
+    const ClientMemoryLimits limits = settings_of_words(words)->client_memory;
+    return limits.stalled_bytes == stalled && limits.hard_bytes == hard;
+  };
+  BOOST_TEST(limits_are({}, 2 * kGibibyte, 2 * kGibibyte));
+  BOOST_TEST(Configuration().settings(kGibibyte / 4)->client_memory.hard_bytes == 128u << 20);
+  BOOST_TEST(limits_are({"--maxmemory-clients 0"}, UINT64_MAX, UINT64_MAX));
+  BOOST_TEST(limits_are({"--maxmemory-clients 1k"}, 1000, 2 * kGibibyte));
+  BOOST_TEST(limits_are({"--maxmemory-clients 3gb"}, 3 * kGibibyte, 3 * kGibibyte));
+  BOOST_TEST(limits_are({"--maxmemory-clients 5%", "--maxmemory 100m"}, 5'000'000, 2 * kGibibyte));
+  BOOST_TEST(limits_are({"--maxmemory-clients 5%"}, 2 * kGibibyte, 2 * kGibibyte));
+  BOOST_TEST(why(settings_of_words({"--maxmemory-clients 101%"})).ends_with("less or equal to 100"));
+  BOOST_TEST(why(settings_of_words({"--maxmemory-clients x"})).ends_with("a memory or percent value"));
+}
+
 BOOST_AUTO_TEST_CASE(files_include_others) {
   const Directory directory;
   directory.write("a.inc", "maxclients 111\n");

@@ -76,7 +76,7 @@ Result<std::vector<std::string>> prepare_commands(const Configuration& configura
     if (find_command(name) == nullptr) {
       warnings.push_back("rename-command " + name + " has no effect: Capstan has no such command");
     } else if (!rename_command(name, new_name)) {
-      return Error{ErrorCode::kInvalid, "rename-command " + name + " " + new_name + ": the new name is taken"};
+      return Error{ErrorCode::kInvalid, "rename-command " + name + ": the new name is taken"};
     }
   }
   const auto warn_of = [&warnings](const std::string& heading, const auto& names) {

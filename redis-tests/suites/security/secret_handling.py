@@ -143,6 +143,14 @@ def test_mistyped_directives_show_no_secret(context):
         assert result.returncode == 1 and result.stderr and "hunter2" not in result.stderr, result
 
 
+def test_secrets_that_look_like_flags_are_not_shown(context):
+    for flags in (["--requirepass", "a", "--hunter2"], ["--requirepas", "--hunter2"], ["--requirepass a hunter2"],
+                  ["--cluster", "secret", "--hunter2"], ["--sentinel", "auth-pass", "a", "--hunter2", "--hunter2"],
+                  ['--requirepass "hunter2'], ["--rename-command get hunter2", "--rename-command set hunter2"]):
+        result = check(context, *flags)
+        assert result.returncode == 1 and result.stderr and "hunter2" not in result.stderr, result
+
+
 def test_mistyped_flags_show_no_secret(context):
     server, _ = unstarted(context)
     for name, *words in (["server", "--check-config"], ["admin", "status"], ["admin", "reshard"], ["bench"]):
