@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/clock.h"
 #include "server/json/scanner.h"
 
 namespace capstan::json {
@@ -65,8 +66,8 @@ std::optional<Pattern> Pattern::compile(std::string_view text, Dialect dialect, 
   // A group or an assertion may match the empty string, so all its copies can be active at once.
   const bool repeats_empty = has_pair(
       [](char a, char b) { return b == '{' && std::string_view(")^$ABEbz").find(a) != std::string_view::npos; });
-  const bool has_one_start =
-      pattern.is_anchored_ && counted == 1 && !repeats_empty && text.find_first_of("(*+?") == text.npos;
+  const bool starts_once = pattern.is_anchored_ || (text.starts_with('^') && text.find('|') == text.npos);
+  const bool has_one_start = starts_once && counted == 1 && !repeats_empty && text.find_first_of("(*+?") == text.npos;
   if (counted == 0 || has_one_start) pattern.width_ = std::min(pattern.width_, one_copy);
   pattern.width_per_byte_ = repeats_empty ? pattern.width_ : one_copy;
   return pattern;
@@ -74,9 +75,18 @@ std::optional<Pattern> Pattern::compile(std::string_view text, Dialect dialect, 
 
 bool Pattern::matches(std::string_view text, Budget& budget) const {
   constexpr size_t kInstructionsPerStep = 8;
-  budget.charge(4 + (1 + text.size()) * std::min(width_, (1 + text.size()) * width_per_byte_) / kInstructionsPerStep);
+  constexpr size_t kLeastSteps = 4;
+  constexpr size_t kMostUntimedSteps = 32;
+  constexpr int64_t kNanosecondsPerStep = 50;
+  const size_t worst = (1 + text.size()) * std::min(width_, (1 + text.size()) * width_per_byte_) / kInstructionsPerStep;
+  Budget(budget).charge(kLeastSteps + worst);  // the copy throws if the worst case does not fit
+  const bool is_timed = worst > kMostUntimedSteps;
+  const int64_t started_ns = is_timed ? monotonic_ns() : 0;
   const re2::StringPiece piece(text.data(), text.size());
-  return is_anchored_ ? re2::RE2::FullMatch(piece, *compiled_) : re2::RE2::PartialMatch(piece, *compiled_);
+  const bool found = is_anchored_ ? re2::RE2::FullMatch(piece, *compiled_) : re2::RE2::PartialMatch(piece, *compiled_);
+  const size_t spent = is_timed ? static_cast<size_t>((monotonic_ns() - started_ns) / kNanosecondsPerStep) : worst;
+  budget.charge(kLeastSteps + std::min(worst, spent));
+  return found;
 }
 
 }  // namespace capstan::json

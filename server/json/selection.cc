@@ -1,20 +1,41 @@
 #include "server/json/selection.h"
 
+#include <absl/container/flat_hash_map.h>
+#include <absl/container/flat_hash_set.h>
+
 #include <algorithm>
 #include <map>
 #include <span>
+#include <tuple>
 
 #include "server/json/comparison.h"
 
 namespace capstan::json {
 namespace {
 
+bool may_pick_twice(const Segment& segment) {
+  if (segment.selectors.size() < 2) return false;
+  absl::flat_hash_set<std::string_view> names;
+  return std::ranges::any_of(segment.selectors, [&names](const Selector& each) {
+    return each.kind != Selector::Kind::kName || !names.insert(each.name).second;
+  });
+}
+
+// Whether a value can match several times. The number of matches may then grow exponentially with the path's length.
+bool may_repeat(std::span<const Segment> segments) {
+  return std::ranges::count_if(segments, &Segment::descends) > 1 || std::ranges::any_of(segments, may_pick_twice);
+}
+
 class Selection {
  public:
   Selection(Document& document, const Path& path)
-      : document_(document), path_(path), results_(path.expressions.size()) {}
+      : document_(document), path_(path), results_(path.expressions.size()) {
+    const auto repeats = [](const Expression& each) { return may_repeat(each.segments); };
+    has_repeats_ = may_repeat(path.segments) || std::ranges::any_of(path.expressions, repeats);
+  }
 
   Matches follow(Node& start, std::span<const Segment> segments) {
+    if (has_repeats_) return follow_with_repeats(start, segments);
     Matches matches{&start}, parents;
     for (size_t i = 0; i < segments.size() && !matches.empty(); ++i) {
       parents.swap(matches);
@@ -32,9 +53,52 @@ class Selection {
     std::optional<Operand> values;
   };
 
+  // By parent, key and index.
+  using SharedNodes = absl::flat_hash_map<std::tuple<Node*, std::string_view, uint32_t>, Node*>;
+
   void add(const Node& node, Matches& out) {
     if (out.size() == kMaxValues) reject(kTooManyMatches);
-    out.push_back(&document_.keep(node));
+    if (shared_nodes_ == nullptr) return out.push_back(&document_.keep(node));
+    Node*& shared = (*shared_nodes_)[{node.parent, node.key, node.index}];
+    if (shared == nullptr) shared = &document_.keep(node);
+    out.push_back(shared);
+  }
+
+  // All matches of a value share one node. A filter frees its nodes, so each of its queries has its own table.
+  Matches follow_with_repeats(Node& start, std::span<const Segment> segments) {
+    SharedNodes nodes;
+    SharedNodes* const outer = std::exchange(shared_nodes_, &nodes);
+    Matches matches{&start};
+    for (size_t i = 0; i < segments.size() && !matches.empty(); ++i) matches = apply_once_each(segments[i], matches);
+    shared_nodes_ = outer;
+    return matches;
+  }
+
+  // Visits each distinct parent once, and counts the result before it builds it.
+  Matches apply_once_each(const Segment& segment, const Matches& parents) {
+    Matches found;
+    absl::flat_hash_map<Node*, std::pair<size_t, size_t>> ranges;  // in `found`
+    size_t total = 0;
+    for (Node* const parent : parents) {
+      const auto [range, is_new] = ranges.try_emplace(parent, found.size(), 0);
+      auto& [first, count] = range->second;
+      if (is_new) {
+        apply(segment, *parent, found);
+        count = found.size() - first;
+      } else {
+        document_.budget().charge(1 + count);
+      }
+      total += count;
+      if (total > kMaxValues) reject(kTooManyMatches);
+    }
+    if (total == found.size()) return found;
+    Matches all;
+    all.reserve(total);
+    for (Node* const parent : parents) {
+      const auto [first, count] = ranges[parent];
+      all.insert(all.end(), found.begin() + first, found.begin() + first + count);
+    }
+    return all;
   }
 
   // Descent uses no recursion, because nested filters would multiply its depth.
@@ -187,8 +251,10 @@ class Selection {
 
   Document& document_;
   const Path& path_;
-  std::vector<LastResult> results_;  // by expression
-  size_t constant_nodes_ = 0;        // constants may refer to the document's nodes up to here
+  bool has_repeats_ = false;
+  SharedNodes* shared_nodes_ = nullptr;  // of the innermost follow_with_repeats()
+  std::vector<LastResult> results_;      // by expression
+  size_t constant_nodes_ = 0;            // constants may refer to the document's nodes up to here
   std::map<std::pair<std::string, Pattern::Dialect>, std::optional<Pattern>> patterns_;  // those from the document
 };
 

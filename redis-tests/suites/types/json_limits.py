@@ -116,3 +116,26 @@ def test_a_command_loads_only_the_members_that_it_reaches(context):
         assert client.call("JSON.OBJLEN", "k").value == 4
         assert client.call("JSON.MERGE", "k", "$", '{"a":null,"b":null,"c":0}').value == b"OK"
         assert client.call("JSON.GET", "k").value == b'{"n":2,"c":0}'
+
+
+def test_repeated_matches_take_little_memory(context):
+    server = context.server()
+    with server.connect() as client:
+        client.call("JSON.SET", "k", "$", nested(128))
+        memory = server.peak_rss_bytes()
+        for path in ("$" + "..*" * 4, "$" + "[0,0]" * 50, "$[?count(@%s)>0]" % ("..*" * 4)):
+            assert b"2000000 matches" in client.call("JSON.GET", "k", path).value, path
+        assert server.peak_rss_bytes() - memory < 64 * MIB
+        client.call("JSON.SET", "k", "$", '{"a":{"b":[1,{"c":2}]},"d":[3]}')
+        assert client.call("JSON.GET", "k", "$..*..*..*").value == b'[1,{"c":2},2,2,2]'
+        assert client.call("JSON.NUMINCRBY", "k", "$['d','d'][0,0]", 1).value == b"[4,5,6,7]"
+
+
+def test_ordinary_patterns_are_within_the_limits(context):
+    names = ["Renée-Chloé Müller"[:2 + number % 4] * 4 for number in range(10_000)]
+    with context.server().connect() as client:
+        client.call("JSON.SET", "k", "$", json.dumps([*names, "1", "1" * 100_000]))
+        assert len(json.loads(client.call("JSON.GET", "k", r'$[?(@ =~ "^\\pL{2,20}$")]').value)) == len(names)
+        client.call("JSON.ARRPOP", "k")
+        for pattern in (r"\pL{2,20}$", r"^(\pL{1,12} ?){1,3}$", r"(?i)^\pL{2,20}$"):
+            assert client.call("JSON.GET", "k", f"$[?!search(@,'{pattern}')]").value == b'["1"]', pattern
