@@ -157,7 +157,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           eval/database_numbers_test.cc eval/deferred_elements_test.cc
           eval/dependencies_test.cc eval/key_operations_test.cc eval/key_view_test.cc eval/key_writer_test.cc
           eval/lock_table_test.cc eval/row_reader_test.cc eval/string_operations_test.cc eval/write_set_test.cc
-          shard/bulk/bulk_intents_test.cc
+          eval/overlay_order_test.cc shard/bulk/bulk_intents_test.cc
           execution/blocked_tasks_test.cc execution/forwarding_test.cc table/gather_test.cc execution/timer_test.cc
     BATCH commands/data/common/expiry_time_test.cc config/directives_test.cc eval/pending_test.cc
           node/worker/shard_lifecycle_test.cc node/worker/sync_scheduler_test.cc

@@ -1,9 +1,10 @@
 // Where an overlay's order differs from that of the elements below it. Converts between the ranks of the two in
-// logarithmic time: it is a treap in which each node knows how many elements its subtree adds or hides.
+// logarithmic time: it is a B+-tree in which each branch knows how many elements its subtree adds or hides. The nodes
+// are wide, because a large transaction spends its time on cache misses.
 #pragma once
 
 #include <cstdint>
-#include <memory>
+#include <vector>
 
 #include "lmdb-store/collections/element_codec.h"
 
@@ -28,32 +29,36 @@ class OverlayOrder {
 
   const Mark* find(const lmdb_store::Place& place) const;
   // Inserts or replaces the mark at its place. One that neither hides nor shows is erased.
-  void set(const Mark& mark) { set(root_, mark); }
-  void clear() { root_.reset(); }
+  void set(const Mark& mark);
+  void clear() { root_ = {}; }
 
   // Elements shown minus elements hidden.
-  int64_t difference() const { return total(root_); }
+  int64_t difference() const { return root_.total; }
   int64_t difference_before(const lmdb_store::Place& place) const;
   // Precondition: an element has this rank.
   Location locate(uint64_t rank) const;
 
  private:
+  // A subtree: a leaf has marks, and an inner node has children. Only the root may be empty.
   struct Node {
-    Mark mark;
-    uint64_t priority = 0;
-    int64_t total = 0;
-    std::unique_ptr<Node> children[2];  // before, after
+    // Of the subtree's first mark.
+    lmdb_store::Place place;
+    uint64_t rank_below = 0;
+    int64_t total = 0;  // the sum of the marks' differences
+    std::vector<Mark> marks;
+    std::vector<Node> children;
+
+    size_t size() const { return marks.size() + children.size(); }
+    size_t child_for(const lmdb_store::Place& at) const;
+    // Returns the change of the total.
+    int64_t set(const Mark& mark);
+    int64_t set_in_leaf(const Mark& mark);
+    void copy_first_mark();
+    // Moves the second half of the entries to a new node.
+    Node split();
   };
-  using Tree = std::unique_ptr<Node>;
 
-  static int64_t total(const Tree& tree) { return tree ? tree->total : 0; }
-  static void recount(Node& node);
-  static void rotate_up(Tree& tree, bool side);
-  static void erase_root(Tree& tree);
-  void set(Tree& tree, const Mark& mark);
-
-  Tree root_;
-  uint64_t inserted_ = 0;
+  Node root_;
 };
 
 }  // namespace capstan
