@@ -138,12 +138,15 @@ bool ChangedKeys::join_state(const KeyEffect& effect, const PendingKey* pending,
   return true;
 }
 
-void ChangedKeys::watch(Database database) {
-  watched_ = database;
-  changed_names_.clear();
-  for (const KeyEffect& effect : writes_.effects.record().keys) {
-    if (effect.database == database) changed_names_.push_back(effect.key);
+const std::vector<ChangedKeys::Name>& ChangedKeys::history() {
+  if (!history_) {
+    history_.emplace();
+    keys_in_history_ = 0;
   }
+  // This also finds the keys that were added to the effects directly.
+  for (const auto& keys = writes_.effects.record().keys; keys_in_history_ < keys.size(); ++keys_in_history_)
+    history_->emplace_back(keys[keys_in_history_].database, keys[keys_in_history_].key);
+  return *history_;
 }
 
 }  // namespace capstan

@@ -33,7 +33,8 @@ inline constexpr size_t kCachedChanges = 100;
 
 class ChangedKeys {
  public:
-  using Cache = absl::flat_hash_map<std::pair<Database, std::string_view>, ChangedKey>;
+  using Name = std::pair<Database, std::string_view>;
+  using Cache = absl::flat_hash_map<Name, ChangedKey>;
 
   ChangedKeys(lmdb_store::Keyspace& keyspace, WriteSet& writes, RowReader& rows, Dependencies& dependencies,
               const ConflictResolver& conflicts)
@@ -48,9 +49,9 @@ class ChangedKeys {
   // nullptr. Returns nullptr if rows must be fetched first.
   ChangedKey* join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, lmdb_store::TableRow* row);
 
-  // From now on take_changed_names() reports the changed keys of this database, beginning with all so far.
-  void watch(Database database);
-  std::vector<std::string_view> take_changed_names() { return std::exchange(changed_names_, {}); }
+  // The changed keys, with a further entry for each change since the first call. It only grows until reset(), so a
+  // reader can continue where it stopped.
+  const std::vector<Name>& history();
 
   // For a write set that is suspended: takes out the collections with many changes, which would be slow to join again.
   // Their keys must not change until restore().
@@ -60,16 +61,16 @@ class ChangedKeys {
   // Returns nullptr unless the key is cached as a collection.
   std::shared_ptr<ChangedCollection> cached_collection(const KeyRef& key) const;
 
-  // Drops the cached copies, and ends watch().
+  // Drops the cached copies, and the history.
   void reset() {
     if (!cache_.empty()) cache_.clear();
-    watched_.reset();
+    history_.reset();
   }
 
  private:
   void note_change(const KeyRef& key) {
     dependencies_.add_key(key);
-    if (watched_ == key.database) changed_names_.push_back(key.name);
+    if (history_) history_->emplace_back(key.database, key.name);
   }
   // The write set's context covers everything that it was evaluated on, so no version survives its removals.
   bool removes_all(const KeyEffect& effect) const { return effect.remove || writes_.effects.clears(effect.database); }
@@ -87,8 +88,8 @@ class ChangedKeys {
   Dependencies& dependencies_;
   const ConflictResolver& conflicts_;
   Cache cache_;
-  std::optional<Database> watched_;
-  std::vector<std::string_view> changed_names_;
+  std::optional<std::vector<Name>> history_;
+  size_t keys_in_history_ = 0;  // of the record's keys
 };
 
 }  // namespace capstan

@@ -26,17 +26,17 @@ BOOST_AUTO_TEST_CASE(a_joined_key_follows_further_changes) {
   BOOST_TEST(join()->state.find(ElementKind::kString)->versions[0].value == "text");
 }
 
-BOOST_AUTO_TEST_CASE(a_watch_reports_each_change_of_its_database_once) {
-  using Names = std::vector<std::string_view>;
+BOOST_AUTO_TEST_CASE(the_history_has_each_change_since_it_was_first_read) {
+  using Names = std::vector<ChangedKeys::Name>;
   EvaluationState state(keyspace());
-  state.changes.remove(KeyRef(0, "before"));
-  state.changes.watch(0);
-  state.changes.remove(KeyRef(1, "elsewhere"));
-  state.changes.add(KeyRef(0, "after"), {.value = "text"});
-  BOOST_TEST((state.changes.take_changed_names() == Names{"before", "after"}));
+  state.changes.remove(KeyRef(0, "a"));
+  state.changes.remove(KeyRef(0, "a"));
+  BOOST_TEST((state.changes.history() == Names{{0, "a"}}));
+  state.changes.add(KeyRef(0, "a"), {.value = "text"});
+  state.writes.effects.remove(1, "b");
+  BOOST_TEST((state.changes.history() == Names{{0, "a"}, {0, "a"}, {1, "b"}}));
   state.changes.reset();
-  state.changes.remove(KeyRef(0, "unwatched"));
-  BOOST_TEST(state.changes.take_changed_names().empty());
+  BOOST_TEST((state.changes.history() == Names{{0, "a"}, {1, "b"}}));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -1,7 +1,6 @@
 #include "server/eval/database_operations.h"
 
 #include <algorithm>
-#include <span>
 #include <utility>
 
 #include "base/hash.h"
@@ -93,24 +92,28 @@ uint64_t DatabaseOperations::count_without_write_set(Database database) {
 
 uint64_t DatabaseOperations::count(Database database) {
   state_.dependencies.add_all_keys();
-  if (!last_count_ || last_count_->database != database) {
+  auto counted = std::ranges::find(counts_, database, &Count::database);
+  if (counted == counts_.end()) {
     const uint64_t keys = count_without_write_set(database);
-    last_count_ = Count{database, state_.writes.effects.clears(database) ? 0 : keys, {}};
-    state_.changes.watch(database);
+    counted = counts_.insert(counted, {database, state_.writes.effects.clears(database) ? 0 : keys});
   }
-  for (const std::string_view name : state_.changes.take_changed_names()) {
-    const auto [before, is_new] = last_count_->exists.try_emplace(name, false);
+  // Reading an expired key removes it, so the history may grow meanwhile.
+  const std::vector<ChangedKeys::Name>& history = state_.changes.history();
+  while (counted->changes < history.size()) {
+    const auto [in_database, name] = history[counted->changes++];
+    if (in_database != database) continue;
+    const auto [before, is_new] = counted->exists.try_emplace(name, false);
     if (is_new) before->second = existed(KeyRef(database, name));
     const bool now = exists(database, name);
-    last_count_->keys += uint64_t{now} - uint64_t{before->second};
+    counted->keys += uint64_t{now} - uint64_t{before->second};
     before->second = now;
   }
-  return last_count_->keys;
+  return counted->keys;
 }
 
 void DatabaseOperations::clear(Database database) {
   state_.dependencies.add_all_keys();
-  if (!state_.keyspace.damage().damaged() && count(database) == 0 && state_.writes.effects.empty()) return;
+  if (!state_.keyspace.damage().damaged() && state_.writes.effects.empty() && count(database) == 0) return;
   state_.changes.clear(database);
   reset();
   state_.view.invalidate();
@@ -131,9 +134,11 @@ std::vector<DatabaseOperations::PositionedKey> DatabaseOperations::changed_keys(
       if (position >= from && (end == 0 || position < end)) changed.push_back({position, std::string(name)});
     });
   }
-  ScanIndex& index = scan_index_ ? *scan_index_ : scan_index_.emplace();
-  for (const KeyEffect& effect : std::span(effects.record().keys).subspan(index.size()))
-    index.emplace(effect.database, scan_position_of(effect.database, effect.key), effect.key);
+  auto& [indexed_changes, index] = scan_index_ ? *scan_index_ : scan_index_.emplace(ScanIndex());
+  for (const auto& history = state_.changes.history(); indexed_changes < history.size(); ++indexed_changes) {
+    const auto [in_database, name] = history[indexed_changes];
+    index.emplace(in_database, scan_position_of(in_database, name), name);
+  }
   size_t seen = 0;
   for (auto at = index.lower_bound({database, from, {}}); at != index.end() && seen <= positions; ++at) {
     const auto& [in_database, position, name] = *at;
@@ -158,7 +163,11 @@ void DatabaseOperations::merge_changed_keys(Database database, uint64_t from, si
   });
   for (PositionedKey& key : changed) {
     const LoadedKey& loaded = state_.view.load(KeyRef(database, key.name));
-    if (loaded.exists) scanned_.push_back({std::move(key.name), loaded.kind});
+    if (loaded.exists) {
+      scanned_.push_back({std::move(key.name), loaded.kind});
+    } else if (loaded.resident) {
+      scan_index_->keys.erase({database, key.position, key.name});
+    }
     state_.view.invalidate();  // another name may reuse the address
   }
 }
@@ -226,15 +235,20 @@ bool DatabaseOperations::find_pending_key(Database database, std::string_view& k
 
 Lookup DatabaseOperations::random_key(Database database, uint64_t cursor, std::string_view& key) {
   state_.dependencies.add_all_keys();
-  if (applied_keys(database) > 0 && !is_cleared(database)) {
+  // A transaction that has removed all keys would otherwise scan them for each draw.
+  const uint64_t applied = is_cleared(database) ? 0 : applied_keys(database);
+  const bool may_be_emptied = applied > 0 && state_.writes.effects.record().keys.size() >= applied;
+  if (may_be_emptied && !state_.keyspace.damage().damaged() && count(database) == 0) return Lookup::kMissing;
+  if (applied > 0) {
     for (const uint64_t from : {cursor, cursor - cursor % kPositionsPerSlot, uint64_t{0}}) {
       if (draw_applied_key(database, from, key)) return Lookup::kFound;
     }
   }
-  for (const KeyEffect& effect : state_.writes.effects.record().keys) {
-    if (effect.database != database || !exists(database, effect.key)) continue;
-    key = effect.key;
-    return Lookup::kFound;
+  // The newest keys come first, because a transaction may have removed any number of older ones.
+  const auto& changed = state_.writes.effects.record().keys;
+  for (size_t i = changed.size(); i-- > 0;) {
+    key = changed[i].key;
+    if (changed[i].database == database && exists(database, key)) return Lookup::kFound;
   }
   return find_pending_key(database, key) ? Lookup::kFound : Lookup::kMissing;
 }

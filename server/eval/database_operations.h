@@ -52,7 +52,7 @@ class DatabaseOperations {
 
   // Drops what was cached about the write set.
   void reset() {
-    last_count_.reset();
+    counts_.clear();
     scan_index_.reset();
   }
 
@@ -61,14 +61,18 @@ class DatabaseOperations {
   struct Count {
     Database database;
     uint64_t keys;
-    absl::flat_hash_map<std::string_view, bool> exists;  // for the keys in the write set
+    size_t changes = 0;                                       // of ChangedKeys::history() that it includes
+    absl::flat_hash_map<std::string_view, bool> exists = {};  // for the keys in the write set
   };
   struct PositionedKey {
     uint64_t position;
     std::string name;
   };
-  // The write set's keys by database and position.
-  using ScanIndex = std::set<std::tuple<Database, uint64_t, std::string_view>>;
+  // The write set's keys by database and position. A scan erases those that it finds removed.
+  struct ScanIndex {
+    size_t changes = 0;  // of ChangedKeys::history() that it includes
+    std::set<std::tuple<Database, uint64_t, std::string_view>> keys;
+  };
 
   bool hides_keys(Database database) const { return database < kUserDatabases && end_slot_ - first_slot_ != kSlots; }
   bool is_hidden(Database database, std::string_view name) const;
@@ -90,7 +94,7 @@ class DatabaseOperations {
   EvaluationState& state_;
   Slot first_slot_ = 0;
   Slot end_slot_ = kSlots;
-  std::optional<Count> last_count_;
+  std::vector<Count> counts_;
   std::optional<ScanIndex> scan_index_;  // as of the last scan
   std::vector<lmdb_store::ScannedKey> scanned_;
 };

@@ -33,6 +33,20 @@ std::string draw_key(DatabaseOperations& databases) {
 
 }  // namespace
 
+BOOST_AUTO_TEST_CASE(counts_scans_and_draws_follow_keys_that_come_and_go) {
+  DatabaseOperations& databases = evaluation().databases();
+  const KeyRef key(0, "key"), other(1, "other");
+  begin();
+  for (const bool exists : {true, false, true, false}) {
+    exists ? evaluation().strings().set(key, "value") : static_cast<void>(evaluation().keys().remove(key));
+    exists ? static_cast<void>(evaluation().keys().remove(other)) : evaluation().strings().set(other, "value");
+    BOOST_TEST(databases.count(0) == uint64_t{exists});
+    BOOST_TEST(databases.count(1) == uint64_t{!exists});
+    BOOST_TEST((scan_all(databases) == (exists ? Names{"key"} : Names())));
+    BOOST_TEST(draw_key(databases) == (exists ? "key" : "none"));
+  }
+}
+
 BOOST_AUTO_TEST_CASE(all_three_layers_are_counted_scanned_and_drawn_from) {
   DatabaseOperations& databases = evaluation().databases();
   const KeyRef applied(0, "applied"), proposed(0, "proposed"), own(0, "own");
