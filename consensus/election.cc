@@ -1,5 +1,9 @@
 // How leaders are found: elections with pre-vote (thesis §3.4, §3.6, §9.6), and the promises on which leases rest
 // (thesis §6.4.1; architecture.md, "Consensus").
+//
+// An election takes a sync at the candidate and then one at the voters, and no timeout limits these. A replica whose
+// term or vote is not durable yet neither campaigns nor grants pre-votes. So a new term begins only when a majority has
+// finished its part in the current one, and until then the candidate counts late votes.
 #include <algorithm>
 
 #include "base/check.h"
@@ -76,7 +80,8 @@ void Group::become_follower(Term term, PeerId leader) {
 bool Group::may_campaign() const {
   const PeerId self = options_.self;
   const bool votes = configuration().is_voter(self) || log_.configuration_at(commit_).is_voter(self);
-  return willing_ && !rebuilding_ && (votes || asked_in_vain_);
+  const bool syncs = !hard_state_is_durable() && !mutant(Mutant::kCampaignWhileSyncing);
+  return willing_ && !rebuilding_ && !syncs && (votes || asked_in_vain_);
 }
 
 void Group::tick_follower() {
@@ -97,15 +102,15 @@ void Group::tick_follower() {
 void Group::campaign() {
   role_ = Role::kPreCandidate;
   leader_ = kNoPeer;
-  votes_.clear();
-  votes_[options_.self] = true;
+  pre_votes_ = {options_.self};
+  if (mutant(Mutant::kLateVotesAreLost)) votes_.clear();
   ++lost_attempts_;
   draw_election_time();
   for (Message& request : vote_requests(MessageKind::kPreVote)) {
     request.term = term() + 1;
     outbox_.push_back(std::move(request));
   }
-  count_votes();
+  count_pre_votes();
 }
 
 // One for every other voter.
@@ -127,7 +132,6 @@ void Group::ask_for_votes(bool transfer) {
   leader_ = kNoPeer;
   votes_.clear();
   verified_ = commit_;  // it was the log of an older term's leader
-  own_vote_mark_ = last_mark_ + 1;
   draw_election_time();
   for (Message& request : vote_requests(MessageKind::kVote)) {
     request.transfer = transfer;
@@ -135,21 +139,24 @@ void Group::ask_for_votes(bool transfer) {
   }
 }
 
+void Group::count_pre_votes() {
+  if (configuration().has_majority([&](PeerId peer) { return pre_votes_.contains(peer); })) ask_for_votes(false);
+}
+
 void Group::count_votes() {
-  const bool won = configuration().has_majority([&](PeerId peer) {
-    const auto found = votes_.find(peer);
-    return found != votes_.end() && found->second;
-  });
-  if (!won) return;
-  if (role_ == Role::kPreCandidate) {
-    ask_for_votes(false);
-  } else {
-    become_leader();
-  }
+  if (configuration().has_majority([&](PeerId peer) { return votes_.contains(peer); })) become_leader();
+}
+
+// The vote, or the requests for votes, leave only now, so the election timeout starts again.
+void Group::on_hard_state_durable() {
+  draw_election_time();
+  if (role_ != Role::kCandidate) return;
+  votes_.insert(options_.self);
+  count_votes();
 }
 
 void Group::become_leader() {
-  CHECK(role_ == Role::kCandidate && led_term_ < term());
+  CHECK(role_ != Role::kFollower && led_term_ < term());
   role_ = Role::kLeader;
   leader_ = options_.self;
   led_term_ = term();
@@ -167,6 +174,8 @@ void Group::become_leader() {
   next_hand_over_ = 0;
   needs_rebuild_ = false;
   commit_news_at_ = 0;
+  timed_index_ = 0;
+  commit_time_ = INT64_MAX;
   lease_over_ = false;
   transfer_to_ = kNoPeer;
   term_start_ = log_.last() + 1;
@@ -212,13 +221,14 @@ void Group::on_vote_request(const Message& request) {
   const bool free = real ? request.term == term() && !leads() &&
                                (hard_state_.voted_for == kNoPeer || hard_state_.voted_for == request.from ||
                                 mutant(Mutant::kVoteTwice))
-                         : request.term > term();
+                         : request.term > term() && (hard_state_is_durable() || mutant(Mutant::kPreVoteWhileSyncing));
   const bool behind = !up_to_date(request);
   asked_in_vain_ = asked_in_vain_ || (!bound && behind);
   reply.rejected = bound || !free || behind;
   if (reply.rejected) {
     outbox_.push_back(std::move(reply));
   } else if (real) {
+    if (role_ == Role::kPreCandidate) become_follower(term(), kNoPeer);  // it must not depose its own choice
     hard_state_.voted_for = request.from;
     ++lost_attempts_;
     draw_election_time();
@@ -230,11 +240,15 @@ void Group::on_vote_request(const Message& request) {
 }
 
 void Group::on_vote_reply(const Message& reply) {
-  const bool real = reply.kind == MessageKind::kVoteReply;
-  if (role_ != (real ? Role::kCandidate : Role::kPreCandidate)) return;
-  if (!reply.rejected && reply.term != term() + (real ? 0 : 1)) return;
-  votes_[reply.from] = !reply.rejected;
-  count_votes();
+  if (reply.rejected) return;
+  if (reply.kind == MessageKind::kPreVoteReply) {
+    if (role_ != Role::kPreCandidate || reply.term != term() + 1) return;
+    pre_votes_.insert(reply.from);
+    count_pre_votes();
+  } else if (reply.term == term() && (role_ == Role::kCandidate || votes_.contains(options_.self))) {
+    votes_.insert(reply.from);
+    count_votes();
+  }
 }
 
 void Group::on_timeout_now(const Message& request) {

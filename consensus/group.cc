@@ -158,7 +158,8 @@ void Group::gate_opened(Time now) {
 
 void Group::set_willing(bool willing, Time now) {
   take_time(now);
-  willing_ = willing;
+  // Earlier attempts that failed because of slow disks must not delay this handover.
+  if (std::exchange(willing_, willing) && !willing) next_hand_over_ = failed_hand_overs_ = 0;
   if (leads()) drive_transfer();
 }
 
@@ -189,6 +190,7 @@ void Group::promise(Message message) {
 void Group::durable(Mark mark, Time now) {
   take_time(now);
   CHECK(mark <= last_mark_);
+  const bool awaited_hard_state = !hard_state_is_durable();
   durable_mark_ = std::max(durable_mark_, mark);
   while (!written_.empty() && written_.front().mark <= durable_mark_) {
     durable_index_ = std::max(durable_index_, written_.front().last);
@@ -198,11 +200,7 @@ void Group::durable(Mark mark, Time now) {
       std::stable_partition(held_.begin(), held_.end(), [&](const Held& held) { return held.mark <= durable_mark_; });
   for (auto held = held_.begin(); held != still_held; ++held) outbox_.push_back(std::move(held->message));
   held_.erase(held_.begin(), still_held);
-  if (role_ == Role::kCandidate && own_vote_mark_ <= durable_mark_ && !votes_.contains(options_.self)) {
-    votes_[options_.self] = true;
-    draw_election_time();  // only now it asks
-    count_votes();
-  }
+  if (awaited_hard_state && hard_state_is_durable()) on_hard_state_durable();
   if (leads()) {
     advance_commit();
   } else if (leader_ != kNoPeer && std::min(verified_, durable_index_) > acknowledged_) {
@@ -237,6 +235,7 @@ Ready Group::take_ready(Time now) {
       first_new_ = 0;
     }
     ready.mark = ++last_mark_;
+    if (ready.hard_state) hard_state_mark_ = ready.mark;
     written_.push_back({ready.mark, log_.last(), now + time_to_write(ready.first_new, ready.last_new)});
   }
   ready.commit = commit_told_ = commit_;

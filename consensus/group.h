@@ -26,6 +26,7 @@
 #pragma once
 
 #include <absl/container/btree_map.h>
+#include <absl/container/btree_set.h>
 
 #include <deque>
 #include <memory>
@@ -60,6 +61,9 @@ class Host {
   virtual bool ready_to_lead(PeerId) { return true; }
   // Reserves journal space for one empty_record(). A new leader that gets none delays the first entry of its term.
   virtual bool reserve_empty_record() { return true; }
+  // The record of the entry with which a handover tests the replicas' disks, with its journal space reserved. It has no
+  // effect, and should need no new context. nullopt: there is no space to spare.
+  virtual std::optional<std::string> probe_record(Index index) = 0;
 };
 
 struct Options {
@@ -77,7 +81,7 @@ struct Options {
   Time lease = 75 * kMillisecond;
   // By how much of it two nodes' monotonic clocks may run apart during a lease.
   double max_drift = 0.05;
-  // A leader whose disk has not made something durable for so long hands over to a follower that has all. Large
+  // A leader whose disk has not made something durable for so long hands over, if the others' disks are quick. Large
   // entries get more time.
   Time disk_stall = 1000 * kMillisecond;
   uint64_t max_message_bytes = 64 * 1024;  // of entries in one message; one larger entry fills one
@@ -150,6 +154,8 @@ class Group {
   void hear_commit(Term leader_term, Index index);
   // Whether it wants to lead (it does at first). A node whose disk is full does not: it hands over if it leads.
   void set_willing(bool willing, Time now);
+  // The host knows from other syncs that the disk is slow. A leader then acts as after Options::disk_stall.
+  void set_disk_is_slow(bool slow) { disk_is_slow_ = slow; }
   // Disaster recovery: appends a configuration with this replica as the only member, without anybody's consent. Entries
   // that only others have are lost, and the caller must keep those others away. Precondition: it is not rebuilding.
   void force_sole_voter(const std::string& node, Time now);
@@ -161,8 +167,10 @@ class Group {
   // leaves by itself. Voters that go stay as learners; learners that go are dropped at once. kInvalid with the reason
   // if it cannot be done now.
   Result<> change_members(const Configuration& target, Time now);
-  // Hands leadership to that voter once it has all entries. It is given up if that takes an election timeout.
-  Result<> transfer(PeerId to, Time now);
+  // Hands leadership to that voter once it has all entries and they are committed. The leader gives up if that takes an
+  // election timeout, as it does on slow disks. A necessary handover waits for these.
+  enum class Handover : uint8_t { kOptional, kNecessary };
+  Result<> transfer(PeerId to, Time now, Handover handover = Handover::kOptional);
   // For a command without an entry of its own, which came before now (thesis §6.4). saw: the last entry, committed or
   // not, whose effect its answer may show. Only of a leader.
   ReadPoint read(Index saw, Time now);
@@ -201,6 +209,8 @@ class Group {
   const Configuration& configuration() const { return log_.configuration(); }
   const Progress* progress(PeerId peer) const;  // the leader's; nullptr if not a peer
   PeerId transferring_to() const { return transfer_to_; }
+  // A handover is under way, and a majority has all entries but has not synced them yet.
+  bool handover_awaits_syncs() const;
   // An election takes two round trips, and a lost segment delays it by about two more.
   Time election_timeout_min() const { return options_.election_timeout_min + 4 * round_trip_; }
   Time election_timeout_max() const { return options_.election_timeout_max + 8 * round_trip_; }
@@ -245,7 +255,10 @@ class Group {
   void campaign();
   std::vector<Message> vote_requests(MessageKind kind) const;
   void ask_for_votes(bool transfer);
+  void count_pre_votes();
   void count_votes();
+  bool hard_state_is_durable() const { return hard_state_ == saved_ && hard_state_mark_ <= durable_mark_; }
+  void on_hard_state_durable();
   void on_vote_request(const Message& request);
   void on_vote_reply(const Message& reply);
   void on_timeout_now(const Message& request);
@@ -291,14 +304,19 @@ class Group {
   bool majority_heard_since(Time since) const;
   bool majority_silent_since(Time since) const;
   Time time_to_write(Index first, Index last) const;
-  bool disk_stalled() const;
+  Time disk_delay() const;
   // membership.cc
   void adopt_configuration();
   void drive_configuration();
   void drive_transfer();
+  bool must_hand_over() const;
   bool should_hand_over() const;
+  Time quick_commit_time() const;
   PeerId best_successor() const;
-  void begin_transfer(PeerId to);
+  void begin_transfer(PeerId to, std::optional<Handover> request);
+  bool transfer_is_necessary() const;
+  bool transfer_is_overdue() const;
+  void abandon_transfer();
   // group.cc
   void take_time(Time now);
   Message message(MessageKind kind, PeerId to) const;
@@ -327,6 +345,7 @@ class Group {
   Index first_new_ = 0;  // entries from here on were not given to the journal; 0: none
   Mark last_mark_ = 0;
   Mark durable_mark_ = 0;
+  Mark hard_state_mark_ = 0;     // of the Ready that had saved_
   std::deque<Written> written_;  // given, not durable yet
   Index durable_index_;
   std::vector<Held> held_;  // promises of this term that wait for the journal
@@ -346,6 +365,7 @@ class Group {
   bool asked_in_vain_ = false;    // for its vote, by one whose log is shorter, since a leader was heard
   unsigned lost_attempts_ = 0;    // to replace it, by this node or another one that it voted for
   bool willing_ = true;
+  bool disk_is_slow_ = false;
   Index verified_ = 0;          // the log is the leader's up to here
   Round round_received_ = 0;    // in this term
   Round ordered_received_ = 0;  // the same of ordered messages
@@ -357,8 +377,8 @@ class Group {
   bool rebuilding_ = false;
 
   // --- a candidate's
-  absl::btree_map<PeerId, bool> votes_;  // ordered, so that the same seed gives the same run
-  Mark own_vote_mark_ = 0;
+  absl::btree_set<PeerId> pre_votes_;  // for the next term
+  absl::btree_set<PeerId> votes_;      // in this term; they still count while it asks for pre-votes again
 
   // --- a leader's
   absl::btree_map<PeerId, Progress> peers_;
@@ -370,10 +390,14 @@ class Group {
   Time next_heartbeat_ = 0;
   Time check_at_ = 0;        // whether it is heard, and should lead on
   Time commit_news_at_ = 0;  // when followers are told of it if nothing else is sent; 0: they know
+  Index timed_index_ = 0;    // the entry whose commit is being timed; 0: none
+  Time timed_since_ = 0;
+  Time commit_time_ = 0;     // of the last entry that was timed
   Time silent_since_ = 0;    // silence before this does not count against a majority
   bool lease_over_ = false;  // for the rest of this term: a transfer was asked for
   PeerId transfer_to_ = kNoPeer;
-  Time transfer_until_ = 0;
+  std::optional<Handover> transfer_request_;  // nullopt: the group has begun the handover, and chooses the successor
+  Time transfer_since_ = 0;                   // when it began, or when the successor was asked
   bool transfer_asked_ = false;
   PeerId failed_successor_ = kNoPeer;  // the last that was asked in vain in this term
   unsigned failed_hand_overs_ = 0;     // by its own wish, in this term

@@ -30,6 +30,10 @@ std::optional<Index> Group::propose(std::string_view record, Time now) {
 
 void Group::append_own(std::string_view record, const std::string& configuration) {
   append_entry({term(), record, configuration});
+  if (timed_index_ == 0) {
+    timed_index_ = log_.last();
+    timed_since_ = now_;
+  }
   if (!configuration.empty()) adopt_configuration();
 }
 
@@ -167,6 +171,10 @@ void Group::on_append_reply(const Message& reply) {
 
 void Group::lead_commit_to(Index index) {
   commit_to(index);
+  if (timed_index_ != 0 && timed_index_ <= index) {
+    timed_index_ = 0;
+    commit_time_ = now_ - timed_since_;
+  }
   if (commit_news_at_ == 0) commit_news_at_ = now_ + kCommitNews;
   drive_configuration();
 }
@@ -270,10 +278,8 @@ Time Group::time_to_write(Index first, Index last) const {
   return static_cast<Time>(bytes / kBytesPerMillisecond) * kMillisecond;
 }
 
-// As of the last tick, which allows for stalls of this replica.
-bool Group::disk_stalled() const {
-  return !written_.empty() && ticked_at_ - written_.front().since > options_.disk_stall;
-}
+// How long the oldest write has waited for its sync, as of the last tick, which allows for stalls of this replica.
+Time Group::disk_delay() const { return written_.empty() ? 0 : ticked_at_ - written_.front().since; }
 
 void Group::tick_leader() {
   if (now_ < check_at_) return;

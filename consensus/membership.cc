@@ -5,8 +5,17 @@
 
 #include "base/check.h"
 #include "consensus/group.h"
+#include "consensus/mutant.h"
 
 namespace capstan::consensus {
+namespace {
+
+// The longest that a handover waits for syncs: for one of five seconds that is running, and for the next.
+constexpr Time kLongestSyncWait = 12'000 * kMillisecond;
+// A leader with a slow disk hands over to replicas whose disks are so many times faster, even if these are slow too.
+constexpr Time kFasterDiskFactor = 16;
+
+}  // namespace
 
 // A leader sends to the members of the latest configuration in its log, committed or not.
 void Group::adopt_configuration() {
@@ -77,50 +86,92 @@ PeerId Group::best_successor() const {
   return best;
 }
 
-// Whoever should not lead: it is no voter any more (thesis §4.2.2), does not want to, or its disk does not answer (once
-// in a term: the others' may be no better).
-bool Group::should_hand_over() const {
-  const bool voter = configuration().is_voter(options_.self) || log_.configuration_index() > commit_;
-  return !voter || !willing_ || (disk_stalled() && !lease_over_);
+// The leader is no voter any more (thesis §4.2.2), or does not want to lead.
+bool Group::must_hand_over() const {
+  return !willing_ || (!configuration().is_voter(options_.self) && log_.configuration_index() <= commit_);
 }
 
-Result<> Group::transfer(PeerId to, Time now) {
+// An optional handover needs commits that are at least this quick.
+Time Group::quick_commit_time() const { return std::max(election_timeout_max(), disk_delay() / kFasterDiskFactor); }
+
+// Even a handover that fails pauses the shard, so a leader with a slow disk tries it only if commits are quick.
+bool Group::should_hand_over() const {
+  if (must_hand_over()) return true;
+  if (!disk_is_slow_ && disk_delay() <= options_.disk_stall) return false;
+  return std::max(commit_time_, timed_index_ == 0 ? 0 : now_ - timed_since_) < quick_commit_time();
+}
+
+Result<> Group::transfer(PeerId to, Time now, Handover handover) {
   take_time(now);
   const auto refused = [](std::string_view why) { return Error{ErrorCode::kInvalid, std::string(why)}; };
   if (!leads()) return refused("not the leader");
   if (to == options_.self) return refused("it leads already");
   if (!configuration().is_voter(to)) return refused("only a voter can lead");
   if (transfer_to_ != kNoPeer) return refused("leadership is being handed over already");
-  begin_transfer(to);
+  begin_transfer(to, handover);
   drive_transfer();
   return {};
 }
 
-void Group::begin_transfer(PeerId to) {
+// The shard has no leader while the successor and a majority sync their votes. So a handover begins with an empty entry
+// that the same disks have to sync. If they are slow, the handover times out while this replica still leads.
+void Group::begin_transfer(PeerId to, std::optional<Handover> request) {
+  if (to == kNoPeer) return;
+  if (term_begun() && !mutant(Mutant::kHandoverWithoutProbe)) {
+    if (const std::optional<std::string> probe = host_.probe_record(log_.last() + 1)) append_own(*probe, {});
+  }
   transfer_to_ = to;
-  transfer_until_ = now_ + election_timeout_max();
+  transfer_request_ = request;
+  transfer_since_ = now_;
   transfer_asked_ = false;
+}
+
+bool Group::transfer_is_necessary() const { return transfer_request_ == Handover::kNecessary || must_hand_over(); }
+
+// The leader's own copy counts only in a necessary handover. Otherwise its disk may be the one that hangs.
+bool Group::handover_awaits_syncs() const {
+  if (transfer_to_ == kNoPeer || commit_ == log_.last()) return false;
+  return configuration().has_majority([&](PeerId peer) {
+    const Progress* const follower = progress(peer);
+    if (follower == nullptr) return peer == options_.self && transfer_is_necessary();
+    return follower->has_received(log_.last()) && follower->heard_at() >= now_ - election_timeout_min();
+  });
+}
+
+bool Group::transfer_is_overdue() const {
+  const Time waited = now_ - transfer_since_;
+  if (waited < election_timeout_max()) return false;
+  if (!handover_awaits_syncs() || mutant(Mutant::kHandoverNeverWaits)) return true;
+  return waited >= kLongestSyncWait || (!transfer_is_necessary() && waited >= quick_commit_time());
+}
+
+// Another successor is tried at once. But perhaps nobody can take over, because all disks are full or slow. The leader
+// then serves between its attempts, for longer and longer.
+void Group::abandon_transfer() {
+  failed_successor_ = std::exchange(transfer_to_, kNoPeer);
+  if (transfer_request_) return;
+  next_hand_over_ = now_ + election_timeout_max() * ((1 << std::min(failed_hand_overs_++, 6u)) - 1);
 }
 
 // Nothing is proposed meanwhile, so the successor catches up. The lease ends before the successor is asked, and with it
 // for the rest of the term: a vote that was asked for in its course may be granted at any later time.
 void Group::drive_transfer() {
   if (!leads()) return;
-  if (transfer_to_ == kNoPeer && now_ >= next_hand_over_ && should_hand_over()) begin_transfer(best_successor());
+  if (transfer_to_ == kNoPeer && now_ >= next_hand_over_ && should_hand_over()) begin_transfer(best_successor(), {});
   if (transfer_to_ == kNoPeer) return;
-  const Progress* const successor = progress(transfer_to_);
-  if (successor == nullptr || now_ >= transfer_until_) {
-    failed_successor_ = std::exchange(transfer_to_, kNoPeer);
-    if (!should_hand_over()) return;
-    // Another one is asked at once. But perhaps nobody can take over, as the disks of all are full: then this one
-    // serves between the attempts, longer and longer.
-    next_hand_over_ = now_ + election_timeout_max() * ((1 << std::min(failed_hand_overs_++, 6u)) - 1);
-    return;
-  }
   // With all of the log committed, nobody who waits for it is left without an answer.
-  if (transfer_asked_ || successor->match() < log_.last() || (commit_ < log_.last() && term_begun())) return;
-  transfer_asked_ = lease_over_ = true;
-  outbox_.push_back(message(MessageKind::kTimeoutNow, transfer_to_));
+  const bool may_ask = !transfer_asked_ && (commit_ == log_.last() || !term_begun());
+  if (may_ask && !transfer_request_) {
+    if (const PeerId best = best_successor(); best != kNoPeer) transfer_to_ = best;
+  }
+  const Progress* const successor = progress(transfer_to_);
+  if (successor != nullptr && may_ask && successor->match() == log_.last()) {
+    transfer_asked_ = lease_over_ = true;
+    transfer_since_ = now_;  // an entry that is proposed during the election would defeat the successor
+    outbox_.push_back(message(MessageKind::kTimeoutNow, transfer_to_));
+  } else if (successor == nullptr || transfer_is_overdue()) {
+    abandon_transfer();
+  }
 }
 
 }  // namespace capstan::consensus

@@ -25,6 +25,11 @@ enum class Mutant {
   kLearnEntrysTerm,           // with a learned prefix comes its entries' term, not its sender's
   kRebuiltKeepsTerm,          // a rebuild does not bring its source's term
   kNoGate,                    // a record is taken without its context
+  kCampaignWhileSyncing,      // a replica campaigns although its term or vote is not durable yet
+  kPreVoteWhileSyncing,       // it grants pre-votes then
+  kLateVotesAreLost,          // a candidate forgets its votes when its election timeout ends
+  kHandoverWithoutProbe,      // a leader hands over without testing the disks that the election needs
+  kHandoverNeverWaits,        // a leader that must go gives slow disks only an election timeout
   // The simulator's own.
   kSameVoterAfterLostDisk,  // a replica that lost its disk votes on under its identity
 };

@@ -43,6 +43,8 @@ class Progress {
   void excuse(Time now) { excused_at_ = now; }
   Time sent_at() const { return sent_at_; }  // when entries were, last
   bool in_flight() const { return !in_flight_.empty(); }
+  // The peer has confirmed all entries up to `last`, the end of the log, at least in memory.
+  bool has_received(Index last) const { return state_ == State::kReplicate && !in_flight() && next_ > last; }
 
   // Entries have been on their way for so long that a message behind them should find out whether they came.
   bool wants_check(Time now, Time after) const { return in_flight() && now >= std::max(sent_at_, checked_at_) + after; }

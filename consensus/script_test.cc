@@ -127,6 +127,7 @@ class Replica final : public Host {
     initial_ = initial;
   }
   std::string empty_record(Index) override { return "-"; }
+  std::optional<std::string> probe_record(Index) override { return std::nullopt; }
   bool holds_context_of(Index, std::string_view) override { return gate_open; }
 
   Group& group() { return *group_; }

@@ -21,7 +21,11 @@ class TestHost : public Host {
  public:
   std::string empty_record(Index index) override { return "empty " + std::to_string(index); }
   bool holds_context_of(Index, std::string_view record) override { return !closed.contains(record); }
+  std::optional<std::string> probe_record(Index index) override {
+    return probes ? std::optional("probe " + std::to_string(index)) : std::nullopt;
+  }
 
+  bool probes = false;
   std::set<std::string, std::less<>> closed;  // records whose context is not there yet
 };
 

@@ -44,12 +44,15 @@ constexpr Met kMet[] = {
     {"stalled loops", &SimulatorStatistics::loop_stalls},
     {"that do not want to lead", &SimulatorStatistics::unwilling},
     {"closed connections", &SimulatorStatistics::resets},
+    {"elections on slow disks", &SimulatorStatistics::slow_elections},
+    {"handovers on slow disks", &SimulatorStatistics::slow_handovers},
 };
 
 struct MutantCase {
   Mutant mutant;
   const char* name;
-  uint64_t limit;  // runs within which it must be caught
+  uint64_t limit;       // runs within which it must be caught
+  uint64_t stride = 1;  // between their seeds
 };
 // Those that chance hardly ever finds: mutant_test.cc.
 constexpr MutantCase kMutants[] = {
@@ -66,6 +69,11 @@ constexpr MutantCase kMutants[] = {
     {Mutant::kTruncateBehind, "truncate behind", 400},
     {Mutant::kRebuiltKeepsTerm, "rebuilt keeps term", 400},
     {Mutant::kSameVoterAfterLostDisk, "same voter after lost disk", 400},
+    {Mutant::kCampaignWhileSyncing, "campaign while syncing", 100, Simulator::kSlowDiskSeeds},
+    {Mutant::kPreVoteWhileSyncing, "pre-vote while syncing", 100, Simulator::kSlowDiskSeeds},
+    {Mutant::kLateVotesAreLost, "late votes are lost", 100, Simulator::kSlowDiskSeeds},
+    {Mutant::kHandoverWithoutProbe, "handover without probe", 100, Simulator::kSlowDiskSeeds},
+    {Mutant::kHandoverNeverWaits, "handover never waits", 100, Simulator::kSlowDiskSeeds},
 };
 
 struct Outcome {
@@ -116,11 +124,12 @@ BOOST_AUTO_TEST_CASE(every_mutant_is_caught) {
   for (const MutantCase& broken : std::span(kMutants).first(kSanitized ? 1 : std::size(kMutants))) {
     set_mutant(broken.mutant);
     std::string caught;
-    uint64_t seed = 1;
-    while ((caught = run(seed, 3 + seed % 2 * 2).violation).empty() && seed < broken.limit) ++seed;
+    uint64_t count = 1;
+    const auto violation = [&] { return run(count * broken.stride, 3 + count % 2 * 2).violation; };
+    while ((caught = violation()).empty() && count < broken.limit) ++count;
     set_mutant(Mutant::kNone);
     BOOST_TEST(!caught.empty(), broken.name << " is not caught in " << broken.limit << " runs");
-    BOOST_TEST(run(seed, 3 + seed % 2 * 2).violation == "");  // so it was the mutant
+    BOOST_TEST(violation() == "");  // so it was the mutant
     std::printf("%-28s caught by %.100s\n", broken.name, caught.substr(0, caught.find('\n')).c_str());
   }
 }

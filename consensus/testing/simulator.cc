@@ -111,6 +111,7 @@ void Simulator::run() {
     while (now_ < next) step();
   }
   for (const auto& replica : replicas_) check_entries(*replica, replica->group->log().first(), replica->seen_last);
+  if (has_slow_disks(seed_)) run_with_slow_disks();
 }
 
 // All faults end, and everybody who is down comes back.

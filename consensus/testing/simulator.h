@@ -3,7 +3,8 @@
 // (quality.md, "Simulation"). After every turn of a replica what must hold is checked (simulator_checks.cc).
 //
 // A run has a phase with faults, after which only safety is asked for, and one without, at whose end everything must
-// have finished: one leader, the wanted members, a new entry applied by all.
+// have finished: one leader, the wanted members, a new entry applied by all. In some runs the disks then become slow,
+// and the group has to keep a leader, replace it and commit all the same (simulator_slow_disks.cc).
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -49,6 +50,8 @@ struct SimulatorStatistics {
   uint64_t loop_stalls = 0;
   uint64_t unwilling = 0;
   uint64_t resets = 0;
+  uint64_t slow_elections = 0;  // after a crash of the leader, on slow disks
+  uint64_t slow_handovers = 0;
 };
 
 class Simulator {
@@ -60,6 +63,9 @@ class Simulator {
 
   // Throws a std::runtime_error that tells seed, time and what does not hold.
   void run();
+  // Whether the run ends with slow disks, which takes several times as long.
+  static bool has_slow_disks(uint64_t seed) { return seed % kSlowDiskSeeds == 0; }
+  static constexpr uint64_t kSlowDiskSeeds = 16;
 
   // A hash of all events: the same seed gives the same.
   uint64_t trace() const { return trace_; }
@@ -109,6 +115,7 @@ class Simulator {
     Replica(Simulator& its_world, size_t its_slot, PeerId its_life, Log::Base base)
         : world(its_world), slot(its_slot), life(its_life), journal(std::move(base)) {}
     std::string empty_record(Index index) override;
+    std::optional<std::string> probe_record(Index index) override { return empty_record(index); }
     bool holds_context_of(Index index, std::string_view record) override;
 
     Simulator& world;
@@ -130,6 +137,7 @@ class Simulator {
     TestJournal journal;
     bool syncing = false;
     Time disk_stalled_until = 0;
+    Time slow_sync = 0;       // each sync takes about so much longer
     Index flushed = 0;        // the state on disk covers what was applied up to there
     bool state_torn = false;  // pieces of a rebuild that has not ended lie in it
 
@@ -223,6 +231,16 @@ class Simulator {
   void transfer();
   std::vector<Configuration> configurations_of(const Replica& replica) const;
   Configuration next_configuration(const Configuration& present, bool promote) const;
+
+  // simulator_slow_disks.cc
+  void run_with_slow_disks();
+  Time slow_down_disks();
+  bool may_stop(const Replica& replica);
+  void stop_some_followers();
+  void expect_steady_leader(Time duration);
+  void replace_leader(Time limit);
+  void expect_commit(Time limit, const Replica* deposed);
+  void run_for(Time duration);
 
   // simulator_checks.cc
   uint64_t hash_of(const Entry& entry) const;

@@ -167,7 +167,8 @@ void Simulator::start_sync(Replica& replica) {
   if (replica.syncing || replica.journal.unsynced() == 0) return;
   replica.syncing = true;
   const Time delay = random_.chance(0.02) ? 10 * profile_.sync_delay : profile_.sync_delay;
-  at(now_ + random_.between(20'000, delay),
+  const Time slow = replica.slow_sync == 0 ? 0 : random_.between(replica.slow_sync * 9 / 10, replica.slow_sync);
+  at(now_ + slow + random_.between(20'000, delay),
      [this, &replica, incarnation = replica.incarnation, position = replica.journal.written()] {
        finish_sync(replica, incarnation, position);
      });
@@ -205,7 +206,7 @@ void Simulator::apply(Replica& replica) {
 
 // The journal is synced first: the state on disk never covers what the journal may lose.
 void Simulator::flush(Replica& replica) {
-  if (replica.rebuild || replica.disk_stalled_until > now_) return;
+  if (replica.rebuild || replica.disk_stalled_until > now_ || replica.slow_sync != 0) return;
   const Mark mark = replica.journal.sync();
   if (mark != 0) replica.inbox.push_back({.kind = Input::Kind::kDurable, .parcel = {}, .mark = mark, .record = {}});
   replica.flushed = replica.applied.size();

@@ -87,7 +87,7 @@ std::vector<std::string> AntiEntropy::non_voters() const {
 }
 
 void AntiEntropy::transfer_leadership(std::string_view node) {
-  if (!member_.transfer(node, now_)) return;  // the coordinator tries again
+  if (!member_.transfer(node, now_, consensus::Group::Handover::kNecessary)) return;  // the coordinator tries again
   log_warning("shard " + std::to_string(shard_) +
               ": this replica differs from the majority, transferring leadership to " + std::string(node));
 }

@@ -71,13 +71,14 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    services_.journal,
                    services_.send,
                    [this](Index index, const Entry& entry) { apply(index, entry); },
-                   [this](Index index) { return empty_record(index); },
+                   [this](Index index) { return encode_own(blank_record(index)); },
                    [this](Index, std::string_view record) { return holds_context_of(record); },
                    options.pinned_bytes,
                    [this](PeerId peer) { return ready_to_lead(peer); },
                    [this] { return supports(protocol_version_, Capability::kJournalEntries); },
                    services_.vote_file,
                    [this] { return supports(protocol_version_, Capability::kLowDiskReports); },
+                   [this](Index index) { return probe_record(index); },
                },
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
@@ -249,9 +250,16 @@ Record GroupMember::blank_record(Index index) {
   return record;
 }
 
-std::string GroupMember::empty_record(Index index) {
-  const Record record = blank_record(index);
-  settler_.proposed(record.context, index);
+// It settles no further writes, because the followers would have to fetch these first.
+std::string GroupMember::probe_record(Index index) {
+  Record record = blank_record(index);
+  if (serves()) record.context = next_context();
+  return encode_own(record);
+}
+
+// For an entry that the group appends itself.
+std::string GroupMember::encode_own(const Record& record) {
+  settler_.proposed(record.context, record.dot.number);
   std::string bytes;
   Encoder out(bytes);
   encode_record(record, retired_writers_.shorten(record.context), out);
@@ -550,12 +558,12 @@ void GroupMember::prefer_leader(std::string_view node, Time now) {
   }
 }
 
-Result<> GroupMember::transfer(std::string_view node, Time now) {
+Result<> GroupMember::transfer(std::string_view node, Time now, consensus::Group::Handover handover) {
   if (!serves()) return Error{ErrorCode::kInvalid, "this node does not lead the shard"};
   if (writers_.exchange().has_backlog(node))
     return Error{ErrorCode::kInvalid, "that node's backlog of writes is still spreading"};
   for (const Member& member : group().configuration().voters()) {
-    if (member.node == node) return group().transfer(member.id, now);
+    if (member.node == node) return group().transfer(member.id, now, handover);
   }
   return Error{ErrorCode::kNotFound, "no voter of the shard is on that node"};
 }

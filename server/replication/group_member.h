@@ -189,7 +189,8 @@ class GroupMember {
   void force_sole_voter(const std::string& node, consensus::Time now);
   // Leaders are spread over the nodes: if this one leads, and that node can, it is handed over to it. Now and then.
   void prefer_leader(std::string_view node, consensus::Time now);
-  Result<> transfer(std::string_view node, consensus::Time now);
+  Result<> transfer(std::string_view node, consensus::Time now,
+                    consensus::Group::Handover handover = consensus::Group::Handover::kOptional);
   // It is a voter, and the change that made it one is over: before, who left counts, too, and may be lost for good.
   bool votes() const {
     const consensus::Configuration& now = group().configuration();
@@ -236,7 +237,8 @@ class GroupMember {
   std::vector<consensus::PeerId> peers_on(std::string_view node) const;
   // Without an effect.
   Record blank_record(consensus::Index index);
-  std::string empty_record(consensus::Index index);
+  std::string encode_own(const Record& record);
+  std::string probe_record(consensus::Index index);
   bool holds_context_of(std::string_view record);
   Result<> receive_writers(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   void join_writers();

@@ -74,7 +74,7 @@ bool SelfRepair::hand_over(Time now) {
   const std::vector<std::string> nodes = candidates(member_.group().configuration().voters());
   if (nodes.empty()) return false;
   const std::string& successor = hand_overs_.choose(nodes);
-  if (!member_.transfer(successor, now)) return false;
+  if (!member_.transfer(successor, now, consensus::Group::Handover::kNecessary)) return false;
   hand_overs_.tried(successor, now, random_);
   log_warning("shard " + std::to_string(shard_) + ": this replica is damaged, transferring leadership to " + successor);
   return true;

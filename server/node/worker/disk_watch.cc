@@ -7,11 +7,10 @@
 namespace capstan {
 
 void DiskWatch::measure(lmdb_store::Journal& journal, TurnContext& context, const ShardSet& shards, unsigned workers) {
-  constexpr int64_t kSlowJournalNs = 1'000'000'000;
   constexpr int64_t kHungMs = 10'000;
   due_ = false;
   measured_at_ = journal.end();
-  journal.set_disk_is_slow(journal.last_sync_ns() > kSlowJournalNs || lmdb_store::SyncTimer::running_ms() > kHungMs);
+  journal.set_disk_is_slow(lmdb_store::SyncTimer::running_ms() > kHungMs);
   const Settings& settings = context.settings();
   std::error_code error;
   const std::filesystem::space_info space = std::filesystem::space(settings.directory, error);

@@ -1,4 +1,4 @@
-// Measures the disk for one worker, and tells its journal how much space it may use and whether the disk is slow.
+// Measures the disk for one worker, and tells its journal how much space it may use and whether a sync hangs.
 #pragma once
 
 #include "lmdb-store/journal/journal.h"

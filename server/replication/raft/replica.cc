@@ -20,6 +20,8 @@ namespace {
 constexpr uint64_t kSpareRoom = 64 * 1024;
 // What an entry takes besides its record: index, term, and the configuration of a change.
 constexpr uint64_t kEntryOverhead = 64;
+// The usual size of a record without an effect. A larger one takes from the spare room.
+constexpr size_t kEmptyRecordBytes = 256;
 
 }  // namespace
 
@@ -28,6 +30,7 @@ Replica::Replica(ShardId shard, const consensus::Options& options, Services serv
     : shard_(shard),
       services_(std::move(services)),
       election_timeout_(options.election_timeout_max),
+      disk_stall_(options.disk_stall),
       applied_(recovered.applied),
       journaled_commit_(recovered.applied),
       owes_log_base_(recovered.replaced || recovered.log.last_term() > recovered.hard_state.term),
@@ -94,9 +97,14 @@ void Replica::share_disk_state(std::span<consensus::Message> messages, Time now)
   for (consensus::Message& message : messages) message.low_disk = message.kind == consensus::MessageKind::kAppendReply;
 }
 
-bool Replica::reserve_empty_record() {
-  constexpr size_t kUsualBytes = 256;  // a larger one takes from the spare room
-  return reserve(kUsualBytes, kSpareRoom / 4, true);
+bool Replica::reserve_empty_record() { return reserve(kEmptyRecordBytes, kSpareRoom / 4, true); }
+
+// A leader that lacks space tries to hand over again and again, which must not use up what is left.
+std::optional<std::string> Replica::probe_record(Index index) {
+  const Journal& journal = services_.journal;
+  if (!services_.probe_record || journal.full() || journal.budget().in_reserve) return std::nullopt;
+  if (!reserve(kEmptyRecordBytes, kSpareRoom, false)) return std::nullopt;
+  return services_.probe_record(index);
 }
 
 void Replica::receive(const consensus::Message& message, Time now) {
@@ -126,11 +134,14 @@ void Replica::consider_leading(Time now) {
   if (group_.leader() != consensus::kNoPeer) led_at_ = now;
   uint64_t enough = 2 * kSpareRoom;
   if (now - led_at_ > kWithoutLeader) enough = has_vote_file() ? 0 : kSpareRoom / 2;
-  // A replica that could not serve at once, or has a slow or nearly full disk, leaves the first rounds of an election
-  // to the others. With such a disk it also hands over.
+  // A replica that could not serve at once, or whose disk hangs or is nearly full, refuses handovers and leaves the
+  // first rounds of an election to the others. A leader with a nearly full disk hands over. One with a slow disk does
+  // so only if the others' disks are quick.
   constexpr Time kHeadStart = 500 * consensus::kMillisecond;
-  const bool defers =
-      now - led_at_ < kHeadStart && (journal.disk_is_poor() || (!group_.leads() && !ready_to_lead(group_.self())));
+  const bool is_unfit =
+      group_.leads() ? journal.budget().in_reserve : journal.disk_is_poor() || !ready_to_lead(group_.self());
+  const bool defers = is_unfit && now - led_at_ < kHeadStart;
+  group_.set_disk_is_slow(journal.disk_is_poor() || journal.last_sync_ns() > disk_stall_);
   group_.set_willing(!retired_ && !defers && (!journal.full() || journal.room() >= enough), now);
 }
 

@@ -58,6 +58,8 @@ class Replica final : private consensus::Host {
     std::shared_ptr<VoteFile> vote_file = nullptr;
     // Whether all nodes understand Message::low_disk.
     std::function<bool()> reports_low_disk = [] { return true; };
+    // The record with which a handover tests the disks (consensus::Host). Empty: it does not test them.
+    std::function<std::string(consensus::Index)> probe_record = {};
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -131,6 +133,7 @@ class Replica final : private consensus::Host {
   bool ready_to_lead(consensus::PeerId peer) override { return services_.ready_to_lead(peer); }
   void consider_leading(consensus::Time now);
   std::string empty_record(consensus::Index index) override { return services_.empty_record(index); }
+  std::optional<std::string> probe_record(consensus::Index index) override;
   bool holds_context_of(consensus::Index index, std::string_view record) override;
   // `spare`: what must be left of the journal's room.
   // waits: for the disk, if that is needed.
@@ -144,6 +147,7 @@ class Replica final : private consensus::Host {
   const ShardId shard_;
   const Services services_;
   const consensus::Time election_timeout_;
+  const consensus::Time disk_stall_;
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
   std::set<consensus::PeerId> low_disks_;
   std::set<consensus::PeerId> lost_peers_;  // until their next message
