@@ -4,7 +4,7 @@
 //                      what was written
 //   FSYNC_WAITS_WHILE  as long as it exists, they wait for files named data.mdb: a disk that does not keep up with
 //   flushes
-//   FSYNC_IS_SLOW_WHILE  as long as it exists, each takes three seconds
+//   FSYNC_IS_SLOW_WHILE  as long as it exists, each takes the milliseconds that it contains, or three seconds
 //   FSYNC_FINDS_NO_SPACE_WHEN  the file system claims to be btrfs; once that file exists, they fail with ENOSPC
 //   FLUSH_FINDS_NO_SPACE_WHILE  as long as it exists, they fail with ENOSPC for files named data.mdb
 //   WRITE_BACK_FAILS_WHEN  once that file exists, sync_file_range fails with EIO; as in Linux, no later sync reports it
@@ -39,8 +39,19 @@ void wait_while_told_to() {
   while (exists("FSYNC_WAITS_WHILE")) usleep(1000);
 }
 
+long slow_sync_ms() {
+  const char* const path = std::getenv("FSYNC_IS_SLOW_WHILE");
+  const int file = path != nullptr ? open(path, O_RDONLY | O_CLOEXEC) : -1;
+  if (file < 0) return 0;
+  char digits[16] = {};
+  const ssize_t size = read(file, digits, sizeof digits - 1);
+  close(file);
+  return size > 0 ? std::strtol(digits, nullptr, 10) : 3000;
+}
+
 void wait_while_slow() {
-  for (int waited_ms = 0; waited_ms < 3000 && exists("FSYNC_IS_SLOW_WHILE"); waited_ms += 10) usleep(10'000);
+  const long sync_ms = slow_sync_ms();
+  for (long waited_ms = 0; waited_ms < sync_ms && exists("FSYNC_IS_SLOW_WHILE"); waited_ms += 10) usleep(10'000);
 }
 
 int sync(long system_call, int descriptor) {

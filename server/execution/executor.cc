@@ -456,6 +456,7 @@ Result<> Executor::on_answers(unsigned node, std::span<const std::string_view> m
 }
 
 void Executor::on_leads(unsigned node, ShardId shard, consensus::Term term) {
+  forwarder_.on_announcement(node, shard, term != 0);
   if (!shards_.hear_leader(node, shard, term)) return;
   forwarder_.on_new_leader(shard, false);
   queues_.wake();
@@ -614,8 +615,9 @@ void Executor::fail_waiting_tasks(std::string_view error) {
 }
 
 bool Executor::finish_handover() {
-  return shutdown_barrier_.advance() && !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&
-         transactions_->idle();
+  const bool is_done = shutdown_barrier_.advance() && !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&
+                       transactions_->idle();
+  return is_done || shutdown_barrier_.has_timed_out();
 }
 
 }  // namespace capstan

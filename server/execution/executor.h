@@ -153,7 +153,8 @@ class Executor {
   void check_deadlines(int64_t now_ms);
   // Answers the queued tasks of this node's clients with the error.
   void fail_waiting_tasks(std::string_view error);
-  // After ShardSet::retire_groups(), in every iteration: whether this node leads nothing and owes no answer.
+  // After ShardSet::retire_groups(), in every iteration: whether this node leads nothing and owes no answer, or has
+  // waited long enough.
   bool finish_handover();
 
   // Some shard has no memory for writes: they wait, and reads go on.

@@ -125,6 +125,7 @@ bool Forwarder::has_broken_chain(const Task& task) const {
 void Forwarder::on_new_link(unsigned node) {
   silent_.erase(node);
   stopping_.erase(node);
+  absl::erase_if(stepped_down_, [node](const auto& each) { return each.first == node; });
   absl::erase_if(last_refused_, [node](const auto& each) { return std::get<0>(each.first) == node; });
 }
 
@@ -212,6 +213,21 @@ void Forwarder::on_peer_lost(unsigned node) {
   fail_calls([node](const SentTask& sent) { return sent.node == node; });
 }
 
+void Forwarder::on_announcement(unsigned node, ShardId shard, bool serves) {
+  if (serves) {
+    stepped_down_.erase({node, shard});
+  } else {
+    stepped_down_.emplace(node, shard);
+  }
+}
+
+// A leader of release 0.4 tells the other replicas only that it shuts down.
+bool Forwarder::has_stepped_down(unsigned node, ShardId shard) const {
+  return (stepped_down_.contains({node, shard}) || stopping_.contains(node)) &&
+         !is_mutant(ForwarderMutant::kIgnoresStepDowns);
+}
+
+// A leader that has stepped down is alive and will answer, however long the election and the next commits take.
 void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   constexpr int64_t kLastAnswerMs = 1000;
   const std::optional<unsigned> leader = host_.find_node(shards_.leader_of(shard));
@@ -219,20 +235,20 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   const auto at_old_leader = [&](const SentTask& sent) {
     return sent.task->shard == shard && sent.task->level() == Level::kStrong && sent.node != leader;
   };
+  const auto is_lost = [&](const SentTask& sent) { return after_silence && !has_stepped_down(sent.node, shard); };
   for (auto& [id, sent] : calls_) {
     if (!at_old_leader(sent)) continue;
     if (sent.blocked) {
       sent.deadline_ms = now_ms + sent.task->consistency.timeout_ms;  // for the old leader to send it back
-    } else if (!after_silence && !sent.handed_over) {
-      sent.handed_over = true;
-      sent.deadline_ms = std::min(sent.deadline_ms, now_ms + kLastAnswerMs);
+    } else if (!is_lost(sent) && !std::exchange(sent.handed_over, true)) {
+      if (!has_stepped_down(sent.node, shard)) sent.deadline_ms = std::min(sent.deadline_ms, now_ms + kLastAnswerMs);
       queues_.expect_answer(ClientShard(*sent.task));
     }
   }
-  if (!after_silence) return;
   // A blocked pop may have taken an element, so it waits for the old leader's reply. A blocked read is safe to retry.
-  fail_calls(
-      [&](const SentTask& sent) { return at_old_leader(sent) && (!sent.blocked || sent.task->is_repeatable()); });
+  fail_calls([&](const SentTask& sent) {
+    return at_old_leader(sent) && is_lost(sent) && (!sent.blocked || sent.task->is_repeatable());
+  });
 }
 
 void Forwarder::check_deadlines(int64_t now_ms) {

@@ -18,7 +18,7 @@
 
 namespace capstan {
 
-enum class ForwarderMutant : uint8_t { kNone, kIgnoresChains };
+enum class ForwarderMutant : uint8_t { kNone, kIgnoresChains, kIgnoresStepDowns };
 
 class Forwarder {
  public:
@@ -50,7 +50,9 @@ class Forwarder {
   void on_peer_lost(unsigned node);
   // Weak commands go to other replicas until the next link.
   void on_peer_stopping(unsigned node) { stopping_.insert(node); }
-  // `after_silence`: the previous leader did not hand over, and probably will not answer.
+  // The node has announced that it serves the shard as its leader, or that it has stopped.
+  void on_announcement(unsigned node, ShardId shard, bool serves);
+  // `after_silence`: the previous leader has not been heard for a while. Unless it has stepped down, its calls fail.
   void on_new_leader(ShardId shard, bool after_silence);
   void check_deadlines(int64_t now_ms);
 
@@ -76,6 +78,7 @@ class Forwarder {
   using Calls = absl::flat_hash_map<uint64_t, SentTask>;
 
   std::unique_ptr<Task> take_call(Calls::iterator sent);
+  bool has_stepped_down(unsigned node, ShardId shard) const;
   void on_blocked(const Answer& answer, unsigned node);
   void send_unblock(unsigned node, uint64_t id, Unblock how);
   void fail_calls(absl::FunctionRef<bool(const SentTask&)> lost);
@@ -88,6 +91,7 @@ class Forwarder {
   Calls calls_;
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
   absl::flat_hash_set<unsigned> stopping_;
+  absl::flat_hash_set<std::pair<unsigned, ShardId>> stepped_down_;
   absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
   absl::flat_hash_map<std::tuple<unsigned, unsigned, ShardId>, uint64_t> last_refused_;  // by node, worker and shard
   uint64_t last_call_;

@@ -218,11 +218,13 @@ bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
   return !entry.home;
 }
 
-// A node without a replica has no other way to learn the leader. One whose replica moves away will need it.
+// A node without a replica has no other way to learn the leader. One whose replica moves away will need it. All nodes
+// learn here that a leader is stepping down, and so will still answer their calls (Forwarder).
 void ShardSet::announce(ShardId id, unsigned node) {
   if (placement_of(id) == nullptr || !host_.peers.connected(node)) return;
   const cluster::ShardPlacement& placed = placement_->shards.at(id);
-  if (placed.phase == cluster::MovePhase::kNone && placed.find(host_.nodes().all[node].name) != nullptr) return;
+  const bool stays = placed.phase == cluster::MovePhase::kNone && placed.find(host_.nodes().all[node].name) != nullptr;
+  if (stays && !supports(by_id_[id].shard->protocol_version(), Capability::kStepDownNotices)) return;
   send_fields(&host_.peers.to_peer(node), kLeadsMessage, "1", id, by_id_[id].group.serves ? by_id_[id].group.term : 0);
 }
 
@@ -358,7 +360,6 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
   const bool new_term = view.term != before.term;
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
   if (view.leader != consensus::kNoPeer && view.leader != before.leader) {
-    // An election begins after a whole election timeout without a leader; a leader hands over at once.
     const consensus::Time silence = group.election_timeout_min() / 2;
     listener.new_leader(shard.id(), now - silence > before.heard_at);
   }

@@ -121,7 +121,7 @@ class ShardSet {
   void end_group_turns(consensus::Time now);
   struct Listener {
     absl::FunctionRef<void(ShardId)> stopped_serving;
-    // `after_silence`: the previous leader had not been heard for a while, so it did not hand over.
+    // `after_silence`: the previous leader had not been heard for a while.
     absl::FunctionRef<void(ShardId, bool after_silence)> new_leader;
   };
   // After the journal was written and perhaps synced. Returns true if a leader or an applied clock has changed.

@@ -9,6 +9,7 @@
 // Belongs to the worker.
 #pragma once
 
+#include <optional>
 #include <set>
 #include <utility>
 
@@ -26,6 +27,8 @@ class ShutdownBarrier {
 
   // Call it in every loop iteration of a shutdown. Returns true once this node leads nothing and all nodes are clear.
   bool advance();
+  // After advance(): whether the shutdown should go on anyway. That takes a second, and longer on slow disks.
+  bool has_timed_out() const;
   void receive(unsigned node, ShardId shard, std::string_view kind);
 
  private:
@@ -35,7 +38,8 @@ class ShutdownBarrier {
   const ExecutorHost& host_;
   const ShardSet& shards_;
   Forwarder& forwarder_;
-  bool has_begun_ = false;
+  std::optional<int64_t> began_ms_;
+  int64_t sync_ms_ = 0;  // the longest sync of this worker, or wait of a handover for the replicas' syncs
   std::set<ShardId> led_;
   std::set<std::pair<unsigned, ShardId>> asked_;
 };

@@ -10,7 +10,8 @@ namespace {
 constexpr int64_t kSilenceMs = 200;
 // An open branch is given up if the home shard does not answer within this time.
 constexpr int64_t kOpenStatusTimeoutMs = 700;
-constexpr int64_t kRecoveryTimeoutMs = 2000;
+// These requests wait for a commit. A slow disk may need five seconds for a running sync, and as long for the next.
+constexpr int64_t kRecoveryTimeoutMs = 15'000;
 
 BranchRequest recovery_request(BranchRequest::Kind kind, const TransactionId& id, Hlc commit_time = {}) {
   return {.kind = kind, .header = {.id = id}, .commit_time = commit_time, .durable = true};

@@ -281,7 +281,7 @@ void Worker::groups_written() {
   leader_watch_.poll();
   // What the groups gave the journal since is for the next turn, and so is whoever waited for them.
   more_to_do_ |= journal_->end() != journal_->written() || executor().can_go_on();
-  if (retired_groups_ && (handed_over || monotonic_now_ms() >= retire_until_ms_)) {
+  if (handed_over) {
     Callback done = std::move(retired_groups_);
     retired_groups_ = nullptr;
     done(*this);
@@ -289,9 +289,7 @@ void Worker::groups_written() {
 }
 
 void Worker::retire_groups(Callback done) {
-  constexpr int64_t kPatienceMs = 1000;
   executor().shards().retire_groups();
-  retire_until_ms_ = monotonic_now_ms() + kPatienceMs;
   if (node_.peers() == nullptr) return done(*this);
   retired_groups_ = std::move(done);
 }

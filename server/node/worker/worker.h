@@ -148,7 +148,6 @@ class Worker {
   std::deque<SyncWaiter> sync_waiters_;
   bool votes_ = false;  // in all its shards' groups
   Callback retired_groups_;
-  int64_t retire_until_ms_ = 0;
 
   DiskWatch disk_watch_;
   bool more_to_do_ = false;

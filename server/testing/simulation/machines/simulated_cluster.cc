@@ -209,6 +209,7 @@ void SimulatedCluster::start(SimulatedNode& node) {
   switch_to(node);
   SimulatedProcess::Hooks hooks = hooks_of(node);
   if (!node.is_upgraded) hooks.protocol = options_.first_protocol;
+  hooks.may_sync_on_workers = !options_.slow_disks;
   node.process =
       std::make_unique<SimulatedProcess>(*node.disk, settings_of(node), options_.has_transactions, std::move(hooks));
 }
@@ -426,7 +427,7 @@ void SimulatedCluster::step(bool faults) {
   for (SimulatedNode& node : nodes_) {
     if (!node.process) continue;
     if (options_.replicas != 0) answer_guest_calls(node);
-    enter(node).run_background_jobs(faults);
+    enter(node).run_background_jobs(faults, node.sync_time);
     for (unsigned i = 0; i < 2 * workers - 1; ++i) {
       if (node.process && !random_.chance(0.1)) turn(node, i % workers);
     }

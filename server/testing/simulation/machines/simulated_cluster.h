@@ -23,6 +23,7 @@ struct SimulatedNode {
   std::unique_ptr<SimulatedProcess> process;  // nullptr while the node is down
   double clock_rate = 1;
   consensus::Time clock_offset = 0;
+  consensus::Time sync_time = 0;  // of its journals; needs Options::slow_disks
   int64_t wall_offset_ms = 0;
   int64_t most_wall_offset_ms = 0;  // so far
   bool is_upgraded = false;         // from Options::first_protocol to the newest, at its next start
@@ -70,6 +71,7 @@ class SimulatedCluster {
     // other requests across shards are refused.
     bool has_transactions = true;
     ProtocolVersion first_protocol = kNewestProtocol;
+    bool slow_disks = false;  // SimulatedNode::sync_time may be set
   };
 
   // Starts the founders. The observer outlives the cluster.

@@ -68,8 +68,12 @@ std::unique_ptr<lmdb_store::FlushThread> SimulatedProcess::make_flush_thread() {
 void SimulatedProcess::tune(lmdb_store::JournalOptions& options) {
   options = disk_.journals().options;
   options.on_event = [this, worker = journals_++] { wake(worker); };
-  options.defer_sync = [this](std::function<void()> sync) { syncs_.push_back(std::move(sync)); };
-  if (random_.chance(0.5)) options.quick_sync_ns = 0;
+  options.defer_sync = [this](std::function<void()> sync) {
+    last_sync_request_ = boot_ns();
+    if (syncs_.empty()) first_sync_request_ = last_sync_request_;
+    syncs_.push_back(std::move(sync));
+  };
+  if (random_.chance(0.5) || !hooks_.may_sync_on_workers) options.quick_sync_ns = 0;
 }
 
 void SimulatedProcess::shard_opened(Shard& opened) {
@@ -182,9 +186,10 @@ void SimulatedProcess::wake_all() {
   }
 }
 
-void SimulatedProcess::run_background_jobs(bool slow_disk) {
+void SimulatedProcess::run_background_jobs(bool slow_disk, consensus::Time sync_time) {
+  const bool is_due = boot_ns() >= std::min(last_sync_request_, first_sync_request_ + sync_time) + sync_time;
   std::erase_if(syncs_, [&](const auto& sync) {
-    if (slow_disk && random_.chance(0.3)) return false;
+    if (!is_due || (slow_disk && random_.chance(0.3))) return false;
     sync();
     return true;
   });

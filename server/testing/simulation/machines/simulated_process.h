@@ -39,6 +39,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
     std::function<void(Shard::Options&)> tune;
     Mutation mutation;  // usually empty
     ProtocolVersion protocol = kNewestProtocol;
+    bool may_sync_on_workers = true;  // such a sync takes no time
   };
 
   // Recovers from the disk, which outlives the process. `has_transactions`: see SimulatedCluster::Options.
@@ -73,7 +74,8 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   void wake(unsigned worker) { loops_[worker].wake_at = 0; }
   void wake_all();
   // Lets the threads for syncs, flushes and reads finish a job, by chance.
-  void run_background_jobs(bool slow_disk);
+  // The requested syncs end together, `sync_time` after the last request and at most twice that after the first.
+  void run_background_jobs(bool slow_disk, consensus::Time sync_time);
   // Returns false if the worker sleeps. Otherwise end_turn() must follow, or the crash.
   bool begin_turn(unsigned index);
   void end_turn(unsigned index);
@@ -118,6 +120,8 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   std::vector<Loop> loops_;                      // by worker
   std::deque<AppliedRecordHook> applied_hooks_;  // one per shard
   std::vector<std::function<void()>> syncs_;     // requested
+  consensus::Time first_sync_request_ = 0;
+  consensus::Time last_sync_request_ = 0;
   unsigned journals_ = 0;
   unsigned last_worker_ = 0;
   std::map<ShardId, uint64_t> replayed_;
