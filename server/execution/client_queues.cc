@@ -59,6 +59,12 @@ Task* ClientQueues::find_if(absl::FunctionRef<bool(const Task&)> matches) {
   return nullptr;
 }
 
+void ClientQueues::for_each(const ClientShard& key, absl::FunctionRef<void(Task&)> visit) {
+  const auto queue = queues_.find(key);
+  if (queue == queues_.end()) return;
+  for (const std::unique_ptr<Task>& task : queue->second.tasks) visit(*task);
+}
+
 void ClientQueues::client_departed(const ClientShard& key) {
   const auto queue = queues_.find(key);
   if (queue == queues_.end()) return;

@@ -30,6 +30,7 @@ class ClientQueues {
   // Both return nullptr if there is no such task.
   Task* back(const ClientShard& key);
   Task* find_if(absl::FunctionRef<bool(const Task&)> matches);
+  void for_each(const ClientShard& key, absl::FunctionRef<void(Task&)> visit);
   void client_departed(const ClientShard& key);
 
   // --- what a queue waits for

@@ -5,6 +5,7 @@
 
 #include "server/execution/call_batches.h"
 #include "server/execution/task_tracing.h"
+#include "server/execution/timeout_restart.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/execution/transfer/transfer_driver.h"
 #include "server/execution/transfer/transfer_reporter.h"
@@ -23,6 +24,9 @@ namespace {
 constexpr size_t kMaxWaitingBytes = 256 << 20;
 // A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
 constexpr int64_t kDepartedGraceMs = 100;
+
+// A timeout restarts in steps, because each restart costs a forwarded task a message.
+int64_t restart_interval_ms(const Task& task) { return std::min<int64_t>(task.patience_ms() / 4, 500); }
 
 bool is_strong_scan(const Task& task, const Shard& shard) {
   return task.as<OwnedArguments>() != nullptr && task.spec->is(kSpansKeyspace) && !task.writes() &&
@@ -189,8 +193,9 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   blocking_.serve();
   CommandResult result = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
   // Time spent in or behind a sliced command that advances does not count towards the timeouts.
-  if (result.outcome == Outcome::kAgain && shard.records().evaluation().locks().any_held() && !task.remote)
-    task.parked_since_ms = host_.turn.monotonic_now_ms();
+  if (result.outcome == Outcome::kAgain && shard.records().evaluation().locks().any_held() &&
+      waited_ms(task) >= restart_interval_ms(task))
+    restart_timeouts(host_, shard, queues_, task, host_.turn.monotonic_now_ms());
   if (result.outcome == Outcome::kWait) result.outcome = await_lock(task, std::move(reservations), out);
   return result;
 }
@@ -269,13 +274,13 @@ Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations
   if (!reservations && waited_ms(task) >= kReserveAfterMs)
     reservations = std::make_unique<LockOwner>(LockAge{(host_.turn.now_ms() - waited_ms(task)) * 1000});
   const bool by_branch = shard.lock_gate().take_branch_conflict(reservations.get());
-  if (!task.remote &&
-      (by_branch ? shard.participant().table().works_in_slices() : shard.bulk_applier().makes_progress()))
-    task.parked_since_ms = host_.turn.monotonic_now_ms();
+  if (waited_ms(task) >= restart_interval_ms(task) && (!by_branch || shard.participant().table().works_in_slices())) {
+    const int64_t now_ms = host_.turn.monotonic_now_ms();
+    restart_timeouts(host_, shard, queues_, task, by_branch ? now_ms : shard.bulk_applier().last_progress_ms(now_ms));
+  }
   if (is_overdue(task)) {
     return refuse_task(task, out,
-                       by_branch ? "TRYAGAIN a transaction or a long script has locked the key"
-                                 : "TRYAGAIN a large write to the key is still being applied");
+                       by_branch ? "TRYAGAIN a transaction or a long script has locked the key" : kBulkWriteError);
   }
   task.reservations = std::move(reservations);
   return Outcome::kWait;

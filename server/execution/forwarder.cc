@@ -137,6 +137,8 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   if (answer.outcome == Answer::Outcome::kDecided) return host_.sink.run_decided(sent->second.task->reply_to);
   if (answer.outcome == Answer::Outcome::kRunning) {
     sent->second.deadline_ms += answer.more_ms;
+    int64_t& since_ms = sent->second.task->parked_since_ms;  // in case the task is sent back
+    since_ms = std::min(since_ms + answer.more_ms, host_.turn.monotonic_now_ms());
     return;
   }
   std::unique_ptr<Task> task = take_call(sent);

@@ -6,6 +6,7 @@
 #include "server/execution/transaction_runner.h"
 #include "server/process/error_table.h"
 #include "server/process/stopwatch.h"
+#include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/key_digests.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/lock_gate.h"
@@ -128,6 +129,7 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
   Participant::Environment environment{host_.turn.make_call(*task.spec, {}, 0, unused, nullptr),
                                        host_.turn.monotonic_now_ms(), host_.turn.settings().max_clock_skew_ms};
   environment.hands_over_slots = gate_.hands_over(shard.id());
+  environment.applies_bulk_writes = shard.lock_gate().intents().may_exist() && shard.bulk_applier().makes_progress();
   environment.call.importer = task.consistency.importer;
   if (shard.notices().active()) set_tracking_client(request.header, shard);
   CommandResult result = shard.participant().handle(request, environment, out);

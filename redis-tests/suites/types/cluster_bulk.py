@@ -1,6 +1,7 @@
 """Bulk writes in a cluster: concurrent weak writes, leader changes and state transfers."""
 
 import contextlib
+import itertools
 import random
 
 from testbed.backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
@@ -9,8 +10,11 @@ from testbed.bulk_writes import (KINDS, SLICED, add, in_one_record, in_progress,
 from testbed.cluster import CALM, error_word, local
 from testbed.cluster_load import transferring
 from testbed.harness import wait_for
+from testbed.load import Load
+from testbed.resharding import keys_in, slots_by_shard
 
 from suites.recovery.cluster_rebuild import lose_disk, votes
+from suites.storage.slow_disks import SlowCluster
 
 PATIENT = {**SLICED, "strong-timeout": "120000"}
 
@@ -173,3 +177,37 @@ def test_readers_see_whole_keys_while_leaders_change(context):
     for node in cluster.nodes:
         assert cluster.insist(node, *local("ZUNION", 2, "a", "b", "WITHSCORES"), timeout=PATIENCE_S).plain() == expected
     wait_for_in_progress(0, *cluster.nodes)
+
+
+def test_commands_wait_for_a_write_that_advances_on_every_path(context):
+    """With syncs of 30 ms, the second phase takes more than twice the commands' timeout."""
+    members, timeout_ms = 400, 1000
+    cluster = SlowCluster(context, {**SLICED, "shards": 2})
+    leader, follower = cluster.leader, cluster.followers[0]
+    slots = slots_by_shard(leader)
+    (source, key), (elsewhere,) = keys_in(slots[0], 2), keys_in(slots[1], 1)
+    set_applying(False, leader)
+    run_all(leader, [add("set", source, range(members)), ("RENAME", source, key)])
+    wait_for_in_progress(1, leader, follower)
+    cluster.slow_down(30)
+    set_applying(True, leader)
+    count = ("EVAL", "redis.call('SET', KEYS[2], 1) return redis.call('SCARD', KEYS[1])", 2)
+    pipelines = [
+        ("STRONG", [(("SCARD", key), members), (("SADD", key, 0), 0)]),
+        ("LOCAL", [(("SCARD", key), members)]),
+        ("EVENTUAL", [(("SCARD", key), members)]),
+        ("STRONG", [(("SDIFFSTORE", elsewhere, key, key), 0)]),
+        ("STRONG", [((*count, key, elsewhere), members)]),
+    ]
+
+    def expect(node, level, steps):
+        with node.connect(timeout=PATIENCE_S) as client:
+            replies = client.pipeline([("CONSISTENCY", level, "TIMEOUT", timeout_ms, *words) for words, _ in steps])
+        assert [reply.plain() for reply in replies] == [reply for _, reply in steps], (node, level, steps)
+
+    load = Load()
+    for node, (level, steps) in itertools.product(cluster.followers, pipelines):
+        load.thread(expect, node, level, steps)
+    with load:
+        wait_for_in_progress(0, leader)
+        cluster.slow_down(0)

@@ -192,6 +192,7 @@ void Coordinator::on_reply(ShardId shard, std::string_view bytes) {
   } else if (!reply || !fits(*reply, expected_results, phase_ == Phase::kExecuting)) {
     on_error(part, kMalformedReplyError);
   } else if (reply->status == BranchReply::Status::kFailed) {
+    met_bulk_write_ = reply->error == kBulkWriteError;
     on_error(part, reply->error);
   } else if (reply->status == BranchReply::Status::kAborted) {
     part.state = ShardPart::State::kEnded;

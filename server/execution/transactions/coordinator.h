@@ -70,6 +70,8 @@ class Coordinator {
   // --- in the phase kDone
   // A weak write has aborted work in slices.
   bool was_disturbed() const { return was_disturbed_; }
+  // The attempt has ended because a branch waited for a bulk write that makes progress.
+  bool met_bulk_write() const { return met_bulk_write_; }
   Ending ending() const { return ending_; }
   // Without RESP's framing. After kCommitted it is empty, unless a write quorum was missed.
   const std::string& error() const { return error_; }
@@ -113,6 +115,7 @@ class Coordinator {
   size_t awaited_ = 0;
   bool has_advanced_ = false;
   bool was_disturbed_ = false;
+  bool met_bulk_write_ = false;
   TimeWindow window_;
   std::vector<Message> messages_;
   std::optional<ShardId> decider_;

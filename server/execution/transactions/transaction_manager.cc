@@ -1,8 +1,11 @@
 #include "server/execution/transactions/transaction_manager.h"
 
+#include <absl/container/flat_hash_set.h>
+
 #include <algorithm>
 
 #include "server/execution/forwarding.h"
+#include "server/execution/timeout_restart.h"
 #include "server/execution/transaction_runner.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/shard_checks.h"
@@ -218,10 +221,29 @@ void TransactionManager::follow(uint64_t number) {
   if (is_run) usual_run_ms_ = (3 * usual_run_ms_ + host_.turn.monotonic_now_ms() - attempt.started_ms()) / 4;
   if (is_run && attempt.requests().size() == 1 && coordinator.ending() == Coordinator::Ending::kFailed)
     attempt.requests()[0]->may_batch = false;
+  if (coordinator.met_bulk_write() && !is_run) restart_deadlines(attempt.requests());
   for (auto& request : attempt.requests())
     is_run ? conclude_run(std::move(request), coordinator) : conclude(std::move(request), coordinator);
   running_.erase(number);
   queue_.look_again();
+}
+
+// The requests that wait for the attempt's keys have waited for the bulk write as well.
+void TransactionManager::restart_deadlines(const Requests& attempted) {
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  const auto restart = [&](SpanningRequest& request) {
+    Task& task = *request.task;
+    restart_timeouts(host_, shards_[task.shard], queues_, task, now_ms);
+    request.deadline_ms = std::max(request.deadline_ms, task.parked_since_ms + task.patience_ms());
+  };
+  absl::flat_hash_set<uint64_t> keys;
+  for (const auto& request : attempted) {
+    restart(*request);
+    for (const SpanningRequest::KeyUse& key : request->keys) keys.insert(key.hash);
+  }
+  for (const auto& request : queue_.waiting()) {
+    if (std::ranges::any_of(request->keys, [&](const auto& key) { return keys.contains(key.hash); })) restart(*request);
+  }
 }
 
 // A run that only reads is repeated if its answer is lost, so nothing may follow it before that answer.

@@ -66,6 +66,7 @@ class TransactionManager {
   void follow(uint64_t number);
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
+  void restart_deadlines(const Requests& attempted);
   void announce_decision(const Requests& runs);
   void return_slow_runs(int64_t now_ms);
   void retry(std::unique_ptr<SpanningRequest> request);

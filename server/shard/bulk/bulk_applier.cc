@@ -1,6 +1,7 @@
 #include "server/shard/bulk/bulk_applier.h"
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 #include "server/process/log.h"
@@ -25,6 +26,15 @@ bool BulkApplier::may_write() const {
 bool BulkApplier::makes_progress() const {
   if (shard_.keyspace->applier().has_deferred()) return true;
   return may_write() && !shard_.keyspace->damage().damaged() && !shard_.stats.last_flush_failed;
+}
+
+// A follower sees the leader's work only in the records that it applies.
+int64_t BulkApplier::last_progress_ms(int64_t now_ms) {
+  if (makes_progress()) return now_ms;
+  if (!shard_.member || shard_.member->group().leads()) return 0;
+  const uint64_t chunks = guard_.intents().staged_chunks();
+  if (std::exchange(staged_chunks_, chunks) != chunks) progress_ms_ = now_ms;
+  return progress_ms_;
 }
 
 bool BulkApplier::turn(int64_t now_ms) try {

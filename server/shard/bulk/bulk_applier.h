@@ -22,6 +22,8 @@ class BulkApplier {
   bool turn(int64_t now_ms);
   // Whether this replica can be expected to end the locks by itself.
   bool makes_progress() const;
+  // When a bulk write was last seen to advance, here or at the leader. Both times are monotonic.
+  int64_t last_progress_ms(int64_t now_ms);
   // DEBUG SET-BULK-APPLY
   void set_enabled(bool on) { enabled_ = on; }
 
@@ -40,6 +42,8 @@ class BulkApplier {
   std::vector<std::string> round_;  // staging keys that have not had their turn
   std::deque<uint64_t> in_flight_;  // Raft indexes
   bool enabled_ = true;
+  uint64_t staged_chunks_ = 0;  // at the last call of last_progress_ms()
+  int64_t progress_ms_ = 0;
 };
 
 }  // namespace capstan

@@ -19,6 +19,23 @@ std::vector<std::string> BulkIntents::staging_keys() {
   return names;
 }
 
+uint64_t BulkIntents::staged_chunks() try {
+  uint64_t chunks = 0;
+  for (const std::string& name : staging_keys()) {
+    begin_reading(false);
+    chunks += reader_.collections().find(KeyRef(kBulkDatabase, name), ElementKind::kField).size;
+  }
+  return chunks;
+} catch (const lmdb_store::DamagedData&) {
+  return 0;
+}
+
+void BulkIntents::begin_reading(bool strong) {
+  reader_.dependencies().attach(shard_.member ? &shard_.member->pending() : nullptr, nullptr);
+  reader_.begin(strong, 0, {{}, {}, keyspace_.meta().applied()});
+  reader_.rows().read_at_once(true);
+}
+
 // A wider lost range does not show that a staging key existed, and must not make every other key unreadable.
 bool BulkIntents::is_staging_lost(const KeyRef& staging) const {
   if (!keyspace_.lost().contains_key(staging.database, staging.name)) return false;
@@ -29,9 +46,7 @@ bool BulkIntents::is_staging_lost(const KeyRef& staging) const {
 std::optional<Database> BulkIntents::locked_database(std::string_view name, bool strong) {
   const KeyRef staging(kBulkDatabase, name);
   if (keyspace_.slots().at(kBulkDatabase, slot_of(name)).keys == 0 && !is_staging_lost(staging)) return std::nullopt;
-  reader_.dependencies().attach(shard_.member ? &shard_.member->pending() : nullptr, nullptr);
-  reader_.begin(strong, 0, {{}, {}, keyspace_.meta().applied()});
-  reader_.rows().read_at_once(true);
+  begin_reading(strong);
   const std::optional<BulkIntent> intent = BulkIntent::read(reader_, staging);
   return intent ? std::optional(intent->database) : std::nullopt;
 }

@@ -33,8 +33,11 @@ class BulkIntents final : public StoredLocks {
   std::vector<std::string> targets(std::optional<Database> database, bool strong);
   // Returns the names of all applied staging keys, committed or not. May throw lmdb_store::DamagedData.
   std::vector<std::string> staging_keys();
+  // The number of fields in all of these; 0 if it is unknown.
+  uint64_t staged_chunks();
 
  private:
+  void begin_reading(bool strong);
   // The database in which the key of that name is locked. Throws lmdb_store::DamagedData if that is unknown.
   std::optional<Database> locked_database(std::string_view name, bool strong);
   bool may_lock(std::optional<Database> database, std::string_view name, bool strong);

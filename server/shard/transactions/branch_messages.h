@@ -65,6 +65,9 @@ struct TransactionHeader {
   bool may_pause() const { return in_slices && !is_batch; }
 };
 
+// A branch that fails with it has waited for a bulk write that makes progress. The transaction is tried again.
+inline constexpr std::string_view kBulkWriteError = "TRYAGAIN a large write to the key is still being applied";
+
 struct BranchRequest {
   enum class Kind : uint8_t {
     kCalls,    // locks the calls' keys and evaluates them

@@ -213,6 +213,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
 std::optional<Participant::Step> Participant::obstacle(Branch& branch, const BranchRequest& request,
                                                        const Environment& environment) {
   bool waits = false;
+  bool awaits_bulk_write = false;
   parts_.missing_rows.clear();
   if (request.header.is_batch) prefetch_keys(request.calls, *parts_.shard.keyspace);
   for (const BranchCall& sent : request.calls) {
@@ -221,12 +222,14 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
     const LockGrant grant =
         lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks, sent.exports.has_value());
     if (grant == LockGrant::kDie) return give_up(branch);
-    waits |= grant == LockGrant::kWait || parts_.lock_gate.awaits_bulk_write(call);
+    awaits_bulk_write = awaits_bulk_write || parts_.lock_gate.awaits_bulk_write(call);
+    waits |= grant == LockGrant::kWait || awaits_bulk_write;
     if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
   }
   if (!std::exchange(branch.waits_for_lock, waits) && waits) ++statistics_.lock_waits;
   if (!waits) return parts_.missing_rows.empty() ? std::nullopt : std::optional(Step{{}, Outcome::kFetch});
-  if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up(branch);
+  if (environment.monotonic_ms - request.arrived_ms > request.patience_ms)
+    return give_up(branch, awaits_bulk_write && environment.applies_bulk_writes ? kBulkWriteError : "");
   parts_.lock_gate.expect_retry();
   return Step{{}, Outcome::kWait};
 }

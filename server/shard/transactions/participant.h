@@ -15,7 +15,8 @@ class Participant {
     Call call;  // has the worker's settings and time; the participant fills in the rest
     int64_t monotonic_ms = 0;
     int64_t max_clock_skew_ms = 0;
-    bool hands_over_slots = false;  // the shard waits for its branches to end, and takes no calls
+    bool hands_over_slots = false;     // the shard waits for its branches to end, and takes no calls
+    bool applies_bulk_writes = false;  // BulkApplier::makes_progress()
   };
   struct Statistics {
     uint64_t lock_waits = 0;  // requests that had to wait for a lock
