@@ -189,7 +189,8 @@ if(CAPSTAN_TESTS)
             testing/simulation/follower_read_simulation_test.cc testing/simulation/group_simulation_test.cc
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
             testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
-            testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc)
+            testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
+            testing/simulation/forwarding_simulation_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
   if(NOT CAPSTAN_SANITIZE)
     target_link_libraries(simulation-tests PRIVATE PkgConfig::JEMALLOC)

@@ -19,6 +19,9 @@ constexpr std::string_view kReplicaLostError =
 constexpr std::string_view kNoAnswerError =
     "UNCERTAIN the node that runs the command has not answered in time: it may have taken effect";
 
+constexpr std::string_view kOvertakenError =
+    "TRYAGAIN the reply was lost, and a later write of this connection may have taken effect";
+
 // How long the answer to a call may take.
 int64_t call_patience_ms(const Task& task) {
   constexpr int64_t kFirstReadMs = 1000;
@@ -261,7 +264,7 @@ void Forwarder::check_deadlines(int64_t now_ms) {
   });
 }
 
-// Reads are tried again; writes may have taken effect.
+// Writes may have taken effect. A read is tried again, unless it could then see a later write of its client.
 void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   std::vector<uint64_t> ids;
   for (const auto& [id, sent] : calls_) {
@@ -275,6 +278,8 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
     if (!task->is_repeatable()) {
       const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
       replies_.fail(std::move(task), is_late ? kNoAnswerError : error);
+    } else if (sessions_.has_later_write(*task, id) && !is_mutant(ForwarderMutant::kRepeatsOvertakenReads)) {
+      replies_.fail(std::move(task), kOvertakenError);
     } else {
       queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
     }

@@ -18,7 +18,7 @@
 
 namespace capstan {
 
-enum class ForwarderMutant : uint8_t { kNone, kIgnoresChains, kIgnoresStepDowns };
+enum class ForwarderMutant : uint8_t { kNone, kIgnoresChains, kIgnoresStepDowns, kRepeatsOvertakenReads };
 
 class Forwarder {
  public:

@@ -120,7 +120,9 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
 void SessionTracker::call_sent(const Task& task, unsigned node, uint64_t id) {
   if (task.is_internal()) return;
   Client& client = count_call(task, 1);
-  if (task.level() == Level::kStrong || !task.writes()) return;
+  if (!task.writes()) return;
+  client.last_write_call = id;
+  if (task.level() == Level::kStrong) return;
   client.chain = task.invokes_script() ? 0 : client.weak_writes == 1 ? id : task.freshness.chain;
   client.chain_node = node;
 }

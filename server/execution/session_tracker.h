@@ -45,6 +45,10 @@ class SessionTracker {
   void call_ended(const Task& task) {
     if (!task.is_internal()) count_call(task, -1);
   }
+  // Whether a write of the task's client to its shard was sent after that call.
+  bool has_later_write(const Task& task, uint64_t id) const {
+    return !task.is_internal() && find(ClientShard(task)).last_write_call > id;
+  }
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
   // A transaction of the client has read or written the shard at that record of log R.
@@ -64,6 +68,7 @@ class SessionTracker {
     int weak_writes = 0;
     uint64_t chain = 0;  // the call with which they began; 0: no call may follow them
     unsigned chain_node = 0;
+    uint64_t last_write_call = 0;
     uint64_t raft_index = 0;  // that its STRONG replies have shown
     Clock unsettled;          // its weak writes
     Clock last_write;
