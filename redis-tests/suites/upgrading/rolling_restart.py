@@ -3,6 +3,7 @@
 from testbed.backup_tools import Tool
 from testbed.cluster import CALM, local
 from testbed.cluster_load import Book
+from testbed.harness import wait_for
 from testbed.released_server import SECOND, needs_release, released_server
 from suites.cluster.admin_tool import report
 from suites.recovery.cluster_rebuild import lose_disk, votes
@@ -53,7 +54,7 @@ def test_it_waits_until_a_new_disk_votes(context):
     leader.kill()
     assert lost.call(*local("DBSIZE")).value > 50_000
     cluster.wait_until_serves(node)
-    assert votes(lost)
+    wait_for(lambda: votes(lost), "the node logs that it votes")
 
 
 def test_refusals(context):
