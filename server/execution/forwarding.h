@@ -21,8 +21,8 @@
 //   answer 1 <id> done <weight> <seen> <reply> <index> <holders>   of WAIT
 //   answer 1 <id> done 0 <seen> <error> refused                    of any call with an unknown command or option
 //   answer 1 <id> spanned <positions> <weight> <seen> <reply> …    as done, of a transaction with locks
-//   answer 1 <id> running <ms>                                     large work advances; the answer may take so much
-//   longer answer 1 <id> decided                                          a run will commit; another answer will follow
+//   answer 1 <id> running <ms>                                     long work; the answer may take so much longer
+//   answer 1 <id> decided                                          a run will commit; another answer will follow
 //   answer 1 <id> spans                                             a weak script has to be sent again as a transaction
 //   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
