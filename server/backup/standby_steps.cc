@@ -125,6 +125,12 @@ class StandbySteps {
     return {};
   }
 
+  // A link waits at the shard as it does during a promotion, so nothing replaces the data.
+  std::string_view demote_and_fence() {
+    const std::string_view error = demote();
+    return error.empty() ? fence() : error;
+  }
+
  private:
   using Phase = StagedCopy::Phase;
 
@@ -151,10 +157,17 @@ struct NamedStep {
 };
 
 constexpr NamedStep kSteps[] = {
-    {"status", &StandbySteps::status},   {"abort", &StandbySteps::abort},     {"hold", &StandbySteps::hold},
-    {"install", &StandbySteps::install}, {"open", &StandbySteps::open},       {"fence", &StandbySteps::fence},
-    {"unfence", &StandbySteps::unfence}, {"promote", &StandbySteps::promote}, {"demote", &StandbySteps::demote},
+    {"status", &StandbySteps::status},
+    {"abort", &StandbySteps::abort},
+    {"hold", &StandbySteps::hold},
+    {"install", &StandbySteps::install},
+    {"open", &StandbySteps::open},
+    {"fence", &StandbySteps::fence},
+    {"unfence", &StandbySteps::unfence},
+    {"promote", &StandbySteps::promote},
+    {"demote", &StandbySteps::demote},
     {"inspect", &StandbySteps::status},
+    {"close", &StandbySteps::demote_and_fence},
 };
 
 }  // namespace

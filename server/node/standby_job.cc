@@ -41,7 +41,7 @@ bool has_batches_left(const StandbyStatus& status) {
 
 // ID belongs to a shard's first change, without which the later steps do nothing. W belongs to its last.
 Consistency consistency_of_step(std::string_view name, Consistency consistency) {
-  const bool is_whole_change = name == "demote" || name == kOldPromoteStep;
+  const bool is_whole_change = name == "demote" || name == "close" || name == kOldPromoteStep;
   if (!is_whole_change && name != "fence") consistency.id.reset();
   if (!is_whole_change && name != "promote") consistency.write = {};
   return consistency;
@@ -176,7 +176,7 @@ void StandbyJob::refuse() {
   run({step("unfence", all_), [this] { done_(refusal_); }});
 }
 
-void StandbyJob::demote() {
+void StandbyJob::demote(bool fences) {
   if (!supports(worker_.executor().shard(0)->protocol_version(), Capability::kStandbyControl))
     return fail(std::string(backup::kOldProtocolError));
   const auto begin = [this] {
@@ -188,8 +188,9 @@ void StandbyJob::demote() {
     const bool changes = worker_.executor().gate().is_closed() || worker_.slot_table().ids() != all_;
     changes ? fail("a split or merge has come in between") : next();
   };
-  run({step("status", all_), stage(&StandbyJob::verify_copy), step("install", all_), step("demote", first_), begin,
-       step("demote", others_), check_shards, sync()});
+  const std::string_view name = fences ? "close" : "demote";
+  run({step("status", all_), stage(&StandbyJob::verify_copy), step("install", all_), step(name, first_), begin,
+       step(name, others_), check_shards, sync()});
 }
 
 // ---- stages

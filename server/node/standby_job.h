@@ -35,7 +35,8 @@ class StandbyJob : public std::enable_shared_from_this<StandbyJob> {
   void install_alone(ShardId shard);
   // Precondition of both: the worker has shard 0.
   void promote(PromoteOptions options);
-  void demote();
+  // With `fences`, no link can take the cluster over either.
+  void demote(bool fences);
 
  private:
   using Stage = std::function<void()>;

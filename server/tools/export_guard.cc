@@ -53,7 +53,7 @@ void ExportGuard::require_replaceable(ExportTarget& target) const {
     throw std::runtime_error("for --replace, the target's user needs FLUSHALL, and FUNCTION if there are libraries");
   if (target.position() || arguments_.force) return;
   source_.require_unused(export_name(arguments_.target), TargetStatus::read(target.server()).run_id,
-                         target.write_count());
+                         target.write_count(), arguments_.follow);
 }
 
 }  // namespace capstan::tools

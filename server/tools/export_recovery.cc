@@ -10,7 +10,12 @@ namespace capstan::tools {
 namespace {
 
 // A fallback that no export has touched is as its clients have left it.
-void require_whole_target(const ExportTarget& target, const ExportPosition& position) {
+void require_whole_target(const ExportTarget& target, const TargetStatus& status, const ExportPosition& position) {
+  // A promoted replica has the old primary's count.
+  if (target.disturbance() != Disturbance::kRestart && status.replica_offsets.size() < position.replicas) {
+    throw std::runtime_error(
+        "a replica has left the target. If it has been promoted, run --finish there. Otherwise use --finish --force");
+  }
   if (!position.is_consistent() || !target.failure().empty())
     throw std::runtime_error("the target's data is incomplete. Repeat the export, or accept it with --finish --force");
   if (target.disturbance() == Disturbance::kChanges && position.phase != ExportPosition::Phase::kPrepared) {
@@ -25,13 +30,12 @@ Report finish_live_export(const GlobalOptions& options, const LiveExportOptions&
   const TargetStatus status = TargetStatus::read(target.server());
   if (!target.position()) throw std::runtime_error("the target has no unfinished export");
   ExportPosition position = *target.position();
-  if (!arguments.force) require_whole_target(target, position);
+  if (!arguments.force) require_whole_target(target, status, position);
   target.restore(position, true);
   const std::string write_count = target.count_after_end();
   target.end(true);
-  const bool has_lost_replicas = status.replica_offsets.size() < std::exchange(position.replicas, 0);
+  position.replicas = 0;  // only those that are connected
   Report report = confirm_target(target, position, std::nullopt, options.server.timeout_s);
-  if (has_lost_replicas) add_warning(report, "a replica has left the target; make sure that it was not promoted");
   const std::string time = backup::time_text(position.time_ms);
   report.fields["time"] = time;
   report.text.insert(0, "The target is ready for clients. It may lack the source's writes after " + time + ".\n");

@@ -1,5 +1,6 @@
 #include "server/tools/export_source.h"
 
+#include "server/tools/connection/printable.h"
 #include "server/tools/connection/same_cluster.h"
 #include "server/tools/import/import_target.h"
 
@@ -27,6 +28,8 @@ std::vector<std::string> describe_imports(FeedEndpoint& source) {
   }
   return imports;
 }
+
+bool has_link(const backup::TargetState& state) { return state.loader != 0 || !state.cursors.empty(); }
 
 }  // namespace
 
@@ -61,9 +64,12 @@ void ExportSource::require_no_import() {
   if (!imports.empty()) throw std::runtime_error(imports[0] + "; complete it, or run import --finish");
 }
 
-void ExportSource::require_other_cluster(const ConnectionOptions& target) {
-  if (cluster_identity(target) == client.status(0).log)
-    throw std::runtime_error("source and target are the same cluster");
+// The target may feed a standby also through other standbys, and an empty one has nothing to lose.
+void ExportSource::require_other_cluster(const ConnectionOptions& target, bool has_data) {
+  const backup::FeedStatus status = client.status(0);
+  if (cluster_identity(target) == status.log) throw std::runtime_error("source and target are the same cluster");
+  if (has_data && has_link(status.target))
+    throw std::runtime_error("the source is a standby, and its link may follow the target. Promote the source first");
 }
 
 std::vector<std::string> ExportSource::failed_nodes() {
@@ -77,19 +83,25 @@ std::vector<std::string> ExportSource::failed_nodes() {
 
 void ExportSource::cancel_subscription(const std::string& name) { backup::Subscription(client, name, 0, {}).cancel(); }
 
-// The run_id finds the note also if the address is spelt differently.
-void ExportSource::require_unused(const std::string& name, const std::string& run_id, const std::string& write_count) {
-  const backup::FeedDetails details = client.details(0).value_or(backup::FeedDetails());
+// A restart or a failover gives the target another run_id, and perhaps another address. So an export that follows
+// distrusts every target after a cut-over. A fenced source has nothing new even for an unchanged target.
+void ExportSource::require_unused(const std::string& name, const std::string& run_id, const std::string& write_count,
+                                  bool follows) {
+  const std::optional<backup::FeedDetails> details = client.details(0);
+  if (!details) return print_warning("a source of release 0.4 cannot tell whether clients already use the target");
+  const backup::TargetState state = client.status(0).target;
+  const bool is_fenced = state.role == backup::TargetState::Role::kStandby && !has_link(state);
   bool has_note = false;
-  for (const auto& [noted_name, text] : details.cut_over_notes) {
-    if (text == write_count) return;
-    has_note |= noted_name == name || text.starts_with(run_id + ' ');
+  for (const auto& [noted_name, text] : details->cut_over_notes) {
+    if (!noted_name.starts_with(backup::kExportSubscriberPrefix)) continue;
+    if (text == write_count && !is_fenced) return;
+    const bool has_ended = std::ranges::count(details->subscribers, noted_name) == 0;
+    has_note |= noted_name == name || text.starts_with(run_id + ' ') || (follows && has_ended);
   }
   if (!has_note) return;
   throw std::runtime_error(
-      "an export has already cut over to this target, and clients may have written to it since. To delete those "
-      "writes, "
-      "use --replace --force");
+      "an export has already cut over, and clients may be using this target. To delete its data, use --replace "
+      "--force");
 }
 
 void ExportSource::note_cut_over(const std::string& name, const std::string& write_count) {
@@ -104,11 +116,11 @@ void ExportSource::write_note(const std::string& name, const std::string& text) 
 
 // The server checks the permission before the token, and a wrong token keeps the command from running.
 void ExportSource::check_fence() {
-  const backup::TargetState state = client.status(0).target;
-  if (state.loader != 0 || !state.cursors.empty())
+  if (!client.details(0)) throw std::runtime_error("--fence needs all nodes of the source upgraded to this release");
+  if (has_link(client.status(0).target))
     throw std::runtime_error("--fence cannot stop the writes of a standby; stop them at its source");
   try {
-    connection.call({"CONSISTENCY", "STRONG", "AFTER", "none", "CAPSTAN", "DEMOTE"});
+    connection.call({"CONSISTENCY", "STRONG", "AFTER", "none", "CAPSTAN", "DEMOTE", "FENCE"});
   } catch (const ReplyError& error) {
     if (!error.is(ErrorKind::kInvalid))
       throw std::runtime_error(std::string("--fence needs CAPSTAN DEMOTE: ") + error.what());
@@ -116,7 +128,7 @@ void ExportSource::check_fence() {
 }
 
 void ExportSource::fence() {
-  connection.call({"CONSISTENCY", "STRONG", "CAPSTAN", "DEMOTE"});
+  connection.call({"CONSISTENCY", "STRONG", "CAPSTAN", "DEMOTE", "FENCE"});
   client.with_current_table([this] {
     for (const backup::Frame& frame : client.read_present()) fence_indexes_[frame.shard] = frame.next.clock.agreed();
   });

@@ -20,7 +20,7 @@ class ExportSource : public FeedEndpoint {
   // An import may be following the export's target, and has incomplete data until it ends.
   void require_no_import();
   // Precondition: the target is a Capstan.
-  void require_other_cluster(const ConnectionOptions& target);
+  void require_other_cluster(const ConnectionOptions& target, bool has_data);
 
   // The names of the nodes that are down.
   std::vector<std::string> failed_nodes();
@@ -29,14 +29,14 @@ class ExportSource : public FeedEndpoint {
   // --- notes. A note has the target's ExportTarget::write_count() at the cut-over. A source of release 0.4 keeps none.
 
   // Throws if an export has cut over to the target, which may have taken writes since.
-  void require_unused(const std::string& name, const std::string& run_id, const std::string& write_count);
+  void require_unused(const std::string& name, const std::string& run_id, const std::string& write_count, bool follows);
   // Until note_cut_over(), require_unused() assumes that the target was finished without the source.
   void note_following(const std::string& name, const std::string& run_id) { write_note(name, run_id + " following"); }
   // Does nothing unless the export has followed.
   void note_cut_over(const std::string& name, const std::string& write_count);
   void remove_note(const std::string& name) { write_note(name, ""); }
 
-  // --- the fence, which is CAPSTAN DEMOTE
+  // --- the fence, which is CAPSTAN DEMOTE FENCE
 
   // Throws if fence() would fail, or would break a standby link.
   void check_fence();

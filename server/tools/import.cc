@@ -69,6 +69,7 @@ class Import {
   Report run() {
     require_empty_target();
     require_unused_target();
+    require_unfenced_source();
     if (arguments_.fallback) check_fallback(options_.server, source_options());
     if (arguments_.fence) SourceFence::check(source_options());
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
@@ -123,6 +124,15 @@ class Import {
       throw std::runtime_error("the target has changed since the cut-over from " + source +
                                ". To overwrite those changes, add --force");
     }
+  }
+
+  // The fence of a finished import has let nothing new into the source, and the clients are on their way to the target.
+  void require_unfenced_source() {
+    if (arguments_.force || !arguments_.follow || is_repeated()) return;
+    ServerConnection source(source_options());
+    if (RedisFence::find(source) && target_.has_keys())
+      throw std::runtime_error(
+          "an import has already fenced the source and cut over. To overwrite the target, add --force");
   }
 
   void survey(const rdb::Input::Source& input) {

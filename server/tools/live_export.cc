@@ -68,7 +68,8 @@ class LiveExport {
   void check_both_sides() {
     source_.require_current_release();
     source_.require_no_import();
-    if (target_->features().is_capstan) source_.require_other_cluster(arguments_.target);
+    if (target_->features().is_capstan)
+      source_.require_other_cluster(arguments_.target, !target_->position() && target_->has_data());
     check_target();
     read_rules();
     source_.require_all_nodes();
@@ -377,7 +378,7 @@ class LiveExport {
     } catch (const ReplicasMissing& error) {
       throw std::runtime_error(error.what() +
                                std::string(". Otherwise repeat the export, or go on without them with ") +
-                               guard_.finish_command());
+                               guard_.finish_command() + " --force");
     }
   }
 

@@ -5,7 +5,7 @@ import itertools
 import json
 import signal
 
-from testbed.backup_tools import attempt
+from testbed.backup_tools import Tool, attempt
 from testbed.export_tools import Exporter, assert_exported, exporting, replica_of, run_export
 from testbed.harness import info, wait_for
 from testbed.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
@@ -62,6 +62,7 @@ def test_a_promoted_replica_fails_the_cut_over(context):
         run(source, "SET late 1")
         assert "0 of the target's 1 replicas" in interrupt(exporter)["error"]
     assert "0 of the target's 1 replicas" in run_export(context, source, target, timeout=1)["error"]
+    assert "--force" in run_export(context, source, target, "--finish")["error"]
     run(target, f"CONFIG SET replica-read-only no; REPLICAOF {replica.host} {replica.port}")
     for options in (["--replace"], ["--finish"], ["--replace", "--dry-run"]):
         assert f"replica of {address(replica)}" in run_export(context, source, target, *options)["error"]
@@ -252,6 +253,9 @@ def test_fences_lose_no_write(context):
         with Writers(cluster.nodes, "STRONG", "EVENTUAL", "LOCAL") as writers:
             writers.cut_over(exporter, redis, b"READONLY")
         assert "CAPSTAN PROMOTE" in exporter.log()
+    assert "already cut over" in run_export(context, capstan, redis, "--replace", "--follow", "--fence")["error"]
+    with Tool(context, "standby", "--from", address(context.server()), "--to", address(capstan)) as link:
+        link.wait_for(lambda: "waiting for the standby" in link.log(), "the fence keeps a link away")
     assert_exported(capstan, redis)
     assert run(redis, "SET late 1") == run(capstan, "CAPSTAN PROMOTE; SET late 1")[1:]
 
@@ -265,6 +269,8 @@ def test_a_fence_outlasts_a_restart_and_keeps_the_earlier_minimum(context):
     run_all(redis, sessions(3))
     with following(context, capstan, redis, "--fence") as importer:
         assert importer.cut_over()["fenced"] and "replicas have no fence" in importer.log()
+    again = run_import(context, capstan, "--from", address(redis), "--replace", "--follow", "--fence")
+    assert "already fenced" in again["error"]
     assert redis.restart().call("SET", "late", 1).value.startswith(b"NOREPLICAS")
     wait_for(lambda: info(redis).get("min_slaves_good_slaves") == "1", "the replica is back", DEADLINE_S)
     assert run_export(context, capstan, redis, "--replace")["ok"]
@@ -322,6 +328,9 @@ def test_a_repeated_export_keeps_later_writes(context):
         assert "--replace --force" in run_export(context, source, target, "--replace", *options)["error"]
     other_name = ["-p", source.port, "export", "--replace", "--to", f"localhost:{target.port}"]
     assert "--replace --force" in attempt(context, *other_name)["error"] and run(target, "GET new") == [b"1"]
+    run(target, "SAVE")
+    target.crash()
+    assert "--replace --force" in attempt(context, *other_name, "--follow")["error"]
     assert run_export(context, source, target, "--replace", "--force")["ok"]
     run(target, "SET new 1")
     assert run_export(context, source, target, "--replace")["ok"], "a plain copy is no cut-over"
@@ -365,6 +374,28 @@ def test_an_import_and_an_export_do_not_feed_each_other(context):
     run(redis, "ACL SETUSER replica on nopass +psync +replconf +info")
     login = ["--from-user", "replica", "--from-pass", "x"]
     assert "unfinished export" in run_import(context, context.server(), "--from", address(redis), *login)["error"]
+
+
+def test_two_clusters_do_not_flush_each_other(context):
+    primary, other = context.server(), context.server()
+    run(primary, "SET own 1")
+    back = [context, other, primary, "--replace", "--skip-unsupported"]
+    with exporting(context, primary, other) as exporter:
+        assert "target of an unfinished export" in run_export(*back)["error"]
+        exporter.cut_over()
+    run(other, "FLUSHALL")
+    with Tool(context, "standby", "--from", address(primary), "--to", address(other)) as link:
+        link.wait_for(lambda: other.call("GET", "own").value == b"1", "the standby has the key")
+        assert "is a standby" in run_export(*back)["error"]
+    assert run(primary, "KEYS *") == [[b"own"]]
+
+
+def test_a_real_time_among_the_tagged_ones_stays_far(context):
+    target, source = context.server(), context.reference_server(SOURCE)
+    run(source, f"SET far 1 PXAT {HELD_MS + FAR_MS}")
+    with following(context, target, source) as importer:
+        importer.cut_over()
+    assert run(target, "PEXPIRETIME far")[0] >= HELD_MS + FAR_MS
 
 
 def test_a_source_without_psync_leads_to_a_snapshot(context):

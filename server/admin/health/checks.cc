@@ -433,7 +433,8 @@ constexpr Check kChecks[] = {
     {"archive-lagging", kWarning, find_archive_lag,
      "Start capstan-admin archive, or check its storage. If the archive is no longer wanted, run archive --stop."},
     {"standby-lagging", kWarning, find_standby_lag,
-     "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable."},
+     "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable, also after "
+     "export --fence."},
     {"export-lagging", kWarning, find_export_lag,
      "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --stop."},
     {"disk-low", kWarning, find_low_disk, kDiskRemedy},

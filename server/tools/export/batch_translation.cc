@@ -67,6 +67,9 @@ class BatchTranslator {
     if (exists) out_.add({"SELECT", std::to_string(number)});
     if (exists && !database.flushed.empty()) add_flush(database.flushed);
     for (const auto& [name, key] : database.keys) {
+      // Two exports may form a loop, in which each repeats the other's flush.
+      if (name == kExportStateKey && !key.changes.empty() && KeyDelta(key.changes).kind == ElementKind::kField)
+        throw std::runtime_error("the source is the target of an unfinished export; end that with export --finish");
       if (!exists || name.starts_with(kExportKeyPrefix)) {
         if (key.changes.empty() || !key.changes.back().body.empty())
           unsupported_.add(exists ? "keys with a reserved name" : "keys in database " + std::to_string(number), name);

@@ -173,8 +173,9 @@ uint64_t release_ranges(WritePipeline& target, HeldRanges ranges, bool of_fields
 
 ExpiryHold::ExpiryHold(std::string_view source) : range_(static_cast<int64_t>(hash64(source) % kHeldRanges)) {}
 
-// Times after the year 2527 need no hold.
+// Times after the year 2527 need no hold, but must not look like held ones.
 int64_t ExpiryHold::hold_key(int64_t expire_at_ms) {
+  if (rdb::is_held_time(expire_at_ms)) return held_range_start_ms(kHeldRanges);
   if (expire_at_ms >= kHeldRangeMs) return expire_at_ms;
   holds_keys_ = true;
   return std::max<int64_t>(expire_at_ms, 0) + held_range_start_ms(range_);

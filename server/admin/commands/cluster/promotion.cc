@@ -46,7 +46,9 @@ Outcome capstan_promote(Call& call) {
 }
 
 Outcome capstan_demote(Call& call) {
-  return start_standby_job(call, [](StandbyJob& job) { job.demote(); });
+  const bool fences = call.args.size() > 2;
+  if (fences && (call.args.size() > 3 || !same_word(call.args[2], "fence"))) return reply_syntax_error(call);
+  return start_standby_job(call, [fences](StandbyJob& job) { job.demote(fences); });
 }
 
 }  // namespace capstan
