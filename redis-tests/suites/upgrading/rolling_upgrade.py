@@ -64,6 +64,8 @@ def tests(context):
     for release in PROTOCOL_VERSIONS:
         for test in (with_clean_stops, with_kills_and_three_shards, mixed_versions_exchange_every_type,
                      a_node_is_rolled_back_and_upgraded_again, the_switch_waits_for_every_node_and_is_final):
+            if test is the_switch_waits_for_every_node_and_is_final and PROTOCOL_VERSIONS[release] == NEWEST_VERSION:
+                continue  # there is no switch
             yield "%s_%s" % (release[:7], test.__name__), needs_release(release)(functools.partial(test, release))
 
 
