@@ -240,6 +240,7 @@ class LiveExport {
       }
       run_id_ = check_target().run_id;
       if (position_.phase != ExportPhase::kFinishing) {
+        await_free_memory(target_->server());
         follow();
         check_cut_over();
       }

@@ -125,7 +125,7 @@ def test_data_that_does_not_fit_is_refused_first(context):
 def test_replacing_a_full_target(context):
     source, target = context.server(), context.reference_server()
     run_all(source, sessions(3))
-    run_all(target, [["SET", "old", "x" * 9_000_000], ["FUNCTION", "LOAD", LIBRARY]])
+    run_all(target, [["SADD", "old", *range(400_000)], ["FUNCTION", "LOAD", LIBRARY]])
     run(target, "CONFIG SET maxmemory 5mb")
     assert run_export(context, source, target, "--replace")["ok"]
     assert_exported(source, target)

@@ -89,6 +89,13 @@ size_t TargetStatus::replicas_at(int64_t wanted_offset) const {
   return std::ranges::count_if(replica_offsets, [wanted_offset](int64_t each) { return each >= wanted_offset; });
 }
 
+void await_free_memory(ServerConnection& server) {
+  for (;; std::this_thread::sleep_for(kStatusPollInterval)) {
+    InfoFields info = server.info("memory");
+    if (number_in(info, "maxmemory") == 0 || number_in(info, "lazyfree_pending_objects") == 0) return;
+  }
+}
+
 void await_replicas(ServerConnection& server, size_t expected, int timeout_s) {
   const int64_t deadline_ms = monotonic_ms() + int64_t{timeout_s} * 1000 + 1000;  // replicas report once a second
   const int64_t offset = TargetStatus::read(server).offset;

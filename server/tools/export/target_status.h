@@ -28,6 +28,9 @@ struct TargetStatus {
   std::vector<int64_t> replica_offsets;
 };
 
+// Waits until a server with a maxmemory has freed the keys that were deleted in the background.
+void await_free_memory(ServerConnection& server);
+
 struct ReplicasMissing : std::runtime_error {
   using runtime_error::runtime_error;
 };
