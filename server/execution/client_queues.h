@@ -41,7 +41,7 @@ class ClientQueues {
   // For rows from the disk.
   void begin_fetch(const ClientShard& key) { queues_[key].fetching = true; }
   void end_fetch(const ClientShard& key);
-  // For a former leader's answer. It may send an earlier task back, which must run first.
+  // For the answer to an earlier request. A former leader or a transaction may send it back, and it then runs first.
   void expect_answer(const ClientShard& key) { ++queues_[key].expected_answers; }
   void answer_came(const ClientShard& key);
 

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/execution/call_batches.h"
+#include "server/execution/conversion.h"
 #include "server/execution/task_tracing.h"
 #include "server/execution/timeout_restart.h"
 #include "server/execution/transactions/transaction_manager.h"
@@ -315,13 +316,7 @@ void Executor::span(std::unique_ptr<Task> task) {
   if (task->spans) return transactions_->submit(std::move(task));
   if (task->remote && task->level() != Level::kStrong)
     return encode_spans(*task, host_.peers.to_peer(task->remote->node));
-  const ClientShard key(*task);
-  make_spanning(*task, host_.sink);
-  ++task->spanning.edit().conversions;
-  if (task->parked_since_ms == 0) task->parked_since_ms = host_.turn.monotonic_now_ms();
-  task->elapsed_ns = 0;
-  queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
-  queues_.retry_soon(key);
+  convert_to_transaction(std::move(task), host_, queues_, pending_);
 }
 
 // A calling node gives up after the timeout.

@@ -18,7 +18,13 @@
 
 namespace capstan {
 
-enum class ForwarderMutant : uint8_t { kNone, kIgnoresChains, kIgnoresStepDowns, kRepeatsOvertakenReads };
+enum class ForwarderMutant : uint8_t {
+  kNone,
+  kIgnoresChains,
+  kIgnoresStepDowns,
+  kRepeatsOvertakenReads,
+  kOvertakesOwnLog,
+};
 
 class Forwarder {
  public:

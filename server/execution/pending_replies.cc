@@ -50,6 +50,19 @@ void PendingReplies::publish_at_once(ShardId shard, CommandResult& result) {
   if (published_at_once_.delivered) result.outcome = Outcome::kHeld;
 }
 
+void PendingReplies::hold_up_queue(const ClientShard& key) {
+  if (!holds_any(key.shard)) return;
+  const auto mark = [&](std::deque<Reply>& queue) {
+    for (Reply& reply : queue) {
+      if (reply.origin.reply_to.client == key.client && !std::exchange(reply.holds_up_queue, true))
+        queues_.expect_answer(key);
+    }
+  };
+  ShardReplies& held = *by_shard_[key.shard];
+  for (auto* const queue : {&held.for_read_index, &held.for_commit, &held.for_sync, &held.for_delivery}) mark(*queue);
+  for (QuorumQueue& queue : held.for_quorum) mark(queue.replies);
+}
+
 PendingReplies::Publications PendingReplies::publish(std::span<const Event> events) {
   Publications publications{host_.sink.publish_events(events)};
   for (const Event& event : events) publications.bytes += event.key.size() + event.message.size();
@@ -183,6 +196,10 @@ void PendingReplies::release_delivered(Shard& shard, std::deque<Reply>& queue) {
   }
 }
 
+void PendingReplies::release_queue(const Shard& shard, const Reply& reply) {
+  if (reply.holds_up_queue) queues_.answer_came({reply.origin.reply_to.client, shard.id()});
+}
+
 void PendingReplies::send(Shard& shard, Reply& reply) {
   if (const Publications& publications = reply.publications; publications.delivered && !*publications.delivered) {
     // The command has taken effect, so its reply must reach a calling node in time.
@@ -191,11 +208,13 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
                                                reply.bytes.size() + publications.bytes);
     return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
   }
+  release_queue(shard, reply);
   if (reply.task) return replies_.complete(std::move(reply.task), reply.bytes);
   host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keys_in(reply.origin.database));
 }
 
 void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view message) {
+  release_queue(shard, reply);
   if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, encode_error(message), 0);
   // A blocking command that found nothing goes on at the next leader.
   const ReplyGate& gate = reply.completion.gate;

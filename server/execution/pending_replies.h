@@ -30,6 +30,8 @@ class PendingReplies {
   // Publishes the events of a complete command. The outcome becomes kHeld if its reply must wait for their delivery
   // or for earlier events; the caller then holds that reply before any other.
   void publish_at_once(ShardId shard, CommandResult& result);
+  // The client's queue for that shard waits until the replies that are now held for it have left.
+  void hold_up_queue(const ClientShard& key);
 
   // Sends the replies whose outcome is known.
   void release();
@@ -55,6 +57,7 @@ class PendingReplies {
   struct Reply {
     RequestOrigin origin;
     Level level = Level::kStrong;
+    bool holds_up_queue = false;
     Quorum write;
     Completion completion;
     QuorumRound round = 0;  // 0: not begun
@@ -100,6 +103,7 @@ class PendingReplies {
   void finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally);
   Publications publish(std::span<const Event> events);
   void release_delivered(Shard& shard, std::deque<Reply>& queue);
+  void release_queue(const Shard& shard, const Reply& reply);
   void send(Shard& shard, Reply& reply);
   void give_up(Shard& shard, Reply& reply, std::string_view message);
 

@@ -49,6 +49,10 @@ class SessionTracker {
   bool has_later_write(const Task& task, uint64_t id) const {
     return !task.is_internal() && find(ClientShard(task)).last_write_call > id;
   }
+  // Whether this node has evaluated a STRONG command of the task's client, and does not know its outcome yet.
+  bool has_undecided_command(const Task& task) const {
+    return !task.is_internal() && pending_.has_strong_command(ClientShard(task));
+  }
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
   // A transaction of the client has read or written the shard at that record of log R.

@@ -69,9 +69,10 @@ CommandResult RecordCommitter::finish(const OpenRecord& record) {
   if (record.proposed) result.record = &evaluation_.effects().record();
   if (!evaluation_.events().empty()) [[unlikely]]
     result.events.swap(evaluation_.events());
-  // A single node's log has no conditions, so its fast path skips the call.
-  if (shard_.member)
-    await(result, record.log->completion(record.proposed, {evaluation_.saw_pending(), evaluation_.saw_unsettled()}));
+  if (!shard_.member) return result;  // a single node's log has no conditions
+  // Messages follow the client's earlier writes even if no record carries them, as when a script only publishes.
+  const bool follows_pending = evaluation_.saw_pending() || !result.events.empty();
+  await(result, record.log->completion(record.proposed, {follows_pending, evaluation_.saw_unsettled()}));
   return result;
 }
 

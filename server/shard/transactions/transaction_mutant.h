@@ -27,6 +27,7 @@ enum class TransactionMutant : uint8_t {
   kRunsOverlap,
   kRunsCommitSeparately,
   kScansIgnoreLocks,
+  kConvertedRequestsOvertake,
 };
 
 }  // namespace capstan
