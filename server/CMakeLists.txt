@@ -45,7 +45,7 @@ capstan_batch(${clients_target} client client/pipeline client/pubsub client/trac
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
 capstan_mutable_sources(capstan-server client/pipeline/effect_order.cc client/pipeline/pipeline.cc
-    execution/conversion.cc execution/follower_reads.cc execution/forwarder.cc execution/read_grants.cc
+    execution/conversion.cc execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
     execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
@@ -190,7 +190,7 @@ if(CAPSTAN_TESTS)
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
             testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
             testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
-            testing/simulation/forwarding_simulation_test.cc
+            testing/simulation/forwarding_simulation_test.cc testing/simulation/max_age_simulation_test.cc
             testing/simulation/pipeline_prefix_simulation_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
   if(NOT CAPSTAN_SANITIZE)

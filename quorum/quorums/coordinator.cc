@@ -7,6 +7,7 @@ namespace capstan {
 namespace {
 
 constexpr int64_t kReprobeMs = 100;
+constexpr int64_t kFreshnessIntervalMs = 1000;
 constexpr int64_t kRaftTailPatienceMs = 1000;
 constexpr size_t kMaxProbeKeyBytes = 256 << 10;
 
@@ -107,14 +108,23 @@ bool QuorumCoordinator::fresh_since(int64_t time_ms) {
   check_freshness();
   if (fresh_at_ms_ >= time_ms || nodes_.homes() == 1) return true;
   if (!freshness_) freshness_ = begin_read({});
+  freshness_is_awaited_ = true;
   return false;
 }
 
+// The rounds of all shards begin at the same time, so that they share their packets and wake-ups.
+void QuorumCoordinator::track_freshness(int64_t now_ms) {
+  const bool is_due = fresh_at_ms_ < now_ms - now_ms % kFreshnessIntervalMs;
+  if (is_due && !freshness_ && nodes_.homes() > 1) freshness_ = begin_read({});
+}
+
+// The round stays open however long it takes. A replica that always lags would never complete a newer one.
 void QuorumCoordinator::check_freshness() {
   if (!freshness_ || freshness_.round_ == next_reads_) return;
-  const QuorumStatus::State state = check_read(freshness_, {Quorum::Kind::kQuorum}).state;
-  if (state == QuorumStatus::State::kMet) fresh_at_ms_ = freshness_.round_->sent_ms;
-  if (state == QuorumStatus::State::kMet || now_ms_ - freshness_.round_->sent_ms >= kSilenceMs) freshness_ = {};
+  if (check_read(freshness_, {Quorum::Kind::kQuorum}).state != QuorumStatus::State::kMet) return;
+  fresh_at_ms_ = freshness_.round_->sent_ms;
+  freshness_ = {};
+  freshness_is_awaited_ = false;
 }
 
 // ---- recovery
@@ -204,10 +214,15 @@ bool QuorumCoordinator::needs_another_probe(NodeIndex node) const {
   });
 }
 
+// Only track_freshness() needs the round. Precondition: `round` is an element of open_reads_.
+bool QuorumCoordinator::is_background(const std::shared_ptr<ReadRound>& round) const {
+  return round == freshness_.round_ && round.use_count() == 2 && !freshness_is_awaited_;
+}
+
 bool QuorumCoordinator::lags_behind(NodeIndex node) const {
   return std::any_of(open_reads_.begin(), open_reads_.end(), [&](const auto& round) {
     const std::optional<ProbeReply>& reply = round->replies[node];
-    if (!reply || reply->state == ReplicaState::kTransferring) return false;
+    if (!reply || reply->state == ReplicaState::kTransferring || is_background(round)) return false;
     return !host_.has_applied(reply->applied) || awaits_raft_tail(*round);
   });
 }
@@ -221,9 +236,12 @@ void QuorumCoordinator::send_round() {
     probe.keys = next_reads_->keys;
     open_reads_.push_back(std::exchange(next_reads_, nullptr));
   }
+  const bool in_background = open_reads_.size() == 1 && is_background(open_reads_.front());
   for (NodeIndex node = 0; node < nodes_.homes(); ++node) {
     Replica& replica = replicas_[node];
     probe.for_write = replica.acknowledged < last_write_round_;
+    // A replica that lacks records of the clock would fetch them, although they are on their way.
+    if (in_background) probe.applied = probe.for_write ? host_.applied() : Clock();
     if (node == nodes_.self() && probe.for_write && host_.prepare_acknowledgement()) replica.acknowledged = round_;
     // Probes must not pile up for a replica that reads none.
     if (!nodes_.connected(node) || (silent(node) && now_ms_ - replica.sent_ms < kReprobeMs)) continue;

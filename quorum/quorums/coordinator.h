@@ -80,6 +80,9 @@ class QuorumCoordinator {
   QuorumStatus check_read(ReadTicket& ticket, const Quorum& quorum);
   // Whether this replica has every write that a majority had acknowledged by then. If not, it starts to find out.
   bool fresh_since(int64_t time_ms);
+  // Renews that knowledge once a second, so that it exists when the other replicas become unreachable. Unlike
+  // fresh_since(), it makes no replica fetch records. Call it before flush().
+  void track_freshness(int64_t now_ms);
   // Reads that found differing digests.
   uint64_t read_repairs() const { return read_repairs_; }
 
@@ -112,6 +115,7 @@ class QuorumCoordinator {
   bool digests_match(const ProbeReply& reply, const ReadTicket& ticket);
   bool awaits_raft_tail(const ReadRound& round) const;
   bool needs_another_probe(NodeIndex node) const;
+  bool is_background(const std::shared_ptr<ReadRound>& round) const;
   bool lags_behind(NodeIndex node) const;
   void send_round();
   void check_freshness();
@@ -126,6 +130,7 @@ class QuorumCoordinator {
   std::shared_ptr<ReadRound> next_reads_;
   std::vector<std::shared_ptr<ReadRound>> open_reads_;  // oldest first
   ReadTicket freshness_;
+  bool freshness_is_awaited_ = false;
   int64_t fresh_at_ms_ = INT64_MIN;
   ReadTicket recovery_;
   uint64_t read_repairs_ = 0;

@@ -282,6 +282,37 @@ BOOST_AUTO_TEST_CASE(a_local_quorum_read_does_not_wait_for_a_commit_in_another_d
   BOOST_TEST((cluster.all[0].coordinator.check_read(ticket, {Quorum::Kind::kLocalQuorum}).state == Status::kMet));
 }
 
+BOOST_AUTO_TEST_CASE(tracking_freshness_fetches_records_only_when_a_read_waits) {
+  Replicas cluster(3);
+  QuorumCoordinator& coordinator = cluster.all[0].coordinator;
+  const Dot own = cluster.write(0, "own", true).dot;
+  const Dot missing = cluster.write(1, "missing", true).dot;
+  cluster.spread(cluster.all[1], cluster.all[2], SIZE_MAX);
+  coordinator.track_freshness(cluster.now_ms);
+  cluster.run(100);
+  BOOST_TEST(!cluster.all[0].data.applied().covers(missing));
+  BOOST_TEST(!cluster.all[1].data.applied().covers(own));
+  BOOST_TEST(!coordinator.fresh_since(0));
+  cluster.run(10);
+  BOOST_TEST(cluster.all[0].data.applied().covers(missing));
+  BOOST_TEST(coordinator.fresh_since(0));
+}
+
+BOOST_AUTO_TEST_CASE(a_replica_that_always_lags_learns_by_how_much) {
+  Replicas cluster(3);
+  cluster.repairs = false;
+  QuorumCoordinator& coordinator = cluster.all[0].coordinator;
+  for (int second = 0; second < 10; ++second) {
+    cluster.write(1, "k", true);
+    cluster.spread(cluster.all[1], cluster.all[2], SIZE_MAX);
+    cluster.spread(cluster.all[1], cluster.all[0], second < 2 ? 0 : 1);
+    coordinator.track_freshness(cluster.now_ms);
+    cluster.run(200);
+  }
+  BOOST_TEST(coordinator.fresh_since(5000));
+  BOOST_TEST(!coordinator.fresh_since(8000));
+}
+
 BOOST_AUTO_TEST_CASE(a_replica_that_gossip_declares_dead_is_unresponsive_until_it_reconnects) {
   Replicas cluster(3);
   cluster.all[0].nodes.set_failed(1, true);

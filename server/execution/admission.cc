@@ -6,6 +6,7 @@
 #include "base/identity_tag.h"
 #include "quorum/quorums/token.h"
 #include "server/commands/data/keys/siblings.h"
+#include "server/execution/max_age.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
@@ -80,21 +81,6 @@ bool has_applied_contexts(const Task& task, const Shard& shard, const Router& ro
   return applied;
 }
 
-// The Raft log shows how old the replica's STRONG and settled writes are. Quorum writes settle well within a second,
-// so the other replicas are asked only for tighter bounds.
-bool is_young_enough(Task& task, Shard& shard) {
-  constexpr consensus::Time kSettlingTime = 1000 * consensus::kMillisecond;
-  if (task.consistency.max_age_ms < 0) return true;
-  const consensus::Time now = boot_ns();
-  consensus::Time& since = task.freshness.current_since_ns;
-  if (since < 0) since = std::max<int64_t>(now - task.consistency.max_age_ms * consensus::kMillisecond, 0);
-  const ReplicaView replica = shard.replica();
-  if (!replica.current_since(since)) return false;
-  if (!has_quorums(shard) || (since + kSettlingTime <= now && replica.current_since(since + kSettlingTime)))
-    return true;
-  return shard.quorums()->coordinator().fresh_since(since / consensus::kMillisecond + 1);
-}
-
 }  // namespace
 
 std::string read_quorum_error(const QuorumTally& tally) {
@@ -156,7 +142,8 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
 bool Admission::recent_enough(Task& task, Shard& shard) const {
   if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
   if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard, host_.turn.router())) return false;
-  if (!is_young_enough(task, shard) || !sessions_.fix_session(task)) return false;
+  if (task.consistency.max_age_ms >= 0 && !meets_max_age(task, shard)) return false;
+  if (!sessions_.fix_session(task)) return false;
   return !task.freshness.seen || SessionTracker::has_caught_up(shard, *task.freshness.seen);
 }
 

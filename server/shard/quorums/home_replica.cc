@@ -147,6 +147,7 @@ void HomeReplica::flush(int64_t now_ms) {
   maintain_marker();
   report_unknown_logs();
   responder_.flush(now_ms);
+  coordinator_.track_freshness(now_ms);
   coordinator_.flush(now_ms);
   for (; !unsynced_replies_.empty() && synced_to(unsynced_replies_.front().position); unsynced_replies_.pop_front()) {
     links_.send(unsynced_replies_.front().to, "reply", unsynced_replies_.front().reply);
