@@ -13,8 +13,9 @@ namespace {
 
 // Rewriting a member up to this size costs about as much as storing an edit.
 constexpr size_t kSmallMemberBytes = 2048;
-// Above these, edits and hidden text cost so much that a replicated shard gives up merging with writes under way.
 constexpr size_t kManyEdits = 1000;
+// Above these, edits and hidden text cost so much that a replicated shard gives up merging with writes under way.
+constexpr size_t kMostMergedEdits = 20'000;  // about 1 MiB
 constexpr int64_t kMuchGarbageBytes = 1 << 20;
 constexpr size_t kLongSlotBytes = 512;
 // What an element takes beyond its id and value.
@@ -53,27 +54,18 @@ void Editor::make_room(const NewValue& value, unsigned depth) {
 }
 
 Editor::MemberChanges& Editor::changes_of(Node& node) {
-  if (node.is_element()) {
-    const auto found = changes_.find(node.element_id());
-    return found != changes_.end() ? found->second : changes_[elements_.keep(node.element_id())];
-  }
-  MemberChanges& changes = changes_of(*node.parent);
-  changes.changes_items |= node.is_item;
-  return changes;
+  if (!node.is_element()) return changes_of(*node.parent);
+  const auto found = changes_.find(node.element_id());
+  return found != changes_.end() ? found->second : changes_[elements_.keep(node.element_id())];
 }
 
-// Whether concurrent edits still apply if a change rewrites a member that has no edits.
-bool Editor::merges_as_text(bool changes_items) const {
-  return !is_weak() && !(options_.is_replicated && changes_items);
-}
+size_t Editor::most_edits() const { return must_merge() ? kMostMergedEdits : kManyEdits; }
 
 // A shortcut with the result of finish(): replaces a part of the open node's text in its member.
 bool Editor::splice(Node& node, std::string_view replaced, std::string_view text) {
-  if (!options_.changes_once || elements_.may_have_edits() || !node.value.exists()) return false;
-  bool changes_items = false;
-  for (const Node* inner = &node; inner != nullptr; inner = inner->parent) changes_items |= inner->is_item;
+  if (must_merge() || !options_.changes_once || elements_.may_have_edits() || !node.value.exists()) return false;
   const Stored& member = *node.value.element;
-  if (std::max(member.bytes.size(), text.size()) > kSmallMemberBytes || !merges_as_text(changes_items)) return false;
+  if (std::max(member.bytes.size(), text.size()) > kSmallMemberBytes) return false;
   const auto offset = static_cast<size_t>(replaced.data() - member.bytes.data());
   elements_.put(member.id, elements_.keep(std::string(member.bytes).replace(offset, replaced.size(), text)));
   return true;
@@ -222,7 +214,6 @@ void Editor::insert(Node& array, size_t index, std::span<const NewValue> values)
   }
   if (array.depth == 0) store_implied(array);
   ArrayLayout layout = document_.layout(array);
-  changes_of(array).changes_items |= index < layout.size();
   const std::vector<std::string> ids = layout.new_ids(index, values.size(), options_.log);
   const std::string address = document_.address(array);
   for (size_t i = 0; i < values.size(); ++i) {
@@ -255,7 +246,7 @@ void Editor::trim(Node& array, size_t first, size_t end) {
   const size_t size = document_.child_count(array);
   // Each removal from the text is an edit. Where many would outweigh the rest, that replaces the array.
   const size_t removals = std::min(size - (end - first), document_.reader().child_count(array.value));
-  if (removals > std::max(kManyEdits, end - first) && assign_items(array, {first, end - first})) return;
+  if (removals > std::max(most_edits(), end - first) && assign_items(array, {first, end - first})) return;
   std::vector<Node> items;
   for (const ItemRange range : {ItemRange{0, first}, ItemRange{end, size - end}})
     document_.for_each_in(array, range, [&](Node& item) { items.push_back(item); });
@@ -265,8 +256,8 @@ void Editor::trim(Node& array, size_t first, size_t end) {
 // --- rewriting
 
 // Returns false if the text would be too long.
-bool Editor::rewrite(Node& member) {
-  Printer printer(options_.stores_edits ? std::min(options_.max_member_bytes, kMaxBytes) : kMaxBytes);
+bool Editor::rewrite(Node& member, size_t max_bytes) {
+  Printer printer(options_.stores_edits ? std::min({options_.max_member_bytes, max_bytes, kMaxBytes}) : kMaxBytes);
   print(document_, member, printer);
   if (printer.overflowed()) return false;
   erase_edits(member);
@@ -283,26 +274,34 @@ void Editor::finish_member(Node& member, const MemberChanges& changes, absl::Fun
   const std::string address = document_.address(member);
   const size_t text_bytes = document_.open(member).original.text.size();
   const uint64_t stored_edits = elements_.count_stored(address, tagged(address, kEndTag));
-  const bool changes_most = changes.edits > kManyEdits && changes.edit_bytes > text_bytes / 2;
+  const bool changes_most = changes.edits > most_edits() && changes.edit_bytes > text_bytes / 2;
   const bool is_cheap = text_bytes <= kSmallMemberBytes || changes.hidden_bytes > text_bytes / 2;
-  if (stored_edits == 0 && (changes_most || (is_cheap && merges_as_text(changes.changes_items))) && rewrite(member))
-    return;
-  if (is_weak()) return;
+  if (stored_edits == 0 && (changes_most || (is_cheap && !must_merge())) && rewrite(member)) return;
+  if (!is_weak()) collect_garbage(member, changes, stored_edits, knows_weak_writes);
+}
 
-  const std::string garbage_id = tagged(address, kGarbageTag);
+// Counts the text that edits hide, and rewrites the member once there is enough of it.
+void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits,
+                             absl::FunctionRef<bool()> knows_weak_writes) {
+  const std::string address = document_.address(member), garbage_id = tagged(address, kGarbageTag);
+  const size_t text_bytes = member.original.text.size();
   const Stored* const counted = elements_.find(garbage_id);
   const int64_t before = counted != nullptr ? parse_integer(counted->bytes).value_or(0) : 0;
   int64_t garbage = before + static_cast<int64_t>(changes.hidden_bytes);
   // A rewrite must be worth its cost, and must fit into the command's budget.
   constexpr uint64_t kMostRewrittenEdits = 500'000;
   const auto threshold = static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, stored_edits}));
-  const bool is_urgent =
-      !options_.is_replicated || stored_edits + changes.edits > kManyEdits || garbage > kMuchGarbageBytes;
+  const bool is_urgent = !must_merge() || stored_edits + changes.edits > kManyEdits || garbage > kMuchGarbageBytes;
   if (is_urgent && garbage + static_cast<int64_t>(changes.edit_bytes) > threshold &&
       stored_edits <= kMostRewrittenEdits && knows_weak_writes()) {
-    const bool has_weak_edits = options_.is_replicated && std::ranges::any_of(elements_.all(address), &Stored::is_weak);
-    if (!has_weak_edits && rewrite(member)) return;
-    garbage = -static_cast<int64_t>(kMaxBytes);  // so that the next attempt is far away
+    // The count is only an estimate: it also includes text within edits that are gone.
+    const std::vector<const Stored*> edits = elements_.all(address);
+    size_t bytes = text_bytes;
+    for (const Stored* const edit : edits) bytes += edit->id.size() + edit->bytes.size() + kElementOverheadBytes;
+    const size_t least_gain = must_merge() ? kMuchGarbageBytes : 0;
+    const bool has_weak_edits = must_merge() && std::ranges::any_of(edits, &Stored::is_weak);
+    if (!has_weak_edits && bytes > least_gain && rewrite(member, bytes - least_gain)) return;
+    garbage = -static_cast<int64_t>(bytes);  // so that the writes up to the next attempt pay for this one
   }
   if (garbage != before) elements_.put(garbage_id, elements_.keep(std::to_string(garbage)));
 }

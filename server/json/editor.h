@@ -1,5 +1,6 @@
 // Changes a document in its ElementBuffer. Every change inside a top-level member begins as an edit. finish() then
-// rewrites the members that are better off without edits. All methods may throw a Rejection.
+// rewrites the members that are better off without edits, which in a replicated shard is a last resort. All methods may
+// throw a Rejection.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -45,16 +46,18 @@ class Editor {
  private:
   // What the command has done within a top-level member, or within a root that is no object.
   struct MemberChanges {
-    bool changes_items = false;  // other than by appending
     size_t hidden_bytes = 0;
     size_t edits = 0;
     size_t edit_bytes = 0;
   };
 
   bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
+  // Whether to avoid rewrites. They assign the whole member, and so override concurrent writes within it.
+  bool must_merge() const { return options_.is_replicated && options_.stores_edits; }
+  // A command that needs more edits assigns their array or member instead.
+  size_t most_edits() const;
   void make_room(const NewValue& value, unsigned depth);
   MemberChanges& changes_of(Node& node);
-  bool merges_as_text(bool changes_items) const;
   bool splice(Node& node, std::string_view replaced, std::string_view text);
   void store_implied(Node& container);
   uint64_t take_position(std::string_view counter_id, uint64_t first);
@@ -66,7 +69,9 @@ class Editor {
   void erase_edits(Node& node);
   bool assign_items(Node& array, ItemRange kept);
   void finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes);
-  bool rewrite(Node& member);
+  void collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits,
+                       absl::FunctionRef<bool()> knows_weak_writes);
+  bool rewrite(Node& member, size_t max_bytes = kMaxBytes);
 
   Document& document_;
   ElementBuffer& elements_;

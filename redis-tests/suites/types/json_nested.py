@@ -55,13 +55,48 @@ def test_text_is_not_rewritten_while_a_replica_is_away(context):
              < 5000, "a later write frees the text")
 
 
+def test_a_strong_write_does_not_undo_weak_writes_in_a_member_of_any_size(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    cases = {"ARRPOP %s user.roles 0": ["read", "write"], "DEL %s user.roles": ["write"], "DEL %s user": ["write"],
+             'SET %s user.roles ["guest"]': ["guest", "write"], 'SET %s user {"roles":[]}': ["write"]}
+    keys = {"k%d-%d" % (number, size): (weak, size) for number, weak in enumerate(cases) for size in (0, 3000)}
+    run_all(leader, [["JSON.SET", key, "$", json.dumps({"user": {"roles": ["admin", "read"], "pad": "x" * size}})]
+                     for key, (_, size) in keys.items()])
+    exchange_writes(cluster, cluster.nodes)
+    cluster.isolate(a)
+    for key, (weak, _) in keys.items():
+        ask(a, "JSON." + weak % key)
+    run_all(leader, [["JSON.ARRAPPEND", key, "user.roles", '"write"'] for key in keys])
+    roles = {key: merged["user"]["roles"] for key, merged in agreed_documents(cluster, list(keys)).items()}
+    assert roles == {key: cases[weak] for key, (weak, _) in keys.items()}
+
+
+def test_edits_in_a_cluster_do_not_pile_up(context):
+    cluster, leader, _, _ = conflict_cluster(context)
+    exchange_writes(cluster, cluster.nodes)
+    run_all(leader, [["JSON.SET", "k", "$", '{"a":{"n":0,"queue":[0],"names":{},"jobs":[]}}']])
+
+    def size_after(numbers):
+        run_all(leader, [("JSON." + command).split() for n in numbers for command in (
+            "NUMINCRBY k a.n 1", "ARRAPPEND k a.queue %d" % n, "ARRPOP k a.queue 0", "SET k a.names.n%d 1" % n,
+            "DEL k a.names.n%d" % (n - 1))])
+        return leader.call("MEMORY", "USAGE", "k").value
+
+    assert size_after(range(10)) + 100 > size_after(range(10, 500))
+    for _ in range(40):
+        run_all(leader, [["JSON.ARRAPPEND", "k", "a.jobs", json.dumps({"input": "x" * 100_000})],
+                         ["JSON.DEL", "k", "a.jobs[-1].input"]])
+    wait_for(lambda: run_all(leader, [["JSON.NUMINCRBY", "k", "a.n", 1], ["MEMORY", "USAGE", "k"]])[1] < 1_200_000,
+             "the deleted inputs are freed")
+
+
 def test_weak_writes_do_not_inflate_an_array(context):
     _, _, node, _ = conflict_cluster(context)
-    run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'), local("JSON.SET", "all", "$", json.dumps([0] * 10_000)),
+    run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'), local("JSON.SET", "all", "$", json.dumps([0] * 22_000)),
                    local("JSON.NUMINCRBY", "all", "$[*]", 1),
                    *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2000)]])
     assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 2000, 2), *range(1998, -1, -2)]
-    assert ask(node, "MEMORY USAGE k") < 100_000 and ask(node, "MEMORY USAGE all") < 25_000
+    assert ask(node, "MEMORY USAGE k") < 100_000 and ask(node, "MEMORY USAGE all") < 55_000
 
 
 def test_ten_thousand_members_arguments_and_matches(context):

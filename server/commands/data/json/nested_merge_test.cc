@@ -124,24 +124,47 @@ std::string any_value(Random& random, int depth) {
   return random.chance(0.5) ? '[' + first + ',' + second + ",7]" : R"({"a":)" + first + R"(,"b":)" + second + '}';
 }
 
-std::string any_command(Random& random) {
+// Returns a write at the path or below it.
+std::string any_command(Random& random, const std::string& path = "$") {
   constexpr std::string_view kSteps[] = {".a", ".b", ".c", "[0]", "[-1]", ".*", "['a',1]", "['b',0,0]", "[1:]"};
-  std::string target = " k $";
+  std::string target = " k " + path;
   for (uint64_t steps = random.chance(0.1) ? 0 : 1 + random.below(3); steps > 0; --steps)
     target += kSteps[random.below(std::size(kSteps))];
   const std::string value = ' ' + any_value(random, 2),
                     index = ' ' + std::to_string(static_cast<int>(random.below(5)) - 2);
-  const std::string commands[] = {"JSON.SET" + target + value,
-                                  "JSON.MSET" + target + value + target + ".* 5",
-                                  "JSON.MERGE" + target + R"( {"a":null,"c":{"a":1}})",
-                                  "JSON.DEL" + target,
-                                  "JSON.NUMINCRBY" + target + (random.chance(0.8) ? "..* 1" : " 0.5"),
-                                  "JSON.ARRAPPEND" + target + value,
-                                  "JSON.ARRINSERT" + target + index + value + " 9",
-                                  "JSON.ARRPOP" + target + index,
-                                  "JSON.ARRTRIM" + target + index + " 3",
-                                  "JSON.SET k $ " + any_value(random, 4) + (random.chance(0.8) ? " NX" : "")};
+  const std::string commands[] = {
+      "JSON.SET" + target + value,
+      "JSON.MSET" + target + value + target + ".* 5",
+      "JSON.MERGE" + target + R"( {"a":null,"c":{"a":1}})",
+      "JSON.DEL" + target,
+      "JSON.NUMINCRBY" + target + (random.chance(0.8) ? "..* 1" : " 0.5"),
+      "JSON.ARRAPPEND" + target + value,
+      "JSON.ARRINSERT" + target + index + value + " 9",
+      "JSON.ARRPOP" + target + index,
+      "JSON.ARRTRIM" + target + index + " 3",
+      "JSON.SET k " + path + ' ' + any_value(random, 4) + (random.chance(0.8) ? " NX" : "")};
   return commands[random.below(std::size(commands))];
+}
+
+// Returns the replies and the outcome of a random history, in a member that has padding beside the written values.
+std::string history_with_padding(uint64_t seed, size_t padding_bytes) {
+  Group group(seed);
+  group.write(0, R"(JSON.SET k $ {"m":{"pad":")" + std::string(padding_bytes, 'p') + R"(","v":)" +
+                     any_value(group.random, 3) + "}}");
+  group.converge();
+  std::string replies;
+  for (int step = 0; step < 12; ++step) {
+    const size_t replica = group.step();
+    replies += group.write(replica, any_command(group.random, "$.m.v"));
+  }
+  group.converge();
+  return replies + group.get(1, "$.m.v");
+}
+
+std::string zeros(size_t count) {
+  std::string items = "[0";
+  while (--count > 0) items += ",0";
+  return items + ']';
 }
 
 // Runs on a single node that rewrites every member.
@@ -187,6 +210,59 @@ BOOST_AUTO_TEST_CASE(a_merged_document_acts_like_its_text) {
     }
     group.converge();
   });
+}
+
+BOOST_AUTO_TEST_CASE(a_merge_does_not_depend_on_the_size_of_the_member) {
+  with_new_seeds(150, [](uint64_t seed) {
+    BOOST_TEST_INFO_SCOPE("seed " << seed);
+    BOOST_REQUIRE_EQUAL(history_with_padding(seed, 0), history_with_padding(seed, 30'000));
+  });
+}
+
+// The leader believes that it knows all weak writes, as it does while one is under way.
+BOOST_AUTO_TEST_CASE(a_strong_write_does_not_undo_a_weak_write_of_another_value) {
+  const std::string weak_writes[][3] = {
+      {"JSON.ARRPOP k m.v 0", "$.m.v[?@=='admin']", "[]"},
+      {"JSON.DEL k m.v", "$.m.v[?@=='admin']", "[]"},
+      {"JSON.CLEAR k m.v", "$.m.v[?@=='admin']", "[]"},
+      {"JSON.DEL k m", "$.m.v[?@=='admin']", "[]"},
+      {"DEL k", "$.m.v[?@=='admin']", "[]"},
+      {R"(JSON.SET k m {"v":["guest"]})", "$.m.v[0]", R"(["guest"])"},
+      {"JSON.SET k m.v[1].n 7", "$.m.v[1].n", "[7]"},
+      {"JSON.NUMINCRBY k m.v[1].n 5", "$.m.v[1].n", "[6]"},
+  };
+  const std::string text = '"' + std::string(100'000, 'p') + '"';
+  std::string replacements = "JSON.SET k m.x 0";
+  for (int i = 0; i < 6; ++i) replacements += " ; JSON.SET k m.x [" + text + ',' + text + "] ; JSON.ARRTRIM k m.x 1 0";
+  // Each has the value of x, and writes that would make a single node rewrite the member.
+  const std::string strong_writes[][2] = {
+      {"0", "JSON.ARRAPPEND k m.v 1"},         {text, "JSON.DEL k m.x"}, {zeros(1100), "JSON.NUMINCRBY k $.m.x[*] 1"},
+      {zeros(1100), "JSON.ARRTRIM k m.x 0 0"}, {"0", replacements},
+  };
+  for (const auto& [x, strong] : strong_writes) {
+    for (const auto& [weak, path, expected] : weak_writes) {
+      Group group(1);
+      group.write(0, R"(JSON.SET k $ {"m":{"v":["admin",{"n":1}],"x":)" + x + "}}");
+      group.converge();
+      group.write(1, weak);
+      group.write(0, strong);
+      group.converge();
+      BOOST_TEST(group.get(2, path) == expected, weak << " beside " << strong.substr(0, 40));
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(concurrent_writes_of_many_items_merge) {
+  for (const size_t replica : {0, 1}) {
+    Group group(replica);
+    group.write(0, R"(JSON.SET k $ {"l":)" + zeros(1100) + R"(,"t":)" + zeros(1100) + '}');
+    group.converge();
+    group.write(2, "JSON.NUMINCRBY k $.l[*] 1 ; JSON.ARRPOP k t 0");
+    group.write(replica, "JSON.NUMINCRBY k $.l[*] 10 ; JSON.ARRTRIM k t 0 1");
+    group.converge();
+    BOOST_TEST(group.get(1, "$.l[0,-1]") == "[11,11]");
+    BOOST_TEST(group.get(1, "t") == "[0]");
+  }
 }
 
 BOOST_AUTO_TEST_CASE(the_later_write_of_a_value_wins_and_the_other_is_a_sibling) {
