@@ -5,6 +5,7 @@ Targets: JSON.GET of one member of a 100 kB document within 3 x HGET, and BF.ADD
 new item to a filter with room for it, and SETBIT sets random bits of a bitmap of about that filter's size.
 `redis-cli --pipe` sends the commands, because redis-benchmark cannot vary an offset. Durability is everysec.
 A second table has the CPU time and the journal bytes of nested commands, on documents of three sizes.
+A third has the CPU time of all three nodes of a cluster, and the size of a key, for STRONG commands on small documents.
 """
 import argparse
 import json
@@ -26,6 +27,11 @@ PAIRS: list[tuple[Load, Load]] = [
 ]
 NESTED = ["JSON.GET k $.track.name", "JSON.GET k $.track.points[{}]", "JSON.SET k $.track.points[{}].n 1",
           "JSON.NUMINCRBY k $.track.points[{}].n 1", "JSON.ARRAPPEND k $.track.points 1"]
+SMALL = {"user": {"name": "Ada", "visits": 0, "roles": ["admin", "read"], "note": "x" * 150}}
+# The commands of a row run in turn on each key.
+ON_SMALL = [["JSON.GET {} $"], ["JSON.SET {} $.user.name 1", "JSON.GET {} $"], ["JSON.SET {} $.user.name 1"],
+            ["JSON.NUMINCRBY {} $.user.visits 1"], ["JSON.ARRAPPEND {} $.user.roles 1"],
+            ["JSON.ARRAPPEND {} $.user.roles 1", "JSON.ARRPOP {} $.user.roles 0"]]
 
 
 def requests_of(load: Load) -> bytes:
@@ -56,6 +62,22 @@ def nested_cost(command: str, points: int) -> str:
     return f"{seconds / count * 1e6:.1f} µs, {written // count} B"
 
 
+def cluster_cost(cluster: servers.Group, commands: list[str]) -> str:
+    keys, repeats = [f"k{number}" for number in range(5000)], 20
+
+    def pipe(requests: bytes) -> None:
+        subprocess.run(["redis-cli", "-p", str(cluster.front.port), "--pipe"], input=requests, capture_output=True,
+                       check=True)
+
+    cluster.front.command("FLUSHALL")
+    pipe(b"".join(encode("JSON.SET", key, "$", json.dumps(SMALL)) for key in keys))
+    requests = b"".join(encode(*command.format(key).split()) for command in commands for key in keys) * repeats
+    before_s = cluster.cpu_s()
+    pipe(requests)
+    each_us = (cluster.cpu_s() - before_s) / (len(keys) * repeats) * 1e6
+    return f"{each_us:.1f} | {cluster.front.command('MEMORY', 'USAGE', keys[0])}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
@@ -71,6 +93,10 @@ def main() -> None:
     for command in NESTED:
         costs = [nested_cost(command, points) for points in (50, 5000, 50_000)]
         print(f"| `{command.format('i')}` | {' | '.join(costs)} |")
+    cluster = servers.capstan_cluster(3, "--io-threads", "1")
+    print("\n| 20 times on each key | CPU µs | bytes of a key |\n|---|---:|---:|")
+    for commands in ON_SMALL:
+        print(f"| `{'`, `'.join(commands).replace('{}', 'k')}` | {cluster_cost(cluster, commands)} |")
 
 
 if __name__ == "__main__":
