@@ -24,8 +24,6 @@ void LogExchange::restart() {
 void LogExchange::peer_connected(std::string_view node) {
   peers_[std::string(node)] = {};
   hurry_.emplace_back(node);
-  // It may not have noticed the connection yet, and forgets what it was told before.
-  announced_.reset();
 }
 
 void LogExchange::set_known_retirement(uint64_t index) {
@@ -45,6 +43,8 @@ void LogExchange::receive(std::string_view node, Holdings holdings) {
   peer.known_retirement = holdings.known_retirement;
   peer.writer = holdings.writer;
   peer.heard = true;
+  // A node sends a request when it notices a new connection, and has then forgotten this node's earlier announcements.
+  if (holdings.at_once) announced_.reset();
   if (holdings.got || !peer.awaits_got) send_missing(node, peer, holdings.at_once ? held() : older_);
 }
 

@@ -97,6 +97,21 @@ BOOST_FIXTURE_TEST_CASE(a_backlog_comes_one_slice_per_request_and_not_while_paus
   BOOST_TEST((a.clock[kWriter] == 25 && !a.exchange.has_backlog("peer") && !b.exchange.has_own_backlog()));
 }
 
+BOOST_FIXTURE_TEST_CASE(a_node_that_notices_the_connection_late_still_hears_its_idle_peer, Pair) {
+  for (Node* const node : {&a, &b}) {
+    node->exchange.peer_connected("peer");
+    for (int tick = 0; tick < 3; ++tick) {
+      a.exchange.tick();
+      b.exchange.tick();
+      round_trip();
+    }
+  }
+  BOOST_TEST((a.exchange.all_heard() && b.exchange.all_heard()));
+  a.exchange.tick();
+  b.exchange.tick();
+  BOOST_TEST((a.outbox.empty() && b.outbox.empty()));
+}
+
 BOOST_FIXTURE_TEST_CASE(a_replica_behind_the_retained_records_is_told_so, Pair) {
   b.clock = {{kWriter, 25}};
   b.bases = {{kWriter, 5}};
