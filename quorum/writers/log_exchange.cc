@@ -24,6 +24,8 @@ void LogExchange::restart() {
 void LogExchange::peer_connected(std::string_view node) {
   peers_[std::string(node)] = {};
   hurry_.emplace_back(node);
+  // It may not have created its replica yet, and then misses that request.
+  announced_.reset();
 }
 
 void LogExchange::set_known_retirement(uint64_t index) {
