@@ -17,6 +17,12 @@ constexpr std::string_view kNotConfirmed = "TRYAGAIN the shard's replicas did no
 constexpr std::string_view kNotStored =
     "UNCERTAIN the hint could not be written to the disk in time: the command may still take effect";
 
+size_t bytes_of(std::span<const Event> events) {
+  size_t bytes = 0;
+  for (const Event& event : events) bytes += event.key.size() + event.message.size();
+  return bytes;
+}
+
 }  // namespace
 
 // ---- holding
@@ -64,9 +70,7 @@ void PendingReplies::hold_up_queue(const ClientShard& key) {
 }
 
 PendingReplies::Publications PendingReplies::publish(std::span<const Event> events) {
-  Publications publications{host_.sink.publish_events(events)};
-  for (const Event& event : events) publications.bytes += event.key.size() + event.message.size();
-  return publications;
+  return {host_.sink.publish_events(events), bytes_of(events)};
 }
 
 PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& origin,
@@ -90,8 +94,9 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   reply.completion = completion;
   reply.deadline_ms = host_.turn.monotonic_now_ms() + consistency.timeout_ms;
   reply.bytes = bytes;
-  if (bytes.size() >= ReplyWindow::kLargeReplyBytes)
-    reply.window_hold = replies_.window().hold({origin.reply_to.client, shard.id()}, reply.level, bytes.size());
+  const size_t held_bytes = bytes.size() + bytes_of(result.events);
+  if (held_bytes >= ReplyWindow::kLargeReplyBytes)
+    reply.window_hold = replies_.window().hold({origin.reply_to.client, shard.id()}, reply.level, held_bytes);
   reply.events = std::move(result.events);
   if (published_at_once_.delivered) reply.publications = std::exchange(published_at_once_, {});
   // A weak write is applied already, so the replicas work while this node syncs.
