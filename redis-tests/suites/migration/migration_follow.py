@@ -24,6 +24,11 @@ def setup(context):
     shared["four"] = context.server({"shards": "4", "io-threads": "2"})
 
 
+def replacing(context, target, source, *options, **more):
+    """The tests share their targets, and some write to them after a cut-over."""
+    return following(context, target, source, "--force", *options, **more)
+
+
 def replicated_contents(server, has_entries_read):
     """Without what Redis does not send to its replicas."""
     found = contents(server)
@@ -56,7 +61,7 @@ def follow_every_command(context, target, program):
     run_all(other, [["RPUSH", "payload", 1, 2], ["FUNCTION", "LOAD", LIBRARY]])
     values = {"PAYLOAD": other.call("DUMP", "payload").value, "FUNCTIONS": other.call("FUNCTION", "DUMP").value}
     is_newer = "hexpire" in write_commands_of(source)
-    with following(context, target, source, *["--skip-unsupported"] * is_newer) as importer:
+    with replacing(context, target, source, *["--skip-unsupported"] * is_newer) as importer:
         ran = run_accepted(source, parsed(WHOLE_DATABASES))
         ran |= run_accepted(source, parsed(REDIS_7 + ";" + NEWER, HOST=other.host, PORT=other.port, **values))
         if replicas_lose_field_ttls(source):
@@ -104,7 +109,7 @@ def test_every_write_command_of_other_versions(context):
         report, ran, writes = follow_every_command(context, shared["one"], program)
         assert copied_keys(report) <= COPIED_KEYS, report
         node = cluster_node(context, program)
-        with following(context, shared["one"], node) as importer:
+        with replacing(context, shared["one"], node) as importer:
             ran |= run_accepted(node, parsed(CLUSTER_ONLY))
             wait_for(lambda: node.call("DBSIZE").value == 1 or not {"trimslots", "cluster|flushslot"} & ran, "a goes")
             importer.cut_over()
@@ -114,7 +119,7 @@ def test_every_write_command_of_other_versions(context):
 
 def test_ties_and_rounding_end_as_on_the_source(context):
     source, target = context.reference_server(SOURCE), shared["one"]
-    with following(context, target, source) as importer:
+    with replacing(context, target, source) as importer:
         for i in range(200):
             run_all(source, [["SADD", "set", f"m{i}"], ["GEOADD", "places", 10 + i % 2, 50, i]])
         run_all(source, parsed("""SORT set BY w* ALPHA LIMIT 0 50 STORE sorted; ZADD a 0.1 m 9 a 1 z; ZADD b 0.2 m 0 b;
@@ -133,7 +138,7 @@ def follow_idle_consumers(context, program):
     source, replica = context.server(SOURCE, program=program), context.server(SOURCE, program=program)
     replica.call("REPLICAOF", source.host, source.port)
     wait_for(lambda: info(replica, "replication")["master_link_status"] == "up", "the replica is linked", DEADLINE_S)
-    with following(context, shared["one"], source) as importer:
+    with replacing(context, shared["one"], source) as importer:
         run_all(source, parsed("""XADD s 1-1 f v; XADD s 2-1 f v; XADD s 3-1 f v; XGROUP CREATE s g 0;
             XREADGROUP GROUP g busy STREAMS s >; XREADGROUP GROUP g late STREAMS s >; XGROUP CREATECONSUMER s g made;
             XREADGROUP GROUP g noack NOACK STREAMS s >; XREADGROUP GROUP g history STREAMS s 0; XDEL s 2-1 3-1;
@@ -157,7 +162,7 @@ def test_migrate_from_a_cluster_node(context):
     run_all(node, [["RPUSH", "moved", 1, 2], ["PEXPIREAT", "moved", FAR_MS]])
     assert node.call("MIGRATE", target.host, target.port, "moved", 0, 60_000).value == b"OK"
     assert target.call("LRANGE", "moved", 0, -1).plain() == [b"1", b"2"] and target.call("TTL", "moved").value > 0
-    with following(context, target, node) as importer:  # keys of different slots are copied in one round
+    with replacing(context, target, node) as importer:  # keys of different slots are copied in one round
         run_all(node, [command for key in "abc" for command in (["PFADD", key, 1], ["PFDEBUG", "TODENSE", key])])
         importer.cut_over()
     assert_holds(target, {key: value for key, value in contents(node).items() if key[0] == 0})  # it refuses SELECT
@@ -167,7 +172,7 @@ def test_copies_under_writes(context):
     """No write is lost or applied twice, although keys are copied while their values move to other keys."""
     source, target, choose = context.reference_server(SOURCE), shared["four"], context.random
     keys = [f"list{i}" for i in range(8)]
-    with following(context, target, source) as importer, source.connect() as client:
+    with replacing(context, target, source) as importer, source.connect() as client:
         for step in range(1500):
             first, second = choose.sample(keys, 2)
             client.pipeline(choose.choice([
@@ -184,7 +189,7 @@ def test_copies_under_writes(context):
 def test_transactions_are_atomic_and_batched(context):
     """One transaction of the target for each of the source would wait for a commit each."""
     target, count = shared["four"], 3000
-    with FakeSource() as source, following(context, target, source) as importer, target.connect() as reader:
+    with FakeSource() as source, replacing(context, target, source) as importer, target.connect() as reader:
         target.call("CONFIG", "RESETSTAT")
         source.send(";".join(["MULTI; INCR {t}a; INCR other; DEL x y z; INCR {t}b; EXEC"] * count))
 
@@ -200,7 +205,7 @@ def test_transactions_are_atomic_and_batched(context):
 
 def test_a_transaction_over_several_databases_is_one_of_the_target(context):
     target = shared["four"]
-    with FakeSource() as source, following(context, target, source) as importer:
+    with FakeSource() as source, replacing(context, target, source) as importer:
         target.call("CONFIG", "RESETSTAT")
         source.send("MULTI; SET a 0; INCR a; MOVE a 2; SELECT 1; SET a 2; INCR a; EXEC; SELECT 0; SET a last")
         importer.wait_for(lambda: target.call("GET", "a").value == b"last", "it arrives")
@@ -226,7 +231,7 @@ class ClientWriter(TargetRelay):
 def test_a_refused_command_is_repaired(context):
     """A client has changed the target. The wrong value reaches another key before the refusal arrives."""
     source, target = context.reference_server(SOURCE), shared["one"]
-    with ClientWriter(target) as relay, following(context, relay, source) as importer:
+    with ClientWriter(target) as relay, replacing(context, relay, source) as importer:
         importer.wait_for(relay.written.is_set, "the key is set")
         run_all(source, [["MULTI"], ["RPUSH", "a", 1], ["COPY", "a", "b"], ["EXEC"], ["RENAME", "b", "c"]])
         assert "RPUSH (refused)" in copied_for(importer.cut_over())
@@ -243,7 +248,7 @@ def test_a_swap_that_cannot_be_followed_loads_a_snapshot(context):
     with WithoutSwaps(target) as relay:
         for entry, lines in [(target, "MULTI; PFADD p 1; PFDEBUG TODENSE p; SWAPDB 0 1; EXEC"),
                              (relay, "SWAPDB 1 2"), (target, "SWAPDB 2 20; SWAPDB 20 3")]:
-            with following(context, entry, source, "--skip-unsupported") as importer:
+            with replacing(context, entry, source, "--skip-unsupported") as importer:
                 run_all(source, parsed(lines + "; INCR after"))
                 importer.wait_following(snapshots=2)
                 importer.cut_over()
@@ -254,7 +259,7 @@ def test_commands_beyond_the_limits(context):
     source = context.reference_server({**SOURCE, "databases": 32})
     target = context.server({"proto-max-bulk-len": "1mb"})
     source.call("RPUSH", "list", *[context.random.randbytes(1000) for _ in range(1500)])
-    with following(context, target, source, "--skip-unsupported") as importer:
+    with replacing(context, target, source, "--skip-unsupported") as importer:
         run_all(source, [["RESTORE", "large", 0, source.call("DUMP", "list").value], ["SET", "long", "x" * (2 << 20)]])
         run_all(source, [["SET", "leaves", 1], ["MOVE", "leaves", 20], ["SELECT", 20], ["SET", "comes", 1],
                          ["MOVE", "comes", 0], ["FUNCTION", "LOAD", LIBRARY]])
@@ -267,7 +272,7 @@ def test_commands_beyond_the_limits(context):
 
 def test_forms_of_redis_8_and_valkey_9(context):
     target = shared["four"]
-    with FakeSource() as source, following(context, target, source) as importer:
+    with FakeSource() as source, replacing(context, target, source) as importer:
         source.send(f"""HSETEX h KEEPTTL FIELDS 1 f 2.5; HSETEX h FNX FIELDS 2 fields 1 px 2; HGETDEL h FIELDS 2 px no;
             HPERSIST h FIELDS 1 f; MSETEX 2 a 1 b 2 PXAT {FAR_MS}; MSETEX 2 a 3 b 4 XX KEEPTTL; SET c 1; SET c 2 IFNE 7;
             XADD s KEEPREF MAXLEN = 1 LIMIT 100 1-1 f v; XADD s DELREF 2-1 f v; XDELEX s KEEPREF IDS 1 1-1;
@@ -283,7 +288,7 @@ def test_forms_of_redis_8_and_valkey_9(context):
 def test_queue_commands_of_redis_8(context):
     """As Redis 8.8 sends them: a duplicate of an idempotent XADD has `*` for its ID."""
     target, entry = shared["four"], f"{FAR_MS}-0"
-    with FakeSource() as source, following(context, target, source) as importer:
+    with FakeSource() as source, replacing(context, target, source) as importer:
         source.send(f"""XADD s 1-1 f v; XADD s 2-1 f v; XADD s IDMP p expired 3-1 f v; XADD s IDMP p expired * f v;
             XADD s IDMP p i {entry} f v; XADD s IDMP p i MAXLEN ~ 0 * f v; XGROUP CREATE s g 0;
             XCLAIM s g a 0 1-1 2-1 3-1 TIME 5 RETRYCOUNT 1 FORCE JUSTID LASTID 3-1; XTRIM s MAXLEN = 3 DELREF;
@@ -296,7 +301,7 @@ def test_queue_commands_of_redis_8(context):
 
 def test_a_copy_waits_for_its_position(context):
     target, later = shared["one"], "INCR n; COPY n m"
-    with FakeSource() as source, following(context, target, source) as importer:
+    with FakeSource() as source, replacing(context, target, source) as importer:
         source.payloads = {"n": with_trailer(b"\0\x0211"), "m": with_trailer(b"\0\x0211")}
         source.unsent_bytes = len(source.encoded("FUTURE.SET n 10;" + later))
         source.send("FUTURE.SET n 10")
@@ -314,7 +319,7 @@ def test_unsupported_writes_are_never_silent(context):
         ("FT.CREATE index", "the command FT.CREATE", None, 0),
     ]:
         for options in ([], ["--skip-unsupported"]):
-            with FakeSource() as source, following(context, target, source, *options) as importer:
+            with FakeSource() as source, replacing(context, target, source, *options) as importer:
                 source.payloads = {"j": module_value}
                 source.send("HSET h f v;" + line)
                 report = importer.cut_over() if options else importer.report()
@@ -328,8 +333,8 @@ def test_merged_imports_cut_over_separately(context):
     target, sources = context.server(), [context.reference_server(SOURCE) for _ in range(2)]
     for name, source in zip("ab", sources):
         source.call("SET", name, 1, "PXAT", FAR_MS)
-    with following(context, target, sources[0], "--merge") as first:
-        with following(context, target, sources[1], "--merge") as second:
+    with replacing(context, target, sources[0], "--merge") as first:
+        with replacing(context, target, sources[1], "--merge") as second:
             held = [target.call("PEXPIRETIME", name).value for name in "ab"]
             first.cut_over()
             assert target.call("PEXPIRETIME", "a").value == FAR_MS
@@ -349,7 +354,7 @@ def test_merged_writes_do_not_build_on_the_targets_values(context):
                 "PFADD {s}hll old; SET both 7; SELECT 2; SET hits 50; SET moved old")
     kept = {key: value for key, value in contents(target).items() if key[1] in (b"{s}own", b"{s}w1")}
     run(source, "SET both 1; SET gone 1; SET moved 1; SADD {s}a 1; PFADD {s}h new")
-    with following(context, target, source, "--merge", "--online") as importer:
+    with replacing(context, target, source, "--merge", "--online") as importer:
         run(source, "DEL gone; WAIT 1 0")
         run(target, "SET late 10; SET gone 10")
         run(source, "INCR hits; INCR hits; INCR both; INCR late; INCR gone; SADD typed m; SET ttl 2 KEEPTTL;"
@@ -362,14 +367,14 @@ def test_merged_writes_do_not_build_on_the_targets_values(context):
 
 def test_a_merge_keeps_keys_that_a_replicated_script_has_created(context):
     target = context.server()
-    with FakeSource() as source, following(context, target, source, "--merge") as importer:
+    with FakeSource() as source, replacing(context, target, source, "--merge") as importer:
         source.send("EVAL redis.call('set','n',5) 0; INCR n")
         importer.wait_for(lambda: source.dumps, "the key is copied instead of deleted")
 
 
 def test_a_restarted_source_is_not_copied(context):
     target = shared["one"]
-    with FakeSource(rdb_file(rdb_key("n", 1))) as source, following(context, target, source) as importer:
+    with FakeSource(rdb_file(rdb_key("n", 1))) as source, replacing(context, target, source) as importer:
         source.replication_id = b"e" * 40
         source.send("FUTURE.SET n 10")
         assert "restarted" in importer.report()["error"]
