@@ -112,6 +112,9 @@ BOOST_AUTO_TEST_CASE(every_run_keeps_what_raft_promises_and_finishes) {
   SimulatorStatistics sum;
   for (uint64_t seed = 1; seed <= kRunsOfThree; ++seed) BOOST_REQUIRE_EQUAL(run(seed, 3, &sum).violation, "");
   for (uint64_t seed = 1; seed <= kRunsOfFive; ++seed) BOOST_REQUIRE_EQUAL(run(seed, 5, &sum).violation, "");
+  // Few seeds have slow disks, so a short run needs more of them.
+  for (uint64_t count = 1; count <= 15; ++count)
+    BOOST_REQUIRE_EQUAL(run((kRunsOfThree + count) * Simulator::kSlowDiskSeeds, 3, &sum).violation, "");
   for (const Met& met : kMet) {
     const uint64_t count = sum.*met.count;
     std::printf("%10lu %s\n", count, met.what);
