@@ -4,7 +4,7 @@
 usage: ran.py tests.xml
 
 Every x_test.cc anywhere under folder/ must have been run as the test folder/x_test, or be disabled there (CMakeLists.txt
-says why). Ends with "N skipped, N passed, N failed".
+says why). Lists the slowest tests, and ends with "N skipped, N passed, N failed".
 """
 import pathlib
 import sys
@@ -22,10 +22,15 @@ def test_files():
 
 def main():
     outcome = {}  # by name: "run", "disabled", or what went wrong
+    durations = []
     path = pathlib.Path(sys.argv[1])
     if path.exists():
         for case in ElementTree.parse(path).getroot().iter("testcase"):
             outcome[case.get("name")] = case.get("status")
+            durations.append((float(case.get("time", 0)), case.get("name")))
+    print("slowest unit tests:")
+    for seconds, name in sorted(durations, reverse=True)[:10]:
+        print(f"{seconds:5.0f} s  {name}")
     failures = [f"{name}: failed" for name, status in outcome.items() if status not in ("run", "disabled")]
     failures += [f"{name}: not run by CTest" for name in sorted(test_files() - outcome.keys())]
     for line in failures:

@@ -1,17 +1,10 @@
-"""redis-benchmark as the generator of load, and servers that take turns under it."""
+"""redis-benchmark as the generator of load."""
 import csv
 import io
-import math
 import resource
-import statistics
 import subprocess
 
 KEYS, VALUE_BYTES, CLIENTS = 100_000, 64, 50
-BUSY = 0.9  # of a core's time
-CHANCE = 0.05  # how often equal servers may look unequal
-HOW_JUDGED = (f"Where the generator is the limit (busy at least {BUSY} of a core, and more than Capstan), CPU time per command "
-              "decides instead of throughput. A p99 counts as higher where it was so in more rounds than chance explains (sign "
-              f"test, {CHANCE:.0%}): the medians of two equal servers differ, too.")
 
 
 def run(server, arguments, pipeline, requests, numbers=KEYS):
@@ -45,40 +38,3 @@ def requests_for(contestants, arguments, pipeline, seconds):
     """So many that the fastest server takes about `seconds`; a multiple of what redis-benchmark sends at once."""
     rate = max(run(server, arguments, pipeline, 2000 * pipeline + 8000)["rps"] for server in contestants)
     return max(int(rate * seconds), 10_000)
-
-
-def alternate(contestants, rounds, measure):
-    """{label: {number: median over the rounds}} of what measure(server) finds, with the single rounds beside."""
-    results_of = {server.label: [] for server in contestants}
-    for turn in range(rounds):
-        first = turn % len(contestants)
-        for server in contestants[first:] + contestants[:first]:
-            results_of[server.label].append(measure(server))
-    medians = {}
-    for label, results in results_of.items():
-        medians[label] = {name: statistics.median(r[name] for r in results) for name in results[0] if name != "errors"}
-        medians[label]["errors"] = [error for r in results for error in r["errors"]]
-        medians[label]["rounds"] = results
-    return medians
-
-
-def p99_is_higher(ours, theirs):
-    """Whether ours, from alternate(), was the higher one in more rounds than equal servers' would be by chance."""
-    pairs = [(one["p99_ms"], other["p99_ms"]) for one, other in zip(ours["rounds"], theirs["rounds"], strict=True)]
-    differ, higher = sum(one != other for one, other in pairs), sum(one > other for one, other in pairs)
-    return sum(math.comb(differ, count) for count in range(higher, differ + 1)) <= CHANCE * 2 ** differ
-
-
-def judge(redis, capstan, floor):
-    """What Capstan misses of the aim (floor × Redis' throughput, no higher p99), and a note on its throughput. The
-    generator is one thread: where it is the limit, the server could have done more than was asked of it."""
-    missed, note = [], ""
-    if capstan["rps"] < floor * redis["rps"]:
-        cpu = capstan["cpu_us"] / redis["cpu_us"] if redis["cpu_us"] else 1  # 0: too few requests to measure it
-        if capstan["generator_busy"] >= BUSY and capstan["server_busy"] < capstan["generator_busy"]:
-            note = f" (generator's limit; CPU per command {cpu:.2f} ×)"
-        if not note or cpu > 1 / floor:
-            missed.append("throughput" + note)
-    if p99_is_higher(capstan, redis):
-        missed.append("p99")
-    return missed, note

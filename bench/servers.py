@@ -154,14 +154,6 @@ class Server(Process):
             raise ReplyError(reply.value.decode(errors="replace"))
         return reply.plain()
 
-    def knows(self, *words):
-        """Whether the command exists here."""
-        try:
-            self.command(*words)
-        except ReplyError as error:
-            return "unknown command" not in str(error)
-        return True
-
     def info(self, field):
         for line in self.command("INFO").decode().splitlines():
             if line.startswith(field + ":"):

@@ -18,10 +18,6 @@ capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
           keyspace/string_chunks_test.cc backend/entry_compression_test.cc rows/string_form_test.cc
     BATCH collections/page_test.cc keyspace/earlier_evaluation_test.cc keyspace/keyspace_test.cc)
 if(CAPSTAN_TESTS)
-  add_executable(capstan-journal-bench tools/journal_bench.cc)
-  target_link_libraries(capstan-journal-bench PRIVATE capstan-lmdb-store)
-  add_executable(capstan-sequence-bench tools/sequence_bench.cc)
-  target_link_libraries(capstan-sequence-bench PRIVATE capstan-lmdb-store)
   add_library(capstan-lmdb-store-testing testing/fault_file.cc testing/sequence_testing.cc)
   target_link_libraries(capstan-lmdb-store-testing PUBLIC capstan-lmdb-store Boost::unit_test_framework)
   target_compile_definitions(capstan-lmdb-store-testing PRIVATE BOOST_TEST_DYN_LINK)

@@ -38,7 +38,7 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 # Succeeds if a package is optional, or if its contents are present, however they were installed.
 can_do_without() {  # package
   case $1 in
-    ccache | mold | iproute2 | libclang-rt-dev | etcd-* | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
+    ccache | mold | iproute2 | libclang-rt-dev | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
     e2fsprogs | debootstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates) ;;
     dpkg-dev) ! has_program apt-get ;;
     g++) has_program "${CXX:-c++}" ;;
