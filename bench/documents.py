@@ -6,6 +6,7 @@ new item to a filter with room for it, and SETBIT sets random bits of a bitmap o
 `redis-cli --pipe` sends the commands, because redis-benchmark cannot vary an offset. Durability is everysec.
 A second table has the CPU time and the journal bytes of nested commands, on documents of three sizes.
 A third has the CPU time of all three nodes of a cluster, and the size of a key, for STRONG commands on small documents.
+A fourth has their CPU time for unpipelined reads of an array, without and with an edit in each item.
 """
 import argparse
 import json
@@ -32,6 +33,8 @@ SMALL = {"user": {"name": "Ada", "visits": 0, "roles": ["admin", "read"], "note"
 ON_SMALL = [["JSON.GET {} $"], ["JSON.SET {} $.user.name 1", "JSON.GET {} $"], ["JSON.SET {} $.user.name 1"],
             ["JSON.NUMINCRBY {} $.user.visits 1"], ["JSON.ARRAPPEND {} $.user.roles 1"],
             ["JSON.ARRAPPEND {} $.user.roles 1", "JSON.ARRPOP {} $.user.roles 0"]]
+ITEMS = {"items": [{"id": number, "n": 0, "s": "abc"} for number in range(1500)]}
+ON_ITEMS = [["JSON.GET k $"], ["JSON.GET k $.items[*].n"], ["JSON.SET k $.items[5].n 1", "JSON.GET k $"]]
 
 
 def requests_of(load: Load) -> bytes:
@@ -78,6 +81,16 @@ def cluster_cost(cluster: servers.Group, commands: list[str]) -> str:
     return f"{each_us:.1f} | {cluster.front.command('MEMORY', 'USAGE', keys[0])}"
 
 
+def cost_with_edits(cluster: servers.Group, commands: list[str], edits: bool) -> str:
+    cluster.front.command("JSON.SET", "k", "$", json.dumps(ITEMS))
+    if edits:
+        cluster.front.command("JSON.NUMINCRBY", "k", "$.items[*].n", "1")
+    repeats, before_s = 500, cluster.cpu_s()
+    for command in commands * repeats:
+        cluster.front.command(*command.split())
+    return f"{(cluster.cpu_s() - before_s) / repeats * 1e6:.0f}"
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
@@ -97,6 +110,10 @@ def main() -> None:
     print("\n| 20 times on each key | CPU µs | bytes of a key |\n|---|---:|---:|")
     for commands in ON_SMALL:
         print(f"| `{'`, `'.join(commands).replace('{}', 'k')}` | {cluster_cost(cluster, commands)} |")
+    print("\n| CPU µs on 1,500 items | as set | each changed |\n|---|---:|---:|")
+    for commands in ON_ITEMS:
+        costs = [cost_with_edits(cluster, commands, edits) for edits in (False, True)]
+        print(f"| `{'`, `'.join(commands)}` | {' | '.join(costs)} |")
 
 
 if __name__ == "__main__":

@@ -1,5 +1,6 @@
 #include "server/eval/document_source.h"
 
+#include "quorum/model/blind_increment.h"
 #include "server/json/text.h"
 
 namespace capstan {
@@ -109,9 +110,15 @@ EvaluatedDocument::EvaluatedDocument(EvaluationState& state, const KeyRef& key)
   unfinished_ = state.writes.dot();
   may_have_edits_ = loaded.resident && loaded.exists && loaded.kind == ElementKind::kJson &&
                     (loaded.is_decoded || (loaded.collection_form.met & lmdb_store::kMetEdits) != 0);
+  if (!may_have_edits_ || !loaded.is_collection || !loaded.is_applied()) return;
+  // The digest covers the dots of all versions. The timestamp tells apart equal dots from before a restore.
+  const uint64_t name = mix64(key.hash, key.database);
+  version_ = {name, mix64(name, mix64(loaded.collection_form.digest, loaded.collection_form.latest.value))};
 }
 
 Sibling EvaluatedDocument::choose(std::string_view id, const Versions& versions) {
+  // A choice among siblings depends on the policy, and a STRONG read must record it.
+  if (!needs_no_resolution(versions)) version_.reset();
   return conflicts_.choose(key_, ElementKind::kJson, id, versions, true);
 }
 

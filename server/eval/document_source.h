@@ -50,6 +50,7 @@ class EvaluatedDocument final : public DocumentSource {
   EvaluatedDocument(EvaluationState& state, const KeyRef& key);
 
   bool may_have_edits() override { return may_have_edits_; }
+  std::optional<json::DocumentVersion> version() const override { return version_; }
   // The compact text of the whole document.
   std::string text();
   // Visits those edits in a range of ranks that a copy of the key needs, until `visit` returns false. Returns the next
@@ -61,6 +62,7 @@ class EvaluatedDocument final : public DocumentSource {
 
   ConflictResolver& conflicts_;
   bool may_have_edits_ = false;
+  std::optional<json::DocumentVersion> version_;
 };
 
 // The values of a top-level member or the root element, with the edits applied. The winner by lww comes last. Each

@@ -34,6 +34,7 @@ Node& Document::resolve(Node& node) {
   node.value = node.original;
   node.position = 0;
   node.has_edits = node.is_implied = false;
+  node.edits = edits_from_parent(node);
   if (node.depth == 0 && node.value.text == kObjectRoot) {
     node.has_edits = elements_.may_have_edits();
   } else if (elements_.may_have_edits()) {
@@ -47,16 +48,37 @@ Node& Document::resolve(Node& node) {
   return node;
 }
 
+EditList Document::edits_from_parent(Node& node) {
+  const Node* const parent = node.parent;
+  if (parent == nullptr || !parent->edits.is_known() || parent->generation != elements_.generation()) return {};
+  if (side_ == Side::kLoser && node.is_item) return {};  // item_fingerprint() needs the whole address
+  if (node.is_item && node.fingerprint == 0) node.fingerprint = reader_.fingerprint(node.original);
+  step_.clear();
+  if (node.is_item) {
+    append_step(step_, kItemTag, node.slot());
+    Encoder(step_).u32(node.fingerprint);
+  } else {
+    append_step(step_, kMemberTag, node.key);
+  }
+  return parent->edits.narrow(step_);
+}
+
 void Document::apply_edits(Node& node) {
-  std::string from = address(node) + '\0';
-  const std::string_view prefix(from.data(), from.size() - 1);
-  const Stored* increment = nullptr;
-  char tag = 0;
-  for (const Stored* edit; tag < kAddedItemTag && (edit = elements_.next(prefix, from)) != nullptr;) {
-    node.has_edits = true;
-    tag = edit->id[prefix.size()];
-    if (tag < 0) reject(kDamagedText);
+  // The edits of the value itself come first, one for each tag.
+  Edits listed = node.edits.edits();
+  std::string from = node.edits.is_known() ? std::string() : address(node) + '\0';
+  const size_t tag_offset = node.edits.is_known() ? node.edits.prefix_bytes() : from.size() - 1;
+  char tag = -1;
+  const auto next_edit = [&]() -> const Stored* {
+    if (node.edits.is_known()) return listed.empty() ? nullptr : std::exchange(listed, listed.subspan(1)).front();
     from.back() = static_cast<char>(tag + 1);
+    return elements_.next({from.data(), tag_offset}, from);
+  };
+  const Stored* increment = nullptr;
+  for (const Stored* edit; tag < kAddedItemTag && (edit = next_edit()) != nullptr;) {
+    node.has_edits = true;
+    tag = edit->id.size() > tag_offset ? edit->id[tag_offset] : char{-1};
+    if (tag < 0) reject(kDamagedText);
     if (tag == kIncrementTag) increment = edit;
     if (tag == kValueTag) apply_override(node, *edit);
     // A deletion does not take a value that its writer has not seen.
@@ -220,7 +242,9 @@ size_t Document::child_count(Node& node) {
 }
 
 void Document::prefetch(Node& node) {
-  if (open(node).has_edits) elements_.load(address(node));
+  if (!open(node).has_edits || node.edits.is_known()) return;
+  const std::string prefix = address(node);
+  node.edits = {elements_.all(prefix), prefix.size()};
 }
 
 void Document::for_each_child(Node& node, Visitor visit) {
@@ -247,19 +271,38 @@ void Document::for_each_in(Node& array, ItemRange range, Visitor visit) {
   });
 }
 
-// Returns the sorted names or slots. It reads one edit of each child.
-std::vector<std::string_view> Document::edited_children(const std::string& address, Tag tag) {
-  const std::string prefix = tagged(address, tag);
-  std::vector<std::string_view> keys;
-  for (std::string from = prefix; const Stored* const edit = elements_.next(prefix, from);) {
-    budget_.charge(1);
-    Decoder in(edit->id.substr(prefix.size()));
-    keys.push_back(in.bytes());
-    if (tag == kItemTag) in.u32();
-    from.assign(edit->id.substr(0, edit->id.size() - in.remaining())) += static_cast<char>(kEndTag);
-    if (from <= edit->id) reject(kDamagedText);
+// Returns the edits whose ids are the open node's address, the suffix and possibly more.
+Edits Document::edits_with(Node& node, std::string_view suffix) {
+  return node.edits.is_known() ? node.edits.narrow(suffix).edits() : elements_.all(address(node).append(suffix));
+}
+
+// Returns the sorted names or slots of the open node's children that have edits.
+Document::Keys Document::edited_children(Node& node, Tag tag) {
+  Keys keys;
+  if (!node.edits.is_known()) {
+    // It looks up one edit of each child, until reading all edits would have been cheaper.
+    constexpr uint64_t kEditsReadPerLookup = 16;
+    const std::string own = address(node), prefix = tagged(own, tag);
+    const uint64_t most_lookups = elements_.count(own, tagged(own, kEndTag)) / kEditsReadPerLookup;
+    for (std::string from = prefix; !node.edits.is_known();) {
+      const Stored* const edit = keys.size() < most_lookups ? elements_.next(prefix, from) : nullptr;
+      if (keys.size() >= most_lookups) prefetch(node);
+      if (edit == nullptr) break;
+      Decoder in(edit->id.substr(prefix.size()));
+      keys.push_back(in.bytes());
+      if (tag == kItemTag) in.u32();
+      from.assign(edit->id.substr(0, edit->id.size() - in.remaining())) += static_cast<char>(kEndTag);
+      if (from <= edit->id) reject(kDamagedText);
+    }
   }
-  std::sort(keys.begin(), keys.end());
+  if (node.edits.is_known()) {
+    keys.clear();
+    const char step = tag;
+    EditList rest = node.edits.narrow({&step, 1});
+    while (!rest.edits().empty()) keys.push_back(rest.take_child(tag == kItemTag ? sizeof node.fingerprint : 0));
+  }
+  budget_.charge(keys.size());
+  if (!std::ranges::is_sorted(keys)) std::ranges::sort(keys);
   return keys;
 }
 
@@ -275,8 +318,7 @@ void Document::for_each_top_member(Visitor visit) {
   for (const Stored* const element : elements) {
     if (!element->id.starts_with(kJsonInternalByte)) members.push_back({element->id, element});
   }
-  std::vector<std::string_view> edited;
-  if (root_.has_edits) edited = edited_children(address(root_), kMemberTag);
+  const Keys edited = open(root_).has_edits ? edited_children(root_, kMemberTag) : Keys();
   for (const std::string_view name : edited) {
     if (Node child = member(root_, name); !elements_.contains(name) && exists(child)) members.push_back({name});
   }
@@ -298,9 +340,8 @@ void Document::for_each_top_member(Visitor visit) {
 }
 
 void Document::for_each_member(Node& object, Visitor visit) {
-  std::vector<std::string_view> edited;
-  if (object.has_edits) edited = edited_children(address(object), kMemberTag);
-  std::vector<bool> is_in_text(edited.size());
+  const Keys edited = object.has_edits ? edited_children(object, kMemberTag) : Keys();
+  absl::InlinedVector<bool, 16> is_in_text(edited.size());
   std::vector<Node> added;
   const auto place = [&](Node child) {
     if (!open(child).value.exists()) return;
@@ -321,19 +362,25 @@ void Document::for_each_member(Node& object, Visitor visit) {
 }
 
 void Document::for_each_item(Node& array, Visitor visit) {
-  std::vector<const Stored*> added, removed;
-  std::vector<std::string_view> edited;
+  Edits added, removed;
+  Keys edited;
   size_t slot_offset = 0;
   if (array.has_edits) {
-    const std::string prefix = address(array);
-    added = elements_.all(ArrayLayout::added_prefix(prefix));
-    removed = elements_.all(ArrayLayout::removed_prefix(prefix, reader_.fingerprint(array.value)));
-    edited = edited_children(prefix, kItemTag);
-    slot_offset = prefix.size() + 1;
+    edited = edited_children(array, kItemTag);
+    added = edits_with(array, ArrayLayout::added_prefix({}));
+    removed = edits_with(array, ArrayLayout::removed_prefix({}, reader_.fingerprint(array.value)));
+    slot_offset = (array.edits.is_known() ? array.edits.prefix_bytes() : address(array).size()) + 1;
   }
+  // The edited slots with the current index in the text. The one that has nothing but this index is the first.
+  auto gap = edited.begin(), gap_end = gap;
   const auto show = [&](const Node& item) {
-    Node child =
-        child_of(array, item, !edited.empty() && std::binary_search(edited.begin(), edited.end(), item.slot()));
+    const uint32_t index = item.key.empty() ? item.index : index_in_slot(item.key);
+    while (gap != edited.end() && index_in_slot(*gap) < index) ++gap;
+    gap_end = std::max(gap, gap_end);
+    while (gap_end != edited.end() && index_in_slot(*gap_end) == index) ++gap_end;
+    const bool has_edits = gap != gap_end && (item.key.empty() ? gap->size() == kSlotIndexBytes
+                                                               : std::binary_search(gap, gap_end, item.key));
+    Node child = child_of(array, item, has_edits);
     visit(child);
   };
   auto next_added = added.begin(), next_removed = removed.begin();

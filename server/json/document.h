@@ -2,6 +2,8 @@
 // value's address (elements.h). docs/model.md, "JSON documents", has the rules. All methods may throw a Rejection.
 #pragma once
 
+#include <absl/container/inlined_vector.h>
+
 #include <deque>
 #include <string>
 
@@ -28,6 +30,7 @@ struct Node {
   uint32_t fingerprint = 0;  // in an item's address; computed on first use
   uint64_t position = 0;     // of a member, as in Override
   Fragment value = {};       // without the edits of its children
+  EditList edits = {};       // known if the value or one around it was prefetched
 
   // Whether it is the root or a top-level member.
   bool is_element() const { return depth == 0 || (depth == 1 && !is_item); }
@@ -100,13 +103,17 @@ class Document {
   TextReader& reader() { return reader_; }
 
  private:
+  using Keys = absl::InlinedVector<std::string_view, 4>;
+
   Node& resolve(Node& node);
+  EditList edits_from_parent(Node& node);
   void apply_edits(Node& node);
   void apply_override(Node& node, const Stored& edit);
   void append_address(Node& node, std::string& out);
   uint32_t item_fingerprint(const Node& item, const std::string& step);
   Node child_of(Node& parent, Node child, bool may_have_edits);
-  std::vector<std::string_view> edited_children(const std::string& address, Tag tag);
+  Edits edits_with(Node& node, std::string_view suffix);
+  Keys edited_children(Node& node, Tag tag);
   void for_each_top_member(Visitor visit);
   void for_each_member(Node& object, Visitor visit);
   void for_each_item(Node& array, Visitor visit);
@@ -117,6 +124,7 @@ class Document {
   const Side side_;
   Node root_;
   std::deque<Node> nodes_;
+  std::string step_;  // reused by edits_from_parent()
 };
 
 }  // namespace capstan::json

@@ -295,7 +295,7 @@ void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_
   if (is_urgent && garbage + static_cast<int64_t>(changes.edit_bytes) > threshold &&
       stored_edits <= kMostRewrittenEdits && knows_weak_writes()) {
     // The count is only an estimate: it also includes text within edits that are gone.
-    const std::vector<const Stored*> edits = elements_.all(address);
+    const Edits edits = elements_.all(address);
     size_t bytes = text_bytes;
     for (const Stored* const edit : edits) bytes += edit->id.size() + edit->bytes.size() + kElementOverheadBytes;
     const size_t least_gain = must_merge() ? kMuchGarbageBytes : 0;

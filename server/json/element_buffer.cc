@@ -112,13 +112,15 @@ void ElementBuffer::load(std::string_view prefix) {
   note_loaded(prefix);
 }
 
-std::vector<const Stored*> ElementBuffer::all(std::string_view prefix) {
+Edits ElementBuffer::all(std::string_view prefix) {
   load(prefix);
   std::vector<const Stored*> edits;
   for (auto at = entries_.lower_bound(prefix); at != entries_.end() && at->first.starts_with(prefix); ++at)
     edits.push_back(at->second.element);
   budget_.charge(edits.size() / 4);
-  return edits;
+  if (edits.empty()) return {};
+  const Stored** const kept = std::pmr::polymorphic_allocator<const Stored*>(&memory_).allocate(edits.size());
+  return {kept, std::ranges::copy(edits, kept).out};
 }
 
 uint64_t ElementBuffer::count_stored(std::string_view from, std::string_view to) {
@@ -137,12 +139,19 @@ uint64_t ElementBuffer::count(std::string_view from, std::string_view to) {
 }
 
 const Stored& ElementBuffer::at(std::string_view prefix, uint64_t index) {
-  if (has_id_with(created_, prefix) || has_id_with(removed_, prefix)) return *all(prefix).at(index);
   const Stored* found = nullptr;
-  source_.walk(source_.rank(prefix) + index, prefix, [&](const Stored& element) {
-    found = copy(element);
-    return false;
-  });
+  if (has_id_with(created_, prefix) || has_id_with(removed_, prefix)) {
+    load(prefix);
+    budget_.charge(index / 4);
+    auto entry = entries_.lower_bound(prefix);
+    for (; index > 0 && entry != entries_.end(); --index) ++entry;
+    if (entry != entries_.end() && entry->first.starts_with(prefix)) found = entry->second.element;
+  } else {
+    source_.walk(source_.rank(prefix) + index, prefix, [&](const Stored& element) {
+      found = copy(element);
+      return false;
+    });
+  }
   CHECK(found != nullptr, "a document has fewer edits than it has counted");
   return *complete(found);
 }

@@ -9,6 +9,7 @@
 #include <vector>
 
 #include "quorum/model/number.h"
+#include "server/json/edit_list.h"
 #include "server/json/element_source.h"
 #include "server/json/limits.h"
 
@@ -28,6 +29,8 @@ class ElementBuffer {
   std::string_view keep(std::string_view bytes);
   // It rises with every change.
   uint32_t generation() const { return generation_; }
+  // Nullopt after a change.
+  std::optional<DocumentVersion> version() const { return generation_ == 1 ? source_.version() : std::nullopt; }
 
   // Returns nullptr if the element is missing.
   const Stored* find(std::string_view id);
@@ -39,9 +42,8 @@ class ElementBuffer {
   bool may_have_edits() const { return has_stored_edits_ || !created_.empty(); }
   // Returns the first edit with the prefix whose id is at least `from`, or nullptr.
   const Stored* next(std::string_view prefix, std::string_view from);
-  // Reads all edits with the prefix at once, which makes later calls faster.
-  void load(std::string_view prefix);
-  std::vector<const Stored*> all(std::string_view prefix);
+  // Reads all edits with the prefix at once, which also makes later calls faster.
+  Edits all(std::string_view prefix);
   // Counts the ids in [from, to).
   uint64_t count(std::string_view from, std::string_view to);
   // The same, before the command's changes.
@@ -72,6 +74,7 @@ class ElementBuffer {
   Stored* allocate(const Stored& element);
   const Stored* copy(const Stored& element);
   const Stored* complete(const Stored* copied) { return copied->bytes.empty() ? find(copied->id) : copied; }
+  void load(std::string_view prefix);
   bool is_loaded(std::string_view id) const;
   void note_loaded(std::string_view prefix);
   Entry& set(std::string_view id, std::string_view bytes);

@@ -23,9 +23,18 @@ struct Stored {
   bool is_weak = false;  // a writer's log has written or changed it
 };
 
+// Identifies the content of a whole document, for caches.
+struct DocumentVersion {
+  uint64_t key = 0;      // the same for all versions of the document
+  uint64_t content = 0;  // differs for all other documents and versions that this process reads
+};
+
 class ElementSource {
  public:
   virtual ~ElementSource() = default;
+
+  // Returns nullopt if it is unknown, or if the reads so far may have another result next time.
+  virtual std::optional<DocumentVersion> version() const { return std::nullopt; }
 
   // The bytes stay valid as long as the source.
   virtual std::optional<Stored> find(std::string_view id) = 0;

@@ -1,10 +1,22 @@
 #include "server/json/text.h"
 
+#include "base/hash.h"
+#include "server/json/lru_cache.h"
 #include "server/json/parser.h"
 #include "server/json/scanner.h"
 
 namespace capstan::json {
 namespace {
+
+// The compact text of a value with its edits applied. Applying an edit costs as much as copying kilobytes, so a thread
+// caches the texts that it has printed, until their document changes.
+struct MergedText : CacheEntry {
+  uint64_t version = 0;
+  std::string text;
+};
+thread_local LruCache<MergedText> merged_texts;
+constexpr size_t kLeastCachedEdits = 8;
+constexpr size_t kMostCachedBytes = LruCache<MergedText>::kMaxBytes / 2;
 
 void print_prefetched(Document& document, Node& node, Printer& printer) {
   if (printer.overflowed()) return;
@@ -38,8 +50,24 @@ TextDocument::TextDocument(std::string_view text, Budget& budget)
 
 void print(Document& document, Node& node, Printer& printer) {
   if (printer.overflowed()) return;
-  if (!document.has_complete_text(node)) document.prefetch(node);
+  if (document.has_complete_text(node)) return print_prefetched(document, node, printer);
+  const std::optional<DocumentVersion> version =
+      printer.is_compact() && node.has_edits ? document.elements().version() : std::nullopt;
+  const uint64_t key = version ? mix64(version->key, hash64(document.address(node))) : 0;
+  if (const MergedText* const cached = version ? merged_texts.find(key) : nullptr;
+      cached != nullptr && cached->version == version->content)
+    return printer.raw(cached->text);
+
+  const size_t start = printer.text().size();
+  document.prefetch(node);
   print_prefetched(document, node, printer);
+  const std::string_view text = std::string_view(printer.text()).substr(start);
+  if (!version || printer.overflowed() || !document.elements().version()) return;
+  if (node.edits.edits().size() < kLeastCachedEdits || text.size() > kMostCachedBytes) return;
+  const std::shared_ptr<MergedText> entry = merged_texts.get(key);
+  entry->version = version->content;
+  entry->text = text;
+  merged_texts.resize(*entry, LruCache<MergedText>::kEntryBytes + entry->text.capacity());
 }
 
 std::string text_of(Document& document, Node& node) {

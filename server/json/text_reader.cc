@@ -1,14 +1,14 @@
 #include "server/json/text_reader.h"
 
 #include <algorithm>
-#include <list>
 #include <utility>
 
 #include "base/hash.h"
+#include "server/json/lru_cache.h"
 
 namespace capstan::json {
 
-struct Outline {
+struct Outline : CacheEntry {
   // The hash of a member's name or the index of an item, and where that child begins in its container.
   using Start = std::pair<uint32_t, uint32_t>;
   struct LargeValue {
@@ -19,49 +19,13 @@ struct Outline {
   };
 
   absl::flat_hash_map<uint32_t, LargeValue> values;  // by their offset in the element
-  size_t memory_bytes = 256;
-  bool is_cached = false;
 };
 
 namespace {
 
-constexpr size_t kCachedOutlineBytes = size_t{16} << 20;
 constexpr size_t kBytesBetweenItemStarts = 256;
 
-class OutlineCache {
- public:
-  // Returns an empty outline for a new version.
-  std::shared_ptr<Outline> get(uint64_t version) {
-    const auto [found, is_new] = by_version_.try_emplace(version);
-    if (is_new) {
-      found->second = recent_.emplace(recent_.end(), version, std::make_shared<Outline>());
-      recent_.back().second->is_cached = true;
-      bytes_ += recent_.back().second->memory_bytes;
-    }
-    recent_.splice(recent_.end(), recent_, found->second);
-    return recent_.back().second;
-  }
-
-  void grow(Outline& outline, size_t bytes) {
-    if (!outline.is_cached) return;
-    outline.memory_bytes += bytes;
-    for (bytes_ += bytes; bytes_ > kCachedOutlineBytes && recent_.size() > 1; recent_.pop_front()) {
-      const auto& [version, oldest] = recent_.front();
-      oldest->is_cached = false;
-      bytes_ -= oldest->memory_bytes;
-      by_version_.erase(version);
-    }
-  }
-
- private:
-  using Recent = std::list<std::pair<uint64_t, std::shared_ptr<Outline>>>;
-
-  Recent recent_;  // the least recently used comes first
-  absl::flat_hash_map<uint64_t, Recent::iterator> by_version_;
-  size_t bytes_ = 0;
-};
-
-thread_local OutlineCache outline_cache;
+thread_local LruCache<Outline> outline_cache;
 
 // `at` is the opening quote.
 size_t string_end(std::string_view text, size_t at) {
@@ -156,7 +120,7 @@ const Outline::LargeValue& with_starts(Outline& outline, Fragment container) {
   std::sort(starts.begin(), starts.end());
   value.starts = starts;  // a copy has no spare capacity
   value.children = count;
-  outline_cache.grow(outline, starts.size() * sizeof(Outline::Start));
+  outline_cache.resize(outline, outline.memory_bytes + starts.size() * sizeof(Outline::Start));
   return value;
 }
 
@@ -173,7 +137,8 @@ Outline* TextReader::outline_of(Fragment value) {
       if (end - start >= kLargeTextBytes)
         outline->values[static_cast<uint32_t>(start)].size = static_cast<uint32_t>(end - start);
     });
-    outline_cache.grow(*outline, outline->values.capacity() * sizeof(*outline->values.begin()));
+    outline_cache.resize(*outline,
+                         outline->memory_bytes + outline->values.capacity() * sizeof(*outline->values.begin()));
   }
   return outline.get();
 }

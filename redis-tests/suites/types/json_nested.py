@@ -5,6 +5,7 @@ import pathlib
 
 from suites.changes.changes import present, transactions
 from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes
+from suites.performance.scaling import assert_flat, cpu_s
 from suites.types.json_convergence import agreed_documents, ask
 from testbed.backup_tools import address, run_all, succeed
 from testbed.cluster import local
@@ -94,9 +95,28 @@ def test_weak_writes_do_not_inflate_an_array(context):
     _, _, node, _ = conflict_cluster(context)
     run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'), local("JSON.SET", "all", "$", json.dumps([0] * 22_000)),
                    local("JSON.NUMINCRBY", "all", "$[*]", 1),
+                   local("JSON.SET", "merging", "$", json.dumps([0] * 10_000)), local("JSON.NUMINCRBY", "merging", "$[*]", 1),
                    *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2000)]])
     assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 2000, 2), *range(1998, -1, -2)]
     assert ask(node, "MEMORY USAGE k") < 100_000 and ask(node, "MEMORY USAGE all") < 55_000
+    assert ask(node, "MEMORY USAGE merging") < 10_000 * 60  # up to 20,000 increments are counters, so that they add up
+
+
+def test_edits_do_not_slow_down_repeated_reads(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    exchange_writes(cluster, cluster.nodes)
+    items = [{"id": n, "n": 1} for n in range(1500)]
+    run_all(leader, [["JSON.SET", "plain", "$", json.dumps({"l": items})],
+                     ["JSON.SET", "changed", "$", json.dumps({"l": [{**item, "n": 0} for item in items]})],
+                     ["JSON.NUMINCRBY", "changed", "$.l[*].n", 1], ["JSON.SET", "appended", "$", '{"l":[]}'],
+                     *[["JSON.ARRAPPEND", "appended", "l", json.dumps(item)] for item in items]])
+    for key in ("changed", "appended"):
+        assert_flat(lambda name: cpu_s([leader], run_all, leader, [["JSON.GET", name]] * 200), "plain", key, key)
+        for node in cluster.nodes:
+            assert document(node, key) == {"l": items}
+    ask(a, "JSON.NUMINCRBY changed l[7].n 5")
+    exchange_writes(cluster, cluster.nodes)
+    assert [document(node, "changed")["l"][7]["n"] for node in cluster.nodes] == [6] * 3
 
 
 def test_ten_thousand_members_arguments_and_matches(context):

@@ -79,7 +79,8 @@ class Group {
   std::deque<std::string> encoded_;
   std::deque<Record> records_;
   std::deque<TestReplica> replicas_;
-  uint64_t time_ = 0;
+  // As in a real cluster, no two writes have the same dot and timestamp. The threads' caches rely on that.
+  static inline uint64_t time_ = 0;
 };
 
 std::string padding(Random& random) { return '"' + std::string(random.chance(0.5) ? 3000 : 1, 'p') + '"'; }
@@ -250,6 +251,30 @@ BOOST_AUTO_TEST_CASE(a_strong_write_does_not_undo_a_weak_write_of_another_value)
       BOOST_TEST(group.get(2, path) == expected, weak << " beside " << strong.substr(0, 40));
     }
   }
+}
+
+// A formatted text is never cached.
+BOOST_AUTO_TEST_CASE(a_repeated_read_shows_every_change) {
+  with_new_seeds(40, [](uint64_t seed) {
+    Group group(seed);
+    group.write(0, R"(JSON.SET k $ {"a":{"a":)" + zeros(20) + R"(,"b":)" + any_value(group.random, 3) + "}}");
+    group.write(0, "JSON.NUMINCRBY k $.a.a[*] 1");
+    for (int step = 0; step < 20; ++step) {
+      const size_t replica = group.step();
+      const std::string change = any_command(group.random, "$.a.b");
+      for (const std::string& before : {std::string(), std::string(), change + " ; "}) {
+        std::string formatted = group.ask(replica, before + "JSON.GET k SPACE ~ . $.a");
+        std::erase(formatted, '~');
+        const std::string compact = group.ask(replica, before + "JSON.GET k . $.a");
+        const auto text = [](const std::string& reply) {
+          return reply.substr(reply.rfind('\n', reply.size() - 2) + 1);
+        };
+        BOOST_TEST_INFO("seed " << seed << ", step " << step);
+        BOOST_REQUIRE_EQUAL(text(compact), text(formatted));
+      }
+      group.write(replica, change);
+    }
+  });
 }
 
 BOOST_AUTO_TEST_CASE(concurrent_writes_of_many_items_merge) {
