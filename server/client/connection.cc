@@ -422,10 +422,12 @@ void Connection::send() {
     output_.consume(left);
     sent_ += std::exchange(left, 0);
   }
+  bool may_have_room = false;
   if (left > 0 || (channel_.unsent() > 0 && !socket_lost_)) {
     // To a client that reads as fast as this writes, one call could go on for milliseconds.
     const ssize_t bytes = channel_.send(output_.view().substr(0, std::min(left, kMaxSentBytes)));
     if (bytes < 0 && errno != EAGAIN && errno != EWOULDBLOCK && errno != EINTR) return lose_socket();
+    may_have_room = bytes == kMaxSentBytes;
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
       note_progress();
@@ -437,6 +439,8 @@ void Connection::send() {
   }
   if (!socket_lost_)
     want_writes(session.tls ? channel_.unsent() > 0 || (left > 0 && !channel_.handshaking()) : left > 0);
+  // Fill the socket's buffer, so that room in it later means that the client has read.
+  if (may_have_room && writing_) event_active(write_event_, EV_WRITE, 0);
   if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
   host_.clients().eviction().count(*this);
@@ -503,11 +507,12 @@ bool Connection::is_idle_too_long() const {
   return !is_socket_ready(descriptor_, reading_, writing_);
 }
 
+// A client that is still sending a pipeline reads nothing until the server has taken the rest.
 bool Connection::is_stalled() const {
   constexpr int64_t kStalledAfterMs = 2000;
   return (writing_ || !input_.empty() || session.has(kInMulti)) && idle_since_ms_ &&
          host_.turn().monotonic_now_ms() - *idle_since_ms_ >= kStalledAfterMs &&
-         !is_socket_ready(descriptor_, reading_, writing_);
+         !is_socket_ready(descriptor_, reading_ || waits_for_server(), writing_);
 }
 
 void Connection::check_output_limit() {

@@ -1,5 +1,6 @@
 """The memory of connections, maxmemory-clients, and the idle timeout."""
 
+import concurrent.futures
 import contextlib
 import os
 import pathlib
@@ -97,6 +98,26 @@ def test_only_stalled_clients_are_closed_at_a_low_limit(context):
         assert not any(listed(server, client) for client in stalled)
         assert exempt.read().value == exempt.read().value == VALUE and idle.call("PING").value == b"PONG"
         assert "because of maxmemory-clients" in server.log()
+
+
+def test_a_client_that_the_server_holds_up_is_not_stalled(context):
+    context.require_capstan()
+    server = context.server({"maxmemory-clients": "1mb"})
+    server.call("SET", "big", VALUE)
+    writes = 3000
+    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(1) as pool:
+        sender = slow_client(stack, server)
+        server.call("CLIENT", "PAUSE", 600_000, "WRITE")
+        sending = pool.submit(sender.send_raw, READS + encode("SET", "k", "v" * 10_000) * writes)
+        try:
+            wait_for(lambda: "b" in listed(server, sender)["flags"], "the server stops reading the pipeline")
+            for count in (1, 2):
+                slow_client(stack, server).send_raw(READS)
+                wait_for(lambda: statistic(server, "evicted_clients") >= count, "a later, stalled client is closed")
+        finally:
+            server.call("CLIENT", "UNPAUSE")
+        sending.result()
+        assert [sender.read().value for _ in range(2 + writes)] == [VALUE] * 2 + [b"OK"] * writes
 
 
 def test_the_sum_is_bounded_by_default(context):
