@@ -315,6 +315,19 @@ BOOST_FIXTURE_TEST_CASE(pending_replies_do_not_promise_a_blind_write_that_is_onl
   BOOST_TEST(call(fallback, "LOCAL", "incr a").starts_with("-MISCONF"));
 }
 
+BOOST_FIXTURE_TEST_CASE(pending_replies_count_held_messages_in_the_reply_window, SilentNodes) {
+  const auto proposed = [this] { return leader->member()->group().log().last(); };
+  isolate(leader);
+  const consensus::Index before = proposed();
+  send(leader, "STRONG", "incr a; publish c " + std::string(ReplyWindow::kWindowBytes, 'm'));
+  wait([&] { return proposed() > before; });
+  const std::string& next = send(leader, "STRONG", "incr a", 2);
+  pass_ms(30);
+  BOOST_TEST(proposed() == before + 1, "the next command waits for the window");
+  cluster.heal();
+  BOOST_TEST(await(next) == ":2\r\n");
+}
+
 BOOST_FIXTURE_TEST_CASE(home_replica_retires_no_log_while_an_absent_fallback_node_may_have_hints, Nodes) {
   BOOST_TEST(call(follower, "EVENTUAL W ALL", "incr a") == ":1\r\n");
   for (const SimulatedNode* const other : {leader, third}) {
