@@ -42,7 +42,12 @@ std::vector<std::string> replies_after_failover(const std::vector<CommandWords>&
 
 BOOST_AUTO_TEST_CASE(a_read_is_not_repeated_after_a_later_write) {
   const std::vector<CommandWords> pipeline{{"lrange", "q", "0", "-1"}, {"del", "q"}};
-  for (const std::string& reply : replies_after_failover(pipeline)) BOOST_TEST(reply.starts_with("-UNCERTAIN"), reply);
+  const std::vector<std::string> replies = replies_after_failover(pipeline);
+  // After TRYAGAIN some clients would repeat the whole pipeline, and with it the write.
+  BOOST_TEST(replies[0].starts_with("-UNCERTAIN a later write of this pipeline may take effect, although this command "
+                                    "failed"),
+             replies[0]);
+  BOOST_TEST(replies[1].starts_with("-UNCERTAIN"), replies[1]);
   const ActiveMutant switched_on(ForwarderMutant::kRepeatsOvertakenReads);
   BOOST_TEST(replies_after_failover(pipeline)[0] == "*0\r\n", "the mutant is not caught");
 }
