@@ -1,8 +1,17 @@
 #include "server/eval/changed_keys.h"
 
+#include <algorithm>
+
 namespace capstan {
 
 using lmdb_store::TableRow;
+
+static bool is_slow_to_join(const KeyEffect& effect) {
+  const auto is_much_amended = [](const ElementEffect& element) {
+    return element.amended != 0 && element.value.size() >= kCachedAmendedBytes;
+  };
+  return effect.elements.size() >= kCachedChanges || std::ranges::any_of(effect.elements, is_much_amended);
+}
 
 void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
   if (conflicts_.refused()) return;
@@ -29,9 +38,16 @@ void ChangedKeys::remove(const KeyRef& key) {
   if (!cache_.empty()) cache_.erase({key.database, key.name});
 }
 
+// Effects::clear() takes time for the keys of all databases. So a repeated clear removes the keys that were written
+// since the previous one instead.
 void ChangedKeys::clear(Database database) {
-  writes_.effects.clear(database);
-  reset();
+  if (!writes_.effects.clears(database)) {
+    writes_.effects.clear(database);
+    return reset();
+  }
+  DatabaseHistory& changed = history(database);
+  for (size_t i = changed.cleared, end = changed.names.size(); i < end; ++i) remove({database, changed.names[i]});
+  changed.cleared = changed.names.size();
 }
 
 // Applies an effect on a string or a TTL in place. `again`: the write set had already put or amended the element.
@@ -56,8 +72,7 @@ bool ChangedKeys::update_state(KeyState& state, const ElementEffect& effect, boo
 ChangedKey* ChangedKeys::join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, TableRow* row) {
   const auto [cached, is_new] = cache_.try_emplace({key.database, effect.key});
   ChangedKey& changed = cached->second;
-  const bool lost_base = std::exchange(changed.needs_base, false) && !removes_all(effect) &&
-                         !lay_over_base(*changed.collection, pending, row, false);
+  const bool lost_base = std::exchange(changed.needs_base, false) && !lay_over_again(changed, effect, pending, row);
   if (is_new || lost_base) {
     changed.collection = join_collection(key, effect, pending, row);
     if (!changed.collection) changed.long_string = join_long_string(effect, pending, row);
@@ -95,16 +110,25 @@ bool ChangedKeys::lay_over_base(ChangedCollection& changed, const PendingKey* pe
   return true;
 }
 
+// Returns false if the key has to be joined again.
+bool ChangedKeys::lay_over_again(ChangedKey& changed, const KeyEffect& effect, const PendingKey* pending,
+                                 TableRow* row) {
+  if (changed.collection) return removes_all(effect) || lay_over_base(*changed.collection, pending, row, false);
+  return !changed.long_string || (pending != nullptr ? changed.long_string->lay_over(pending->long_string())
+                                                     : changed.long_string->lay_over(keyspace_, row));
+}
+
 std::shared_ptr<ChangedCollection> ChangedKeys::cached_collection(const KeyRef& key) const {
   const auto found = cache_.find({key.database, key.name});
   return found != cache_.end() ? found->second.collection : nullptr;
 }
 
-ChangedKeys::Cache ChangedKeys::take_collections_with_many_changes() {
+ChangedKeys::Cache ChangedKeys::take_keys_with_many_changes() {
   Cache taken;
   for (auto& [key, changed] : cache_) {
-    const KeyEffect* const effect = changed.collection ? writes_.effects.find(key.first, key.second) : nullptr;
-    if (effect == nullptr || effect->elements.size() < kCachedChanges) continue;
+    const KeyEffect* const effect = writes_.effects.find(key.first, key.second);
+    if (effect == nullptr || !is_slow_to_join(*effect)) continue;
+    if (changed.long_string) changed.long_string->lift();
     changed.needs_base = true;
     taken.emplace(key, std::move(changed));
   }
@@ -138,15 +162,17 @@ bool ChangedKeys::join_state(const KeyEffect& effect, const PendingKey* pending,
   return true;
 }
 
-const std::vector<ChangedKeys::Name>& ChangedKeys::history() {
-  if (!history_) {
-    history_.emplace();
-    keys_in_history_ = 0;
-  }
+void ChangedKeys::add_to_history(const KeyRef& key) {
+  writes_.history->databases[key.database].names.emplace_back(key.name);
+}
+
+DatabaseHistory& ChangedKeys::history(Database database) {
+  if (!writes_.history) writes_.history = std::make_unique<ChangeHistory>();
+  auto& [databases, listed_keys] = *writes_.history;
   // This also finds the keys that were added to the effects directly.
-  for (const auto& keys = writes_.effects.record().keys; keys_in_history_ < keys.size(); ++keys_in_history_)
-    history_->emplace_back(keys[keys_in_history_].database, keys[keys_in_history_].key);
-  return *history_;
+  for (const auto& keys = writes_.effects.record().keys; listed_keys < keys.size(); ++listed_keys)
+    databases[keys[listed_keys].database].names.emplace_back(keys[listed_keys].key);
+  return databases[database];
 }
 
 }  // namespace capstan

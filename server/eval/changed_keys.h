@@ -8,10 +8,8 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <memory>
-#include <optional>
 #include <string_view>
 #include <utility>
-#include <vector>
 
 #include "server/eval/conflict_resolver.h"
 #include "server/eval/dependencies.h"
@@ -25,11 +23,12 @@ struct ChangedKey {
   std::shared_ptr<ChangedCollection> collection;
   std::unique_ptr<ChangedString> long_string;
   KeyState state;
-  bool needs_base = false;  // the collection has outlived the row or pending key that it lay over
+  bool needs_base = false;  // the copy has outlived the row or pending key that it lay over
 };
 
-// A collection with so many changes stays cached while its write set is suspended.
+// A key stays cached while its write set is suspended, if it has so many changed elements or amended bytes.
 inline constexpr size_t kCachedChanges = 100;
+inline constexpr size_t kCachedAmendedBytes = 400;
 
 class ChangedKeys {
  public:
@@ -49,34 +48,40 @@ class ChangedKeys {
   // nullptr. Returns nullptr if rows must be fetched first.
   ChangedKey* join(const KeyRef& key, const KeyEffect& effect, const PendingKey* pending, lmdb_store::TableRow* row);
 
-  // The changed keys, with a further entry for each change since the first call. It only grows until reset(), so a
-  // reader can continue where it stopped.
-  const std::vector<Name>& history();
+  // The result is valid until reset(), or the first clear() of any database.
+  DatabaseHistory& history(Database database);
 
-  // For a write set that is suspended: takes out the collections with many changes, which would be slow to join again.
-  // Their keys must not change until restore().
-  Cache take_collections_with_many_changes();
-  void restore(Cache collections) { cache_ = std::move(collections); }
+  // For a write set that is suspended: takes out the keys with many changes, which would be slow to join again. They
+  // must not change until restore(), and neither must the write set's dot.
+  Cache take_keys_with_many_changes();
+  void restore(Cache keys) { cache_ = std::move(keys); }
 
   // Returns nullptr unless the key is cached as a collection.
   std::shared_ptr<ChangedCollection> cached_collection(const KeyRef& key) const;
 
+  void drop_copies() {
+    if (!cache_.empty()) cache_.clear();
+  }
   // Drops the cached copies, and the history.
   void reset() {
-    if (!cache_.empty()) cache_.clear();
-    history_.reset();
+    drop_copies();
+    writes_.history.reset();
   }
 
  private:
   void note_change(const KeyRef& key) {
     dependencies_.add_key(key);
-    if (history_) history_->emplace_back(key.database, key.name);
+    if (writes_.history) [[unlikely]]
+      add_to_history(key);
   }
+  void add_to_history(const KeyRef& key);
   // The write set's context covers everything that it was evaluated on, so no version survives its removals.
   bool removes_all(const KeyEffect& effect) const { return effect.remove || writes_.effects.clears(effect.database); }
   std::shared_ptr<ChangedCollection> join_collection(const KeyRef& key, const KeyEffect& effect,
                                                      const PendingKey* pending, lmdb_store::TableRow* row);
   bool lay_over_base(ChangedCollection& changed, const PendingKey* pending, lmdb_store::TableRow* row, bool is_new);
+  bool lay_over_again(ChangedKey& changed, const KeyEffect& effect, const PendingKey* pending,
+                      lmdb_store::TableRow* row);
   std::unique_ptr<ChangedString> join_long_string(const KeyEffect& effect, const PendingKey* pending,
                                                   const lmdb_store::TableRow* row);
   bool join_state(const KeyEffect& effect, const PendingKey* pending, const lmdb_store::TableRow* row, KeyState& out);
@@ -88,8 +93,6 @@ class ChangedKeys {
   Dependencies& dependencies_;
   const ConflictResolver& conflicts_;
   Cache cache_;
-  std::optional<std::vector<Name>> history_;
-  size_t keys_in_history_ = 0;  // of the record's keys
 };
 
 }  // namespace capstan

@@ -1,8 +1,8 @@
 #include "server/eval/changed_keys.h"
 
 #include <boost/test/unit_test.hpp>
-#include <string_view>
-#include <vector>
+#include <deque>
+#include <string>
 
 #include "server/eval/evaluation_testing.h"
 
@@ -27,16 +27,16 @@ BOOST_AUTO_TEST_CASE(a_joined_key_follows_further_changes) {
 }
 
 BOOST_AUTO_TEST_CASE(the_history_has_each_change_since_it_was_first_read) {
-  using Names = std::vector<ChangedKeys::Name>;
+  using Names = std::deque<std::string>;
   EvaluationState state(keyspace());
   state.changes.remove(KeyRef(0, "a"));
   state.changes.remove(KeyRef(0, "a"));
-  BOOST_TEST((state.changes.history() == Names{{0, "a"}}));
+  BOOST_TEST((state.changes.history(0).names == Names{"a"}));
   state.changes.add(KeyRef(0, "a"), {.value = "text"});
   state.writes.effects.remove(1, "b");
-  BOOST_TEST((state.changes.history() == Names{{0, "a"}, {0, "a"}, {1, "b"}}));
+  BOOST_TEST((state.changes.history(0).names == Names{"a", "a"} && state.changes.history(1).names == Names{"b"}));
   state.changes.reset();
-  BOOST_TEST((state.changes.history() == Names{{0, "a"}, {1, "b"}}));
+  BOOST_TEST((state.changes.history(0).names == Names{"a"} && state.changes.history(1).names == Names{"b"}));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

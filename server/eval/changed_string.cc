@@ -1,6 +1,7 @@
 #include "server/eval/changed_string.h"
 
 #include <algorithm>
+#include <utility>
 
 namespace capstan {
 
@@ -49,6 +50,29 @@ void ChangedString::applied(lmdb_store::Keyspace& keyspace, const lmdb_store::Ta
     const auto block = blocks_.find(touched_.front().second);
     if (block->second.record == touched_.front().first) blocks_.erase(block);
   }
+}
+
+void ChangedString::lift() {
+  if (source() != nullptr) former_outline_ = source()->outline();
+  stored_.reset();
+  below_ = nullptr;
+}
+
+bool ChangedString::lay_over(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow* row) {
+  if (!former_outline_) return true;
+  if (lmdb_store::StoredString::can_open(keyspace.chunks(), row)) stored_.emplace(keyspace.chunks(), *row);
+  return has_former_source();
+}
+
+bool ChangedString::lay_over(ChangedString* below) {
+  if (!former_outline_) return true;
+  below_ = below;
+  return has_former_source();
+}
+
+bool ChangedString::has_former_source() {
+  const std::optional<KeyState> former = std::exchange(former_outline_, std::nullopt);
+  return source() != nullptr && former == source()->outline();
 }
 
 bool ChangedString::resident(uint64_t offset, uint64_t count, std::vector<lmdb_store::WantedRow>& missing) {

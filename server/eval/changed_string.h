@@ -30,6 +30,11 @@ class ChangedString final : public LongString {
   bool change(const ElementEffect& effect, const RecordHead& head, bool again);
   // The key's row includes the records up to this number now. The row is nullptr if the key was lost.
   void applied(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow* row, uint64_t number);
+  // Lets go of the row or the changes below, which may then be freed. Call lay_over() before any other function.
+  void lift();
+  // Both return false unless the argument, which may be nullptr, has the string that lay below before.
+  bool lay_over(lmdb_store::Keyspace& keyspace, const lmdb_store::TableRow* row);
+  bool lay_over(ChangedString* below);
   // As StoredString::resident().
   bool resident(uint64_t offset, uint64_t count, std::vector<lmdb_store::WantedRow>& missing);
 
@@ -48,9 +53,11 @@ class ChangedString final : public LongString {
   Block& touch(uint64_t index);
   LongString* source() { return stored_ ? static_cast<LongString*>(&*stored_) : below_; }
   void copy_outline();
+  bool has_former_source();
 
   std::optional<lmdb_store::StoredString> stored_;
   ChangedString* below_ = nullptr;
+  std::optional<KeyState> former_outline_;  // of the source, while this is lifted from one
   std::map<uint64_t, Block> blocks_;
   std::deque<std::pair<uint64_t, uint64_t>> touched_;  // record and block, oldest first
   uint64_t record_ = 0;

@@ -92,34 +92,40 @@ uint64_t DatabaseOperations::count_without_write_set(Database database) {
 
 uint64_t DatabaseOperations::count(Database database) {
   state_.dependencies.add_all_keys();
-  auto counted = std::ranges::find(counts_, database, &Count::database);
-  if (counted == counts_.end()) {
+  DatabaseHistory& history = state_.changes.history(database);
+  if (!history.count) {
     const uint64_t keys = count_without_write_set(database);
-    counted = counts_.insert(counted, {database, state_.writes.effects.clears(database) ? 0 : keys});
+    history.count = state_.writes.effects.clears(database) ? 0 : keys;
   }
+  uint64_t& keys = *history.count;
   // Reading an expired key removes it, so the history may grow meanwhile.
-  const std::vector<ChangedKeys::Name>& history = state_.changes.history();
-  while (counted->changes < history.size()) {
-    const auto [in_database, name] = history[counted->changes++];
-    if (in_database != database) continue;
-    const auto [before, is_new] = counted->exists.try_emplace(name, false);
-    if (is_new) before->second = existed(KeyRef(database, name));
-    const bool now = exists(database, name);
-    counted->keys += uint64_t{now} - uint64_t{before->second};
-    before->second = now;
+  for (; history.counted < history.names.size(); ++history.counted) {
+    const KeyRef key(database, history.names[history.counted]);
+    auto before = history.exists.find(key.name);
+    if (before == history.exists.end()) before = history.exists.emplace(key.name, existed(key)).first;
+    const bool now = exists(database, key.name);
+    keys += uint64_t{now} - uint64_t{std::exchange(before->second, now)};
   }
-  return counted->keys;
+  return keys;
 }
 
 void DatabaseOperations::clear(Database database) {
   state_.dependencies.add_all_keys();
   if (!state_.keyspace.damage().damaged() && state_.writes.effects.empty() && count(database) == 0) return;
   state_.changes.clear(database);
-  reset();
   state_.view.invalidate();
 }
 
 // --- scanning
+
+DatabaseHistory::KeysByPosition& DatabaseOperations::written_keys(Database database) {
+  DatabaseHistory& history = state_.changes.history(database);
+  for (; history.ordered < history.names.size(); ++history.ordered) {
+    const std::string_view name = history.names[history.ordered];
+    history.by_position.emplace(scan_position_of(database, name), name);
+  }
+  return history.by_position;
+}
 
 // Returns the keys that pending records or the write set change, sorted, with positions in [from, end). An `end` of 0
 // is no limit. The result may stop after `positions` + 1 positions.
@@ -134,15 +140,11 @@ std::vector<DatabaseOperations::PositionedKey> DatabaseOperations::changed_keys(
       if (position >= from && (end == 0 || position < end)) changed.push_back({position, std::string(name)});
     });
   }
-  auto& [indexed_changes, index] = scan_index_ ? *scan_index_ : scan_index_.emplace(ScanIndex());
-  for (const auto& history = state_.changes.history(); indexed_changes < history.size(); ++indexed_changes) {
-    const auto [in_database, name] = history[indexed_changes];
-    index.emplace(in_database, scan_position_of(in_database, name), name);
-  }
+  const DatabaseHistory::KeysByPosition& written = written_keys(database);
   size_t seen = 0;
-  for (auto at = index.lower_bound({database, from, {}}); at != index.end() && seen <= positions; ++at) {
-    const auto& [in_database, position, name] = *at;
-    if (in_database != database || (end != 0 && position >= end)) break;
+  for (auto at = written.lower_bound({from, {}}); at != written.end() && seen <= positions; ++at) {
+    const auto& [position, name] = *at;
+    if (end != 0 && position >= end) break;
     seen += seen == 0 || changed.back().position != position;
     changed.push_back({position, std::string(name)});
   }
@@ -166,7 +168,7 @@ void DatabaseOperations::merge_changed_keys(Database database, uint64_t from, si
     if (loaded.exists) {
       scanned_.push_back({std::move(key.name), loaded.kind});
     } else if (loaded.resident) {
-      scan_index_->keys.erase({database, key.position, key.name});
+      written_keys(database).erase({key.position, key.name});
     }
     state_.view.invalidate();  // another name may reuse the address
   }
@@ -219,6 +221,17 @@ bool DatabaseOperations::draw_applied_key(Database database, uint64_t from, std:
   return true;
 }
 
+bool DatabaseOperations::find_written_key(Database database, std::string_view& key) {
+  DatabaseHistory::KeysByPosition& written = written_keys(database);
+  for (auto at = written.begin(); at != written.end();) {
+    key = at->second;
+    const LoadedKey& loaded = state_.view.load(KeyRef(database, key));
+    if (loaded.exists) return true;
+    at = loaded.resident ? written.erase(at) : std::next(at);
+  }
+  return false;
+}
+
 bool DatabaseOperations::find_pending_key(Database database, std::string_view& key) {
   std::vector<std::string_view> names;
   state_.dependencies.read_all_pending(database, [&](std::string_view name, const PendingKey& pending) {
@@ -244,13 +257,7 @@ Lookup DatabaseOperations::random_key(Database database, uint64_t cursor, std::s
       if (draw_applied_key(database, from, key)) return Lookup::kFound;
     }
   }
-  // The newest keys come first, because a transaction may have removed any number of older ones.
-  const auto& changed = state_.writes.effects.record().keys;
-  for (size_t i = changed.size(); i-- > 0;) {
-    key = changed[i].key;
-    if (changed[i].database == database && exists(database, key)) return Lookup::kFound;
-  }
-  return find_pending_key(database, key) ? Lookup::kFound : Lookup::kMissing;
+  return find_written_key(database, key) || find_pending_key(database, key) ? Lookup::kFound : Lookup::kMissing;
 }
 
 }  // namespace capstan

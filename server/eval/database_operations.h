@@ -2,14 +2,9 @@
 // the few keys that pending records and the write set change.
 #pragma once
 
-#include <absl/container/flat_hash_map.h>
-
 #include <cstdint>
-#include <optional>
-#include <set>
 #include <string>
 #include <string_view>
-#include <tuple>
 #include <vector>
 
 #include "base/slot.h"
@@ -50,28 +45,10 @@ class DatabaseOperations {
   // Removes every key.
   void clear(Database database);
 
-  // Drops what was cached about the write set.
-  void reset() {
-    counts_.clear();
-    scan_index_.reset();
-  }
-
  private:
-  // Lets the next count() examine only the keys that have changed since.
-  struct Count {
-    Database database;
-    uint64_t keys;
-    size_t changes = 0;                                       // of ChangedKeys::history() that it includes
-    absl::flat_hash_map<std::string_view, bool> exists = {};  // for the keys in the write set
-  };
   struct PositionedKey {
     uint64_t position;
     std::string name;
-  };
-  // The write set's keys by database and position. A scan erases those that it finds removed.
-  struct ScanIndex {
-    size_t changes = 0;  // of ChangedKeys::history() that it includes
-    std::set<std::tuple<Database, uint64_t, std::string_view>> keys;
   };
 
   bool hides_keys(Database database) const { return database < kUserDatabases && end_slot_ - first_slot_ != kSlots; }
@@ -86,16 +63,16 @@ class DatabaseOperations {
   bool is_in_keyspace(const KeyRef& key) const;
   bool existed(const KeyRef& key) const;
   uint64_t count_without_write_set(Database database);
+  DatabaseHistory::KeysByPosition& written_keys(Database database);
   std::vector<PositionedKey> changed_keys(Database database, uint64_t from, uint64_t end, size_t positions);
   void merge_changed_keys(Database database, uint64_t from, size_t positions, uint64_t& next);
   bool draw_applied_key(Database database, uint64_t from, std::string_view& key);
+  bool find_written_key(Database database, std::string_view& key);
   bool find_pending_key(Database database, std::string_view& key);
 
   EvaluationState& state_;
   Slot first_slot_ = 0;
   Slot end_slot_ = kSlots;
-  std::vector<Count> counts_;
-  std::optional<ScanIndex> scan_index_;  // as of the last scan
   std::vector<lmdb_store::ScannedKey> scanned_;
 };
 

@@ -67,6 +67,23 @@ BOOST_AUTO_TEST_CASE(all_three_layers_are_counted_scanned_and_drawn_from) {
   BOOST_TEST((databases.count(0) == 0 && scan_all(databases).empty()));
 }
 
+BOOST_AUTO_TEST_CASE(each_clear_removes_the_keys_written_since_the_last) {
+  DatabaseOperations& databases = evaluation().databases();
+  begin();
+  evaluation().strings().set(KeyRef(0, "applied"), "value");
+  commit();
+  evaluation().strings().set(KeyRef(1, "other"), "value");
+  for (const char* const name : {"a", "b", "a", "c"}) {
+    databases.clear(0);
+    BOOST_TEST((databases.count(0) == 0 && scan_all(databases).empty() && draw_key(databases) == "none"));
+    evaluation().strings().set(KeyRef(0, name), "value");
+    resume(evaluation().suspend());
+    BOOST_TEST((databases.count(0) == 1 && scan_all(databases) == Names{name} && draw_key(databases) == name));
+  }
+  commit();
+  BOOST_TEST((scan_all(databases) == Names{"c"} && databases.count(1) == 1));
+}
+
 BOOST_AUTO_TEST_CASE(a_pending_clear_hides_the_applied_keys) {
   DatabaseOperations& databases = evaluation().databases();
   begin();

@@ -12,12 +12,12 @@ void Evaluation::set_protocol_version(ProtocolVersion version) {
 
 void Evaluation::drop_caches() {
   state_.changes.reset();
-  databases_.reset();
   state_.view.invalidate();
 }
 
 inline void Evaluation::start() {
-  drop_caches();
+  state_.changes.drop_copies();
+  state_.view.invalidate();
   state_.conflicts.begin_record(state_.writes.strong, supports(protocol_version(), Capability::kSiblingResolution));
   state_.dependencies.begin();
   state_.rows.missing().clear();
@@ -41,6 +41,7 @@ void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   writes.saw_pending = writes.saw_unsettled = false;
   writes.damage = Damage::kNone;
   writes.databases.reset();
+  writes.history.reset();
   start();
 }
 

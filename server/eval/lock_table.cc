@@ -87,10 +87,18 @@ bool LockTable::covers(const Lock& lock, const LockTarget& target, LockMode mode
 
 Lock& LockTable::request(const LockTarget& target, LockMode mode, LockOwner& owner) {
   Lock* found = nullptr;
-  any_overlapping(target, [&](Lock& lock) {
+  const auto consider = [&](Lock& lock) {
     if (lock.owner_ == &owner && covers(lock, target, mode) && (found == nullptr || lock.granted_)) found = &lock;
     return false;
-  });
+  };
+  if (target.key) {
+    any_overlapping(target, consider);
+  } else {
+    // No lock on a key covers a database, and there may be many.
+    for (Lock* const lock : database_locks_) {
+      if (lock->target_.overlaps(target)) consider(*lock);
+    }
+  }
   if (found != nullptr) return *found;
   Lock& added = *owner.locks_.emplace_back(new Lock(*this, target, mode, &owner));
   added.granted_ = false;

@@ -4,11 +4,13 @@
 
 #include <algorithm>
 #include <cstdint>
+#include <memory>
 #include <vector>
 
 #include "base/database_map.h"
 #include "quorum/model/effects.h"
 #include "quorum/model/join.h"
+#include "server/eval/change_history.h"
 #include "server/eval/event.h"
 
 namespace capstan {
@@ -33,7 +35,8 @@ struct WriteSet {
   bool saw_pending = false;    // a read depends on an uncommitted Raft entry
   bool saw_unsettled = false;  // the context was extended to cover unsettled weak writes
   Damage damage = Damage::kNone;
-  std::optional<DatabaseMap> databases;  // after its SWAPDBs, if it has any
+  std::optional<DatabaseMap> databases;    // after its SWAPDBs, if it has any
+  std::unique_ptr<ChangeHistory> history;  // a cache, built on demand
 
   void saw_deadline(int64_t at_ms) {
     if (at_ms != kNeverExpires) first_deadline_ms = std::min(first_deadline_ms, at_ms);

@@ -29,6 +29,8 @@ const Family kAnyType{"DEL K",     "EXISTS K",   "TYPE K",           "PEXPIRE K 
                       "PERSIST K", "RENAME K K", "COPY K K REPLACE", "DBSIZE",         "FLUSHDB"};
 const Family kStrings{"SET K N", "SET K X", "SET K N PX 900", "APPEND K L", "SETRANGE K N N", "SETRANGE K 70000 N",
                       "GET K",   "STRLEN K"};
+const Family kLongStrings{"SET K X",      "APPEND K X",       "APPEND K N", "SETRANGE K N X", "SETRANGE K 70000 N",
+                          "SETBIT K N 1", "SETBIT K 90000 1", "GET K",      "STRLEN K"};
 const Family kCounters{"SET K N", "INCRBY K N", "INCRBY K N", "INCRBYFLOAT K 0.1", "GET K"};
 const Family kBitmaps{"SETBIT K N 1", "SETBIT K N 0", "SETBIT K 200 1", "GET K"};
 const Family kHyperLogLogs{"PFADD K N", "PFCOUNT K", "PFMERGE K K"};
@@ -53,10 +55,11 @@ Words draw_words(Random& random, const Family& of_type) {
   return words;
 }
 
-std::string run_words(Evaluation& evaluation, const Words& words) {
+std::string run_words(Evaluation& evaluation, const Words& words, bool keeps_words = false) {
   resp::OutputBuffer out;
   resp::Writer writer(out, resp::Protocol::kResp2);
-  const std::vector<std::string_view> args(words.begin(), words.end());
+  std::vector<std::string_view> args;
+  for (const std::string& word : words) args.push_back(keeps_words ? evaluation.keep(word) : word);
   Call call{.spec = find_command(args[0]), .args = args, .evaluation = &evaluation, .writer = &writer};
   if (!call.spec->subcommands.empty()) call.spec = &command_by_full_name(words[0] + '|' + words[1]);
   BOOST_REQUIRE(run_data_command(*call.spec, call) == Outcome::kDone);
@@ -133,16 +136,30 @@ class Comparison {
     write_unrelated(interrupted_, random_.chance(0.5));
     interrupted_.begin(now_ms, Hlc::at_ms(now_ms));
     std::string replies;
+    Evaluation& evaluation = interrupted_.evaluation();
+    const bool keeps_keys = &family_ == &kLongStrings && log_.agreed();  // as a transaction's branch does
+    if (keeps_keys) take_provisional_dot();
     for (Words words : commands) {
-      replies += run_words(interrupted_.evaluation(), words);
-      interrupted_.evaluation().effects().own_bytes();
-      WriteSet suspended = interrupted_.evaluation().suspend();
+      replies += run_words(evaluation, words, keeps_keys);
+      if (!keeps_keys) evaluation.effects().own_bytes();
+      ChangedKeys::Cache keys = keeps_keys ? evaluation.changes().take_keys_with_many_changes() : ChangedKeys::Cache();
+      WriteSet suspended = evaluation.suspend();
       for (std::string& word : words) std::fill(word.begin(), word.end(), '#');
       words.clear();
       write_unrelated(interrupted_, random_.chance(0.5));
       interrupted_.resume(std::move(suspended));
+      if (keeps_keys) take_provisional_dot();
+      evaluation.changes().restore(std::move(keys));
     }
+    if (keeps_keys) interrupted_.resume(evaluation.suspend());
     return replies;
+  }
+
+  void take_provisional_dot() {
+    const Dot dot{log_, uint64_t{1} << 47};
+    Clock context = interrupted_.record().context;
+    context.set(log_, dot.number - 1);
+    interrupted_.evaluation().resume(interrupted_.evaluation().suspend(), dot, context);
   }
 
   Random random_;
@@ -167,6 +184,7 @@ void compare_with_uninterrupted(const Family& family) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(strings_resume) { compare_with_uninterrupted(kStrings); }
+BOOST_AUTO_TEST_CASE(long_strings_resume) { compare_with_uninterrupted(kLongStrings); }
 BOOST_AUTO_TEST_CASE(counters_resume) { compare_with_uninterrupted(kCounters); }
 BOOST_AUTO_TEST_CASE(bitmaps_resume) { compare_with_uninterrupted(kBitmaps); }
 BOOST_AUTO_TEST_CASE(hyperloglogs_resume) { compare_with_uninterrupted(kHyperLogLogs); }

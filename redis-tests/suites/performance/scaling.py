@@ -2,6 +2,7 @@
 
 import contextlib
 import functools
+import json
 import os
 import pathlib
 import tempfile
@@ -16,6 +17,14 @@ from testbed.resp import encode
 from suites.backup.backup import archive, restore
 
 SET_BITS = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"
+RUN_ALL = "for _, command in ipairs(cjson.decode(ARGV[1])) do redis.call(unpack(command)) end"
+REPEATED_COMMANDS = {
+    "flushdb": lambda n: [("SELECT", 0), ("SET", n, 1), ("SELECT", 1), ("SET", n, 1), ("FLUSHDB",)],
+    "writes_after_flushdb": lambda n: [("SET", n, 1) if n else ("FLUSHDB",)],
+    "dbsize": lambda n: [("SET", n, 1), ("DBSIZE",)],
+    "randomkey": lambda n: [("SET", n, 1), ("DEL", n), ("RANDOMKEY",)],
+    "setrange": lambda n: [("SETRANGE", "long", n * 20, "x")],
+}
 
 
 def cpu_s(servers, action, *arguments):
@@ -37,6 +46,8 @@ def at_level(level, commands):
 
 
 def tests(context):
+    for name, case in REPEATED_COMMANDS.items():
+        yield "repeated_" + name, functools.partial(costs_the_same_each_time, case)
     for name, population in POPULATIONS.items():
         yield "many_" + name.replace("-", "_"), functools.partial(stays_flat, population)
 
@@ -134,6 +145,22 @@ def test_long_transactions_take_linear_time(context):
 
     for name, case in cases.items():
         assert_flat(cost, 1000, 50_000, name)
+
+
+def costs_the_same_each_time(case, context):
+    """A script suspends its write set after each call to another shard than that of its key."""
+    context.require_capstan()
+
+    def cost(count):
+        commands = [[str(word) for word in command] for n in range(count) for command in case(n)]
+        run_all(server, [("FLUSHALL",), ("SETRANGE", "long", 500_000, "x")])
+        script = [("EVAL", RUN_ALL, 1, "b", json.dumps(commands))]
+        return cpu_s([server], run_all, server, script if in_script else [("MULTI",), *commands, ("EXEC",)]) / count
+
+    for shards in (1, 4):
+        server = context.server({"shards": shards, "strong-timeout": 120_000, "script-time-limit": 120_000})
+        for in_script in (False, True):
+            assert_flat(cost, 500, 20_000, "a command with %d shards" % shards)
 
 
 def disk_reads(server):

@@ -51,7 +51,7 @@ void TransactionAttempt::run_program() {
 void TransactionAttempt::commit(const Branch& home) {
   const bool home_writes = home.writes && has_writes(*home.writes);
   coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() &&
-                    home.needs_sealing(services_.host.turn.settings().bulk_threshold));
+                    home.needs_sealing());
   if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
 }
 

@@ -67,10 +67,15 @@ bool BranchBulkWrites::unstage_for(const Call& call, Evaluation& evaluation) {
   return true;
 }
 
-void BranchBulkWrites::drop_removed(Evaluation& evaluation) {
-  std::erase_if(writes_, [&effects = evaluation.effects()](const auto& write) {
+void BranchBulkWrites::after_command(const Call& call, const Effects& effects) {
+  std::erase_if(writes_, [&effects](const auto& write) {
     const KeyEffect* const effect = effects.find(write->target().database, write->target().name);
     return effect == nullptr || effect->elements.empty();
+  });
+  if (saw_large_effect_ || call.spec->scope == Scope::kConnection) return;
+  for_each_key(*call.spec, call.args, [&](size_t i) {
+    const KeyEffect* const effect = effects.find(call.database, call.args[i]);
+    saw_large_effect_ |= effect != nullptr && is_large_effect(*effect, call.bulk_threshold);
   });
 }
 
@@ -84,11 +89,6 @@ bool BranchBulkWrites::receive(ExportedResult part, const KeyRef& key, Evaluatio
 }
 
 // ---- after the last command
-
-bool BranchBulkWrites::has_large_effect(const Effects& effects, uint32_t threshold) {
-  return std::ranges::any_of(effects.record().keys,
-                             [threshold](const KeyEffect& effect) { return is_large_effect(effect, threshold); });
-}
 
 // Keys of one name in several databases would share a staging key.
 void BranchBulkWrites::begin_spills(Effects& effects, uint32_t threshold) {

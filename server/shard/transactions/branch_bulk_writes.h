@@ -23,15 +23,16 @@ class BranchBulkWrites {
   std::unique_ptr<BulkStaging> take(std::string_view name);
   // Moves one chunk that the command may need into the write set. Returns false if there is none.
   bool unstage_for(const Call& call, Evaluation& evaluation);
-  // Call it after each command. Drops the writes whose target is gone.
-  void drop_removed(Evaluation& evaluation);
+  // Call it after each command. Drops the writes whose target is gone, and notes large effects on the command's keys.
+  void after_command(const Call& call, const Effects& effects);
   // Takes a part of another shard's result. Returns false if it is malformed or out of order.
   [[nodiscard]] bool receive(ExportedResult part, const KeyRef& key, Evaluation& evaluation);
   // The result that is being received, if it must be staged before its next part; otherwise nullptr.
   BulkStaging* backlog() { return incoming_ && incoming_->is_full() ? incoming_.get() : nullptr; }
 
   // --- after the last command
-  static bool has_large_effect(const Effects& effects, uint32_t threshold);
+  // A later command may have made the effect small again.
+  bool saw_large_effect() const { return saw_large_effect_; }
   // Begins to turn the large effects of the write set into bulk writes.
   void begin_spills(Effects& effects, uint32_t threshold);
   // Does one slice of that. Returns false if next() has to be staged first, or nothing is left.
@@ -52,6 +53,7 @@ class BranchBulkWrites {
   std::vector<std::unique_ptr<BulkStaging>> writes_;
   std::unique_ptr<BulkStaging> incoming_;
   std::vector<Spill> spills_;
+  bool saw_large_effect_ = false;
 };
 
 }  // namespace capstan

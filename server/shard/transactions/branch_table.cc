@@ -34,15 +34,13 @@ void Branch::rerun_at(Hlc requested, Hlc own) {
 
 void Branch::drop_collections() {
   for (auto& [key, changed] : collections) {
-    if (changed.collection->changes() > kSlowToFree) free_in_background(std::move(changed.collection));
+    if (changed.collection && changed.collection->changes() > kSlowToFree)
+      free_in_background(std::move(changed.collection));
   }
   collections.clear();
 }
 
-bool Branch::needs_sealing(uint32_t bulk_threshold) const {
-  return !bulk_writes.empty() ||
-         (writes && !is_sealing && BranchBulkWrites::has_large_effect(writes->effects, bulk_threshold));
-}
+bool Branch::needs_sealing() const { return !bulk_writes.empty() || (!is_sealing && bulk_writes.saw_large_effect()); }
 
 BranchTable::BranchTable(ShardState& shard, LockTable& locks, LockGate& guard, RecordObservers& observers)
     : shard_(shard), locks_(locks), guard_(guard), observers_(observers), reader_(*shard.keyspace) {

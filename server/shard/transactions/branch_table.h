@@ -52,7 +52,7 @@ struct Branch {
   void rerun_at(Hlc requested, Hlc own);
   void drop_collections();
   // Whether the write set is incomplete, or too large for one record.
-  bool needs_sealing(uint32_t bulk_threshold) const;
+  bool needs_sealing() const;
 
   const TransactionId id;
   LockOwner locks;
@@ -71,8 +71,8 @@ struct Branch {
   std::optional<RunLimits> run_limits;  // if the transaction is a run
 
   // --- between evaluations (OpenBranch)
-  std::optional<WriteSet> writes;  // nullopt before the first
-  ChangedKeys::Cache collections;
+  std::optional<WriteSet> writes;                // nullopt before the first
+  ChangedKeys::Cache collections;                // and strings, with many changes
   Clock seen;                                    // covers the versions of its keys that it has seen
   uint64_t seen_index = 0;                       // the last record of log R that was applied when it saw them
   size_t locked_effects = 0;                     // so many of the write set's keys are known to have an exclusive lock

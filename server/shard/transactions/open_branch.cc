@@ -82,7 +82,7 @@ OpenBranch::~OpenBranch() {
     branch_.seen = evaluation_.effects().record().context;
     branch_.seen_index = parts_.shard.keyspace->meta().applied()[parts_.shard.log];
   }
-  branch_.collections = evaluation_.changes().take_collections_with_many_changes();
+  branch_.collections = evaluation_.changes().take_keys_with_many_changes();
   branch_.writes = evaluation_.suspend();
   for (std::shared_ptr<ChangedCollection>& collection : slow_to_free_) {
     if (collection.use_count() == 1) free_in_background(std::move(collection));
@@ -105,19 +105,22 @@ Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests, const std:
   call.translate(evaluation_.numbers().current());
   if (call.nested_state != nullptr && prepares_keys(call)) return Outcome::kAgain;
   const size_t first_event = evaluation_.events().size();
+  const size_t clears = evaluation_.effects().record().clears.size();
   Outcome outcome = Outcome::kWait;
   if (!branch_.guests.empty() || install_guests(call, guests)) {
     outcome = exports ? run_and_export(call, {evaluation_.numbers().current().stored(exports->database),
                                               call.args[exports->position]})
                       : run_command(call);
   }
+  // The first clear of a database moves the write set's other keys.
+  if (evaluation_.effects().record().clears.size() != clears) branch_.locked_effects = 0;
   if (outcome == Outcome::kAgain) return outcome;
   ++parts_.shard.stats.spanning_commands;
   if (outcome == Outcome::kFetch) evaluation_.events().resize(first_event);
   if (outcome == Outcome::kDone && !branch_.guests.empty()) branch_.large_guests.clear();
   if (exports) branch_.guests.insert(call.args[exports->position]);
   if (!branch_.guests.empty()) remove_foreign_keys(first_event);
-  branch_.bulk_writes.drop_removed(evaluation_);
+  branch_.bulk_writes.after_command(call, evaluation_.effects());
   const bool interrupted = parts_.lock_gate.take_interrupted();
   return interrupted || !lock_new_effects() ? Outcome::kWait : outcome;
 }
@@ -185,7 +188,7 @@ void OpenBranch::check(const KeyRef& key) {
 // Even a read may write: it removes an expired key, or the losers among siblings.
 bool OpenBranch::lock_new_effects() {
   const Record& record = evaluation_.effects().record();
-  if (!record.clears.empty() || branch_.locked_effects > record.keys.size()) branch_.locked_effects = 0;
+  if (branch_.locked_effects > record.keys.size()) branch_.locked_effects = 0;
   for (; branch_.locked_effects < record.keys.size(); ++branch_.locked_effects) {
     const KeyEffect& effect = record.keys[branch_.locked_effects];
     if (effect.database >= kUserDatabases) continue;
@@ -257,7 +260,7 @@ void OpenBranch::remove_foreign_keys(size_t first_event) {
   const auto& names = branch_.guests;
   evaluation_.effects().forget(
       [&](const KeyEffect& effect) { return effect.database < kUserDatabases && names.contains(effect.key); });
-  ChangedKeys::Cache own = evaluation_.changes().take_collections_with_many_changes();
+  ChangedKeys::Cache own = evaluation_.changes().take_keys_with_many_changes();
   evaluation_.drop_caches();
   evaluation_.changes().restore(std::move(own));
   std::vector<Event>& events = evaluation_.events();

@@ -199,7 +199,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
   progress = {.command = std::move(progress.command)};
   step.reply.writes = branch.writes && has_writes(*branch.writes) && !parts_.records.read_only();
   step.reply.needs_sealing =
-      request.header.may_pause() && step.reply.writes && branch.needs_sealing(environment.call.bulk_threshold);
+      request.header.may_pause() && step.reply.writes && branch.needs_sealing();
   if (supports(parts_.evaluation.protocol_version(), Capability::kTimeWindows))
     step.reply.window = table_.window_of(branch);
   if (!request.then_prepare || !step.reply.writes || step.reply.needs_sealing) return step;
