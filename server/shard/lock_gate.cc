@@ -48,7 +48,9 @@ void LockGate::check(const KeyRef& key) {
   } else if (strong_ && branch_blocks(key, LockMode::kShared)) {
     throw KeyBusy();
   }
-  if (needs_elements_ && locks_.excludes(key, strong_)) throw KeyBusy();
+  if (!needs_elements_ || !locks_.excludes(key, strong_)) return;
+  bulk_conflict_ = branch_ != nullptr;
+  throw KeyBusy();
 }
 
 bool LockGate::bulk_write_blocks(const KeyRef& key, bool strong) try {

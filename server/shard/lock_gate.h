@@ -81,6 +81,9 @@ class LockGate final : private KeyGuard {
   // Whether it was a branch that blocked the last command. If so, and with `reservations`, younger transactions are
   // kept away from what the command needs.
   bool take_branch_conflict(LockOwner* reservations);
+  // Whether a bulk write has interrupted a branch's command since the last call, at a key that its arguments do not
+  // name.
+  bool take_bulk_conflict() { return std::exchange(bulk_conflict_, false); }
 
  private:
   static constexpr int64_t kRetryIntervalMs = 50;
@@ -105,6 +108,7 @@ class LockGate final : private KeyGuard {
   LockLoader* loader_ = nullptr;
   KeyGuard* branch_ = nullptr;
   std::optional<Conflict> conflict_;
+  bool bulk_conflict_ = false;
   // Of the command in run().
   bool strong_ = false;
   bool needs_elements_ = false;

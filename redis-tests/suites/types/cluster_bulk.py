@@ -185,14 +185,21 @@ def test_commands_wait_for_a_write_that_advances_on_every_path(context):
     cluster = SlowCluster(context, {**SLICED, "shards": 2})
     leader, follower = cluster.leader, cluster.followers[0]
     slots = slots_by_shard(leader)
-    (source, key), (elsewhere,) = keys_in(slots[0], 2), keys_in(slots[1], 1)
+    tag, (elsewhere, other) = "{%s}" % keys_in(slots[0], 1)[0], keys_in(slots[1], 2)
+    source, key, names = tag + "source", tag + "key", tag + "names"
     set_applying(False, leader)
-    run_all(leader, [add("set", source, range(members)), ("RENAME", source, key)])
+    run_all(leader, [("RPUSH", names, "key", key), add("set", source, range(members)), ("RENAME", source, key)])
     wait_for_in_progress(1, leader, follower)
     cluster.slow_down(30)
     set_applying(True, leader)
     count = ("EVAL", "redis.call('SET', KEYS[2], 1) return redis.call('SCARD', KEYS[1])", 2)
+    # SORT finds `key` through its pattern, at the shard of `names`. It reads a set as a missing string.
+    script = "redis.call('SET', KEYS[2], 1) return #redis.call('SORT_RO', KEYS[1], 'BY', ARGV[1])"
+    sort = ("EVAL", script, 2, names, other)
     pipelines = [
+        ("STRONG", [(("SORT_RO", names, "BY", "*"), [b"key", key.encode()])]),
+        ("STRONG", [((*sort, "*"), 2)]),
+        ("STRONG", [((*sort, tag + "*"), 2)]),
         ("STRONG", [(("SCARD", key), members), (("SADD", key, 0), 0)]),
         ("LOCAL", [(("SCARD", key), members)]),
         ("EVENTUAL", [(("SCARD", key), members)]),

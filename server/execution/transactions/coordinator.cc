@@ -171,6 +171,7 @@ void Coordinator::end(Ending ending, std::string_view error) {
 // Nobody waits for the aborts. A branch that misses one asks the home shard.
 void Coordinator::abort(Ending ending, std::string_view error) {
   if (phase_ > Phase::kPreparing) return;
+  met_bulk_write_ = error == kBulkWriteError;
   for (const auto& [shard, part] : shards_) {
     if (part.state == ShardPart::State::kOpen || part.state == ShardPart::State::kPrepared)
       send(shard, BranchRequest::Kind::kAbort);
@@ -192,7 +193,6 @@ void Coordinator::on_reply(ShardId shard, std::string_view bytes) {
   } else if (!reply || !fits(*reply, expected_results, phase_ == Phase::kExecuting)) {
     on_error(part, kMalformedReplyError);
   } else if (reply->status == BranchReply::Status::kFailed) {
-    met_bulk_write_ = reply->error == kBulkWriteError;
     on_error(part, reply->error);
   } else if (reply->status == BranchReply::Status::kAborted) {
     part.state = ShardPart::State::kEnded;
@@ -233,7 +233,7 @@ void Coordinator::on_error(ShardPart& part, std::string_view error) {
     end(Ending::kUncertain, error);  // the participants ask the home shard
   } else {
     phase_ = std::min(phase_, Phase::kPreparing);
-    kind.cause == ErrorClass::Cause::kInterrupted ? abort(Ending::kRetry) : abort(Ending::kFailed, error);
+    abort(kind.cause == ErrorClass::Cause::kInterrupted ? Ending::kRetry : Ending::kFailed, error);
   }
 }
 

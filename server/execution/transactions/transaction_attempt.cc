@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "server/execution/forwarding.h"
+#include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
+#include "server/shard/lock_gate.h"
 #include "server/shard/transactions/participant.h"
 #include "server/shard/transactions/transaction_mutant.h"
 
@@ -50,8 +52,7 @@ void TransactionAttempt::run_program() {
 
 void TransactionAttempt::commit(const Branch& home) {
   const bool home_writes = home.writes && has_writes(*home.writes);
-  coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() &&
-                    home.needs_sealing());
+  coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() && home.needs_sealing());
   if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
 }
 
@@ -114,6 +115,11 @@ OpenBranch* TransactionAttempt::enter_home() {
   home_.notices().set_caller(requests_[0]->task->reply_to.client, Level::kStrong);
   if (!open_home_) retry();
   return open_home_.get();
+}
+
+void TransactionAttempt::retry() {
+  const bool awaits_bulk_write = home_.lock_gate().take_bulk_conflict() && home_.bulk_applier().makes_progress();
+  abort(Coordinator::Ending::kRetry, awaits_bulk_write ? kBulkWriteError : "");
 }
 
 void TransactionAttempt::abort(Coordinator::Ending ending, std::string_view error) {

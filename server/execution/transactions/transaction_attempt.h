@@ -51,7 +51,7 @@ class TransactionAttempt final : private ProgramHost {
   void leave_home() override { open_home_.reset(); }
   bool yield() override;
   void extend_deadline() override;
-  void retry() override { abort(Coordinator::Ending::kRetry, {}); }
+  void retry() override;
   void deny_oom(bool denies) override { denies_oom_ = denies; }
 
   void run_program();

@@ -175,7 +175,9 @@ Participant::Step Participant::work(Branch& branch, BranchRequest& request, cons
   BranchWork work(parts_, branch, request.header, environment.call);
   const BranchWork::Status status =
       request.seals ? work.seal() : work.evaluate(progress.calls.empty() ? request.calls : progress.calls);
-  if (status == BranchWork::Status::kFailed) return give_up(branch, work.error());
+  const bool awaits_bulk_write = parts_.lock_gate.take_bulk_conflict() && environment.applies_bulk_writes;
+  if (status == BranchWork::Status::kFailed)
+    return give_up(branch, awaits_bulk_write && work.error().empty() ? kBulkWriteError : work.error());
   progress.is_paused = status == BranchWork::Status::kPaused;
   progress.was_sliced |= progress.is_paused;
   branch.was_sliced |= progress.was_sliced;
@@ -198,8 +200,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
   }
   progress = {.command = std::move(progress.command)};
   step.reply.writes = branch.writes && has_writes(*branch.writes) && !parts_.records.read_only();
-  step.reply.needs_sealing =
-      request.header.may_pause() && step.reply.writes && branch.needs_sealing();
+  step.reply.needs_sealing = request.header.may_pause() && step.reply.writes && branch.needs_sealing();
   if (supports(parts_.evaluation.protocol_version(), Capability::kTimeWindows))
     step.reply.window = table_.window_of(branch);
   if (!request.then_prepare || !step.reply.writes || step.reply.needs_sealing) return step;
