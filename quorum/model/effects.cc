@@ -232,8 +232,18 @@ void Effects::own_bytes() {
   rebuild_indexes();
 }
 
-void Effects::forget(absl::FunctionRef<bool(const KeyEffect&)> matches) {
-  if (std::erase_if(record_.keys, matches) != 0) rebuild_indexes();
+void Effects::forget(size_t first, absl::FunctionRef<bool(const KeyEffect&)> matches) {
+  auto& keys = record_.keys;
+  for (size_t i = first; i < keys.size(); ++i) {
+    keys_.erase(std::pair(keys[i].database, keys[i].key));
+    unindex_elements(i);
+  }
+  keys.erase(std::remove_if(keys.begin() + static_cast<ptrdiff_t>(first), keys.end(), matches), keys.end());
+  if (keys.size() <= kScanned) keys_.clear();
+  for (size_t i = first; i < keys.size(); ++i) {
+    index_key(i);
+    index_elements(i);
+  }
 }
 
 std::vector<KeyEffect> Effects::take_elements(absl::FunctionRef<bool(const KeyEffect&)> matches) {
@@ -375,12 +385,15 @@ void Effects::index_elements(size_t index) {
   for (size_t i = 0; i < elements.size(); ++i) elements_.add(record_, index, i);
 }
 
+void Effects::unindex_elements(size_t index) {
+  const auto& elements = record_.keys[index].elements;
+  if (elements.size() <= kScanned) return;
+  for (size_t i = 0; i < elements.size(); ++i) elements_.remove(record_, index, i);
+}
+
 void Effects::drop_elements(size_t index) {
-  auto& elements = record_.keys[index].elements;
-  if (elements.size() > kScanned) {
-    for (size_t i = 0; i < elements.size(); ++i) elements_.remove(record_, index, i);
-  }
-  elements.clear();
+  unindex_elements(index);
+  record_.keys[index].elements.clear();
   record_.keys[index].packed = {};
 }
 

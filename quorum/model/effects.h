@@ -62,8 +62,9 @@ class Effects {
   void free_kept_since(const KeptMark& mark) { kept_.free_since(mark); }
   // Copies every key, id and value that is still borrowed, so that the effects can outlive the commands' arguments.
   void own_bytes();
-  // Takes back everything that the record does to the keys that match.
-  void forget(absl::FunctionRef<bool(const KeyEffect&)> matches);
+  // Takes back everything that the record does to the keys that match, from that position in record().keys on. It
+  // spends no time on the earlier keys.
+  void forget(size_t first, absl::FunctionRef<bool(const KeyEffect&)> matches);
   // Takes the elements out of the keys that match. The caller must give each of those keys one again.
   std::vector<KeyEffect> take_elements(absl::FunctionRef<bool(const KeyEffect&)> matches);
   // Nothing may read or change these elements afterwards, because find() does not see them.
@@ -91,6 +92,7 @@ class Effects {
   void rebuild_indexes();
   void index_key(size_t key);
   void index_elements(size_t key);
+  void unindex_elements(size_t key);
   void drop_elements(size_t key);
   void extend(ElementEffect& earlier, const ElementEffect& effect);
   void extend_by_dot(ElementEffect& earlier, const ElementEffect& effect) const;

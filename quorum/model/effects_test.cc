@@ -423,6 +423,28 @@ BOOST_AUTO_TEST_CASE(a_hundred_thousand_keys_and_elements_are_found_again) {
   BOOST_TEST(effects.find(1, "hash", ElementKind::kField, names[5]) == nullptr);
 }
 
+// The sizes lie on both sides of the one from which keys and elements are indexed.
+BOOST_AUTO_TEST_CASE(the_keys_that_were_not_forgotten_are_found_again) {
+  constexpr size_t kFields = 20;
+  for (const size_t count : {5, 17, 20, 60}) {
+    Building effects;
+    const auto write = [&](size_t key) {
+      for (size_t field = 0; field < kFields; ++field)
+        effects.element(0, effects.keep(std::to_string(key)),
+                        put("v", ElementKind::kField, effects.keep(std::to_string(field))));
+    };
+    const auto has = [&](size_t key) {
+      return effects.find(0, std::to_string(key), ElementKind::kField, "7") != nullptr;
+    };
+    for (size_t key = 0; key < count; ++key) write(key);
+    effects.forget(count / 2, [](const KeyEffect& effect) { return effect.key.back() % 2 == 0; });
+    for (size_t key = 0; key < count; ++key) BOOST_TEST(has(key) == (key < count / 2 || key % 2 == 1));
+    for (size_t key = 0; key < count; ++key) write(key);
+    BOOST_TEST(effects.record().keys.size() == count);
+    for (const KeyEffect& effect : effects.record().keys) BOOST_TEST(effect.elements.size() == kFields);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(owned_effects_outlive_their_arguments) {
   Building effects;
   std::vector<std::string> names;

@@ -23,6 +23,7 @@ REPEATED_COMMANDS = {
     "writes_after_flushdb": lambda n: [("SET", n, 1) if n else ("FLUSHDB",)],
     "dbsize": lambda n: [("SET", n, 1), ("DBSIZE",)],
     "randomkey": lambda n: [("SET", n, 1), ("DEL", n), ("RANDOMKEY",)],
+    "copy": lambda n: [("SET", n, 1), ("COPY", n, "copy%d" % n)],
     "setrange": lambda n: [("SETRANGE", "long", n * 20, "x")],
 }
 

@@ -258,8 +258,16 @@ Outcome OpenBranch::run_and_export(Call& call, const KeyRef& destination) {
 // Their own shards write them and report their events.
 void OpenBranch::remove_foreign_keys(size_t first_event) {
   const auto& names = branch_.guests;
-  evaluation_.effects().forget(
-      [&](const KeyEffect& effect) { return effect.database < kUserDatabases && names.contains(effect.key); });
+  Effects& effects = evaluation_.effects();
+  size_t first = effects.record().keys.size();
+  for (const std::string_view name : names) {
+    for (Database database = 0; database < kUserDatabases; ++database) {
+      if (const KeyEffect* const effect = effects.find(database, name))
+        first = std::min(first, static_cast<size_t>(effect - effects.record().keys.data()));
+    }
+  }
+  effects.forget(
+      first, [&](const KeyEffect& effect) { return effect.database < kUserDatabases && names.contains(effect.key); });
   ChangedKeys::Cache own = evaluation_.changes().take_keys_with_many_changes();
   evaluation_.drop_caches();
   evaluation_.changes().restore(std::move(own));
