@@ -38,7 +38,8 @@ bool LockGate::take_branch_conflict(LockOwner* reservations) {
                                             : LockTarget::whole_database(*conflict->database);
     locks_.reserve(target, conflict->mode, *reservations);
   }
-  return conflict.has_value();
+  // A branch that has locked the target of a bulk write waits for that write too.
+  return conflict && !(conflict->key && bulk_write_blocks({*conflict->database, *conflict->key}, true));
 }
 
 void LockGate::check(const KeyRef& key) {
@@ -75,8 +76,10 @@ bool LockGate::blocks(const CommandSpec& spec, const Call& call, bool strong) {
   return wait_if(blocked);
 }
 
-bool LockGate::awaits_bulk_write(const Call& call) {
-  if (!intents_.may_exist() || call.spec->is(kIgnoresElements)) return false;
+bool LockGate::awaits_bulk_write(const Call& call) { return !call.spec->is(kIgnoresElements) && has_bulk_target(call); }
+
+bool LockGate::has_bulk_target(const Call& call) {
+  if (!intents_.may_exist()) return false;
   bool blocked = false;
   for_each_key(*call.spec, call.args, [&](size_t i) { blocked = blocked || bulk_write_blocks(call.key(i), true); });
   return blocked;

@@ -56,6 +56,9 @@ class LockGate final : private KeyGuard {
   bool blocks(const CommandSpec& spec, const Call& call, bool strong);
   // The same for a branch's command, which has its own locks.
   bool awaits_bulk_write(const Call& call);
+  // Whether a bulk write changes one of its keys. Even a command that may run beside it can queue behind one that
+  // waits.
+  bool has_bulk_target(const Call& call);
 
   // As run_data_command(). From the first access to a locked key on, the record's commands only reply an error.
   Outcome run(const CommandSpec& spec, Call& call);
@@ -78,8 +81,8 @@ class LockGate final : private KeyGuard {
   void note_released() { released_ = true; }
   // Commands have lately had to wait, so they should run before a branch takes new locks.
   bool is_contended(int64_t now_ms) const { return has_waiters_ || std::abs(now_ms - retried_ms_) < kRetryIntervalMs; }
-  // Whether it was a branch that blocked the last command. If so, and with `reservations`, younger transactions are
-  // kept away from what the command needs.
+  // Whether it was a branch, and no bulk write, that blocked the last command. With `reservations`, younger
+  // transactions are kept away from what a branch has denied the command.
   bool take_branch_conflict(LockOwner* reservations);
   // Whether a bulk write has interrupted a branch's command since the last call, at a key that its arguments do not
   // name.

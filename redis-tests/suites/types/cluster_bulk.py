@@ -205,6 +205,10 @@ def test_commands_wait_for_a_write_that_advances_on_every_path(context):
         ("EVENTUAL", [(("SCARD", key), members)]),
         ("STRONG", [(("SDIFFSTORE", elsewhere, key, key), 0)]),
         ("STRONG", [((*count, key, elsewhere), members)]),
+        # These could run beside the write, but they queue behind the others.
+        ("STRONG", [(("EXISTS", key, key + "-missing", "{%s}missing" % elsewhere), 1)]),
+        ("STRONG", [(("PERSIST", key), 0)]),
+        ("STRONG", [(("SADD", key, 1), 0)]),
     ]
 
     def expect(node, level, steps):

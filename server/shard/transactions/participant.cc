@@ -214,7 +214,10 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
 std::optional<Participant::Step> Participant::obstacle(Branch& branch, const BranchRequest& request,
                                                        const Environment& environment) {
   bool waits = false;
-  bool awaits_bulk_write = false;
+  bool meets_bulk_write = false;
+  const auto give_up_waiting = [&] {
+    return give_up(branch, meets_bulk_write && environment.applies_bulk_writes ? kBulkWriteError : "");
+  };
   parts_.missing_rows.clear();
   if (request.header.is_batch) prefetch_keys(request.calls, *parts_.shard.keyspace);
   for (const BranchCall& sent : request.calls) {
@@ -222,15 +225,14 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
     call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
     const LockGrant grant =
         lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks, sent.exports.has_value());
-    if (grant == LockGrant::kDie) return give_up(branch);
-    awaits_bulk_write = awaits_bulk_write || parts_.lock_gate.awaits_bulk_write(call);
-    waits |= grant == LockGrant::kWait || awaits_bulk_write;
+    meets_bulk_write = meets_bulk_write || parts_.lock_gate.has_bulk_target(call);
+    if (grant == LockGrant::kDie) return give_up_waiting();
+    waits = waits || grant == LockGrant::kWait || (meets_bulk_write && parts_.lock_gate.awaits_bulk_write(call));
     if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
   }
   if (!std::exchange(branch.waits_for_lock, waits) && waits) ++statistics_.lock_waits;
   if (!waits) return parts_.missing_rows.empty() ? std::nullopt : std::optional(Step{{}, Outcome::kFetch});
-  if (environment.monotonic_ms - request.arrived_ms > request.patience_ms)
-    return give_up(branch, awaits_bulk_write && environment.applies_bulk_writes ? kBulkWriteError : "");
+  if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up_waiting();
   parts_.lock_gate.expect_retry();
   return Step{{}, Outcome::kWait};
 }
