@@ -8,8 +8,14 @@ namespace {
 
 constexpr int64_t kReprobeMs = 100;
 constexpr int64_t kFreshnessIntervalMs = 1000;
-constexpr int64_t kRaftTailPatienceMs = 1000;
 constexpr size_t kMaxProbeKeyBytes = 256 << 10;
+
+// A replica never drops a committed entry. So whatever a later reply leaves out of the tail was not acknowledged.
+void shorten_raft_tail(Clock& tail, const ProbeReply& later) {
+  if (tail.empty() || later.state != ReplicaState::kComplete) return;
+  const Dot end = *tail.begin();
+  tail.set(end.log, std::min(end.number, std::max(later.raft_tail[end.log], later.applied[end.log])));
+}
 
 }  // namespace
 
@@ -54,15 +60,16 @@ ReadTicket QuorumCoordinator::begin_read(std::span<const Key> keys) {
 QuorumStatus QuorumCoordinator::check_read(ReadTicket& ticket, const Quorum& quorum) {
   const ReadRound& round = *ticket.round_;
   const ReplicaState own_state = host_.state();
-  const QuorumTally tally = nodes_.tally(quorum, [&](NodeIndex node) {
+  const auto is_included = [&](NodeIndex node) {
     if (node == nodes_.self()) return own_state == ReplicaState::kComplete;
     const std::optional<ProbeReply>& reply = round.replies[node];
     return reply && reply->state == ReplicaState::kComplete && includes_state_of(*reply, ticket);
-  });
+  };
+  const QuorumTally tally = nodes_.tally(quorum, is_included);
   if (tally.met()) {
-    // The commit may depend on another data centre.
-    const bool stays_local = quorum.kind == Quorum::Kind::kLocalQuorum && nodes_.spans_data_centres();
-    const bool waits = !stays_local && tally.needed > nodes_.replicas() / 2 && awaits_raft_tail(round);
+    const auto with_tail = [&](NodeIndex node) { return !awaits_raft_tail(round, node) && is_included(node); };
+    const bool waits =
+        has_raft_tail(round) && must_see_strong_writes(quorum, tally) && !nodes_.tally(quorum, with_tail).met();
     return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
   }
   // With every home replica connected, a recovery ends within moments.
@@ -94,14 +101,26 @@ bool QuorumCoordinator::digests_match(const ProbeReply& reply, const ReadTicket&
   return true;
 }
 
-// A STRONG write is acknowledged when a majority has it in the Raft log, and followers apply it later. So a majority
-// read waits for the entries that it met, but not for ever: they may never commit.
-bool QuorumCoordinator::awaits_raft_tail(const ReadRound& round) const {
-  if (now_ms_ - round.sent_ms >= kRaftTailPatienceMs) return false;
+// Only a majority of the voters is sure to have them. A read must not wait for a commit in another data centre that it
+// was meant to avoid, or that it cannot reach.
+bool QuorumCoordinator::must_see_strong_writes(const Quorum& quorum, const QuorumTally& tally) const {
+  if (tally.needed <= nodes_.replicas() / 2) return false;
+  return !nodes_.spans_data_centres() || (quorum.kind != Quorum::Kind::kLocalQuorum && host_.reaches_voters());
+}
+
+// A STRONG write is acknowledged when a majority has it in the Raft log, and followers apply it later. So a replica
+// counts towards a majority read only when its tail is applied here, or it has withdrawn the tail.
+bool QuorumCoordinator::awaits_raft_tail(const ReadRound& round, NodeIndex node) const {
   const auto unapplied = [this](const Clock& tail) { return !tail.empty() && !host_.has_applied(tail); };
-  return unapplied(round.own_raft_tail) ||
-         std::any_of(round.replies.begin(), round.replies.end(),
-                     [&](const auto& reply) { return reply && unapplied(reply->raft_tail); });
+  if (node != nodes_.self()) return round.replies[node] && unapplied(round.replies[node]->raft_tail);
+  return unapplied(round.own_raft_tail) && !host_.raft_tail(round.sent_ms).empty();
+}
+
+bool QuorumCoordinator::has_raft_tail(const ReadRound& round) const {
+  for (NodeIndex node = 0; node < nodes_.homes(); ++node) {
+    if (awaits_raft_tail(round, node)) return true;
+  }
+  return false;
 }
 
 bool QuorumCoordinator::fresh_since(int64_t time_ms) {
@@ -160,7 +179,10 @@ void QuorumCoordinator::receive(NodeIndex from, const ProbeReply& reply) {
     if (round->number > reply.round) break;
     std::optional<ProbeReply>& kept = round->replies[from];
     // The first clock is kept: under load this replica might never catch up with the newest one.
-    if (kept && kept->state <= reply.state) continue;
+    if (kept && kept->state <= reply.state) {
+      shorten_raft_tail(kept->raft_tail, reply);
+      continue;
+    }
     kept = reply;
     if (round->number != reply.round || reply.digests.size() != round->key_count) kept->digests.clear();
   }
@@ -209,8 +231,10 @@ bool QuorumCoordinator::needs_another_probe(NodeIndex node) const {
   const Replica& replica = replicas_[node];
   if (now_ms_ - replica.sent_ms < kReprobeMs) return false;
   if (replica.answered < replica.sent || replica.acknowledged < last_write_round_ || !reachable(node)) return true;
-  return std::any_of(open_reads_.begin(), open_reads_.end(), [node](const auto& round) {
-    return !round->replies[node] || round->replies[node]->state != ReplicaState::kComplete;
+  return std::any_of(open_reads_.begin(), open_reads_.end(), [&](const auto& round) {
+    const std::optional<ProbeReply>& reply = round->replies[node];
+    // Older releases do not withdraw a tail that was replaced.
+    return !reply || reply->state != ReplicaState::kComplete || awaits_raft_tail(*round, node);
   });
 }
 
@@ -223,7 +247,7 @@ bool QuorumCoordinator::lags_behind(NodeIndex node) const {
   return std::any_of(open_reads_.begin(), open_reads_.end(), [&](const auto& round) {
     const std::optional<ProbeReply>& reply = round->replies[node];
     if (!reply || reply->state == ReplicaState::kTransferring || is_background(round)) return false;
-    return !host_.has_applied(reply->applied) || awaits_raft_tail(*round);
+    return !host_.has_applied(reply->applied) || has_raft_tail(*round);
   });
 }
 
@@ -232,7 +256,7 @@ void QuorumCoordinator::send_round() {
   if (next_reads_) {
     next_reads_->number = round_;
     next_reads_->sent_ms = now_ms_;
-    next_reads_->own_raft_tail = host_.raft_tail();
+    next_reads_->own_raft_tail = host_.raft_tail(now_ms_);
     probe.keys = next_reads_->keys;
     open_reads_.push_back(std::exchange(next_reads_, nullptr));
   }

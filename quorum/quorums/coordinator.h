@@ -113,7 +113,9 @@ class QuorumCoordinator {
   bool silent(NodeIndex node) const;
   bool includes_state_of(const ProbeReply& reply, ReadTicket& ticket);
   bool digests_match(const ProbeReply& reply, const ReadTicket& ticket);
-  bool awaits_raft_tail(const ReadRound& round) const;
+  bool must_see_strong_writes(const Quorum& quorum, const QuorumTally& tally) const;
+  bool awaits_raft_tail(const ReadRound& round, NodeIndex node) const;
+  bool has_raft_tail(const ReadRound& round) const;
   bool needs_another_probe(NodeIndex node) const;
   bool is_background(const std::shared_ptr<ReadRound>& round) const;
   bool lags_behind(NodeIndex node) const;

@@ -19,6 +19,7 @@ namespace {
 
 using Status = QuorumStatus::State;
 constexpr Quorum kMajority{Quorum::Kind::kQuorum};
+constexpr LogId kRaftLog{LogId::kAgreedBit | 5};
 
 template <typename Message>
 Message over_the_wire(const Message& message) {
@@ -45,7 +46,8 @@ struct Replicas {
     ReplicaState state() const override { return replica_state; }
     Clock applied() const override { return data.applied(); }
     bool has_applied(const Clock& clock) const override { return data.applied().covers(clock); }
-    Clock raft_tail() const override { return tail; }
+    Clock raft_tail(int64_t time_ms) const override { return time_ms < current_ms ? Clock() : tail; }
+    bool reaches_voters() const override { return cluster.has_voters; }
     std::optional<uint64_t> digest(Database database, std::string_view key) override {
       return data.digest(database, key);
     }
@@ -71,6 +73,7 @@ struct Replicas {
     State data;
     ReplicaState replica_state = ReplicaState::kComplete;
     Clock tail;
+    int64_t current_ms = 0;  // the tail was not acknowledged before then
     std::map<NodeIndex, std::deque<std::function<void(Node&)>>> outgoing;
   };
 
@@ -133,6 +136,7 @@ struct Replicas {
   Random random{1};
   int64_t now_ms = 0;
   bool repairs = true;
+  bool has_voters = true;
 };
 
 // Random reads and writes under partitions. Counts the reads that miss a write acknowledged before they began.
@@ -264,19 +268,53 @@ BOOST_AUTO_TEST_CASE(a_deleted_key_is_not_read_while_its_records_arrive) {
   }
 }
 
-BOOST_AUTO_TEST_CASE(a_majority_read_waits_a_while_for_unapplied_raft_entries) {
+BOOST_AUTO_TEST_CASE(a_majority_read_waits_for_a_raft_tail_until_it_is_withdrawn) {
+  for (const NodeIndex node : {0, 1}) {
+    Replicas cluster(3);
+    cluster.link(0, 2, false);
+    cluster.all[node].tail = {{kRaftLog, 1}};
+    ReadTicket ticket = cluster.read(0, "k");
+    cluster.run(4000);
+    BOOST_TEST(cluster.is(Status::kWaiting, ticket));
+    cluster.all[node].current_ms = cluster.now_ms;
+    cluster.run(2);
+    BOOST_TEST(cluster.is(Status::kMet, ticket));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_majority_without_raft_tails_is_enough) {
   Replicas cluster(3);
-  cluster.all[1].tail = {{LogId{LogId::kAgreedBit | 5}, 1}};
+  cluster.all[0].tail = {{kRaftLog, 1}};
+  ReadTicket ticket = cluster.read(0, "k");
+  cluster.run(2);
+  BOOST_TEST(cluster.is(Status::kMet, ticket));
+}
+
+BOOST_AUTO_TEST_CASE(a_later_probe_finds_that_a_raft_tail_was_replaced) {
+  Replicas cluster(2);
+  cluster.all[1].tail = {{kRaftLog, 1}};
   ReadTicket ticket = cluster.read(0, "k");
   cluster.run(100);
+  cluster.all[1].tail = {};
+  cluster.all[1].responder.link_changed(0);  // it withdraws nothing, like an older release
+  cluster.run(25);
+  BOOST_TEST(cluster.is(Status::kMet, ticket));
+}
+
+BOOST_AUTO_TEST_CASE(a_majority_read_does_not_wait_for_voters_in_an_unreachable_data_centre) {
+  Replicas cluster(3, 2);
+  cluster.link(0, 2, false);
+  cluster.all[1].tail = {{kRaftLog, 1}};
+  ReadTicket ticket = cluster.read(0, "k");
+  cluster.run(2);
   BOOST_TEST(cluster.is(Status::kWaiting, ticket));
-  cluster.run(101);
+  cluster.has_voters = false;
   BOOST_TEST(cluster.is(Status::kMet, ticket));
 }
 
 BOOST_AUTO_TEST_CASE(a_local_quorum_read_does_not_wait_for_a_commit_in_another_data_centre) {
   Replicas cluster(3, 2);
-  cluster.all[1].tail = {{LogId{LogId::kAgreedBit | 5}, 1}};
+  cluster.all[1].tail = {{kRaftLog, 1}};
   ReadTicket ticket = cluster.read(0, "k");
   cluster.run(10);
   BOOST_TEST((cluster.all[0].coordinator.check_read(ticket, {Quorum::Kind::kLocalQuorum}).state == Status::kMet));

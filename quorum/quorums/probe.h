@@ -38,11 +38,11 @@ struct Probe {
 
 struct ProbeReply {
   uint64_t incarnation = 0;
-  QuorumRound round = 0;         // the newest round that the replica has received
+  QuorumRound round = 0;         // the replica made this reply after it had received that round
   QuorumRound acknowledged = 0;  // the newest round whose clock it has applied
   ReplicaState state = ReplicaState::kComplete;
   Clock applied;
-  Clock raft_tail;                // QuorumHost::raft_tail()
+  Clock raft_tail;                // QuorumHost::raft_tail(), for a time after it had received the round
   std::vector<uint64_t> digests;  // of the round's keys; empty if the clocks are equal or a key is not in memory
 
   void encode(Encoder& out) const;
@@ -57,8 +57,11 @@ class QuorumHost {
   virtual ReplicaState state() const = 0;
   virtual Clock applied() const = 0;
   virtual bool has_applied(const Clock& clock) const = 0;
-  // The end of the Raft log, if it has unapplied entries that a leader may have acknowledged. Otherwise empty.
-  virtual Clock raft_tail() const = 0;
+  // The end of the Raft log, if it has unapplied entries that a leader may have acknowledged by that time. Otherwise
+  // empty.
+  virtual Clock raft_tail(int64_t time_ms) const = 0;
+  // Whether a majority of the Raft voters may be reachable.
+  virtual bool reaches_voters() const = 0;
   // Returns nullopt if the key is not in memory.
   virtual std::optional<uint64_t> digest(Database database, std::string_view key) = 0;
   // Called before the replica acknowledges a write. Returns false if it cannot do so now.

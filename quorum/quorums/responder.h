@@ -1,6 +1,9 @@
 // A home replica's side of quorum reads and writes (probe.h). It answers each probe with its clock and digests, and
 // acknowledges the round once it has applied all that the coordinator had. If it lags, it asks the coordinator for the
 // missing records: this is read repair of a stale replica. No I/O.
+//
+// A reply with a Raft tail may hold up a read. So the replica answers that round again once it knows that the rest of
+// the tail was not acknowledged then.
 #pragma once
 
 #include <deque>
@@ -42,10 +45,16 @@ class QuorumResponder {
     std::vector<Probe> unanswered;
     std::deque<Unacknowledged> unacknowledged;
     CatchUpTimer catch_up;
+    // Rounds that were answered with a Raft tail; 0: none.
+    QuorumRound watched_tail = 0;
+    QuorumRound newer_tail = 0;
+    int64_t watched_since_ms = 0;
   };
 
+  void answer(NodeIndex node, int64_t now_ms);
+  void withdraw_raft_tail(NodeIndex node, int64_t now_ms);
   bool acknowledge(Coordinator& coordinator);
-  ProbeReply make_reply(const Coordinator& coordinator, QuorumRound round) const;
+  ProbeReply make_reply(const Coordinator& coordinator, QuorumRound round, int64_t time_ms) const;
   std::vector<uint64_t> digests_of(std::string_view keys);
 
   QuorumHost& host_;

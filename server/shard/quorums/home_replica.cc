@@ -35,10 +35,23 @@ ReplicaState HomeReplica::state() const {
   return recovering_ ? ReplicaState::kRecovering : ReplicaState::kComplete;
 }
 
-// A serving leader has applied every entry that it acknowledged.
-Clock HomeReplica::raft_tail() const {
-  const consensus::Index last = member_.group().log().last();
-  return last <= member_.applied() || member_.serves() ? Clock() : Clock{{member_.log(), last}};
+// A serving leader has applied every entry that it acknowledged. A follower needs its leader's commit index from after
+// that time, which covers earlier terms only once it is of the leader's own. The leader may be deposed, but then the
+// new one has not counted on this replica.
+Clock HomeReplica::raft_tail(int64_t time_ms) const {
+  const consensus::Group& group = member_.group();
+  const consensus::Index last = group.log().last();
+  if (last <= member_.applied() || member_.serves()) return {};
+  const bool is_current = member_.current_since((time_ms + 1) * consensus::kMillisecond) &&
+                          group.log().term_at(group.commit()) == group.term();
+  return is_current ? Clock() : Clock{{member_.log(), last}};
+}
+
+bool HomeReplica::reaches_voters() const {
+  return member_.group().configuration().has_majority([this](consensus::PeerId peer) {
+    const std::optional<NodeIndex> node = links_.nodes.find(member_.node_of(peer));
+    return !node || !links_.nodes.down(*node);
+  });
 }
 
 std::optional<uint64_t> HomeReplica::digest(Database database, std::string_view key) {

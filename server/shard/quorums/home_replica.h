@@ -48,7 +48,8 @@ class HomeReplica final : private QuorumHost {
   ReplicaState state() const override;
   Clock applied() const override { return member_.wire_clock(); }
   bool has_applied(const Clock& clock) const override { return member_.has_applied(clock); }
-  Clock raft_tail() const override;
+  Clock raft_tail(int64_t time_ms) const override;
+  bool reaches_voters() const override;
   std::optional<uint64_t> digest(Database database, std::string_view key) override;
   bool prepare_acknowledgement() override;
   void catch_up_from(NodeIndex node) override;

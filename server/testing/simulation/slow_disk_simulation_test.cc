@@ -97,7 +97,65 @@ void expect_progress(uint64_t seed) {
   busy.await_commits();
 }
 
+std::string read_k(SimulatedCluster& cluster, const SimulatedNode& node, int64_t timeout_ms, int64_t max_age_ms = -1) {
+  Consistency consistency{{.level = Level::kLocal, .timeout_ms = timeout_ms}};
+  consistency.max_age_ms = max_age_ms;
+  if (max_age_ms < 0)
+    consistency = {{.level = Level::kEventual, .read = {Quorum::Kind::kQuorum}, .timeout_ms = timeout_ms}};
+  return cluster.call(node, {2, consistency, {{"get", "k"}}});
+}
+
+// One shard, in which "k" is "old". Then the syncs become slow.
+struct SlowShard : SimulationObserver {
+  SlowShard(unsigned nodes, consensus::Time sync_time)
+      : cluster(1, {.nodes = nodes, .replicas = nodes, .small_limits = false, .link_delays = 0, .slow_disks = true},
+                *this) {
+    BOOST_REQUIRE(cluster.step_until([&] { return leader.member()->serves(); }));
+    BOOST_REQUIRE(cluster.call(leader, {.commands = {{"set", "k", "old"}}}) == "+OK\r\n");
+    for (const consensus::Time end = cluster.now() + 2000 * kMs; cluster.now() < end;) cluster.step();
+    for (SimulatedNode& node : cluster.nodes()) node.sync_time = sync_time;
+  }
+  // Returns when all replicas have the write in their logs.
+  void begin_write() {
+    const consensus::Index before = leader.member()->group().log().last();
+    cluster.enter(leader).submit({1, {{.timeout_ms = kTimeoutMs}}, {{"set", "k", "new"}}},
+                                 [this](const SimulatedReply& reply) { acknowledged = reply.bytes == "+OK\r\n"; });
+    for (const SimulatedNode& node : cluster.nodes())
+      BOOST_REQUIRE(cluster.step_until([&] { return node.member()->group().log().last() > before; }));
+  }
+
+  bool acknowledged = false;
+  SimulatedCluster cluster;
+  SimulatedNode& leader = *cluster.homes()[0];
+  SimulatedNode& follower = *cluster.homes()[1];
+};
+
 }  // namespace
+
+BOOST_AUTO_TEST_CASE(a_read_sees_the_last_write_of_a_dead_leader_however_long_the_election_takes) {
+  for (const int64_t max_age_ms : {-1, 0}) {
+    SlowShard shard(3, 3000 * kMs);
+    shard.begin_write();
+    BOOST_REQUIRE(shard.cluster.step_until([&] { return shard.acknowledged; }));
+    shard.cluster.crash(shard.leader);
+    const consensus::Time end = shard.cluster.now() + kTimeoutMs * kMs;
+    std::string reply = read_k(shard.cluster, shard.follower, 1500, max_age_ms);
+    BOOST_TEST(reply.starts_with("-STALE"), reply);
+    while (reply.starts_with("-STALE") && shard.cluster.now() < end)
+      reply = read_k(shard.cluster, shard.follower, 1500, max_age_ms);
+    BOOST_TEST(reply == "$3\r\nnew\r\n", "MAXAGE " << max_age_ms << ": " << reply);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_majority_read_does_not_wait_for_a_write_that_is_being_synced) {
+  for (const unsigned nodes : {3, 5}) {
+    SlowShard shard(nodes, 5000 * kMs);
+    shard.begin_write();
+    for (const SimulatedNode& node : shard.cluster.nodes())
+      BOOST_TEST(read_k(shard.cluster, node, 500) == "$3\r\nold\r\n");
+    BOOST_TEST(!shard.acknowledged);
+  }
+}
 
 BOOST_AUTO_TEST_CASE(a_handover_is_only_a_pause) {
   for (const int sync_ms : {100, 1500}) BOOST_TEST(errors_of_handovers(sync_ms * kMs) == "");
