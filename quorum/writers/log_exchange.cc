@@ -24,8 +24,6 @@ void LogExchange::restart() {
 void LogExchange::peer_connected(std::string_view node) {
   peers_[std::string(node)] = {};
   hurry_.emplace_back(node);
-  // It may not have created its replica yet, and then misses that request.
-  announced_.reset();
 }
 
 void LogExchange::set_known_retirement(uint64_t index) {
@@ -45,8 +43,7 @@ void LogExchange::receive(std::string_view node, Holdings holdings) {
   peer.known_retirement = holdings.known_retirement;
   peer.writer = holdings.writer;
   peer.heard = true;
-  // A node sends a request when it notices a new connection, and has then forgotten this node's earlier announcements.
-  if (holdings.at_once) announced_.reset();
+  peer.has_asked |= holdings.at_once;
   if (holdings.got || !peer.awaits_got) send_missing(node, peer, holdings.at_once ? held() : older_);
 }
 
@@ -123,6 +120,7 @@ void LogExchange::announce(std::string_view node, bool at_once) {
   if (!transport_.connected(node)) return;
   Peer& peer = peers_[std::string(node)];
   const bool got = !paused_ && std::exchange(peer.owed_got, false);
+  peer.has_asked = false;
   const uint64_t omitted = std::min(known_retirement_, peer.known_retirement);
   transport_.send(node,
                   Holdings{records_.own_log(), got, at_once, retired_.shorten(held(), omitted), known_retirement_});
@@ -133,10 +131,16 @@ void LogExchange::tick() {
   const bool asks = std::any_of(peers_.begin(), peers_.end(), [this](const auto& peer) {
     return !has_left(peer.first) && (peer.second.owed_got || !held().covers(peer.second.holds));
   });
-  if (!asks && announced_ == held() && announced_writer_ == records_.own_log()) return;
-  announced_ = held();
-  announced_writer_ = records_.own_log();
-  for (const std::string& node : others_) announce(node, false);
+  const bool tells_all = asks || announced_ != held() || announced_writer_ != records_.own_log();
+  if (tells_all) {
+    announced_ = held();
+    announced_writer_ = records_.own_log();
+  }
+  for (const std::string& node : others_) {
+    const auto peer = peers_.find(node);
+    const bool is_unheard = peer == peers_.end() || !peer->second.heard;
+    if (tells_all || is_unheard || peer->second.has_asked) announce(node, is_unheard);
+  }
 }
 
 bool LogExchange::all_heard() const {

@@ -50,7 +50,8 @@ class LogExchange {
   // --- output
   // Once per turn, when the journal was written: sends new records and requests. leader: empty if none is known.
   void flush(std::string_view leader, int64_t now_ms);
-  // About every 100 ms: tells the others what this replica holds, if that changed or it lacks something.
+  // About every 100 ms: tells the others what this replica holds, if that changed or it lacks something. It also asks
+  // each peer that it has not heard, and answers each peer that has asked. Otherwise it sends nothing.
   void tick();
 
   // --- state
@@ -72,6 +73,7 @@ class LogExchange {
     Clock holds;
     LogId writer;
     bool heard = false;       // since the connection was made
+    bool has_asked = false;   // since this node's last announcement to it
     bool awaits_got = false;  // it was sent what it lacked; more only when it says that this has come, or connects anew
     bool owed_got = false;    // it is to hear that what it sent on request has come
     bool ask_again = false;   // and to send more at once

@@ -112,6 +112,30 @@ BOOST_FIXTURE_TEST_CASE(a_node_that_notices_the_connection_late_still_hears_its_
   BOOST_TEST((a.outbox.empty() && b.outbox.empty()));
 }
 
+BOOST_FIXTURE_TEST_CASE(an_unheard_peer_is_asked_until_it_answers, Pair) {
+  connect();
+  b.exchange.tick();
+  round_trip();
+  a.exchange.peer_connected("peer");
+  for (int lost = 0; lost < 6; ++lost) {
+    a.exchange.flush("", 0);
+    a.exchange.tick();
+    BOOST_TEST(!a.outbox.empty());
+    if (lost >= 3) a.deliver(b);  // first the requests are lost, then the answers
+    b.exchange.tick();
+    a.outbox.clear();
+    b.outbox.clear();
+  }
+  for (Node* const node : {&a, &b}) {
+    node->exchange.tick();
+    round_trip();
+  }
+  BOOST_TEST(a.exchange.all_heard());
+  a.exchange.tick();
+  b.exchange.tick();
+  BOOST_TEST((a.outbox.empty() && b.outbox.empty()));
+}
+
 BOOST_FIXTURE_TEST_CASE(a_replica_behind_the_retained_records_is_told_so, Pair) {
   b.clock = {{kWriter, 25}};
   b.bases = {{kWriter, 5}};
