@@ -44,6 +44,7 @@ char* Log::allocate(size_t size) {
   Block& block = blocks_.back();
   char* const at = block.bytes.get() + block.used;
   block.used += size;
+  entry_bytes_ += size;
   block.last = last() + 1;
   return at;
 }
@@ -64,15 +65,24 @@ void Log::append(const Entry& entry) {
 void Log::truncate_from(Index index) {
   CHECK(index > base_.index);
   if (index > last()) return;
+  for (Index dropped = index; dropped <= last(); ++dropped) entry_bytes_ -= bytes_at(dropped);
   slots_.resize(index - base_.index - 1);
   while (configurations_.back().first >= index) configurations_.pop_back();
   for (auto block = blocks_.rbegin(); block != blocks_.rend() && block->last >= index; ++block) block->last = index - 1;
+}
+
+Index Log::cut_point(uint64_t kept_bytes, Index most) const {
+  Index index = base_.index;
+  uint64_t bytes = entry_bytes_ + slots_.size() * sizeof(Slot);
+  while (index < most && bytes > kept_bytes) bytes -= bytes_at(++index) + sizeof(Slot);
+  return index;
 }
 
 void Log::cut_to(Index index) {
   CHECK(index >= base_.index && index <= last());
   if (index == base_.index) return;
   const Term term = term_at(index);
+  for (Index dropped = first(); dropped <= index; ++dropped) entry_bytes_ -= bytes_at(dropped);
   slots_.erase(slots_.begin(), slots_.begin() + static_cast<ptrdiff_t>(index - base_.index));
   size_t in_force = configurations_.size() - 1;
   while (configurations_[in_force].first > index) --in_force;

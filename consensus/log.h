@@ -59,6 +59,9 @@ class Log {
 
   // Memory that entries take.
   uint64_t bytes() const { return bytes_ + slots_.size() * sizeof(Slot); }
+  // The first index, up to `most`, behind which the entries take at most `kept_bytes`. Unlike bytes(), this does not
+  // count the unused parts of blocks, which a cut cannot free.
+  Index cut_point(uint64_t kept_bytes, Index most) const;
 
  private:
   struct Slot {
@@ -81,7 +84,8 @@ class Log {
   std::deque<Slot> slots_;
   std::deque<Block> blocks_;
   std::vector<std::pair<Index, Configuration>> configurations_;  // ascending; the first is in force at the base
-  uint64_t bytes_ = 0;
+  uint64_t bytes_ = 0;                                           // of the blocks
+  uint64_t entry_bytes_ = 0;
 };
 
 }  // namespace capstan::consensus

@@ -148,6 +148,17 @@ BOOST_AUTO_TEST_CASE(memory_is_given_back) {
   BOOST_TEST(log.bytes() < 300'000u);
 }
 
+BOOST_AUTO_TEST_CASE(a_cut_point_keeps_entries_and_not_unused_memory) {
+  Log log = log_of_terms({});
+  const std::string record(1000, 'x');
+  for (int i = 0; i < 300; ++i) log.append({.term = 1, .record = record, .configuration = {}});
+  log.cut_to(100);
+  log.truncate_from(281);
+  BOOST_TEST(log.cut_point(200'000, log.last()) == 100u);
+  BOOST_TEST(log.cut_point(10'500, log.last()) == 270u);
+  BOOST_TEST(log.cut_point(10'500, 150) == 150u);
+}
+
 // A vector of strings does the same, slower.
 BOOST_AUTO_TEST_CASE(random_operations_do_what_a_vector_does) {
   for (uint64_t seed = 1; seed <= 50; ++seed) {

@@ -274,7 +274,6 @@ void Replica::describe(ShardStatus& status, Time active_since) const {
 
 void Replica::trim(uint64_t log_bytes, std::optional<Index> needed, Time now) {
   const consensus::Log& entries = group_.log();
-  Index to = entries.base();
   Index most = std::min(applied(), group_.durable_index());
   // Who has only been away for a moment shall not have to be rebuilt, and who was rebuilt not again.
   constexpr Time kMoment = 1000 * consensus::kMillisecond;
@@ -291,8 +290,10 @@ void Replica::trim(uint64_t log_bytes, std::optional<Index> needed, Time now) {
     }
   }
   if (copying && needed) most = std::min(most, *needed);
-  for (uint64_t bytes = entries.bytes(); to < most && bytes > log_bytes / 2;) bytes -= entries.bytes_at(++to);
+  const Index to = entries.cut_point(log_bytes / 2, most);
   if (to > entries.base()) cut(to);
+  // The kept entries must not pin a block that is many times the budget.
+  if (most > entries.base() && entries.bytes() > kLogsOfAMoment * log_bytes) cut(most);
 }
 
 void Replica::cut(Index index) {

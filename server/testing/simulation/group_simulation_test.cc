@@ -98,19 +98,15 @@ BOOST_AUTO_TEST_CASE(a_thousand_restarts_leave_little_behind) {
   BOOST_TEST(left.dictionary <= kRestarts + 3);
 }
 
-// With about one seed in six, a replica falls behind the majority by more than the small log keeps, and is rebuilt.
 BOOST_AUTO_TEST_CASE(a_backlog_stays_on_disk_and_spreads_in_slices) {
-  const uint64_t runs = test_size({.sanitized = 2, .usual = 6});
-  uint64_t rebuilds = 0;
-  for (uint64_t seed = 1; seed <= runs; ++seed) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 2, .usual = 6, .deep = 200}); ++seed) {
     const Healing healing = run_backlog(seed, seed % 2 == 0 ? 5 : 3, 3000);
-    rebuilds += healing.rebuilds;
+    BOOST_TEST(healing.rebuilds == 0u, "seed " << seed);
     BOOST_TEST(healing.backlog_bytes > 1'500'000u);
     BOOST_TEST(healing.memory_bytes < healing.backlog_bytes / 8);
     BOOST_TEST(healing.unsettled_bytes < healing.backlog_bytes / 20);
     BOOST_TEST(healing.unspread_bytes < healing.backlog_bytes / 20);
   }
-  BOOST_TEST(rebuilds <= runs / 2);
 }
 
 BOOST_AUTO_TEST_CASE(a_seed_repeats_its_run) {
