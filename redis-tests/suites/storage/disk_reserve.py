@@ -210,6 +210,39 @@ def test_a_split_can_be_cancelled_without_a_free_byte(context):
         assert len(slots_by_shard(server.crash())) == 1 and server.call("DBSIZE").value == 50
 
 
+def test_a_merge_can_be_cancelled_in_the_reserve(context):
+    with small_server(context, {"shards": 2, "io-threads": 1}) as server:
+        expect_writes(server, 50)
+        with held_in_copying(server):
+            begin(server, "MERGE", 0, 1)
+            wait_until_copied(server)
+            count = fill(server)
+            assert server.call("CAPSTAN", "CANCEL").value == b"OK"
+        wait_for_transfer(server)
+        assert len(slots_by_shard(server)) == 2 and server.call("DBSIZE").value == 50 + count
+
+
+def test_a_merge_that_is_cancelled_without_a_free_byte_ends_when_there_is_room(context):
+    with small_server(context, {"shards": 2, "disk-reserve": 0, "io-threads": 1}) as server:
+        expect_writes(server, 50)
+        with held_in_copying(server):
+            begin(server, "MERGE", 0, 1)
+            wait_until_copied(server)
+            server.call("SAVE")
+            restart_without_room(server)
+            assert "needs room" in expect_problem(context, server, "move-blocked", "the merge of shard 1")["remedy"]
+            assert server.call("CAPSTAN", "CANCEL").value == b"OK"
+        cancellation = "the cancellation of the merge of shard 1"
+        wait_for(lambda: cancellation in server.log(), "the problem is logged", DEADLINE_S)
+        remedy = expect_problem(context, server, "move-blocked", cancellation)["remedy"]
+        assert "by itself" in remedy and "CAPSTAN CANCEL" not in remedy
+        assert all(server.call("GET", "again:%d" % number).value == VALUE for number in range(50))
+        free(server)
+        wait_for_transfer(server)
+        expect_end(server, "move-blocked")
+        assert len(slots_by_shard(server.crash())) == 2 and server.call("DBSIZE").value == 50
+
+
 def test_a_full_follower_deletes_the_copy_of_a_cancelled_split(context):
     cluster = context.cluster(3, {**CALM, "io-threads": 1}, start=False)
     small = cluster["n3"]

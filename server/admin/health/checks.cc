@@ -163,8 +163,17 @@ void find_moves_without_space(const Facts& facts, Findings& findings) {
   if (const auto& transfer = facts.transfer; transfer && transfer->phase != cluster::TransferPhase::kAcquired &&
                                              transfer->phase != cluster::TransferPhase::kErasing &&
                                              (holds(transfer->target) || (is_full && holds(transfer->source)))) {
-    add(transfer->merges ? "merge" : "split", transfer->source,
-        "Enlarge the volume, or run CAPSTAN CANCEL, which deletes the copy.");
+    // The copy of a merge is among the target's own keys, so deleting it takes records in the journal.
+    const bool can_delete = !transfer->merges || !on_any_worker(facts, &WorkerFacts::is_journal_full);
+    if (transfer->phase != cluster::TransferPhase::kCancelling) {
+      add(transfer->merges ? "merge" : "split", transfer->source,
+          can_delete ? "Enlarge the volume, or run CAPSTAN CANCEL, which deletes the copy."
+                     : "Enlarge the volume, or remove other programs' files from it. CAPSTAN CANCEL is accepted, but "
+                       "deleting the copy needs room in the journal.");
+    } else if (!can_delete) {
+      add("cancellation of the merge", transfer->source,
+          "Enlarge the volume, or remove other programs' files from it. The cancellation then ends by itself.");
+    }
   }
   if (!facts.map) return;
   for (const auto& [id, shard] : facts.map->shards) {
