@@ -16,6 +16,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <chrono>
 #include <climits>
 #include <cstdio>
 #include <cstdlib>
@@ -50,8 +51,8 @@ long slow_sync_ms() {
 }
 
 void wait_while_slow() {
-  const long sync_ms = slow_sync_ms();
-  for (long waited_ms = 0; waited_ms < sync_ms && exists("FSYNC_IS_SLOW_WHILE"); waited_ms += 10) usleep(10'000);
+  const auto end = std::chrono::steady_clock::now() + std::chrono::milliseconds(slow_sync_ms());
+  while (std::chrono::steady_clock::now() < end && exists("FSYNC_IS_SLOW_WHILE")) usleep(10'000);
 }
 
 int sync(long system_call, int descriptor) {

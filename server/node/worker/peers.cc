@@ -38,11 +38,11 @@ void wait_for_computing_peer(Node& node, const std::string& name) {
   });
 }
 
-// The limit ends the leadership of a worker that loops for ever.
+// The limits end the leadership of a worker that loops for ever, or whose disk hangs.
 cluster::LoopMonitor make_loop_monitor(const Settings& settings) {
   constexpr int64_t kStallTimeoutsPerComputation = 20;
   return {settings.io_threads, std::max(settings.stall_timeout_ms / 4, 2 * Worker::kTickMs),
-          kStallTimeoutsPerComputation * settings.stall_timeout_ms};
+          kStallTimeoutsPerComputation * settings.stall_timeout_ms, settings.stall_timeout_ms};
 }
 
 cluster::LinksOptions reporting_computations(cluster::LinksOptions options, cluster::LoopMonitor& loops) {

@@ -45,6 +45,8 @@ class Peers {
   void follow_map(Worker& worker);
   // Once per turn of each worker, before its Raft groups are ticked.
   void note_iteration(Worker& worker);
+  // Around a sync that may block that worker. The other nodes then wait longer for this one.
+  void set_syncing(unsigned worker, bool syncing) { loops_.set_syncing(worker, syncing); }
   // Sends what the worker has for other nodes. It is lost if the node is not connected.
   void flush(Worker& worker);
   const PeerCompatibility& compatibility() const { return compatibility_; }

@@ -173,6 +173,7 @@ bool Worker::make_durable() {
   const bool is_clustered = node_.peers() != nullptr;
   const bool holds_replies = !is_clustered && settings().append_fsync == Fsync::kAlways;
   Result<> synced;
+  if (is_clustered) node_.peers()->set_syncing(index(), true);
   if (holds_replies || (is_clustered && executor().replies_await_sync())) {
     synced = syncs_->sync_now_or_soon(before);
   } else if (is_clustered) {
@@ -180,6 +181,7 @@ bool Worker::make_durable() {
   } else if (executor().replies_await_sync()) {
     syncs_->sync_soon();
   }
+  if (is_clustered) node_.peers()->set_syncing(index(), false);
   if (!synced) fail_stop(synced.error());
   return !holds_replies || journal_->synced() >= *written;
 }
