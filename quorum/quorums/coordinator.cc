@@ -217,7 +217,10 @@ void QuorumCoordinator::flush(int64_t now_ms) {
     if (replicas_[node].catch_up.due(lags_behind(node), now_ms)) host_.catch_up_from(node);
   }
   // During a state transfer the applied clock may not cover the writes of earlier rounds.
-  if (wanted && host_.state() != ReplicaState::kTransferring) send_round();
+  if (host_.state() == ReplicaState::kTransferring) return;
+  if (wanted) send_round();
+  QuorumRound& acknowledged = replicas_[nodes_.self()].acknowledged;
+  if (acknowledged < last_write_round_ && host_.prepare_acknowledgement()) acknowledged = round_;
 }
 
 int64_t QuorumCoordinator::deadline_ms() const {
@@ -266,7 +269,6 @@ void QuorumCoordinator::send_round() {
     probe.for_write = replica.acknowledged < last_write_round_;
     // A replica that lacks records of the clock would fetch them, although they are on their way.
     if (in_background) probe.applied = probe.for_write ? host_.applied() : Clock();
-    if (node == nodes_.self() && probe.for_write && host_.prepare_acknowledgement()) replica.acknowledged = round_;
     // Probes must not pile up for a replica that reads none.
     if (!nodes_.connected(node) || (silent(node) && now_ms_ - replica.sent_ms < kReprobeMs)) continue;
     if (replica.answered >= replica.sent) replica.waiting_since_ms = now_ms_;

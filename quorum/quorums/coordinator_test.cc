@@ -51,7 +51,7 @@ struct Replicas {
     std::optional<uint64_t> digest(Database database, std::string_view key) override {
       return data.digest(database, key);
     }
-    bool prepare_acknowledgement() override { return true; }
+    bool prepare_acknowledgement() override { return is_prepared; }
     void catch_up_from(NodeIndex node) override {
       if (cluster.repairs) post(node, [this](Node& source) { cluster.spread(source, *this, SIZE_MAX); });
     }
@@ -72,6 +72,7 @@ struct Replicas {
     QuorumResponder responder{nodes, *this};
     State data;
     ReplicaState replica_state = ReplicaState::kComplete;
+    bool is_prepared = true;
     Clock tail;
     int64_t current_ms = 0;  // the tail was not acknowledged before then
     std::map<NodeIndex, std::deque<std::function<void(Node&)>>> outgoing;
@@ -371,6 +372,17 @@ BOOST_AUTO_TEST_CASE(a_recovering_replica_counts_only_after_it_has_heard_enough_
   cluster.run(50);
   BOOST_TEST(cluster.all[0].coordinator.has_recovered(2));
   BOOST_TEST(cluster.all[0].data.applied().covers(lost));
+}
+
+BOOST_AUTO_TEST_CASE(the_serving_replica_acknowledges_as_soon_as_it_can) {
+  Replicas cluster(2);
+  cluster.all[0].is_prepared = false;
+  const QuorumRound round = cluster.all[0].coordinator.begin_write();
+  cluster.run(10);
+  BOOST_TEST(!cluster.all[0].coordinator.acknowledged(0, round));
+  cluster.all[0].is_prepared = true;
+  cluster.run(1);
+  BOOST_TEST(cluster.all[0].coordinator.acknowledged(0, round));
 }
 
 BOOST_AUTO_TEST_CASE(replies_to_an_earlier_process_acknowledge_nothing) {

@@ -1,5 +1,6 @@
 """Clusters whose syncs take longer than an election timeout."""
 
+import contextlib
 import os
 
 from testbed.cluster import DEADLINE_S, fields
@@ -9,6 +10,7 @@ from testbed.resharding import keys_in, slots_by_shard
 from testbed.resp import show
 from suites.consistency.cluster_restarts import shard_field
 from suites.storage.faults import give_fault
+from suites.storage.full_disks import small_disks
 
 SMALL_SEGMENTS = False
 PATIENCE_MS = 20000
@@ -20,8 +22,9 @@ PATIENT = {"stall-timeout": PATIENCE_MS, "strong-timeout": PATIENCE_MS}
 class SlowCluster:
     """Three nodes with their preferred leaders. `leader` leads shard 0."""
 
-    def __init__(self, context, directives=()):
+    def __init__(self, context, directives=(), prepare=lambda nodes: None):
         cluster = context.cluster(3, {**PATIENT, **dict(directives)}, start=False, network="loopback")
+        prepare(cluster.nodes)
         self._triggers = {node: give_fault(context, node, "FSYNC_IS_SLOW_WHILE") for node in cluster.nodes}
         self.leader = cluster.start().settle()
         self.followers = cluster.others(self.leader)
@@ -32,6 +35,18 @@ class SlowCluster:
             with open(trigger + ".new", "w", encoding="ascii") as file:
                 file.write(str(sync_ms))
             os.rename(trigger + ".new", trigger)
+
+    def end_delays(self):
+        for trigger in self._triggers.values():
+            os.remove(trigger)
+
+
+@contextlib.contextmanager
+def cluster_in_memory(context, shards):
+    """Its syncs are so quick that workers make them themselves. It has the default stall-timeout."""
+    with contextlib.ExitStack() as stack:
+        yield SlowCluster(context, {"io-threads": 1, "stall-timeout": 3000, "shards": shards},
+                          lambda nodes: stack.enter_context(small_disks(*nodes, megabytes=256)))
 
 
 def expect_increments(node, *values):
@@ -57,6 +72,42 @@ def test_a_slow_leader_stays_unless_an_election_would_be_quick(context):
     other.kill()
     expect_increments(gateway, 5)
     assert shard_field(gateway, b"term") == term
+
+
+def test_the_first_slow_sync_causes_no_election(context):
+    with cluster_in_memory(context, 1) as cluster, cluster.leader.connect(timeout=DEADLINE_S) as writer:
+        term = shard_field(cluster.leader, b"term")
+        expect_increments(cluster.leader, 1, 2, 3)
+        cluster.slow_down(5000)
+        assert writer.call("INCR", "counter").plain() == 4
+        assert shard_field(cluster.leader, b"term") == term and shard_field(cluster.leader, b"leader")
+
+
+def test_a_leader_whose_worker_hangs_in_a_sync_is_replaced(context):
+    with cluster_in_memory(context, 3) as cluster:
+        gateway = cluster.followers[0]
+        cluster.slow_down(600_000, cluster.leader)
+        with gateway.connect() as writer:
+            for slots in reversed(slots_by_shard(gateway).values()):
+                writer.send("SET", keys_in(slots, 1)[0], 1)  # the leader of shard 0 syncs as a follower of the others
+            wait_for(lambda: shard_field(gateway, b"leader") not in (cluster.leader.name.encode(), b"", None),
+                     "another node leads", DEADLINE_S)
+
+
+def test_a_quorum_write_blocks_no_worker(context):
+    """The first one after a pause waits for a file that marks the replica as having unsynced writes."""
+    cluster = SlowCluster(context, {"io-threads": 1})
+    cluster.slow_down(100)
+    with cluster.leader.connect(timeout=DEADLINE_S) as writer:
+        writer.call("SET", "key", "old")
+        assert writer.call("WAITAOF", 1, 2, 0).plain() == [1, 2]  # now no worker syncs its journal itself
+        cluster.slow_down(600_000)
+        writer.send("CONSISTENCY", "EVENTUAL", "W", "ALL", "SET", "key", "new")
+        for node in (*cluster.followers, cluster.leader):
+            wait_for(lambda node=node: os.path.exists(node.directory + "/shards/0/unsynced.new"), "a sync", DEADLINE_S)
+            assert node.call("CONSISTENCY", "LOCAL", "GET", "key").plain() == b"new"
+        cluster.end_delays()
+        assert writer.read().plain() == b"OK"
 
 
 def test_an_election_waits_for_a_slow_vote(context):

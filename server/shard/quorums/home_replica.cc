@@ -61,7 +61,7 @@ std::optional<uint64_t> HomeReplica::digest(Database database, std::string_view 
 bool HomeReplica::prepare_acknowledgement() {
   acknowledged_ms_ = now_ms_;
   acknowledged_position_ = journal_.end();
-  return settings_.sync_always || marker_.set().ok();
+  return settings_.sync_always || marker_.set_in_background(now_ms_);
 }
 
 // Writers' records may depend on Raft entries, and there may be no leader to send those.
@@ -167,6 +167,11 @@ void HomeReplica::flush(int64_t now_ms) {
   }
 }
 
+int64_t HomeReplica::deadline_ms() const {
+  const int64_t poll_ms = marker_.is_being_set() ? now_ms_ + 1 : INT64_MAX;
+  return std::min({coordinator_.deadline_ms(), responder_.deadline_ms(), poll_ms});
+}
+
 // A log may have been lost before any other replica got a record of it. Sessions wait for such a log until the leader
 // retires it, so the leader must hear of it. Records that are merely on their way get one interval to arrive.
 void HomeReplica::report_unknown_logs() {
@@ -187,6 +192,8 @@ void HomeReplica::report_unknown_logs() {
 
 void HomeReplica::maintain_marker() {
   constexpr int64_t kIdleMs = 1000;
+  if (marker_.is_being_set()) acknowledged_ms_ = now_ms_;
+  marker_.poll(now_ms_);
   if (recovering_) {
     const uint32_t write_quorum = std::max(settings_.write.needed(links_.nodes.replicas()), 2u);
     if (!member_.whole() || !coordinator_.has_recovered(write_quorum)) return;
@@ -208,6 +215,7 @@ bool HomeReplica::synced_to(lmdb_store::Position position) {
 }
 
 void HomeReplica::close() {
+  marker_.finish_setting();
   if (!recovering_) marker_.clear();
 }
 

@@ -34,7 +34,7 @@ class HomeReplica final : private QuorumHost {
   void nodes_changed(const PreferenceList& before);
   // Once per loop iteration, after the journal was written and new records were sent.
   void flush(int64_t now_ms);
-  int64_t deadline_ms() const { return std::min(coordinator_.deadline_ms(), responder_.deadline_ms()); }
+  int64_t deadline_ms() const;
   // At shutdown, after the journal was synced.
   void close();
 
