@@ -12,7 +12,7 @@ RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
           is_confined(),
           wrote_alone,
           no_touch,
-          has(kTracking)};  // the leader invalidates what STRONG reads have returned
+          has(kTracking)};
 }
 
 void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }

@@ -108,35 +108,43 @@ Admission::Verdict Admission::check(Task& task) {
     }
   }
   if (uses_quorums(task.consistency) && !has_quorums(shard)) {
-    if (task.remote || shard.quorums() == nullptr) return {VerdictKind::kWait};
+    if (task.remote || shard.quorums() == nullptr) return wait_or_forward(task);
     if (!is_met_by_raft(task.consistency, shards_))
       return refused("ERR EVENTUAL, W and R are not available until all nodes are upgraded to protocol version 2");
     task.consistency.write = task.consistency.read = {};
   }
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
   begin_read(task);
-  if (!recent_enough(task, shard)) return {VerdictKind::kWait};
+  if (!recent_enough(task, shard)) return wait_or_forward(task);
   if (settles_lost_writes(task, shard)) return refused(kLostWritesError);
   return task.freshness.read_ticket ? check_read_quorum(task, shard) : Verdict{};
+}
+
+// A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
+bool Admission::must_forward(const Task& task) const {
+  if (!host_.turn.settings().cluster) return false;
+  return !(task.level() == Level::kStrong ? shards_.leads(task.shard) : shards_[task.shard].serves(task.level()));
+}
+
+Admission::Verdict Admission::wait_or_forward(const Task& task) const {
+  return {must_forward(task) ? VerdictKind::kForward : VerdictKind::kWait};
 }
 
 Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) const {
   // Another leader or a state transfer may replace what a long read has collected.
   task.restart_long_read();
   task.freshness.read_ticket = {};
-  if (task.level() == Level::kStrong || task.remote) return {VerdictKind::kWait};
+  if (task.level() == Level::kStrong || task.remote) return wait_or_forward(task);
   const bool eventual = task.level() == Level::kEventual;
-  if (shard.coordinates()) {
-    return eventual ? Verdict{VerdictKind::kWait} : refused("STALE this replica has not caught up since its start");
-  }
+  if (shard.coordinates())
+    return eventual ? wait_or_forward(task) : refused("STALE this replica has not caught up since its start");
   if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) {
     if (refuses_blind_writes(shard, shards_, host_.turn.settings())) return refused(kNoReplicasError);
     return shard.quorums()->notice().read_only()
                ? refused("READONLY You can't write against a standby, or during a restore.")
                : Verdict{VerdictKind::kWriteBlindly};
   }
-  return eventual && shard.quorums()->all_homes_down() ? refused(no_replica_error(task.shard))
-                                                       : Verdict{VerdictKind::kWait};
+  return eventual && shard.quorums()->all_homes_down() ? refused(no_replica_error(task.shard)) : wait_or_forward(task);
 }
 
 bool Admission::recent_enough(Task& task, Shard& shard) const {
@@ -170,7 +178,7 @@ Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
       shard.quorums()->coordinator().check_read(task.freshness.read_ticket, task.consistency.read);
   if (status.state == QuorumStatus::State::kMet) return {};
   task.restart_long_read();  // a long read must not keep its key locked while it waits
-  if (status.state == QuorumStatus::State::kWaiting) return {VerdictKind::kWait};
+  if (status.state == QuorumStatus::State::kWaiting) return wait_or_forward(task);
   shard.quorums()->count_failure();
   return refused(read_quorum_error(status.tally) + "; the others are down or still catching up after a crash");
 }

@@ -14,7 +14,8 @@ inline constexpr std::string_view kLostWritesError = "ERR weak writes were lost 
 class Admission {
  public:
   struct Verdict {
-    enum class Kind : uint8_t { kRun, kWriteBlindly, kWait, kRefuse };  // a task that waits may be forwarded
+    // kWait: the task will run on this node later. kForward: only another node can run it.
+    enum class Kind : uint8_t { kRun, kWriteBlindly, kWait, kForward, kRefuse };
     Kind kind = Kind::kRun;
     std::string error;  // of kRefuse
   };
@@ -27,6 +28,8 @@ class Admission {
   bool admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
                       uint64_t client) const;
   Verdict check(Task& task);
+  // Whether a task that cannot run now has to go to another node.
+  bool must_forward(const Task& task) const;
   // Starts the task's quorum read, if it needs one. Pipelined reads call it early to share one round.
   void begin_read(Task& task);
   // Whether the task waits for a leader or a replica, rather than for its turn on a healthy shard.
@@ -35,6 +38,7 @@ class Admission {
   std::string timeout_error(Task& task) const;
 
  private:
+  Verdict wait_or_forward(const Task& task) const;
   Verdict check_without_replica(Task& task, Shard& shard) const;
   Verdict check_read_quorum(Task& task, Shard& shard);
   bool recent_enough(Task& task, Shard& shard) const;

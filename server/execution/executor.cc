@@ -153,8 +153,9 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
 CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
   if (task.consistency.trace.sampled) [[unlikely]]
     task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote.has_value());
-  const bool is_plain_command = task.as<OwnedArguments>() && !task.remote && !task.spans && !task.needs_leader;
-  const bool is_offered = is_plain_command && !task.consistency.needs_task() &&
+  const bool is_plain_command = task.as<OwnedArguments>() && !task.remote && !task.spans;
+  const bool is_offered = is_plain_command && !task.needs_leader && !task.tracks_keys &&
+                          !task.consistency.needs_task() &&
                           follower_reads_.offers(shards_[task.shard], *task.spec, task.consistency);
   task.freshness.read_index_ticket = is_offered ? follower_reads_.ticket() : 0;
   return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
@@ -177,18 +178,20 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (task.freshness.read_index_ticket != 0) {
     if (const std::optional<Outcome> outcome = read_at_follower(task, shard, out)) return *outcome;
   }
+  using Kind = Admission::Verdict::Kind;
   const Admission::Verdict verdict = admission_.check(task);
-  if (task.trace) trace_admission(task, verdict.kind == Admission::Verdict::Kind::kWait);
-  if (verdict.kind == Admission::Verdict::Kind::kRefuse) return refuse_task(task, out, verdict.error);
-  if (verdict.kind == Admission::Verdict::Kind::kWriteBlindly) {
+  const bool is_delayed = verdict.kind == Kind::kWait || verdict.kind == Kind::kForward;
+  if (task.trace) trace_admission(task, is_delayed);
+  if (verdict.kind == Kind::kRefuse) return refuse_task(task, out, verdict.error);
+  if (verdict.kind == Kind::kWriteBlindly) {
     shards_.wake(task.shard);
     return runner_.write_blindly(task, shard, out);
   }
-  if (verdict.kind == Admission::Verdict::Kind::kWait) {
+  if (is_delayed) {
     if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms())
       return refuse_task(task, out, kRunReturnedError);
-    return waited_ms(task) > task.consistency.timeout_ms ? refuse_task(task, out, admission_.timeout_error(task))
-                                                         : forwarder_.forward_or_wait(task);
+    if (waited_ms(task) > task.consistency.timeout_ms) return refuse_task(task, out, admission_.timeout_error(task));
+    return verdict.kind == Kind::kForward ? Outcome::kForward : Outcome::kWait;
   }
   if (const std::optional<Outcome> outcome = admit(task, shard, out)) return *outcome;
   blocking_.serve();
@@ -210,7 +213,8 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   task.restart_long_read();
   task.freshness.read_index_ticket = 0;
   if (verdict == SlotGate::Verdict::kReroute) return Outcome::kMoved;
-  return is_overdue(task) ? refuse_task(task, out, kSlotsMovingError) : forwarder_.forward_or_wait(task);
+  if (is_overdue(task)) return refuse_task(task, out, kSlotsMovingError);
+  return admission_.must_forward(task) ? Outcome::kForward : Outcome::kWait;
 }
 
 // Returns nullopt if the task has to go to the leader after all.

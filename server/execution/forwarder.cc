@@ -44,14 +44,6 @@ ProtocolVersion needed_protocol(const Task& task) {
 
 }  // namespace
 
-// A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
-Outcome Forwarder::forward_or_wait(const Task& task) const {
-  if (!host_.turn.settings().cluster) return Outcome::kWait;
-  const Level level = task.level();
-  const bool stays = level == Level::kStrong ? shards_.leads(task.shard) : shards_[task.shard].serves(level);
-  return stays ? Outcome::kWait : Outcome::kForward;
-}
-
 std::optional<unsigned> Forwarder::destination(Task& task) const {
   if (task.remote) return task.remote->node;
   const bool strong = task.level() == Level::kStrong;
@@ -88,7 +80,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   }
   if (!supports(version, Capability::kReplyLimits)) task->max_reply_bytes = resp::Writer::kNoLimit;
   if (!supports(version, Capability::kCallerNames) && task->caller && !task->caller->user) task->caller.reset();
-  if (!supports(version, Capability::kCallerNames) && task->spans) task->needs_leader = false;
+  if (!supports(version, Capability::kCallerNames) && task->spans) task->tracks_keys = false;
   task->no_touch &= supports(version, Capability::kNewCommands);
   task->confined |= !supports(version, Capability::kTransactions);
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);

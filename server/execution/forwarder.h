@@ -38,8 +38,6 @@ class Forwarder {
         sessions_(sessions),
         last_call_(seed >> (64 - kCallNumberBits + 1)) {}
 
-  // Returns the outcome of a task that cannot run now: kWait if it will run on this node, and otherwise kForward.
-  Outcome forward_or_wait(const Task& task) const;
   // Where to send a task after kForward; nullopt: no node can take it yet. Another node's task goes back to that node.
   std::optional<unsigned> destination(Task& task) const;
   std::optional<unsigned> nearest_replica(ShardId shard) const;

@@ -139,7 +139,7 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
     message.number((task.confined ? 0U : kOtherShards) | (task.spans ? kSpansShards : 0U) |
                    (task.spanning->tentative ? kTentative : 0U) | (task.is_run() ? kIsRun : 0U) |
                    (task.spans && task.blocking->unblock == Unblock::kWithError ? kEndsWithError : 0U) |
-                   (task.spans && task.needs_leader ? kTracksKeys : 0U));
+                   (task.spans && task.tracks_keys ? kTracksKeys : 0U));
   }
   if (task.blocking->probe_waited_ms)
     write_fields(message, kProbe, static_cast<uint64_t>(*task.blocking->probe_waited_ms));
@@ -159,7 +159,7 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     if ((flags & kIsRun) != 0) task.spanning.edit().is_run = true;
     if ((flags & kTentative) != 0) task.spanning.edit().tentative = true;
     if ((flags & kEndsWithError) != 0) task.blocking.edit().unblock = Unblock::kWithError;
-    task.needs_leader = (flags & kTracksKeys) != 0;
+    task.tracks_keys = (flags & kTracksKeys) != 0;
   } else if (kind == kProbe) {
     task.blocking.edit().probe_waited_ms =
         static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));

@@ -44,7 +44,8 @@ struct RequestOrigin {
   bool confined = false;      // to one shard, as on the redirect port
   bool wrote_weakly = false;  // the connection has made weak writes
   bool no_touch = false;      // CLIENT NO-TOUCH: the request does not count as a use of its keys
-  bool needs_leader = false;  // a follower forwards its STRONG reads
+  bool tracks_keys = false;   // CLIENT TRACKING: STRONG reads go to the leader, which invalidates their keys
+  bool needs_leader = false;  // the dispatcher has decided against reading at this follower
 
   resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };

@@ -2,11 +2,11 @@
 
 namespace capstan {
 
-void trace_admission(Task& task, bool waits) {
+void trace_admission(Task& task, bool is_delayed) {
   if (task.freshness.read_ticket) {
     task.trace->enter("quorum.read");
     if (task.freshness.read_ticket.repaired()) task.trace->add_detail("read_repair");
-  } else if (waits) {
+  } else if (is_delayed) {
     task.trace->enter("route");
   }
 }

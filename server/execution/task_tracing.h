@@ -5,8 +5,8 @@
 
 namespace capstan {
 
-// After Admission::check(). `waits`: the task cannot run here yet.
-void trace_admission(Task& task, bool waits);
+// After Admission::check(). `is_delayed`: the verdict was kWait or kForward.
+void trace_admission(Task& task, bool is_delayed);
 // Replaces runner.run(task, shard, out).
 CommandResult run_traced(const ExecutorHost& host, TaskRunner& runner, Task& task, Shard& shard,
                          resp::OutputBuffer& out);

@@ -48,7 +48,7 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   request.weight = batch_weight(task, router);
   request.may_batch =
       !task.no_touch && !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();
-  request.may_batch &= !(task.needs_leader && request.writes);  // the client tracks keys, and NOLOOP needs the writer
+  request.may_batch &= !(task.tracks_keys && request.writes);  // NOLOOP needs the writer
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     request.has_scripts |=
         spec.is(kInvokesScript) && !(task.is_run() && script_stays_in_one_shard(task, spec, words, router));
