@@ -188,8 +188,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return runner_.write_blindly(task, shard, out);
   }
   if (is_delayed) {
-    if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms())
-      return refuse_task(task, out, kRunReturnedError);
+    if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms()) return Outcome::kDone;  // as kReturned
     if (waited_ms(task) > task.consistency.timeout_ms) return refuse_task(task, out, admission_.timeout_error(task));
     return verdict.kind == Kind::kForward ? Outcome::kForward : Outcome::kWait;
   }
@@ -209,7 +208,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   const SlotGate::Verdict verdict = gate_.check(task);
   if (verdict == SlotGate::Verdict::kRun) [[likely]]
     return std::nullopt;
-  if (task.is_run()) return refuse_task(task, out, kRunReturnedError);
+  if (task.is_run()) return Outcome::kDone;  // as kReturned
   task.restart_long_read();
   task.freshness.read_index_ticket = 0;
   if (verdict == SlotGate::Verdict::kReroute) return Outcome::kMoved;
@@ -319,7 +318,7 @@ bool Executor::lacks_earlier_writes(const Task& task) const {
 void Executor::span(std::unique_ptr<Task> task) {
   if (task->spans) return transactions_->submit(std::move(task));
   if (task->remote && task->level() != Level::kStrong)
-    return encode_spans(*task, host_.peers.to_peer(task->remote->node));
+    return encode_notice(*task, Answer::Outcome::kSpans, host_.peers.to_peer(task->remote->node));
   convert_to_transaction(std::move(task), host_, queues_, pending_);
 }
 

@@ -52,21 +52,24 @@ class TurnContext {
   }
   void end() { begun_ = false; }
 
-  // The shard that runs the call sets its evaluation. `state` is nullptr if the command must finish in one go.
+  // A call without a command. The shard that runs it sets its evaluation.
+  Call make_call(resp::Writer& writer) {
+    return {.now_ms = now_ms(),
+            .writer = &writer,
+            .max_string_bytes = settings_->proto_max_bulk_bytes,
+            .router = &router_,
+            .bulk_threshold = settings_->bulk_threshold,
+            .resolve_rules = &settings_->resolutions,
+            .scripts = scripts_};
+  }
+  // `state` is nullptr if the command must finish in one go.
   Call make_call(const CommandSpec& spec, std::span<const std::string_view> words, Database database,
                  resp::Writer& writer, std::unique_ptr<CommandState>* state) {
-    Call call;
+    Call call = make_call(writer);
     call.spec = &spec;
     call.args = words;
     call.database = database;
-    call.now_ms = now_ms();
-    call.writer = &writer;
-    call.max_string_bytes = settings_->proto_max_bulk_bytes;
-    call.router = &router_;
-    call.bulk_threshold = settings_->bulk_threshold;
     call.state = state;
-    call.resolve_rules = &settings_->resolutions;
-    call.scripts = scripts_;
     return call;
   }
   // The call for a command of the task's transaction or script.

@@ -110,7 +110,7 @@ void Forwarder::refuse(const Task& task) {
     uint64_t& last = last_refused_[{task.remote->node, calling_worker(task.reply_to.place), task.shard}];
     last = std::max(last, task.reply_to.place);
   }
-  encode_refusal(task, host_.peers.to_peer(task.remote->node));
+  encode_notice(task, Answer::Outcome::kRefused, host_.peers.to_peer(task.remote->node));
 }
 
 bool Forwarder::has_broken_chain(const Task& task) const {

@@ -44,9 +44,8 @@ constexpr std::string_view kProbe = "probe";
 constexpr std::string_view kEarlier = "earlier";
 constexpr std::string_view kCovered = "covered";
 constexpr std::string_view kSpanned = "spanned";
-constexpr std::string_view kRunning = "running";
-constexpr std::string_view kSpans = "spans";
-constexpr std::string_view kDecided = "decided";
+// In the order of Answer::Outcome.
+constexpr std::string_view kOutcomeWords[] = {kDone, kRefused, kBlocked, "running", "spans", "decided"};
 
 enum ReachFlag : unsigned {
   kOtherShards = 1,
@@ -85,10 +84,12 @@ std::string_view resume_point(const Task& task) {
   return task.state ? task.awaited().resume_point : std::string_view();
 }
 
-void write_transaction(MessageWriter& message, const Transaction& transaction) {
-  write_fields(message, kExec, transaction.watched.size());
-  for (const WatchedKey& key : transaction.watched) write_fields(message, key.database, key.name, key.digest);
-  for (const TransactionCommand& command : transaction.commands) {
+// A run travels as an EXEC without watched keys, and with the flag kIsRun.
+void write_transaction(MessageWriter& message, const Task& task) {
+  const auto watched = task.is_run() ? std::span<const WatchedKey>() : task.as<Transaction>()->watched;
+  write_fields(message, kExec, watched.size());
+  for (const WatchedKey& key : watched) write_fields(message, key.database, key.name, key.digest);
+  for (const TransactionCommand& command : task.commands()) {
     write_fields(message, command.database, command_full_name(*command.spec), command.arguments.words().size());
     for (const std::string_view word : command.arguments.words()) message.word(word);
   }
@@ -156,7 +157,7 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     const auto flags = words.number<unsigned>();
     task.confined = (flags & kOtherShards) == 0;
     task.spans = (flags & kSpansShards) != 0;
-    if ((flags & kIsRun) != 0) task.spanning.edit().is_run = true;
+    if ((flags & kIsRun) != 0) task.payload = Run();
     if ((flags & kTentative) != 0) task.spanning.edit().tentative = true;
     if ((flags & kEndsWithError) != 0) task.blocking.edit().unblock = Unblock::kWithError;
     task.tracks_keys = (flags & kTracksKeys) != 0;
@@ -179,7 +180,6 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
 
 bool read_branch(WordReader& words, Task& task) {
   task.payload = std::make_unique<BranchRequest>(words.value<BranchRequest>());
-  task.spec = find_by_full_name(kExec);
   task.confined = false;
   return true;
 }
@@ -187,15 +187,14 @@ bool read_branch(WordReader& words, Task& task) {
 bool read_transfer_step(WordReader& words, Task& task) {
   const bool imports = words.number<unsigned>() != 0;
   task.payload = TransferStep{std::string(words.next()), imports};
-  task.spec = find_by_full_name(kExec);
   return task.level() == Level::kStrong;
 }
 
-// Only commands and transactions span shards, at STRONG, and only a blocking command is a probe.
-bool has_fitting_options(const Task& task) {
+// Only commands, transactions and runs span shards, at STRONG, and only a blocking command is a probe.
+bool has_fitting_options(const Task& task, bool has_run_flag) {
   const bool is_command = task.as<OwnedArguments>() != nullptr;
   if (task.blocking->probe_waited_ms && !(is_command && (task.spec->flags & kBlocking) != 0)) return false;
-  if (task.is_run() && (is_command || task.consistency.id)) return false;
+  if (has_run_flag) return task.is_run() && task.spans && task.level() == Level::kStrong && !task.consistency.id;
   return !task.spans || (task.level() == Level::kStrong && (is_command || task.as<Transaction>() != nullptr));
 }
 
@@ -210,40 +209,39 @@ bool read_command(WordReader& words, Task& task) {
 }
 
 bool read_transaction(WordReader& words, Task& task) {
-  task.payload = Transaction();
+  Transaction transaction;
   for (auto watched = words.number<uint32_t>(); watched > 0 && words.ok(); --watched) {
-    WatchedKey& key = task.as<Transaction>()->watched.emplace_back();
-    key.database = words.number<Database>();
-    key.name = words.next();
-    key.digest = words.number<uint64_t>();
-    if (!valid_database(key.database)) return false;
+    transaction.watched.push_back({words.number<Database>(), std::string(words.next()), words.number<uint64_t>()});
+    if (!valid_database(transaction.watched.back().database)) return false;
   }
   while (words.more()) {
-    TransactionCommand& command = task.as<Transaction>()->commands.emplace_back();
+    TransactionCommand& command = transaction.commands.emplace_back();
     command.database = words.number<Database>();
     const std::string_view name = words.next();
     command.arguments = OwnedArguments(words.take(words.number<uint32_t>()));
     command.spec = find_forwarded_command(name, command.arguments.words().size(), true);
     if (command.spec == nullptr || !valid_database(command.database)) return false;
   }
-  task.spec = find_by_full_name(kExec);
+  if (Run* const run = task.as<Run>()) {
+    run->commands = std::move(transaction.commands);
+  } else {
+    task.payload = std::move(transaction);
+    task.spec = find_by_full_name(kExec);
+  }
   return true;
 }
 
 bool read_watch(WordReader& words, Task& task) {
-  task.payload = DigestRequest();
+  std::vector<WatchedKey>& keys = task.payload.emplace<DigestRequest>().keys;
   while (words.more()) {
-    WatchedKey& key = task.as<DigestRequest>()->keys.emplace_back();
-    key.database = words.number<Database>();
-    key.name = words.next();
-    if (!valid_database(key.database)) return false;
+    keys.push_back({words.number<Database>(), std::string(words.next())});
+    if (!valid_database(keys.back().database)) return false;
   }
   return true;
 }
 
 bool read_holders(WordReader& words, Task& task) {
-  task.payload = HoldersRequest();
-  task.as<HoldersRequest>()->index = words.number<uint64_t>();
+  task.payload = HoldersRequest{words.number<uint64_t>()};
   task.spec = find_by_full_name("wait");
   return true;
 }
@@ -289,6 +287,12 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
   return words.ok();
 }
 
+bool read_reply_ends(WordReader& words, size_t commands, size_t reply_bytes, std::vector<size_t>& ends) {
+  while (words.more()) ends.push_back(words.number<size_t>());
+  return words.ok() && ends.size() == commands && std::ranges::is_sorted(ends) &&
+         (ends.empty() || ends.back() <= reply_bytes);
+}
+
 }  // namespace
 
 const CommandSpec* find_forwarded_command(std::string_view name, size_t arguments, bool in_transaction) {
@@ -319,10 +323,9 @@ uint64_t forwarded_bytes(const Task& task) {
   if (task.branch_request() != nullptr) bytes += task.branch_request()->bytes();
   if (task.as<TransferStep>()) bytes += task.as<TransferStep>()->request.size();
   if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
-  if (!task.as<Transaction>()) return bytes;
-  for (const TransactionCommand& command : task.as<Transaction>()->commands)
-    bytes += bytes_of(command.arguments) + kPerPart;
-  return bytes + bytes_of_keys(task.as<Transaction>()->watched);
+  if (task.as<Transaction>()) bytes += bytes_of_keys(task.as<Transaction>()->watched);
+  for (const TransactionCommand& command : task.commands()) bytes += bytes_of(command.arguments) + kPerPart;
+  return bytes;
 }
 
 void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out) {
@@ -341,16 +344,13 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
     write_fields(message, kTransferStep, step->imports ? 1 : 0);
     return message.word(step->request);
   }
-  if (task.as<Transaction>()) return write_transaction(message, *task.as<Transaction>());
+  if (task.as<Transaction>() || task.is_run()) return write_transaction(message, task);
   if (task.as<DigestRequest>()) {
     message.word(kWatch);
     for (const WatchedKey& key : task.as<DigestRequest>()->keys) write_fields(message, key.database, key.name);
     return;
   }
-  if (task.as<HoldersRequest>()) {
-    write_fields(message, kHolders, task.as<HoldersRequest>()->index);
-    return;
-  }
+  if (task.as<HoldersRequest>()) return write_fields(message, kHolders, task.as<HoldersRequest>()->index);
   write_fields(message, kCommand, task.database, command_full_name(*task.spec));
   for (const std::string_view word : task.words()) message.word(word);
 }
@@ -372,6 +372,7 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
   task->protocol = static_cast<resp::Protocol>(protocol);
   std::string_view kind = words.next();
   while (read_option(words, kind, now_ms, *task)) kind = words.next();
+  const bool has_run_flag = task->is_run();
   const bool known = kind == kCommand        ? read_command(words, *task)
                      : kind == kExec         ? read_transaction(words, *task)
                      : kind == kWatch        ? read_watch(words, *task)
@@ -381,7 +382,7 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> give
                                              : false;
   if (!words.ok()) return malformed("call");
   if (!known) return Error{ErrorCode::kNotFound, "a call of a command that this node does not know"};
-  if (!has_fitting_options(*task)) return malformed("call: its options");
+  if (!has_fitting_options(*task, has_run_flag)) return malformed("call: its options");
   return task;
 }
 
@@ -391,7 +392,13 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
   write_fields(message, kAnswerMessage, kVersion, task.reply_to.place,
                task.spanning->positions.empty() ? kDone : kSpanned);
   if (!task.spanning->positions.empty()) message.value(Positions{task.spanning->positions});
-  write_fields(message, weight, seen, reply);
+  // A run that has not committed is answered like a refused EXEC, which needs an error.
+  static const std::string returned = encode_error(kRunReturnedError);
+  write_fields(message, weight, seen, task.is_run() && reply.empty() ? std::string_view(returned) : reply);
+  if (const Run* const run = task.as<Run>()) {
+    if (run->ending != Run::Ending::kCommitted) return message.word(kRefused);
+    for (const size_t end : run->reply_ends) message.number(end);
+  }
   if (task.as<DigestRequest>()) {
     for (const WatchedKey& key : task.as<DigestRequest>()->keys) message.number(key.digest);
   }
@@ -404,29 +411,18 @@ void encode_answer(const Task& task, std::string_view reply, uint64_t weight, co
   for (const size_t end : task.as<Transaction>()->reply_ends) message.number(end);
 }
 
-namespace {
-
-void encode_short_answer(const Task& task, std::string_view outcome, resp::OutputBuffer& out,
-                         std::string_view detail = {}) {
+void encode_notice(const Task& task, Answer::Outcome outcome, resp::OutputBuffer& out, std::string_view detail) {
   MessageWriter message(out);
-  write_fields(message, kAnswerMessage, kVersion, task.reply_to.place, outcome);
+  write_fields(message, kAnswerMessage, kVersion, task.reply_to.place, kOutcomeWords[static_cast<size_t>(outcome)]);
   if (!detail.empty()) message.word(detail);
 }
 
-}  // namespace
-
-void encode_refusal(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kRefused, out); }
-
-void encode_decided(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kDecided, out); }
-
-void encode_spans(const Task& task, resp::OutputBuffer& out) { encode_short_answer(task, kSpans, out); }
-
 void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out) {
-  encode_short_answer(task, kRunning, out, std::to_string(std::min<int64_t>(more_ms, UINT32_MAX)));
+  encode_notice(task, Answer::Outcome::kRunning, out, std::to_string(std::min<int64_t>(more_ms, UINT32_MAX)));
 }
 
 void encode_blocked(const Task& task, resp::OutputBuffer& out) {
-  encode_short_answer(task, kBlocked, out, resume_point(task));
+  encode_notice(task, Answer::Outcome::kBlocked, out, resume_point(task));
 }
 
 void encode_unsupported(std::string_view id, std::string_view node, resp::OutputBuffer& out) {
@@ -462,16 +458,12 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
   Answer answer;
   answer.id = words.number<uint64_t>();
   const std::string_view kind = words.next();
-  answer.outcome = kind == kRefused   ? Answer::Outcome::kRefused
-                   : kind == kBlocked ? Answer::Outcome::kBlocked
-                   : kind == kRunning ? Answer::Outcome::kRunning
-                   : kind == kDecided ? Answer::Outcome::kDecided
-                   : kind == kSpans   ? Answer::Outcome::kSpans
-                                      : Answer::Outcome::kDone;
-  if (kind == kRunning) answer.more_ms = words.number<uint32_t>();
+  const auto* const known = std::ranges::find(kOutcomeWords, kind == kSpanned ? kDone : kind);
+  if (known == std::end(kOutcomeWords)) return malformed("answer");
+  answer.outcome = static_cast<Answer::Outcome>(known - kOutcomeWords);
+  if (answer.outcome == Answer::Outcome::kRunning) answer.more_ms = words.number<uint32_t>();
   if (kind == kSpanned) answer.positions = words.value<Positions>().all;
-  if (!words.ok() || (answer.outcome == Answer::Outcome::kDone && kind != kDone && kind != kSpanned))
-    return malformed("answer");
+  if (!words.ok()) return malformed("answer");
   if (answer.outcome == Answer::Outcome::kBlocked) answer.more = words.rest();
   if (answer.outcome != Answer::Outcome::kDone) return answer;
   answer.weight = words.number<uint64_t>();
@@ -485,8 +477,12 @@ Result<Answer> decode_answer(std::span<const std::string_view> given) {
 bool take_answer(const Answer& answer, Task& task) {
   if (!answer.positions.empty()) task.spanning.edit().positions = answer.positions;
   const bool refused = answer.more.size() == 1 && answer.more[0] == kRefused;
-  if (refused && !task.as<Transaction>()) return true;
   WordReader words(answer.more);
+  if (Run* const run = task.as<Run>()) {
+    run->ending = refused ? failed_run_ending(task, classify_reply(answer.reply)) : Run::Ending::kCommitted;
+    return refused || read_reply_ends(words, run->commands.size(), answer.reply.size(), run->reply_ends);
+  }
+  if (refused && !task.as<Transaction>()) return true;
   if (task.as<DigestRequest>()) {
     for (WatchedKey& key : task.as<DigestRequest>()->keys) key.digest = words.number<uint64_t>();
     return words.ok() && !words.more();
@@ -502,14 +498,7 @@ bool take_answer(const Answer& answer, Task& task) {
   transaction.refused = refused;
   if (transaction.aborted || transaction.refused) return true;
   if (answer.more.size() >= 2 && answer.more[0] == kInstead) transaction.instead = words.take(2)[1];
-  while (words.more()) transaction.reply_ends.push_back(words.number<size_t>());
-  if (!words.ok() || transaction.reply_ends.size() != transaction.commands.size()) return false;
-  size_t before = 0;
-  for (const size_t end : transaction.reply_ends) {
-    if (end < before || end > answer.reply.size()) return false;
-    before = end;
-  }
-  return true;
+  return read_reply_ends(words, transaction.commands.size(), answer.reply.size(), transaction.reply_ends);
 }
 
 }  // namespace capstan

@@ -32,7 +32,7 @@
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
 // All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
 // `chain`, `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol
-// version 4.
+// version 4. A run and its answer have the form of EXEC.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.
@@ -76,9 +76,6 @@ Result<std::unique_ptr<Task>> decode_call(std::span<const std::string_view> word
 // seen: what the reply can show.
 void encode_answer(const Task& task, std::string_view reply, uint64_t weight, const Clock& seen,
                    resp::OutputBuffer& out);
-void encode_refusal(const Task& task, resp::OutputBuffer& out);
-void encode_decided(const Task& task, resp::OutputBuffer& out);
-void encode_spans(const Task& task, resp::OutputBuffer& out);
 void encode_running(const Task& task, int64_t more_ms, resp::OutputBuffer& out);
 void encode_blocked(const Task& task, resp::OutputBuffer& out);
 // Answers a call for which decode_call() returned kNotFound with an error that names `node`, this node.
@@ -95,6 +92,8 @@ struct Answer {
   std::string_view reply;
   std::span<const std::string_view> more;
 };
+// An answer without a reply, such as kRefused, kSpans or kDecided.
+void encode_notice(const Task& task, Answer::Outcome outcome, resp::OutputBuffer& out, std::string_view detail = {});
 // Views into the words.
 Result<Answer> decode_answer(std::span<const std::string_view> words);
 // Puts what an answer says besides the reply into the task it answers. False: it does not fit the task.

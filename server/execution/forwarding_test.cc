@@ -192,7 +192,7 @@ BOOST_AUTO_TEST_CASE(how_many_hold_it_comes_back) {
 
 BOOST_AUTO_TEST_CASE(a_refusal_says_that_the_task_was_not_accepted) {
   resp::OutputBuffer out;
-  encode_refusal(*decoded(99, command({"get", "x"})), out);
+  encode_notice(*decoded(99, command({"get", "x"})), Answer::Outcome::kRefused, out);
   const Message message(out);
   const Result<Answer> answer = decode_answer(message.view());
   BOOST_REQUIRE(answer.ok());
@@ -336,6 +336,49 @@ BOOST_AUTO_TEST_CASE(a_batch_carries_quorums_clocks_and_scripts) {
   std::vector<Clock> read;
   const auto take = [&read](const Answer& answer) { read.push_back(answer.seen); };
   BOOST_TEST((read_answers(Message(answers.messages()).view(), take).ok() && read == shown));
+}
+
+BOOST_AUTO_TEST_CASE(a_run_and_its_endings_travel_in_the_form_of_exec) {
+  const auto run_of = [](std::vector<std::string_view> words) {
+    Task task;
+    task.consistency.timeout_ms = 1000;
+    task.spans = true;
+    task.payload.emplace<Run>().commands.push_back({find_by_full_name(words[0]), 0, arguments(words)});
+    return task;
+  };
+  const std::unique_ptr<Task> read = decoded(1, run_of({"incr", "a"}));
+  BOOST_REQUIRE(read->is_run() && read->commands().size() == 1 && read->spec == nullptr);
+  using enum Run::Ending;
+  const std::tuple<Run::Ending, std::string_view, std::string_view, std::string_view, Run::Ending> cases[] = {
+      {kCommitted, ":1\r\n", ":1\r\n", "4", kCommitted},
+      {kReturned, "", "-ERR the requests cannot run together\r\n", "refused", kReturned},
+      {kReturned, "-TRYAGAIN\r\n", "-TRYAGAIN\r\n", "refused", kReturned},
+      {kUncertain, "-UNCERTAIN no answer\r\n", "-UNCERTAIN no answer\r\n", "refused", kReturned}};
+  for (const auto& [ending, reply, sent_reply, last_word, ending_of_reads] : cases) {
+    read->as<Run>()->ending = ending;
+    read->as<Run>()->reply_ends = {4};
+    resp::OutputBuffer out;
+    encode_answer(*read, reply, 0, Clock(), out);
+    const Message message(out);
+    const Answer answer = decode_answer(message.view()).value();
+    BOOST_TEST((answer.reply == sent_reply && answer.more.size() == 1 && answer.more[0] == last_word));
+    Task writes = run_of({"incr", "a"});
+    Task reads = run_of({"get", "a"});
+    BOOST_TEST((take_answer(answer, writes) && writes.as<Run>()->ending == ending));
+    BOOST_TEST((take_answer(answer, reads) && reads.as<Run>()->ending == ending_of_reads));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(the_flag_of_a_run_fits_only_a_spanning_exec) {
+  const auto is_taken = [](std::string_view flags, const std::vector<std::string_view>& payload) {
+    std::vector<std::string_view> words{"call", "1", "1", "1", "0", "strong", "2", "1000", "reach", flags};
+    words.insert(words.end(), payload.begin(), payload.end());
+    return decode_call(words, 0).ok();
+  };
+  const std::vector<std::string_view> exec{"exec", "0", "0", "get", "2", "get", "a"};
+  BOOST_TEST(is_taken("35", exec));
+  BOOST_TEST(!is_taken("33", exec));
+  BOOST_TEST(!is_taken("35", {"command", "0", "get", "get", "a"}));
 }
 
 BOOST_AUTO_TEST_CASE(a_call_with_an_option_is_not_batched) {

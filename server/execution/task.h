@@ -16,6 +16,7 @@
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
 #include "server/execution/lazy_part.h"
+#include "server/process/error_table.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/stats/task_trace.h"
 #include "server/table/command.h"
@@ -75,6 +76,20 @@ struct Transaction {
   std::string replies = {};  // what on_done gets a view of, and may free early
 };
 
+// The commands of consecutive requests of one connection, as one transaction with locks (docs/model.md, "Runs").
+struct Run {
+  enum class Ending : uint8_t {
+    kReturned,   // no effect: the connection sends the requests one by one, and ignores the reply
+    kCommitted,  // the reply consists of the commands' replies
+    kUncertain,  // it may have committed, and the reply is the error for its writes
+  };
+
+  std::vector<TransactionCommand> commands;
+  Ending ending = Ending::kReturned;    // until it has committed or failed
+  std::vector<size_t> reply_ends = {};  // with kCommitted: where each command's reply ends
+  uint8_t conflicts = 0;                // attempts that it has lost at a home on this node
+};
+
 // WATCH's shard part: keys in, digests out (in the reply, 8 bytes each).
 struct DigestRequest {
   std::vector<WatchedKey> keys;
@@ -109,8 +124,6 @@ struct BlockingPart {
 
 // The part of a task that runs, or may have to run, as a transaction with locks.
 struct SpanningPart {
-  bool is_run = false;      // its commands are separate requests of a pipeline (client/pipeline/pipeline_run.h)
-  uint8_t conflicts = 0;    // attempts that the run has lost at a home on this node
   bool tentative = false;   // STRONG ID does not remember that this blocking command found nothing
   uint8_t conversions = 0;  // how often the script has started in one shard, and turned out to need a transaction
   // The client's unsettled weak writes, which the transaction has to see. nullptr: not collected.
@@ -143,12 +156,12 @@ struct RemotePart {
 };
 
 struct Task : RequestOrigin {
-  using Payload = std::variant<OwnedArguments, Transaction, DigestRequest, HoldersRequest,
+  using Payload = std::variant<OwnedArguments, Transaction, Run, DigestRequest, HoldersRequest,
                                std::unique_ptr<BranchRequest>, TransferStep>;
 
   ShardId shard = 0;
   Consistency consistency;            // with the defaults filled in (ConsistencyRules)
-  const CommandSpec* spec = nullptr;  // of a transaction: EXEC's
+  const CommandSpec* spec = nullptr;  // of a transaction: EXEC's; nullptr for a run or an internal task
   Payload payload;
   std::shared_ptr<const acl::ScriptCaller> caller;  // if it has scripts of a restricted user
   // What to do with the outcome, on the worker of reply_to, instead of delivering the reply there.
@@ -175,7 +188,7 @@ struct Task : RequestOrigin {
   Level level() const { return consistency.level; }
   // How long the task may wait. Another node's call ends shortly before that node would give up and answer UNCERTAIN.
   int64_t patience_ms() const { return consistency.timeout_ms - (remote ? consistency.timeout_ms / 5 : 0); }
-  bool is_run() const { return spans && spanning->is_run; }
+  bool is_run() const { return std::holds_alternative<Run>(payload); }
   bool has_blocked() const { return blocking->since_ms != 0; }
   // Precondition: the command has returned Outcome::kBlock, here or on another node.
   Awaited& awaited() const { return static_cast<Awaited&>(*state); }
@@ -201,13 +214,16 @@ struct Task : RequestOrigin {
   // Precondition: the payload is a single command.
   std::span<const std::string_view> words() const { return as<OwnedArguments>()->words(); }
 
-  // Calls f(spec, database, words) for the command, or for each command of the transaction.
+  // Those of a transaction or a run; otherwise none.
+  std::span<const TransactionCommand> commands() const {
+    if (as<Transaction>()) return as<Transaction>()->commands;
+    return as<Run>() ? as<Run>()->commands : std::span<const TransactionCommand>();
+  }
+  // Calls f(spec, database, words) for the single command, or for each of commands().
   template <typename F>
   void for_each_command(F f) const {
     if (as<OwnedArguments>()) return f(*spec, database, words());
-    if (!as<Transaction>()) return;
-    for (const TransactionCommand& command : as<Transaction>()->commands)
-      f(*command.spec, command.database, command.arguments.words());
+    for (const TransactionCommand& command : commands()) f(*command.spec, command.database, command.arguments.words());
   }
   // The flags of all its commands together. No command blocks inside a transaction.
   uint32_t flags() const {
@@ -216,7 +232,7 @@ struct Task : RequestOrigin {
     if (blocking->probe_waited_ms) return (spec->flags & ~kWrite) | kReadonly;
     uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
     for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
-    return as<Transaction>() ? all & ~kBlocking : all;
+    return as<OwnedArguments>() ? all : all & ~kBlocking;
   }
   // The command ends without an element, and its leader must remember that.
   bool remembers_unblock() const {
@@ -233,6 +249,11 @@ struct Task : RequestOrigin {
     return any;
   }
 };
+
+// A run that only reads can always be repeated.
+inline Run::Ending failed_run_ending(const Task& run, const ErrorClass& error) {
+  return !run.writes() || error.effect == ErrorClass::Effect::kNone ? Run::Ending::kReturned : Run::Ending::kUncertain;
+}
 
 // A request with an ID may span shards even on the redirect port. A split may separate its keys before a repetition.
 bool may_span_with_id(const CommandSpec& spec);

@@ -13,6 +13,7 @@ Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view messag
     transaction->aborted = false;
     transaction->reply_ends.clear();
   }
+  if (Run* const run = task.as<Run>()) run->ending = failed_run_ending(task, classify_error(message));
   resp::Writer(out, task.protocol).error(message);
   return Outcome::kDone;
 }

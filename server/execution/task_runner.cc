@@ -126,8 +126,8 @@ CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer
 CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::OutputBuffer& out) {
   BranchRequest& request = *task.branch_request();
   resp::Writer unused = task.reply_writer(out);
-  Participant::Environment environment{host_.turn.make_call(*task.spec, {}, 0, unused, nullptr),
-                                       host_.turn.monotonic_now_ms(), host_.turn.settings().max_clock_skew_ms};
+  Participant::Environment environment{host_.turn.make_call(unused), host_.turn.monotonic_now_ms(),
+                                       host_.turn.settings().max_clock_skew_ms};
   environment.hands_over_slots = gate_.hands_over(shard.id());
   environment.applies_bulk_writes = shard.lock_gate().intents().may_exist() && shard.bulk_applier().makes_progress();
   environment.call.importer = task.consistency.importer;

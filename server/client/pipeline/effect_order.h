@@ -33,6 +33,7 @@ class EffectOrder {
   // False: no request has to wait.
   bool is_active() const { return used_.any() || on_channels_; }
   bool has_spanning_request() const { return spans_; }
+  bool has_strong_write_besides(uint32_t target) const { return written_strongly_.any_besides(target); }
   bool must_wait(const Step& next, Rules rules) const;
   // The request is in flight.
   void add(const Step& step, bool notifies) {

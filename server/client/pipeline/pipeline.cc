@@ -167,6 +167,10 @@ void Pipeline::start_alone() {
   QueuedRequest request = std::move(queue_.front());
   queue_.pop_front();
   expects_run_ = false;
+  CHECK(requests_in_runs_ == 0, "runs rule 3: a single request waits for the replies of earlier runs");
+  CHECK(!in_flight_.has_strong_write_besides(request.step.target) || rules().order == PipelineOrder::kShard ||
+            is_mutant(TransactionMutant::kReadsPassWrites),
+        "runs rule 4: a STRONG request waits for earlier STRONG writes to other shards");
   if (!request.refusal.empty()) return repeat_error([&] { request.fail(session_.host, request.refusal); });
   if (!request.step.has_script) request.task->caller.reset();
   request.task->client_departed = session_.connection.has_ended();
@@ -187,7 +191,7 @@ Pipeline::Plan Pipeline::plan_run() const {
   for (const QueuedRequest& request : queue_) {
     const Task& task = *request.task;
     if (!request.may_join || !request.refusal.empty() || !PipelineRun::are_alike(*queue_.front().task, task)) break;
-    commands += task.as<Transaction>() != nullptr ? task.as<Transaction>()->commands.size() : 1;
+    commands += std::max<size_t>(task.commands().size(), 1);
     weight += batch_weight(task, session_.host.router());
     if (commands > PipelineRun::kMaxCommands || weight > PipelineRun::kMaxBytes ||
         !has_all_leaders(task, session_.host))
@@ -207,10 +211,11 @@ bool Pipeline::start_run(size_t requests) {
   ClientHost& host = session_.host;
   const std::optional<ShardId> home = host.run_homes().choose();
   if (!home) return false;
-  std::vector<QueuedRequest> taken;
-  taken.reserve(requests);
-  for (; taken.size() < requests; queue_.pop_front()) taken.push_back(std::move(queue_.front()));
-  PipelineRun run(std::move(taken));
+  CHECK(requests > kWaitsForRun, "runs rule 1: a run saves four waits or more");
+  CHECK(!undecided_run_ && requests_in_flight() == requests_in_runs_, "runs rule 3: a run overlaps only decided runs");
+  PipelineRun run;
+  run.requests.reserve(requests);
+  for (; run.requests.size() < requests; queue_.pop_front()) run.requests.push_back(std::move(queue_.front()));
   std::unique_ptr<Task> task = run.pack(*home);
   task->on_done = [run = std::move(run), started_ms = host.turn().monotonic_now_ms()](
                       ClientHost& origin, Task& done, std::string_view replies) mutable {
@@ -226,27 +231,28 @@ bool Pipeline::start_run(size_t requests) {
 }
 
 // If runs keep returning, the pause grows to 31 times the time that the last one has cost.
-void Pipeline::end_run(PipelineRun& run, Task& task, std::string_view replies, int64_t started_ms) {
+void Pipeline::end_run(PipelineRun& packed, Task& task, std::string_view replies, int64_t started_ms) {
   constexpr unsigned kMaxDoublings = 5;
   constexpr int64_t kLongestPauseMs = 5000;
   ClientHost& host = session_.host;
   TransactionManager::Statistics& statistics = host.executor().transactions().statistics();
-  std::vector<QueuedRequest>& requests = run.requests();
-  const bool has_returned = PipelineRun::has_returned(task, replies);
+  std::vector<QueuedRequest>& requests = packed.requests;
+  Run& run = *task.as<Run>();
+  const bool has_returned = run.ending == Run::Ending::kReturned;
   const bool was_undecided = undecided_run_ == task.reply_to.place;
   CHECK(!has_returned || was_undecided || is_mutant(TransactionMutant::kRunsOverlap),
         "runs rule 3: a decided run does not return");
   if (was_undecided) undecided_run_.reset();
   requests_in_runs_ -= requests.size();
-  host.run_homes().note_run(task.spanning->conflicts);
-  run.unpack(task);
+  host.run_homes().note_run(run.conflicts);
+  packed.swap_arguments(run);
   if (!has_returned) {
     recent_returns_ -= recent_returns_ > 0 ? 1 : 0;
     ++statistics.runs;
     statistics.run_requests += requests.size();
-    (task.as<Transaction>()->refused ? statistics.failures : statistics.commits) +=
+    (run.ending == Run::Ending::kUncertain ? statistics.failures : statistics.commits) +=
         std::ranges::count_if(requests, [](const QueuedRequest& request) { return request.step.spans; });
-    return run.answer(host, task, replies);
+    return packed.answer(host, run, replies);
   }
   ++statistics.returned_runs;
   recent_returns_ = std::min(recent_returns_ + 1, kMaxDoublings);

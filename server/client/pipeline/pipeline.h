@@ -76,7 +76,7 @@ class Pipeline {
   };
   Plan plan_run() const;
   bool start_run(size_t requests);
-  void end_run(PipelineRun& run, Task& task, std::string_view replies, int64_t started_ms);
+  void end_run(PipelineRun& packed, Task& task, std::string_view replies, int64_t started_ms);
 
   Session& session_;
   std::optional<PipelineOrder> own_order_;

@@ -45,50 +45,39 @@ bool PipelineRun::are_alike(const Task& first, const Task& other) {
 }
 
 std::unique_ptr<Task> PipelineRun::pack(ShardId home) {
-  static const CommandSpec& exec = command_by_full_name("exec");
-  Transaction all;
-  all.commands.reserve(requests_.size());
-  for (const QueuedRequest& request : requests_) {
-    Task& task = *request.task;
-    if (auto* const block = task.as<Transaction>()) {
-      for (TransactionCommand& each : block->commands)
-        all.commands.push_back({each.spec, each.database, std::move(each.arguments)});
-    } else {
-      all.commands.push_back({task.spec, task.database, std::move(*task.as<OwnedArguments>())});
-    }
-  }
-  const Task& last = *requests_.back().task;
-  std::unique_ptr<Task> run = make_task(last, home, last.consistency, exec, std::move(all));
+  Run all;
+  all.commands.reserve(requests.size());
+  for (const QueuedRequest& request : requests)
+    request.task->for_each_command([&all](const CommandSpec& spec, Database in, auto) {
+      all.commands.push_back({&spec, in});
+    });
+  swap_arguments(all);
+  const Task& last = *requests.back().task;
+  auto run = std::make_unique<Task>(Task{last, home, last.consistency, nullptr, std::move(all)});
   run->max_reply_bytes = std::min(run->max_reply_bytes, kMaxBatchReplyBytes);
   run->spans = true;
-  run->spanning.edit().is_run = true;
   if (last.caller && run->invokes_script()) run->caller = last.caller;
   return run;
 }
 
-void PipelineRun::unpack(Task& run) {
-  auto next = run.as<Transaction>()->commands.begin();
-  for (const QueuedRequest& request : requests_) {
+void PipelineRun::swap_arguments(Run& run) {
+  auto next = run.commands.begin();
+  for (const QueuedRequest& request : requests) {
     if (auto* const block = request.task->as<Transaction>()) {
-      for (TransactionCommand& each : block->commands) each.arguments = std::move((next++)->arguments);
+      for (TransactionCommand& each : block->commands) std::swap(each.arguments, (next++)->arguments);
     } else {
-      request.task->payload = std::move((next++)->arguments);
+      std::swap(*request.task->as<OwnedArguments>(), (next++)->arguments);
     }
   }
 }
 
-bool PipelineRun::has_returned(const Task& run, std::string_view reply) {
-  return run.as<Transaction>()->refused && (!run.writes() || classify_reply(reply).effect == ErrorClass::Effect::kNone);
-}
-
-void PipelineRun::answer(ClientHost& host, const Task& run, std::string_view replies) const {
+void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view replies) const {
   static const std::string not_applied = encode_error(kNotAppliedError);
-  const Transaction& all = *run.as<Transaction>();
-  auto next_end = all.reply_ends.begin();
+  auto next_end = run.reply_ends.begin();
   size_t end = 0;
-  for (const QueuedRequest& request : requests_) {
+  for (const QueuedRequest& request : requests) {
     Task& task = *request.task;
-    if (all.refused) {
+    if (run.ending == Run::Ending::kUncertain) {
       request.fail(host, task.writes() ? replies : kLostReadReply);
       continue;
     }

@@ -1,5 +1,5 @@
 // A run: consecutive requests of one connection that travel as one transaction with locks (docs/model.md, "Runs").
-// This class packs their commands into one task, and gives each request its part of the outcome.
+// It packs their commands into one task, and gives each request its part of the outcome.
 #pragma once
 
 #include <memory>
@@ -24,8 +24,7 @@ struct QueuedRequest {
   void fail(ClientHost& host, std::string_view error) const;
 };
 
-class PipelineRun {
- public:
+struct PipelineRun {
   static constexpr size_t kMaxCommands = 256;
   static constexpr size_t kMaxBytes = size_t{1} << 20;
 
@@ -35,20 +34,14 @@ class PipelineRun {
   // Whether one task can stand for both.
   static bool are_alike(const Task& first, const Task& other);
 
-  explicit PipelineRun(std::vector<QueuedRequest> requests) : requests_(std::move(requests)) {}
-
-  std::vector<QueuedRequest>& requests() { return requests_; }
   // Moves the requests' arguments into a new task.
   std::unique_ptr<Task> pack(ShardId home);
-  // Moves them back, once the task has ended.
-  void unpack(Task& run);
-  // Whether the run has ended without an effect, so that its requests may be sent again.
-  static bool has_returned(const Task& run, std::string_view reply);
-  // Precondition: unpack(), and the run has not returned.
-  void answer(ClientHost& host, const Task& run, std::string_view replies) const;
+  // Exchanges the arguments of the requests and of the run. Call it to move them back once the task has ended.
+  void swap_arguments(Run& run);
+  // Precondition: the arguments are back, and the run has not returned.
+  void answer(ClientHost& host, const Run& run, std::string_view replies) const;
 
- private:
-  std::vector<QueuedRequest> requests_;
+  std::vector<QueuedRequest> requests;
 };
 
 }  // namespace capstan

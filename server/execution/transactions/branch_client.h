@@ -15,8 +15,8 @@ namespace capstan {
 
 class BranchClient {
  public:
-  // The argument is an encoded BranchReply or an error reply.
-  using OnReply = absl::AnyInvocable<void(std::string_view)>;
+  using OnReply = absl::AnyInvocable<void(BranchReply)>;
+  using OnBytes = absl::AnyInvocable<void(std::string_view)>;
 
   explicit BranchClient(const ExecutorHost& host) : host_(host) {}
 
@@ -24,8 +24,10 @@ class BranchClient {
   // deliver_next().
   void send(ShardId shard, BranchRequest request, Consistency consistency, OnReply on_reply,
             std::optional<Clock> seen = std::nullopt);
-  void send(ShardId shard, TransferStep step, Consistency consistency, OnReply on_reply);
-  // Takes the reply of a task of send(), by its ReplyAddress::place.
+  // For a TransferStep. `on_reply` gets its encoded reply, or an error reply.
+  void submit(ShardId shard, Task::Payload payload, Consistency consistency, OnBytes on_reply,
+              std::optional<Clock> seen = std::nullopt);
+  // Takes the reply of such a task, by its ReplyAddress::place.
   void receive(uint64_t place, std::string_view reply);
   bool has_replies() const { return !replies_.empty(); }
   // Precondition: has_replies().
@@ -34,12 +36,9 @@ class BranchClient {
   void clear();
 
  private:
-  void submit(ShardId shard, Task::Payload payload, Consistency consistency, OnReply on_reply,
-              std::optional<Clock> seen);
-
   const ExecutorHost& host_;
-  absl::flat_hash_map<uint64_t, OnReply> callbacks_;  // by the place of the reply
-  std::deque<std::pair<OnReply, std::string>> replies_;
+  absl::flat_hash_map<uint64_t, OnBytes> callbacks_;  // by the place of the reply
+  std::deque<std::pair<OnBytes, std::string>> replies_;
   uint64_t last_place_ = 0;
 };
 

@@ -9,8 +9,6 @@
 namespace capstan {
 namespace {
 
-constexpr std::string_view kMalformedReplyError = "UNCERTAIN a shard has sent a malformed reply";
-
 bool commits_separately(const TransactionHeader& header) {
   return header.is_run && is_mutant(TransactionMutant::kRunsCommitSeparately);
 }
@@ -38,6 +36,8 @@ BranchRequest& Coordinator::send(ShardId shard, BranchRequest::Kind kind) {
   CHECK(kind != kCalls || phase_ == Phase::kExecuting, "transactions rule 3: no lock is taken after readers confirm");
   CHECK(kind != kDecide || awaited_ == 0 || commits_separately(header_),
         "transactions rule 3: readers confirm before the decision");
+  CHECK(kind != kDecide || (phase_ == Phase::kDeciding && shard == decider_) || commits_separately(header_),
+        "runs rule 2: one shard decides for all");
   CHECK(kind != kPrepare || shard != header_.id.home || !part.writes, "transactions rule 5: the home never prepares");
   CHECK(kind != kAbort || phase_ <= Phase::kPreparing, "transactions rule 5: no abort follows a possible decision");
   if (kind != kAbort) {
@@ -181,27 +181,24 @@ void Coordinator::abort(Ending ending, std::string_view error) {
 
 // ---- replies
 
-void Coordinator::on_reply(ShardId shard, std::string_view bytes) {
+void Coordinator::on_reply(ShardId shard, BranchReply reply) {
   if (phase_ == Phase::kDone) return;
   ShardPart& part = shards_.at(shard);
   CHECK(std::exchange(part.awaited, false));
   --awaited_;
   const size_t expected_results = std::exchange(part.expected_results, 0);
-  std::optional<BranchReply> reply = BranchReply::decode(bytes);
-  if (bytes.starts_with('-')) {
-    on_error(part, bytes.substr(1, bytes.size() - 3));
-  } else if (!reply || !fits(*reply, expected_results, phase_ == Phase::kExecuting)) {
+  if (!fits(reply, expected_results, phase_ == Phase::kExecuting)) {
     on_error(part, kMalformedReplyError);
-  } else if (reply->status == BranchReply::Status::kFailed) {
-    on_error(part, reply->error);
-  } else if (reply->status == BranchReply::Status::kAborted) {
+  } else if (reply.status == BranchReply::Status::kFailed || reply.status == BranchReply::Status::kReturned) {
+    on_error(part, reply.error);
+  } else if (reply.status == BranchReply::Status::kAborted) {
     part.state = ShardPart::State::kEnded;
-    was_disturbed_ = reply->was_sliced;
+    was_disturbed_ = reply.was_sliced;
     on_error(part, "TRYAGAIN");
   } else {
-    part.expected_results = expected_results - reply->results.size();
-    if (reply->unfinished) send_to_open_branch(shard);
-    on_answer(part, std::move(*reply));
+    part.expected_results = expected_results - reply.results.size();
+    if (reply.unfinished) send_to_open_branch(shard);
+    on_answer(part, std::move(reply));
   }
   advance();
 }

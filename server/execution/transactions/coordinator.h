@@ -19,7 +19,7 @@ class Coordinator {
   enum class Ending : uint8_t {
     kCommitted,
     kRetry,      // it had no effect, and a new attempt may succeed
-    kFailed,     // it had no effect; see error()
+    kFailed,     // it had no effect; see error(), which is empty if a run has to return
     kUncertain,  // it may have committed, or is not applied everywhere; see error()
   };
   struct Message {
@@ -60,8 +60,7 @@ class Coordinator {
   // --- events
   // Does nothing once a decision may have been made.
   void abort(Ending ending, std::string_view error = {});
-  // An encoded BranchReply, or an error reply of the executor.
-  void on_reply(ShardId shard, std::string_view bytes);
+  void on_reply(ShardId shard, BranchReply reply);
   std::vector<Message> take_messages() { return std::exchange(messages_, {}); }
 
   // Whether large work has advanced since the last call.

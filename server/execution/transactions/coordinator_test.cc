@@ -42,7 +42,7 @@ class Attempt {
       BranchReply reply{status, writes, Hlc{uint64_t{10} * (shard + 1)}, {LogId{1}, 7}};
       if (request.kind == BranchRequest::Kind::kDecide) reply.time = Hlc{request.commit_time.value + 100};
       reply.results.resize(request.calls.size(), {"+OK\r\n"});
-      coordinator.on_reply(shard, reply.encode());
+      coordinator.on_reply(shard, BranchReply::decode(reply.encode()));
     }
     if (coordinator.phase() == Coordinator::Phase::kExecuting) coordinator.commit(uses_[0] == 'w');
   }
@@ -72,7 +72,7 @@ BOOST_AUTO_TEST_CASE(a_transaction_runs_again_under_its_locks_unless_a_branch_ha
     Coordinator& coordinator = attempt.coordinator;
     attempt.sent();
     const auto reply = [](Answer status, TimeWindow window) {
-      return BranchReply{.status = status, .writes = true, .results = {{"+OK\r\n"}}, .window = window}.encode();
+      return BranchReply{.status = status, .writes = true, .results = {{"+OK\r\n"}}, .window = window};
     };
     coordinator.on_reply(0, reply(Answer::kOpen, {10, 20}));
     BOOST_TEST(!coordinator.window().empty());
@@ -121,6 +121,7 @@ BOOST_AUTO_TEST_CASE(a_failure_aborts_only_while_there_can_be_no_decision) {
   const std::tuple<Coordinator::Phase, std::string, Ending, const char*> cases[] = {
       {kExecuting, gone, Ending::kRetry, "abort 1"},
       {kExecuting, failed, Ending::kFailed, "abort 0, abort 1"},
+      {kExecuting, BranchReply{Answer::kReturned}.encode(), Ending::kFailed, "abort 0, abort 1"},
       {kExecuting, BranchReply{Answer::kOpen}.encode(), Ending::kRetry, "abort 0, abort 1"},  // without its result
       {kPreparing, gone, Ending::kRetry, "abort 0"},
       {kPreparing, "-UNCERTAIN\r\n", Ending::kRetry, "abort 0, abort 1"},
@@ -135,7 +136,7 @@ BOOST_AUTO_TEST_CASE(a_failure_aborts_only_while_there_can_be_no_decision) {
     BOOST_TEST_CONTEXT("phase " << static_cast<int>(phase) << ", reply " << reply) {
       Attempt attempt("ww", false);
       attempt.run_until(phase);
-      attempt.coordinator.on_reply(attempt.messages.at(0).shard, reply);
+      attempt.coordinator.on_reply(attempt.messages.at(0).shard, BranchReply::decode(reply));
       BOOST_TEST((attempt.coordinator.phase() == kDone && attempt.coordinator.ending() == ending));
       BOOST_TEST(attempt.sent() == aborts);
       BOOST_TEST(!attempt.coordinator.may_forget_decision());
@@ -154,7 +155,7 @@ BOOST_AUTO_TEST_CASE(an_abort_is_ignored_once_the_decision_is_under_way) {
 BOOST_AUTO_TEST_CASE(every_writer_waits_for_a_write_quorum) {
   Attempt attempt("wwr", false, true);
   BOOST_TEST(attempt.run_until(Coordinator::Phase::kCommitting).ends_with("decide 0; commit 0, commit 1"));
-  attempt.coordinator.on_reply(1, "-NOREPLICAS 1 of 2 replicas acknowledged\r\n");
+  attempt.coordinator.on_reply(1, BranchReply::decode("-NOREPLICAS 1 of 2 replicas acknowledged\r\n"));
   attempt.messages.pop_back();
   attempt.answer();
   BOOST_TEST((attempt.coordinator.ending() == Ending::kCommitted));

@@ -1,5 +1,6 @@
 #include "server/execution/transactions/request_program.h"
 
+#include "base/check.h"
 #include "server/execution/task_replies.h"
 #include "server/execution/transaction_runner.h"
 #include "server/process/error_table.h"
@@ -40,7 +41,7 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
   bool all_fit = reads_.split_replies();
   for (const auto& request : requests) all_fit &= take_replies(*request);
   if (all_fit || !header_.is_run) return true;
-  host_.fail(kRunReturnedError);
+  host_.return_run();
   return false;
 }
 
@@ -169,6 +170,7 @@ bool RequestProgram::start_in_run(const Task& task, const PlannedCommand& comman
   reads_.start();
   const bool runs_here =
       spec.is(kInvokesScript) && (!scripts_.empty() || !script_stays_in_one_shard(task, spec, command.words, router_));
+  CHECK(runs_here || !task.caller || !spec.is(kInvokesScript), "runs rule 7: only the home knows a script's user");
   if (!runs_here) return (scripts_.empty() || scripts_.admit(command)) && planner_.start(command, reply);
   if (!groups_scripts_) return planner_.flush() && run_script(task, command, reply);
   if (turn_.scripts().lent() >= kMaxInterpreters && !scripts_.finish()) return false;
@@ -202,7 +204,7 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
     result.reply += fits ? std::string_view(replies_.front()) : kReplyOverLimit;
     all_fit &= fits && replies_.front() != kReplyOverLimit;
     replies_.pop_front();
-    if (task.as<Transaction>() != nullptr) result.reply_ends.push_back(result.reply.size());
+    if (task.as<OwnedArguments>() == nullptr) result.reply_ends.push_back(result.reply.size());
   });
   return all_fit;
 }
@@ -232,7 +234,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   OpenBranch* const after = host_.enter_home();
   if (after != nullptr && header_.is_run &&
       (reply.starts_with("-NOSCRIPT ") || !RunLimits::admits(after->evaluation().events())))
-    host_.fail(kRunReturnedError);
+    host_.return_run();
   return host_.enter_home() != nullptr;
 }
 

@@ -25,6 +25,8 @@ class ProgramHost : public CallRounds, public PausingHost {
   virtual OpenBranch* enter_home() = 0;
   // Aborts the transaction for another attempt.
   virtual void retry() = 0;
+  // Aborts the attempt of a run whose requests have to go one by one. Does nothing once it may have committed.
+  void return_run() { fail({}); }
   // Whether further rounds fail on a shard that is out of memory.
   virtual void deny_oom(bool denies) = 0;
 

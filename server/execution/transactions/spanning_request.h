@@ -41,7 +41,7 @@ struct SpanningRequest {
 
   // --- for scheduling
   std::vector<KeyUse> keys;
-  std::vector<ShardId> shards;  // of these keys, ascending
+  std::vector<ShardId> shards;  // of these keys, ascending; empty for a run
   bool writes = false;
   bool has_scripts = false;  // that run at the home
   size_t weight = 0;         // see batch_weight()

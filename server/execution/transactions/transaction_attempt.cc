@@ -63,7 +63,7 @@ bool TransactionAttempt::prepare_rerun(TimeWindow window) {
   constexpr unsigned kMaxRuns = 6;
   for (const auto& request : requests_) ++request->torn_runs;
   const unsigned runs = requests_[0]->torn_runs;
-  if (runs >= kRunsWithKeyLocks && coordinator_.header().is_run) fail(kRunReturnedError);
+  if (runs >= kRunsWithKeyLocks && coordinator_.header().is_run) return_run();
   if (runs >= kMaxRuns) fail("TRYAGAIN keys that the transaction reads kept expiring and changing while it ran");
   if (!is_executing() || (runs >= kRunsWithKeyLocks && !lock_databases())) return false;
   window.intersect(coordinator_.window());
@@ -153,8 +153,8 @@ void TransactionAttempt::postpone_deadline(int64_t more_ms) {
 
 // ---- outside the fiber
 
-void TransactionAttempt::on_reply(ShardId shard, std::string_view reply) {
-  coordinator_.on_reply(shard, reply);
+void TransactionAttempt::on_reply(ShardId shard, BranchReply reply) {
+  coordinator_.on_reply(shard, std::move(reply));
   if (coordinator_.take_progress() && coordinator_.header().may_pause()) note_progress();
   advance();
 }
@@ -166,11 +166,6 @@ void TransactionAttempt::note_progress() {
   if (!std::exchange(was_sliced_, true)) ++request.sliced_attempts;
   if (request.sliced_attempts > kMaxSlicedAttempts) return;
   postpone_deadline(services_.host.turn.monotonic_now_ms() + request.task->patience_ms() - request.deadline_ms);
-}
-
-void TransactionAttempt::return_run() {
-  fail(kRunReturnedError);
-  advance();
 }
 
 void TransactionAttempt::advance() {

@@ -31,9 +31,9 @@ class TransactionAttempt final : private ProgramHost {
   // Runs the program until it has to wait, and sends the coordinator's requests.
   void advance();
   // Calls advance().
-  void on_reply(ShardId shard, std::string_view reply);
-  // Aborts a run, unless it may have committed. Calls advance().
-  void return_run();
+  void on_reply(ShardId shard, BranchReply reply);
+  // Call advance() afterwards.
+  using ProgramHost::return_run;
   int64_t started_ms() const { return started_ms_; }
   // The program has paused only to let others run.
   bool has_yielded() const { return has_yielded_; }

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "base/check.h"
 #include "server/execution/forwarding.h"
 #include "server/execution/timeout_restart.h"
 #include "server/execution/transaction_runner.h"
@@ -60,7 +61,7 @@ TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet&
       gate_(gate),
       process_(mix64(seed, host.turn.worker())),
       callback_for_([this](const TransactionId& id, ShardId shard) -> BranchClient::OnReply {
-        return [this, id, shard](std::string_view reply) { on_reply(id, shard, reply); };
+        return [this, id, shard](BranchReply reply) { on_reply(id, shard, std::move(reply)); };
       }) {}
 
 void TransactionManager::submit(std::unique_ptr<Task> task) {
@@ -125,6 +126,7 @@ void TransactionManager::return_slow_runs(int64_t now_ms) {
     for (const auto& request : running.attempt->requests()) request->may_batch = false;
     std::erase(yielded_, number);
     running.attempt->return_run();
+    running.attempt->advance();
     follow(number);
   }
 }
@@ -143,6 +145,7 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   TransactionHeader header{.id = {task.shard, process_, batch.number}, .age = batch.requests[0]->age};
   header.table_epoch = host_.turn.router().table().epoch();
   header.is_run = task.is_run();
+  CHECK(batch.requests.back()->task->is_run() == header.is_run, "runs rule 6: runs merge only with runs");
   header.is_batch = batch.requests.size() > 1 || header.is_run;
   header.no_touch = task.no_touch;
   header.in_slices = supports(shards_[task.shard].protocol_version(), Capability::kLargeTransactions) &&
@@ -191,13 +194,12 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
 }
 
 // A call may have opened its branch after the abort had passed it.
-void TransactionManager::on_reply(const TransactionId& id, ShardId shard, std::string_view reply) {
+void TransactionManager::on_reply(const TransactionId& id, ShardId shard, BranchReply reply) {
   if (const auto running = running_.find(id.number); running != running_.end()) {
-    running->second.attempt->on_reply(shard, reply);
+    running->second.attempt->on_reply(shard, std::move(reply));
     return follow(id.number);
   }
-  const std::optional<BranchReply> late = BranchReply::decode(reply);
-  if (late && late->status <= BranchReply::Status::kPrepared) {
+  if (reply.status <= BranchReply::Status::kPrepared) {
     client_.send(shard, {.kind = BranchRequest::Kind::kAbort, .header = {.id = id}},
                  strong_within(host_.turn.settings().strong_timeout_ms), nullptr);
   }
@@ -217,13 +219,15 @@ void TransactionManager::follow(uint64_t number) {
   if (coordinator.may_forget_decision()) shards_[id.home].participant().table().forget(id);
   if (coordinator.phase() != Coordinator::Phase::kDone) return;
   running_scripts_ -= attempt.requests()[0]->has_scripts ? 1 : 0;
-  const bool is_run = coordinator.header().is_run;
-  if (is_run) usual_run_ms_ = (3 * usual_run_ms_ + host_.turn.monotonic_now_ms() - attempt.started_ms()) / 4;
-  if (is_run && attempt.requests().size() == 1 && coordinator.ending() == Coordinator::Ending::kFailed)
-    attempt.requests()[0]->may_batch = false;
-  if (coordinator.met_bulk_write() && !is_run) restart_deadlines(attempt.requests());
-  for (auto& request : attempt.requests())
-    is_run ? conclude_run(std::move(request), coordinator) : conclude(std::move(request), coordinator);
+  if (coordinator.header().is_run) {
+    usual_run_ms_ = (3 * usual_run_ms_ + host_.turn.monotonic_now_ms() - attempt.started_ms()) / 4;
+    if (attempt.requests().size() == 1 && coordinator.ending() == Coordinator::Ending::kFailed)
+      attempt.requests()[0]->may_batch = false;
+    for (auto& request : attempt.requests()) conclude_run(std::move(request), coordinator);
+  } else {
+    if (coordinator.met_bulk_write()) restart_deadlines(attempt.requests());
+    for (auto& request : attempt.requests()) conclude(std::move(request), coordinator);
+  }
   running_.erase(number);
   queue_.look_again();
 }
@@ -251,7 +255,8 @@ void TransactionManager::announce_decision(const Requests& runs) {
   for (const auto& run : runs) {
     const Task& task = *run->task;
     if (!task.is_run() || !run->writes) return;
-    task.remote ? encode_decided(task, host_.peers.to_peer(task.remote->node)) : host_.sink.run_decided(task.reply_to);
+    task.remote ? encode_notice(task, Answer::Outcome::kDecided, host_.peers.to_peer(task.remote->node))
+                : host_.sink.run_decided(task.reply_to);
   }
 }
 
@@ -262,15 +267,18 @@ void TransactionManager::conclude_run(std::unique_ptr<SpanningRequest> request, 
   using Ending = Coordinator::Ending;
   constexpr unsigned kMaxConflicts = 3;
   Task& task = *request->task;
+  Run& run = *task.as<Run>();
+  CHECK(run.conflicts < kMaxConflicts, "runs rule 8: a run returns after three conflicts");
   const Ending ending = coordinator.ending();
-  if (ending == Ending::kRetry && ++task.spanning.edit().conflicts < kMaxConflicts) return retry(std::move(request));
+  if (ending == Ending::kRetry && ++run.conflicts < kMaxConflicts) return retry(std::move(request));
   if (ending == Ending::kFailed && std::exchange(request->may_batch, false)) return queue_.add(std::move(request));
-  if (ending == Ending::kRetry || ending == Ending::kFailed) return fail(std::move(request), kRunReturnedError);
+  if (ending == Ending::kRetry || ending == Ending::kFailed) return replies_.complete(std::move(request->task), {});
   if (ending == Ending::kUncertain) {
     if (coordinator.error() != kNotAppliedError) return fail(std::move(request), coordinator.error());
     mark_unconfirmed_writes(*request, coordinator, host_.turn.router());
   }
-  take_result(*task.as<Transaction>(), request->result);
+  run.ending = Run::Ending::kCommitted;
+  run.reply_ends = std::move(request->result.reply_ends);
   if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();
   replies_.complete(std::move(request->task), request->result.reply);
 }

@@ -62,7 +62,7 @@ class TransactionManager {
   void start(TransactionQueue::Batch batch);
   bool is_still_routed(const TransactionQueue::Batch& batch);
   TransactionHeader header_for(const TransactionQueue::Batch& batch) const;
-  void on_reply(const TransactionId& id, ShardId shard, std::string_view reply);
+  void on_reply(const TransactionId& id, ShardId shard, BranchReply reply);
   void follow(uint64_t number);
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);

@@ -14,9 +14,9 @@ constexpr size_t kMaxBatchBytes = size_t{1} << 20;
 bool fits_batch(const SpanningRequest& request, const TransactionQueue::Batch& batch) {
   const SpanningRequest& first = *batch.requests[0];
   return first.may_batch && first.task->shard == request.task->shard && first.writes == request.writes &&
-         first.task->is_run() == request.task->is_run() &&
-         (first.task->is_run() ? first.has_scripts == request.has_scripts : first.shards == request.shards) &&
-         batch.requests.size() < kMaxBatchRequests && batch.bytes + request.weight <= kMaxBatchBytes;
+         first.task->is_run() == request.task->is_run() && first.has_scripts == request.has_scripts &&
+         first.shards == request.shards && batch.requests.size() < kMaxBatchRequests &&
+         batch.bytes + request.weight <= kMaxBatchBytes;
 }
 
 // Reads need no commit, and scripts at the home may take long.

@@ -21,7 +21,8 @@ struct QueueFixture {
     request->task =
         make_task({}, router.route(spec, words, Router::Reach::kStrong)->shard, {}, spec, OwnedArguments(words));
     request->age = {++added};
-    request->task->spans = request->task->spanning.edit().is_run = adds_runs;
+    request->task->spans = adds_runs;
+    if (adds_runs) request->task->payload.emplace<Run>().commands.push_back({&spec, 0, OwnedArguments(words)});
     request->not_before_ms = not_before_ms;
     describe_for_scheduling(*request, router);
     SpanningRequest& result = *request;

@@ -51,24 +51,22 @@ void TransactionRecovery::check(int64_t now_ms) {
 void TransactionRecovery::ask_home(ShardId shard, const TransactionId& id, bool prepared) {
   client_.send(id.home, recovery_request(BranchRequest::Kind::kStatus, id),
                strong_within(prepared ? kRecoveryTimeoutMs : kOpenStatusTimeoutMs),
-               [this, shard, id](std::string_view reply) { on_status(shard, id, reply); });
+               [this, shard, id](const BranchReply& reply) { on_status(shard, id, reply); });
 }
 
-void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, std::string_view bytes) {
+void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, const BranchReply& reply) {
   using Status = BranchReply::Status;
   Shard* const participant = shards_.find(shard);
   Branch* const branch = participant == nullptr ? nullptr : participant->participant().table().find(id);
   if (branch == nullptr) return;
   branch->asks_home = false;
-  const std::optional<BranchReply> reply = BranchReply::decode(bytes);
-  const Status status = reply ? reply->status : Status::kFailed;
-  if (status == Status::kOpen) {
+  if (reply.status == Status::kOpen) {
     branch->heard_ms = monotonic_ms();
   } else if (branch->state == Branch::State::kOpen) {
     participant->participant().table().erase(*branch);
-  } else if (status == Status::kCommitted || status == Status::kAborted) {
-    const auto kind = status == Status::kCommitted ? BranchRequest::Kind::kCommit : BranchRequest::Kind::kAbort;
-    client_.send(shard, recovery_request(kind, id, reply->time), strong_within(kRecoveryTimeoutMs), nullptr);
+  } else if (reply.status == Status::kCommitted || reply.status == Status::kAborted) {
+    const auto kind = reply.status == Status::kCommitted ? BranchRequest::Kind::kCommit : BranchRequest::Kind::kAbort;
+    client_.send(shard, recovery_request(kind, id, reply.time), strong_within(kRecoveryTimeoutMs), nullptr);
   }
 }
 
@@ -81,21 +79,19 @@ void TransactionRecovery::repeat_commit(const TransactionId& id, const DecisionR
     bool all_applied = true;
   };
   const auto progress = std::make_shared<Progress>(Progress{row.participants.size()});
-  const auto on_reply = [this, id, progress](std::string_view bytes) {
+  const auto on_reply = [this, id, progress](const BranchReply& reply) {
     CHECK(progress->awaited > 0, "transactions rule 6: each participant counts once");
-    const std::optional<BranchReply> reply = BranchReply::decode(bytes);
-    progress->all_applied &= reply && reply->status == BranchReply::Status::kCommitted;
+    progress->all_applied &= reply.status == BranchReply::Status::kCommitted;
     Shard* const home = shards_.find(id.home);
     if (--progress->awaited != 0 || home == nullptr) return;
     BranchTable& table = home->participant().table();
     if (progress->all_applied) table.forget(id);
     if (const auto left = table.decisions().find(id); left != table.decisions().end()) left->second.being_sent = false;
   };
-  const auto send_commits = [this, id, row, on_reply](std::string_view bytes) {
-    const std::optional<BranchReply> status = BranchReply::decode(bytes);
+  const auto send_commits = [this, id, row, on_reply](const BranchReply& decision) {
     for (const ShardId shard : row.participants) {
-      if (!status || status->status != BranchReply::Status::kCommitted) {
-        on_reply({});
+      if (decision.status != BranchReply::Status::kCommitted) {
+        on_reply(decision);
         continue;
       }
       client_.send(shard, recovery_request(BranchRequest::Kind::kCommit, id, row.committed_at),

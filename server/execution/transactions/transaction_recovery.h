@@ -20,7 +20,7 @@ class TransactionRecovery {
   // Returns nullptr unless this node serves the shard at STRONG.
   BranchTable* table_of(ShardId shard) const;
   void ask_home(ShardId shard, const TransactionId& id, bool prepared);
-  void on_status(ShardId shard, const TransactionId& id, std::string_view bytes);
+  void on_status(ShardId shard, const TransactionId& id, const BranchReply& reply);
   void repeat_commit(const TransactionId& id, const DecisionRow& row);
 
   const ShardSet& shards_;

@@ -16,10 +16,10 @@ void StepSender::send(ShardId shard, const TransferRequest& request, OnReply on_
   awaited_ = ++sent_;
   sent_ms_ = monotonic_ms();
   const bool imports = request.step == TransferRequest::Step::kApply;
-  client_.send(shard, TransferStep{to_bytes(request), imports}, strong_within(kTimeoutMs),
-               [this, number = sent_, take = std::move(on_reply)](std::string_view bytes) mutable {
-                 if (awaited_ == number) receive(bytes, take);
-               });
+  client_.submit(shard, TransferStep{to_bytes(request), imports}, strong_within(kTimeoutMs),
+                 [this, number = sent_, take = std::move(on_reply)](std::string_view bytes) mutable {
+                   if (awaited_ == number) receive(bytes, take);
+                 });
 }
 
 void StepSender::receive(std::string_view bytes, OnReply& on_reply) {

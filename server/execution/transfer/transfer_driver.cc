@@ -157,10 +157,11 @@ void TransferDriver::repeat_postponed_end() {
   if (postponed_end_ && !layout_.shards.contains(postponed_end_->source)) postponed_end_.reset();
   if (!postponed_end_ || monotonic_ms() - end_repeated_ms_ < kIntervalMs) return;
   end_repeated_ms_ = monotonic_ms();
-  client_.send(postponed_end_->source, TransferStep{to_bytes(*postponed_end_)}, strong_within(kIntervalMs),
-               [this, id = postponed_end_->id](std::string_view bytes) {
-                 if (postponed_end_ && postponed_end_->id == id && TransferReply::decode(bytes)) postponed_end_.reset();
-               });
+  client_.submit(postponed_end_->source, TransferStep{to_bytes(*postponed_end_)}, strong_within(kIntervalMs),
+                 [this, id = postponed_end_->id](std::string_view bytes) {
+                   if (postponed_end_ && postponed_end_->id == id && TransferReply::decode(bytes))
+                     postponed_end_.reset();
+                 });
 }
 
 void TransferDriver::count_subscribers() {
@@ -171,7 +172,7 @@ void TransferDriver::count_subscribers() {
   for (const auto& each : layout_.shards) {
     if (!is_retired(each)) continue;
     const TransferStep step{to_bytes(TransferRequest{.step = Step::kCountSubscribers})};
-    client_.send(each.first, step, strong_within(kIntervalMs), [this, id = each.first](std::string_view bytes) {
+    client_.submit(each.first, step, strong_within(kIntervalMs), [this, id = each.first](std::string_view bytes) {
       const std::optional<TransferReply> reply = TransferReply::decode(bytes);
       if (reply && reply->control.subscribers.empty() && layout_.is_retired(id)) unread_.insert(id);
     });

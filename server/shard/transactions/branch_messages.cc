@@ -156,13 +156,13 @@ BranchRequest BranchRequest::decode(Decoder& in) {
 std::string BranchReply::encode() const {
   std::string bytes = "+";
   Encoder out(bytes);
-  out.u8(static_cast<uint8_t>(status));
+  out.u8(static_cast<uint8_t>(status == Status::kReturned ? Status::kFailed : status));
   out.u8((writes ? kReplyWrites : 0) | (window ? kReplyHasWindow : 0) | (unfinished ? kReplyUnfinished : 0) |
          (needs_sealing ? kReplyNeedsSealing : 0) | (was_sliced ? kReplyWasSliced : 0));
   out.u64(time.value);
   out.u64(position.log.value);
   out.varint(position.number);
-  out.bytes(error);
+  out.bytes(status == Status::kReturned ? kRunReturnedError : error);
   if (window) {
     out.signed_varint(window->first_ms);
     out.signed_varint(window->last_ms);
@@ -176,9 +176,10 @@ std::string BranchReply::encode() const {
   return bytes;
 }
 
-std::optional<BranchReply> BranchReply::decode(std::string_view bytes) {
+BranchReply BranchReply::decode(std::string_view bytes) {
+  if (bytes.starts_with('-')) return failed(bytes.substr(1, bytes.size() - 3));
   Decoder in(bytes);
-  if (in.u8() != '+') return std::nullopt;
+  if (in.u8() != '+') in.fail();
   const auto status = static_cast<Status>(in.u8());
   const uint8_t flags = in.u8();
   BranchReply reply{.status = status,
@@ -195,7 +196,9 @@ std::optional<BranchReply> BranchReply::decode(std::string_view bytes) {
     for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) result.missing_keys.emplace_back(in.bytes());
     if (result.reply.empty() == result.missing_keys.empty()) in.fail();
   }
-  return in.ok() && reply.status <= Status::kFailed ? std::optional(std::move(reply)) : std::nullopt;
+  if (!in.ok() || status > Status::kFailed) return failed(kMalformedReplyError);
+  if (status == Status::kFailed && reply.error == kRunReturnedError) return {Status::kReturned};
+  return reply;
 }
 
 }  // namespace capstan

@@ -14,7 +14,7 @@ namespace capstan {
 
 // Beyond this, the requests of a batch run one by one, so that each client's own limit applies.
 inline constexpr size_t kMaxBatchReplyBytes = size_t{4} << 20;
-// No client sees it: the connection sends the requests one by one.
+// How peer messages say that a run returns. Only their encoders and decoders use it.
 inline constexpr std::string_view kRunReturnedError = "ERR the requests cannot run together";
 
 // A copy of a key of another shard (key_copy.h). It exists for the duration of one call.
@@ -107,13 +107,16 @@ struct BranchRequest {
   static BranchRequest decode(Decoder& in);
 };
 
+inline constexpr std::string_view kMalformedReplyError = "UNCERTAIN a shard has sent a malformed reply";
+
 struct BranchReply {
   enum class Status : uint8_t {
     kOpen,  // the branch holds its locks; to kStatus: the transaction is running
     kPrepared,
     kCommitted,  // also of a reader that has ended
     kAborted,    // the branch is gone or has met an older transaction; a new attempt may succeed
-    kFailed,     // the branch is gone, and `error` is for the client
+    kFailed,     // the branch is gone or the request has failed, and `error` is for the client
+    kReturned,   // the branch is gone, because the run's commands would not behave as they do one by one
   };
 
   Status status = Status::kAborted;
@@ -130,8 +133,9 @@ struct BranchReply {
 
   // It begins with '+', so that it differs from an error of the executor.
   std::string encode() const;
-  // nullopt: malformed, or such an error.
-  static std::optional<BranchReply> decode(std::string_view bytes);
+  // Such an error becomes kFailed, and so do malformed bytes.
+  static BranchReply decode(std::string_view bytes);
+  static BranchReply failed(std::string_view error) { return {.status = Status::kFailed, .error = std::string(error)}; }
 };
 
 }  // namespace capstan

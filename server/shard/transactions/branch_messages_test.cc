@@ -76,14 +76,24 @@ BOOST_AUTO_TEST_CASE(a_reply_arrives_as_it_was_sent) {
                          .position = {LogId{2}, 3},
                          .error = "error",
                          .results = {{"+OK\r\n", 4}, {"", 5, {"missing"}}}};
-  const BranchReply read = BranchReply::decode(sent.encode()).value();
+  const BranchReply read = BranchReply::decode(sent.encode());
   BOOST_TEST(read.encode() == sent.encode());
   BOOST_TEST((read.status == sent.status && read.time == sent.time && read.position == sent.position));
   BOOST_TEST((read.results.at(0).weight == 4 && read.results.at(1).missing_keys.at(0) == "missing"));
   for (const std::string& malformed :
        {std::string(), std::string("-TRYAGAIN\r\n"), sent.encode() + '\1',
         BranchReply{.status = BranchReply::Status{9}}.encode(), BranchReply{.results = {CallResult()}}.encode()})
-    BOOST_TEST(!BranchReply::decode(malformed));
+    BOOST_TEST((BranchReply::decode(malformed).status == BranchReply::Status::kFailed));
+  BOOST_TEST(BranchReply::decode("-TRYAGAIN\r\n").error == "TRYAGAIN");
+  BOOST_TEST(BranchReply::decode(sent.encode() + '\1').error == kMalformedReplyError);
+}
+
+BOOST_AUTO_TEST_CASE(a_returned_run_has_the_form_that_protocol_version_4_knows) {
+  using Status = BranchReply::Status;
+  const std::string bytes =
+      BranchReply{.status = Status::kFailed, .error = "ERR the requests cannot run together"}.encode();
+  BOOST_TEST(BranchReply{Status::kReturned}.encode() == bytes);
+  BOOST_TEST((BranchReply::decode(bytes).status == Status::kReturned));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

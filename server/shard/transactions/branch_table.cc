@@ -178,7 +178,8 @@ bool BranchTable::delays_scan(uint64_t& arrival) try {
   if (arrival == 0) arrival = next_prepare_;
   if (!guard_.active() || is_mutant(TransactionMutant::kScansIgnoreLocks)) return false;
   load_locks();
-  const bool delays = std::ranges::any_of(branches_, [arrival](const auto& each) {
+  const bool delays = std::ranges::any_of(branches_, [this, arrival](const auto& each) {
+    CHECK(each.second.prepare_number < next_prepare_, "runs rule 5: a new scan follows every prepared branch");
     return each.second.state == Branch::State::kPrepared && each.second.prepare_number < arrival;
   });
   if (delays) guard_.expect_retry();

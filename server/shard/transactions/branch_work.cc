@@ -58,8 +58,8 @@ Call call_of(const BranchCall& sent, const Call& base) {
   return call;
 }
 
-BranchWork::Status BranchWork::fail(std::string_view error) {
-  error_ = error;
+BranchWork::Status BranchWork::fail(BranchReply reply) {
+  failure_ = std::move(reply);
   return Status::kFailed;
 }
 
@@ -84,7 +84,8 @@ BranchWork::Status BranchWork::evaluate_slice(std::span<const BranchCall> calls)
     words += progress_.words.size();
     progress_.words.clear();
   }
-  return header_.is_run && !RunLimits::admits(open.evaluation().events()) ? fail(kRunReturnedError) : Status::kDone;
+  const bool returns = header_.is_run && !RunLimits::admits(open.evaluation().events());
+  return returns ? fail(BranchReply{BranchReply::Status::kReturned}) : Status::kDone;
 }
 
 BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent) {
@@ -113,7 +114,7 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
   if (open.evaluation().damage() == Damage::kInWrite) return fail(kCorruptError);
   // An earlier EVAL of the run may have stored the script in another shard.
   if (outcome == Outcome::kWait || (is_request && out_.view().starts_with("-NOSCRIPT ")))
-    return fail(header_.is_run ? kRunReturnedError : "");
+    return header_.is_run ? fail(BranchReply{BranchReply::Status::kReturned}) : fail();
   if (outcome == Outcome::kFetch) out_.clear();
   if (outcome != Outcome::kAgain) {
     progress_.command.reset();

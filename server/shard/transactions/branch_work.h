@@ -26,8 +26,8 @@ class BranchWork {
   Status evaluate(std::span<const BranchCall> calls);
   // Stages all bulk writes, and adds their intents to the write set.
   Status seal();
-  // After kFailed: for the client, or empty if another attempt may succeed.
-  const std::string& error() const { return error_; }
+  // After kFailed: the reply to the coordinator.
+  const BranchReply& failure() const { return failure_; }
 
  private:
   Status evaluate_slice(std::span<const BranchCall> calls);
@@ -35,7 +35,8 @@ class BranchWork {
   Status add_result(OpenBranch& open, const BranchCall& sent, const Call& call);
   Status stage(BulkStaging& write);
   bool claim(const KeyRef& staging);
-  Status fail(std::string_view error = {});
+  Status fail(BranchReply reply = {});
+  Status fail(std::string_view error) { return fail(BranchReply::failed(error)); }
 
   CommandParts& parts_;
   Branch& branch_;
@@ -43,7 +44,7 @@ class BranchWork {
   const TransactionHeader& header_;
   const Call& base_;
   resp::OutputBuffer out_;
-  std::string error_;
+  BranchReply failure_;
 };
 
 }  // namespace capstan

@@ -118,13 +118,13 @@ Participant::Step Participant::dispatch(BranchRequest& request, const Environmen
   if (request.kind == RequestKind::kPrepare) return records_.prepare(*branch, now_ms);
   return records_.decide(*branch, plausible_commit_time(request, environment), request.participants, now_ms);
 } catch (const lmdb_store::DamagedData&) {
-  return {{.status = BranchStatus::kFailed, .error = std::string(kCorruptError)}};
+  return {BranchReply::failed(kCorruptError)};
 }
 
-Participant::Step Participant::give_up(const Branch& branch, std::string_view error) {
+Participant::Step Participant::give_up(const Branch& branch, BranchReply reply) {
   CHECK(branch.state == Branch::State::kOpen, "transactions rule 4: a prepared branch keeps its locks");
   table_.erase(branch);
-  return {{.status = error.empty() ? BranchStatus::kAborted : BranchStatus::kFailed, .error = std::string(error)}};
+  return {std::move(reply)};
 }
 
 // ---- calls
@@ -156,14 +156,10 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
   const bool is_misrouted = request.header.table_epoch != environment.call.router->table().epoch();
   if (is_misrouted || environment.hands_over_slots) return give_up(*branch);
-  if (branch->locks.disturbed() && !request.seals) {
-    Step aborted{{.was_sliced = branch->was_sliced}};
-    give_up(*branch);
-    return aborted;
-  }
+  if (branch->locks.disturbed() && !request.seals) return give_up(*branch, {.was_sliced = branch->was_sliced});
   if (branch->progress.is_paused) return work(*branch, request, environment);
   if (const auto objection = parts_.checks.check(kBranchCalls, {.flags = request.flags(), .branch = &request}))
-    return give_up(*branch, objection->error);
+    return give_up(*branch, BranchReply::failed(objection->error));
   if (std::optional<Step> waiting = obstacle(*branch, request, environment)) return std::move(*waiting);
   return work(*branch, request, environment);
 }
@@ -176,8 +172,10 @@ Participant::Step Participant::work(Branch& branch, BranchRequest& request, cons
   const BranchWork::Status status =
       request.seals ? work.seal() : work.evaluate(progress.calls.empty() ? request.calls : progress.calls);
   const bool awaits_bulk_write = parts_.lock_gate.take_bulk_conflict() && environment.applies_bulk_writes;
-  if (status == BranchWork::Status::kFailed)
-    return give_up(branch, awaits_bulk_write && work.error().empty() ? kBulkWriteError : work.error());
+  if (status == BranchWork::Status::kFailed) {
+    const bool retries = awaits_bulk_write && work.failure().status == BranchStatus::kAborted;
+    return give_up(branch, retries ? BranchReply::failed(kBulkWriteError) : work.failure());
+  }
   progress.is_paused = status == BranchWork::Status::kPaused;
   progress.was_sliced |= progress.is_paused;
   branch.was_sliced |= progress.was_sliced;
@@ -216,7 +214,8 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
   bool waits = false;
   bool meets_bulk_write = false;
   const auto give_up_waiting = [&] {
-    return give_up(branch, meets_bulk_write && environment.applies_bulk_writes ? kBulkWriteError : "");
+    return give_up(branch, meets_bulk_write && environment.applies_bulk_writes ? BranchReply::failed(kBulkWriteError)
+                                                                               : BranchReply());
   };
   parts_.missing_rows.clear();
   if (request.header.is_batch) prefetch_keys(request.calls, *parts_.shard.keyspace);

@@ -55,7 +55,7 @@ class Participant {
   Step answer_calls(Branch& branch, BranchRequest& request, const Environment& environment);
   Step end_prepared(const BranchRequest& request, const Environment& environment);
   Step report_status(const TransactionId& id);
-  Step give_up(const Branch& branch, std::string_view error = {});
+  Step give_up(const Branch& branch, BranchReply reply = {});
   bool has_lost_row(const TransactionRowName& name) const;
 
   CommandParts& parts_;

@@ -44,7 +44,7 @@ bool run_value(std::string_view name, std::string_view bytes) {
   if (name == "history") return survives_encoding<cluster::RunHistory>(bytes);
   if (name == "progress") return survives_encoding<cluster::NodeProgress>(bytes);
   if (name == "branch") return survives_encoding<BranchRequest>(bytes);
-  if (name == "branch reply") return BranchReply::decode(bytes).has_value();
+  if (name == "branch reply") return BranchReply::decode(bytes).error != kMalformedReplyError;
   if (name == "prepared") return PreparedRow::decode(bytes).has_value();
   if (name == "decision") return DecisionRow::decode(bytes).has_value();
   if (name == "step") return survives_encoding<TransferRequest>(bytes);
@@ -60,7 +60,7 @@ bool run_value(std::string_view name, std::string_view bytes) {
 bool run_call(std::span<const std::string_view> words) {
   resp::OutputBuffer out;
   const Result<std::unique_ptr<Task>> task = decode_call(words, 1000);
-  if (task) encode_refusal(**task, out);
+  if (task) encode_notice(**task, Answer::Outcome::kRefused, out);
   if (!task && task.error().code == ErrorCode::kNotFound) encode_unsupported(words[2], "n1", out);
   return task.ok();
 }
@@ -75,10 +75,11 @@ bool run_calls(std::span<const std::string_view> words) {
 bool run_answer(std::span<const std::string_view> words) {
   const Result<Answer> answer = decode_answer(words);
   if (!answer) return false;
-  Task tasks[3];
+  Task tasks[4];
   tasks[0].payload = Transaction();
   tasks[1].payload = DigestRequest();
   tasks[2].payload = HoldersRequest();
+  tasks[3].payload = Run();
   for (Task& task : tasks) static_cast<void>(take_answer(*answer, task));
   return true;
 }
