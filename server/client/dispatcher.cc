@@ -274,10 +274,8 @@ void Dispatcher::request_read_indexes_after(const Parsed& parsed, const Session&
 bool Dispatcher::admit(Connection& connection, const Request& request, const Router::Route* route) {
   const Session& session = connection.session;
   step_ = step_of(session, request, route);
-  const Pipeline::Verdict verdict = connection.pipeline.admit(step_, [&] {
-    return route != nullptr && (!request.spec->is(kRunsTransaction) || lets_others_pass_exec(session)) &&
-           fits_run(session, request, host_.router());
-  });
+  const Pipeline::Verdict verdict =
+      connection.pipeline.admit(step_, [&] { return route != nullptr && fits_run(session, request); });
   queues_ = verdict == Pipeline::Verdict::kQueue;
   return verdict != Pipeline::Verdict::kStall && admit_publisher(connection, *request.spec, request.words);
 }
@@ -285,16 +283,6 @@ bool Dispatcher::admit(Connection& connection, const Request& request, const Rou
 bool Dispatcher::admit_publisher(Connection& connection, const CommandSpec& spec,
                                  std::span<const std::string_view> words) {
   return !is_publication(spec) || host_.pubsub().admit_publisher(connection, words[1].size() + words[2].size());
-}
-
-// MONITOR shows a transaction when it has run, and later commands must not appear before it. EXEC answers a command
-// that the user may no longer run on the connection.
-bool Dispatcher::lets_others_pass_exec(const Session& session) const {
-  const auto is_allowed = [&session](const TransactionCommand& each) {
-    return AccessControl::allows(session, *each.spec, each.arguments.words());
-  };
-  return (host_.flags() & kMonitored) == 0 && has_plain_transaction(session) &&
-         std::ranges::all_of(session.queue, is_allowed);
 }
 
 bool Dispatcher::enqueue_if_waiting(Connection& connection, std::unique_ptr<Task>& task) {

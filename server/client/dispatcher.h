@@ -102,7 +102,6 @@ class Dispatcher {
   // Sets step_ and queues_. Returns false if the request may not begin yet, and has stalled the connection.
   bool admit(Connection& connection, const Request& request, const Router::Route* route);
   bool admit_publisher(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
-  bool lets_others_pass_exec(const Session& session) const;
   // Answers the command if its shard has just failed an earlier one of the pipeline.
   bool refuse_as_unavailable(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   uint64_t open_place(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);

@@ -3,7 +3,7 @@
 #pragma once
 
 #include "base/clock.h"
-#include "server/client/pipeline/effect_order.h"
+#include "server/execution/request_order.h"
 #include "server/stats/command_log.h"
 #include "server/table/command.h"
 

@@ -1,5 +1,4 @@
-// Tasks that cannot run yet, in one queue per client and shard. Later commands of the client for that shard wait
-// behind the first, so they take effect in order; nobody else waits. Belongs to the worker.
+// Tasks that cannot run yet, in one queue per client and shard (rule 2 of request_order.h). Belongs to the worker.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>

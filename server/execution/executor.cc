@@ -4,7 +4,6 @@
 #include <utility>
 
 #include "server/execution/call_batches.h"
-#include "server/execution/conversion.h"
 #include "server/execution/task_tracing.h"
 #include "server/execution/timeout_restart.h"
 #include "server/execution/transactions/transaction_manager.h"
@@ -314,12 +313,20 @@ bool Executor::lacks_earlier_writes(const Task& task) const {
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());
 }
 
-// The task was admitted as a transaction, or has turned out to need one.
+// The task was admitted as a transaction. Or it has turned out to need one, without an effect, and is converted.
 void Executor::span(std::unique_ptr<Task> task) {
   if (task->spans) return transactions_->submit(std::move(task));
   if (task->remote && task->level() != Level::kStrong)
     return encode_notice(*task, Answer::Outcome::kSpans, host_.peers.to_peer(task->remote->node));
-  convert_to_transaction(std::move(task), host_, queues_, pending_);
+  const ClientShard key(*task);
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  make_spanning(*task, host_.sink);
+  ++task->spanning.edit().conversions;
+  if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
+  task->elapsed_ns = 0;
+  queues_.put_back(std::move(task), now_ms);
+  if (converted_request_waits()) pending_.hold_up_queue(key);
+  queues_.retry_soon(key);
 }
 
 // A calling node gives up after the timeout.
@@ -395,14 +402,9 @@ void Executor::run_queue(const ClientShard& key) {
     CommandResult result = attempt(*task, scratch_);
     const Outcome outcome = result.outcome;
     const std::optional<unsigned> node = outcome == Outcome::kForward ? forwarder_.destination(*task) : std::nullopt;
-    if (node) {
-      forwarder_.send(queues_.pop(key), *node);
-    } else if (outcome == Outcome::kWait || outcome == Outcome::kForward || outcome == Outcome::kFetch ||
-               outcome == Outcome::kAgain) {
-      return wait(key, outcome);
-    } else {
-      proceed(queues_.pop(key), std::move(result), scratch_.view());
-    }
+    const bool stays = outcome == Outcome::kWait || outcome == Outcome::kFetch || outcome == Outcome::kAgain;
+    if (stays || (outcome == Outcome::kForward && !node)) return wait(key, outcome);
+    node ? forwarder_.send(queues_.pop(key), *node) : proceed(queues_.pop(key), std::move(result), scratch_.view());
   }
 }
 

@@ -47,7 +47,7 @@ FollowerReads::Verdict FollowerReads::check(Shard& shard, Ticket ticket, uint64_
   const auto found = followed_.find(shard.id());
   if (found == followed_.end() || found->second.confirmed.round == 0 || !can_follow(shard)) return {};
   FollowedShard& followed = found->second;
-  if (sessions_.has_unanswered_commands({client, shard.id()})) return {};
+  if (sessions_.has_unanswered({client, shard.id()}, must_follow(RequestPath::kFromClock, Level::kStrong))) return {};
   if (ticket > followed.confirmed.round) {
     followed.wanted = std::max(followed.wanted, ticket);
     return {Verdict::Kind::kWait};

@@ -49,9 +49,6 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
   const bool strong = task.level() == Level::kStrong;
   // Calls to the previous leader come first; on_new_leader() decides on them at the end of the loop iteration.
   if (shards_.placement() == nullptr || (strong && shards_.leader_is_new(task.shard))) return std::nullopt;
-  // So do the commands that this node has evaluated as the previous leader.
-  if (strong && sessions_.has_undecided_command(task) && !is_mutant(ForwarderMutant::kOvertakesOwnLog))
-    return std::nullopt;
   const std::optional<unsigned> node = strong ? shards_.leader_elsewhere(task.shard) : nearest_replica(task.shard);
   return node && sessions_.prepare_forwarding(task, *node) ? node : std::nullopt;
 }

@@ -23,7 +23,6 @@ enum class ForwarderMutant : uint8_t {
   kIgnoresChains,
   kIgnoresStepDowns,
   kRepeatsOvertakenReads,
-  kOvertakesOwnLog,
 };
 
 class Forwarder {

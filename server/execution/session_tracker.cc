@@ -19,17 +19,21 @@ bool SessionTracker::has_caught_up(Shard& shard, const Clock& seen) {
   return false;
 }
 
-bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const {
-  const ClientShard key(client, shard.id());
-  const Client& earlier = find(key);
-  if (level == Level::kStrong) return earlier.calls == earlier.strong_calls && has_caught_up(shard, earlier.unsettled);
-  if (earlier.calls > 0 || pending_.has_strong_command(key)) return false;
-  return (earlier.raft_index == 0 && earlier.last_write.empty()) ||
-         has_caught_up(shard, predecessors(earlier, shard.log()));
+bool SessionTracker::has_unanswered(const ClientShard& key, unsigned kinds) const {
+  const Client& client = find(key);
+  const unsigned calls = (client.strong_calls > 0 ? kStrongElsewhere : 0U) |
+                         (client.weak_reads > 0 ? kWeakReadElsewhere : 0U) |
+                         (client.weak_writes > 0 ? kWeakWriteElsewhere : 0U);
+  return (kinds & calls) != 0 || ((kinds & kStrongHere) != 0 && pending_.has_strong_command(key));
 }
 
-bool SessionTracker::has_unanswered_commands(const ClientShard& key) const {
-  return find(key).calls > 0 || pending_.has_strong_command(key);
+bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, Level level, bool writes) const {
+  const ClientShard key(client, shard.id());
+  const Client& earlier = find(key);
+  if (has_unanswered(key, must_follow(RequestPath::kHere, level, writes))) return false;
+  if (level == Level::kStrong) return has_caught_up(shard, earlier.unsettled);
+  return (earlier.raft_index == 0 && earlier.last_write.empty()) ||
+         has_caught_up(shard, predecessors(earlier, shard.log()));
 }
 
 bool SessionTracker::has_applied_answered_commands(Shard& shard, uint64_t client) const {
@@ -48,8 +52,8 @@ Clock SessionTracker::predecessors(const Client& client, LogId raft_log) const {
 
 bool SessionTracker::fix_session(Task& task) const {
   if (!task.consistency.session || task.freshness.seen) return true;
-  const ClientShard key(task);
-  if (task.level() != Level::kStrong && has_unanswered_commands(key)) return false;
+  const bool is_weak = task.level() != Level::kStrong;
+  if (is_weak && has_unanswered(ClientShard(task), must_follow(RequestPath::kFromClock, task.level()))) return false;
   // The clock is fixed now, or the wait might never end while others write.
   task.freshness.seen = seen_elsewhere(task.shard);
   return true;
@@ -59,25 +63,22 @@ bool SessionTracker::fix_session(Task& task) const {
 bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
   task.freshness.chain = 0;
   if (task.is_internal()) return true;
+  const bool is_strong = task.level() == Level::kStrong;
+  if (!is_strong && task.consistency.session) return fix_session(task);
+  const bool writes = !is_strong && task.writes();  // it matters only to weak requests
+  if (!is_ordered(task.level(), writes)) return true;
   const ClientShard key(task);
   const Client& client = find(key);
-  if (task.level() == Level::kStrong) {
-    // Weak commands went to another node, where even a read could be overtaken.
-    if (client.calls > client.strong_calls) return false;
+  const bool is_chained = !is_strong && client.weak_writes > 0 && !task.forwarded && client.chain != 0 &&
+                          client.chain_node == node &&
+                          supports(shards_[task.shard].protocol_version(), Capability::kCallChains);
+  const RequestPath path = is_chained ? RequestPath::kChained : RequestPath::kForwarded;
+  if (has_unanswered(key, must_follow(path, task.level(), writes))) return false;
+  if (is_strong) {
     task.freshness.seen = unsettled_writes(key, task.consistency.session);
     return true;
   }
-  if (task.consistency.session) return fix_session(task);
-  if (!follows_strong(task.level(), task.flags())) return true;
-  // A write waits for reads too, because they may be sent again.
-  if ((task.writes() ? client.calls - client.weak_writes : client.strong_calls) > 0) return false;
-  if (client.weak_writes > 0) {
-    if (task.forwarded || client.chain == 0 || client.chain_node != node ||
-        !supports(shards_[task.shard].protocol_version(), Capability::kCallChains))
-      return false;
-    task.freshness.chain = client.chain;
-  }
-  if (pending_.has_strong_command(key)) return false;
+  if (is_chained) task.freshness.chain = client.chain;
   task.freshness.seen = predecessors(client, shards_.peek(task.shard).log());
   task.freshness.seen->merge(shards_.last_served(task.shard));
   return true;
@@ -129,11 +130,10 @@ void SessionTracker::call_sent(const Task& task, unsigned node, uint64_t id) {
 
 SessionTracker::Client& SessionTracker::count_call(const Task& task, int change) {
   Client& client = clients_[ClientShard(task)];
-  client.calls += change;
   if (task.level() == Level::kStrong) {
     client.strong_calls += change;
   } else {
-    if (task.writes()) client.weak_writes += change;
+    (task.writes() ? client.weak_writes : client.weak_reads) += change;
     replica_has_forwarded_ |= !shards_.held_elsewhere(task.shard);
   }
   return client;
@@ -183,7 +183,7 @@ void SessionTracker::client_closed(uint64_t client) {
 
 void SessionTracker::forget_closed(const ClientQueues& queues) {
   std::erase_if(closed_, [&](const ClientShard& key) {
-    if (queues.contains(key) || find(key).calls > 0) return false;
+    if (queues.contains(key) || has_unanswered(key, kAnyUnanswered & ~kStrongHere)) return false;
     clients_.erase(key);
     return true;
   });

@@ -1,8 +1,5 @@
-// Keeps a client's commands in causal order when they run on different nodes or at different levels:
-//   - a STRONG command sees the client's earlier weak writes;
-//   - a weak write or an EVENTUAL read follows the client's earlier STRONG commands;
-//   - with SESSION, a command sees all that this node's clients have seen.
-// Belongs to the worker.
+// Records a client's unanswered calls and the clocks of its answered ones, to apply rules 3 and 4 of request_order.h.
+// With SESSION, a command also sees all that this node's clients have seen. Belongs to the worker.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -11,6 +8,7 @@
 #include <vector>
 
 #include "server/execution/pending_replies.h"
+#include "server/execution/request_order.h"
 
 namespace capstan {
 
@@ -21,11 +19,13 @@ class SessionTracker {
 
   // Whether the local replica has what a command of a local client must follow. `flags`: of the command.
   bool may_run_here(Shard& shard, uint64_t client, Level level, uint32_t flags) const {
-    if (level == Level::kStrong ? !replica_has_forwarded_ : !follows_strong(level, flags)) return true;
-    return has_applied_earlier_commands(shard, client, level);
+    const bool writes = (flags & kWrite) != 0;
+    if (level == Level::kStrong ? !replica_has_forwarded_ : !is_ordered(level, writes)) return true;
+    return has_applied_earlier_commands(shard, client, level, writes);
   }
-  // These two decide whether a follower may evaluate a STRONG read of the client.
-  bool has_unanswered_commands(const ClientShard& key) const;
+  // Whether the client has an unanswered request of one of these kinds, which come from must_follow().
+  bool has_unanswered(const ClientShard& key, unsigned kinds) const;
+  // For a STRONG read at a follower.
   bool has_applied_answered_commands(Shard& shard, uint64_t client) const;
   // Whether the replica has applied the records that a session has seen. If not, it finds out whether they are lost.
   static bool has_caught_up(Shard& shard, const Clock& seen);
@@ -49,10 +49,6 @@ class SessionTracker {
   bool has_later_write(const Task& task, uint64_t id) const {
     return !task.is_internal() && find(ClientShard(task)).last_write_call > id;
   }
-  // Whether this node has evaluated a STRONG command of the task's client, and does not know its outcome yet.
-  bool has_undecided_command(const Task& task) const {
-    return !task.is_internal() && pending_.has_strong_command(ClientShard(task));
-  }
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
   // A transaction of the client has read or written the shard at that record of log R.
@@ -67,10 +63,10 @@ class SessionTracker {
  private:
   // Of the commands that ran on other nodes.
   struct Client {
-    int calls = 0;  // unanswered; and of these:
-    int strong_calls = 0;
+    int strong_calls = 0;  // these three count the unanswered ones
+    int weak_reads = 0;
     int weak_writes = 0;
-    uint64_t chain = 0;  // the call with which they began; 0: no call may follow them
+    uint64_t chain = 0;  // the call with which the weak writes began; 0: no call may follow them
     unsigned chain_node = 0;
     uint64_t last_write_call = 0;
     uint64_t raft_index = 0;  // that its STRONG replies have shown
@@ -79,9 +75,8 @@ class SessionTracker {
     std::optional<unsigned> last_writer;  // the node that took it; nullopt: this one, as a blind write
   };
 
-  static bool follows_strong(Level level, uint32_t flags) { return level == Level::kEventual || (flags & kWrite) != 0; }
   const Client& find(const ClientShard& key) const;
-  bool has_applied_earlier_commands(Shard& shard, uint64_t client, Level level) const;
+  bool has_applied_earlier_commands(Shard& shard, uint64_t client, Level level, bool writes) const;
   Clock predecessors(const Client& client, LogId raft_log) const;
   Clock seen_elsewhere(ShardId shard) const;
   Client& count_call(const Task& task, int change);

@@ -6,7 +6,7 @@
 #include <string>
 #include <vector>
 
-#include "server/client/pipeline/effect_order.h"
+#include "server/execution/request_order.h"
 #include "server/execution/task.h"
 #include "server/table/router.h"
 

@@ -3,9 +3,9 @@
 
 #include <algorithm>
 
+#include "server/client/client_host.h"
 #include "server/client/command_checks.h"
 #include "server/client/pipeline/pipeline_run.h"
-#include "server/client/session.h"
 
 namespace capstan {
 
@@ -41,21 +41,24 @@ inline EffectOrder::Step step_of(const Session& session, const CommandChecks::Re
   return step;
 }
 
-// Whether the session's next EXEC is a single task, which leaves nothing to do on the connection afterwards.
-inline bool has_plain_transaction(const Session& session) {
-  const auto needs_connection = [](const TransactionCommand& each) {
-    return each.spec->scope == Scope::kConnection || (each.spec->flags & (kAdmin | kPubsub)) != 0;
+// Whether the session's next EXEC is a single task, which leaves nothing to do on the connection afterwards. MONITOR
+// shows a transaction when it has run, and EXEC answers a command that the user may no longer run on the connection.
+inline bool lets_others_pass_exec(const Session& session) {
+  const auto is_plain = [&session](const TransactionCommand& each) {
+    return each.spec->scope != Scope::kConnection && (each.spec->flags & (kAdmin | kPubsub)) == 0 &&
+           AccessControl::allows(session, *each.spec, each.arguments.words());
   };
-  return !session.queue.empty() && !session.queue_failed && session.watched.empty() && !session.has(kTracking) &&
-         std::ranges::none_of(session.queue, needs_connection);
+  return (session.host.flags() & kMonitored) == 0 && !session.queue.empty() && !session.queue_failed &&
+         session.watched.empty() && !session.has(kTracking) && std::ranges::all_of(session.queue, is_plain);
 }
 
-inline bool fits_run(const Session& session, const CommandChecks::Request& request, const Router& router) {
+inline bool fits_run(const Session& session, const CommandChecks::Request& request) {
+  const Router& router = session.host.router();
   const auto fits = [&router](const TransactionCommand& each) {
     return PipelineRun::takes(*each.spec, each.arguments.words(), router);
   };
   if (!PipelineRun::takes(request.consistency)) return false;
-  return request.spec->is(kRunsTransaction) ? std::ranges::all_of(session.queue, fits)
+  return request.spec->is(kRunsTransaction) ? lets_others_pass_exec(session) && std::ranges::all_of(session.queue, fits)
                                             : PipelineRun::takes(*request.spec, request.words, router);
 }
 

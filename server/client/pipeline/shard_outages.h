@@ -7,7 +7,7 @@
 #include <string_view>
 #include <vector>
 
-#include "server/client/pipeline/effect_order.h"
+#include "server/execution/request_order.h"
 
 namespace capstan {
 

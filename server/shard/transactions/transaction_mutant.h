@@ -28,6 +28,7 @@ enum class TransactionMutant : uint8_t {
   kRunsCommitSeparately,
   kScansIgnoreLocks,
   kConvertedRequestsOvertake,
+  kOvertakesOwnLog,
 };
 
 }  // namespace capstan

@@ -132,7 +132,7 @@ BOOST_AUTO_TEST_CASE(a_script_writes_another_shard_only_after_earlier_writes_hav
 }
 
 BOOST_AUTO_TEST_CASE(a_deposed_leader_forwards_a_write_only_after_earlier_ones_are_decided) {
-  expect_rule(forwarded_write_follows_undecided_one, ForwarderMutant::kOvertakesOwnLog);
+  expect_rule(forwarded_write_follows_undecided_one, TransactionMutant::kOvertakesOwnLog);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_script_without_writes_publishes_only_after_earlier_writes_have_committed, World) {

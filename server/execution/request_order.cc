@@ -1,8 +1,24 @@
-#include "server/client/pipeline/effect_order.h"
+#include "server/execution/request_order.h"
 
 #include "server/shard/transactions/transaction_mutant.h"
 
 namespace capstan {
+
+unsigned must_follow(RequestPath path, Level level, bool writes) {
+  if (path == RequestPath::kFromClock) return kAnyUnanswered;
+  if (!is_ordered(level, writes)) return 0;
+  if (level == Level::kStrong) {
+    // A leader keeps the order of STRONG requests, but a new one knows nothing of those that this node has evaluated.
+    const bool changes_leader = path != RequestPath::kHere && !is_mutant(TransactionMutant::kOvertakesOwnLog);
+    return kWeakReadElsewhere | kWeakWriteElsewhere | (changes_leader ? kStrongHere : 0U);
+  }
+  if (path == RequestPath::kHere) return kAnyUnanswered;
+  // A write waits for reads too, because they may be sent again.
+  return kStrongHere | kStrongElsewhere | (writes ? kWeakReadElsewhere : 0U) |
+         (path == RequestPath::kChained ? 0U : kWeakWriteElsewhere);
+}
+
+bool converted_request_waits() { return !is_mutant(TransactionMutant::kConvertedRequestsOvertake); }
 
 bool EffectOrder::must_wait(const Step& next, Rules rules) const {
   if (!is_active() || next.is_independent) return false;

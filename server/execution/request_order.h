@@ -1,6 +1,12 @@
-// Decides which requests of a pipeline may be in flight together. A shard keeps the order of one client's commands, and
-// a worker that of its publications. Between these paths, a request waits until the earlier ones are answered
-// (docs/consistency.md, "Order within a connection"). A pure value.
+// The rules for when a client's request must wait for its earlier ones (docs/consistency.md, "Order within a
+// connection"). A request meets them in this order. The classes in brackets only keep the state and do the waiting.
+//
+// 1. At its connection, it waits for the replies from other shards and channels: EffectOrder (Pipeline). A command that
+//    has kAfterOthers waits for all replies, and one that stalls the input, such as BLPOP, holds up all later ones.
+// 2. At its shard's worker, it waits behind the client's earlier tasks for the shard that have not started, or that may
+//    come back to start again: a transaction other than a run, or a call to a former leader (ClientQueues).
+// 3. Then it waits for the earlier requests that have started on another path: must_follow() (SessionTracker).
+// 4. Its replica must have applied what the answered ones wrote or saw, unless it is a LOCAL read (SessionTracker).
 #pragma once
 
 #include <cstdint>
@@ -9,6 +15,33 @@
 
 namespace capstan {
 
+// The kinds of a client's unanswered requests for one shard, as a set of bits.
+enum Unanswered : unsigned {
+  kStrongHere = 1,  // this node has evaluated it, and holds the reply
+  kStrongElsewhere = 2,
+  kWeakReadElsewhere = 4,
+  kWeakWriteElsewhere = 8,
+  kAnyUnanswered = 15,
+};
+
+// How a request is about to run.
+enum class RequestPath : uint8_t {
+  kHere,
+  kForwarded,
+  kChained,    // forwarded to the replica that has the client's unanswered weak writes, and keeps their order
+  kFromClock,  // on a state that a clock names in advance: a weak request with SESSION, or a follower's STRONG read
+};
+
+// A LOCAL read may pass all requests that have started.
+inline bool is_ordered(Level level, bool writes) { return level != Level::kLocal || writes; }
+// Returns the kinds of Unanswered that the request must wait for.
+unsigned must_follow(RequestPath path, Level level, bool writes = false);
+// A request that has started in one shard and then needs a transaction waits for the replies that this node holds,
+// because the shard's log does not order its effects on other shards. Only a mutant returns false.
+bool converted_request_waits();
+
+// A connection's requests in flight. A shard keeps the order of one client's commands, and a worker that of its
+// publications, so a request waits only for those with another target. A pure value.
 class EffectOrder {
  public:
   // A target is a shard's id, or one of these.
