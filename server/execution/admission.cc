@@ -42,8 +42,7 @@ bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards)
 
 // AFTER, MAXAGE, SESSION and WATCH all need a replica's state.
 bool is_blind(const Task& task) {
-  const Transaction* const transaction = task.as<Transaction>();
-  bool blind = task.writes() && task.consistency.is_basic() && (transaction == nullptr || transaction->watched.empty());
+  bool blind = task.writes() && task.consistency.is_basic() && task.watched_keys().empty();
   task.for_each_command([&blind](const CommandSpec& spec, Database, auto words) {
     blind &= is_blind_write(spec, words) || (spec.flags & kPubsub) != 0;
   });
@@ -161,14 +160,13 @@ void Admission::begin_read(Task& task) {
   const DatabaseMap map = shard.database_map(task.level());
   if (std::exchange(task.freshness.probed_databases, map) == map && task.freshness.read_ticket) return;
   keys_.clear();
-  bool names_all_keys = true;
+  bool names_all_keys = task.watched_keys().empty();
   task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
     // Scans name no keys, SORT has patterns, and COPY and MOVE reach into other databases.
     names_all_keys &= spec.scope != Scope::kEveryShard && (spec.flags & (kWrite | kScripting)) == 0 &&
                       spec.key_use.find('?') == std::string_view::npos;
     for_each_key(spec, words, [&](size_t i) { keys_.push_back({map.stored(database), words[i]}); });
   });
-  if (task.as<Transaction>() && !task.as<Transaction>()->watched.empty()) names_all_keys = false;
   if (!names_all_keys) keys_.clear();
   task.freshness.read_ticket = shard.quorums()->begin_read(keys_);
 }

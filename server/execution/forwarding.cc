@@ -86,9 +86,8 @@ std::string_view resume_point(const Task& task) {
 
 // A run travels as an EXEC without watched keys, and with the flag kIsRun.
 void write_transaction(MessageWriter& message, const Task& task) {
-  const auto watched = task.is_run() ? std::span<const WatchedKey>() : task.as<Transaction>()->watched;
-  write_fields(message, kExec, watched.size());
-  for (const WatchedKey& key : watched) write_fields(message, key.database, key.name, key.digest);
+  write_fields(message, kExec, task.watched_keys().size());
+  for (const WatchedKey& key : task.watched_keys()) write_fields(message, key.database, key.name, key.digest);
   for (const TransactionCommand& command : task.commands()) {
     write_fields(message, command.database, command_full_name(*command.spec), command.arguments.words().size());
     for (const std::string_view word : command.arguments.words()) message.word(word);
@@ -309,11 +308,6 @@ uint64_t forwarded_bytes(const Task& task) {
   const auto bytes_of = [](const OwnedArguments& arguments) {
     return arguments.bytes() + kPerWord * arguments.words().size();
   };
-  const auto bytes_of_keys = [](const std::vector<WatchedKey>& keys) {
-    uint64_t bytes = 0;
-    for (const WatchedKey& key : keys) bytes += key.name.size() + kPerPart;
-    return bytes;
-  };
   uint64_t bytes = task.consistency.after.size();
   if (task.as<OwnedArguments>()) bytes += bytes_of(*task.as<OwnedArguments>());
   if (task.caller)
@@ -322,8 +316,7 @@ uint64_t forwarded_bytes(const Task& task) {
   if (task.consistency.id) bytes += task.consistency.id->client.size();
   if (task.branch_request() != nullptr) bytes += task.branch_request()->bytes();
   if (task.as<TransferStep>()) bytes += task.as<TransferStep>()->request.size();
-  if (task.as<DigestRequest>()) bytes += bytes_of_keys(task.as<DigestRequest>()->keys);
-  if (task.as<Transaction>()) bytes += bytes_of_keys(task.as<Transaction>()->watched);
+  for (const WatchedKey& key : task.watched_keys()) bytes += key.name.size() + kPerPart;
   for (const TransactionCommand& command : task.commands()) bytes += bytes_of(command.arguments) + kPerPart;
   return bytes;
 }

@@ -219,6 +219,11 @@ struct Task : RequestOrigin {
     if (as<Transaction>()) return as<Transaction>()->commands;
     return as<Run>() ? as<Run>()->commands : std::span<const TransactionCommand>();
   }
+  // Those of a transaction or of WATCH; otherwise none.
+  std::span<const WatchedKey> watched_keys() const {
+    if (as<Transaction>()) return as<Transaction>()->watched;
+    return as<DigestRequest>() ? as<DigestRequest>()->keys : std::span<const WatchedKey>();
+  }
   // Calls f(spec, database, words) for the single command, or for each of commands().
   template <typename F>
   void for_each_command(F f) const {

@@ -124,21 +124,20 @@ std::vector<Coordinator::Ticket> RequestProgram::claim_id(const SpanningRequest&
 // The commands' locks are taken in the same round, so that two such transactions do not both hold a shared lock that
 // they need exclusively.
 std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
-  const Transaction* const transaction = task.as<Transaction>();
-  if (transaction == nullptr || transaction->watched.empty()) return true;
+  const std::span<const WatchedKey> watched = task.watched_keys();
+  if (watched.empty()) return true;
   task.for_each_command([this](const CommandSpec& spec, Database database, Router::Words words) {
     planner_.lock_keys({&spec, words, database});
   });
-  std::vector<std::string> digests(transaction->watched.size());
+  std::vector<std::string> digests(watched.size());
   for (size_t i = 0; i < digests.size(); ++i) {
-    const WatchedKey& key = transaction->watched[i];
+    const WatchedKey& key = watched[i];
     const std::string_view words[] = {kReadDigest.name, key.name};
     planner_.start({&kReadDigest, words, key.database}, digests[i]);
   }
   if (!planner_.flush()) return std::nullopt;
-  return std::ranges::equal(digests, transaction->watched, [](const std::string& reply, const WatchedKey& key) {
-    return digest_in(reply) == key.digest;
-  });
+  return std::ranges::equal(
+      digests, watched, [](const std::string& reply, const WatchedKey& key) { return digest_in(reply) == key.digest; });
 }
 
 bool RequestProgram::start_commands(const Task& task) {

@@ -51,9 +51,9 @@ struct SpanningRequest {
   std::string error_to_remember;
   // The attempt has ended so that the request can run without locks (RequestProgram::may_run).
   bool leaves_transaction = false;
-  // Runs whose reads fitted no single moment. After one, writers no longer prepare with their last calls, so that the
-  // transaction can run again under its locks.
-  unsigned torn_runs = 0;
+  // Evaluations whose reads fitted no single moment. After one, writers no longer prepare with their last calls, so
+  // that the transaction can be evaluated again under its locks.
+  unsigned torn_reads = 0;
   // Of the last attempt.
   Remembered result;
 };

@@ -56,16 +56,16 @@ void TransactionAttempt::commit(const Branch& home) {
   if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
 }
 
-// The locks stay, so the next run sees a state that existed unless it uses further keys. A request that goes on
+// The locks stay, so the next evaluation sees a state that existed unless it uses further keys. A request that goes on
 // doing so stops all STRONG writes to its database.
 bool TransactionAttempt::prepare_rerun(TimeWindow window) {
-  constexpr unsigned kRunsWithKeyLocks = 3;
-  constexpr unsigned kMaxRuns = 6;
-  for (const auto& request : requests_) ++request->torn_runs;
-  const unsigned runs = requests_[0]->torn_runs;
-  if (runs >= kRunsWithKeyLocks && coordinator_.header().is_run) return_run();
-  if (runs >= kMaxRuns) fail("TRYAGAIN keys that the transaction reads kept expiring and changing while it ran");
-  if (!is_executing() || (runs >= kRunsWithKeyLocks && !lock_databases())) return false;
+  constexpr unsigned kTornWithKeyLocks = 3;
+  constexpr unsigned kMaxTorn = 6;
+  for (const auto& request : requests_) ++request->torn_reads;
+  const unsigned torn = requests_[0]->torn_reads;
+  if (torn >= kTornWithKeyLocks && coordinator_.header().is_run) return_run();
+  if (torn >= kMaxTorn) fail("TRYAGAIN keys that the transaction reads kept expiring and changing while it ran");
+  if (!is_executing() || (torn >= kTornWithKeyLocks && !lock_databases())) return false;
   window.intersect(coordinator_.window());
   TurnContext& turn = services_.host.turn;
   started_ms_ = turn.monotonic_now_ms();
@@ -92,7 +92,7 @@ Coordinator::Ticket TransactionAttempt::add(ShardId shard, BranchCall call) {
 
 bool TransactionAttempt::run_round(bool last) {
   if (!is_executing()) return false;
-  coordinator_.send_calls(last && requests_[0]->torn_runs == 0, denies_oom_);
+  coordinator_.send_calls(last && requests_[0]->torn_reads == 0, denies_oom_);
   return !coordinator_.awaits_replies() || pause();
 }
 

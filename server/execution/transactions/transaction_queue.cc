@@ -57,10 +57,8 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
                                            (spec.scope == Scope::kSplit || router.only_shard(spec, words)));
     for_each_key(spec, words, [&](size_t i) { add_key(database, words[i], (spec.flags & kWrite) != 0); });
   });
-  if (const Transaction* const transaction = task.as<Transaction>()) {
-    request.may_batch &= transaction->watched.empty();
-    for (const WatchedKey& key : transaction->watched) add_key(key.database, key.name, false);
-  }
+  request.may_batch &= task.watched_keys().empty();
+  for (const WatchedKey& key : task.watched_keys()) add_key(key.database, key.name, false);
   std::ranges::sort(request.shards);
   request.shards.erase(std::unique(request.shards.begin(), request.shards.end()), request.shards.end());
 }

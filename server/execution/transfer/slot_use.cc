@@ -8,8 +8,7 @@ namespace capstan {
 SlotUse SlotUse::of(const Task& task, SlotRange slots) {
   SlotUse use(slots);
   task.for_each_command([&use](const CommandSpec& spec, Database, Router::Words words) { use.add(spec, words); });
-  if (const DigestRequest* const digests = task.as<DigestRequest>()) use.add_watched(digests->keys);
-  if (const Transaction* const transaction = task.as<Transaction>()) use.add_watched(transaction->watched);
+  use.add_watched(task.watched_keys());
   if (task.spans) use.set_spans();
   return use;
 }
@@ -23,7 +22,7 @@ void SlotUse::add(const CommandSpec& spec, Router::Words words) {
   for_each_key(spec, words, [&](size_t key) { names_key_ = names_key_ || slots_.contains(slot_of(words[key])); });
 }
 
-void SlotUse::add_watched(const std::vector<WatchedKey>& keys) {
+void SlotUse::add_watched(std::span<const WatchedKey> keys) {
   for (const WatchedKey& key : keys) names_key_ = names_key_ || slots_.contains(slot_of(key.name));
   only_reads_ &= keys.empty();
 }
@@ -37,20 +36,13 @@ Result<Router::Route> route_of(const Task& task, const Router& router) {
   // Any shard with slots may be the home of a run.
   if (task.is_run()) return Router::Route{router.table().slots_of(task.shard).size() != 0 ? task.shard : 0, {}, true};
   Router::TransactionRoute route(router);
-  bool follows_keys = task.spans || task.as<Transaction>() != nullptr;
+  bool follows_keys = task.spans || task.as<Transaction>() != nullptr || !task.watched_keys().empty();
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
     if ((spec.flags & kChangeFeed) != 0 || spec.scope == Scope::kConnection) return;
     route.add(spec, words);
     for_each_key(spec, words, [&](size_t) { follows_keys = true; });
   });
-  const DigestRequest* const digests = task.as<DigestRequest>();
-  const Transaction* const transaction = task.as<Transaction>();
-  if (digests != nullptr || transaction != nullptr) {
-    for (const WatchedKey& key : digests != nullptr ? digests->keys : transaction->watched) {
-      route.add_key(key.name);
-      follows_keys = true;
-    }
-  }
+  for (const WatchedKey& key : task.watched_keys()) route.add_key(key.name);
   if (!follows_keys) return Router::Route{task.shard};
   return route.route(task.confined ? Router::Reach::kOneShard : Router::Reach::kStrong);
 }

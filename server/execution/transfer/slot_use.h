@@ -15,7 +15,7 @@ class SlotUse {
   static SlotUse of(const Task& task, SlotRange slots);
 
   void add(const CommandSpec& spec, Router::Words words);
-  void add_watched(const std::vector<WatchedKey>& keys);
+  void add_watched(std::span<const WatchedKey> keys);
   // It runs as a transaction across shards.
   void set_spans() { uses_whole_shard_ = true; }
 
