@@ -12,7 +12,7 @@ from testbed.import_tools import with_trailer
 from testbed.load import Load
 from testbed.mixed_load import MixedLoad
 from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
+from testbed.released_server import FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 from testbed.resharding import split
 
 from suites.recovery.cluster_rebuild import lose_disk, votes
@@ -321,6 +321,33 @@ def test_runs_begin_when_the_last_node_is_upgraded(context):
             assert values(client, [("INCR", key) for key in keys(100)]) == [count] * 100
         assert counted(first, "runs") == 0
     run_without_errors(first, [lambda: upgrade(context, cluster, third)])
+
+
+@needs_release(FOURTH)
+def test_runs_commit_and_return_between_mixed_versions(context):
+    """With two shards, one node leads none and forwards its runs. Each node in turn is the only upgraded one."""
+    publish = ("EVAL", "return redis.call('publish', 'news', 'x')", 1)
+    cluster = released_cluster(context, FOURTH, 2)
+    rounds = itertools.count(1)
+
+    def counts(node, name, last):
+        before = counted(node, name)
+        with node.connect() as client:
+            replies = values(client, [("INCR", key) for key in keys(40)] + last)
+        assert replies == [next(rounds)] * 40 + [0] * len(last)
+        return counted(node, name) > before
+
+    for upgraded in cluster.nodes:
+        upgrade(context, cluster, upgraded)
+        cluster.place_leaders()
+        for node in cluster.nodes:
+            wait_for(lambda: counts(node, "runs", []), "a run commits")
+            for key in ("{a}", "{b}"):
+                wait_for(lambda: counts(node, "returned_runs", [(*publish, key)]), "a run returns")
+        upgraded.terminate()
+        upgraded.program = released_server(FOURTH)
+        upgraded.start()
+        cluster.wait_until_serves()
 
 
 def a_node_is_rolled_back_and_upgraded_again(release, context):
