@@ -191,7 +191,9 @@ void HomeReplica::report_unknown_logs() {
 }
 
 void HomeReplica::maintain_marker() {
-  constexpr int64_t kIdleMs = 1000;
+  // The next write waits for two syncs once the marker is gone, so a slow disk keeps it longer.
+  constexpr int64_t kLeastIdleMs = 1000, kIdleSyncs = 100;
+  const int64_t idle_ms = std::max(kLeastIdleMs, kIdleSyncs * journal_.last_sync_ns() / 1'000'000);
   if (marker_.is_being_set()) acknowledged_ms_ = now_ms_;
   marker_.poll(now_ms_);
   if (recovering_) {
@@ -201,7 +203,7 @@ void HomeReplica::maintain_marker() {
     acknowledged_position_ = journal_.end();
     log_info("shard " + std::to_string(links_.shard) + ": this replica has caught up and counts towards read quorums");
   }
-  if (marker_.is_set() && now_ms_ - acknowledged_ms_ >= kIdleMs && synced_to(acknowledged_position_)) marker_.clear();
+  if (marker_.is_set() && now_ms_ - acknowledged_ms_ >= idle_ms && synced_to(acknowledged_position_)) marker_.clear();
 }
 
 // Requests the sync if it is still needed.
