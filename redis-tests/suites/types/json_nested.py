@@ -95,7 +95,8 @@ def test_weak_writes_do_not_inflate_an_array(context):
     _, _, node, _ = conflict_cluster(context)
     run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'), local("JSON.SET", "all", "$", json.dumps([0] * 22_000)),
                    local("JSON.NUMINCRBY", "all", "$[*]", 1),
-                   local("JSON.SET", "merging", "$", json.dumps([0] * 10_000)), local("JSON.NUMINCRBY", "merging", "$[*]", 1),
+                   local("JSON.SET", "merging", "$", json.dumps([0] * 10_000)),
+                   local("JSON.NUMINCRBY", "merging", "$[*]", 1),
                    *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2000)]])
     assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 2000, 2), *range(1998, -1, -2)]
     assert ask(node, "MEMORY USAGE k") < 100_000 and ask(node, "MEMORY USAGE all") < 55_000

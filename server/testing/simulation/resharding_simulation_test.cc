@@ -81,7 +81,8 @@ void expect_caught(TransferMutant mutant, const TransferFault& fault) {
     std::string violation = ReshardingSimulator(seed, {{{1, 5, 3}, {1, 5, 4}}, fault}, sum).run();
     return violation;
   };
-  for (uint64_t seed = 1; seed <= kMostRuns; ++seed) {
+  constexpr uint64_t kMostSeeds = 200;  // the rarest mutant shows in about one seed of twenty
+  for (uint64_t seed = 1; seed <= kMostSeeds; ++seed) {
     const std::string violation = run(seed, mutant);
     if (violation.empty()) continue;
     BOOST_TEST_MESSAGE("seed " << seed << ": " << violation);
