@@ -42,16 +42,18 @@ bool LockGate::take_branch_conflict(LockOwner* reservations) {
   return conflict && !(conflict->key && bulk_write_blocks({*conflict->database, *conflict->key}, true));
 }
 
-void LockGate::check(const KeyRef& key) {
+void LockGate::check(const KeyRef& key) try {
   if (key.database >= kUserDatabases) return;
   if (branch_ != nullptr) {
     branch_->check(key);
   } else if (strong_ && branch_blocks(key, LockMode::kShared)) {
     throw KeyBusy();
   }
-  if (!needs_elements_ || !locks_.excludes(key, strong_)) return;
-  bulk_conflict_ = branch_ != nullptr;
-  throw KeyBusy();
+  if (needs_elements_ && locks_.excludes(key, strong_)) throw KeyBusy();
+} catch (const KeyBusy&) {
+  // The branch may have met the lock of another request that waits for the bulk write.
+  bulk_conflict_ = branch_ != nullptr && bulk_write_blocks(key, strong_);
+  throw;
 }
 
 bool LockGate::bulk_write_blocks(const KeyRef& key, bool strong) try {

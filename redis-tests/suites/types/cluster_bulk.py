@@ -214,7 +214,7 @@ def test_commands_wait_for_a_write_that_advances_on_every_path(context):
     def expect(node, level, steps):
         with node.connect(timeout=PATIENCE_S) as client:
             replies = client.pipeline([("CONSISTENCY", level, "TIMEOUT", timeout_ms, *words) for words, _ in steps])
-        assert [reply.plain() for reply in replies] == [reply for _, reply in steps], (node, level, steps)
+        assert [reply.plain() for reply in replies] == [reply for _, reply in steps], (replies, node, level, steps)
 
     load = Load()
     for node, (level, steps) in itertools.product(cluster.followers, pipelines):
