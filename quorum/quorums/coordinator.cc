@@ -8,6 +8,7 @@ namespace {
 
 constexpr int64_t kReprobeMs = 100;
 constexpr int64_t kFreshnessIntervalMs = 1000;
+constexpr int64_t kRaftTailPatienceMs = 1000;
 constexpr size_t kMaxProbeKeyBytes = 256 << 10;
 
 // A replica never drops a committed entry. So whatever a later reply leaves out of the tail was not acknowledged.
@@ -57,7 +58,12 @@ ReadTicket QuorumCoordinator::begin_read(std::span<const Key> keys) {
   return ticket;
 }
 
+// A weak read must stay available while the shard cannot commit, so its wait for the Raft tail ends.
 QuorumStatus QuorumCoordinator::check_read(ReadTicket& ticket, const Quorum& quorum) {
+  return check_round(ticket, quorum, now_ms_ - ticket.round_->sent_ms < kRaftTailPatienceMs);
+}
+
+QuorumStatus QuorumCoordinator::check_round(ReadTicket& ticket, const Quorum& quorum, bool needs_raft_tail) {
   const ReadRound& round = *ticket.round_;
   const ReplicaState own_state = host_.state();
   const auto is_included = [&](NodeIndex node) {
@@ -68,8 +74,8 @@ QuorumStatus QuorumCoordinator::check_read(ReadTicket& ticket, const Quorum& quo
   const QuorumTally tally = nodes_.tally(quorum, is_included);
   if (tally.met()) {
     const auto with_tail = [&](NodeIndex node) { return !awaits_raft_tail(round, node) && is_included(node); };
-    const bool waits =
-        has_raft_tail(round) && must_see_strong_writes(quorum, tally) && !nodes_.tally(quorum, with_tail).met();
+    const bool waits = needs_raft_tail && has_raft_tail(round) && must_see_strong_writes(quorum, tally) &&
+                       !nodes_.tally(quorum, with_tail).met();
     return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
   }
   // With every home replica connected, a recovery ends within moments.
@@ -140,7 +146,7 @@ void QuorumCoordinator::track_freshness(int64_t now_ms) {
 // The round stays open however long it takes. A replica that always lags would never complete a newer one.
 void QuorumCoordinator::check_freshness() {
   if (!freshness_ || freshness_.round_ == next_reads_) return;
-  if (check_read(freshness_, {Quorum::Kind::kQuorum}).state != QuorumStatus::State::kMet) return;
+  if (check_round(freshness_, {Quorum::Kind::kQuorum}, true).state != QuorumStatus::State::kMet) return;
   fresh_at_ms_ = freshness_.round_->sent_ms;
   freshness_ = {};
   freshness_is_awaited_ = false;

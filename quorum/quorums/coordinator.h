@@ -113,6 +113,7 @@ class QuorumCoordinator {
   bool silent(NodeIndex node) const;
   bool includes_state_of(const ProbeReply& reply, ReadTicket& ticket);
   bool digests_match(const ProbeReply& reply, const ReadTicket& ticket);
+  QuorumStatus check_round(ReadTicket& ticket, const Quorum& quorum, bool needs_raft_tail);
   bool must_see_strong_writes(const Quorum& quorum, const QuorumTally& tally) const;
   bool awaits_raft_tail(const ReadRound& round, NodeIndex node) const;
   bool has_raft_tail(const ReadRound& round) const;

@@ -275,12 +275,25 @@ BOOST_AUTO_TEST_CASE(a_majority_read_waits_for_a_raft_tail_until_it_is_withdrawn
     cluster.link(0, 2, false);
     cluster.all[node].tail = {{kRaftLog, 1}};
     ReadTicket ticket = cluster.read(0, "k");
-    cluster.run(4000);
+    cluster.run(100);
     BOOST_TEST(cluster.is(Status::kWaiting, ticket));
     cluster.all[node].current_ms = cluster.now_ms;
     cluster.run(2);
     BOOST_TEST(cluster.is(Status::kMet, ticket));
   }
+}
+
+BOOST_AUTO_TEST_CASE(a_raft_tail_that_never_commits_stops_only_reads_with_a_maximum_age) {
+  Replicas cluster(2);
+  cluster.all[1].tail = {{kRaftLog, 1}};
+  ReadTicket ticket = cluster.read(0, "k");
+  BOOST_TEST(!cluster.all[0].coordinator.fresh_since(0));
+  cluster.run(4000);
+  BOOST_TEST(cluster.is(Status::kMet, ticket));
+  BOOST_TEST(!cluster.all[0].coordinator.fresh_since(0));
+  cluster.all[1].current_ms = cluster.now_ms;
+  cluster.run(2);
+  BOOST_TEST(cluster.all[0].coordinator.fresh_since(0));
 }
 
 BOOST_AUTO_TEST_CASE(a_majority_without_raft_tails_is_enough) {

@@ -97,11 +97,11 @@ void expect_progress(uint64_t seed) {
   busy.await_commits();
 }
 
-std::string read_k(SimulatedCluster& cluster, const SimulatedNode& node, int64_t timeout_ms, int64_t max_age_ms = -1) {
-  Consistency consistency{{.level = Level::kLocal, .timeout_ms = timeout_ms}};
+std::string read_k(SimulatedCluster& cluster, const SimulatedNode& node, int64_t timeout_ms, int64_t max_age_ms = -1,
+                   Level level = Level::kEventual) {
+  Consistency consistency{{.level = level, .timeout_ms = timeout_ms}};
+  if (level == Level::kEventual) consistency.read = {Quorum::Kind::kQuorum};
   consistency.max_age_ms = max_age_ms;
-  if (max_age_ms < 0)
-    consistency = {{.level = Level::kEventual, .read = {Quorum::Kind::kQuorum}, .timeout_ms = timeout_ms}};
   return cluster.call(node, {2, consistency, {{"get", "k"}}});
 }
 
@@ -132,19 +132,26 @@ struct SlowShard : SimulationObserver {
 
 }  // namespace
 
-BOOST_AUTO_TEST_CASE(a_read_sees_the_last_write_of_a_dead_leader_however_long_the_election_takes) {
-  for (const int64_t max_age_ms : {-1, 0}) {
+BOOST_AUTO_TEST_CASE(max_age_sees_the_last_write_of_a_dead_leader_however_long_the_election_takes) {
+  for (const Level level : {Level::kEventual, Level::kLocal}) {
     SlowShard shard(3, 3000 * kMs);
     shard.begin_write();
     BOOST_REQUIRE(shard.cluster.step_until([&] { return shard.acknowledged; }));
     shard.cluster.crash(shard.leader);
     const consensus::Time end = shard.cluster.now() + kTimeoutMs * kMs;
-    std::string reply = read_k(shard.cluster, shard.follower, 1500, max_age_ms);
+    std::string reply = read_k(shard.cluster, shard.follower, 1500, 0, level);
     BOOST_TEST(reply.starts_with("-STALE"), reply);
     while (reply.starts_with("-STALE") && shard.cluster.now() < end)
-      reply = read_k(shard.cluster, shard.follower, 1500, max_age_ms);
-    BOOST_TEST(reply == "$3\r\nnew\r\n", "MAXAGE " << max_age_ms << ": " << reply);
+      reply = read_k(shard.cluster, shard.follower, 1500, 0, level);
+    BOOST_TEST(reply == "$3\r\nnew\r\n", reply);
   }
+}
+
+BOOST_AUTO_TEST_CASE(a_majority_read_is_available_during_a_slow_election) {
+  SlowShard shard(3, 3000 * kMs);
+  shard.begin_write();
+  shard.cluster.crash(shard.leader);
+  BOOST_TEST(read_k(shard.cluster, shard.follower, 1500) == "$3\r\nold\r\n");
 }
 
 BOOST_AUTO_TEST_CASE(a_majority_read_does_not_wait_for_a_write_that_is_being_synced) {
