@@ -280,13 +280,12 @@ Edits Document::edits_with(Node& node, std::string_view suffix) {
 Document::Keys Document::edited_children(Node& node, Tag tag) {
   Keys keys;
   if (!node.edits.is_known()) {
-    // It looks up one edit of each child, until reading all edits would have been cheaper.
+    // Looks up one edit of each child. With many children it is cheaper to read all edits, so it then starts over.
     constexpr uint64_t kEditsReadPerLookup = 16;
     const std::string own = address(node), prefix = tagged(own, tag);
     const uint64_t most_lookups = elements_.count(own, tagged(own, kEndTag)) / kEditsReadPerLookup;
-    for (std::string from = prefix; !node.edits.is_known();) {
-      const Stored* const edit = keys.size() < most_lookups ? elements_.next(prefix, from) : nullptr;
-      if (keys.size() >= most_lookups) prefetch(node);
+    for (std::string from = prefix; keys.size() < most_lookups;) {
+      const Stored* const edit = elements_.next(prefix, from);
       if (edit == nullptr) break;
       Decoder in(edit->id.substr(prefix.size()));
       keys.push_back(in.bytes());
@@ -294,6 +293,7 @@ Document::Keys Document::edited_children(Node& node, Tag tag) {
       from.assign(edit->id.substr(0, edit->id.size() - in.remaining())) += static_cast<char>(kEndTag);
       if (from <= edit->id) reject(kDamagedText);
     }
+    if (keys.size() == most_lookups) prefetch(node);
   }
   if (node.edits.is_known()) {
     keys.clear();
@@ -371,7 +371,8 @@ void Document::for_each_item(Node& array, Visitor visit) {
     removed = edits_with(array, ArrayLayout::removed_prefix({}, reader_.fingerprint(array.value)));
     slot_offset = (array.edits.is_known() ? array.edits.prefix_bytes() : address(array).size()) + 1;
   }
-  // The edited slots with the current index in the text. The one that has nothing but this index is the first.
+  // [gap, gap_end) are the edited slots of the current item of the text and of the items that were added before it.
+  // The slot of the text's item sorts first.
   auto gap = edited.begin(), gap_end = gap;
   const auto show = [&](const Node& item) {
     const uint32_t index = item.key.empty() ? item.index : index_in_slot(item.key);
