@@ -10,7 +10,7 @@ namespace capstan {
 using ProtocolVersion = uint32_t;
 
 inline constexpr ProtocolVersion kOldestProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kNewestProtocol = 4;
+inline constexpr ProtocolVersion kNewestProtocol = 5;
 
 // The value is the version that introduced the capability.
 enum class Capability : ProtocolVersion {
@@ -65,6 +65,8 @@ enum class Capability : ProtocolVersion {
   kRepeatedWaits = 4,      // STRONG ID of ended waits, and of scans on the redirect port
   kRuns = 4,               // a pipeline's requests as one transaction
   kTimeWindows = 4,        // of branches, and reruns of a transaction
+
+  kJsonCompaction = 5,  // JSON text with kept fingerprints
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -39,7 +39,8 @@ inline constexpr std::string_view kFormatKey = "format";
 inline constexpr uint32_t kFormatWithoutChecksums = 2;
 inline constexpr uint32_t kChecksummedFormat = 3;
 inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is valid in it
-inline constexpr uint32_t kNewestFormat = 5;      // the same entries; JSON documents may have edits
+inline constexpr uint32_t kJsonEditsFormat = 5;   // the same entries; JSON documents may have edits
+inline constexpr uint32_t kNewestFormat = 6;      // the same entries; their text may be compacted
 
 struct TableVisitor {
   // An intact entry. Returning false ends the walk.

@@ -121,6 +121,11 @@ void Effects::extend(ElementEffect& earlier, const ElementEffect& effect) {
   }
   CHECK(extends(earlier, effect), "an amend that may_amend() refuses");
   if (only_removes_by_dot(earlier)) return replace_action(earlier, effect);
+  if (effect.action == Action::kAssign) {
+    earlier.value = effect.value;
+    earlier.amended = 0;
+    return;
+  }
   if (effect.action == Action::kExpire) {
     earlier.deadline = {earlier.action == Action::kPut ? Hlc() : effect.deadline.changed, effect.deadline.at_ms};
     return;

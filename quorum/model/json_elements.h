@@ -20,6 +20,9 @@ inline constexpr std::string_view kJsonNextId = "\xffn";
 // An edit changes a part of a member's text (server/json/elements.h). A document's edits come before its other
 // elements, in the order of their ids. They are written from Capability::kJsonEdits on.
 inline constexpr std::string_view kJsonEditPrefix = "\377e";
+// The value of the edit that marks a member with compacted text, from Capability::kJsonCompaction on. No other element
+// of a document has this value.
+inline constexpr std::string_view kJsonCompactedMark = "~";
 
 constexpr bool is_json_edit(std::string_view id) { return id.starts_with(kJsonEditPrefix); }
 constexpr bool is_json_edit(ElementKind kind, std::string_view id) {

@@ -70,8 +70,8 @@ struct ElementEffect {
   std::string_view id;
   // put: the new value. splice: the bytes written at `offset` (the value is padded with zero bytes up to there).
   // bits: the bit patch to add; only strings. splices: a list of splices (splice_list.h).
-  // assign: the anchor's value after several additions and splices of one transaction. The version keeps its dot and
-  // the amendments of other logs. Only kinds that hold numbers, only in R.
+  // assign: the anchor's value after several additions and splices of one transaction, or its compacted JSON text. The
+  // version keeps its dot and the amendments of other logs. Only kinds that hold numbers, only in R.
   std::string_view value;
   // put: an increment of an absent element made it. Only kinds that hold numbers.
   bool additive = false;

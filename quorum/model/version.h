@@ -3,6 +3,7 @@
 
 #include <absl/container/inlined_vector.h>
 
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -84,5 +85,14 @@ uint64_t with_deadline(uint64_t digest, const Deadline& deadline);
 
 void encode_versions(const Versions& versions, Encoder& out);
 bool decode_versions(Decoder& in, Versions& out);
+
+// A version without its amendments. The value is a view.
+struct VersionView {
+  Dot dot;
+  Hlc hlc;
+  std::string_view value;
+};
+// Returns nullopt unless the encoded versions are a single plain one.
+std::optional<VersionView> single_version(std::string_view encoded);
 
 }  // namespace capstan

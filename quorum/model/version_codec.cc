@@ -92,6 +92,13 @@ void encode_versions(const Versions& versions, Encoder& out) {
   for (const Version& version : versions) encode_version(version, out);
 }
 
+std::optional<VersionView> single_version(std::string_view encoded) {
+  Decoder in(encoded);
+  if (in.varint() != 1 || (in.u8() & kAdditive) != 0) return std::nullopt;
+  const VersionView version{{LogId{in.u64()}, in.varint()}, Hlc{in.u64()}, in.bytes()};
+  return in.ok() ? std::optional(version) : std::nullopt;
+}
+
 bool decode_versions(Decoder& in, Versions& out) {
   out.clear();
   Dot before;

@@ -32,8 +32,11 @@ std::optional<Outcome> refuse_loader(Call& call, const FeedControl& control, Sta
 
 // Replies the reason if not.
 bool can_store(Call& call, std::string_view changes) {
-  if (!supports(call.eval().protocol_version(), Capability::kJsonEdits) && has_json_edits(changes)) {
-    reply_error(call, "ERR these JSON documents cannot be stored until all nodes are upgraded to protocol version 4");
+  for (const auto& [capability, needs_it] : {std::pair(Capability::kJsonCompaction, &has_compacted_json),
+                                             std::pair(Capability::kJsonEdits, &has_json_edits)}) {
+    if (supports(call.eval().protocol_version(), capability) || !needs_it(changes)) continue;
+    reply_error(call, "ERR these JSON documents cannot be stored until all nodes are upgraded to protocol version " +
+                          std::to_string(first_version(capability)));
     return false;
   }
   const bool is_upgraded = supports(call.eval().protocol_version(), Capability::kNewCommands);

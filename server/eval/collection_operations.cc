@@ -337,6 +337,14 @@ void CollectionOperations::add(const KeyRef& key, ElementKind kind, std::string_
   state_.view.invalidate();
 }
 
+void CollectionOperations::amend(const KeyRef& key, ElementKind kind, std::string_view id, std::string_view value) {
+  const Versions versions = state_.view.versions(key, kind, id);
+  CHECK(versions.size() == 1 && state_.writes.dot().log.agreed());
+  state_.changes.add(
+      key, {.action = ElementEffect::Action::kAssign, .kind = kind, .id = id, .value = value, .anchor = versions[0].dot});
+  state_.view.invalidate();
+}
+
 // Chooses the amendment's anchor, and a timestamp above all that it has seen. Returns false if reads would not show the
 // new deadline.
 bool CollectionOperations::amend_deadline(const KeyRef& key, const ElementView& element, ElementEffect& amendment) {

@@ -98,6 +98,9 @@ class CollectionOperations {
   void replace(const KeyRef& key, ElementKind kind, std::string_view id, const Element& by);
   // Increments a field or a score, or creates it. `sum` is the result as the caller computed it, and is not borrowed.
   void add(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend, std::string_view sum);
+  // Changes the value of an element that has one version. Unlike a put, it yields to every concurrent write of the
+  // element. Only for the Raft log. The id and the value are borrowed.
+  void amend(const KeyRef& key, ElementKind kind, std::string_view id, std::string_view value);
   // Changes the deadline of an existing hash field, and keeps its value.
   void set_deadline(const KeyRef& key, std::string_view id, int64_t expire_at_ms);
 

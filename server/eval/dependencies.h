@@ -2,8 +2,6 @@
 // that have not settled (docs/model.md, "STRONG" and "Settling"). The reply must wait until those have committed.
 #pragma once
 
-#include <functional>
-
 #include "lmdb-store/keyspace/keyspace.h"
 #include "quorum/writers/unsettled_keys.h"
 #include "server/eval/key_ref.h"
@@ -23,10 +21,6 @@ class Dependencies {
   }
   // Whether other logs may write to the shard concurrently.
   bool replicated() const { return attached_pending_ != nullptr; }
-
-  // Whether this leader has lately heard every replica, and has applied the weak writes that they have reported.
-  bool knows_weak_writes() const { return !replicated() || !knows_weak_writes_ || knows_weak_writes_(); }
-  void set_weak_writes_check(std::function<bool()> check) { knows_weak_writes_ = std::move(check); }
 
   // Call it when a write set begins or resumes.
   void begin() {
@@ -78,7 +72,6 @@ class Dependencies {
 
   const lmdb_store::Keyspace& keyspace_;
   WriteSet& writes_;
-  std::function<bool()> knows_weak_writes_;
   PendingKeys* attached_pending_ = nullptr;
   const UnsettledKeys* attached_unsettled_ = nullptr;
   PendingKeys* pending_ = nullptr;            // nullptr if this record sees none

@@ -39,19 +39,28 @@ Sibling DocumentSource::choose(std::string_view /*id*/, const Versions& versions
 
 json::Stored DocumentSource::read(const lmdb_store::ElementView& element, std::string& scratch) {
   const std::string_view id = element.place.id;
-  if (element.general) {
+  std::optional<VersionView> version;
+  if (!element.general) {
+    version = {{logs_.at(element.dot.log), element.dot.number}, element.hlc, element.value};
+  } else if (element.value.size() >= json::kLargeTextBytes) {
+    version = single_version(element.value);
+    if (version && version->value.size() < json::kLargeTextBytes) version.reset();  // it may be a sum
+  }
+  if (!version) {
     const Versions versions = lmdb_store::versions_of(element, logs_);
     Sibling chosen = choose(id, versions);
     note_read(chosen.dot, chosen.hlc);
-    return {id, scratch = std::move(chosen.value), chosen.hlc, 0, true};
+    return {id, scratch = std::move(chosen.value), chosen.hlc, 0, versions.size() > 1};
   }
-  const Dot dot{logs_.at(element.dot.log), element.dot.number};
-  note_read(dot, element.hlc);
-  json::Stored stored{id, element.value, element.hlc, 0, !dot.log.agreed()};
-  if (element.value.size() >= json::kLargeTextBytes && dot != unfinished_) {
-    // The timestamp tells a deposed leader's record from the one that has replaced it.
-    const uint64_t digest = plain_digest(key_.hash + key_.database, ElementKind::kJson, id, dot, element.amended_last);
-    stored.version = mix64(digest, mix64(element.hlc.value, element.value.size()));
+  const auto [dot, hlc, text] = *version;
+  note_read(dot, hlc);
+  json::Stored stored{id, text, hlc};
+  if (text.size() >= json::kLargeTextBytes && dot != unfinished_) {
+    // The timestamp tells a deposed leader's record from the one that has replaced it. A compaction changes neither
+    // dot nor timestamp, but leaves a checksum near the end.
+    constexpr size_t kEndBytes = 32;
+    const uint64_t digest = plain_digest(key_.hash + key_.database, ElementKind::kJson, id, dot, 0);
+    stored.version = mix64(mix64(digest, hash64(text.substr(text.size() - kEndBytes))), mix64(hlc.value, text.size()));
   }
   return stored;
 }

@@ -18,7 +18,7 @@ void sort_by_position(Members& members) {
   });
 }
 
-Fragment whole(const Stored* element) { return element != nullptr ? Fragment{element, element->bytes} : Fragment(); }
+Fragment whole(const Stored* element) { return element != nullptr ? Fragment::of(element, element->bytes) : Fragment(); }
 
 }  // namespace
 
@@ -102,7 +102,7 @@ void Document::apply_override(Node& node, const Stored& edit) {
   const Override override = Override::decode(edit.bytes);
   const bool conflicts = node.original.exists() && override.replaced != reader_.fingerprint(node.original);
   if (conflicts && (edit.written < node.original.element->written) == (side_ == Side::kWinner)) return;
-  node.value = {&edit, override.text};
+  node.value = Fragment::of(&edit, override.text);
   node.position = override.position;
 }
 
@@ -127,7 +127,8 @@ Type Document::type(Node& node) {
 
 bool Document::has_complete_text(Node& node) {
   const char first = Scanner{open(node).value.text}.peek();
-  return first == '{' ? node.depth > 0 && !node.has_edits : first != '[' || !node.has_edits;
+  if (first != '{' && first != '[') return true;
+  return !node.has_edits && node.value.kept_fingerprint == 0 && (first == '[' || node.depth > 0);
 }
 
 Node& Document::keep(const Node& node) {

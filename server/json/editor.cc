@@ -5,6 +5,7 @@
 #include "base/number_text.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/float_error.h"
+#include "server/json/compactor.h"
 #include "server/json/parser.h"
 #include "server/json/text.h"
 
@@ -14,9 +15,8 @@ namespace {
 // Rewriting a member up to this size costs about as much as storing an edit.
 constexpr size_t kSmallMemberBytes = 2048;
 constexpr size_t kManyEdits = 1000;
-// Above these, edits and hidden text cost so much that a replicated shard gives up merging with writes under way.
+// Above these, edits cost so much that even a replicated shard treats a command as an assignment.
 constexpr size_t kMostMergedEdits = 20'000;  // about 1 MiB
-constexpr int64_t kMuchGarbageBytes = 1 << 20;
 constexpr size_t kLongSlotBytes = 512;
 // What an element takes beyond its id and value.
 constexpr size_t kElementOverheadBytes = 24;
@@ -201,8 +201,12 @@ void Editor::remove(Node& node) {
     elements_.erase(node.original.element->id);
   } else {
     changes.hidden_bytes += node.original.text.size() + 1;
-    const uint32_t fingerprint = document_.reader().fingerprint(parent.value);
-    put_edit(node, ArrayLayout::removed_prefix(document_.address(parent), fingerprint) + node.slot(), "-");
+    std::string removals =
+        ArrayLayout::removed_prefix(document_.address(parent), document_.reader().fingerprint(parent.value));
+    put_edit(node, removals + node.slot(), "-");
+    if (removals == changes.removals) return;
+    changes.removals = std::move(removals);
+    changes.items_in_text = static_cast<uint32_t>(document_.reader().child_count(parent.value));
   }
 }
 
@@ -265,8 +269,7 @@ bool Editor::rewrite(Node& member, size_t max_bytes) {
   return true;
 }
 
-// docs/model.md, "JSON documents", says when a replicated shard may rewrite, and what concurrent edits then become.
-void Editor::finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes) {
+void Editor::finish_member(Node& member, const MemberChanges& changes) {
   if (!options_.stores_edits) {
     if (!rewrite(member)) reject(kTooLarge);
     return;
@@ -277,39 +280,51 @@ void Editor::finish_member(Node& member, const MemberChanges& changes, absl::Fun
   const bool changes_most = changes.edits > most_edits() && changes.edit_bytes > text_bytes / 2;
   const bool is_cheap = text_bytes <= kSmallMemberBytes || changes.hidden_bytes > text_bytes / 2;
   if (stored_edits == 0 && (changes_most || (is_cheap && !must_merge())) && rewrite(member)) return;
-  if (!is_weak()) collect_garbage(member, changes, stored_edits, knows_weak_writes);
+  if (!is_weak()) collect_garbage(member, changes, stored_edits);
 }
 
-// Counts the text that edits hide, and rewrites the member once there is enough of it.
-void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits,
-                             absl::FunctionRef<bool()> knows_weak_writes) {
+bool Editor::is_worth_freeing(int64_t garbage, size_t text_bytes, uint64_t edits) const {
+  return garbage > static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, edits})) && edits <= kMaxValues &&
+         (!must_merge() || options_.may_compact);
+}
+
+// Returns how many bytes another attempt would read, or 0 if the member has no edits any more.
+size_t Editor::free_garbage(Node& member) {
+  size_t bytes = must_merge() ? 1 : member.original.text.size();
+  if (must_merge()) Compactor(document_).compact(member);
+  for (const Stored* const edit : elements_.all(document_.address(member)))
+    bytes += edit->id.size() + edit->bytes.size() + kElementOverheadBytes;
+  // The count of garbage is only an estimate: it also includes text within edits that are gone.
+  return !must_merge() && rewrite(member, bytes) ? 0 : bytes;
+}
+
+// Counts the text that edits hide, and frees it once there is enough of it.
+void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits) {
   const std::string address = document_.address(member), garbage_id = tagged(address, kGarbageTag);
   const size_t text_bytes = member.original.text.size();
   const Stored* const counted = elements_.find(garbage_id);
   const int64_t before = counted != nullptr ? parse_integer(counted->bytes).value_or(0) : 0;
   int64_t garbage = before + static_cast<int64_t>(changes.hidden_bytes);
-  // A rewrite must be worth its cost, and must fit into the command's budget.
-  constexpr uint64_t kMostRewrittenEdits = 500'000;
-  const auto threshold = static_cast<int64_t>(std::max({text_bytes / 2, kSmallMemberBytes, stored_edits}));
-  const bool is_urgent = !must_merge() || stored_edits + changes.edits > kManyEdits || garbage > kMuchGarbageBytes;
-  if (is_urgent && garbage + static_cast<int64_t>(changes.edit_bytes) > threshold &&
-      stored_edits <= kMostRewrittenEdits && knows_weak_writes()) {
-    // The count is only an estimate: it also includes text within edits that are gone.
-    const Edits edits = elements_.all(address);
-    size_t bytes = text_bytes;
-    for (const Stored* const edit : edits) bytes += edit->id.size() + edit->bytes.size() + kElementOverheadBytes;
-    const size_t least_gain = must_merge() ? kMuchGarbageBytes : 0;
-    const bool has_weak_edits = must_merge() && std::ranges::any_of(edits, &Stored::is_weak);
-    if (!has_weak_edits && bytes > least_gain && rewrite(member, bytes - least_gain)) return;
-    garbage = -static_cast<int64_t>(bytes);  // so that the writes up to the next attempt pay for this one
+  // Once no item of an array's text remains, its removals are garbage too. They count twice, because earlier attempts
+  // have charged for them.
+  if (const uint32_t items = changes.items_in_text;
+      items > 0 && elements_.count(changes.removals, changes.removals + slot_at(items)) == items)
+    garbage += static_cast<int64_t>(2 * size_t{items} * (changes.removals.size() + 2 * kElementOverheadBytes));
+  if (is_worth_freeing(garbage + static_cast<int64_t>(must_merge() ? 0 : changes.edit_bytes), text_bytes, stored_edits)) {
+    // Earlier writes have paid for this work, so it must not make the command fail.
+    const Budget remaining = std::exchange(document_.budget(), Budget::unlimited());
+    const size_t stored_bytes = free_garbage(member);
+    document_.budget() = remaining;
+    if (stored_bytes == 0) return;
+    garbage = -static_cast<int64_t>(stored_bytes);  // so that the writes up to the next attempt pay for this one
   }
   if (garbage != before) elements_.put(garbage_id, elements_.keep(std::to_string(garbage)));
 }
 
-void Editor::finish(absl::FunctionRef<bool()> knows_weak_writes) {
+void Editor::finish() {
   for (const auto& [id, changes] : changes_) {
     Node member = document_.element(id);
-    if (document_.exists(member)) finish_member(member, changes, knows_weak_writes);
+    if (document_.exists(member)) finish_member(member, changes);
   }
 }
 

@@ -1,6 +1,6 @@
 // Changes a document in its ElementBuffer. Every change inside a top-level member begins as an edit. finish() then
-// rewrites the members that are better off without edits, which in a replicated shard is a last resort. All methods may
-// throw a Rejection.
+// frees hidden text: a single node rewrites the member, and a replicated shard compacts it. All methods may throw a
+// Rejection.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -16,6 +16,7 @@ struct WriteOptions {
   LogId log;
   bool is_replicated = false;  // writes may be concurrent
   bool stores_edits = true;    // otherwise every changed member is rewritten
+  bool may_compact = true;     // all nodes can read compacted text
   bool changes_once = false;   // the command calls assign(), increment() or insert() once, and then uses no node
   size_t max_member_bytes = kMaxBytes;
 };
@@ -40,8 +41,7 @@ class Editor {
 
   // How many top-level members were added, less the removed ones. Nullopt after the root was replaced.
   std::optional<int64_t> added_top_members() const { return added_top_members_; }
-  // `knows_weak_writes` says whether it is safe to give up edits in order to free space.
-  void finish(absl::FunctionRef<bool()> knows_weak_writes);
+  void finish();
 
  private:
   // What the command has done within a top-level member, or within a root that is no object.
@@ -49,6 +49,9 @@ class Editor {
     size_t hidden_bytes = 0;
     size_t edits = 0;
     size_t edit_bytes = 0;
+    // Of the last array from whose text an item was removed: the prefix of its removals, and the items in that text.
+    std::string removals;
+    uint32_t items_in_text = 0;
   };
 
   bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
@@ -68,9 +71,10 @@ class Editor {
   void assign_top_member(Node& node, std::string_view text);
   void erase_edits(Node& node);
   bool assign_items(Node& array, ItemRange kept);
-  void finish_member(Node& member, const MemberChanges& changes, absl::FunctionRef<bool()> knows_weak_writes);
-  void collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits,
-                       absl::FunctionRef<bool()> knows_weak_writes);
+  void finish_member(Node& member, const MemberChanges& changes);
+  void collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits);
+  bool is_worth_freeing(int64_t garbage, size_t text_bytes, uint64_t edits) const;
+  size_t free_garbage(Node& member);
   bool rewrite(Node& member, size_t max_bytes = kMaxBytes);
 
   Document& document_;

@@ -170,6 +170,8 @@ ElementBuffer::Entry& ElementBuffer::set(std::string_view id, std::string_view b
 
 void ElementBuffer::put(std::string_view id, std::string_view bytes) { set(id, bytes).is_put = true; }
 
+void ElementBuffer::amend(std::string_view id, std::string_view bytes) { set(id, bytes).is_amended = true; }
+
 void ElementBuffer::add(std::string_view id, const Number& addend, std::string_view sum) {
   const bool was_removed = removed_.contains(id);
   Entry& entry = set(id, keep(sum));
@@ -209,6 +211,12 @@ void ElementBuffer::erase_everything() {
 void ElementBuffer::for_each_put(absl::FunctionRef<void(const Stored&)> visit) const {
   for (const auto& [id, entry] : entries_) {
     if (entry.is_put) visit(*entry.element);
+  }
+}
+
+void ElementBuffer::for_each_amendment(absl::FunctionRef<void(const Stored&)> visit) const {
+  for (const auto& [id, entry] : entries_) {
+    if (entry.is_amended && !entry.is_put) visit(*entry.element);
   }
 }
 

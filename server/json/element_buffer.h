@@ -56,12 +56,15 @@ class ElementBuffer {
   void put(std::string_view id, std::string_view bytes);
   // Changes a number so that it adds up with concurrent increments. `sum` is the new text.
   void add(std::string_view id, const Number& addend, std::string_view sum);
+  // Replaces the bytes of an element without siblings, so that any concurrent write of it wins.
+  void amend(std::string_view id, std::string_view bytes);
   void erase(std::string_view id);
   void erase_edits(std::string_view prefix);
   void erase_everything();
 
-  // --- the outcome; a command either increments an element or puts it
+  // --- the outcome; a command either puts, amends or increments an element
   void for_each_put(absl::FunctionRef<void(const Stored&)> visit) const;
+  void for_each_amendment(absl::FunctionRef<void(const Stored&)> visit) const;
   void for_each_increment(absl::FunctionRef<void(const Increment&)> visit) const;
   const absl::btree_set<std::string_view>& removals() const { return removed_; }
 
@@ -69,6 +72,7 @@ class ElementBuffer {
   struct Entry {
     const Stored* element = nullptr;
     bool is_put = false;
+    bool is_amended = false;
   };
 
   Stored* allocate(const Stored& element);

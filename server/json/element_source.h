@@ -20,7 +20,7 @@ struct Stored {
   std::string_view bytes;
   Hlc written;
   uint64_t version = 0;  // differs for all other bytes that this process reads; 0 if unknown
-  bool is_weak = false;  // a writer's log has written or changed it
+  bool has_siblings = false;
 };
 
 // Identifies the content of a whole document, for caches.

@@ -27,6 +27,7 @@ uint64_t decode_position(std::string_view bytes);
 enum Tag : char {
   kNextPositionTag = '#',  // of an object's next added member
   kGarbageTag = '%',       // how many bytes of a top-level member's text its edits hide
+  kCompactedTag = '&',     // of a top-level member: kJsonCompactedMark
   kIncrementTag = '+',     // the sum of the weak increments
   kDeletionTag = '-',      // an Override without text
   kValueTag = '=',         // an Override

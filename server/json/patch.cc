@@ -38,6 +38,8 @@ std::optional<ChangedValue> change_by(Document& document, std::string_view id) {
   Decoder in(id.substr(1));
   if (tag == kRemovedItemTag && in.u32() != document.reader().fingerprint(node.value)) return std::nullopt;
   const std::string_view slot = in.rest();
+  // A compaction has dropped the item. It was removed before, so the reader no longer has it.
+  if (tag == kRemovedItemTag && index_in_slot(slot) >= document.reader().child_count(node.value)) return std::nullopt;
   const std::optional<Node> item = document.item_in_slot(node, slot);
   return item ? ChangedValue{&document.open(document.keep(*item))} : ChangedValue{&node, slot};
 }

@@ -1,6 +1,8 @@
 #include "server/json/text_reader.h"
 
 #include <algorithm>
+#include <charconv>
+#include <cstdio>
 #include <utility>
 
 #include "base/hash.h"
@@ -82,9 +84,10 @@ struct ChildCursor {
       name = text.substr(at + 1, end - at - 2);
       at = end + 1;
     }
-    const size_t end = child_end();
+    size_t end = child_end();
+    if (end < text.size() && text[end] == Fragment::kSuffixMark) end += Fragment::kSuffixBytes;
     if (end <= at || end >= text.size()) reject(kDamagedText);
-    child = {container.element, text.substr(at, end - at)};
+    child = Fragment::of(container.element, text.substr(at, end - at));
     at = end + 1;
     return true;
   }
@@ -125,6 +128,22 @@ const Outline::LargeValue& with_starts(Outline& outline, Fragment container) {
 }
 
 }  // namespace
+
+Fragment Fragment::with_suffix(const Stored* element, std::string_view stored_text) {
+  if (stored_text.size() <= kSuffixBytes) reject(kDamagedText);
+  Fragment fragment{element, stored_text.substr(0, stored_text.size() - kSuffixBytes)};
+  const char* const digits = stored_text.data() + fragment.text.size() + 1;
+  std::from_chars(digits, digits + 2 * sizeof fragment.kept_fingerprint, fragment.kept_fingerprint, 16);
+  if (fragment.kept_fingerprint == 0) reject(kDamagedText);
+  return fragment;
+}
+
+std::string with_kept_fingerprint(std::string text, uint32_t fingerprint) {
+  char suffix[Fragment::kSuffixBytes + 1];
+  std::snprintf(suffix, sizeof suffix, "%c%08x%08x%c", Fragment::kSuffixMark, fingerprint, short_hash(text),
+                Fragment::kSuffixMark);
+  return std::move(text += suffix);
+}
 
 Outline* TextReader::outline_of(Fragment value) {
   if (value.text.size() < kLargeTextBytes) return nullptr;
@@ -200,7 +219,7 @@ Fragment TextReader::member(Fragment object, std::string_view escaped_name) {
 }
 
 uint32_t TextReader::fingerprint(Fragment value) {
-  if (!value.exists()) return 0;
+  if (!value.exists() || value.kept_fingerprint != 0) return value.kept_fingerprint;
   Outline* const outline = outline_of(value);
   if (outline == nullptr) return short_hash(value.text);
   uint32_t& hash = large_value(*outline, value).fingerprint;

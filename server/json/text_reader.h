@@ -16,9 +16,26 @@ namespace capstan::json {
 struct Fragment {
   const Stored* element = nullptr;  // whose bytes contain the text; nullptr for a small computed value
   std::string_view text;
+  // If the text was compacted, its earlier fingerprint. It is stored in a suffix, which `text` leaves out. The values
+  // inside may then have suffixes too, so the text is not JSON.
+  uint32_t kept_fingerprint = 0;
 
+  static Fragment of(const Stored* element, std::string_view stored_text) {
+    return stored_text.ends_with(kSuffixMark) ? with_suffix(element, stored_text) : Fragment{element, stored_text};
+  }
+  std::string_view stored_text() const { return {text.data(), text.size() + (kept_fingerprint != 0 ? kSuffixBytes : 0)}; }
   bool exists() const { return !text.empty(); }
+
+  // The suffix is the mark, the fingerprint and a checksum of the text in hexadecimal, and the mark again.
+  static constexpr char kSuffixMark = '~';
+  static constexpr size_t kSuffixBytes = 18;
+
+ private:
+  static Fragment with_suffix(const Stored* element, std::string_view stored_text);
 };
+
+// Appends the suffix of a compacted text.
+std::string with_kept_fingerprint(std::string text, uint32_t fingerprint);
 
 struct Outline;
 

@@ -302,21 +302,6 @@ void Shard::reset_stats() {
 
 // ---- the group
 
-static bool knows_weak_writes(GroupMember& member, const Clock& applied) {
-  constexpr consensus::Time kLately = 250 * consensus::kMillisecond;
-  const consensus::Group& group = member.group();
-  const LogExchange& exchange = member.writers().exchange();
-  const auto is_known = [&](const consensus::Member& other) {
-    if (other.id == group.self()) return true;
-    const consensus::Progress* const progress = group.progress(other.id);
-    const Clock held = exchange.held_by(other.node);
-    return progress != nullptr && progress->heard_at() + kLately >= boot_ns() && !exchange.has_backlog(other.node) &&
-           std::all_of(held.begin(), held.end(),
-                       [&](const Dot& last) { return last.log.agreed() || applied.covers(last); });
-  };
-  return group.leads() && exchange.all_heard() && std::ranges::all_of(group.configuration().members(), is_known);
-}
-
 void Shard::Impl::join_group(RecoveredGroup group) {
   GroupMember::Options of_member{options.group->consensus, options.group->log_bytes};
   of_member.pinned_bytes = options.group->pinned_bytes;
@@ -336,8 +321,6 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   member->writers().set_backlog_limit(options.group->backlog_limit);
   member->set_protocol_version(parts.records.evaluation().protocol_version());
   parts.records.evaluation().dependencies().attach(&member->pending(), &member->unsettled());
-  parts.records.evaluation().dependencies().set_weak_writes_check(
-      [this] { return knows_weak_writes(*member, keyspace->meta().applied()); });
 }
 
 Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Configuration& configuration,

@@ -122,7 +122,8 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   last_turn_ms_ = now_ms;
   if (environment_ == nullptr) return;
   if (supports(version, Capability::kCompression)) environment_->allow_format(lmdb_store::kCompressedFormat);
-  if (supports(version, Capability::kJsonEdits)) environment_->allow_format(lmdb_store::kNewestFormat);
+  if (supports(version, Capability::kJsonEdits)) environment_->allow_format(lmdb_store::kJsonEditsFormat);
+  if (supports(version, Capability::kJsonCompaction)) environment_->allow_format(lmdb_store::kNewestFormat);
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);

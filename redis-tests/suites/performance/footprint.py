@@ -47,7 +47,7 @@ def test_a_released_directory_gets_the_newest_format(context):
     expected = unpack("35fb935", "one_node_clean", [server])
     assert inspect(server, "status").stdout.count("format 3") == shards
     maintain(server.start(), "COMPACT")
-    assert inspect(server, "status").stdout.count("format 5") == shards
+    assert inspect(server, "status").stdout.count("format 6") == shards
     wait_until_holds([server.crash()], "STRONG", expected)
     assert inspect(server, "verify").returncode == 0
 

@@ -43,17 +43,62 @@ def test_deleted_text_is_freed(context):
         assert document(server, "k") == track(0) and server.call("MEMORY", "USAGE", "k").value < 10_000
 
 
-def test_text_is_not_rewritten_while_a_replica_is_away(context):
+def test_freeing_text_does_not_undo_weak_writes(context):
     cluster, leader, a, _ = conflict_cluster(context)
-    run_all(leader, [["JSON.SET", key, "$", json.dumps(track(900, 2000))] for key in ("k", "strong")])
+    keys = ["strong", "weak"]
+    run_all(leader, [["JSON.SET", "strong", "$", json.dumps(track(900, 2000))],
+                     local("JSON.SET", "weak", "$", json.dumps(track(900, 2000)))])
     exchange_writes(cluster, cluster.nodes)
     cluster.isolate(a)
-    assert leader.call("CONSISTENCY", "EVENTUAL", "W", "ALL", "TIMEOUT", 300, "SET", "x", 1).value[:2] == b"NO"
-    ask(a, "JSON.NUMINCRBY k track.points[-1].n 1")
-    run_all(leader, [["JSON.ARRTRIM", key, "track.points", -1, -1] for key in ("k", "strong")])
-    assert [point["n"] for point in agreed_documents(cluster, ["k"])["k"]["track"]["points"]] == [900]
-    wait_for(lambda: run_all(leader, [["JSON.SET", "strong", "track.name", 1], ["MEMORY", "USAGE", "strong"]])[1]
-             < 5000, "a later write frees the text")
+    for key in keys:
+        ask(a, "JSON.NUMINCRBY %s track.points[2].n 10" % key)
+        ask(a, "JSON.ARRPOP %s track.points 1" % key)
+        assert run_all(leader, [["JSON.ARRTRIM", key, "track.points", 1, 3], ["JSON.DEL", key, "$..note"],
+                                ["MEMORY", "USAGE", key]])[2] < 10_000
+    for merged in agreed_documents(cluster, keys).values():
+        assert merged["track"]["points"] == [{"n": 12}, {"n": 3}]
+
+
+def test_a_drained_array_leaves_nothing_in_a_cluster(context):
+    cluster, leader, _, _ = conflict_cluster(context)
+    exchange_writes(cluster, cluster.nodes)
+    for value in ([0] * 3000, track(3000)["track"]["points"]):
+        run_all(leader, [["JSON.SET", "k", "$", json.dumps({"l": value})], *[["JSON.ARRPOP", "k", "l", 0]] * 3000])
+        assert document(leader, "k") == {"l": []} and leader.call("MEMORY", "USAGE", "k").value < 1000
+
+
+def test_compacted_text_in_copies_feeds_and_backups(context):
+    (cluster, leader, a, _), target, restored = conflict_cluster(context), context.server(), context.server()
+    exchange_writes(cluster, cluster.nodes)
+    cursor, points = present(context, cluster.nodes), track(6, 5000)["track"]["points"]
+    paths = {"member": "$.l", "root": "$", "override": "$.a.l", "item": "$.a[0]"}
+    with exporting(context, leader, target) as exporter:
+        run_all(leader, [["JSON.SET", "member", "$", json.dumps({"l": points})],
+                         ["JSON.SET", "root", "$", json.dumps(points)],
+                         ["JSON.SET", "override", "$", '{"a":{}}'], ["JSON.SET", "override", "a.l", json.dumps(points)],
+                         ["JSON.SET", "item", "$", '{"a":[]}'], ["JSON.ARRAPPEND", "item", "a", json.dumps(points)]])
+        exchange_writes(cluster, cluster.nodes)
+        cluster.isolate(a)
+        for key, path in paths.items():
+            for command in ("ARRAPPEND %s %s 7", "ARRPOP %s %s 5", "ARRPOP %s %s 1"):
+                ask(a, "JSON." + command % (key, path))
+            run_all(leader, [["JSON.ARRTRIM", key, path, 1, 3], ["JSON.SET", key, "$..note", "1"]])
+            assert leader.call("MEMORY", "USAGE", key).value < 2000
+        exporter.wait_current()
+        left = [{"n": 2, "note": 1}, {"n": 3, "note": 1}, 7]
+        expected = {"member": {"l": left}, "root": left, "override": {"a": {"l": left}}, "item": {"a": [left]}}
+        assert agreed_documents(cluster, list(paths)) == expected
+        exporter.wait_current()
+        assert {key: document(target, key) for key in paths} == expected
+    assert expected.items() <= documents_in_feed(transactions(context, cluster.nodes, cursor)).items()
+    location = pathlib.Path(restored.root, "backups")
+    succeed(context, "backup", "--from", address(leader), "--to", location)
+    succeed(context, "restore", "--from", location, "--to", address(restored))
+    for key, value in expected.items():
+        run_all(leader, [["COPY", key, "copy", "REPLACE"],
+                         ["RESTORE", "dump", 0, leader.call("DUMP", key).value, "REPLACE"]])
+        assert [document(restored, key), document(leader, "copy"), document(leader, "dump")] == [value] * 3
+        assert run_all(restored, [["JSON.ARRAPPEND", key, paths[key], 8]]) == [[4]]
 
 
 def test_a_strong_write_does_not_undo_weak_writes_in_a_member_of_any_size(context):
@@ -87,7 +132,7 @@ def test_edits_in_a_cluster_do_not_pile_up(context):
     for _ in range(40):
         run_all(leader, [["JSON.ARRAPPEND", "k", "a.jobs", json.dumps({"input": "x" * 100_000})],
                          ["JSON.DEL", "k", "a.jobs[-1].input"]])
-    wait_for(lambda: run_all(leader, [["JSON.NUMINCRBY", "k", "a.n", 1], ["MEMORY", "USAGE", "k"]])[1] < 1_200_000,
+    wait_for(lambda: run_all(leader, [["JSON.NUMINCRBY", "k", "a.n", 1], ["MEMORY", "USAGE", "k"]])[1] < 250_000,
              "the deleted inputs are freed")
 
 

@@ -20,7 +20,7 @@ from suites.transactions.pipeline_runs import counted, keys, run_without_errors,
 from suites.types.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
-NEWEST_VERSION = 4
+NEWEST_VERSION = 5
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
@@ -64,8 +64,6 @@ def tests(context):
     for release in PROTOCOL_VERSIONS:
         for test in (with_clean_stops, with_kills_and_three_shards, mixed_versions_exchange_every_type,
                      a_node_is_rolled_back_and_upgraded_again, the_switch_waits_for_every_node_and_is_final):
-            if test is the_switch_waits_for_every_node_and_is_final and PROTOCOL_VERSIONS[release] == NEWEST_VERSION:
-                continue  # there is no switch
             yield "%s_%s" % (release[:7], test.__name__), needs_release(release)(functools.partial(test, release))
 
 
@@ -370,7 +368,7 @@ def a_node_is_rolled_back_and_upgraded_again(release, context):
     wait_until_equal(cluster.nodes)
     assert not any("outdated" in node.log() for node in cluster.nodes)
     assert not second.call("CAPSTAN", "COMPACT").is_error
-    assert inspect(second, "status").stdout.count("format 5") == 2
+    assert inspect(second, "status").stdout.count("format 6") == 2
 
 
 def the_switch_waits_for_every_node_and_is_final(release, context):

@@ -16,6 +16,13 @@ constexpr uint8_t kExpiringField = 0x80 | static_cast<uint8_t>(ElementKind::kFie
 
 // The same for an edit of a JSON document.
 constexpr uint8_t kJsonEdit = 0x80 | static_cast<uint8_t>(ElementKind::kJson);
+// The same for the edit that marks a member with compacted text.
+constexpr uint8_t kJsonCompaction = 0x40 | kJsonEdit;
+
+bool marks_compaction(const ElementImage& element) {
+  return is_json_edit(element.kind, element.id) && !element.siblings.empty() &&
+         element.siblings[0].bytes == kJsonCompactedMark;
+}
 
 bool has_element(std::string_view changes, bool (*test)(const ElementImage&)) {
   Decoder in(changes);
@@ -70,6 +77,7 @@ bool Change::decode(Decoder& in) {
 void ElementImage::encode(std::string& bytes) const {
   Encoder out(bytes);
   out.u8(expire_at_ms != kNeverExpires ? kExpiringField
+         : marks_compaction(*this) ? kJsonCompaction
          : is_json_edit(kind, id)      ? kJsonEdit
                                        : static_cast<uint8_t>(kind));
   if (expire_at_ms != kNeverExpires) out.signed_varint(expire_at_ms);
@@ -86,7 +94,7 @@ bool ElementImage::decode(Decoder& in) {
   if (in.remaining() == 0) return false;
   const uint8_t head = in.u8();
   kind = head == kExpiringField ? ElementKind::kField
-         : head == kJsonEdit    ? ElementKind::kJson
+         : head == kJsonEdit || head == kJsonCompaction ? ElementKind::kJson
                                 : static_cast<ElementKind>(head);
   expire_at_ms = head == kExpiringField ? in.signed_varint() : kNeverExpires;
   if (head == kExpiringField && expire_at_ms < 0) in.fail();
@@ -134,6 +142,8 @@ bool has_new_data(std::string_view changes) {
 bool has_json_edits(std::string_view changes) {
   return has_element(changes, [](const ElementImage& each) { return is_json_edit(each.kind, each.id); });
 }
+
+bool has_compacted_json(std::string_view changes) { return has_element(changes, marks_compaction); }
 
 void require_notes(std::string_view changes, Change::Type type) {
   Decoder in(changes);

@@ -105,7 +105,7 @@ void export_members(const KeyDelta& delta, json::MemorySource& written, Operatio
       const std::string_view value = element.siblings.empty() ? json::kObjectRoot : element.siblings[0].bytes;
       if (!value.starts_with('{')) {
         out.add({"UNLINK", document_index(delta.key)});
-        return out.add({"JSON.SET", delta.key, "$", value});
+        return out.add({"JSON.SET", delta.key, "$", json::document_text(written)});
       }
       has_root = true;
     } else if (has_json_text(element.id) &&

@@ -1,4 +1,6 @@
 // Nested writes to a JSON document on three replicas that exchange records late. Replica 0 writes the Raft log.
+#include <absl/strings/str_replace.h>
+
 #include <sstream>
 
 #include "base/random.h"
@@ -39,6 +41,8 @@ class Group {
     const Record& record = replicas_[replica].begin(Hlc{++time_});
     std::string replies = replicas_[replica].run(script);
     if (!record.has_effect()) return replies;
+    for (const KeyEffect& key : record.keys)
+      compacted_texts += std::ranges::count(key.elements, ElementEffect::Action::kAssign, &ElementEffect::action);
     Encoder out(encoded_.emplace_back());
     encode_record(record, out);
     Decoder in(encoded_.back());
@@ -73,6 +77,7 @@ class Group {
   }
 
   Random random;
+  int64_t compacted_texts = 0;
 
  private:
   ResolveRules rules_;
@@ -162,6 +167,29 @@ std::string history_with_padding(uint64_t seed, size_t padding_bytes) {
   return replies + group.get(1, "$.m.v");
 }
 
+// In each round all replicas agree on some changes. Then the leader frees the text that these hide, beside weak writes.
+std::string history_with_compactions(Group& group) {
+  const std::string long_text = '"' + std::string(60, 'x') + '"', garbage = '"' + std::string(60'000, 'p') + '"';
+  const auto command = [&](const std::string& path) {
+    return absl::StrReplaceAll(any_command(group.random, path), {{",7]", ",7," + long_text + ']'}});
+  };
+  std::string outcome;
+  for (int round = 0; round < 4; ++round) {
+    const std::string value = absl::StrReplaceAll(any_value(group.random, 4), {{"2", long_text}});
+    group.write(group.random.below(3), R"(JSON.SET k $ {"m":{"v":)" + value + "}}" + (round == 0 ? "" : " NX"));
+    for (int step = 0; step < 5; ++step) {
+      group.converge();
+      outcome += group.write(group.random.below(3), command("$.m.v"));
+    }
+    group.converge();
+    for (const size_t replica : {1, 2, 1}) outcome += group.write(replica, command(round == 3 ? "$" : "$.m.v"));
+    group.write(0, "JSON.SET k m.pad [" + garbage + "] ; JSON.SET k m.pad[0] 0");
+    group.converge();
+    outcome += group.get(1);
+  }
+  return outcome;
+}
+
 std::string zeros(size_t count) {
   std::string items = "[0";
   while (--count > 0) items += ",0";
@@ -220,7 +248,19 @@ BOOST_AUTO_TEST_CASE(a_merge_does_not_depend_on_the_size_of_the_member) {
   });
 }
 
-// The leader believes that it knows all weak writes, as it does while one is under way.
+BOOST_AUTO_TEST_CASE(freeing_hidden_text_changes_no_merge) {
+  int64_t compacted_texts = 0;
+  with_new_seeds(100, [&](uint64_t seed) {
+    BOOST_TEST_INFO_SCOPE("seed " << seed);
+    Group compacting(seed), keeping(seed, first_version(Capability::kJsonCompaction) - 1);
+    const std::string outcome = history_with_compactions(compacting), expected = history_with_compactions(keeping);
+    if (sorted_bytes(outcome) != sorted_bytes(expected)) BOOST_REQUIRE_EQUAL(outcome, expected);
+    BOOST_TEST(keeping.compacted_texts == 0);
+    compacted_texts += compacting.compacted_texts;
+  });
+  BOOST_TEST(compacted_texts > 0);
+}
+
 BOOST_AUTO_TEST_CASE(a_strong_write_does_not_undo_a_weak_write_of_another_value) {
   const std::string weak_writes[][3] = {
       {"JSON.ARRPOP k m.v 0", "$.m.v[?@=='admin']", "[]"},
@@ -239,6 +279,7 @@ BOOST_AUTO_TEST_CASE(a_strong_write_does_not_undo_a_weak_write_of_another_value)
   const std::string strong_writes[][2] = {
       {"0", "JSON.ARRAPPEND k m.v 1"},         {text, "JSON.DEL k m.x"}, {zeros(1100), "JSON.NUMINCRBY k $.m.x[*] 1"},
       {zeros(1100), "JSON.ARRTRIM k m.x 0 0"}, {"0", replacements},
+      {'"' + std::string(2'000'000, 'p') + '"', "JSON.ARRAPPEND k m.v 1 ; JSON.DEL k m.x"},
   };
   for (const auto& [x, strong] : strong_writes) {
     for (const auto& [weak, path, expected] : weak_writes) {

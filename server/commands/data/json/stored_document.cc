@@ -23,6 +23,7 @@ Editor& StoredDocument::editor(bool changes_once) {
   const Policy policy = options.is_replicated ? eval.conflicts().policy(key_) : Policy::kLww;
   const bool merges = policy == Policy::kLww || policy == Policy::kUnion || policy == Policy::kConcat;
   options.stores_edits = merges && supports(eval.protocol_version(), Capability::kJsonEdits);
+  options.may_compact = supports(eval.protocol_version(), Capability::kJsonCompaction);
   options.changes_once = changes_once;
   options.max_member_bytes = request_.call.max_string_bytes;
   return editor_.emplace(document_, options, request_.written);
@@ -30,7 +31,7 @@ Editor& StoredDocument::editor(bool changes_once) {
 
 bool StoredDocument::prepare() {
   if (!editor_) return true;
-  editor_->finish([this] { return request_.call.eval().dependencies().knows_weak_writes(); });
+  editor_->finish();
   // A member has two elements, and so has the document itself.
   if (const int64_t added = editor_->added_top_members().value_or(0);
       added > 0 && stored_.size - source_.edit_count() + 2 * added > 2 * kMaxTopMembers + 2)
@@ -51,6 +52,9 @@ void StoredDocument::write(std::string_view event) {
   for (const std::string_view id : elements.removals()) changes.push_back({eval.keep(id), std::nullopt});
   bool has_changed = !changes.empty();
   if (has_changed) eval.collections().change(key_, ElementKind::kJson, {changes.data(), changes.size()});
+  elements.for_each_amendment([&](const Stored& element) {
+    eval.collections().amend(key_, ElementKind::kJson, eval.keep(element.id), eval.keep(element.bytes));
+  });
   elements.for_each_increment([&](const ElementBuffer::Increment& increment) {
     eval.collections().add(key_, ElementKind::kJson, eval.keep(increment.id), increment.addend, increment.sum);
     has_changed = true;

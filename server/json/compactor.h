@@ -1,0 +1,35 @@
+// Frees the text that a member's edits hide, without changing how the member merges with concurrent writes
+// (docs/model.md, "JSON documents"). All methods may throw a Rejection.
+#pragma once
+
+#include <string>
+#include <utility>
+#include <vector>
+
+#include "server/json/document.h"
+
+namespace capstan::json {
+
+class Compactor {
+ public:
+  explicit Compactor(Document& document) : document_(document) {}
+
+  // `member` is a top-level member or the root element. Only the Raft log may compact, because it amends elements.
+  void compact(Node& member);
+
+ private:
+  // Both return the text to store instead, or an empty string if the text stays.
+  std::string compacted_original(Node& node);
+  std::string compacted_value(Node& container);
+
+  bool drop_deleted_member(Node& object, std::string_view escaped_name);
+  void drop_removals(Node& array, uint32_t first, uint32_t end);
+  void amend(const Stored& element, std::string bytes);
+
+  Document& document_;
+  // The document changes only at the end, so that its nodes stay valid.
+  std::vector<std::pair<std::string_view, std::string>> amended_;
+  std::vector<std::string> erased_;
+};
+
+}  // namespace capstan::json
