@@ -23,11 +23,11 @@ from suites.clients.clients import NODE, install_node_packages
 KEYS = 100_000
 SET = "SET <key> <value>"
 MGET = "MGET" + " <key>" * 4
-# capstan-bench splits a request at spaces, so the scripts have none.
+# capstan-bench splits a request at spaces, so the scripts have none. "|" separates requests that take turns.
 REQUESTS = {
     "SET": SET,
     "MULTI of two SETs": f"MULTI; {SET}; {SET}; EXEC",
-    "GET and SET in turn": f"GET <key>; {SET}",
+    "GET and SET in turn": f"GET <key> | {SET}",
     "EVENTUAL SET": "CONSISTENCY EVENTUAL " + SET,
     "MGET of 4 keys": MGET,
     "a script on one key": "EVAL return(redis.call('incr',KEYS[1])) 1 n<key>",
@@ -55,10 +55,10 @@ def is_capstan(group: servers.Group) -> bool:
 def rates(group: servers.Group, names: list[str], clients: int, in_flight: int, seconds: int) -> Rows:
     for name in names:
         request = REQUESTS[name] if is_capstan(group) else REQUESTS[name].removeprefix("CONSISTENCY EVENTUAL ")
-        count = 1 if request.startswith("MULTI") else len(request.split(";"))
-        found = servers.generate(group.front, "--request", request, "--clients", clients,
-                                 "--pipeline", in_flight // count, "--seconds", seconds)
-        yield name, found["per_second"] * count
+        turns = [word for turn in request.split("|") for word in ("--request", turn)]
+        found = servers.generate(group.front, *turns, "--rotate", "--clients", clients, "--pipeline", in_flight,
+                                 "--seconds", seconds)
+        yield name, found["per_second"]
 
 
 def shared(group: servers.Group, seconds: int) -> Rows:

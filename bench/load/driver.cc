@@ -11,6 +11,7 @@
 #include <array>
 #include <cerrno>
 #include <charconv>
+#include <utility>
 
 #include "base/check.h"
 #include "base/clock.h"
@@ -29,6 +30,17 @@ uint64_t number(std::string_view text) {
 std::string wait_command(uint32_t replicas) {
   const std::string digits = std::to_string(replicas);
   return "*3\r\n$4\r\nWAIT\r\n$" + std::to_string(digits.size()) + "\r\n" + digits + "\r\n$1\r\n0\r\n";
+}
+
+// Returns the first error among the elements of EXEC's reply.
+std::optional<std::string> error_among_elements(const resp::Reply& array) {
+  std::string_view rest = array.bytes.substr(static_cast<size_t>(array.text.end() - array.bytes.begin()) + 2);
+  resp::ReplyParser parser;
+  for (resp::Reply element; parser.next(rest, element) == resp::ReplyParser::Outcome::kReply;) {
+    if (element.is_error()) return std::string(element.text);
+    rest.remove_prefix(element.bytes.size());
+  }
+  return std::nullopt;
 }
 
 }  // namespace
@@ -61,43 +73,64 @@ Result<> Driver::connect() {
     if (fcntl(fd, F_SETFL, O_NONBLOCK) != 0) return system_error(errno, "fcntl");
     if (const Result<> secured = channel->await_handshake(kPatience_ms); !secured)
       return Error{ErrorCode::kIo, options_.host + ": " + secured.error().message};
-    if (Result<> authenticated = authenticate(*channel); !authenticated) return authenticated;
+    if (Result<> ready = set_up(clients_[i]); !ready) return ready;
     epoll_event event{.events = EPOLLIN, .data = {.u32 = i}};
     if (epoll_ctl(epoll_fd_, EPOLL_CTL_ADD, fd, &event) != 0) return system_error(errno, "epoll_ctl");
   }
   return {};
 }
 
-Result<> Driver::authenticate(cluster::Channel& channel) {
-  if (options_.user.empty() && options_.password.empty()) return {};
+Result<> Driver::set_up(Client& client) {
+  std::vector<std::vector<std::string_view>> commands;
+  if (!options_.user.empty()) {
+    commands.push_back({"AUTH", options_.user, options_.password});
+  } else if (!options_.password.empty()) {
+    commands.push_back({"AUTH", options_.password});
+  }
+  for (const std::string& text : options_.setup)
+    for (auto& words : split_commands(text)) commands.push_back(std::move(words));
+  for (const auto& words : commands)
+    if (Result<> answered = call(client, words); !answered) return answered;
+  return {};
+}
+
+Result<> Driver::call(Client& client, const std::vector<std::string_view>& words) {
+  using Outcome = resp::ReplyParser::Outcome;
+  const std::string name(words.front());
+  cluster::Channel& channel = *client.channel;
   resp::OutputBuffer request;
   resp::Writer writer(request, resp::Protocol::kResp2);
-  writer.array(options_.user.empty() ? 2 : 3);
-  writer.bulk("AUTH");
-  if (!options_.user.empty()) writer.bulk(options_.user);
-  writer.bulk(options_.password);
-  std::string reply;
-  while (!reply.ends_with("\r\n") && reply.size() < kReceiveBytes) {
+  writer.array(words.size());
+  for (const std::string_view word : words) writer.bulk(word);
+  for (;;) {
+    resp::Reply reply;
+    const Outcome outcome = client.parser.next(client.received, reply);
+    if (outcome == Outcome::kMalformed) return Error{ErrorCode::kInvalid, name + ": the reply is not RESP"};
+    if (outcome == Outcome::kReply) {
+      if (reply.is_error()) return Error{ErrorCode::kInvalid, name + ": " + std::string(reply.text)};
+      client.received.erase(0, reply.bytes.size());
+      if (reply.is_push()) continue;
+      return {};
+    }
     const bool sends = !request.empty() || channel.unsent() > 0;
-    if (!channel.await(sends ? POLLOUT : POLLIN, kPatience_ms)) return Error{ErrorCode::kIo, "AUTH: no reply"};
+    if ((sends || !channel.holds_more()) && !channel.await(sends ? POLLOUT : POLLIN, kPatience_ms))
+      return Error{ErrorCode::kIo, name + ": no reply"};
     const ssize_t bytes = sends ? channel.send(request.view()) : channel.receive(received_);
     if (bytes < 0 && errno == EAGAIN) continue;
-    if (bytes < 0) return channel.failure("AUTH");
+    if (bytes < 0) return channel.failure(name.c_str());
     if (sends) {
       request.consume(static_cast<size_t>(bytes));
     } else if (bytes > 0) {
-      reply.append(received_.data(), static_cast<size_t>(bytes));
+      client.received.append(received_.data(), static_cast<size_t>(bytes));
     } else {
-      return Error{ErrorCode::kIo, "AUTH: the server closed the connection"};
+      return Error{ErrorCode::kIo, name + ": the server closed the connection"};
     }
   }
-  if (reply == "+OK\r\n") return {};
-  return Error{ErrorCode::kInvalid, "AUTH: " + reply.substr(1, reply.find('\r') - 1)};
 }
 
 void Driver::run(int64_t start_ns) {
   start_ns_ = start_ns;
-  for (Client& client : clients_) next_batch(client);
+  for (Client& client : clients_) fill_window(client);
   std::array<epoll_event, 128> events;
   while (busy_ > 0) {
     int ready = epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()), kPatience_ms);
@@ -117,22 +150,32 @@ void Driver::run(int64_t start_ns) {
   }
 }
 
-void Driver::next_batch(Client& client) {
-  Budget::Share share = budget_.take(options_.pipeline);
-  if (share.count == 0) return;
-  client.out.clear();
-  client.written = 0;
-  for (uint32_t i = 0; i < share.count; ++i) writer_.append(share.first + i, client.out);
-  client.commands = share.count;
-  client.waiting = share.count * writer_.replies();
-  if (options_.wait_replicas > 0) {
-    client.out += wait_;
-    ++client.waiting;
+void Driver::fill_window(Client& client) {
+  const bool waits = options_.wait_replicas > 0;
+  if (client.pending.size() >= (waits ? 1 : options_.pipeline)) return;
+  const Budget::Share share = budget_.take(options_.pipeline - static_cast<uint32_t>(client.pending.size()));
+  if (share.count == 0) return set_busy(client, !client.pending.empty());
+  set_busy(client, true);
+  if (client.written >= client.out.size() / 2) client.out.erase(0, std::exchange(client.written, 0));
+  const uint64_t first_caller = static_cast<uint64_t>(&client - clients_.data()) * options_.pipeline;
+  const int64_t now_ns = monotonic_ns();
+  for (uint32_t i = 0; i < share.count; ++i, ++client.sent) {
+    // Replies come in order, so the previous request of this caller has been answered.
+    const uint64_t caller = first_caller + client.sent % options_.pipeline;
+    const CommandWriter::Shape shape = writer_.append({share.first + i, client.sent, caller}, client.out);
+    client.pending.push_back({.sent_ns = now_ns, .replies = shape.replies, .has_exec = shape.has_exec});
   }
-  client.busy = true;
-  ++busy_;
-  client.sent_ns = monotonic_ns();
+  if (waits) {
+    client.out += wait_;
+    client.pending.push_back({.sent_ns = now_ns, .replies = 1, .is_wait = true});
+  }
   flush(client);
+}
+
+void Driver::set_busy(Client& client, bool busy) {
+  if (client.busy == busy) return;
+  client.busy = busy;
+  busy_ = busy ? busy_ + 1 : busy_ - 1;
 }
 
 void Driver::flush(Client& client) {
@@ -162,11 +205,7 @@ void Driver::receive(Client& client) {
   std::string_view input(received_.data(), static_cast<size_t>(size));
   if (!client.received.empty()) input = client.received.append(input);
   if (!read_replies(client, input)) return close(client, "not the replies asked for");
-  if (client.busy && client.waiting == 0) {
-    client.busy = false;
-    --busy_;
-    next_batch(client);
-  }
+  fill_window(client);
 }
 
 bool Driver::read_replies(Client& client, std::string_view input) {
@@ -177,33 +216,46 @@ bool Driver::read_replies(Client& client, std::string_view input) {
   while (!input.empty() && (outcome = client.parser.next(input, reply)) == Outcome::kReply) {
     input.remove_prefix(reply.bytes.size());
     if (reply.is_push()) continue;
-    if (client.waiting == 0) return false;
-    --client.waiting;
+    if (client.pending.empty()) return false;
     count(client, reply, now_ns);
   }
   client.received = std::string(input);
   return input.empty() || outcome == Outcome::kIncomplete;
 }
 
+std::optional<std::string> Driver::error_in(const resp::Reply& reply, const Pending& request) const {
+  if (reply.is_error()) return std::string(reply.text);
+  if (request.has_exec && reply.type == '*') return error_among_elements(reply);
+  if (request.is_wait && number(reply.text) < options_.wait_replicas)
+    return "too few replicas: " + std::string(reply.text);
+  return std::nullopt;
+}
+
 void Driver::count(Client& client, const resp::Reply& reply, int64_t now_ns) {
   auto second = static_cast<size_t>((now_ns - start_ns_) / 1'000'000'000);
   if (second >= seconds_.size()) seconds_.resize(second + 1);
-  const bool waits = options_.wait_replicas > 0;
-  const bool ends_request = client.waiting % writer_.replies() == 0;
-  const uint32_t done = !waits ? uint32_t{ends_request} : client.waiting == 0 ? client.commands : 0;
-  for (uint32_t i = 0; i < done; ++i) seconds_[second].latency.record(now_ns - client.sent_ns);
-  const bool too_few = waits && client.waiting == 0 && number(reply.text) < options_.wait_replicas;
-  if (!reply.is_error() && !too_few) return;
-  ++seconds_[second].errors;
-  if (first_error_.empty()) first_error_ = too_few ? "too few replicas: " + std::string(reply.text) : reply.text;
+  Pending& request = client.pending.front();
+  if (const std::optional<std::string> error = error_in(reply, request)) {
+    request.failed = true;
+    ++seconds_[second].errors;
+    if (first_error_.empty()) first_error_ = *error;
+  }
+  if (--request.replies > 0) return;
+  if (!request.is_wait && !request.failed) ++client.succeeded;
+  if (request.is_wait || options_.wait_replicas == 0) {
+    const uint32_t succeeded = std::exchange(client.succeeded, 0);
+    if (succeeded > 0 && !request.failed) seconds_[second].latency.record(now_ns - request.sent_ns, succeeded);
+  }
+  client.pending.pop_front();
 }
 
 void Driver::close(Client& client, const std::string& why) {
   client.channel.reset();
   if (!client.busy) return;
-  client.busy = false;
-  --busy_;
-  lost_ += std::max(client.waiting, 1u);
+  set_busy(client, false);
+  uint64_t unanswered = 0;
+  for (const Pending& request : client.pending) unanswered += request.replies;
+  lost_ += std::max<uint64_t>(unanswered, 1);
   if (first_error_.empty()) first_error_ = why;
 }
 

@@ -1,11 +1,14 @@
-// Clients in a closed loop: each sends a batch of `pipeline` commands, waits for all their replies, and sends the next.
+// Clients with a sliding window: each keeps `pipeline` requests in flight, and every reply releases a new request.
+// The replies of one read release their requests in one write, as in a multiplexing client.
 // One epoll loop per thread drives its share of the clients.
 #pragma once
 
 #include <sys/socket.h>
 
 #include <cstdint>
+#include <deque>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -25,16 +28,18 @@ struct DriverOptions {
   std::shared_ptr<const cluster::TlsContext> tls;  // nullptr: plain
   std::string user;
   std::string password;
-  uint32_t clients = 50;  // of this driver
-  uint32_t pipeline = 1;
-  uint32_t wait_replicas =
-      0;  // above 0, a batch ends with WAIT of so many, and its commands count when that is answered
+  std::vector<std::string> setup;  // commands for each connection before the run, written as in a Request
+  uint32_t clients = 50;           // of this driver
+  uint32_t pipeline = 1;           // requests in flight per client
+  // Above 0, each write to the socket ends with a WAIT for so many replicas. Its requests stay in flight until the WAIT
+  // is answered, so the window moves in whole batches.
+  uint32_t wait_replicas = 0;
   WorkloadOptions workload;
   uint64_t seed = 1;
 };
 
-// What happened in one second of the run. A command belongs to the second in which its reply came; its latency runs
-// from the sending of its batch.
+// What happened in one second of the run. A request belongs to the second in which its last reply came, and its
+// latency runs from its own release. A request with an error reply is not in the histogram.
 struct Second {
   Histogram latency;
   uint64_t errors = 0;
@@ -63,25 +68,38 @@ class Driver {
   static constexpr int kPatience_ms = 60'000;
   static constexpr size_t kReceiveBytes = 256 * 1024;
 
+  // A request in flight, or a WAIT.
+  struct Pending {
+    int64_t sent_ns = 0;
+    uint32_t replies = 0;  // still to come
+    bool has_exec = false;
+    bool is_wait = false;
+    bool failed = false;
+  };
+
   struct Client {
     std::unique_ptr<cluster::Channel> channel;  // nullptr: closed
-    bool busy = false;                          // from the sending of a batch until its last reply
-    uint32_t waiting = 0;                       // replies still to come for the batch
-    uint32_t commands = 0;                      // of the batch, WAIT aside
-    int64_t sent_ns = 0;
-    std::string out;  // the batch; [written, size) is still to be sent
+    bool busy = false;                          // from its first request until it has none in flight or left to send
+    std::deque<Pending> pending;
+    uint64_t sent = 0;       // requests so far
+    uint32_t succeeded = 0;  // answered requests that count once their WAIT is answered
+    std::string out;         // [written, size) is still to be sent
     size_t written = 0;
     bool watches_writable = false;
     resp::ReplyParser parser;
     std::string received;  // the beginning of a reply whose end has not come yet
   };
 
-  Result<> authenticate(cluster::Channel& channel);
-  void next_batch(Client& client);
+  // Sends AUTH and the set-up commands, blocking.
+  Result<> set_up(Client& client);
+  Result<> call(Client& client, const std::vector<std::string_view>& words);
+  void fill_window(Client& client);
+  void set_busy(Client& client, bool busy);
   void flush(Client& client);
   void receive(Client& client);
   // What is in `input`, which begins with what the client had received before; false if it is not RESP.
   bool read_replies(Client& client, std::string_view input);
+  std::optional<std::string> error_in(const resp::Reply& reply, const Pending& request) const;
   void count(Client& client, const resp::Reply& reply, int64_t now_ns);
   void watch_writable(Client& client, bool on);
   void close(Client& client, const std::string& why);

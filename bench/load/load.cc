@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <cerrno>
+#include <chrono>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -28,7 +29,12 @@ constexpr const char* kUsage = R"(usage: capstan-bench [options]
                          --key FILE, --sni NAME, --insecure, --tls-ciphers LIST and --tls-ciphersuites LIST
   --workload W           set | get | incr | mixed | hset | lpush (set); hset uses the keys as fields of one hash,
                          and lpush extends one list
-  --request TEXT         instead of a workload, commands that count as one: "MULTI; SET <key> <value>; GET a<key>; EXEC"
+  --request TEXT         instead of a workload, commands that count as one: "MULTI; SET <key> <value>; GET a<key>; EXEC".
+                         Repeat it for a mix. For STRONG ID, <caller> is a name with one request in flight, and
+                         <serial> a rising number
+  --weight N             the share of the preceding --request in the mix (1)
+  --rotate               each connection sends the requests of the mix in turn, instead of drawing them at random
+  --setup TEXT           commands for each connection before the run: "HELLO 3; CLIENT TRACKING ON"; repeatable
   --load                 SET every key once, in order, and stop
   --keys K               how many keys (100000), named <prefix><12 digits>
   --zipfian              draw keys from YCSB's Zipfian distribution instead of uniformly
@@ -36,17 +42,17 @@ constexpr const char* kUsage = R"(usage: capstan-bench [options]
   --value-size B         bytes per value (64)
   --get-percent G        share of GETs in mixed (50)
   --clients C            connections (50)
-  --pipeline P           commands per batch (1); a client waits for all replies before its next batch
-  --wait-replicas N      end each batch with WAIT N 0: its commands count when that is answered
+  --pipeline P           requests in flight per connection (1); each reply releases a new request
+  --wait-replicas N      send batches of P requests and WAIT N 0: the requests count when that is answered
   --threads T            threads of the generator (1)
-  --seconds S            how long (10), or
+  --seconds S            how long (10; fractions are allowed), or
   --requests N           how many commands
   --seed N               of the keys and values drawn (1)
   --csv FILE             per second: second,operations,errors,p50_us,p99_us,p999_us,max_us
   --json                 the summary as one JSON object
   --version, --help      show the version or this help
 
-Exit status 1 if a command got an error reply or none.
+A request with an error reply does not count as an operation. Exit status 1 if a command got an error reply or none.
 )";
 
 struct Options {
@@ -55,7 +61,7 @@ struct Options {
   std::string workload, key_prefix;
   bool load = false, json = false;
   uint64_t requests = 0;
-  uint64_t seconds = 10;
+  double seconds = 10;
   uint32_t threads = 1;
   bool use_tls = false;
   std::string tls_flag;  // any that needs --tls
@@ -86,6 +92,14 @@ uint64_t number(const char* name, const char* text, uint64_t low, uint64_t high)
   return value;
 }
 
+double duration(const char* text) {
+  char* end = nullptr;
+  const double seconds = std::strtod(text, &end);
+  if (*end != 0 || !(seconds >= 0.001 && seconds <= 1e6))
+    fail(std::string("--seconds ") + text + ": not a number from 0.001 to 1000000");
+  return seconds;
+}
+
 void set_option(Options& options, const std::string& name, const char* value) {
   WorkloadOptions& workload = options.driver.workload;
   auto get = [&](uint64_t low, uint64_t high) { return number(name.c_str(), value, low, high); };
@@ -98,7 +112,11 @@ void set_option(Options& options, const std::string& name, const char* value) {
   for (const auto& [flag, field] : kTlsFlags)
     if (name == flag) options.tls.*field = value, options.tls_flag = name;
   if (name == "workload") options.workload = value;
-  if (name == "request") workload.request = *value != 0 ? value : ";";
+  if (name == "request") workload.requests.push_back({value});
+  if (name == "weight" && workload.requests.empty()) fail("--weight follows a --request");
+  if (name == "weight") workload.requests.back().weight = static_cast<uint32_t>(get(1, 1'000'000));
+  if (name == "rotate") workload.rotate = true;
+  if (name == "setup") options.driver.setup.emplace_back(value);
   if (name == "load") options.load = true;
   if (name == "keys") workload.keys = get(1, 999'999'999'999);
   if (name == "zipfian") workload.zipfian = true;
@@ -109,19 +127,22 @@ void set_option(Options& options, const std::string& name, const char* value) {
   if (name == "pipeline") options.driver.pipeline = static_cast<uint32_t>(get(1, 1'000'000));
   if (name == "wait-replicas") options.driver.wait_replicas = static_cast<uint32_t>(get(1, 1000));
   if (name == "threads") options.threads = static_cast<uint32_t>(get(1, 64));
-  if (name == "seconds") options.seconds = get(1, 1'000'000);
+  if (name == "seconds") options.seconds = duration(value);
   if (name == "requests") options.requests = get(1, ~uint64_t{0});
   if (name == "seed") options.driver.seed = get(0, ~uint64_t{0});
   if (name == "csv") options.csv = value;
   if (name == "json") options.json = true;
 }
 
-void check_request(const Options& options) {
-  constexpr uint64_t kMaxRepliesPerBatch = 100'000'000;
+void check_requests(const Options& options) {
+  constexpr uint64_t kMaxCommandsInFlight = 100'000'000;
   if (options.load || !options.workload.empty()) fail("--request takes the place of --workload and --load");
-  const uint64_t replies = CommandWriter(options.driver.workload, 0).replies();
-  if (replies == 0) fail("--request needs a command");
-  if (replies * options.driver.pipeline > kMaxRepliesPerBatch) fail("--request and --pipeline make too large a batch");
+  for (const Request& request : options.driver.workload.requests) {
+    const uint64_t commands = split_commands(request.text).size();
+    if (commands == 0) fail("--request needs a command");
+    if (commands * options.driver.pipeline > kMaxCommandsInFlight)
+      fail("--request and --pipeline put too many commands in flight");
+  }
 }
 
 // getopt's own message would quote the value, which may be a password.
@@ -131,14 +152,18 @@ std::string refused_option(char** argv) {
   return is_long ? without_value(last) : std::string{'-', static_cast<char>(optopt)};
 }
 
+uint64_t unix_time_ns() {
+  return static_cast<uint64_t>(std::chrono::nanoseconds(std::chrono::system_clock::now().time_since_epoch()).count());
+}
+
 Options parse(int argc, char** argv) {
   std::vector<option> known;
-  for (const char* name :
-       {"host", "port", "user", "pass", "workload", "request", "keys", "key-prefix", "value-size", "get-percent",
-        "clients", "pipeline", "wait-replicas", "threads", "seconds", "requests", "seed", "csv"})
+  for (const char* name : {"host",          "port",    "user",       "pass",       "workload",    "request", "weight",
+                           "setup",         "keys",    "key-prefix", "value-size", "get-percent", "clients", "pipeline",
+                           "wait-replicas", "threads", "seconds",    "requests",   "seed",        "csv"})
     known.push_back({name, required_argument, nullptr, 'o'});
   for (const auto& flag : kTlsFlags) known.push_back({flag.first, required_argument, nullptr, 'o'});
-  for (const char* name : {"tls", "insecure", "load", "zipfian", "json", "help", "version"})
+  for (const char* name : {"tls", "insecure", "load", "zipfian", "rotate", "json", "help", "version"})
     known.push_back({name, no_argument, nullptr, 'o'});
   known.push_back({nullptr, 0, nullptr, 0});
   Options options;
@@ -156,7 +181,8 @@ Options parse(int argc, char** argv) {
   }
   if (optind < argc) fail(std::string("unexpected argument: ") + argv[optind]);
   WorkloadOptions& workload = options.driver.workload;
-  if (!workload.request.empty()) check_request(options);
+  if (!workload.requests.empty()) check_requests(options);
+  workload.first_serial += unix_time_ns();  // above the serials that the server remembers from earlier runs
   if (options.workload.empty()) options.workload = "set";
   const std::vector<std::string> names = {"set", "get", "incr", "mixed", "hset", "lpush"};
   auto named = std::find(names.begin(), names.end(), options.workload);
@@ -164,7 +190,7 @@ Options parse(int argc, char** argv) {
   workload.operation = options.load ? Operation::kSet : static_cast<Operation>(named - names.begin());
   workload.sequential = options.load;
   if (options.load) options.workload = "load", options.requests = workload.keys;
-  if (!workload.request.empty()) options.workload = "request";
+  if (!workload.requests.empty()) options.workload = "request";
   workload.key_prefix = workload.operation == Operation::kIncr ? "counter:" : "key:";
   if (!options.key_prefix.empty()) workload.key_prefix = options.key_prefix;
   return options;
@@ -210,9 +236,9 @@ void add(Report& report, const Driver& driver) {
 }
 
 // Waits, in the main thread, for the end of the run's time, for SIGINT or SIGTERM, or for `done`'s signal.
-void wait_for_end(const sigset_t& signals, uint64_t seconds, int64_t start_ns, Budget& budget) {
+void wait_for_end(const sigset_t& signals, double seconds, int64_t start_ns, Budget& budget) {
   for (;;) {
-    int64_t left_ns = start_ns + static_cast<int64_t>(seconds) * 1'000'000'000 - monotonic_ns();
+    int64_t left_ns = start_ns + static_cast<int64_t>(seconds * 1e9) - monotonic_ns();
     if (seconds == 0) left_ns = int64_t{3600} * 1'000'000'000;
     if (left_ns <= 0) break;
     timespec left{.tv_sec = left_ns / 1'000'000'000, .tv_nsec = left_ns % 1'000'000'000};

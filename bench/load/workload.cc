@@ -1,5 +1,7 @@
 #include "bench/load/workload.h"
 
+#include <strings.h>
+
 #include <algorithm>
 #include <array>
 #include <cmath>
@@ -23,6 +25,13 @@ constexpr std::array<std::string_view, 6> kRequests = {
     "SET <key> <value>",         "GET <key>",           "INCR <key>", "SET <key> <value>",
     "HSET myhash <key> <value>", "LPUSH mylist <value>"};
 
+std::vector<Request> requests_of(const WorkloadOptions& options) {
+  if (!options.requests.empty()) return options.requests;
+  const auto text = [](Operation operation) { return std::string(kRequests.at(static_cast<size_t>(operation))); };
+  if (options.operation != Operation::kMixed) return {{text(options.operation)}};
+  return {{text(Operation::kGet), options.get_percent}, {text(Operation::kSet), 100 - options.get_percent}};
+}
+
 // Leaves out empty pieces.
 std::vector<std::string_view> split(std::string_view text, char separator) {
   std::vector<std::string_view> pieces;
@@ -40,6 +49,13 @@ double zipf_integral(double x) { return std::pow(x, 1 - kSkew) / (1 - kSkew); }
 
 }  // namespace
 
+std::vector<std::vector<std::string_view>> split_commands(std::string_view text) {
+  std::vector<std::vector<std::string_view>> commands;
+  for (const std::string_view command : split(text, ';'))
+    if (auto words = split(command, ' '); !words.empty()) commands.push_back(std::move(words));
+  return commands;
+}
+
 Zipfian::Zipfian(uint64_t count)
     : low_(zipf_integral(1.5) - 1), high_(zipf_integral(static_cast<double>(count) + 0.5)) {}
 
@@ -52,35 +68,42 @@ uint64_t Zipfian::draw(Random& random) const {
 }
 
 CommandWriter::CommandWriter(const WorkloadOptions& options, uint64_t seed)
-    : options_(options), random_(seed), zipfian_(options.keys) {
+    : options_(options), caller_prefix_(std::to_string(seed) + "-"), random_(seed), zipfian_(options.keys) {
   noise_.resize(kNoise + options_.value_bytes);
   for (char& c : noise_) c = static_cast<char>('!' + random_.below(94));
-  command_ = make_template(options_.request.empty() ? kRequests.at(static_cast<size_t>(options_.operation))
-                                                    : options_.request);
-  get_ = make_template(kRequests.at(static_cast<size_t>(Operation::kGet)));
+  uint64_t weights = 0;
+  for (const Request& request : requests_of(options_)) {
+    weights += request.weight;
+    templates_.push_back(make_template(request.text));
+    templates_.back().weights_end = weights;
+  }
 }
 
 CommandWriter::Template CommandWriter::make_template(std::string_view request) const {
   Template made;
-  for (const std::string_view command : split(request, ';')) {
-    const std::vector<std::string_view> words = split(command, ' ');
-    if (words.empty()) continue;
+  for (const std::vector<std::string_view>& words : split_commands(request)) {
     made.text += "*" + std::to_string(words.size()) + "\r\n";
     for (const std::string_view word : words) append_word(word, made);
-    ++made.commands;
+    ++made.shape.replies;
+    made.shape.has_exec |= strcasecmp(std::string(words.back()).c_str(), "EXEC") == 0;
   }
   return made;
 }
 
 void CommandWriter::append_word(std::string_view word, Template& made) const {
-  constexpr std::string_view kKey = "<key>";
+  const auto append_field = [&](Field field, const std::string& prefix, size_t bytes) {
+    append_bulk(made.text, prefix + std::string(bytes, '0'));
+    made.fields.emplace_back(field, made.text.size() - 2 - bytes);
+  };
+  const std::string start(word.substr(0, word.rfind('<')));
   if (word == "<value>") {
-    append_bulk(made.text, std::string(options_.value_bytes, 'x'));
-    made.values_at.push_back(made.text.size() - 2 - options_.value_bytes);
-  } else if (word.ends_with(kKey)) {
-    word.remove_suffix(kKey.size());
-    append_bulk(made.text, std::string(word) + options_.key_prefix + std::string(kDigits, '0'));
-    made.digits_at.push_back(made.text.size() - 2 - kDigits);
+    append_field(Field::kValue, "", options_.value_bytes);
+  } else if (word == "<serial>") {
+    append_field(Field::kSerial, "", kSerialDigits);
+  } else if (word.ends_with("<key>")) {
+    append_field(Field::kKey, start + options_.key_prefix, kDigits);
+  } else if (word.ends_with("<caller>")) {
+    append_field(Field::kCaller, start + caller_prefix_, kDigits);
   } else {
     append_bulk(made.text, std::string(word));
   }
@@ -95,13 +118,36 @@ uint64_t CommandWriter::next_key(uint64_t index) {
   return options_.zipfian ? zipfian_.draw(random_) : random_.below(options_.keys);
 }
 
-void CommandWriter::append(uint64_t index, std::string& out) {
-  const Template* command = &command_;
-  if (options_.operation == Operation::kMixed && random_.below(100) < options_.get_percent) command = &get_;
-  size_t start = out.size();
-  out += command->text;
-  for (const size_t at : command->digits_at) write_decimal(out.data() + start + at, kDigits, next_key(index));
-  for (const size_t at : command->values_at) fill_value(out.data() + start + at);
+const CommandWriter::Template& CommandWriter::next_template(uint64_t in_connection) {
+  if (templates_.size() == 1) return templates_.front();
+  const uint64_t weights = templates_.back().weights_end;
+  const uint64_t point = options_.rotate ? in_connection % weights : random_.below(weights);
+  return *std::find_if(templates_.begin(), templates_.end(),
+                       [&](const Template& candidate) { return point < candidate.weights_end; });
+}
+
+CommandWriter::Shape CommandWriter::append(const Position& position, std::string& out) {
+  const Template& request = next_template(position.in_connection);
+  const size_t start = out.size();
+  out += request.text;
+  for (const auto& [field, offset] : request.fields) {
+    char* const at = out.data() + start + offset;
+    switch (field) {
+      case Field::kKey:
+        write_decimal(at, kDigits, next_key(position.in_run));
+        break;
+      case Field::kValue:
+        fill_value(at);
+        break;
+      case Field::kCaller:
+        write_decimal(at, kDigits, position.caller);
+        break;
+      case Field::kSerial:
+        write_decimal(at, kSerialDigits, options_.first_serial + position.in_run);
+        break;
+    }
+  }
+  return request.shape;
 }
 
 }  // namespace capstan::bench

@@ -7,6 +7,7 @@
 #include <limits>
 #include <string>
 #include <string_view>
+#include <utility>
 #include <vector>
 
 #include "base/random.h"
@@ -14,6 +15,18 @@
 namespace capstan::bench {
 
 enum class Operation { kSet, kGet, kIncr, kMixed, kHset, kLpush };
+
+// One kind of request in a mix.
+struct Request {
+  // Commands that are separated by semicolons, and count as one. The word <value> is a value, and <serial> is a number
+  // that rises with each request. A word that ends with <key> gets a key of its own in that place. One that ends with
+  // <caller> gets a name that no other request in flight has, as STRONG ID requires.
+  std::string text;
+  uint32_t weight = 1;
+};
+
+// Splits text into commands at semicolons, and those into words at spaces. Leaves out empty commands.
+std::vector<std::vector<std::string_view>> split_commands(std::string_view text);
 
 struct WorkloadOptions {
   Operation operation = Operation::kSet;
@@ -23,9 +36,9 @@ struct WorkloadOptions {
   size_t value_bytes = 64;
   uint32_t get_percent = 50;  // of a mixed workload; the rest are SETs
   std::string key_prefix = "key:";
-  // Replaces `operation` unless it is empty: commands that are separated by semicolons, and count as one. A word that
-  // ends with <key> gets a key of its own in that place, and the word <value> is a value.
-  std::string request;
+  std::vector<Request> requests{};  // replace `operation` unless there are none
+  bool rotate = false;  // each connection takes the requests in turn, `weight` times each, instead of drawing them
+  uint64_t first_serial = 1'000'000'000'000'000'000;  // must have 19 digits
 };
 
 // Draws rank k of 0 … count - 1 with a probability proportional to (k + 1)^-0.99, by rejection-inversion sampling.
@@ -43,32 +56,44 @@ class CommandWriter {
  public:
   CommandWriter(const WorkloadOptions& options, uint64_t seed);
 
-  // Appends command number `index` of the run; the number is its key where keys are taken in order.
-  void append(uint64_t index, std::string& out);
-  // How many replies each append() asks for.
-  uint32_t replies() const { return command_.commands; }
+  struct Position {
+    uint64_t in_run = 0;         // also the key, where keys are taken in order
+    uint64_t in_connection = 0;  // the place in the rotation
+    uint64_t caller = 0;         // unique among this writer's requests in flight
+  };
+  struct Shape {
+    uint32_t replies = 0;
+    bool has_exec = false;
+  };
+
+  // Appends one request.
+  Shape append(const Position& position, std::string& out);
 
  private:
-  // Commands whose key digits and values are overwritten after copying.
+  enum class Field { kKey, kValue, kCaller, kSerial };
+  // A request whose fields are overwritten after copying.
   struct Template {
     std::string text;
-    std::vector<size_t> digits_at;
-    std::vector<size_t> values_at;
-    uint32_t commands = 0;
+    std::vector<std::pair<Field, size_t>> fields;  // with their offsets
+    Shape shape;
+    uint64_t weights_end = 0;  // the sum of the weights up to and including this one
   };
   static constexpr size_t kDigits = 12;
+  static constexpr size_t kSerialDigits = 19;
   static constexpr size_t kNoise = size_t{1} << 20;
 
   Template make_template(std::string_view request) const;
   void append_word(std::string_view word, Template& made) const;
+  const Template& next_template(uint64_t in_connection);
   uint64_t next_key(uint64_t index);
   void fill_value(char* at);
 
   WorkloadOptions options_;
+  std::string caller_prefix_;
   Random random_;
   Zipfian zipfian_;
   std::string noise_;  // values are random windows of it, so that they do not compress into one another
-  Template command_, get_;
+  std::vector<Template> templates_;
 };
 
 // Hands out the commands of a run to all threads, until they are used up or stop() is called.
