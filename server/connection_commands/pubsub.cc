@@ -10,6 +10,7 @@
 #include "server/client/finishing_transaction.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
+#include "server/node/sentinel/subscriber_counts.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan {
@@ -155,25 +156,23 @@ Outcome spublish(Call& call) { return publish_message(call, true); }
 
 // ---- PUBSUB
 
-using TopicCounts = SubscriberCounts::Counts;
-
 // Cluster clients ask every node and add up the answers, so only the plain port counts the whole cluster.
 template <typename Write>
 Outcome reply_from_counts(Call& call, TopicKind kind, bool by_name, Write write) {
-  SubscriberCounts::Query query{kind, by_name, {}};
+  SubscriberQuery query{kind, by_name, {}};
   for (const std::string_view word : call.args.subspan(2)) query.words.emplace(word);
-  const auto send = [later = LaterReply(*call.session), write](const TopicCounts& counts) {
+  const auto send = [later = LaterReply(*call.session), write](const SubscriberCounts& counts) {
     later.compose([&](resp::Writer& writer) { write(writer, counts); });
   };
-  SubscriberCounts& counter = worker_of(*call.session).subscriber_counts();
-  call.session->listener == ListenerKind::kPlain ? counter.count_in_cluster(query, send)
-                                                 : counter.count_on_node(query, send);
+  const auto count =
+      call.session->listener == ListenerKind::kPlain ? count_cluster_subscribers : count_node_subscribers;
+  count(worker_of(*call.session), query, send);
   return Outcome::kLater;
 }
 
 Outcome reply_channels(Call& call, TopicKind kind) {
   if (call.args.size() > 3) return reply_wrong_subcommand(call, "PUBSUB");
-  return reply_from_counts(call, kind, false, [](resp::Writer& writer, const TopicCounts& counts) {
+  return reply_from_counts(call, kind, false, [](resp::Writer& writer, const SubscriberCounts& counts) {
     writer.array(counts.by_topic.size());
     for (const auto& [name, count] : counts.by_topic) writer.bulk(name);
   });
@@ -181,7 +180,7 @@ Outcome reply_channels(Call& call, TopicKind kind) {
 
 Outcome reply_subscribers(Call& call, TopicKind kind) {
   const auto names = std::make_shared<const std::vector<std::string>>(call.args.begin() + 2, call.args.end());
-  return reply_from_counts(call, kind, true, [names](resp::Writer& writer, const TopicCounts& counts) {
+  return reply_from_counts(call, kind, true, [names](resp::Writer& writer, const SubscriberCounts& counts) {
     writer.array(2 * names->size());
     for (const std::string& name : *names) {
       const auto found = counts.by_topic.find(name);
@@ -197,7 +196,7 @@ Outcome numsub(Call& call) { return reply_subscribers(call, TopicKind::kChannel)
 Outcome shardnumsub(Call& call) { return reply_subscribers(call, TopicKind::kShardChannel); }
 
 Outcome numpat(Call& call) {
-  return reply_from_counts(call, TopicKind::kPattern, false, [](resp::Writer& writer, const TopicCounts& counts) {
+  return reply_from_counts(call, TopicKind::kPattern, false, [](resp::Writer& writer, const SubscriberCounts& counts) {
     writer.integer(static_cast<int64_t>(counts.by_topic.size()));
   });
 }

@@ -11,7 +11,6 @@
 #include "server/tools/feed_endpoint.h"
 #include "server/tools/import/import_target.h"
 #include "server/tools/subcommand.h"
-#include "server/tools/target_room.h"
 
 namespace capstan::tools {
 namespace {
@@ -121,7 +120,8 @@ backup::PreparedRestore prepare_with_room(const backup::Catalog& catalog, const 
   backup::RestoreRequest request = arguments.request;
   request.needs_size = evicting.has_value();
   backup::PreparedRestore prepared = prepare_restore(catalog, request, target.client, progress);
-  if (evicting && !check_room_for_restore(*evicting, prepared.size, arguments.allow_eviction)) {
+  const auto bytes_of = [&](ShardId shard) { return prepared.size.need(shard, evicting->table).all_bytes; };
+  if (evicting && !evicting->require_room(evicting->fullest_node(bytes_of), arguments.allow_eviction)) {
     if (!prepared.warning.empty()) prepared.warning += ' ';
     prepared.warning += "The target now evicts the keys that exceed its maxmemory.";
   }

@@ -5,6 +5,7 @@
 #include "base/clock.h"
 #include "base/number_text.h"
 #include "server/tools/backup/catalog.h"
+#include "server/tools/backup/interrupt.h"
 
 namespace capstan::tools {
 
@@ -24,6 +25,24 @@ backup::AskEachNode ask_each_node(const FailoverConnection& cluster) {
       if (accept(reply)) return;
     }
   };
+}
+
+std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
+  constexpr int kAttempts = 50;
+  for (int attempt = 1;; ++attempt) {
+    const SlotTable& table = cluster.client.slot_table();
+    cluster.client.status(0);  // waits for the cluster as every other call does
+    try {
+      NodeLimits limits(cluster.connection.nodes());
+      const std::optional<EvictionLimit> limit = limits.read_lowest();
+      if (!limit) return std::nullopt;
+      ServerConnection server = limits.connect();
+      return EvictingCluster(*limit, table, server);
+    } catch (const ConnectionError&) {
+      if (attempt == kAttempts) throw;
+    }
+    backup::interruptible_sleep(std::chrono::milliseconds(100));
+  }
 }
 
 void log_feed_event(const std::string& line) {

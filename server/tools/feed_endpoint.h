@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "server/tools/backup/feed_client.h"
+#include "server/tools/connection/eviction_limit.h"
 #include "server/tools/failover_connection.h"
 #include "server/tools/subcommand.h"
 
@@ -23,6 +24,9 @@ struct FeedEndpoint {
   FailoverConnection connection;
   backup::FeedClient client;
 };
+
+// Returns nullopt if the cluster evicts nothing, and after a warning if the user may not read its configuration.
+std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster);
 
 // Prints a line with the time to standard error.
 void log_feed_event(const std::string& line);

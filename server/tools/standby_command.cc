@@ -3,7 +3,6 @@
 #include "server/tools/backup/standby_link.h"
 #include "server/tools/feed_endpoint.h"
 #include "server/tools/subcommand.h"
-#include "server/tools/target_room.h"
 
 namespace capstan::tools {
 namespace {
@@ -31,7 +30,7 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
     backup::check_standby_target(target.client, log_feed_event);
   });
   if (const std::optional<EvictingCluster> evicting = find_eviction(target))
-    check_room_for_link(*evicting, find_eviction(source), arguments.allow_eviction);
+    evicting->require_room_for_link(find_eviction(source), arguments.allow_eviction);
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);
   source.connection.on_failure([&](const std::string& error, bool first) {
     wait_forever("source")(error, first);

@@ -11,6 +11,9 @@
 namespace capstan::health {
 namespace {
 
+constexpr NodePoll kSurveyPoll{kSurveyMessage, Capability::kSurveys,
+                               [](std::string_view bytes) { return decode_rows(bytes).has_value(); }};
+
 void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, const std::function<void(Rows)>& done) {
   collect_from_workers<Rows>(
       caller, [=](Worker& worker, Rows& rows) { rows = report(worker, count); }, done);
@@ -35,28 +38,20 @@ void Question::encode(Encoder& out) const {
 
 Question Question::decode(Decoder& in) { return {Topic{in.u8()}, static_cast<uint32_t>(in.varint())}; }
 
-NodeMonitor::NodeMonitor(Node& node) : worker_(node.worker(0)), poll_(worker_, protocol()) {}
+NodeMonitor::NodeMonitor(Node& node) : worker_(node.worker(0)) {}
 
 NodeMonitor& NodeMonitor::of(Node& node) { return static_cast<NodeMonitor&>(node.observer()); }
 
-NodePoll::Protocol NodeMonitor::protocol() {
-  const auto answer_peer = [this](std::string_view bytes, const NodePoll::Reply& reply) {
+Result<> NodeMonitor::receive(const std::string& node, std::span<const std::string_view> words) {
+  return kSurveyPoll.receive(worker_, node, words, [this](std::string_view bytes, const NodePoll::Reply& reply) {
     const std::optional<Question> question = from_bytes<Question>(bytes);
     if (question) answer(*question, [reply](const Rows& rows) { reply(encode_rows(rows)); });
     return question.has_value();
-  };
-  return {kSurveyMessage, first_version(Capability::kSurveys), answer_peer,
-          [](std::string_view bytes) { return decode_rows(bytes).has_value(); },
-          [this](Worker& worker) { return worker.index() == 0 ? &poll_ : nullptr; }};
-}
-
-Result<> NodeMonitor::receive(const std::string& node, std::span<const std::string_view> words) {
-  return poll_.receive(node, words);
+  });
 }
 
 void NodeMonitor::tick() {
   constexpr int64_t kCheckIntervalMs = 1000;
-  poll_.tick();
   if (monotonic_ms() < next_check_ms_ || worker_.node().shutting_down()) return;
   next_check_ms_ = INT64_MAX;
   gather_facts(worker_, [this](const Facts& facts) {
@@ -103,7 +98,7 @@ void NodeMonitor::survey(Question question, const Done& done) {
     answer(question, [this, question, done, answers](Rows own) { done(merge(question, std::move(own), answers)); });
   };
   if (!peers_know(question.topic, worker_.node())) return finish({});
-  poll_.ask(to_bytes(question), kTimeoutMs, finish);
+  kSurveyPoll.ask(worker_, to_bytes(question), kTimeoutMs, finish);
 }
 
 Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers& answers) const {
@@ -113,7 +108,7 @@ Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers&
     for (const cluster::Node& node : nodes->all) {
       if (node.removed || node.name == nodes->me || answers.contains(node.name)) continue;
       missing.push_back(node.name);
-      if (question.topic == Topic::kProblems && poll_.can_ask())
+      if (question.topic == Topic::kProblems && kSurveyPoll.can_ask(worker_))
         rows.push_back(silent_node_problem(node.name).set("node", nodes->me));
     }
   }

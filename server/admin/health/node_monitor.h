@@ -46,13 +46,11 @@ class NodeMonitor final : public NodeObserver {
  private:
   using TakeRows = std::function<void(Rows)>;
 
-  NodePoll::Protocol protocol();
   // This node's rows, each with the field "node".
   void answer(Question question, const TakeRows& done);
   Survey merge(Question question, Rows rows, const NodePoll::Answers& answers) const;
 
   Worker& worker_;
-  NodePoll poll_;
   ProblemTracker problems_;
   History history_;
   int64_t next_check_ms_ = 0;

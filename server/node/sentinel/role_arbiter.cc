@@ -1,7 +1,6 @@
 #include "server/node/sentinel/role_arbiter.h"
 
 #include <algorithm>
-#include <utility>
 
 #include "server/node/node.h"
 #include "server/replication/peer_message.h"
@@ -24,18 +23,20 @@ auto oldest_of_host(Questions& questions, std::string_view host) {
 
 }  // namespace
 
-// Ids differ between starts, so a late answer never matches a new request. They rise with the deadlines.
-RoleArbiter::RoleArbiter(Worker& worker) : worker_(worker), last_id_(worker.host().random() / 2) {}
-
-void RoleArbiter::choose(const std::string& client_host, Done done) {
+void RoleArbiter::choose(const std::string& client_host, const Done& done) {
+  PeerRequests& requests = worker_.requests();
   if (!supports(worker_.node().peers()->compatibility().version(), Capability::kRoleArbitration) ||
-      requests_.size() >= kMaxRoleQuestions)
+      requests.count(kRoleMessage) >= kMaxRoleQuestions)
     return done(ReportedRole::kOwn);
-  const uint64_t id = ++last_id_;
-  requests_.emplace(id, Request{worker_.monotonic_now_ms() + kRoleTimeoutMs, std::move(done)});
+  const auto report = [done](const PeerRequest& request) {
+    done(request.answers.empty() ? ReportedRole::kOwn
+                                 : static_cast<ReportedRole>(std::stoi(request.answers.begin()->second)));
+  };
   const std::string leader(worker_.executor().shards().current_leader(kSentinelShard));
+  const uint64_t id =
+      requests.add({kRoleMessage, worker_.monotonic_now_ms() + kRoleTimeoutMs, report, {}, {leader}}).id;
   if (leader == worker_.settings().cluster->me) return add_question(leader, id, client_host);
-  if (!send(leader, "ask", id, client_host)) finish(id, ReportedRole::kOwn);
+  if (!send(leader, "ask", id, client_host)) requests.finish(id);
 }
 
 Result<> RoleArbiter::receive(const std::string& node, std::span<const std::string_view> words) {
@@ -50,7 +51,7 @@ Result<> RoleArbiter::receive(const std::string& node, std::span<const std::stri
     }
   } else if (const auto role = in.number<unsigned>();
              verb == "answer" && in.ok() && role <= static_cast<unsigned>(ReportedRole::kSolePrimary)) {
-    finish(id, static_cast<ReportedRole>(role));
+    worker_.requests().take_answer(kRoleMessage, id, node, std::to_string(role));
     return {};
   }
   return Error{ErrorCode::kInvalid, "a malformed message about a client's role"};
@@ -65,7 +66,7 @@ void RoleArbiter::add_question(const std::string& node, uint64_t id, const std::
 }
 
 void RoleArbiter::poll() {
-  if (questions_.empty() && requests_.empty()) return;
+  if (questions_.empty()) return;
   const int64_t now_ms = worker_.monotonic_now_ms();
   const auto is_due = [now_ms](const auto& entry) { return entry.second.front().deadline_ms <= now_ms; };
   for (auto due = std::ranges::find_if(questions_, is_due); due != questions_.end();
@@ -79,12 +80,11 @@ void RoleArbiter::poll() {
       answer_oldest(asked, client_host, asked.size() == 1 ? ReportedRole::kPrimary : ReportedRole::kOwn);
     }
   }
-  while (!requests_.empty() && requests_.begin()->second.deadline_ms <= now_ms)
-    finish(requests_.begin()->first, ReportedRole::kOwn);
 }
 
 void RoleArbiter::answer_oldest(const std::vector<std::string>& nodes, std::string_view client_host,
                                 ReportedRole role) {
+  const std::string answer = std::to_string(static_cast<unsigned>(role));
   for (const std::string& node : nodes) {
     std::deque<Question>& queue = questions_.at(node);
     const auto question = oldest_of_host(queue, client_host);
@@ -92,9 +92,9 @@ void RoleArbiter::answer_oldest(const std::vector<std::string>& nodes, std::stri
     queue.erase(question);
     if (queue.empty()) questions_.erase(node);
     if (node == worker_.settings().cluster->me) {
-      finish(id, role);
+      worker_.requests().take_answer(kRoleMessage, id, node, answer);
     } else {
-      send(node, "answer", id, std::to_string(static_cast<unsigned>(role)));
+      send(node, "answer", id, answer);
     }
   }
 }
@@ -126,10 +126,6 @@ bool RoleArbiter::send(std::string_view node, std::string_view verb, uint64_t id
   if (!send_fields(worker_.executor().shards().to_node(node), kRoleMessage, "1", verb, id, value)) return false;
   worker_.wake();  // this iteration may have sent its messages already
   return true;
-}
-
-void RoleArbiter::finish(uint64_t id, ReportedRole role) {
-  if (const auto entry = requests_.extract(id)) entry.mapped().done(role);
 }
 
 }  // namespace capstan

@@ -33,20 +33,15 @@ class RoleArbiter {
  public:
   using Done = std::function<void(ReportedRole)>;
 
-  explicit RoleArbiter(Worker& worker);
+  explicit RoleArbiter(Worker& worker) : worker_(worker) {}
 
   // Calls `done` once, perhaps before it returns. The role is kOwn if the leader cannot be asked.
-  void choose(const std::string& client_host, Done done);
+  void choose(const std::string& client_host, const Done& done);
   Result<> receive(const std::string& node, std::span<const std::string_view> words);
   // Once per loop iteration.
   void poll();
 
  private:
-  // At the node that the client has asked.
-  struct Request {
-    int64_t deadline_ms;
-    Done done;
-  };
   // At the leader.
   struct Question {
     uint64_t id;
@@ -61,11 +56,8 @@ class RoleArbiter {
   bool includes_every_node(const std::vector<std::string>& nodes) const;
   int64_t window_ms() const;
   bool send(std::string_view node, std::string_view verb, uint64_t id, std::string_view value);
-  void finish(uint64_t id, ReportedRole role);
 
   Worker& worker_;
-  uint64_t last_id_;
-  std::map<uint64_t, Request> requests_;
   std::map<std::string, std::deque<Question>> questions_;  // by node, oldest first; no queue is empty
 };
 

@@ -4,12 +4,17 @@
 #include <utility>
 
 #include "server/node/node.h"
+#include "server/node/node_poll.h"
 
 namespace capstan {
 namespace {
 
-SubscriberCounts::Counts count_subscribers(const Subscriptions& subscriptions, const SubscriberCounts::Query& query) {
-  SubscriberCounts::Counts counts;
+constexpr NodePoll kSubscribersPoll{kSubscribersMessage, Capability::kSentinelRequests, [](std::string_view bytes) {
+                                      return from_bytes<SubscriberCounts>(bytes).has_value();
+                                    }};
+
+SubscriberCounts count_subscribers(const Subscriptions& subscriptions, const SubscriberQuery& query) {
+  SubscriberCounts counts;
   if (query.by_name) {
     for (const std::string& name : query.words) {
       if (const Topic* const topic = subscriptions.find(query.kind, name))
@@ -26,14 +31,14 @@ SubscriberCounts::Counts count_subscribers(const Subscriptions& subscriptions, c
 
 }  // namespace
 
-void SubscriberCounts::Query::encode(Encoder& out) const {
+void SubscriberQuery::encode(Encoder& out) const {
   out.u8(static_cast<uint8_t>(kind));
   out.u8(by_name ? 1 : 0);
   for (const std::string& word : words) out.bytes(word);
 }
 
-SubscriberCounts::Query SubscriberCounts::Query::decode(Decoder& in) {
-  Query query;
+SubscriberQuery SubscriberQuery::decode(Decoder& in) {
+  SubscriberQuery query;
   query.kind = static_cast<TopicKind>(in.u8());
   if (static_cast<size_t>(query.kind) >= kTopicKinds) in.fail();
   query.by_name = in.u8() != 0;
@@ -41,19 +46,19 @@ SubscriberCounts::Query SubscriberCounts::Query::decode(Decoder& in) {
   return query;
 }
 
-void SubscriberCounts::Counts::add(const Counts& other) {
+void SubscriberCounts::add(const SubscriberCounts& other) {
   for (const auto& [topic, count] : other.by_topic) by_topic[topic] += count;
 }
 
-void SubscriberCounts::Counts::encode(Encoder& out) const {
+void SubscriberCounts::encode(Encoder& out) const {
   for (const auto& [topic, count] : by_topic) {
     out.bytes(topic);
     out.varint(count);
   }
 }
 
-SubscriberCounts::Counts SubscriberCounts::Counts::decode(Decoder& in) {
-  Counts counts;
+SubscriberCounts SubscriberCounts::decode(Decoder& in) {
+  SubscriberCounts counts;
   while (in.ok() && !in.done()) {
     const std::string topic(in.bytes());
     counts.by_topic[topic] = in.varint();
@@ -61,23 +66,10 @@ SubscriberCounts::Counts SubscriberCounts::Counts::decode(Decoder& in) {
   return counts;
 }
 
-SubscriberCounts::SubscriberCounts(Worker& worker) : worker_(worker), poll_(worker, protocol()) {}
-
-NodePoll::Protocol SubscriberCounts::protocol() {
-  const auto answer = [this](std::string_view bytes, const NodePoll::Reply& reply) {
-    const std::optional<Query> query = from_bytes<Query>(bytes);
-    if (query) count_on_node(*query, [reply](const Counts& own) { reply(to_bytes(own)); });
-    return query.has_value();
-  };
-  return {kSubscribersMessage, first_version(Capability::kSentinelRequests), answer,
-          [](std::string_view bytes) { return from_bytes<Counts>(bytes).has_value(); },
-          [](Worker& worker) { return &worker.subscriber_counts().poll_; }};
-}
-
-void SubscriberCounts::count_on_node(const Query& query, Done done) {
-  auto parts = std::make_shared<std::vector<Counts>>(worker_.node().workers());
-  worker_.on_every_worker(
-      [parts, shared = std::make_shared<const Query>(query)](Worker& each) {
+void count_node_subscribers(Worker& worker, const SubscriberQuery& query, SubscriberCounts::Done done) {
+  auto parts = std::make_shared<std::vector<SubscriberCounts>>(worker.node().workers());
+  worker.on_every_worker(
+      [parts, shared = std::make_shared<const SubscriberQuery>(query)](Worker& each) {
         (*parts)[each.index()] = count_subscribers(each.pubsub().subscriptions(), *shared);
       },
       [parts, report = std::move(done)](Worker&) {
@@ -86,13 +78,23 @@ void SubscriberCounts::count_on_node(const Query& query, Done done) {
       });
 }
 
-void SubscriberCounts::count_in_cluster(const Query& query, Done done) {
-  if (!poll_.can_ask()) return count_on_node(query, std::move(done));
-  count_on_node(query, [this, question = to_bytes(query), report = std::move(done)](const Counts& own) {
-    poll_.ask(question, worker_.settings().strong_timeout_ms, [sum = own, report](const auto& answers) mutable {
-      for (const auto& [node, bytes] : answers) sum.add(from_bytes<Counts>(bytes).value());
+void count_cluster_subscribers(Worker& worker, const SubscriberQuery& query, SubscriberCounts::Done done) {
+  if (!kSubscribersPoll.can_ask(worker)) return count_node_subscribers(worker, query, std::move(done));
+  const auto ask_others = [&worker, question = to_bytes(query), report = std::move(done)](const SubscriberCounts& own) {
+    const auto add_up = [sum = own, report](const NodePoll::Answers& answers) mutable {
+      for (const auto& [node, bytes] : answers) sum.add(from_bytes<SubscriberCounts>(bytes).value());
       report(sum);
-    });
+    };
+    kSubscribersPoll.ask(worker, question, worker.settings().strong_timeout_ms, add_up);
+  };
+  count_node_subscribers(worker, query, ask_others);
+}
+
+Result<> receive_subscribers_message(Worker& first, const std::string& node, std::span<const std::string_view> words) {
+  return kSubscribersPoll.receive(first, node, words, [&first](std::string_view bytes, const NodePoll::Reply& reply) {
+    const std::optional<SubscriberQuery> query = from_bytes<SubscriberQuery>(bytes);
+    if (query) count_node_subscribers(first, *query, [reply](const SubscriberCounts& own) { reply(to_bytes(own)); });
+    return query.has_value();
   });
 }
 

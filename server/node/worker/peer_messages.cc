@@ -7,6 +7,8 @@
 #include "server/node/load_monitor.h"
 #include "server/node/membership/map_agent.h"
 #include "server/node/node.h"
+#include "server/node/repair_requests.h"
+#include "server/node/sentinel/subscriber_counts.h"
 #include "server/process/log.h"
 #include "server/replication/loss_survey.h"
 #include "server/shard/eviction/evictor.h"
@@ -107,10 +109,15 @@ Result<> take_unblock(In in) {
 // During a split or merge, the shard may not be open here.
 Result<> take_for_replica(In in) {
   if (in.words.size() < 4) return in.malformed();
-  if (in.worker.repairs().receive(in.words) || in.worker.executor().shard(in.shard()) == nullptr) return {};
+  if (in.worker.executor().shard(in.shard()) == nullptr) return {};
   if (in.words[0] != kTrackingMessage) return in.worker.executor().on_replica_message(in.node, in.shard(), in.words);
   in.worker.host().tracking().relay().receive(in.node, in.shard(), in.words);
   return {};
+}
+
+Result<> take_repair(In in) {
+  const auto message = in.worker.requests().count(kRepairMessage) > 0 ? read_repair_message(in.words) : std::nullopt;
+  return message && take_repair_answer(in.worker, in.sender(), *message) ? Result<>() : take_for_replica(in);
 }
 
 Result<> take_leads(In in) {
@@ -141,7 +148,7 @@ Result<> take_answers(In in) { return in.worker.executor().on_answers(in.node, i
 Result<> take_founding(In in) { return in.peers().take_founding(in.node, in.words); }
 Result<> take_map(In in) { return in.peers().take_map(in.node, in.words); }
 Result<> take_publication(In in) { return in.worker.publication_relay().receive(in.node, in.words); }
-Result<> take_subscribers(In in) { return in.worker.subscriber_counts().receive(in.sender(), in.words); }
+Result<> take_subscribers(In in) { return receive_subscribers_message(in.worker, in.sender(), in.words); }
 Result<> take_survey(In in) { return in.worker.node().observer().receive(in.sender(), in.words); }
 Result<> take_role(In in) { return in.worker.leader_watch().roles().receive(in.sender(), in.words); }
 Result<> take_gossip(In in) { return in.peers().gossip().receive(in.sender(), in.words); }
@@ -182,7 +189,7 @@ constexpr MessageType kTypes[] = {
     {kRebuildMessage, kRebuildVersion, kByShard, take_for_replica, kFenced},
     {kReadsMessage, "1", kByShard, take_for_replica, kFenced},
     {kBarrierMessage, "1", kByShard, take_for_replica, kFenced},
-    {kRepairMessage, kRepairVersion, kByShard, take_for_replica, kFenced},
+    {kRepairMessage, kRepairVersion, kByShard, take_repair, kFenced},
     {kLossesMessage, kLossesVersion, kByShard, take_for_replica, kFenced},
     {kTrackingMessage, "1", kByShard, take_for_replica},
     {kLeadsMessage, "1", kByShard, take_leads, kFenced | kDeferred},

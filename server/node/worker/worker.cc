@@ -132,10 +132,12 @@ void Worker::tick() {
   }
   if (node_.peers() != nullptr) {
     host_.redirector().resume_waiting();
-    subscriber_counts_.tick();
     executor().check_deadlines(now);
     mend_groups();
-    repairs_.tick();
+    for (const auto& shard : executor().shards()) {
+      if (shard->replica().exists()) shard->control().set_repair_interval(settings().anti_entropy_interval_ms);
+    }
+    requests_.tick(now);
     apply_member_state(*this);
     if (index() == 0) {
       node_.peers()->gate().tick();

@@ -16,9 +16,8 @@
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/journal/journal.h"
 #include "server/client/client_host.h"
-#include "server/node/repair_requests.h"
+#include "server/node/peer_requests.h"
 #include "server/node/sentinel/leader_watch.h"
-#include "server/node/sentinel/subscriber_counts.h"
 #include "server/node/standby_job.h"
 #include "server/node/worker/disk_watch.h"
 #include "server/node/worker/peer_outbox.h"
@@ -68,11 +67,10 @@ class Worker {
   ShardLifecycle& lifecycle() { return lifecycle_; }
   Dispatcher& dispatcher() { return host_.dispatcher(); }
   LeaderWatch& leader_watch() { return leader_watch_; }
-  SubscriberCounts& subscriber_counts() { return subscriber_counts_; }
   // Only worker 0's is used.
   PublicationRelay& publication_relay() { return publication_relay_; }
   PeerOutbox& outbox() { return outbox_; }
-  RepairRequests& repairs() { return repairs_; }
+  PeerRequests& requests() { return requests_; }
   lmdb_store::Journal& journal() { return *journal_; }
   lmdb_store::Completions& completions() { return completions_; }
   int64_t now_ms() { return host_.turn().now_ms(); }
@@ -141,8 +139,7 @@ class Worker {
   ShardLifecycle lifecycle_;
   PublicationRelay publication_relay_;
   LeaderWatch leader_watch_{*this};
-  SubscriberCounts subscriber_counts_{*this};
-  RepairRequests repairs_{*this};
+  PeerRequests requests_{host_.random()};
   CopyInstaller copy_installer_;
 
   std::deque<SyncWaiter> sync_waiters_;

@@ -7,6 +7,7 @@
 #include <numeric>
 
 #include "server/client/client_host.h"
+#include "server/node/peer_requests.h"
 #include "server/node/worker/peer_outbox.h"
 #include "server/node/worker/publication_relay.h"
 
@@ -472,6 +473,55 @@ BOOST_FIXTURE_TEST_CASE(a_transfer_needs_a_connected_leader, FourNodes) {
   peers.set_connected(1, true);
   BOOST_TEST(outbox.request_transfer("n1", 7, "n2"));
   BOOST_TEST((flush() == Sent{{{1, Lane::kOrdered}, bulk_array({"transfer", "1", "7", "n2"})}}));
+}
+
+namespace {
+
+struct RequestTable {
+  PeerRequest& add(std::set<std::string> nodes, int64_t deadline_ms = 100) {
+    const auto done = [this](const PeerRequest& request) { finished.push_back(request.answers); };
+    return requests.add({"poll", deadline_ms, done, {}, std::move(nodes)});
+  }
+
+  using Finished = std::vector<PeerRequest::Answers>;
+  PeerRequests requests{UINT64_MAX};
+  Finished finished;
+};
+
+}  // namespace
+
+BOOST_FIXTURE_TEST_CASE(a_request_takes_one_answer_from_each_asked_node, RequestTable) {
+  const uint64_t id = add({"n1", "n2"}).id;
+  requests.take_answer("poll", id, "n1", "first");
+  requests.take_answer("poll", id, "n1", "repeated");
+  requests.take_answer("poll", id, "n3", "not asked");
+  requests.take_answer("poll", id + 1, "n2", "another id");
+  requests.take_answer("role", id, "n2", "another type");
+  BOOST_TEST((finished.empty() && requests.count("poll") == 1 && requests.count("role") == 0));
+  requests.take_answer("poll", id, "n2", "second");
+  requests.take_answer("poll", id, "n2", "late");
+  BOOST_TEST((finished == Finished{{{"n1", "first"}, {"n2", "second"}}} && requests.count("poll") == 0));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_request_ends_at_its_deadline_or_when_its_check_fails, RequestTable) {
+  add({"n1"}, 200).check = [](PeerRequest&) { return false; };
+  requests.take_answer("poll", add({"n1", "n2"}).id, "n1", "only");
+  requests.tick(99);
+  BOOST_TEST((finished == Finished(1)));
+  requests.tick(100);
+  BOOST_TEST((finished == Finished{{}, {{"n1", "only"}}}));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_check_may_finish_its_own_request_and_the_next, RequestTable) {
+  add({"n1"}).check = [this](PeerRequest& request) {
+    const uint64_t id = request.id;
+    for (const uint64_t each : {id, id + 1}) requests.take_answer("poll", each, "n1", "at once");
+    return false;
+  };
+  add({"n1"});
+  add({"n1"}, 0);
+  requests.tick(0);
+  BOOST_TEST((finished == Finished{{{"n1", "at once"}}, {{"n1", "at once"}}, {}}));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

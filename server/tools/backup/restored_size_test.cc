@@ -30,7 +30,7 @@ std::string bare_change(Change::Type type, std::string_view key = {}) {
 uint64_t bytes_after(const std::string& changes, size_t max_entries = 100) {
   RestoredSize size(kRestoreTimeMs, max_entries);
   size.add({}, changes);
-  return size.finish().need({0}, SlotTable()).all_bytes;
+  return size.finish().need(0, SlotTable()).all_bytes;
 }
 
 }  // namespace
@@ -50,7 +50,7 @@ BOOST_AUTO_TEST_CASE(a_clear_concerns_one_shard) {
   RestoredSize size(kRestoreTimeMs);
   size.add({}, field_change("a", "f", "v"));
   size.add({0, slot_of("a")}, bare_change(Change::Type::kClear));
-  BOOST_TEST(size.finish().need({0}, SlotTable()).all_bytes > 0u);
+  BOOST_TEST(size.finish().need(0, SlotTable()).all_bytes > 0u);
 }
 
 BOOST_AUTO_TEST_CASE(a_splice_lengthens_a_string) {

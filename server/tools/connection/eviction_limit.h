@@ -1,9 +1,12 @@
-// What the tools that load data need to know about a target that evicts (docs/caching.md, "While data is loaded").
+// Compares the data of an import, a restore or a standby link with the maxmemory of a target that evicts
+// (docs/caching.md, "While data is loaded").
 #pragma once
 
+#include <functional>
 #include <optional>
 #include <set>
 
+#include "cluster/map/slot_table.h"
 #include "server/tools/connection/server_connection.h"
 
 namespace capstan::tools {
@@ -48,13 +51,25 @@ class NodeLimits {
   std::set<std::string> warned_;
 };
 
-// Tells the operator how to make the target keep so many bytes.
-std::string room_advice(uint64_t needed_bytes);
-// Throws OverLimit with the problem and the advice. With `allow_eviction` it only prints a warning.
-void refuse_eviction(const std::string& problem, const std::string& advice, bool allow_eviction);
-// Returns whether the keys of the fullest node fit the limit, and calls refuse_eviction() if they do not.
-bool require_room(const EvictionLimit& limit, uint64_t needed_bytes, bool allow_eviction);
-// The shards of each node. Without a map, as on a single node, one node has them all.
-std::map<std::string, std::vector<uint32_t>> shards_by_node(ServerConnection& server, const std::vector<uint32_t>& all);
+class EvictingCluster {
+ public:
+  // Asks `server` for the shards of each node.
+  EvictingCluster(EvictionLimit lowest, SlotTable slots, ServerConnection& server);
+
+  // Returns the largest sum over the shards of one node.
+  uint64_t fullest_node(const std::function<uint64_t(ShardId)>& size_of) const;
+  // Returns whether the keys of the fullest node fit the limit. If they do not, it throws OverLimit, or only prints a
+  // warning with `allow_eviction`. It always throws if `pinned_bytes`, of keys that the policy cannot evict, do not
+  // fit.
+  bool require_room(uint64_t needed_bytes, bool allow_eviction, uint64_t pinned_bytes = 0) const;
+  // The same for a standby link. A link has no end, so the data fits only if the source's own limit bounds it.
+  void require_room_for_link(const std::optional<EvictingCluster>& source, bool allow_eviction) const;
+
+  EvictionLimit limit;  // the lowest of the nodes
+  SlotTable table;
+
+ private:
+  std::map<std::string, std::vector<ShardId>> shards_by_node_;
+};
 
 }  // namespace capstan::tools

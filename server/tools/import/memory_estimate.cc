@@ -53,14 +53,12 @@ void MemoryEstimate::end_key(const rdb::Key& key) {
   discard_key();
 }
 
-MemoryEstimate::Need MemoryEstimate::need(const std::vector<uint32_t>& shards, const SlotTable& table) const {
+MemoryEstimate::Need MemoryEstimate::need(ShardId shard, const SlotTable& table) const {
   Need total;
-  for (const uint32_t shard : shards) {
-    const SlotRange range = table.slots_of(shard);
-    for (size_t i = range.first; i < range.end && i < slots_.size(); ++i) {
-      total.all_bytes += slots_[i].lasting + slots_[i].expiring;
-      total.pinned_bytes += slots_[i].lasting;
-    }
+  const SlotRange range = table.slots_of(shard);
+  for (size_t i = range.first; i < range.end && i < slots_.size(); ++i) {
+    total.all_bytes += slots_[i].lasting + slots_[i].expiring;
+    total.pinned_bytes += slots_[i].lasting;
   }
   return total;
 }

@@ -24,8 +24,7 @@ class MemoryEstimate {
   void end_key(const rdb::Key& key);
   void discard_key() { value_bytes_ = elements_ = longest_part_ = deadline_bytes_ = 0; }
 
-  // For a node that holds those shards of the table.
-  Need need(const std::vector<uint32_t>& shards, const SlotTable& table) const;
+  Need need(ShardId shard, const SlotTable& table) const;
 
  private:
   struct SlotBytes {

@@ -29,24 +29,20 @@ class TargetMemory {
  private:
   using Need = MemoryEstimate::Need;
   struct Usage {
-    std::optional<EvictionLimit> limit;  // the lowest; nullopt: the target evicts nothing
-    // Both only with a limit.
-    SlotTable table;
-    std::map<ShardId, Need> shards;
-    bool measured = true;  // otherwise the sizes are lower bounds
+    std::optional<EvictingCluster> cluster;  // nullopt: the target evicts nothing
+    std::map<ShardId, Need> shards;          // only with a cluster
+    bool measured = true;                    // otherwise the sizes are lower bounds
 
-    Need of(const std::vector<uint32_t>& some_shards) const;
+    // The bytes of that kind on the fullest node, once the snapshot is loaded.
+    uint64_t fullest_node(uint64_t Need::*kind, const MemoryEstimate& snapshot = {}, Mode mode = Mode::kMerge) const;
   };
 
   // Uses limit_, so the caller decides when to ask the nodes again.
   Usage read_usage();
-  // Returns false if the target has not reported the shards of `usage.table`.
-  bool read_shards(Usage& usage);
-  Need fullest_node(const Usage& usage);
-  Need fullest_node(const Usage& usage, const std::function<Need(const std::vector<uint32_t>&)>& need_of);
-  // Both return whether the target is going to evict keys.
-  bool check_usage(const Usage& usage);
-  bool check_need(const EvictionLimit& limit, Need need) const;
+  // Returns nullopt if the target has reported other shards than those of its slot table.
+  std::optional<Usage> read_shards();
+  // Returns whether the target is going to evict keys.
+  bool check(const Usage& usage, const MemoryEstimate& snapshot = {}, Mode mode = Mode::kMerge) const;
 
   ImportTarget& target_;
   NodeLimits nodes_;

@@ -6,6 +6,7 @@
 #include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
+#include "server/node/repair_requests.h"
 #include "server/node/worker/worker.h"
 #include "server/process/text.h"
 
@@ -52,7 +53,7 @@ void repair_next_shard(Worker& worker, const std::shared_ptr<RepairCommand>& com
   }
   const ShardId shard_id = command->shards[command->finished];
   worker.post(worker.host().owner(shard_id), [shard_id, command](Worker& owner) {
-    owner.repairs().start(shard_id, command->force, [&owner, command](const RepairReport& report) {
+    request_repair(owner, shard_id, command->force, [&owner, command](const RepairReport& report) {
       command->total.add(report);
       ++command->finished;
       repair_next_shard(owner, command);
