@@ -18,7 +18,9 @@ void sort_by_position(Members& members) {
   });
 }
 
-Fragment whole(const Stored* element) { return element != nullptr ? Fragment::of(element, element->bytes) : Fragment(); }
+Fragment whole(const Stored* element) {
+  return element != nullptr ? Fragment::of(element, element->bytes) : Fragment();
+}
 
 }  // namespace
 

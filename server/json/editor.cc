@@ -310,13 +310,14 @@ void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_
   if (const uint32_t items = changes.items_in_text;
       items > 0 && elements_.count(changes.removals, changes.removals + slot_at(items)) == items)
     garbage += static_cast<int64_t>(2 * size_t{items} * (changes.removals.size() + 2 * kElementOverheadBytes));
-  if (is_worth_freeing(garbage + static_cast<int64_t>(must_merge() ? 0 : changes.edit_bytes), text_bytes, stored_edits)) {
+  if (is_worth_freeing(garbage + static_cast<int64_t>(must_merge() ? 0 : changes.edit_bytes), text_bytes,
+                       stored_edits)) {
     // Earlier writes have paid for this work, so it must not make the command fail.
     const Budget remaining = std::exchange(document_.budget(), Budget::unlimited());
     const size_t stored_bytes = free_garbage(member);
     document_.budget() = remaining;
     if (stored_bytes == 0) return;
-    garbage = -static_cast<int64_t>(stored_bytes);  // so that the writes up to the next attempt pay for this one
+    garbage = -static_cast<int64_t>(stored_bytes / 2);  // so that the writes up to the next attempt pay for this one
   }
   if (garbage != before) elements_.put(garbage_id, elements_.keep(std::to_string(garbage)));
 }

@@ -23,7 +23,9 @@ struct Fragment {
   static Fragment of(const Stored* element, std::string_view stored_text) {
     return stored_text.ends_with(kSuffixMark) ? with_suffix(element, stored_text) : Fragment{element, stored_text};
   }
-  std::string_view stored_text() const { return {text.data(), text.size() + (kept_fingerprint != 0 ? kSuffixBytes : 0)}; }
+  std::string_view stored_text() const {
+    return {text.data(), text.size() + (kept_fingerprint != 0 ? kSuffixBytes : 0)};
+  }
   bool exists() const { return !text.empty(); }
 
   // The suffix is the mark, the fingerprint and a checksum of the text in hexadecimal, and the mark again.

@@ -25,7 +25,7 @@ void check_json_erasure(json::Document& document, const json::Path& path, json::
   json::Editor editor(document, {}, written);
   for (json::Node* const match : matches) editor.remove(*match);
   CHECK(json_values_in(document, document.root()) == remaining);
-  editor.finish([] { return true; });
+  editor.finish();
   CHECK(json_values_in(document, document.root()) == remaining);
 }
 
