@@ -67,6 +67,7 @@ enum class Capability : ProtocolVersion {
   kTimeWindows = 4,        // of branches, and reruns of a transaction
 
   kJsonCompaction = 5,  // JSON text with kept fingerprints
+  kOpenRuns = 5,        // runs with messages, IDs, scans and tracking clients
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -24,7 +24,8 @@ std::vector<std::string> awaited_shard_names(const std::vector<ShardId>& shards)
 int64_t ms_since_timestamp(Hlc timestamp, int64_t now_ms) { return std::max<int64_t>(0, now_ms - timestamp.ms()); }
 
 TransactionEntry describe_attempt(const TransactionAttempt& attempt, int64_t monotonic_now_ms) {
-  constexpr std::string_view kPhaseNames[] = {"executing", "preparing", "deciding", "committing", "committed"};
+  constexpr std::string_view kPhaseNames[] = {"executing",  "preparing",  "deciding",
+                                              "publishing", "committing", "committed"};
   const Coordinator& coordinator = attempt.coordinator();
   const TransactionId& id = coordinator.header().id;
   return {.id = id.to_string(),

@@ -254,14 +254,14 @@ uint64_t Connection::open_place(WaitingCommand command) {
   places_.back().command = std::move(command);
   places_.back().retry = retryable_.begin_command();
   places_.back().operation = std::exchange(operation, {});
-  pipeline.expect_reply();
+  pipeline.expect_reply(places_.back().command.step, next_place() - 1);
   return next_place() - 1;
 }
 
 void Connection::gather_at(uint64_t number, std::unique_ptr<Gather> gather) {
   place(number).gather = std::move(gather);
   // next_command_writes() is not called for the first outstanding command.
-  if ((session.last_command->flags & kWrite) != 0) place(number).retry.pending_write = true;
+  if ((place(number).command.spec->flags & kWrite) != 0) place(number).retry.pending_write = true;
 }
 
 void Connection::finish_at(uint64_t number, std::unique_ptr<FinishingTransaction> finishing) {
@@ -568,6 +568,7 @@ void Connection::free_empty_buffers() {
   if (input_.empty()) input_ = {};
   if (output_.empty()) output_ = {};
   if (places_.empty()) places_ = std::vector<Place>();
+  if (places_.empty()) pipeline.free_memory();
   if (session.queue.empty()) session.queue = std::vector<TransactionCommand>();
   if (input_.empty()) parser.free_memory();
 }

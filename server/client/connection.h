@@ -75,6 +75,12 @@ class Connection {
 
   // The number that open_place() will return.
   uint64_t next_place() const { return first_place_ + (places_.size() - head_); }
+  // The requests before it have been answered.
+  uint64_t first_place() const { return first_place_; }
+  // Returns nullptr unless the request is unanswered. Precondition: the place has been opened.
+  EffectOrder::Step* unanswered_step(uint64_t number) {
+    return number >= first_place_ && place(number).command.spec != nullptr ? &place(number).command.step : nullptr;
+  }
   // A reply to come.
   uint64_t open_place(WaitingCommand command);
   int64_t waited_ns(uint64_t number) { return place(number).command.waited_ns(); }
@@ -132,7 +138,7 @@ class Connection {
   size_t memory_bytes() const {
     const size_t requests = input_.capacity() + parser.memory() + outstanding_bytes_;
     const size_t replies = output_.capacity() + places_.capacity() * sizeof(Place) + place_bytes_;
-    return sizeof(Connection) + requests + replies + session.memory_bytes();
+    return sizeof(Connection) + requests + replies + session.memory_bytes() + pipeline.memory_bytes();
   }
   // Whether the client has for seconds neither read its replies nor continued its unfinished request.
   bool is_stalled() const;

@@ -175,6 +175,8 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   if (parsed.shard == nullptr) {
     if (spec.scope == Scope::kSplit) return run_split_read(connection, parsed);
     step_ = connection_step(spec, spec.flags, Level::kStrong);
+    if (step_.publishes && connection.pipeline.orders_by_key(host_.settings()))
+      connection.pipeline.describe_keys(step_, spec, parsed.words);
     if (connection.pipeline.must_wait(step_)) return run_slowly(connection);
     if (!admit_publisher(connection, spec, parsed.words)) return false;
     note_write(connection.session, spec, Level::kStrong);
@@ -187,6 +189,8 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   connection.session.library.fit_timeout(consistency, host_.settings());
   rules_.complete(consistency, spec.flags);
   step_ = shard_step(spec.flags, parsed.shard->id(), consistency);
+  consistency.is_ordered_by_key = connection.pipeline.orders_by_key(host_.settings());
+  if (consistency.is_ordered_by_key) connection.pipeline.describe_keys(step_, spec, parsed.command);
   if (connection.pipeline.must_wait(step_)) [[unlikely]]
     return run_slowly(connection);
   if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
@@ -257,7 +261,7 @@ bool Dispatcher::batch_needs_other_nodes(const Parsed& parsed) const {
     if (other.spec == nullptr) return false;
     const bool leaves = other.shard != nullptr ? host_.executor().shards().held_elsewhere(other.shard->id())
                                                : other.spec->scope == Scope::kShard;
-    return leaves || (&other >= &parsed && (other.spec->flags & kEffectFlags) != 0);
+    return leaves || (&other >= &parsed && (other.spec->flags & kEffectFlags) != 0 && !is_publication(*other.spec));
   });
 }
 
@@ -271,13 +275,18 @@ void Dispatcher::request_read_indexes_after(const Parsed& parsed, const Session&
   }
 }
 
-bool Dispatcher::admit(Connection& connection, const Request& request, const Router::Route* route) {
+bool Dispatcher::admit(Connection& connection, Request& request, const Router::Route* route) {
   const Session& session = connection.session;
   step_ = step_of(session, request, route);
-  const Pipeline::Verdict verdict =
-      connection.pipeline.admit(step_, [&] { return route != nullptr && fits_run(session, request); });
+  request.consistency.is_ordered_by_key = connection.pipeline.orders_by_key(host_.settings());
+  if (request.consistency.is_ordered_by_key)
+    connection.pipeline.describe_keys(step_, *request.spec, request.words, &request.consistency);
+  const Pipeline::Verdict verdict = connection.pipeline.admit(
+      step_, [&] { return route != nullptr ? queueing_of(session, request, step_) : Queueing::kNo; });
   queues_ = verdict == Pipeline::Verdict::kQueue;
-  return verdict != Pipeline::Verdict::kStall && admit_publisher(connection, *request.spec, request.words);
+  if (verdict != Pipeline::Verdict::kStall && admit_publisher(connection, *request.spec, request.words)) return true;
+  queues_ = false;
+  return false;
 }
 
 bool Dispatcher::admit_publisher(Connection& connection, const CommandSpec& spec,
@@ -302,7 +311,6 @@ bool Dispatcher::enqueue_if_waiting(Connection& connection, std::unique_ptr<Task
 
 uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
                                 std::span<const std::string_view> words) {
-  if (!queues_) connection.pipeline.note_started(step_, host_.pubsub().wanted_event_classes() != 0);
   const int64_t started_ns = watch_.lap_start_ns();
   watch_.lap_ns();
   return connection.open_place(
@@ -437,7 +445,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     return true;
   }
   if (session.has(kTracking)) host_.tracking().before_command(session, spec, request.words, request.consistency.level);
-  if (on_connection) {
+  if (on_connection && !(queues_ && step_.is_publication())) {
     session.effective = request.consistency;
     run_connection_command(connection, spec, request.words);
   } else {
@@ -484,7 +492,9 @@ void Dispatcher::dispatch(Connection& connection, const Request& request, Result
   if (!found) return checks_.reject(connection, found.error().message, request.spec);
   if (refuse_as_unavailable(connection, *request.spec, request.words)) return;
   if (found->spans || queues_) return send_as_task(connection, request, *found);
-  found->parts.empty() ? send_to_shard(connection, request, found->shard) : scatter(connection, request, found->parts);
+  if (found->parts.empty()) return send_to_shard(connection, request, found->shard);
+  scatter(connection, request, found->parts,
+          connection.session.origin(open_place(connection, *request.spec, request.words)));
 }
 
 void Dispatcher::run_connection_command(Connection& connection, const CommandSpec& spec,
@@ -526,7 +536,10 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
 }
 
 void Dispatcher::note_write(Session& session, const CommandSpec& spec, Level level) {
-  if ((spec.flags & (kReadonly | kBlocking | kScripting)) != kReadonly) StalledReads::drop_ticket(session);
+  const bool ignores_keys =
+      spec.scope == Scope::kConnection && (spec.flags & kFast) != 0 && !spec.is(kRunsTransaction | kWatchesKeys);
+  if ((spec.flags & (kReadonly | kBlocking | kScripting)) != kReadonly && !ignores_keys)
+    StalledReads::drop_ticket(session);
   if (session.connection.outstanding() > 0)
     session.connection.next_command_writes(CommandChecks::involves(session, spec, kWrite | kMayReplicate));
   if (level != Level::kStrong && CommandChecks::involves(session, spec, kWrite)) [[unlikely]]
@@ -560,24 +573,38 @@ void Dispatcher::send_as_task(Connection& connection, const Request& request, co
   host_.submit_to_owner(std::move(task));
 }
 
-void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts) {
+void Dispatcher::start_queued(Connection& connection, std::unique_ptr<Task> task) {
+  const CommandSpec& spec = *task->spec;
+  if (is_publication(spec)) {
+    const Publication publication{task->words()[1], task->words()[2], spec.keys.first != 0};
+    return host_.pubsub().reply_receivers(host_.pubsub().publish({&publication, 1}, PubSub::Reach::kCluster),
+                                          task->reply_to);
+  }
+  if (may_have_parts(*task)) {
+    const Request request{task->words(), &spec, false, task->consistency};
+    Result<Router::Route> route = find_route(connection.session, request);
+    if (!route) return host_.deliver(task->reply_to, encode_error(route.error().message), 0);
+    if (!route->parts.empty()) return scatter(connection, request, route->parts, *task);
+    task->shard = route->shard;
+    if (route->spans) make_spanning(*task, host_);
+  }
+  host_.submit_to_owner(std::move(task));
+}
+
+void Dispatcher::scatter(Connection& connection, const Request& request, std::vector<Part>& parts,
+                         RequestOrigin origin) {
   if (connection.session.listener == ListenerKind::kRedirect) host_.redirector().narrow(*request.spec, parts);
   if (parts.empty()) {
-    resp::OutputBuffer& out = connection.begin_reply();
-    const size_t before = out.size();
-    Router::reply_without_shards(*request.spec, resp::Writer(out, connection.session.protocol));
-    connection.session.audited.replied(connection.next_place(), out.view().substr(before));
-    return connection.end_reply(out);
+    resp::OutputBuffer out;
+    Router::reply_without_shards(*request.spec, resp::Writer(out, origin.protocol));
+    return host_.deliver(origin.reply_to, out.view(), 0);
   }
-  const uint64_t place = open_place(connection, *request.spec, request.words);
-  if (ScanAcrossShards::applies_to(*request.spec)) {
-    connection.session.set(kStalled);  // a later write must not reach the next shard first
-    return submit_scan(
-        host_, begin_task(connection, request, parts[0].shard, request.words, connection.session.origin(place)));
-  }
-  connection.gather_at(place, host_.router().gather_for(*request.spec, parts, host_.random()));
-  for (uint32_t i = 0; i < parts.size(); ++i) {
-    send_part(connection, request, parts[i].shard, parts[i].arguments, connection.session.origin(place, i));
+  if (ScanAcrossShards::applies_to(*request.spec))
+    return submit_scan(host_, begin_task(connection, request, parts[0].shard, request.words, origin));
+  connection.gather_at(origin.reply_to.place, host_.router().gather_for(*request.spec, parts, host_.random()));
+  for (const Part& part : parts) {
+    send_part(connection, request, part.shard, part.arguments, origin);
+    ++origin.reply_to.part;
   }
 }
 

@@ -61,6 +61,8 @@ class Dispatcher {
 
   // Takes the task of the request that is being dispatched, and returns true, if that has to join the Pipeline's queue.
   bool enqueue_if_waiting(Connection& connection, std::unique_ptr<Task>& task);
+  // Starts a request from that queue.
+  void start_queued(Connection& connection, std::unique_ptr<Task> task);
 
  private:
   using Request = CommandChecks::Request;
@@ -100,7 +102,7 @@ class Dispatcher {
   void dispatch(Connection& connection, const Request& request, Result<Router::Route>& found);
 
   // Sets step_ and queues_. Returns false if the request may not begin yet, and has stalled the connection.
-  bool admit(Connection& connection, const Request& request, const Router::Route* route);
+  bool admit(Connection& connection, Request& request, const Router::Route* route);
   bool admit_publisher(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   // Answers the command if its shard has just failed an earlier one of the pipeline.
   bool refuse_as_unavailable(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
@@ -110,7 +112,8 @@ class Dispatcher {
   void run_connection_command(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   void send_to_shard(Connection& connection, const Request& request, ShardId shard);
   void send_as_task(Connection& connection, const Request& request, const Router::Route& route);
-  void scatter(Connection& connection, const Request& request, std::vector<Part>& parts);
+  // To a place that is open already.
+  void scatter(Connection& connection, const Request& request, std::vector<Part>& parts, RequestOrigin origin);
   template <typename Run>
   void run_here(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words, Shard& shard,
                 const BasicConsistency& consistency, Run run);

@@ -35,7 +35,7 @@ bool run_queued(Connection& connection, uint64_t place, FinishingTransaction& fi
     host.account(*command.spec, words, watch.lap_ns(), finishing.reply.view().substr(before), session.id, host.index());
   }
   host.dispatcher().feed_monitors(session, *command.spec, session.database, words);
-  if (session.has(kReplyOff)) finishing.reply.truncate(before);
+  if (session.has(kReplyOff) && !finishing.lets_others_pass) finishing.reply.truncate(before);
   if (outcome != Outcome::kLater) return true;
   finishing.later.push_back({finishing.reply.size(), {}});
   ++finishing.awaited;
@@ -76,6 +76,7 @@ void continue_transaction(Connection& connection, uint64_t place) {
   FinishingTransaction& finishing = *connection.finishing_at(place);
   Session& session = connection.session;
   finishing.awaited_bytes = 0;
+  session.exec_commands = finishing.queue.size();
   while (finishing.next < finishing.queue.size()) {
     if (finishing.reply.size() + finishing.later_bytes > connection.max_reply_bytes()) {
       finishing.reply.clear();
@@ -85,11 +86,11 @@ void continue_transaction(Connection& connection, uint64_t place) {
     if (needs_shard(*command.spec)) {
       add_shard_reply(session, finishing, command);
     } else if (!run_queued(connection, place, finishing, command)) {
-      return;
+      break;
     }
   }
+  if (finishing.awaited == 0 || finishing.lets_others_pass) session.exec_commands = 0;
   if (finishing.awaited > 0) return;
-  session.exec_commands = 0;
   feed_exec(session, *finishing.exec);
   insert_later_replies(finishing);
   resp::OutputBuffer whole = std::move(finishing.reply);

@@ -31,6 +31,7 @@ struct FinishingTransaction {
   std::string instead;  // of the reply; empty: none
   // So many of the first publications were part of the record, and only need their receivers counted.
   size_t recorded_publications = 0;
+  bool lets_others_pass = false;  // it has only shard commands and publications, so later requests may have run
   std::vector<LaterPart> later;
   size_t later_bytes = 0;
   size_t awaited = 0;  // of `later`; consecutive publications are awaited together

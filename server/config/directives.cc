@@ -421,7 +421,7 @@ constexpr Directive kDirectives[] = {
     shown_as(own("notify-keyspace-events", "", parse_events, store_events), show_events),
     integer("overload-timeout", "10000", 0, kMaxInt, [](S& s, V v) { s.overload_timeout_ms = number_of<int64_t>(v); }),
     with(text("pidfile", "", [](S& s, V v) { s.pid_file = v; }), kFixed),
-    choice("pipeline-order", "connection", "connection strong shard",
+    choice("pipeline-order", "connection", "connection key strong shard",
            [](S& s, V v) { s.pipeline_order = parse_pipeline_order(v).value(); }),
     with(integer("port", "6379", 0, 65535, [](S& s, V v) { s.port = number_of<uint16_t>(v); }), kFixedValue),
     yes_no("protected-mode", "yes", [](S& s, V v) { s.protected_mode = v == "yes"; }),

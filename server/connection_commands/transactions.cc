@@ -117,7 +117,6 @@ void begin_finishing(ClientHost& host, const ReplyAddress& address, std::unique_
   Connection* const connection = host.clients().find(address.client);
   if (connection == nullptr) return;
   resp::Writer(finishing->reply, connection->session.protocol).array(finishing->queue.size());
-  connection->session.exec_commands = finishing->queue.size();
   connection->finish_at(address.place, std::move(finishing));
   continue_transaction(*connection, address.place);
 }
@@ -169,6 +168,7 @@ Outcome run_mixed(Call& call, const Router::Route& route, std::vector<Transactio
   finishing->exec = call.spec;
   finishing->queue = std::move(queue);
   std::vector<TransactionCommand> for_shard = take_shard_part(*call.session, *finishing);
+  finishing->lets_others_pass = for_shard.size() == finishing->queue.size();
   if (for_shard.empty() && call.session->watched.empty()) {
     host.post(host.index(), [to = call.session->reply_address, finishing = std::move(finishing)](
                                 ClientHost& self) mutable { begin_finishing(self, to, std::move(finishing)); });
@@ -191,9 +191,7 @@ Outcome run_mixed(Call& call, const Router::Route& route, std::vector<Transactio
     finishing->instead = transaction.instead;
     begin_finishing(origin, done.reply_to, std::move(finishing));
   };
-  // Later in this turn, or at the owner: the place of the reply is not open yet.
-  host.post(host.index(),
-            [task = std::move(task)](ClientHost& self) mutable { self.submit_to_owner(std::move(task)); });
+  if (!host.dispatcher().enqueue_if_waiting(call.session->connection, task)) host.submit_to_owner(std::move(task));
   return Outcome::kLater;
 }
 

@@ -341,7 +341,8 @@ void CollectionOperations::amend(const KeyRef& key, ElementKind kind, std::strin
   const Versions versions = state_.view.versions(key, kind, id);
   CHECK(versions.size() == 1 && state_.writes.dot().log.agreed());
   state_.changes.add(
-      key, {.action = ElementEffect::Action::kAssign, .kind = kind, .id = id, .value = value, .anchor = versions[0].dot});
+      key,
+      {.action = ElementEffect::Action::kAssign, .kind = kind, .id = id, .value = value, .anchor = versions[0].dot});
   state_.view.invalidate();
 }
 

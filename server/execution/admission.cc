@@ -92,7 +92,7 @@ bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency
   if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.is(kResolvesSiblings)) return false;
   if (consistency.level != Level::kStrong && (spec.flags & kBlocking) != 0) return false;
   return (!uses_quorums(consistency) || has_quorums(shard)) &&
-         sessions_.may_run_here(shard, client, consistency.level, spec.flags);
+         sessions_.may_run_here(shard, client, consistency, spec.flags);
 }
 
 Admission::Verdict Admission::check(Task& task) {
@@ -147,7 +147,8 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
 }
 
 bool Admission::recent_enough(Task& task, Shard& shard) const {
-  if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.level(), task.flags())) return false;
+  if (!task.remote && !sessions_.may_run_here(shard, task.reply_to.client, task.consistency, task.flags()))
+    return false;
   if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard, host_.turn.router())) return false;
   if (task.consistency.max_age_ms >= 0 && !meets_max_age(task, shard)) return false;
   if (!sessions_.fix_session(task)) return false;

@@ -44,18 +44,21 @@ std::vector<BlockedTasks::Key> BlockedTasks::keys(const Task& task) {
   return keys;
 }
 
-RunLimits::Waiters BlockedTasks::waiters(Database database, std::string_view name) const {
-  using enum RunLimits::Waiters;
-  if (empty()) return kNobody;
+bool BlockedTasks::has_waiters(Database database, std::string_view name,
+                               RunLimits::KeyVisitor visit_destination) const {
+  if (empty()) return false;
   Key key{database, std::string(name), ElementKind::kPosition};
-  const auto moves = [this](const Turn& turn) { return tasks_.at(turn)->spec->is(kMovesElement); };
-  if (const auto list = queues_.find(key); list != queues_.end())
-    return std::ranges::any_of(list->second.turns, moves) ? kMovers : kReaders;
+  if (const auto list = queues_.find(key); list != queues_.end()) {
+    for (const Turn& turn : list->second.turns) {
+      if (const Task& task = *tasks_.at(turn); task.spec->is(kMovesElement)) visit_destination(task.words()[2]);
+    }
+    return true;
+  }
   const auto awaits = [&](ElementKind kind) {
     key.kind = kind;
     return queues_.contains(key);
   };
-  return awaits(ElementKind::kScore) || awaits(ElementKind::kEntry) ? kReaders : kNobody;
+  return awaits(ElementKind::kScore) || awaits(ElementKind::kEntry);
 }
 
 int64_t BlockedTasks::deadline_ms(const Task& task) {

@@ -47,7 +47,8 @@ class BlockedTasks final : public RecordObserver {
   };
 
   bool empty() const { return tasks_.empty(); }
-  RunLimits::Waiters waiters(Database database, std::string_view name) const;
+  // See RunLimits::FindWaiters.
+  bool has_waiters(Database database, std::string_view name, RunLimits::KeyVisitor visit_destination) const;
 
   // Preconditions: its state is an Awaited, blocked_since_ms is set, and its caller has no other task here.
   // `databases` is its shard's map.

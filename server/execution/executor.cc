@@ -57,8 +57,9 @@ Executor::~Executor() = default;
 void Executor::add_shard(std::unique_ptr<Shard> shard) {
   shard->want_events(runner_.wanted_events());
   gate_.configure(*shard);
-  shard->participant().set_waiters(
-      [this](Database database, std::string_view key) { return blocked_.waiters(database, key); });
+  shard->participant().set_waiters([this](Database database, std::string_view key, RunLimits::KeyVisitor visit) {
+    return blocked_.has_waiters(database, key, visit);
+  });
   shards_.add(std::move(shard));
 }
 
@@ -189,7 +190,10 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   if (is_delayed) {
     if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms()) return Outcome::kDone;  // as kReturned
     if (waited_ms(task) > task.consistency.timeout_ms) return refuse_task(task, out, admission_.timeout_error(task));
-    return verdict.kind == Kind::kForward ? Outcome::kForward : Outcome::kWait;
+    if (verdict.kind == Kind::kForward) return Outcome::kForward;
+    if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
+      follower_reads_.ask_for_commit(shard);
+    return Outcome::kWait;
   }
   if (const std::optional<Outcome> outcome = admit(task, shard, out)) return *outcome;
   blocking_.serve();

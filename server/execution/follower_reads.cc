@@ -43,11 +43,18 @@ bool FollowerReads::offers_read(Shard& shard, const CommandSpec& spec, const Bas
   return false;
 }
 
+void FollowerReads::ask_for_commit(Shard& shard) {
+  if (!can_follow(shard) || !supports(shard.protocol_version(), Capability::kFollowerReads)) return;
+  FollowedShard& followed = followed_[shard.id()];
+  followed.used_ms = host_.turn.monotonic_now_ms();
+  if (followed.requests.empty() && followed.used_ms >= followed.retry_ms) followed.wanted = ticket();
+}
+
 FollowerReads::Verdict FollowerReads::check(Shard& shard, Ticket ticket, uint64_t client) {
   const auto found = followed_.find(shard.id());
   if (found == followed_.end() || found->second.confirmed.round == 0 || !can_follow(shard)) return {};
   FollowedShard& followed = found->second;
-  if (sessions_.has_unanswered({client, shard.id()}, must_follow(RequestPath::kFromClock, Level::kStrong))) return {};
+  if (sessions_.has_unanswered({client, shard.id()}, must_follow(RequestPath::kFromClock, {}))) return {};
   if (ticket > followed.confirmed.round) {
     followed.wanted = std::max(followed.wanted, ticket);
     return {Verdict::Kind::kWait};

@@ -66,6 +66,8 @@ class FollowerReads {
   Ticket ticket() const { return next_round_; }
   // After kWait, a request is sent if none covers the ticket. Ask again when changes() has grown.
   Verdict check(Shard& shard, Ticket ticket, uint64_t client);
+  // For a weak command that waits for a commit. A grant tells of it sooner than the leader would by itself.
+  void ask_for_commit(Shard& shard);
   uint64_t changes() const { return changes_; }
 
   // A grant or a refusal.

@@ -43,6 +43,7 @@ constexpr std::string_view kReach = "reach";
 constexpr std::string_view kProbe = "probe";
 constexpr std::string_view kEarlier = "earlier";
 constexpr std::string_view kCovered = "covered";
+constexpr std::string_view kRunIdentity = "runid";
 constexpr std::string_view kSpanned = "spanned";
 // In the order of Answer::Outcome.
 constexpr std::string_view kOutcomeWords[] = {kDone, kRefused, kBlocked, "running", "spans", "decided"};
@@ -141,6 +142,10 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
                    (task.spans && task.blocking->unblock == Unblock::kWithError ? kEndsWithError : 0U) |
                    (task.spans && task.tracks_keys ? kTracksKeys : 0U));
   }
+  for (const Run::Identity& each : task.is_run() ? task.as<Run>()->identities : std::span<const Run::Identity>()) {
+    write_fields(message, kRunIdentity, each.first_command, each.commands, each.is_block ? 1U : 0U, each.id.client,
+                 each.id.serial, each.hash);
+  }
   if (task.blocking->probe_waited_ms)
     write_fields(message, kProbe, static_cast<uint64_t>(*task.blocking->probe_waited_ms));
   if (task.spanning->covered_slots) {
@@ -160,6 +165,12 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     if ((flags & kTentative) != 0) task.spanning.edit().tentative = true;
     if ((flags & kEndsWithError) != 0) task.blocking.edit().unblock = Unblock::kWithError;
     task.tracks_keys = (flags & kTracksKeys) != 0;
+  } else if (kind == kRunIdentity && task.is_run()) {
+    task.as<Run>()->identities.push_back({words.number<uint32_t>(),
+                                          words.number<uint32_t>(),
+                                          words.number<unsigned>() != 0,
+                                          {std::string(words.next()), words.number<uint64_t>()},
+                                          words.number<uint64_t>()});
   } else if (kind == kProbe) {
     task.blocking.edit().probe_waited_ms =
         static_cast<int64_t>(std::min<uint64_t>(words.number<uint64_t>(), uint64_t{1} << 39));
@@ -223,10 +234,12 @@ bool read_transaction(WordReader& words, Task& task) {
   }
   if (Run* const run = task.as<Run>()) {
     run->commands = std::move(transaction.commands);
-  } else {
-    task.payload = std::move(transaction);
-    task.spec = find_by_full_name(kExec);
+    return std::ranges::all_of(run->identities, [run](const Run::Identity& each) {
+      return each.commands > 0 && uint64_t{each.first_command} + each.commands <= run->commands.size();
+    });
   }
+  task.payload = std::move(transaction);
+  task.spec = find_by_full_name(kExec);
   return true;
 }
 

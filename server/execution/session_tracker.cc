@@ -27,11 +27,12 @@ bool SessionTracker::has_unanswered(const ClientShard& key, unsigned kinds) cons
   return (kinds & calls) != 0 || ((kinds & kStrongHere) != 0 && pending_.has_strong_command(key));
 }
 
-bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, Level level, bool writes) const {
+bool SessionTracker::has_applied_earlier_commands(Shard& shard, uint64_t client, const BasicConsistency& consistency,
+                                                  bool writes) const {
   const ClientShard key(client, shard.id());
   const Client& earlier = find(key);
-  if (has_unanswered(key, must_follow(RequestPath::kHere, level, writes))) return false;
-  if (level == Level::kStrong) return has_caught_up(shard, earlier.unsettled);
+  if (has_unanswered(key, must_follow(RequestPath::kHere, consistency, writes))) return false;
+  if (consistency.level == Level::kStrong) return has_caught_up(shard, earlier.unsettled);
   return (earlier.raft_index == 0 && earlier.last_write.empty()) ||
          has_caught_up(shard, predecessors(earlier, shard.log()));
 }
@@ -53,7 +54,8 @@ Clock SessionTracker::predecessors(const Client& client, LogId raft_log) const {
 bool SessionTracker::fix_session(Task& task) const {
   if (!task.consistency.session || task.freshness.seen) return true;
   const bool is_weak = task.level() != Level::kStrong;
-  if (is_weak && has_unanswered(ClientShard(task), must_follow(RequestPath::kFromClock, task.level()))) return false;
+  if (is_weak && has_unanswered(ClientShard(task), must_follow(RequestPath::kFromClock, task.consistency)))
+    return false;
   // The clock is fixed now, or the wait might never end while others write.
   task.freshness.seen = seen_elsewhere(task.shard);
   return true;
@@ -73,7 +75,7 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
                           client.chain_node == node &&
                           supports(shards_[task.shard].protocol_version(), Capability::kCallChains);
   const RequestPath path = is_chained ? RequestPath::kChained : RequestPath::kForwarded;
-  if (has_unanswered(key, must_follow(path, task.level(), writes))) return false;
+  if (has_unanswered(key, must_follow(path, task.consistency, writes))) return false;
   if (is_strong) {
     task.freshness.seen = unsettled_writes(key, task.consistency.session);
     return true;

@@ -18,10 +18,15 @@ class SessionTracker {
       : host_(host), shards_(shards), pending_(pending) {}
 
   // Whether the local replica has what a command of a local client must follow. `flags`: of the command.
-  bool may_run_here(Shard& shard, uint64_t client, Level level, uint32_t flags) const {
+  bool may_run_here(Shard& shard, uint64_t client, const BasicConsistency& consistency, uint32_t flags) const {
     const bool writes = (flags & kWrite) != 0;
-    if (level == Level::kStrong ? !replica_has_forwarded_ : !is_ordered(level, writes)) return true;
-    return has_applied_earlier_commands(shard, client, level, writes);
+    if (consistency.level == Level::kStrong ? !replica_has_forwarded_ : !is_ordered(consistency.level, writes))
+      return true;
+    return has_applied_earlier_commands(shard, client, consistency, writes);
+  }
+  // Whether the replica has not applied a STRONG write that the client has made or seen.
+  bool lacks_commit(Shard& shard, uint64_t client) const {
+    return find({client, shard.id()}).raft_index > shard.replica().applied_index();
   }
   // Whether the client has an unanswered request of one of these kinds, which come from must_follow().
   bool has_unanswered(const ClientShard& key, unsigned kinds) const;
@@ -76,7 +81,8 @@ class SessionTracker {
   };
 
   const Client& find(const ClientShard& key) const;
-  bool has_applied_earlier_commands(Shard& shard, uint64_t client, Level level, bool writes) const;
+  bool has_applied_earlier_commands(Shard& shard, uint64_t client, const BasicConsistency& consistency,
+                                    bool writes) const;
   Clock predecessors(const Client& client, LogId raft_log) const;
   Clock seen_elsewhere(ShardId shard) const;
   Client& count_call(const Task& task, int change);

@@ -84,7 +84,17 @@ struct Run {
     kUncertain,  // it may have committed, and the reply is the error for its writes
   };
 
+  // Of a request with STRONG ID.
+  struct Identity {
+    uint32_t first_command = 0;
+    uint32_t commands = 0;
+    bool is_block = false;  // MULTI
+    RequestId id;
+    uint64_t hash = 0;
+  };
+
   std::vector<TransactionCommand> commands;
+  std::vector<Identity> identities = {};
   Ending ending = Ending::kReturned;    // until it has committed or failed
   std::vector<size_t> reply_ends = {};  // with kCommitted: where each command's reply ends
   uint8_t conflicts = 0;                // attempts that it has lost at a home on this node
@@ -237,6 +247,9 @@ struct Task : RequestOrigin {
     if (blocking->probe_waited_ms) return (spec->flags & ~kWrite) | kReadonly;
     uint32_t all = as<DigestRequest>() ? uint32_t{kReadonly} : 0;
     for_each_command([&all](const CommandSpec& command, Database, auto) { all |= command.flags; });
+    // Such a run must not be repeated.
+    if (const Run* const run = as<Run>(); run != nullptr && ((all & kPubsub) != 0 || !run->identities.empty()))
+      all |= kWrite;
     return as<OwnedArguments>() ? all : all & ~kBlocking;
   }
   // The command ends without an element, and its leader must remember that.

@@ -132,6 +132,9 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
   environment.applies_bulk_writes = shard.lock_gate().intents().may_exist() && shard.bulk_applier().makes_progress();
   environment.call.importer = task.consistency.importer;
   if (shard.notices().active()) set_tracking_client(request.header, shard);
+  // A run may reach this shard through its home before the subscription of its client's node does.
+  environment.misses_invalidations =
+      request.header.is_run && request.header.client != 0 && !shard.notices().notifies_caller();
   CommandResult result = shard.participant().handle(request, environment, out);
   hold_or_publish(task, result);
   return result;

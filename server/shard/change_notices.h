@@ -63,6 +63,10 @@ class ChangeNotices final : private RecordObserver {
     if (active()) [[unlikely]]
       note_caller(client, level);
   }
+  // Whether the caller's node has subscribed.
+  bool notifies_caller() const {
+    return caller_ != 0 && subscriptions_.contains(static_cast<Subscriber>(caller_ >> kClientIdBits));
+  }
   void clear_caller() { caller_ = 0; }
   // Precondition: active().
   void read_by_script(std::string_view key);

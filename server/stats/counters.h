@@ -59,6 +59,7 @@ struct WorkerCounters {
   Counter evicted_clients;               // maxmemory-clients
   Counter error_replies;
   Counter forwarded_commands;  // to a shard of another worker
+  Counter order_wait_ns;       // see OrderWaits
   Counter turns;
   std::vector<CommandCounters> by_command;  // by command_number(); sized once
 
@@ -66,7 +67,7 @@ struct WorkerCounters {
   void reset() {
     for (Counter* const counter : {&commands, &connections_received, &connections_rejected, &net_input_bytes,
                                    &net_output_bytes, &query_buffer_disconnections, &output_buffer_disconnections,
-                                   &evicted_clients, &error_replies, &forwarded_commands, &turns}) {
+                                   &evicted_clients, &error_replies, &forwarded_commands, &order_wait_ns, &turns}) {
       counter->set(0);
     }
     for (CommandCounters& command : by_command) command.reset();

@@ -145,6 +145,7 @@ std::optional<PipelineOrder> parse_pipeline_order(std::string_view word) {
   if (same_word(word, "connection")) return PipelineOrder::kConnection;
   if (same_word(word, "strong")) return PipelineOrder::kStrong;
   if (same_word(word, "shard")) return PipelineOrder::kShard;
+  if (same_word(word, "key")) return PipelineOrder::kKey;
   return std::nullopt;
 }
 

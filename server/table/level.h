@@ -32,6 +32,8 @@ struct BasicConsistency {
   Level level = Level::kStrong;
   Quorum write;
   Quorum read;
+  // The connection has the order `key`, so it has already waited for its requests of the other kind, STRONG or weak.
+  bool is_ordered_by_key = false;
   int64_t timeout_ms = -1;  // -1: the server's
   bool operator==(const BasicConsistency&) const = default;
 };
@@ -87,8 +89,8 @@ class LevelPolicy {
   resp::GlobRules<Rule> patterns_;
 };
 
-// Which requests of a pipeline keep their order across shards: all, those at STRONG, or none.
-enum class PipelineOrder : uint8_t { kConnection, kStrong, kShard };
+// Which requests of a pipeline keep their order (docs/consistency.md, "Order within a connection").
+enum class PipelineOrder : uint8_t { kConnection, kStrong, kShard, kKey };
 std::optional<PipelineOrder> parse_pipeline_order(std::string_view word);
 
 }  // namespace capstan

@@ -77,7 +77,7 @@ bool Change::decode(Decoder& in) {
 void ElementImage::encode(std::string& bytes) const {
   Encoder out(bytes);
   out.u8(expire_at_ms != kNeverExpires ? kExpiringField
-         : marks_compaction(*this) ? kJsonCompaction
+         : marks_compaction(*this)     ? kJsonCompaction
          : is_json_edit(kind, id)      ? kJsonEdit
                                        : static_cast<uint8_t>(kind));
   if (expire_at_ms != kNeverExpires) out.signed_varint(expire_at_ms);
@@ -93,9 +93,9 @@ void ElementImage::encode(std::string& bytes) const {
 bool ElementImage::decode(Decoder& in) {
   if (in.remaining() == 0) return false;
   const uint8_t head = in.u8();
-  kind = head == kExpiringField ? ElementKind::kField
+  kind = head == kExpiringField                         ? ElementKind::kField
          : head == kJsonEdit || head == kJsonCompaction ? ElementKind::kJson
-                                : static_cast<ElementKind>(head);
+                                                        : static_cast<ElementKind>(head);
   expire_at_ms = head == kExpiringField ? in.signed_varint() : kNeverExpires;
   if (head == kExpiringField && expire_at_ms < 0) in.fail();
   id = in.bytes();

@@ -13,21 +13,42 @@ namespace {
 // A run takes up to three commits, and its locks cost other clients something.
 constexpr unsigned kWaitsForRun = 4;
 
-void route_queued(QueuedRequest& request, const Router& router) {
-  if (std::exchange(request.table_epoch, router.table().epoch()) == router.table().epoch()) return;
-  Task& task = *request.task;
-  const Router::Route route = route_of(task, router).value();  // only a confined task can fail
-  task.shard = route.shard;
-  task.spans = request.step.spans = route.spans;
-  request.step.target = route.spans ? EffectOrder::kSeveralShards : route.shard;
-  request.may_join = false;
+// The requests that runs are made of. A run takes them in their order, and leaves out none.
+bool is_for_runs(const EffectOrder::Step& step, EffectOrder::Rules rules) {
+  return step.uses_shards() ? step.is_strong() || !rules.has_levels : rules.order != PipelineOrder::kKey;
 }
 
-bool has_all_leaders(const Task& task, ClientHost& host) {
-  bool all = host.run_homes().has_leader(task.shard);
-  if (!task.spans) return all;
-  task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
-    for_each_key(spec, words, [&](size_t i) { all &= host.run_homes().has_leader(host.router().shard_of(words[i])); });
+// A request that is split among the shards is routed when it starts.
+void route_queued(QueuedRequest& request, ClientHost& host) {
+  const SlotTable::Epoch epoch = host.slot_table().epoch();
+  if (std::exchange(request.table_epoch, epoch) == epoch || !request.step.uses_shards()) return;
+  Task& task = *request.task;
+  request.step.target = EffectOrder::kSeveralShards;
+  request.step.scans = task.spec->join == Join::kCursor;
+  request.may_join = false;
+  if (may_have_parts(task) && (task.level() != Level::kStrong || task.spec->scope == Scope::kEveryShard)) return;
+  const Result<Router::Route> route = route_of(task, host.router());
+  if (!route) {
+    request.refusal = encode_error(route.error().message);
+    return;
+  }
+  task.shard = route->shard;
+  task.spans = request.step.spans = route->spans;
+  route->spans ? make_spanning(task, host) : void(request.step.target = route->shard);
+  // As a STRONG request it may be out of place among the queued ones, so it follows all earlier requests.
+  if (route->spans) request.step.follows_until = EffectOrder::Step::kUnnamed;
+}
+
+bool has_all_leaders(const QueuedRequest& request, ClientHost& host) {
+  const RunHomes& homes = host.run_homes();
+  const uint32_t target = request.step.target;
+  if (target != EffectOrder::kSeveralShards) return !request.step.uses_shards() || homes.has_leader(target);
+  bool all = true;
+  request.task->for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
+    for_each_key(spec, words, [&](size_t i) { all &= homes.has_leader(host.router().shard_of(words[i])); });
+    if (spec.scope == Scope::kEveryShard)
+      all &= std::ranges::all_of(host.slot_table().ranges(),
+                                 [&](const auto& each) { return homes.has_leader(each.shard); });
   });
   return all;
 }
@@ -38,16 +59,17 @@ bool has_all_leaders(const Task& task, ClientHost& host) {
 EffectOrder::Rules Pipeline::rules() const {
   const Settings& settings = session_.host.settings();
   const PipelineOrder order = own_order_.value_or(settings.pipeline_order);
-  return {order == PipelineOrder::kStrong && !settings.cluster ? PipelineOrder::kConnection : order,
-          session_.host.pubsub().wanted_event_classes() != 0};
+  return {settings.cluster || order == PipelineOrder::kShard ? order : PipelineOrder::kConnection,
+          session_.host.pubsub().wanted_event_classes() != 0, static_cast<bool>(settings.cluster)};
 }
 
-// A run names no client to its participants, which tracking would need.
+// On one shard, only publications make requests wait for a commit.
 bool Pipeline::forms_runs() const {
   ClientHost& host = session_.host;
-  return host.slot_table().size() > 1 && supports(host.turn().protocol_version(), Capability::kRuns) &&
-         (host.flags() & (kSlotsClosed | kPausedWrites)) == 0 && !session_.is_confined() && !session_.has(kTracking) &&
-         session_.connection.gateway() == nullptr && host.turn().monotonic_now_ms() >= no_runs_until_ms_;
+  const bool needs_open_runs = host.slot_table().size() == 1 || session_.has(kTracking);
+  return supports(host.turn().protocol_version(), needs_open_runs ? Capability::kOpenRuns : Capability::kRuns) &&
+         (host.flags() & (kSlotsClosed | kPausedWrites)) == 0 &&
+         run_policy_.max_requests(host.turn().monotonic_now_ms()) > 0;
 }
 
 // Otherwise a change of shard costs at most a message between workers, while two-phase commit syncs their journals.
@@ -57,21 +79,38 @@ bool Pipeline::waits_cost_commits() const {
 
 // ---- new requests
 
+void Pipeline::describe_keys(Step& step, const CommandSpec& spec, std::span<const std::string_view> words,
+                             const Consistency* options) {
+  if (step.is_publication()) step.follows_until = 0;
+  if (!step.uses_shards()) return;
+  if (!keys_) keys_ = std::make_unique<KeyOrder>();
+  has_described_keys_ = true;
+  keys_->begin(step, session_.connection.next_place(), session_.connection.first_place());
+  const bool is_plain_exec = spec.is(kRunsTransaction) && !session_.queue.empty() && session_.watched.empty();
+  if (is_plain_exec) {
+    for (const TransactionCommand& each : session_.queue) keys_->add_command(*each.spec, each.arguments.words());
+  } else {
+    keys_->add_command(spec, words);
+  }
+  step.follows_until = options != nullptr && options->session ? Step::kUnnamed : keys_->follows_until();
+}
+
 // After a run, even a request that could start is queued. Otherwise the first one of each burst would go alone, and
 // hold up the others for a commit.
-Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<bool()> fits_run) {
+Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<Queueing()> queueing) {
+  if (expects_run_ > 0 && --expects_run_ == 0) session_.set(kQueueing, !queue_.empty());
   if (step.is_independent) return Verdict::kStart;
-  const bool waits = !queue_.empty() || must_wait(step);
-  if (!waits && !expects_run_) return Verdict::kStart;
-  // Reads behind a single write do better to wait as input, because they then need no tasks.
-  const bool may_pay = (waits_cost_commits() && (step.has_effect || expects_run_)) || step.spans ||
-                       in_flight_.has_spanning_request() || !queue_.empty();
-  // MONITOR shows a script's calls when they run, and the later requests when they are queued.
-  const bool is_monitored = step.has_script && (session_.host.flags() & kMonitored) != 0;
-  if (may_pay && !is_monitored && forms_runs() && fits_run()) return Verdict::kQueue;
-  expects_run_ = false;
-  session_.set(kQueueing, !queue_.empty());
-  if (!waits) return Verdict::kStart;
+  const bool waits = must_wait(step);
+  if (!waits && queue_.empty() && expects_run_ == 0) return Verdict::kStart;
+  const Queueing possible = queueing();
+  if (!waits && possible != Queueing::kNo) {
+    const bool joins_run = expects_run_ > 0 && possible == Queueing::kInRun && is_for_runs(step, rules());
+    return joins_run && forms_runs() ? Verdict::kQueue : Verdict::kStart;
+  }
+  // Short waits are cheaper in the input, where requests need no tasks.
+  const bool pays = waits_cost_commits() || step.spans || earlier_.has_transaction() || !queue_.empty();
+  if (possible != Queueing::kNo && pays) return Verdict::kQueue;
+  if (!waits && queue_.empty()) return Verdict::kStart;
   holds_input_ = true;
   session_.set(queue_.empty() ? kStalled : kAwaitsQueue);
   return Verdict::kStall;
@@ -79,12 +118,31 @@ Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<bool()> fi
 
 void Pipeline::enqueue(std::unique_ptr<Task> task, const Step& step) {
   if (session_.names_caller) task->caller = AccessControl::script_caller(session_);
-  const bool may_join = PipelineRun::takes(task->consistency);  // it may have been sampled for a trace since admit()
-  queue_.push_back({std::move(task), step, session_.host.slot_table().epoch(), may_join, {}});
+  ClientHost& host = session_.host;
+  const bool may_join = PipelineRun::takes(*task, host);
+  const EffectOrder::Rules order_rules = rules();
+  queued_beside_runs_ += is_for_runs(step, order_rules) ? 0 : 1;
+  earlier_.add_queued(step, task->reply_to.place, order_rules.notifies);
+  queue_.push_back(
+      {.task = std::move(task), .step = step, .table_epoch = host.slot_table().epoch(), .may_join = may_join});
   session_.set(kQueueing);
 }
 
 // ---- replies
+
+// A queued request counts as started too, until the next visit.
+void Pipeline::expect_reply(const Step& step, uint64_t place) {
+  earlier_.add_started(step, place, session_.host.pubsub().wanted_event_classes() != 0);
+  if (std::exchange(has_described_keys_, false) && step.uses_shards()) keys_->record(step);
+  if (waits_.add(step)) count_waits();
+}
+
+void Pipeline::count_waits() {
+  const Settings& settings = session_.host.settings();
+  if (!settings.cluster || !waits_.may_wait(!queue_.empty())) return;
+  const int64_t lost_ns = waits_.lap_ns(monotonic_ns(), orders_by_key(settings), !queue_.empty());
+  session_.host.stats().counters().order_wait_ns.add(static_cast<uint64_t>(lost_ns));
+}
 
 void Pipeline::note_error(const Step& step, std::string_view reply, size_t held_bytes) {
   if (repeats_error_ || step.target >= EffectOrder::kSeveralShards ||
@@ -107,42 +165,83 @@ void Pipeline::refuse_queued(std::string_view error) {
   for (QueuedRequest& request : queue_) {
     if (!request.refusal.empty()) continue;
     request.refusal = error;
-    if (&request == &queue_.front()) session_.host.clients().resume_later(session_.connection);
+    resume_later();
   }
 }
 
-void Pipeline::resume_if_ready() {
-  if (requests_in_flight() == requests_in_runs_) session_.host.clients().resume_later(session_.connection);
+void Pipeline::resume_later() {
+  if (!std::exchange(is_resuming_, true)) session_.host.clients().resume_later(session_.connection);
 }
 
 void Pipeline::note_decision(uint64_t place) {
   if (undecided_run_ != place) return;
   undecided_run_.reset();
-  if (!queue_.empty()) resume_if_ready();
+  if (!queue_.empty()) resume_later();
 }
 
 // ---- starting
 
 void Pipeline::start_requests() {
+  is_resuming_ = false;
   if (is_mutant(TransactionMutant::kRunsOverlap)) undecided_run_.reset();
-  for (size_t planned_alone = 0; !queue_.empty();) {
-    if (undecided_run_ || session_.connection.dead()) return;
-    if (requests_in_flight() == 0) in_flight_.clear();
-    route_queued(queue_.front(), session_.host.router());
-    if (queue_.front().refusal.empty() && is_postponed(queue_.front())) return session_.set(kPostponed);
-    if (planned_alone == 0 && requests_in_flight() == requests_in_runs_) {
-      const Plan plan = plan_run();
-      if (plan.pays && start_run(plan.requests)) continue;
-      planned_alone = plan.requests;
-    }
-    if (must_wait(queue_.front().step)) return;
-    planned_alone -= planned_alone > 0 ? 1 : 0;
-    start_alone();
+  while (!queue_.empty() && !session_.connection.dead() && (!undecided_run_ || queued_beside_runs_ > 0) &&
+         visit_requests()) {
   }
-  session_.set(kQueueing, expects_run_);
+  if (!queue_.empty() || session_.connection.dead()) return;
+  queued_beside_runs_ = 0;
+  session_.set(kQueueing, expects_run_ > 0);
   if (!session_.has(kAwaitsQueue)) return;
   session_.set(kAwaitsQueue, false);
   session_.host.clients().resume_later(session_.connection);
+}
+
+// Visits the unanswered requests in their order, and starts the queued ones that follow none of those before them.
+// Returns true if it has stopped to start a run.
+bool Pipeline::visit_requests() {
+  Connection& connection = session_.connection;
+  const EffectOrder::Rules order_rules = rules();
+  EffectOrder earlier;
+  bool may_plan = true;  // no request for runs is ahead, other than in a run
+  size_t planned_alone = 0;
+  size_t beside_runs = 0;
+  auto next = queue_.begin();
+  for (uint64_t place = connection.first_place(); place < connection.next_place(); ++place) {
+    if (next != queue_.end() && next->place() == place) {
+      route_queued(*next, session_.host);
+      const bool for_runs = is_for_runs(next->step, order_rules);
+      const bool is_refused = !next->refusal.empty();
+      if (!is_refused && is_postponed(*next)) {
+        session_.set(kPostponed);
+        return false;
+      }
+      bool waits = !is_refused && earlier.must_wait(next->step, order_rules);
+      if (for_runs && may_plan && planned_alone == 0 && next->refusal.empty()) {
+        const Plan plan = plan_run();
+        if (plan.pays && start_run(plan.requests)) return true;
+        planned_alone = plan.requests;
+        waits |= plan.will_grow;
+      }
+      if (waits) {
+        earlier.add_queued(next++->step, place, order_rules.notifies);
+        may_plan &= !for_runs;
+        beside_runs += for_runs ? 0 : 1;
+        if (earlier.holds_up_everything(order_rules)) return false;
+        continue;
+      }
+      planned_alone -= for_runs && planned_alone > 0 ? 1 : 0;
+      QueuedRequest request = std::move(*next);
+      next = queue_.erase(next);
+      start_alone(std::move(request), earlier);
+      if (connection.dead()) return false;
+    }
+    const Step* const started = connection.unanswered_step(place);
+    if (started == nullptr) continue;
+    earlier.add_started(*started, place, order_rules.notifies);
+    may_plan &= started->in_run || !is_for_runs(*started, order_rules);
+  }
+  queued_beside_runs_ = beside_runs;
+  if (connection.outstanding() > 0) earlier_ = earlier;
+  return false;
 }
 
 // A shutdown, CLIENT PAUSE and moving slots hold a queued request back, as they do new input.
@@ -155,7 +254,7 @@ bool Pipeline::is_postponed(QueuedRequest& request) const {
       is_paused |= host.write_pause().holds(spec, words);
     });
   }
-  if (is_paused || (host.flags() & kSlotsClosed) == 0) return is_paused;
+  if (is_paused || (host.flags() & kSlotsClosed) == 0 || !request.step.uses_shards()) return is_paused;
   const SlotGate& gate = host.executor().gate();
   if (!gate.holds(SlotUse::of(task, gate.layout().transfer->slots), task.shard, task.consistency)) return false;
   if (host.turn().monotonic_now_ms() - gate.closed_since_ms() <= task.consistency.timeout_ms) return true;
@@ -163,45 +262,81 @@ bool Pipeline::is_postponed(QueuedRequest& request) const {
   return false;
 }
 
-void Pipeline::start_alone() {
-  QueuedRequest request = std::move(queue_.front());
-  queue_.pop_front();
-  expects_run_ = false;
-  CHECK(requests_in_runs_ == 0, "runs rule 3: a single request waits for the replies of earlier runs");
-  CHECK(!in_flight_.has_strong_write_besides(request.step.target) || rules().order == PipelineOrder::kShard ||
-            is_mutant(TransactionMutant::kReadsPassWrites),
+void Pipeline::start_alone(QueuedRequest request, const EffectOrder& earlier) {
+  ClientHost& host = session_.host;
+  const EffectOrder::Rules order_rules = rules();
+  const Step& step = request.step;
+  if (is_for_runs(step, order_rules)) expects_run_ = 0;
+  if (!request.refusal.empty()) return repeat_error([&] { request.fail(host, request.refusal); });
+  CHECK(!step.is_strong() || !earlier.has_transaction() || is_mutant(TransactionMutant::kPassesQueuedRequests),
+        "runs rule 3: a single request waits for the replies of earlier runs");
+  CHECK(!step.is_strong() || !earlier.has_strong_write_besides(step.target) ||
+            order_rules.order == PipelineOrder::kShard || is_mutant(TransactionMutant::kReadsPassWrites),
         "runs rule 4: a STRONG request waits for earlier STRONG writes to other shards");
-  if (!request.refusal.empty()) return repeat_error([&] { request.fail(session_.host, request.refusal); });
-  if (!request.step.has_script) request.task->caller.reset();
-  request.task->client_departed = session_.connection.has_ended();
-  in_flight_.add(request.step, rules().notifies);
-  session_.host.submit_to_owner(std::move(request.task));
+  Task& task = *request.task;
+  if (!step.has_script) task.caller.reset();
+  task.client_departed = session_.connection.has_ended();
+  task.consistency.is_ordered_by_key = order_rules.order == PipelineOrder::kKey;
+  *session_.connection.unanswered_step(request.place()) = step;
+  earlier_.add_started(step, request.place(), order_rules.notifies);
+  host.dispatcher().start_queued(session_.connection, std::move(request.task));
 }
 
 // ---- runs
 
 Pipeline::Plan Pipeline::plan_run() const {
-  if (!forms_runs()) return {};
+  if (undecided_run_ || !forms_runs()) return {};
+  ClientHost& host = session_.host;
   const EffectOrder::Rules order_rules = rules();
+  const size_t max_requests = run_policy_.max_requests(host.turn().monotonic_now_ms());
+  EffectOrder others;
   EffectOrder one_by_one;
   Plan plan;
+  const Task* first = nullptr;
   size_t commands = 0;
   size_t weight = 0;
   unsigned waits = 0;
-  for (const QueuedRequest& request : queue_) {
-    const Task& task = *request.task;
-    if (!request.may_join || !request.refusal.empty() || !PipelineRun::are_alike(*queue_.front().task, task)) break;
-    commands += std::max<size_t>(task.commands().size(), 1);
-    weight += batch_weight(task, session_.host.router());
-    if (commands > PipelineRun::kMaxCommands || weight > PipelineRun::kMaxBytes ||
-        !has_all_leaders(task, session_.host))
-      break;
-    if (one_by_one.must_wait(request.step, order_rules)) {
-      waits += waits_cost_commits() || request.step.spans ? 1 : 0;
-      one_by_one.clear();
+  bool has_effect = false;  // one of the requests in one_by_one
+  bool has_local_read = false;
+  auto next = queue_.begin();
+  for (uint64_t place = session_.connection.first_place(); next != queue_.end() && plan.requests < max_requests;
+       ++place) {
+    if (next->place() != place) {
+      const Step* const started = session_.connection.unanswered_step(place);
+      if (started == nullptr || started->in_run) continue;
+      others.add_started(*started, place, order_rules.notifies);
+      has_local_read |= started->is_local_read();
+      continue;
     }
-    one_by_one.add(request.step, order_rules.notifies);
+    const QueuedRequest& request = *next++;
+    const Task& task = *request.task;
+    const Step& step = request.step;
+    if (!is_for_runs(step, order_rules)) {
+      others.add_queued(step, place, order_rules.notifies);
+      continue;
+    }
+    if (first == nullptr && step.uses_shards()) first = &task;
+    if (!request.may_join || !request.refusal.empty() || request.table_epoch != host.slot_table().epoch() ||
+        (step.uses_shards() && !PipelineRun::are_alike(*first, task)))
+      break;
+    if (others.must_wait_in_run(step, order_rules)) {
+      plan.will_grow = has_local_read;
+      break;
+    }
+    commands += std::max<size_t>(task.commands().size(), 1);
+    weight += batch_weight(task, host.router());
+    if (commands > RunPolicy::kMaxCommands || weight > PipelineRun::kMaxBytes || !has_all_leaders(request, host)) break;
     ++plan.requests;
+    // Reads pass a publication, so it needs no run among them.
+    if (step.is_publication() && !has_effect) continue;
+    if (one_by_one.must_wait(step, order_rules)) {
+      const bool saves_commit = step.spans || (waits_cost_commits() && (has_effect || step.has_effect));
+      waits += saves_commit ? 1 : 0;
+      one_by_one.clear();
+      has_effect = false;
+    }
+    one_by_one.add_started(step, place, order_rules.notifies);
+    has_effect |= step.has_effect && step.uses_shards();
   }
   plan.pays = waits >= kWaitsForRun;
   return plan;
@@ -212,28 +347,34 @@ bool Pipeline::start_run(size_t requests) {
   const std::optional<ShardId> home = host.run_homes().choose();
   if (!home) return false;
   CHECK(requests > kWaitsForRun, "runs rule 1: a run saves four waits or more");
-  CHECK(!undecided_run_ && requests_in_flight() == requests_in_runs_, "runs rule 3: a run overlaps only decided runs");
+  CHECK(!undecided_run_, "runs rule 3: a run overlaps only decided runs");
+  const EffectOrder::Rules order_rules = rules();
   PipelineRun run;
   run.requests.reserve(requests);
-  for (; run.requests.size() < requests; queue_.pop_front()) run.requests.push_back(std::move(queue_.front()));
-  std::unique_ptr<Task> task = run.pack(*home);
+  for (auto next = queue_.begin(); run.requests.size() < requests;) {
+    if (!is_for_runs(next->step, order_rules)) {
+      ++next;
+      continue;
+    }
+    Step& step = *session_.connection.unanswered_step(next->place());
+    step.in_run = true;
+    earlier_.add_started(step, next->place(), order_rules.notifies);
+    run.requests.push_back(std::move(*next));
+    next = queue_.erase(next);
+  }
+  std::unique_ptr<Task> task = run.pack(host, *home);
   task->on_done = [run = std::move(run), started_ms = host.turn().monotonic_now_ms()](
                       ClientHost& origin, Task& done, std::string_view replies) mutable {
     if (Connection* const connection = origin.clients().find(done.reply_to.client))
       connection->pipeline.end_run(run, done, replies, started_ms);
   };
   undecided_run_ = task->reply_to.place;
-  requests_in_runs_ += requests;
-  expects_run_ = true;
-  in_flight_.add({.target = EffectOrder::kSeveralShards, .spans = true}, false);
+  expects_run_ = 2 * RunPolicy::kMaxCommands;
   host.submit_to_owner(std::move(task));
   return true;
 }
 
-// If runs keep returning, the pause grows to 31 times the time that the last one has cost.
 void Pipeline::end_run(PipelineRun& packed, Task& task, std::string_view replies, int64_t started_ms) {
-  constexpr unsigned kMaxDoublings = 5;
-  constexpr int64_t kLongestPauseMs = 5000;
   ClientHost& host = session_.host;
   TransactionManager::Statistics& statistics = host.executor().transactions().statistics();
   std::vector<QueuedRequest>& requests = packed.requests;
@@ -243,11 +384,10 @@ void Pipeline::end_run(PipelineRun& packed, Task& task, std::string_view replies
   CHECK(!has_returned || was_undecided || is_mutant(TransactionMutant::kRunsOverlap),
         "runs rule 3: a decided run does not return");
   if (was_undecided) undecided_run_.reset();
-  requests_in_runs_ -= requests.size();
-  host.run_homes().note_run(run.conflicts);
+  host.run_homes().note_run(run.conflicts, has_returned);
   packed.swap_arguments(run);
   if (!has_returned) {
-    recent_returns_ -= recent_returns_ > 0 ? 1 : 0;
+    run_policy_.note_success();
     ++statistics.runs;
     statistics.run_requests += requests.size();
     (run.ending == Run::Ending::kUncertain ? statistics.failures : statistics.commits) +=
@@ -255,16 +395,20 @@ void Pipeline::end_run(PipelineRun& packed, Task& task, std::string_view replies
     return packed.answer(host, run, replies);
   }
   ++statistics.returned_runs;
-  recent_returns_ = std::min(recent_returns_ + 1, kMaxDoublings);
+  if (session_.connection.dead()) return;
   const int64_t now_ms = host.turn().monotonic_now_ms();
-  no_runs_until_ms_ = now_ms + std::min((now_ms - started_ms + 1) * ((1 << recent_returns_) - 1), kLongestPauseMs);
+  const bool may_join = run_policy_.note_return(requests.size(), now_ms - started_ms, now_ms);
+  Queue returned;
   for (QueuedRequest& request : requests) {
-    request.may_join = false;
+    request.may_join = may_join;
     request.refusal = refusal_;
+    session_.connection.unanswered_step(request.place())->in_run = false;
+    earlier_.add_queued(request.step, request.place(), rules().notifies);
+    returned.push_back(std::move(request));
   }
-  queue_.insert(queue_.begin(), std::make_move_iterator(requests.begin()), std::make_move_iterator(requests.end()));
+  queue_.merge(returned, [](const QueuedRequest& a, const QueuedRequest& b) { return a.place() < b.place(); });
   session_.set(kQueueing);
-  host.clients().resume_later(session_.connection);
+  resume_later();
 }
 
 }  // namespace capstan

@@ -3,6 +3,8 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/commands/data/common/scan_across_shards.h"
+#include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/coordinator.h"
 #include "server/table/key_positions.h"
 
@@ -16,6 +18,27 @@ void finish_request(ClientHost& host, Task& task, std::string_view reply) {
   task.on_done ? task.on_done(host, task, reply) : host.deliver(task.reply_to, reply, 0);
 }
 
+bool fits_run(const CommandSpec& spec, Router::Words words, const Router& router) {
+  if ((spec.scope != Scope::kShard && spec.scope != Scope::kSplit) ||
+      (spec.flags & (kAdmin | kChangeFeed | kNoMulti)) != 0 ||
+      spec.is(kShowsVersion | kResolvesSiblings | kChangesImportMarks) || may_block(spec, words))
+    return false;
+  return spec.is(kInvokesScript) || (has_keys(spec) && (spec.scope == Scope::kSplit || router.only_shard(spec, words)));
+}
+
+// DBSIZE, RANDOMKEY and SCAN.
+bool is_quick_scan(const CommandSpec& spec) {
+  return spec.scope == Scope::kEveryShard && spec.is(kSpansKeyspace) &&
+         (spec.flags & (kReadonly | kAdmin)) == kReadonly &&
+         ((spec.flags & kFast) != 0 || spec.join == Join::kPick || ScanAcrossShards::applies_to(spec));
+}
+
+bool has_options_of_run(const Consistency& consistency) {
+  return consistency.level == Level::kStrong && !consistency.write.is_set() && !consistency.read.is_set() &&
+         consistency.max_age_ms < 0 && !consistency.session && consistency.after.empty() && consistency.importer == 0 &&
+         !consistency.trace.sampled;
+}
+
 }  // namespace
 
 void QueuedRequest::fail(ClientHost& host, std::string_view error) const {
@@ -26,34 +49,53 @@ void QueuedRequest::fail(ClientHost& host, std::string_view error) const {
   finish_request(host, *task, error);
 }
 
-bool PipelineRun::takes(const CommandSpec& spec, Router::Words words, const Router& router) {
-  if ((spec.scope != Scope::kShard && spec.scope != Scope::kSplit) ||
-      (spec.flags & (kAdmin | kChangeFeed | kNoMulti)) != 0 ||
-      spec.is(kShowsVersion | kResolvesSiblings | kChangesImportMarks) || may_block(spec, words))
-    return false;
-  return spec.is(kInvokesScript) || (has_keys(spec) && (spec.scope == Scope::kSplit || router.only_shard(spec, words)));
-}
-
-bool PipelineRun::takes(const Consistency& consistency) {
-  return consistency.level == Level::kStrong && !consistency.needs_task() && !consistency.write.is_set() &&
-         !consistency.read.is_set();
+bool PipelineRun::takes(const Task& task, ClientHost& host) {
+  const bool is_open = supports(host.turn().protocol_version(), Capability::kOpenRuns);
+  const bool is_single = task.as<OwnedArguments>() != nullptr;
+  if (is_single && is_publication(*task.spec)) return is_open;
+  if (!has_options_of_run(task.consistency) || (task.consistency.id && !is_open)) return false;
+  // A scan takes no locks, so it cannot be a part of a request that is atomic.
+  if (is_single && is_quick_scan(*task.spec)) return is_open && !task.confined && !task.consistency.id;
+  bool all = true;
+  task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
+    all &= is_publication(spec) ? is_open : fits_run(spec, words, host.router());
+    all &= !task.confined || !spec.is(kInvokesScript);  // a run would let it use other shards
+  });
+  return all;
 }
 
 bool PipelineRun::are_alike(const Task& first, const Task& other) {
   return first.consistency.timeout_ms == other.consistency.timeout_ms && first.protocol == other.protocol &&
-         first.no_touch == other.no_touch && first.caller == other.caller;
+         first.no_touch == other.no_touch && first.caller == other.caller && first.tracks_keys == other.tracks_keys;
 }
 
-std::unique_ptr<Task> PipelineRun::pack(ShardId home) {
+// The coordinator publishes the messages, so this node only counts its subscribers.
+std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
   Run all;
   all.commands.reserve(requests.size());
-  for (const QueuedRequest& request : requests)
-    request.task->for_each_command([&all](const CommandSpec& spec, Database in, auto) {
-      all.commands.push_back({&spec, in});
-    });
+  const Task* last_on_keys = nullptr;
+  for (QueuedRequest& request : requests) {
+    const Task& task = *request.task;
+    const auto first = static_cast<uint32_t>(all.commands.size());
+    task.for_each_command([&all](const CommandSpec& spec, Database in, auto) { all.commands.push_back({&spec, in}); });
+    if (request.step.is_publication()) {
+      const Publication counted{.channel = task.words()[1], .sharded = task.spec->keys.first != 0, .count_only = true};
+      request.subscribers = host.pubsub().publish({&counted, 1}, PubSub::Reach::kNode);
+      continue;
+    }
+    last_on_keys = &task;
+    if (!task.consistency.id) continue;
+    all.identities.push_back({first, static_cast<uint32_t>(all.commands.size()) - first,
+                              task.as<Transaction>() != nullptr, *task.consistency.id, request_identity(task).hash});
+  }
   swap_arguments(all);
-  const Task& last = *requests.back().task;
+  CHECK(last_on_keys != nullptr, "runs rule 1: publications alone need no run");
+  const Task& last = *last_on_keys;
   auto run = std::make_unique<Task>(Task{last, home, last.consistency, nullptr, std::move(all)});
+  run->consistency.id.reset();
+  run->consistency.is_ordered_by_key =
+      host.clients().find(last.reply_to.client)->pipeline.orders_by_key(host.settings());
+  run->confined = false;
   run->max_reply_bytes = std::min(run->max_reply_bytes, kMaxBatchReplyBytes);
   run->spans = true;
   if (last.caller && run->invokes_script()) run->caller = last.caller;
@@ -78,7 +120,7 @@ void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view repl
   for (const QueuedRequest& request : requests) {
     Task& task = *request.task;
     if (run.ending == Run::Ending::kUncertain) {
-      request.fail(host, task.writes() ? replies : kLostReadReply);
+      request.fail(host, request.step.has_effect || task.consistency.id ? replies : kLostReadReply);
       continue;
     }
     const size_t begin = end;
@@ -88,7 +130,11 @@ void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view repl
       end = *next_end++;
       if (auto* const block = task.as<Transaction>()) block->reply_ends.push_back(end - begin);
     });
-    is_applied ? finish_request(host, task, replies.substr(begin, end - begin)) : request.fail(host, not_applied);
+    if (request.step.is_publication()) {
+      host.pubsub().reply_receivers(request.subscribers, task.reply_to);
+    } else {
+      is_applied ? finish_request(host, task, replies.substr(begin, end - begin)) : request.fail(host, not_applied);
+    }
   }
 }
 

@@ -21,12 +21,12 @@ std::optional<ShardId> RunHomes::choose() const {
   return home;
 }
 
-void RunHomes::note_run(unsigned conflicts) {
+void RunHomes::note_run(unsigned conflicts, bool has_returned) {
   constexpr int kTooManyLosses = 4;
   constexpr int64_t kSharedHomeMs = 10'000;
   for (; conflicts > 0; --conflicts) lost_attempts_ = static_cast<uint16_t>(lost_attempts_ << 1 | 1);
   lost_attempts_ = static_cast<uint16_t>(lost_attempts_ << 1);
-  if (std::popcount(lost_attempts_) < kTooManyLosses) return;
+  if (std::popcount(lost_attempts_) < kTooManyLosses && !has_returned) return;
   lost_attempts_ = 0;
   shares_home_until_ms_ = host_.turn().monotonic_now_ms() + kSharedHomeMs;
 }

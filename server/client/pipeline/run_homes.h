@@ -19,8 +19,8 @@ class RunHomes {
   // Returns nullopt if the shard that it would choose has no known leader.
   std::optional<ShardId> choose() const;
   bool has_leader(ShardId shard) const;
-  // A run has ended after it had lost so many attempts.
-  void note_run(unsigned conflicts);
+  // A run has ended after it had lost so many attempts. One that has returned may have lost more at another node.
+  void note_run(unsigned conflicts, bool has_returned);
 
  private:
   ClientHost& host_;

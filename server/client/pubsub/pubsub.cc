@@ -301,6 +301,12 @@ PubSub::Published PubSub::publish(std::span<const Publication> publications, Rea
   return published;
 }
 
+void PubSub::reply_receivers(const Published& published, const ReplyAddress& to) {
+  const auto reply = [this, to](size_t receivers) { host_.deliver(to, ':' + std::to_string(receivers) + "\r\n", 0); };
+  if (!published.pending) return reply(published.receivers);
+  published.pending->done ? reply(published.pending->receivers) : void(published.pending->on_done = reply);
+}
+
 void PubSub::send_to_worker(unsigned worker, const std::shared_ptr<const Batch>& batch, PendingDelivery& delivery) {
   Backlog& backlog = backlogs_[worker];
   backlog.overflowed |= backlog.bytes > kMaxWorkerBacklogBytes;

@@ -67,6 +67,8 @@ class PubSub {
   bool admit_publisher(Connection& connection, size_t message_bytes);
   // Even without publications, the delivery ends after those of this worker's earlier ones on this node.
   Published publish(std::span<const Publication> publications, Reach reach);
+  // Answers a PUBLISH whose reply has a place, once its delivery has ended.
+  void reply_receivers(const Published& published, const ReplyAddress& to);
   // Keyspace notifications and the messages of scripts. Notifications that this node's notify-keyspace-events names are
   // for all nodes, and any others for the nodes whose own setting names them.
   PendingDelivery publish_events(std::span<const Event> events);

@@ -36,6 +36,7 @@ struct PlannedCommand {
   resp::Protocol protocol = resp::Protocol::kResp2;
   bool from_script = false;
   const std::vector<SlotRange>* covered_slots = nullptr;  // SpanningPart::covered_slots
+  uint32_t position = 0;                                  // among the transaction's commands
 };
 
 class CommandPlanner {

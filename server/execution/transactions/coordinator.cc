@@ -82,8 +82,14 @@ void Coordinator::send_calls(bool last, bool denies_oom) {
     request.denies_oom = denies_oom;
     part.state = ShardPart::State::kOpen;
     part.expected_results = part.unsent.size();
+    part.positions.clear();
+    for (const BranchCall& call : part.unsent) part.positions.push_back(call.position);
     request.calls = std::exchange(part.unsent, {});
   }
+}
+
+void Coordinator::add_events(uint32_t position, std::string events) {
+  if (!events.empty()) events_.emplace_back(position, std::move(events));
 }
 
 bool Coordinator::rerun_at(Hlc timestamp) {
@@ -92,6 +98,7 @@ bool Coordinator::rerun_at(Hlc timestamp) {
     return false;
   header_.timestamp = timestamp != header_.timestamp ? timestamp : Hlc{timestamp.value + 1};
   window_ = {};
+  events_.clear();
   for (auto& [shard, part] : shards_) send(shard, BranchRequest::Kind::kCalls).number = ++part.requests;
   return true;
 }
@@ -118,7 +125,8 @@ void Coordinator::commit(bool home_writes) {
   }
   shards_[header_.id.home].writes = home_writes;
   for (const auto& [shard, part] : shards_) {
-    if (part.writes) decider_ = decider_ || part.state == ShardPart::State::kPrepared ? header_.id.home : shard;
+    const bool needs_home = decider_ || part.state == ShardPart::State::kPrepared || !events_.empty();
+    if (part.writes) decider_ = needs_home ? header_.id.home : shard;
   }
   for (auto& [shard, part] : shards_) {
     CHECK(!part.writes || decider_ == shard || decider_ == header_.id.home,
@@ -132,9 +140,9 @@ void Coordinator::commit(bool home_writes) {
 
 void Coordinator::advance() {
   if (awaited_ == 0 && phase_ == Phase::kPreparing) {
-    decider_ ? decide() : send_commits();
+    decider_ ? decide() : after_decision();
   } else if (awaited_ == 0 && phase_ == Phase::kDeciding) {
-    send_commits();
+    after_decision();
   }
   if (awaited_ == 0 && phase_ == Phase::kCommitting) phase_ = Phase::kDone;
 }
@@ -142,11 +150,28 @@ void Coordinator::advance() {
 void Coordinator::decide() {
   phase_ = Phase::kDeciding;
   for (const auto& [shard, part] : shards_) {
-    if (part.state == ShardPart::State::kPrepared) prepared_.push_back(shard);
+    // With events the home is a participant too, so that none of the writes shows before they are published.
+    const bool holds_back = shard == header_.id.home && !events_.empty();
+    if (part.state == ShardPart::State::kPrepared || holds_back) prepared_.push_back(shard);
   }
   BranchRequest& request = send(*decider_, BranchRequest::Kind::kDecide);
   request.participants = prepared_;
   request.commit_time = Hlc{time_.value + 1};
+}
+
+void Coordinator::after_decision() { events_.empty() ? send_commits() : void(phase_ = Phase::kPublishing); }
+
+std::vector<Event> Coordinator::events() {
+  CHECK(phase_ == Phase::kPublishing, "runs rule 9: messages leave after the decision");
+  std::ranges::stable_sort(events_, {}, [](const auto& each) { return each.first; });
+  std::vector<Event> all;
+  for (const auto& each : events_) decode_events(each.second, all);
+  return all;
+}
+
+void Coordinator::on_published() {
+  send_commits();
+  advance();
 }
 
 // As on one shard, a write without an effect waits for W too. It may be the repetition of one that missed its quorum.
@@ -204,6 +229,8 @@ void Coordinator::on_reply(ShardId shard, BranchReply reply) {
 }
 
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
+  for (size_t i = 0; i < reply.results.size(); ++i)
+    add_events(part.positions[part.results.size() + i], std::move(reply.results[i].events));
   if (part.results.empty()) part.results.swap(reply.results);
   std::ranges::move(reply.results, std::back_inserter(part.results));
   part.needs_sealing = reply.needs_sealing;

@@ -15,7 +15,8 @@ inline constexpr std::string_view kNotAppliedError =
 
 class Coordinator {
  public:
-  enum class Phase : uint8_t { kExecuting, kPreparing, kDeciding, kCommitting, kDone };
+  // Only a run with events has the phase kPublishing. Its writes stay hidden until the subscribers have the events.
+  enum class Phase : uint8_t { kExecuting, kPreparing, kDeciding, kPublishing, kCommitting, kDone };
   enum class Ending : uint8_t {
     kCommitted,
     kRetry,      // it had no effect, and a new attempt may succeed
@@ -47,6 +48,8 @@ class Coordinator {
   void send_calls(bool last, bool denies_oom);
   // Valid from the round's last reply until the next round is sent.
   CallResult& result(const Ticket& ticket) { return shards_.at(ticket.shard).results.at(ticket.index); }
+  // Takes encoded events that the home branch has caused without a call.
+  void add_events(uint32_t position, std::string events);
   // Of the replies so far.
   const TimeWindow& window() const { return window_; }
   // Sends a round that makes every branch drop its writes, keep its locks and take the new timestamp. Returns false,
@@ -57,7 +60,12 @@ class Coordinator {
   // `home_writes`: see has_writes(). The home branch may have been changed without calls.
   void commit(bool home_writes);
 
-  // --- events
+  // --- in the phase kPublishing
+  // In the order of the commands. They view this object.
+  std::vector<Event> events();
+  void on_published();
+
+  // --- in any phase
   // Does nothing once a decision may have been made.
   void abort(Ending ending, std::string_view error = {});
   void on_reply(ShardId shard, BranchReply reply);
@@ -93,6 +101,7 @@ class Coordinator {
     uint32_t requests = 0;
     size_t expected_results = 0;
     std::vector<BranchCall> unsent;
+    std::vector<uint32_t> positions;  // of the current round's calls
     std::vector<CallResult> results;
     Dot position;
   };
@@ -104,6 +113,7 @@ class Coordinator {
   void on_answer(ShardPart& part, BranchReply reply);
   void advance();
   void decide();
+  void after_decision();
   void send_commits();
   void end(Ending ending, std::string_view error);
 
@@ -117,6 +127,7 @@ class Coordinator {
   bool met_bulk_write_ = false;
   TimeWindow window_;
   std::vector<Message> messages_;
+  std::vector<std::pair<uint32_t, std::string>> events_;  // encoded, with the position of their command
   std::optional<ShardId> decider_;
   std::vector<ShardId> prepared_;  // at the decision
   Hlc time_;                       // of the latest prepare, and then of the commit

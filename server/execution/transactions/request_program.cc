@@ -3,6 +3,7 @@
 #include "base/check.h"
 #include "server/execution/task_replies.h"
 #include "server/execution/transaction_runner.h"
+#include "server/execution/transactions/run_ids.h"
 #include "server/process/error_table.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
@@ -35,14 +36,30 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
   }
   // The scripts of an earlier attempt may have met on a key that they had not declared.
   groups_scripts_ = std::ranges::all_of(requests, [](const auto& request) { return request->attempts == 0; });
+  const bool has_ids = header_.is_run && std::ranges::any_of(requests, [](const auto& each) {
+                         return !each->task->template as<Run>()->identities.empty();
+                       });
+  for (const auto& request : requests) {
+    if (has_ids) claim_ids(*request->task, planner_);
+  }
   const bool started = std::ranges::all_of(requests, [this](const auto& each) { return start_commands(*each->task); });
   reads_.start();
-  if (!scripts_.finish() || !started || !planner_.flush(true)) return false;
+  if (!scripts_.finish() || !started || !planner_.flush(!has_ids)) return false;
   bool all_fit = reads_.split_replies();
+  if (has_ids && all_fit && !remember_ids(requests)) return false;
   for (const auto& request : requests) all_fit &= take_replies(*request);
   if (all_fit || !header_.is_run) return true;
   host_.return_run();
   return false;
+}
+
+bool RequestProgram::remember_ids(std::span<const std::unique_ptr<SpanningRequest>> runs) {
+  size_t first_reply = 0;
+  for (const auto& run : runs) {
+    remember_replies(*run->task, replies_, first_reply, planner_);
+    first_reply += run->task->commands().size();
+  }
+  return planner_.flush();
 }
 
 bool RequestProgram::run_alone(SpanningRequest& request) {
@@ -143,7 +160,13 @@ std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
 bool RequestProgram::start_commands(const Task& task) {
   bool running = true;
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
-    const PlannedCommand command{&spec, words, database, task.protocol, false, task.spanning->covered_slots.get()};
+    const PlannedCommand command{&spec,
+                                 words,
+                                 database,
+                                 task.protocol,
+                                 false,
+                                 task.spanning->covered_slots.get(),
+                                 static_cast<uint32_t>(replies_.size())};
     std::string& reply = replies_.emplace_back();
     if (!running) return;
     if (header_.is_run) {
@@ -223,12 +246,13 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   call.router = &router_;
   call.now_ms = header_.timestamp.ms();
   PausingScript script(turn_.scripts(), host_);
-  const auto run_command = [&](Call& inner) { return call_from_script(script, inner); };
+  const auto run_command = [&](Call& inner) { return call_from_script(script, inner, command.position); };
   const auto pause = [&] { return script.while_paused([this] { return host_.yield(); }); };
   const Result<> ran = script.run(call, {home_.id(), run_command, {.in_transaction = true}, pause},
                                   [&] { home_.commands().run_nested(call); });
   if (!ran) host_.fail(ran.error().message);
   reply = out.view();
+  collect_events(command.position);
   // An earlier EVAL may have stored the script only in the shard of its keys so far.
   OpenBranch* const after = host_.enter_home();
   if (after != nullptr && header_.is_run &&
@@ -237,8 +261,14 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   return host_.enter_home() != nullptr;
 }
 
+// Takes the events that a script has caused in the home branch. Call it before any other command may use that branch.
+void RequestProgram::collect_events(uint32_t position) {
+  OpenBranch* const home = header_.returns_events ? host_.enter_home() : nullptr;
+  if (home != nullptr) host_.add_events(position, take_events(home->evaluation().events()));
+}
+
 // Any outcome but kDone stops the script.
-Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
+Outcome RequestProgram::call_from_script(PausingScript& script, Call& call, uint32_t position) {
   if (!scripts_.may_call(call)) host_.retry();
   OpenBranch* const home = may_run(*call.spec) ? host_.enter_home() : nullptr;
   if (home == nullptr) return Outcome::kWait;
@@ -258,12 +288,15 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call) {
     if (outcome != Outcome::kDone && outcome != Outcome::kAgain) host_.retry();
     if (outcome != Outcome::kAgain) return outcome;
   }
+  collect_events(position);
   std::string reply;
   // A run's rounds serve several requests. If one of them lacks memory, the run returns.
   if (call.denies_oom || !header_.is_run) host_.deny_oom(call.denies_oom);
   const OwnedArguments words(call.args);  // those of the call vanish with the home branch
   const bool answered = script.while_paused([&] {
-    return planner_.start({call.spec, words.words(), call.selected_database(), call.writer->protocol(), true}, reply) &&
+    return planner_.start(
+               {call.spec, words.words(), call.selected_database(), call.writer->protocol(), true, nullptr, position},
+               reply) &&
            scripts_.flush() && host_.enter_home() != nullptr;
   });
   if (!header_.is_run) host_.deny_oom(false);

@@ -27,6 +27,8 @@ class ProgramHost : public CallRounds, public PausingHost {
   virtual void retry() = 0;
   // Aborts the attempt of a run whose requests have to go one by one. Does nothing once it may have committed.
   void return_run() { fail({}); }
+  // See Coordinator::add_events().
+  virtual void add_events(uint32_t position, std::string events) = 0;
   // Whether further rounds fail on a shard that is out of memory.
   virtual void deny_oom(bool denies) = 0;
 
@@ -57,7 +59,9 @@ class RequestProgram {
   bool start_in_run(const Task& task, const PlannedCommand& command, std::string& reply);
   bool may_run(const CommandSpec& spec);
   bool run_script(const Task& task, const PlannedCommand& command, std::string& reply);
-  Outcome call_from_script(PausingScript& script, Call& call);
+  Outcome call_from_script(PausingScript& script, Call& call, uint32_t position);
+  void collect_events(uint32_t position);
+  bool remember_ids(std::span<const std::unique_ptr<SpanningRequest>> runs);
   bool take_replies(SpanningRequest& request);
 
   ProgramHost& host_;

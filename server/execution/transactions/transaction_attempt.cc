@@ -171,13 +171,31 @@ void TransactionAttempt::note_progress() {
 void TransactionAttempt::advance() {
   has_yielded_ = false;
   if (!fiber_.ended() && !coordinator_.awaits_replies()) fiber_.resume();
+  if (coordinator_.phase() == Coordinator::Phase::kPublishing) publish();
   if (requests_[0]->task->trace) trace_phase();
   for (Coordinator::Message& message : coordinator_.take_messages()) send(std::move(message));
 }
 
+// As for a single write, the subscribers get half of the remaining time.
+void TransactionAttempt::publish() {
+  const int64_t now_ms = services_.host.turn.monotonic_now_ms();
+  if (!delivered_) {
+    int64_t deadline_ms = INT64_MAX;
+    for (const auto& each : requests_) deadline_ms = std::min(deadline_ms, each->deadline_ms);
+    delivery_deadline_ms_ = now_ms + (deadline_ms - now_ms) / 2;
+    delivered_ = services_.host.sink.publish_events(coordinator_.events());
+  }
+  const bool awaits = delivered_ && !*delivered_ && (now_ms < delivery_deadline_ms_ || !home_.clustered());
+  if (!awaits || is_mutant(TransactionMutant::kCommitsBeforeMessages)) coordinator_.on_published();
+}
+
+int64_t TransactionAttempt::delivery_due_ms() const {
+  return *delivered_ ? 0 : home_.clustered() ? delivery_deadline_ms_ : INT64_MAX;
+}
+
 void TransactionAttempt::trace_phase() {
   constexpr std::string_view kNames[] = {"transaction.execute", "transaction.prepare", "transaction.decide",
-                                         "transaction.commit"};
+                                         "transaction.publish", "transaction.commit"};
   if (coordinator_.phase() != Coordinator::Phase::kDone)
     requests_[0]->task->trace->enter(kNames[static_cast<size_t>(coordinator_.phase())]);
 }
@@ -195,6 +213,9 @@ void TransactionAttempt::send(Coordinator::Message message) {
   request.durable = request.kind == BranchRequest::Kind::kDecide
                         ? std::ranges::any_of(request.participants, has_other_journal)
                         : request.kind != BranchRequest::Kind::kAbort && has_other_journal(message.shard);
+  // No message may show a write that a power failure can still undo.
+  request.durable |= std::ranges::count(request.participants, home_.id()) != 0 &&
+                     services_.host.turn.settings().append_fsync == Fsync::kAlways;
   const bool aborts = request.kind == BranchRequest::Kind::kAbort;
   Consistency consistency = consistency_for(request, aborts ? kAbortTimeoutMs : time_left_ms);
   std::optional<Clock> seen = request.number == 1 ? earlier_writes(message.shard) : std::nullopt;

@@ -35,6 +35,8 @@ class TransactionAttempt final : private ProgramHost {
   // Call advance() afterwards.
   using ProgramHost::return_run;
   int64_t started_ms() const { return started_ms_; }
+  // In the phase kPublishing: when to call advance(), on the monotonic clock.
+  int64_t delivery_due_ms() const;
   // The program has paused only to let others run.
   bool has_yielded() const { return has_yielded_; }
 
@@ -52,6 +54,9 @@ class TransactionAttempt final : private ProgramHost {
   bool yield() override;
   void extend_deadline() override;
   void retry() override;
+  void add_events(uint32_t position, std::string events) override {
+    coordinator_.add_events(position, std::move(events));
+  }
   void deny_oom(bool denies) override { denies_oom_ = denies; }
 
   void run_program();
@@ -66,6 +71,7 @@ class TransactionAttempt final : private ProgramHost {
   void send(Coordinator::Message message);
   Consistency consistency_for(const BranchRequest& request, int64_t time_left_ms) const;
   std::optional<Clock> earlier_writes(ShardId shard) const;
+  void publish();
   void trace_phase();
 
   const Services services_;
@@ -73,7 +79,9 @@ class TransactionAttempt final : private ProgramHost {
   Requests requests_;
   Coordinator coordinator_;
   std::unique_ptr<OpenBranch> open_home_;
-  int64_t started_ms_;  // monotonic; when the timestamp was taken
+  int64_t started_ms_;                     // monotonic; when the timestamp was taken
+  std::shared_ptr<const bool> delivered_;  // the run's events
+  int64_t delivery_deadline_ms_ = 0;
   bool denies_oom_ = false;
   bool has_yielded_ = false;
   bool was_sliced_ = false;

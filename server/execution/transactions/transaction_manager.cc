@@ -89,6 +89,10 @@ void TransactionManager::run() {
     running_.at(number).attempt->advance();
     follow(number);
   }
+  for (const uint64_t number : std::exchange(publishing_, {})) {
+    running_.at(number).attempt->advance();
+    follow(number);
+  }
   for (size_t replies = 0; replies < kMaxRepliesPerTurn; ++replies) {
     if (!client_.has_replies() && queue_.next_start_ms() <= now_ms) {
       const TransactionQueue::Capacity capacity{kMaxRunning - running_.size(), kMaxRunningScripts - running_scripts_,
@@ -134,6 +138,7 @@ void TransactionManager::return_slow_runs(int64_t now_ms) {
 void TransactionManager::stop() {
   client_.clear();
   yielded_.clear();
+  publishing_.clear();
   running_.clear();
   queue_.take_if([](const SpanningRequest&) { return true; });
 }
@@ -150,6 +155,12 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   header.no_touch = task.no_touch;
   header.in_slices = supports(shards_[task.shard].protocol_version(), Capability::kLargeTransactions) &&
                      batch.requests[0]->disturbances < kMaxDisturbances;
+  if (!header.is_batch || (header.is_run && task.tracks_keys)) {
+    header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
+    if (host_.turn.settings().cluster)
+      header.client_node = task.remote ? host_.nodes().all[task.remote->node].name : host_.nodes().me;
+  }
+  header.returns_events = header.is_run && supports(shards_[task.shard].protocol_version(), Capability::kOpenRuns);
   if (header.is_run) header.max_reply_bytes = kMaxBatchReplyBytes;
   if (header.is_batch) return header;
   // Scripts and the plans of writes act on the shards' replies, so a gateway's lower limit must not cut those.
@@ -158,9 +169,6 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   } else if (const uint64_t configured = host_.turn.settings().output_limit_normal.hard_bytes; configured != 0) {
     header.max_reply_bytes = std::max<uint64_t>(task.max_reply_bytes, configured);
   }
-  header.client = task.reply_to.client % (uint64_t{1} << ChangeNotices::kClientIdBits);
-  if (host_.turn.settings().cluster)
-    header.client_node = task.remote ? host_.nodes().all[task.remote->node].name : host_.nodes().me;
   return header;
 }
 
@@ -211,11 +219,15 @@ void TransactionManager::follow(uint64_t number) {
   TransactionAttempt& attempt = *running.attempt;
   const Coordinator& coordinator = attempt.coordinator();
   if (attempt.has_yielded() && coordinator.phase() == Coordinator::Phase::kExecuting) yielded_.push_back(number);
+  const TransactionId& id = coordinator.header().id;
+  coordinator.phase() == Coordinator::Phase::kPublishing ? void(publishing_.insert(number))
+                                                         : void(publishing_.erase(number));
   if (coordinator.phase() >= Coordinator::Phase::kCommitting && std::exchange(running.uses_keys, false)) {
+    auto& decisions = shards_[id.home].participant().table().decisions();
+    if (const auto decision = decisions.find(id); decision != decisions.end()) decision->second.awaits_messages = false;
     queue_.release(number, attempt.requests());
     if (coordinator.phase() == Coordinator::Phase::kCommitting) announce_decision(attempt.requests());
   }
-  const TransactionId& id = coordinator.header().id;
   if (coordinator.may_forget_decision()) shards_[id.home].participant().table().forget(id);
   if (coordinator.phase() != Coordinator::Phase::kDone) return;
   running_scripts_ -= attempt.requests()[0]->has_scripts ? 1 : 0;

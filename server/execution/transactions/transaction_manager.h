@@ -4,6 +4,7 @@
 
 #include <map>
 #include <memory>
+#include <set>
 
 #include "server/execution/client_queues.h"
 #include "server/execution/task_replies.h"
@@ -39,7 +40,12 @@ class TransactionManager {
   // Call it once per loop iteration, before the journal is written.
   void run();
   // When run() has work, on the monotonic clock; INT64_MAX: not before the next event.
-  int64_t next_run_ms() const { return client_.has_replies() || !yielded_.empty() ? 0 : queue_.next_start_ms(); }
+  int64_t next_run_ms() const {
+    int64_t next_ms = client_.has_replies() || !yielded_.empty() ? 0 : queue_.next_start_ms();
+    for (const uint64_t number : publishing_)
+      next_ms = std::min(next_ms, running_.at(number).attempt->delivery_due_ms());
+    return next_ms;
+  }
   // At shutdown, on the worker's thread. Requests get no reply.
   void stop();
 
@@ -87,6 +93,7 @@ class TransactionManager {
   const std::function<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for_;
   std::map<uint64_t, Running> running_;  // by TransactionId::number
   std::vector<uint64_t> yielded_;
+  std::set<uint64_t> publishing_;
   size_t running_scripts_ = 0;
   uint64_t arrivals_ = 0;
   int64_t next_check_ms_ = 0;

@@ -26,12 +26,13 @@ bool shares_commits(const SpanningRequest& request) {
 
 }  // namespace
 
-// A script at the home takes a round for each call to another shard, while all locks are held.
+// A script at the home takes a round for each call to another shard, while all locks are held. So does SCAN.
 size_t batch_weight(const Task& task, const Router& router) {
   constexpr size_t kScriptWeight = kMaxBatchBytes / 64;
   size_t weight = forwarded_bytes(task);
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
-    if (spec.is(kInvokesScript) && !script_stays_in_one_shard(task, spec, words, router)) weight += kScriptWeight;
+    const bool runs_at_home = spec.is(kInvokesScript) && !script_stays_in_one_shard(task, spec, words, router);
+    if (runs_at_home || spec.join == Join::kCursor) weight += kScriptWeight;
   });
   return weight;
 }
@@ -48,7 +49,8 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   request.weight = batch_weight(task, router);
   request.may_batch =
       !task.no_touch && !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();
-  request.may_batch &= !(task.tracks_keys && request.writes);  // NOLOOP needs the writer
+  // NOLOOP needs the writer, and a run's scripts their reader.
+  request.may_batch &= !(task.tracks_keys && (request.writes || task.is_run()));
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
     request.has_scripts |=
         spec.is(kInvokesScript) && !(task.is_run() && script_stays_in_one_shard(task, spec, words, router));

@@ -31,7 +31,8 @@ void TransactionRecovery::check(int64_t now_ms) {
     if (table == nullptr) continue;
     std::vector<std::pair<TransactionId, bool>> silent;
     for (auto& [id, branch] : table->branches()) {
-      const bool waits = id.home != shard->id() && branch.state != Branch::State::kCommitted;
+      const bool waits =
+          branch.state == Branch::State::kPrepared || (id.home != shard->id() && branch.state == Branch::State::kOpen);
       if (waits && now_ms - branch.heard_ms >= kSilenceMs && !std::exchange(branch.asks_home, true))
         silent.emplace_back(id, branch.state == Branch::State::kPrepared);
     }

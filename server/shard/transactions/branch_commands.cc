@@ -91,11 +91,20 @@ Outcome claim_id(Call& call) {
   const RequestIdentity identity{&id, numbers.u64(), call.writer->protocol()};
   RememberedReplies replies(call.eval());
   const RememberedReplies::Recall recall = replies.recall(identity);
-  if (recall.kind == RememberedReplies::Recall::Kind::kNew)
+  if (recall.kind == RememberedReplies::Recall::Kind::kNew) {
     replies.remember(identity, {.reply = std::string(kClaimedReply)});
+  } else if (call.spec == &kClaimNewId) {
+    return reply_error(call, kRunReturnedError);
+  }
   if (recall.kind == RememberedReplies::Recall::Kind::kRepeated && !recall.is_claim())
     return reply_result(call, kRememberedPrefix + recall.first.encode());
   return reply_result(call, recall.error);
+}
+
+Outcome remember_reply(Call& call) {
+  RememberedReplies(call.eval()).merge(call.args[1], call.args[2]);
+  call.eval().lookups().take();  // this is not a user's key
+  return reply_result(call, {});
 }
 
 constexpr CommandSpec branch_row(std::string_view name, int arity, uint32_t flags, CommandFunction run) {
@@ -123,6 +132,8 @@ constexpr CommandSpec kPeekPiece = branch_row(" peek piece", 3, 0, copy_piece);
 constexpr CommandSpec kAddToGuest{.name = " guest", .arity = 4, .scope = Scope::kShard, .run = add_to_guest};
 constexpr CommandSpec kStoreResult = branch_row(" store", 3, kWrite | kDenyOom, store_exported_result);
 constexpr CommandSpec kClaimId = branch_row(" claim", 3, kWrite, claim_id);
+constexpr CommandSpec kClaimNewId = branch_row(" claim new", 3, kWrite, claim_id);
+constexpr CommandSpec kRememberReply = branch_row(" remember", 3, kWrite, remember_reply);
 
 uint64_t digest_in(std::string_view reply) {
   return reply.starts_with('+') ? Decoder(reply.substr(1)).u64() : UINT64_MAX;
@@ -132,7 +143,7 @@ const CommandSpec* find_branch_command(std::string_view name) {
   if (!name.starts_with(' ')) return nullptr;
   for (const CommandSpec* const spec :
        {&kLockKeys, &kShareKeys, &kReadDigest, &kCopyKey, &kPeekKey, &kTakeKey, &kSampleKey, &kClaimId, &kCopyPiece,
-        &kPeekPiece, &kAddToGuest, &kStoreResult}) {
+        &kPeekPiece, &kAddToGuest, &kStoreResult, &kClaimNewId, &kRememberReply}) {
     if (spec->name == name) return spec;
   }
   return nullptr;

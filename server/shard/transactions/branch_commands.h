@@ -23,6 +23,15 @@ inline constexpr char kRememberedPrefix = '=';
 // It replaces the '+' in the reply of kPeekKey if the key has siblings, which kCopyKey would decide.
 inline constexpr std::string_view kUndecidedPrefix = "?";
 
+// --- in a run, with Capability::kOpenRuns
+// client numbers: as kClaimId, but the run returns unless the ID is new.
+extern const CommandSpec kClaimNewId;
+// client reply, in kSessionDatabase: replaces the claim with an encoded Remembered, unless a later ID has replaced it.
+extern const CommandSpec kRememberReply;
+inline bool names_id(const CommandSpec& spec) {
+  return &spec == &kClaimId || &spec == &kClaimNewId || &spec == &kRememberReply;
+}
+
 // --- with TransactionHeader::in_slices
 // For a large collection, kPeekKey and kTakeKey reply only this and a varint, the number of elements.
 inline constexpr std::string_view kLargePrefix = "#";

@@ -1,5 +1,7 @@
 #include "server/shard/transactions/branch_messages.h"
 
+#include <algorithm>
+
 #include "server/shard/transactions/branch_commands.h"
 #include "server/table/arity.h"
 
@@ -9,6 +11,7 @@ namespace {
 constexpr uint8_t kHeaderNoTouch = 1;
 constexpr uint8_t kHeaderIsRun = 2;
 constexpr uint8_t kHeaderInSlices = 4;
+constexpr uint8_t kHeaderReturnsEvents = 8;
 constexpr uint8_t kCallFromScript = 1;
 constexpr uint8_t kCallExports = 2;
 constexpr uint8_t kRequestPrepares = 1;
@@ -18,6 +21,7 @@ constexpr uint8_t kReplyHasWindow = 2;
 constexpr uint8_t kReplyUnfinished = 4;
 constexpr uint8_t kReplyNeedsSealing = 8;
 constexpr uint8_t kReplyWasSliced = 16;
+constexpr uint8_t kReplyHasEvents = 32;
 
 void encode_branch_call(const BranchCall& call, Encoder& out) {
   out.bytes(is_branch_command(*call.spec) ? std::string(call.spec->name) : command_full_name(*call.spec));
@@ -44,7 +48,7 @@ bool is_valid_call(const BranchCall& call, bool in_run) {
     return false;
   const bool locks_id = call.database == kSessionDatabase && call.spec == &kLockKeys;
   const bool has_its_database =
-      call.spec == &kClaimId ? call.database == kSessionDatabase : call.database < kUserDatabases || locks_id;
+      names_id(*call.spec) ? call.database == kSessionDatabase : call.database < kUserDatabases || locks_id;
   return has_its_database && (runs_in_branch(*call.spec) || (in_run && call.spec->is(kInvokesScript))) &&
          (call.protocol == resp::Protocol::kResp2 || call.protocol == resp::Protocol::kResp3);
 }
@@ -79,7 +83,7 @@ void encode_header(const TransactionHeader& header, Encoder& out) {
   out.varint(header.client);
   out.varint(header.table_epoch);
   out.u8((header.no_touch ? kHeaderNoTouch : 0) | (header.is_run ? kHeaderIsRun : 0) |
-         (header.in_slices ? kHeaderInSlices : 0));
+         (header.in_slices ? kHeaderInSlices : 0) | (header.returns_events ? kHeaderReturnsEvents : 0));
 }
 
 TransactionHeader decode_header(Decoder& in) {
@@ -95,10 +99,33 @@ TransactionHeader decode_header(Decoder& in) {
   header.no_touch = (flags & kHeaderNoTouch) != 0;
   header.is_run = (flags & kHeaderIsRun) != 0;
   header.in_slices = (flags & kHeaderInSlices) != 0;
+  header.returns_events = (flags & kHeaderReturnsEvents) != 0;
   return header;
 }
 
 }  // namespace
+
+std::string take_events(std::vector<Event>& events) {
+  std::string bytes;
+  Encoder out(bytes);
+  for (const Event& event : events) {
+    out.varint(static_cast<uint32_t>(event.event_class));
+    out.u8(event.database);
+    for (const std::string_view text : {event.name, std::string_view(event.key), std::string_view(event.message)})
+      out.bytes(text);
+  }
+  events.clear();
+  return bytes;
+}
+
+bool decode_events(std::string_view bytes, std::vector<Event>& out) {
+  Decoder in(bytes);
+  while (in.ok() && in.remaining() > 0) {
+    out.push_back(
+        {static_cast<EventClass>(in.varint()), in.u8(), in.bytes(), std::string(in.bytes()), std::string(in.bytes())});
+  }
+  return in.ok();
+}
 
 uint32_t BranchRequest::flags() const {
   uint32_t all = 0;
@@ -156,9 +183,11 @@ BranchRequest BranchRequest::decode(Decoder& in) {
 std::string BranchReply::encode() const {
   std::string bytes = "+";
   Encoder out(bytes);
+  const bool has_events = std::ranges::any_of(results, [](const CallResult& each) { return !each.events.empty(); });
   out.u8(static_cast<uint8_t>(status == Status::kReturned ? Status::kFailed : status));
   out.u8((writes ? kReplyWrites : 0) | (window ? kReplyHasWindow : 0) | (unfinished ? kReplyUnfinished : 0) |
-         (needs_sealing ? kReplyNeedsSealing : 0) | (was_sliced ? kReplyWasSliced : 0));
+         (needs_sealing ? kReplyNeedsSealing : 0) | (was_sliced ? kReplyWasSliced : 0) |
+         (has_events ? kReplyHasEvents : 0));
   out.u64(time.value);
   out.u64(position.log.value);
   out.varint(position.number);
@@ -172,6 +201,7 @@ std::string BranchReply::encode() const {
     out.varint(result.weight);
     out.varint(result.missing_keys.size());
     for (const std::string& key : result.missing_keys) out.bytes(key);
+    if (has_events) out.bytes(result.events);
   }
   return bytes;
 }
@@ -194,6 +224,8 @@ BranchReply BranchReply::decode(std::string_view bytes) {
   while (in.remaining() > 0) {
     CallResult& result = reply.results.emplace_back(CallResult{std::string(in.bytes()), in.varint()});
     for (uint64_t left = in.varint(); left != 0 && in.ok(); --left) result.missing_keys.emplace_back(in.bytes());
+    if ((flags & kReplyHasEvents) != 0) result.events = in.bytes();
+    if (std::vector<Event> events; !decode_events(result.events, events)) in.fail();
     if (result.reply.empty() == result.missing_keys.empty()) in.fail();
   }
   if (!in.ok() || status > Status::kFailed) return failed(kMalformedReplyError);

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "server/eval/event.h"
 #include "server/eval/time_window.h"
 #include "server/eval/transaction_rows.h"
 #include "server/table/command.h"
@@ -38,13 +39,20 @@ struct BranchCall {
   OwnedArguments arguments;
   std::vector<GuestKey> guests;
   std::optional<ExportedKey> exports = {};
+  uint32_t position = 0;  // not sent: of the transaction's command that makes the call
 };
 
 struct CallResult {
   std::string reply;                      // empty if keys are missing
   uint64_t weight = 0;                    // for Join::kPick
   std::vector<std::string> missing_keys;  // of other shards; the call had no effect, and needs them as guests
+  std::string events = {};                // with TransactionHeader::returns_events; see take_events()
 };
+
+// Encodes the events, and removes them.
+std::string take_events(std::vector<Event>& events);
+// Returns false if the bytes are malformed. The events' names view them.
+bool decode_events(std::string_view bytes, std::vector<Event>& out);
 
 // The part that all requests of a transaction have.
 struct TransactionHeader {
@@ -53,13 +61,15 @@ struct TransactionHeader {
   Hlc timestamp;  // with which all branches evaluate. A branch that gets a new one drops its writes.
   uint64_t max_reply_bytes = resp::Writer::kNoLimit;
   bool is_batch = false;  // it has the requests of several clients
-  // For client tracking, unless it is a batch.
+  // For client tracking. A batch names no client, unless it is one run of a tracking client.
   std::string client_node;
   uint64_t client = 0;
   uint64_t table_epoch = 1;  // of the slot table by which the coordinator routes
   bool no_touch = false;     // RequestOrigin::no_touch
   bool is_run = false;       // a batch of one or more runs; needs Capability::kRuns
   bool in_slices = false;    // branches may pause, and copy keys in pieces; needs Capability::kLargeTransactions
+  // The coordinator publishes the events of this run, and its scans take no locks; needs Capability::kOpenRuns.
+  bool returns_events = false;
 
   // A batch that meets large work fails, and its requests run alone.
   bool may_pause() const { return in_slices && !is_batch; }
@@ -72,8 +82,10 @@ struct BranchRequest {
   enum class Kind : uint8_t {
     kCalls,    // locks the calls' keys and evaluates them
     kPrepare,  // a writer stores its write set and its locks; a reader confirms them and ends
-    kDecide,   // commits the branch in one record, with the decision if there are participants
-    kCommit,   // applies a prepared write set
+    // Commits the branch in one record, with the decision if there are participants. A home that is among them only
+    // prepares the branch, and stores the decision.
+    kDecide,
+    kCommit,  // applies a prepared write set
     kAbort,
     kStatus,  // asks the home shard what has become of the transaction
   };
@@ -97,6 +109,7 @@ struct BranchRequest {
   // --- not sent: the participant's notes between attempts
   int64_t arrived_ms = 0;  // 0: there was no attempt yet
   bool has_yielded = false;
+  uint64_t prepared_before = 0;  // for BranchTable::delays_scan()
 
   // The flags of the calls' commands.
   uint32_t flags() const;

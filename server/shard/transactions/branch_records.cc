@@ -134,23 +134,49 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
 BranchRecords::Step BranchRecords::decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants,
                                           int64_t now_ms) {
   CHECK(branch.state == Branch::State::kOpen, "transactions rule 5: a prepared branch cannot decide");
+  std::vector<ShardId> others(participants.begin(), participants.end());
+  const bool awaits_messages = std::erase(others, shard_.id) != 0;
+  if (awaits_messages && branch.writes && has_writes(*branch.writes) && !records_.read_only())
+    return prepare_and_decide(branch, earliest, participants, now_ms);
   OpenRecord record = resume(branch, now_ms);
-  const DecisionRow row{std::max(earliest, own_time_), {participants.begin(), participants.end()}};
-  const bool has_row = !participants.empty();
-  if (has_row) {
-    put_row({RowKind::kDecision, branch.id}, evaluation_.keep(row.encode()));
-    for (const TransactionId& id : table_.forgotten()) remove_row({RowKind::kDecision, id});
-  }
+  const DecisionRow row{std::max(earliest, own_time_), std::move(others)};
+  const bool has_row = !row.participants.empty();
+  if (has_row) put_decision(branch.id, row);
   const Result<> proposed = propose_writes(branch, record, row.committed_at);
   if (!proposed || (has_row && !record.proposed)) {
     table_.erase(branch);
     return proposed ? Step{} : failed_step(proposal_error_reply(proposed.error()));
   }
-  if (has_row) {
-    table_.forgotten().clear();
-    table_.decisions().emplace(branch.id, Decision{row, evaluation_.effects().record().dot.number, monotonic_ms()});
-  }
+  if (has_row) add_decision(branch.id, row, awaits_messages);
   return end_committed(branch, record);
+}
+
+// Two records, which share a commit. If only the first one commits, the transaction is aborted.
+BranchRecords::Step BranchRecords::prepare_and_decide(Branch& branch, Hlc earliest,
+                                                      std::span<const ShardId> participants, int64_t now_ms) {
+  Step prepared = prepare(branch, now_ms);
+  if (prepared.reply.status != ReplyStatus::kPrepared) return prepared;
+  OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  Record& built = evaluation_.effects().record();
+  const DecisionRow row{std::max(earliest, built.hlc), {participants.begin(), participants.end()}};
+  put_decision(branch.id, row);
+  built.evaluated.emplace(EarlierEvaluation{std::exchange(built.hlc, row.committed_at)});
+  const Result<> proposed = records_.propose(record);
+  if (!record.proposed) return proposed ? Step{} : failed_step(proposal_error_reply(proposed.error()));
+  add_decision(branch.id, row, true);
+  return finish(record, ReplyStatus::kPrepared);
+}
+
+void BranchRecords::put_decision(const TransactionId& id, const DecisionRow& row) {
+  put_row({RowKind::kDecision, id}, evaluation_.keep(row.encode()));
+  for (const TransactionId& forgotten : table_.forgotten()) remove_row({RowKind::kDecision, forgotten});
+}
+
+// After its record was proposed.
+void BranchRecords::add_decision(const TransactionId& id, const DecisionRow& row, bool awaits_messages) {
+  table_.forgotten().clear();
+  table_.decisions().emplace(
+      id, Decision{row, evaluation_.effects().record().dot.number, monotonic_ms(), false, awaits_messages});
 }
 
 // ---- prepared branches

@@ -24,7 +24,7 @@ class BranchRecords {
   BranchRecords(ShardState& shard, RecordCommitter& records, BranchTable& table)
       : shard_(shard), records_(records), table_(table) {}
 
-  // Precondition of all: the shard serves STRONG. All but a successful prepare() of a writer end the branch.
+  // Precondition of all: the shard serves STRONG. They end the branch, unless it is prepared afterwards.
   // --- for an open branch
   Step prepare(Branch& branch, int64_t now_ms);
   Step decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants, int64_t now_ms);
@@ -40,6 +40,9 @@ class BranchRecords {
  private:
   OpenRecord resume(Branch& branch, int64_t now_ms);
   Step confirm_reader(Branch& branch, int64_t now_ms);
+  Step prepare_and_decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants, int64_t now_ms);
+  void put_decision(const TransactionId& id, const DecisionRow& row);
+  void add_decision(const TransactionId& id, const DecisionRow& row, bool awaits_messages);
   Result<> propose_writes(const Branch& branch, OpenRecord& record, Hlc time);
   Step end_committed(Branch& branch, const OpenRecord& record);
   Step finish(const OpenRecord& record, BranchReply::Status status);

@@ -91,6 +91,7 @@ struct Decision {
   uint64_t index = 0;    // of its record; 0: it was restored from its row
   int64_t since_ms = 0;  // monotonic
   bool being_sent = false;
+  bool awaits_messages = false;  // its coordinator is publishing, so nobody may commit yet
 };
 
 class BranchTable final : private LockLoader, private RecordObserver {

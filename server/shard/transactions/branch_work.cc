@@ -113,7 +113,8 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
                                      : run_in_branch(open, call, sent, parts_.shard.id);
   if (open.evaluation().damage() == Damage::kInWrite) return fail(kCorruptError);
   // An earlier EVAL of the run may have stored the script in another shard.
-  if (outcome == Outcome::kWait || (is_request && out_.view().starts_with("-NOSCRIPT ")))
+  const bool is_repeated_id = sent.spec == &kClaimNewId && out_.view().starts_with('-');
+  if (outcome == Outcome::kWait || is_repeated_id || (is_request && out_.view().starts_with("-NOSCRIPT ")))
     return header_.is_run ? fail(BranchReply{BranchReply::Status::kReturned}) : fail();
   if (outcome == Outcome::kFetch) out_.clear();
   if (outcome != Outcome::kAgain) {
@@ -130,11 +131,12 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
 }
 
 BranchWork::Status BranchWork::add_result(OpenBranch& open, const BranchCall& sent, const Call& call) {
-  const uint64_t bytes = progress_.bytes_of(sent) += out_.size();
+  std::string events = header_.returns_events ? take_events(open.evaluation().events()) : std::string();
+  const uint64_t bytes = progress_.bytes_of(sent) += out_.size() + events.size();
   if (header_.is_batch && (bytes > kMaxBatchReplyBytes || out_.view() == kReplyOverLimit)) return fail(kBatchTooLarge);
   progress_.unsent_bytes += out_.size();
   progress_.results.push_back(
-      {std::string(out_.view()), parts_.shard.shown_keys(call.database), open.take_missing_keys()});
+      {std::string(out_.view()), parts_.shard.shown_keys(call.database), open.take_missing_keys(), std::move(events)});
   return Status::kDone;
 }
 

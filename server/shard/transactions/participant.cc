@@ -156,6 +156,7 @@ Participant::Step Participant::take_calls(BranchRequest& request, const Environm
   if (!branch->writes) branch->locks.set_disturbed(false);  // it has not seen anything yet
   const bool is_misrouted = request.header.table_epoch != environment.call.router->table().epoch();
   if (is_misrouted || environment.hands_over_slots) return give_up(*branch);
+  if (environment.misses_invalidations) return give_up(*branch, {BranchStatus::kReturned});
   if (branch->locks.disturbed() && !request.seals) return give_up(*branch, {.was_sliced = branch->was_sliced});
   if (branch->progress.is_paused) return work(*branch, request, environment);
   if (const auto objection = parts_.checks.check(kBranchCalls, {.flags = request.flags(), .branch = &request}))
@@ -209,7 +210,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
 }
 
 // Takes the locks, and looks for bulk writes and missing rows.
-std::optional<Participant::Step> Participant::obstacle(Branch& branch, const BranchRequest& request,
+std::optional<Participant::Step> Participant::obstacle(Branch& branch, BranchRequest& request,
                                                        const Environment& environment) {
   bool waits = false;
   bool meets_bulk_write = false;
@@ -222,6 +223,12 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, const Bra
   for (const BranchCall& sent : request.calls) {
     Call call = call_of(sent, environment.call);
     call.translate(parts_.evaluation.numbers().at(true));  // after its own swap, the branch has locked everything
+    // As outside a run, a scan takes no lock, and waits for the prepared branches.
+    if (request.header.returns_events && !sent.from_script && sent.spec->is(kSpansKeyspace)) {
+      waits = waits || table_.delays_scan(request.prepared_before) ||
+              (parts_.lock_gate.has_bulk_target(call) && parts_.lock_gate.awaits_bulk_write(call));
+      continue;
+    }
     const LockGrant grant =
         lock_keys_of(call, parts_.shard.id, parts_.evaluation.locks(), branch.locks, sent.exports.has_value());
     meets_bulk_write = meets_bulk_write || parts_.lock_gate.has_bulk_target(call);
@@ -258,12 +265,14 @@ Participant::Step Participant::end_prepared(const BranchRequest& request, const 
   return records_.confirmed(BranchStatus::kCommitted);
 }
 
-// The home branch ends in the same step in which a decision is made. So without either, there will be none.
+// The home branch ends or prepares in the same step in which a decision is made. So without either, there will be none.
 Participant::Step Participant::report_status(const TransactionId& id) {
   const auto decision = table_.decisions().find(id);
   const bool decided = decision != table_.decisions().end();
-  if (!decided && table_.find(id) != nullptr && !is_mutant(TransactionMutant::kPresumesRunningAborted))
-    return {{.status = BranchStatus::kOpen}};
+  const Branch* const home = table_.find(id);
+  const bool is_running =
+      decided ? decision->second.awaits_messages : home != nullptr && home->state != Branch::State::kPrepared;
+  if (is_running && !is_mutant(TransactionMutant::kPresumesRunningAborted)) return {{.status = BranchStatus::kOpen}};
   if (!decided && has_lost_row({TransactionRowName::Kind::kDecision, id}))
     throw lmdb_store::DamagedData("a decision may be lost");
   Step step = records_.confirmed(decided ? BranchStatus::kCommitted : BranchStatus::kAborted);

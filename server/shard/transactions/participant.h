@@ -15,8 +15,9 @@ class Participant {
     Call call;  // has the worker's settings and time; the participant fills in the rest
     int64_t monotonic_ms = 0;
     int64_t max_clock_skew_ms = 0;
-    bool hands_over_slots = false;     // the shard waits for its branches to end, and takes no calls
-    bool applies_bulk_writes = false;  // BulkApplier::makes_progress()
+    bool misses_invalidations = false;  // the node of a run's tracking client has not subscribed
+    bool hands_over_slots = false;      // the shard waits for its branches to end, and takes no calls
+    bool applies_bulk_writes = false;   // BulkApplier::makes_progress()
   };
   struct Statistics {
     uint64_t lock_waits = 0;  // requests that had to wait for a lock
@@ -50,7 +51,7 @@ class Participant {
   Step dispatch(BranchRequest& request, const Environment& environment);
   Step take_calls(BranchRequest& request, const Environment& environment);
   Branch* branch_for_calls(BranchRequest& request, const Environment& environment);
-  std::optional<Step> obstacle(Branch& branch, const BranchRequest& request, const Environment& environment);
+  std::optional<Step> obstacle(Branch& branch, BranchRequest& request, const Environment& environment);
   Step work(Branch& branch, BranchRequest& request, const Environment& environment);
   Step answer_calls(Branch& branch, BranchRequest& request, const Environment& environment);
   Step end_prepared(const BranchRequest& request, const Environment& environment);

@@ -17,22 +17,37 @@ bool only_adds(const Call& call) {
 }  // namespace
 
 // A blocked client is served only after the whole record. So once the run has written its key, it may only add to it.
-// BLMOVE would also change a key that the run may use next.
-
+// It may not use a key to which BLMOVE would have moved an element.
 bool RunLimits::admits(const Call& call) {
   const CommandSpec& spec = *call.spec;
-  if (spec.is(kInvokesScript) || is_branch_command(spec)) return true;
-  bool admitted = !spec.is(kShowsVersion);
+  if (spec.is(kInvokesScript) || is_branch_command(spec) || spec.scope == Scope::kConnection) return true;
+  bool admitted = !spec.is(kShowsVersion) && (destinations_.empty() || !spec.is(kSpansKeyspace | kReadsPatterns));
   for_each_key(spec, call.args, [&](size_t i) {
-    if (!awaited_.empty() && awaited_.contains(hash64(call.args[i]))) {
+    if (!destinations_.empty() && destinations_.contains(hash64(call.args[i]))) {
+      admitted = false;
+    } else if (!awaited_.empty() && awaited_.contains(hash64(call.args[i]))) {
       admitted &= only_adds(call);
-    } else if ((spec.flags & kWrite) != 0 && find_waiters_) {
-      const Waiters waiters = find_waiters_(call.selected_database(), call.args[i]);
-      if (waiters != Waiters::kNobody) awaited_.insert(hash64(call.args[i]));
-      admitted &= waiters != Waiters::kMovers;
+    } else if ((spec.flags & kWrite) != 0 && has_waiters(call.selected_database(), call.args[i])) {
+      awaited_.insert(hash64(call.args[i]));
     }
   });
   return admitted;
+}
+
+// A destination may have waiters of its own.
+bool RunLimits::has_waiters(Database database, std::string_view key) {
+  if (!find_waiters_) return false;
+  std::vector<std::string_view> unvisited;
+  const auto add_destination = [&](std::string_view name) {
+    if (destinations_.insert(hash64(name)).second) unvisited.push_back(name);
+  };
+  const bool found = find_waiters_(database, key, add_destination);
+  while (!unvisited.empty()) {
+    const std::string_view name = unvisited.back();
+    unvisited.pop_back();
+    find_waiters_(database, name, add_destination);
+  }
+  return found;
 }
 
 // A key may expire at any time, so that event has no place in the pipeline's order.

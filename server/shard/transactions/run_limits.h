@@ -3,6 +3,7 @@
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
+#include <absl/functional/function_ref.h>
 
 #include <functional>
 #include <span>
@@ -13,21 +14,25 @@ namespace capstan {
 
 class RunLimits {
  public:
-  enum class Waiters : uint8_t { kNobody, kReaders, kMovers };
-  // The clients that are blocked on the key. The database has the client's number.
-  using FindWaiters = std::function<Waiters(Database, std::string_view)>;
+  using KeyVisitor = absl::FunctionRef<void(std::string_view)>;
+  // Returns whether clients are blocked on the key, and visits the keys to which they would move an element. The
+  // database has the client's number.
+  using FindWaiters = std::function<bool(Database, std::string_view, KeyVisitor)>;
 
   // `find_waiters` outlives the object.
   explicit RunLimits(const FindWaiters& find_waiters) : find_waiters_(find_waiters) {}
 
   // Call it before each command, also those of scripts.
   bool admits(const Call& call);
-  // Each shard publishes its events when it commits, so their order across shards would be lost.
+  // Before Capability::kOpenRuns, each shard publishes its events when it commits, which loses their order.
   static bool admits(std::span<const Event> events);
 
  private:
+  bool has_waiters(Database database, std::string_view key);
+
   const FindWaiters& find_waiters_;
-  absl::flat_hash_set<uint64_t> awaited_;  // hashes of the written keys that have waiters
+  absl::flat_hash_set<uint64_t> awaited_;       // hashes of the written keys that have waiters
+  absl::flat_hash_set<uint64_t> destinations_;  // of the keys that those waiters may change
 };
 
 }  // namespace capstan

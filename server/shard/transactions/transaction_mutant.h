@@ -29,6 +29,11 @@ enum class TransactionMutant : uint8_t {
   kScansIgnoreLocks,
   kConvertedRequestsOvertake,
   kOvertakesOwnLog,
+  kPassesQueuedRequests,
+  kMessagesPassWrites,
+  kWeakWritesPassStrong,
+  kIgnoresKeys,
+  kCommitsBeforeMessages,
 };
 
 }  // namespace capstan

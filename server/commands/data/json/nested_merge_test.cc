@@ -277,8 +277,11 @@ BOOST_AUTO_TEST_CASE(a_strong_write_does_not_undo_a_weak_write_of_another_value)
   for (int i = 0; i < 6; ++i) replacements += " ; JSON.SET k m.x [" + text + ',' + text + "] ; JSON.ARRTRIM k m.x 1 0";
   // Each has the value of x, and writes that would make a single node rewrite the member.
   const std::string strong_writes[][2] = {
-      {"0", "JSON.ARRAPPEND k m.v 1"},         {text, "JSON.DEL k m.x"}, {zeros(1100), "JSON.NUMINCRBY k $.m.x[*] 1"},
-      {zeros(1100), "JSON.ARRTRIM k m.x 0 0"}, {"0", replacements},
+      {"0", "JSON.ARRAPPEND k m.v 1"},
+      {text, "JSON.DEL k m.x"},
+      {zeros(1100), "JSON.NUMINCRBY k $.m.x[*] 1"},
+      {zeros(1100), "JSON.ARRTRIM k m.x 0 0"},
+      {"0", replacements},
       {'"' + std::string(2'000'000, 'p') + '"', "JSON.ARRAPPEND k m.v 1 ; JSON.DEL k m.x"},
   };
   for (const auto& [x, strong] : strong_writes) {
