@@ -160,8 +160,9 @@ Outcome feed_stage(Call& call, FeedControl& control) {
   if (next->serial == control.target.serial) return store_control(call, control);
   const std::span<const std::string_view> pieces = call.args.subspan(5);
   const bool misplaced = batch->phase == StagedCopy::Phase::kDecided && addressed_shard(call) != 0;
-  if (next->role != control.target.role || misplaced || !join_changes(call, pieces))
-    return reply_error(call, kMalformedArgument);
+  const std::optional<std::string> changes = join_changes(call, pieces);
+  if (next->role != control.target.role || misplaced || !changes) return reply_error(call, kMalformedArgument);
+  if (!can_store(call, *changes)) return Outcome::kDone;
   StagedCopy& copy = store.state().copy;
   if (copy.id != batch->copy) store.discard();
   store.stage(batch->erasure);

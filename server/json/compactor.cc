@@ -11,7 +11,7 @@ namespace {
 // Stands for a value that an edit hides.
 constexpr std::string_view kPlaceholder = "null";
 // A shorter value is not worth a placeholder with its fingerprint.
-constexpr size_t kLeastReplacedBytes = 48;
+constexpr size_t kLeastReplacedBytes = 32;
 
 // An amendment changes one version. A sibling would keep its text, and lose the edits that are dropped.
 bool may_amend(const Fragment& text) { return text.element != nullptr && !text.element->has_siblings; }
@@ -42,8 +42,7 @@ std::string Compactor::compacted_original(Node& node) {
     if (!text.empty()) amend(*node.value.element, override.encode());
     if (override.replaced != fingerprint) return {};  // the original is a sibling
   }
-  if (node.original.text.size() < kLeastReplacedBytes || !may_amend(node.original)) return {};
-  return with_kept_fingerprint(std::string(kPlaceholder), fingerprint);
+  return placeholder_for(node.original);
 }
 
 std::string Compactor::compacted_value(Node& container) {
@@ -63,27 +62,40 @@ std::string Compactor::compacted_value(Node& container) {
   if (!may_amend(container.value)) return {};
 
   const bool is_array = document_.type(container) == Type::kArray;
+  const size_t children = document_.reader().child_count(container.value);
+  const bool drops_members = !is_array && children - existing.size() > kMostMergedEdits;
   std::string text(1, is_array ? '[' : '{');
-  uint32_t items = 0;
-  uint32_t kept_items = 0;
-  size_t kept_bytes = text.size();
+  uint32_t written = 0;
+  uint32_t up_to_last_existing = 0;  // children, and their bytes
+  size_t bytes_up_to_last_existing = text.size();
   document_.reader().for_each_child(container.value, [&](std::string_view name, Fragment child) {
     const bool exists = existing.contains(child.text.data());
-    if (!exists && !is_array && drop_deleted_member(container, name)) return;
-    if (items++ > 0) text += ',';
+    if (!exists && drops_members && drop_deleted_member(container, name)) return;
+    if (written++ > 0) text += ',';
     if (!is_array) text.append("\"").append(name).append("\":");
-    // A removed item holds its place, because the slots of later items are their indexes.
-    if (!exists && is_array) return void(text += child.text.size() > kPlaceholder.size() ? kPlaceholder : child.text);
+    if (!exists) {
+      // A removed item holds its place, because the slots of later items are their indexes.
+      const std::string shorter = placeholder_for(child);
+      text += shorter.empty() ? child.stored_text() : shorter;
+      return;
+    }
     const auto replacement = replacements.find(child.text.data());
     text += replacement != replacements.end() ? replacement->second : child.stored_text();
-    kept_items = items;
-    kept_bytes = text.size();
+    up_to_last_existing = written;
+    bytes_up_to_last_existing = text.size();
   });
-  text.resize(kept_bytes);
+  if (is_array && written - up_to_last_existing > kMostMergedEdits) {
+    text.resize(bytes_up_to_last_existing);
+    drop_removals(container, up_to_last_existing, written);
+  }
   text += is_array ? ']' : '}';
   if (text == container.value.text) return {};
-  drop_removals(container, kept_items, items);
   return with_kept_fingerprint(std::move(text), document_.reader().fingerprint(container.value));
+}
+
+std::string Compactor::placeholder_for(Fragment hidden) {
+  if (hidden.text.size() < kLeastReplacedBytes || !may_amend(hidden)) return {};
+  return with_kept_fingerprint(std::string(kPlaceholder), document_.reader().fingerprint(hidden));
 }
 
 // Returns false if the member must stay, because an assignment has lost against it.
@@ -98,7 +110,6 @@ bool Compactor::drop_deleted_member(Node& object, std::string_view escaped_name)
 
 // The items in [first, end) are no longer in the text.
 void Compactor::drop_removals(Node& array, uint32_t first, uint32_t end) {
-  if (first == end) return;
   const std::string prefix =
       ArrayLayout::removed_prefix(document_.address(array), document_.reader().fingerprint(array.value));
   for (uint32_t index = first; index < end; ++index) erased_.push_back(prefix + slot_at(index));

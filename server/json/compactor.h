@@ -10,6 +10,10 @@
 
 namespace capstan::json {
 
+// Edits merge with concurrent writes, and take about 50 bytes each. A replicated shard gives that up only where one
+// command or one container has more of them than this.
+inline constexpr size_t kMostMergedEdits = 20'000;
+
 class Compactor {
  public:
   explicit Compactor(Document& document) : document_(document) {}
@@ -18,9 +22,10 @@ class Compactor {
   void compact(Node& member);
 
  private:
-  // Both return the text to store instead, or an empty string if the text stays.
+  // These return the text to store instead, or an empty string if the text stays.
   std::string compacted_original(Node& node);
   std::string compacted_value(Node& container);
+  std::string placeholder_for(Fragment hidden);
 
   bool drop_deleted_member(Node& object, std::string_view escaped_name);
   void drop_removals(Node& array, uint32_t first, uint32_t end);

@@ -15,8 +15,7 @@ namespace {
 // Rewriting a member up to this size costs about as much as storing an edit.
 constexpr size_t kSmallMemberBytes = 2048;
 constexpr size_t kManyEdits = 1000;
-// Above these, edits cost so much that even a replicated shard treats a command as an assignment.
-constexpr size_t kMostMergedEdits = 20'000;  // about 1 MiB
+// Above this, even a replicated shard assigns the array.
 constexpr size_t kLongSlotBytes = 512;
 // What an element takes beyond its id and value.
 constexpr size_t kElementOverheadBytes = 24;
@@ -196,7 +195,9 @@ void Editor::remove(Node& node) {
   MemberChanges& changes = changes_of(node);
   if (document_.open(node).has_edits) erase_edits(node);
   if (!node.is_item) {
-    if (node.original.exists()) put_override(node, {}, 0);
+    if (!node.original.exists()) return;
+    changes.hidden_bytes += node.key.size() + std::string_view(R"("":,)").size();
+    put_override(node, {}, 0);
   } else if (!node.key.empty()) {
     elements_.erase(node.original.element->id);
   } else {
@@ -280,7 +281,13 @@ void Editor::finish_member(Node& member, const MemberChanges& changes) {
   const bool changes_most = changes.edits > most_edits() && changes.edit_bytes > text_bytes / 2;
   const bool is_cheap = text_bytes <= kSmallMemberBytes || changes.hidden_bytes > text_bytes / 2;
   if (stored_edits == 0 && (changes_most || (is_cheap && !must_merge())) && rewrite(member)) return;
-  if (!is_weak()) collect_garbage(member, changes, stored_edits);
+  if (!is_weak()) return collect_garbage(member, changes, stored_edits);
+  // A writer only counts, and leaves the rest to the next STRONG write.
+  if (changes.hidden_bytes < kLargeTextBytes) return;
+  const std::string garbage_id = tagged(address, kGarbageTag);
+  const Stored* const counted = elements_.find(garbage_id);
+  const Number hidden = Number::integer(static_cast<int64_t>(changes.hidden_bytes));
+  elements_.add(garbage_id, hidden, plus(counted != nullptr ? counted->bytes : "0", hidden));
 }
 
 bool Editor::is_worth_freeing(int64_t garbage, size_t text_bytes, uint64_t edits) const {
@@ -308,7 +315,7 @@ void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_
   // Once no item of an array's text remains, its removals are garbage too. They count twice, because earlier attempts
   // have charged for them.
   if (const uint32_t items = changes.items_in_text;
-      items > 0 && elements_.count(changes.removals, changes.removals + slot_at(items)) == items)
+      items > kMostMergedEdits && elements_.count(changes.removals, changes.removals + slot_at(items)) == items)
     garbage += static_cast<int64_t>(2 * size_t{items} * (changes.removals.size() + 2 * kElementOverheadBytes));
   if (is_worth_freeing(garbage + static_cast<int64_t>(must_merge() ? 0 : changes.edit_bytes), text_bytes,
                        stored_edits)) {

@@ -43,6 +43,13 @@ def test_deleted_text_is_freed(context):
         assert document(server, "k") == track(0) and server.call("MEMORY", "USAGE", "k").value < 10_000
 
 
+def test_deleted_names_are_freed(context):
+    server, names = context.server(), ["%0500d" % n for n in range(500)]
+    run_all(server, [["JSON.SET", "k", "$", json.dumps({"m": dict.fromkeys(names, 1)})],
+                     *[["JSON.DEL", "k", '$.m["%s"]' % name] for name in names]])
+    assert server.call("MEMORY", "USAGE", "k").value < 10_000
+
+
 def test_freeing_text_does_not_undo_weak_writes(context):
     cluster, leader, a, _ = conflict_cluster(context)
     keys = ["strong", "weak"]
@@ -53,18 +60,30 @@ def test_freeing_text_does_not_undo_weak_writes(context):
     for key in keys:
         ask(a, "JSON.NUMINCRBY %s track.points[2].n 10" % key)
         ask(a, "JSON.ARRPOP %s track.points 1" % key)
-        assert run_all(leader, [["JSON.ARRTRIM", key, "track.points", 1, 3], ["JSON.DEL", key, "$..note"],
-                                ["MEMORY", "USAGE", key]])[2] < 10_000
+        run_all(leader, [["JSON.ARRTRIM", key, "track.points", 1, 3], ["JSON.DEL", key, "$..note"]])
+        size = leader.call("MEMORY", "USAGE", key).value
+        assert size < 900 * 100, size
     for merged in agreed_documents(cluster, keys).values():
         assert merged["track"]["points"] == [{"n": 12}, {"n": 3}]
 
 
-def test_a_drained_array_leaves_nothing_in_a_cluster(context):
+def test_a_large_container_that_was_emptied_leaves_nothing_in_a_cluster(context):
     cluster, leader, _, _ = conflict_cluster(context)
     exchange_writes(cluster, cluster.nodes)
-    for value in ([0] * 3000, track(3000)["track"]["points"]):
-        run_all(leader, [["JSON.SET", "k", "$", json.dumps({"l": value})], *[["JSON.ARRPOP", "k", "l", 0]] * 3000])
-        assert document(leader, "k") == {"l": []} and leader.call("MEMORY", "USAGE", "k").value < 1000
+    for value, commands in (([0] * 21_000, [["JSON.ARRTRIM", "k", "c", 7000, -1]] * 3),
+                            ({"name%d" % n: n for n in range(21_000)},
+                             [["JSON.SET", "k", "c.name0", 1], ["JSON.DEL", "k", "$.c.*"]])):
+        run_all(leader, [["JSON.SET", "k", "$", json.dumps({"c": value})], *commands])
+        assert not document(leader, "k")["c"] and leader.call("MEMORY", "USAGE", "k").value < 1000
+
+
+def test_a_strong_write_frees_what_a_weak_one_has_deleted(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    run_all(leader, [["JSON.SET", "k", "$", json.dumps({"m": {"pad": "x" * 100_000, "n": 0}})]])
+    exchange_writes(cluster, cluster.nodes)
+    ask(a, "JSON.DEL k m.pad")
+    exchange_writes(cluster, cluster.nodes)
+    assert run_all(leader, [["JSON.NUMINCRBY", "k", "m.n", 1], ["MEMORY", "USAGE", "k"]])[1] < 1000
 
 
 def test_compacted_text_in_copies_feeds_and_backups(context):

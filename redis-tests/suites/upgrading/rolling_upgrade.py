@@ -2,7 +2,9 @@
 
 import functools
 import itertools
+import os
 
+from testbed.backup_tools import address, attempt, succeed
 from testbed.bank import Bank, open_accounts
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
 from testbed.cluster_load import Book, Readers
@@ -218,6 +220,25 @@ def test_new_kinds_of_data_wait_for_the_last_node(context):
     upgrade(context, cluster, cluster.nodes[-1])
     wait_for_version(cluster)
     assert [cluster.insist(cluster.nodes[0], *command).value for command in commands] == [1, b"OK", 1, b"OK"]
+
+
+@needs_release(FOURTH)
+def test_compacted_json_stays_away_from_released_nodes(context):
+    source, cluster = context.cluster(3), released_cluster(context, FOURTH, 1)
+    for node in cluster.nodes[:2]:
+        upgrade(context, cluster, node)
+    first = cluster.nodes[0]
+    wait_for(lambda: first.ask("CAPSTAN", "TRANSFER", 0, first.name) and first.serves() and first.role() == "master",
+             "an upgraded node leads", DEADLINE_S)
+    wait_for_version(source)
+    for each in (source, cluster):
+        each.insist(each.nodes[0], "JSON.SET", "j", "$", '{"a":{"pad":"%s"}}' % ("x" * 9000))
+        each.insist(each.nodes[0], "JSON.DEL", "j", "a.pad")
+    wait_for(lambda: cluster.nodes[2].call(*local("JSON.GET", "j")).value == b'{"a":{}}', "the old node reads it")
+    location = os.path.join(source.nodes[0].root, "backups")
+    succeed(context, "backup", "--from", address(source.nodes[0]), "--to", location)
+    outcome_of_restore = attempt(context, "restore", "--from", location, "--to", address(*cluster.nodes), "--replace")
+    assert "protocol version 5" in str(outcome_of_restore)
 
 
 @needs_release(THIRD)

@@ -59,12 +59,12 @@ class Group {
     return bulk_text(ask(replica, "JSON.GET k " + path));
   }
 
-  // Returns a replica, which may have got some records.
-  size_t step() {
+  // Returns a replica, which may have got some records, or all.
+  size_t step(bool gets_all = false) {
     const size_t replica = random.below(replicas_.size());
     if (random.chance(0.6)) return replica;
     for (const Record& record : records_) {
-      if (random.chance(0.9)) replicas_[replica].deliver(record);
+      if (gets_all || random.chance(0.9)) replicas_[replica].deliver(record);
     }
     return replica;
   }
@@ -167,27 +167,23 @@ std::string history_with_padding(uint64_t seed, size_t padding_bytes) {
   return replies + group.get(1, "$.m.v");
 }
 
-// In each round all replicas agree on some changes. Then the leader frees the text that these hide, beside weak writes.
+// Returns the replies and the outcome of a random history, in which the leader often frees hidden text.
 std::string history_with_compactions(Group& group) {
-  const std::string long_text = '"' + std::string(60, 'x') + '"', garbage = '"' + std::string(60'000, 'p') + '"';
-  const auto command = [&](const std::string& path) {
-    return absl::StrReplaceAll(any_command(group.random, path), {{",7]", ",7," + long_text + ']'}});
-  };
+  const std::string long_text = '"' + std::string(60, 'x') + '"', garbage = '"' + std::string(20'000, 'p') + '"';
+  const std::string value = absl::StrReplaceAll(any_value(group.random, 4), {{"2", long_text}});
+  const std::string whole = R"(JSON.SET k $.m {"v":)" + value + '}';
+  group.write(group.random.below(3), "JSON.SET k $ {} ; " + whole);
+  group.converge();
   std::string outcome;
-  for (int round = 0; round < 4; ++round) {
-    const std::string value = absl::StrReplaceAll(any_value(group.random, 4), {{"2", long_text}});
-    group.write(group.random.below(3), R"(JSON.SET k $ {"m":{"v":)" + value + "}}" + (round == 0 ? "" : " NX"));
-    for (int step = 0; step < 5; ++step) {
-      group.converge();
-      outcome += group.write(group.random.below(3), command("$.m.v"));
-    }
-    group.converge();
-    for (const size_t replica : {1, 2, 1}) outcome += group.write(replica, command(round == 3 ? "$" : "$.m.v"));
-    group.write(0, "JSON.SET k m.pad [" + garbage + "] ; JSON.SET k m.pad[0] 0");
-    group.converge();
-    outcome += group.get(1);
+  for (int step = 0; step < 20; ++step) {
+    const size_t replica = group.step(true);  // the number of records depends on when siblings are decided
+    const std::string command =
+        group.random.chance(0.1) ? whole : any_command(group.random, group.random.chance(0.1) ? "$.m" : "$.m.v");
+    outcome += group.write(replica, absl::StrReplaceAll(command, {{",7]", ",7," + long_text + ']'}}));
+    if (replica == 0) group.write(0, "JSON.SET k $.m.pad [" + garbage + "] ; JSON.SET k $.m.pad[0] 0");
   }
-  return outcome;
+  group.converge();
+  return outcome + group.get(1);
 }
 
 std::string zeros(size_t count) {
@@ -253,8 +249,7 @@ BOOST_AUTO_TEST_CASE(freeing_hidden_text_changes_no_merge) {
   with_new_seeds(100, [&](uint64_t seed) {
     BOOST_TEST_INFO_SCOPE("seed " << seed);
     Group compacting(seed), keeping(seed, first_version(Capability::kJsonCompaction) - 1);
-    const std::string outcome = history_with_compactions(compacting), expected = history_with_compactions(keeping);
-    if (sorted_bytes(outcome) != sorted_bytes(expected)) BOOST_REQUIRE_EQUAL(outcome, expected);
+    BOOST_REQUIRE_EQUAL(history_with_compactions(compacting), history_with_compactions(keeping));
     BOOST_TEST(keeping.compacted_texts == 0);
     compacted_texts += compacting.compacted_texts;
   });
