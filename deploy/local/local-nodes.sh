@@ -242,6 +242,10 @@ check_count() {  # option, value, maximum
   [[ $2 =~ ^[1-9][0-9]{0,5}$ && $2 -le $3 ]] || die "$1 takes a number from 1 to $3, not \"$2\""
 }
 
+check_order() {  # value
+  [[ $1 =~ ^(connection|key|strong|shard)$ ]] || die "--order takes connection, key, strong or shard, not \"$1\""
+}
+
 refuse_layout() {  # description of ./data
   local again=up
   [[ ! -d data/shards ]] || again='up --single'
@@ -251,7 +255,7 @@ refuse_layout() {  # description of ./data
 
 exists() { compgen -G "$1" >/dev/null; }
 
-# Applies the options of `up` to `nodes` and `shards`, unless they contradict ./data.
+# Applies the options of `up` to `nodes`, `shards` and `order`, unless they contradict ./data.
 choose_layout() {
   local single='' node_count='' shard_count=''
   while (($#)); do
@@ -259,12 +263,14 @@ choose_layout() {
       --single) single=yes ;;
       --nodes) check_count "$1" "${2-}" $max_nodes && node_count=$2 && shift ;;
       --shards) check_count "$1" "${2-}" $max_shards && shard_count=$2 && shift ;;
-      *) die "up takes --shards N, --nodes N and --single, not \"$1\"" ;;
+      --order) check_order "${2-}" && order=$2 && shift ;;
+      *) die "up takes --shards N, --nodes N, --order ORDER and --single, not \"$1\"" ;;
     esac
     shift
   done
   if [[ $single ]]; then
     [[ ! $node_count ]] || die "--single and --nodes cannot be combined"
+    [[ ! $order ]] || die "--single and --order cannot be combined: on one server all levels are the same"
     ! exists 'data/n*/shards' || refuse_layout "a cluster"
     [[ -d data/shards ]] || nodes=(data) shards=1
   elif [[ -d data/shards ]]; then
@@ -284,15 +290,31 @@ choose_layout() {
   ! exists 'data/n*/capstan.conf' || sed -i "s/^shards .*/shards $shards/" data/n*/capstan.conf
 }
 
+# Writes `order` into a node's configuration, and gives it to the node unless that is down.
+set_order() {  # folder
+  local port
+  if [[ $(state "$1") != down ]]; then
+    wake "$1"
+    await "$1" 300 PONG PING
+    read -r _ port < <(running "$1")
+    [[ $(ask "$port" CONFIG SET pipeline-order "$order") == OK ]] ||
+      die "node ${1##*/} does not take CONFIG SET pipeline-order; put its password into REDISCLI_AUTH, or stop it first"
+  fi
+  sed -i -e "\$a pipeline-order $order" -e '/^pipeline-order /d' "$1/capstan.conf"
+}
+
 up() {
-  local folder
+  local folder order=''
   choose_layout "$@"
+  for folder in "${nodes[@]}"; do
+    prepare "$folder"
+    [[ ! $order ]] || set_order "$folder"
+  done
   if [[ $(states) == running ]]; then
     say "already running"
     how_to
     return
   fi
-  for folder in "${nodes[@]}"; do prepare "$folder"; done
   build_server
   trap 'stop TERM "${started[@]}"' EXIT  # if it comes to nothing
   for folder in "${nodes[@]}"; do wake "$folder"; done

@@ -121,6 +121,7 @@ void write_stats(InfoText& text, const InfoContext& context) {
   }
   text.field("follower_reads", total(report, &ShardStats::follower_reads));
   text.field("forwarded_commands", total(report, &WorkerReport::forwarded_commands));
+  text.real("pipeline_order_wait_seconds", static_cast<double>(total(report, &WorkerReport::order_wait_ns)) / 1e9, 6);
   text.field("eventloop_turns", total(report, &WorkerReport::turns));
 }
 

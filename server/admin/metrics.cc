@@ -74,6 +74,8 @@ constexpr InfoMetric kInfoMetrics[] = {
     {"pipeline_runs", "pipeline_runs_total", "Groups of pipelined requests that ran as one transaction."},
     {"pipeline_run_requests", "pipeline_run_requests_total", "Requests in those runs."},
     {"pipeline_returned_runs", "pipeline_returned_runs_total", "Runs whose requests had to be sent one by one."},
+    {"pipeline_order_wait_seconds", "pipeline_order_wait_seconds_total",
+     "Time that connections have waited in a way that pipeline-order key avoids."},
     {"transactions_queued", "transactions_queued", "Requests that wait to start as a transaction."},
     {"transactions_running", "transactions_running", "Transactions that this node coordinates now."},
     {"transactions_in_doubt", "transactions_in_doubt", "Prepared parts of transactions that await their decision."},

@@ -69,6 +69,7 @@ void count(WorkerReport& report, const WorkerCounters& counters) {
   report.evicted_clients = counters.evicted_clients.get();
   report.error_replies = counters.error_replies.get();
   report.forwarded_commands = counters.forwarded_commands.get();
+  report.order_wait_ns = counters.order_wait_ns.get();
   report.turns = counters.turns.get();
   for (const CommandCounters& command : counters.by_command) {
     CommandReport one{command.calls.get(), command.nanoseconds.get(), command.rejected.get(), command.failed.get(), {}};

@@ -70,6 +70,7 @@ struct WorkerReport {
   uint64_t evicted_clients = 0;
   uint64_t error_replies = 0;
   uint64_t forwarded_commands = 0;
+  uint64_t order_wait_ns = 0;
   uint64_t turns = 0;
   uint64_t waiting_tasks = 0;
   uint64_t blocked_clients = 0;  // in a blocking command, or postponed

@@ -19,6 +19,7 @@
 #include "server/http/trace_exporter.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
+#include "server/node/order_hint.h"
 #include "server/node/user_store.h"
 #include "server/process/log.h"
 #include "server/shard/eviction/memory_budget.h"
@@ -326,6 +327,7 @@ SettingsSnapshot Node::settings() const {
 }
 
 void Node::publish(Worker& caller, const SettingsSnapshot& settings, const std::function<void(Worker&)>& done) {
+  log_order_hint(*this->settings(), *settings);
   {
     const std::lock_guard lock(settings_mutex_);
     settings_ = settings;

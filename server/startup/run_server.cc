@@ -22,6 +22,7 @@
 #include "server/config/tls_contexts.h"
 #include "server/node/import_hint.h"
 #include "server/node/node.h"
+#include "server/node/order_hint.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
 #include "server/process/memory_use.h"
@@ -115,6 +116,7 @@ Result<Settings> read_settings(const std::vector<std::string_view>& words, std::
   if (!errors.empty()) return Error{ErrorCode::kInvalid, errors};
   if (const Result<> valid = settings->tls_contexts->check_validity_periods(); !valid)
     warnings.push_back(valid.error().message);
+  if (const std::optional<std::string> hint = order_hint(*settings)) warnings.push_back(*hint);
   return settings;
 }
 

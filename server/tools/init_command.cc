@@ -16,6 +16,7 @@ struct InitArguments {
   std::string renewed;
   std::string previous;
   int shards = 1;
+  std::string order;
   init::CertificateOptions certificates;
 };
 
@@ -54,17 +55,19 @@ Report run_init(const InitArguments& arguments) {
                            printable(directory) + " in place of " + printable(arguments.renewed) + ".\n");
   }
   if (!arguments.added.empty()) {
-    return init_report(directory,
-                       init::add_host(directory, init::parse_host(arguments.added), arguments.certificates.days),
-                       start + "Then add the node to admin/admin.conf, prometheus/prometheus.yml and their copies.\n");
+    return init_report(
+        directory,
+        init::add_host(directory, init::parse_host(arguments.added), arguments.order, arguments.certificates.days),
+        start + "Then add the node to admin/admin.conf, prometheus/prometheus.yml and their copies.\n");
   }
   init::NodeList hosts(arguments.hosts.size());
   std::ranges::transform(arguments.hosts, hosts.begin(), init::parse_host);
-  return init_report(
-      directory, init::create_cluster(directory, arguments.previous, hosts, arguments.shards, arguments.certificates),
-      start + "Keep " + printable(directory) +
-          " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
-          "for /etc/capstan on the machine that takes the backups.\n");
+  return init_report(directory,
+                     init::create_cluster(directory, arguments.previous, hosts, arguments.shards, arguments.order,
+                                          arguments.certificates),
+                     start + "Keep " + printable(directory) +
+                         " safe and off the nodes: it has the keys of the CA and of the backups.\nIts folder admin is "
+                         "for /etc/capstan on the machine that takes the backups.\n");
 }
 
 }  // namespace
@@ -89,9 +92,12 @@ Action define_init(CLI::App& command) {
       ->capture_default_str();
   CLI::Option* const add = command.add_option("--add", arguments->added, "A host that joins the running cluster");
   add->check(check_init_host<init::parse_host>)->excludes(hosts);
+  CLI::Option* const order =
+      command.add_option("--order", arguments->order, "The nodes' pipeline-order; choose key if clients mix levels")
+          ->check(CLI::IsMember({"connection", "key", "strong", "shard"}));
   command.add_option("--renew", arguments->renewed, "Copy this directory, with new certificates from its CA")
       ->check(CLI::ExistingDirectory)
-      ->excludes(hosts, add);
+      ->excludes(hosts, add, order);
   command
       .add_option("--shared-name", arguments->certificates.shared_names,
                   "A further DNS name or address for all certificates, such as a load balancer's; may be repeated")

@@ -2,6 +2,7 @@
 #include <thread>
 
 #include "base/clock.h"
+#include "server/tools/advice.h"
 #include "server/tools/health_report.h"
 #include "server/tools/move_watcher.h"
 
@@ -148,6 +149,9 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
       text += "That is only the contacted node's view: it lacks CAPSTAN HEALTH, or the user may not run it.\n";
     ok = !is_strict || (has_all_reports && !is_basic);
   }
+  // A silent node would delay one more survey, and may itself be the reason why connections wait.
+  const Json advice = !nodes.empty() && !is_basic && has_all_reports ? fetch_advice(server) : Json::array();
+  text += advice_text(advice);
   return {ok,
           {{"nodes", nodes},
            {"shards", shards},
@@ -155,6 +159,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
            {"exports", exports},
            {"problems", problems},
            {"health", entries},
+           {"advice", advice},
            {"version", version}},
           text};
 }

@@ -57,6 +57,27 @@ def test_a_new_cluster(context):
         assert len({each[name] for each in (written, files(second)) for name in secrets}) == 2 * len(secrets)
 
 
+def test_the_order(context):
+    def orders(directory):
+        paths = sorted(directory.glob("n*/capstan.conf"))
+        return [re.findall(r"(?m)^pipeline-order (.*)", path.read_text()) for path in paths]
+
+    with scratch_folder() as folder:
+        plain, keyed = folder / "plain", folder / "keyed"
+        init(context, plain, "a", "b", "c")
+        init(context, plain, "--add", "d")
+        assert orders(plain) == [[]] * 4
+        for words in (["a", "b", "c", "--order", "keys"], ["a", "b", "c", "--order", ""],
+                      ["--renew", plain, "--order", "key"]):
+            done = admin(context, "init", "--dir", keyed, *words)
+            assert done.returncode != 0 and "--order" in done.stderr and not keyed.exists(), done
+        init(context, keyed, "a", "b", "c", "--order", "key")
+        init(context, keyed, "--add", "d")
+        init(context, keyed, "--add", "e", "--order", "shard")
+        assert orders(keyed) == [["key"]] * 4 + [["shard"]]
+        check_node(context, keyed / "n4", keyed, "-verify_hostname", "d")
+
+
 def test_adding_and_renewing(context):
     with scratch_folder() as folder:
         old, new = folder / "old", folder / "new"

@@ -158,6 +158,29 @@ def test_bad_options_of_up_change_nothing(context):
     assert not os.path.exists(here.path("data"))
 
 
+def test_the_order_of_new_and_running_nodes(context):
+    here = context.tree()
+
+    def orders():
+        return {here.call(name, "CONFIG", "GET", "pipeline-order").plain()[1] for name in NODES}
+
+    for value in ([], [""], ["keys"], ["key\nport 1"], ["--single"]):
+        assert "--order takes connection, key" in here.refuses("up", "--order", *value)
+    assert "cannot be combined" in here.refuses("up", "--single", "--order", "key")
+    assert not os.path.exists(here.path("data"))
+    here.succeeds("up", "--order", "strong")
+    assert orders() == {b"strong"}
+    here.succeeds("pause", "2")
+    here.succeeds("kill", "3")
+    here.succeeds("up", "--order", "key")
+    assert orders() == {b"key"}
+    here.succeeds("down")
+    here.succeeds("up")
+    assert orders() == {b"key"}
+    with open(here.path("data/n1/capstan.conf"), encoding="utf-8") as file:
+        assert file.read().count("pipeline-order") == 1
+
+
 def test_one_shard_after_an_interrupted_up(context):
     here = context.tree()
     with listening(here.ports["n2"]):

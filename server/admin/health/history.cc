@@ -34,6 +34,7 @@ uint64_t stored_bytes(const Facts& facts) {
 History::Totals History::read_totals(Node& node, int64_t monotonic_now_ms) {
   Totals totals{monotonic_now_ms};
   for (unsigned worker = 0; worker < node.workers(); ++worker) {
+    totals.order_wait_ns += node.worker(worker).stats().counters().order_wait_ns.get();
     const OperationStats& stats = node.worker(worker).stats().operations();
     for (size_t level = 0; level < kLevelCount; ++level) {
       for (size_t command = 0; command < command_count(); ++command)
@@ -55,12 +56,15 @@ void History::update(Node& node, const Facts& facts, int64_t monotonic_now_ms) {
   Buckets durations;
   std::ranges::transform(totals_.durations, before.durations, durations.begin(), std::minus());
   const auto elapsed_ms = static_cast<uint64_t>(std::max<int64_t>(monotonic_now_ms - before.monotonic_ms, 1));
+  // CONFIG RESETSTAT may have cleared the counter.
+  const uint64_t order_wait_ns =
+      totals_.order_wait_ns - (totals_.order_wait_ns >= before.order_wait_ns ? before.order_wait_ns : 0);
   // The clock may have been set back.
   std::erase_if(samples_,
                 [=](const Sample& old) { return old.time_s >= time_s || old.time_s <= time_s - kKeptSeconds; });
   samples_.push_back({time_s, ((totals_.operations - before.operations) * 1000 + elapsed_ms / 2) / elapsed_ms,
                       quantile_us(durations, 0.5), quantile_us(durations, 0.99), facts.memory_bytes,
-                      stored_bytes(facts), facts.disk_free_bytes});
+                      stored_bytes(facts), facts.disk_free_bytes, order_wait_ns / 1000 / elapsed_ms});
 }
 
 Rows History::rows(int64_t seconds) const {
@@ -74,7 +78,8 @@ Rows History::rows(int64_t seconds) const {
         .set("p99-us", sample.p99_us)
         .set("memory-bytes", sample.memory_bytes)
         .set("disk-bytes", sample.disk_bytes)
-        .set("disk-free-bytes", sample.disk_free_bytes);
+        .set("disk-free-bytes", sample.disk_free_bytes)
+        .set("order-wait-ms-per-second", sample.order_wait_ms_per_second);
   }
   return rows;
 }

@@ -1,4 +1,4 @@
-// A node's throughput, latency, memory and disk over the last hour. Belongs to worker 0.
+// A node's throughput, latency, order waits, memory and disk over the last hour. Belongs to worker 0.
 #pragma once
 
 #include <array>
@@ -31,6 +31,7 @@ class History {
     int64_t monotonic_ms = 0;
     uint64_t operations = 0;
     Buckets durations{};
+    uint64_t order_wait_ns = 0;
   };
   struct Sample {
     int64_t time_s = 0;
@@ -40,6 +41,7 @@ class History {
     uint64_t memory_bytes = 0;
     uint64_t disk_bytes = 0;
     uint64_t disk_free_bytes = 0;
+    uint64_t order_wait_ms_per_second = 0;  // of all connections together
   };
 
   static Totals read_totals(Node& node, int64_t monotonic_now_ms);

@@ -96,6 +96,16 @@ NodeList read_nodes(const fs::path& directory) {
   return nodes;
 }
 
+// Returns the node's `pipeline-order`, or an empty string if its file names none.
+std::string read_order(const fs::path& folder) {
+  static const RE2 directive(R"((?i)pipeline-order\s+["']?(\w+)["']?)");
+  std::string order;
+  for (const std::string& line : visible_lines(read_required(folder / "capstan.conf"))) {
+    if (std::string value; RE2::FullMatch(line, directive, &value)) order = value;
+  }
+  return order;
+}
+
 void put_folder(Files& all, const fs::path& folder, const Files& files) {
   for (const auto& [name, text] : files) all[folder / name] = text;
 }
@@ -130,14 +140,15 @@ class Issuer {
   int days_;
 };
 
-Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node& node, const std::string& membership) {
+Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node& node,
+                 const std::string& cluster_lines) {
   if (node.name == "prometheus" || node.name == "admin" || node.name == kSharedNames || shared.contains(node.name))
     throw std::runtime_error("a node cannot be called " + node.name + ", because init writes a file of that name");
   const std::string_view password = trim_spaces(shared.at("password"));
   if (password.find_first_of("\r\n") != std::string_view::npos) throw std::runtime_error("password has several lines");
   Files files = issuer.certificate_files(node);
   for (const char* name : {"ca.crt", "password", "cluster-secret"}) files[name] = shared.at(name);
-  files["capstan.conf"] = server_config(node, issuer.hosts_of(node), membership,
+  files["capstan.conf"] = server_config(node, issuer.hosts_of(node), cluster_lines,
                                         backup::sha256_hex(trim_spaces(shared.at(kPrometheusPassword))));
   files["admin.conf"] = admin_config({&node, 1}, password);
   return files;
@@ -146,7 +157,7 @@ Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node&
 }  // namespace
 
 NodeList create_cluster(const fs::path& directory, const fs::path& previous, const NodeList& hosts, int shards,
-                        const CertificateOptions& options) {
+                        const std::string& order, const CertificateOptions& options) {
   NodeList nodes;
   for (const cluster::Node& host : hosts) append_node(nodes, host);
   Files files = previous.empty() ? new_shared_files() : read_shared_files(previous);
@@ -157,20 +168,22 @@ NodeList create_cluster(const fs::path& directory, const fs::path& previous, con
   files["admin/backup.key"] = files.at("backup.key");
   files["admin/admin.conf"] = admin_config(nodes, trim_spaces(files.at("password"))) + "key-file backup.key\n";
   files["prometheus/prometheus.yml"] = prometheus_config(nodes);
-  const std::string membership = bootstrap_lines(nodes, shards);
-  for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, issuer, node, membership));
+  const std::string lines = bootstrap_lines(nodes, shards) + order_lines(order);
+  for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, issuer, node, lines));
   write_new_directory(directory, files);
   return nodes;
 }
 
-NodeList add_host(const fs::path& directory, const cluster::Node& host, int days) {
+NodeList add_host(const fs::path& directory, const cluster::Node& host, const std::string& order, int days) {
   const Files shared = read_shared_files(directory);
   const Issuer issuer(shared, directory, {days, {}});
   const NodeList members = read_nodes(directory);
   NodeList nodes = members;
   append_node(nodes, host);
   const cluster::Node& added = nodes.back();
-  write_new_directory(directory / added.name, node_files(shared, issuer, added, join_lines(added, members)));
+  const std::string lines =
+      join_lines(added, members) + order_lines(order.empty() ? read_order(directory / members.front().name) : order);
+  write_new_directory(directory / added.name, node_files(shared, issuer, added, lines));
   return {added};
 }
 

@@ -19,10 +19,12 @@ struct CertificateOptions {
 };
 
 // With `previous`, the cluster keeps the CA, the passwords, the backup key and the shared names of that directory.
+// `order` is a value of `pipeline-order`, or empty for the default.
 NodeList create_cluster(const std::filesystem::path& directory, const std::filesystem::path& previous,
-                        const NodeList& hosts, int shards, const CertificateOptions& options);
-// Adds the folder of a node that joins the running cluster.
-NodeList add_host(const std::filesystem::path& directory, const cluster::Node& host, int days);
+                        const NodeList& hosts, int shards, const std::string& order, const CertificateOptions& options);
+// Adds the folder of a node that joins the running cluster. An empty `order` stands for that of the first node.
+NodeList add_host(const std::filesystem::path& directory, const cluster::Node& host, const std::string& order,
+                  int days);
 // Copies all of `previous`, with a new key and certificate for each node.
 NodeList renew_certificates(const std::filesystem::path& directory, const std::filesystem::path& previous,
                             const CertificateOptions& options);

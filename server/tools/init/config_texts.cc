@@ -81,9 +81,14 @@ std::string join_lines(const cluster::Node& node, std::span<const cluster::Node>
   return text;
 }
 
+std::string order_lines(const std::string& order) {
+  return "\n# With `key`, a connection that mixes consistency levels stays fast, but keeps less of its order.\n" +
+         (order.empty() ? "# pipeline-order key" : "pipeline-order " + order) + "\n";
+}
+
 // A name is not bound, because Debian resolves a machine's own name to 127.0.1.1.
-std::string server_config(const cluster::Node& node, std::span<const std::string> hosts, const std::string& membership,
-                          const std::string& prometheus_hash) {
+std::string server_config(const cluster::Node& node, std::span<const std::string> hosts,
+                          const std::string& cluster_lines, const std::string& prometheus_hash) {
   std::string listening = "bind " + (cluster::is_ip_address(node.host) ? node.host : "* -::*");
   std::string dns_names;
   for (const std::string& host : hosts) {
@@ -91,7 +96,7 @@ std::string server_config(const cluster::Node& node, std::span<const std::string
   }
   if (!dns_names.empty()) listening += "\nhttp-allowed-hosts" + dns_names;
   return absl::Substitute(kServerConfig, listening, node.port, node.port + kRedirectPortOffset,
-                          node.port + kHttpPortOffset, prometheus_hash, node.name, membership);
+                          node.port + kHttpPortOffset, prometheus_hash, node.name, cluster_lines);
 }
 
 std::string admin_config(std::span<const cluster::Node> nodes, std::string_view password) {

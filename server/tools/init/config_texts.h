@@ -5,13 +5,14 @@
 
 namespace capstan::tools::init {
 
-// Each returns the `membership` of server_config().
+// The `cluster_lines` of server_config() are one of the first two, and then the third.
 std::string bootstrap_lines(std::span<const cluster::Node> nodes, int shards);
 std::string join_lines(const cluster::Node& node, std::span<const cluster::Node> members);
+std::string order_lines(const std::string& order);  // only a comment if `order` is empty
 
 // `hosts` are the names and addresses by which clients reach the node.
-std::string server_config(const cluster::Node& node, std::span<const std::string> hosts, const std::string& membership,
-                          const std::string& prometheus_hash);
+std::string server_config(const cluster::Node& node, std::span<const std::string> hosts,
+                          const std::string& cluster_lines, const std::string& prometheus_hash);
 std::string admin_config(std::span<const cluster::Node> nodes, std::string_view password);
 std::string prometheus_config(std::span<const cluster::Node> nodes);
 
