@@ -92,9 +92,9 @@ constexpr CommandSpec kCommands[] = {
      .group = "connection",
      .since = "capstan",
      .complexity = "O(1), or that of the command",
-     .summary = "Chooses the consistency level of one command, or of the connection",
-     .syntax = "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|STRONG|SHARD] [W <replicas:string>] [R "
-               "<replicas:string>] "
+     .summary = "Chooses the consistency level of one command, or of the connection; ORDER KEY keeps mixed levels fast",
+     .syntax = "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|KEY|STRONG|SHARD] [W <replicas:string>] "
+               "[R <replicas:string>] "
                "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
                "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT <id:integer>] "
                "[<command:string> …]"},

@@ -1,0 +1,103 @@
+"""How an operator learns of the order `key`: from INFO, the metrics, status, the log and the manual."""
+
+import contextlib
+import pathlib
+import re
+import subprocess
+
+from suites.cluster.admin_tool import admin, report, until_ok
+from suites.deployment.config_files import check
+from suites.monitoring.unsafe_setups import ANY_DISK
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.entry_tree import ROOT
+from testbed.harness import info, wait_for
+from testbed.resp import encode
+
+HINT = "`pipeline-order key`"
+STRONG = [("SET", "a", 1), ("SET", "b", 1)] * 10
+MIXED = [("SET", "a", 1), local("INCR", "views")] * 10
+
+
+def pipeline(clients, commands):
+    for client in clients:
+        client.send_raw(b"".join(encode(*command) for command in commands))
+    assert not any(client.read().is_error for client in clients for _ in commands)
+
+
+def waited(node):
+    return float(info(node, "stats")["pipeline_order_wait_seconds"])
+
+
+def test_info_and_the_metrics_count_the_waits(context):
+    node = context.cluster(3, CALM).nodes[1]
+    with node.connect() as client, node.connect() as by_key:
+        assert by_key.call("CONSISTENCY", "ORDER", "KEY").value == b"OK"
+        pipeline([client], STRONG)
+        pipeline([by_key], MIXED)
+        assert waited(node) == 0
+        pipeline([client], MIXED)
+    metric = re.search(rb"(?m)^kvstore_pipeline_order_wait_seconds_total (.*)", node.call("CAPSTAN", "METRICS").value)
+    assert 0 < waited(node) == float(metric[1]) < DEADLINE_S
+    assert node.call("CONFIG", "RESETSTAT").value == b"OK" and waited(node) == 0
+
+
+def test_status_names_the_setting_and_does_not_fail(context):
+    first, second, third = context.cluster(3, {**CALM, **ANY_DISK}).nodes
+    assert until_ok(context, first, "status", "--strict")["advice"] == []
+    assert third.call("CONFIG", "SET", "pipeline-order", "key").value == b"OK"
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(node.connect()) for node in (second, third) for _ in range(50)]
+
+        def advice():
+            pipeline(clients, MIXED)
+            return report(context, first, "status")["advice"]
+
+        assert [entry["nodes"] for entry in wait_for(advice, "status has advice", 2 * DEADLINE_S, 0.5)] == [["n2"]]
+    done = admin(context, first, "status", "--strict", "--wait", "60")
+    assert done.returncode == 0 and "is healthy" in done.stdout
+    assert re.search(r"Advice \(n2\): .* ms per second .*\n  Set pipeline-order key", done.stdout), done.stdout
+    assert first.call("ACL", "SETUSER", "viewer", "on", ">secret", "+@all", "-capstan|history").value == b"OK"
+    assert until_ok(context, first, "--user", "viewer", "-a", "secret", "status")["advice"] == []
+
+
+def test_the_log_has_one_hint_for_each_change(context):
+    cluster = context.cluster(3, CALM, start=False)
+    first, second, third = cluster.nodes
+    first.directives["consistency"] = third.directives["consistency"] = "views:* local"
+    third.directives["pipeline-order"] = "key"
+    cluster.start().wait_for_leader()
+    assert [node.log().count(HINT) for node in cluster.nodes] == [1, 0, 0]
+    for pairs, hints in ((["consistency", "a:* strong"], 0),
+                         (["consistency", "eventual"], 0),
+                         (["consistency", "eventual ; a:* strong"], 1),
+                         (["consistency", "views:* local"], 1),
+                         (["consistency", "views:* local"], 0),
+                         (["maxclients", 500], 0),
+                         (["consistency", "likes:* eventual", "pipeline-order", "key"], 0),
+                         (["pipeline-order", "strong"], 1)):
+        before = second.log().count(HINT)
+        assert second.call("CONFIG", "SET", *pairs).raw == b"+OK\r\n"
+        assert second.log().count(HINT) - before == hints, pairs
+    cluster.retry("n1", "CAPSTAN", "CONFIG", "SET", "consistency", "cart:* eventual")
+    wait_for(lambda: all(b"cart:*" in node.call("CONFIG", "GET", "consistency").raw for node in cluster.nodes),
+             "all nodes have the pattern", DEADLINE_S)
+    assert [node.log().count(HINT) for node in cluster.nodes] == [2, 4, 0]
+
+
+def test_check_config_has_the_hint_for_a_cluster(context):
+    context.require_capstan()
+    node, pattern = f"{ROOT}/conf/three-nodes/n1.conf", ["--consistency", "views:*", "local"]
+    for words, hints in (([node, *pattern], 1), ([node], 0), (pattern, 0),
+                         ([node, *pattern, "--pipeline-order", "key"], 0)):
+        done = check(context, *words)
+        assert done.returncode == 0 and done.stderr.count(HINT) == hints, done
+
+
+def test_pages_with_mixed_levels_name_the_order(context):
+    context.require_capstan()
+    pages = ["README.md", "conf/capstan.conf"] + [f"docs/{name}.md" for name in (
+        "clients", "cluster", "concepts", "configuration", "production", "scripting", "tutorial", "types")]
+    for page in pages:
+        text = pathlib.Path(ROOT, page).read_text()
+        assert re.search(r"order key`.*\n?.*consistency.md#order-within-a-connection", text), page
+    assert "CONNECTION\\|KEY" in subprocess.check_output([context.program, "--print-compatibility"], text=True)
