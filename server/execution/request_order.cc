@@ -102,6 +102,7 @@ bool EffectOrder::follows(const Requests& earlier, bool have_started, const Step
   if (next.target == kChannels)
     return (earlier.used.any() && !is_mutant(TransactionMutant::kMessagesPassWrites)) || !have_started;
   if (earlier.publishes || earlier.subscribes || next.target == kServer || follows_messages) return true;
+  if (next.publishes) return earlier.used.any_besides(next.target);
   if (!orders_shards) return false;
   const bool passes_weak = rules.order == PipelineOrder::kStrong && next.is_weak() && earlier.publishing_levels == 0 &&
                            !may_publish(next, rules.notifies);
