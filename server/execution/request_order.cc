@@ -56,8 +56,12 @@ void EffectOrder::Requests::add(const Step& step, bool notifies) {
 void EffectOrder::add(Stage& stage, const Step& step, uint64_t place, bool notifies) {
   if (step.target == kServer) return;
   is_active_ = true;
+  if (step.follows_until != Step::kUnnamed) {
+    if (!stage.only_unnamed) stage.only_unnamed = stage.all;
+  } else if (stage.only_unnamed) {
+    stage.only_unnamed->add(step, notifies);
+  }
   stage.all.add(step, notifies);
-  if (step.follows_until == Step::kUnnamed) stage.unnamed.add(step, notifies);
   if (!step.uses_shards()) return;
   uint64_t& first = step.is_strong() ? stage.first_strong_place : stage.first_weak_place;
   first = std::min(first, place);
@@ -113,18 +117,18 @@ bool EffectOrder::follows(const Requests& earlier, bool have_started, const Step
 bool EffectOrder::follows_by_key(const Stage& stage, bool have_started, const Step& next, Rules rules) {
   const Requests& earlier = stage.all;
   if (next.is_publication()) return follows(earlier, have_started, next, rules);
+  const Requests& unnamed = stage.only_unnamed ? *stage.only_unnamed : earlier;
   const bool is_named = next.follows_until != Step::kUnnamed;
-  if (follows(is_named ? stage.unnamed : earlier, have_started, next, rules)) return true;
+  if (follows(is_named ? unnamed : earlier, have_started, next, rules)) return true;
   if (!next.uses_shards()) return false;
   if (next.is_strong()) {
-    if (stage.first_weak_place < next.follows_until || stage.unnamed.weak.any()) return true;
+    if (stage.first_weak_place < next.follows_until || unnamed.weak.any()) return true;
     if (earlier.spans || earlier.in_run || (next.spans && earlier.strong.any())) return true;
     if (!have_started && earlier.strong.may_include(next.target)) return true;
     return (next.has_effect ? earlier.strong : earlier.strong_writes).any_besides(next.target) &&
            (next.has_effect || !is_mutant(TransactionMutant::kReadsPassWrites));
   }
-  if (!next.is_local_read() && (stage.first_strong_place < next.follows_until || stage.unnamed.strong.any()))
-    return true;
+  if (!next.is_local_read() && (stage.first_strong_place < next.follows_until || unnamed.strong.any())) return true;
   return !have_started && (next.has_effect ? earlier.weak : earlier.weak_writes).may_include(next.target) &&
          !is_mutant(TransactionMutant::kPassesQueuedRequests);
 }

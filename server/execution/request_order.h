@@ -13,6 +13,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 
 #include "server/table/level.h"
 
@@ -134,7 +135,8 @@ class EffectOrder {
   };
   struct Stage {
     Requests all;
-    Requests unnamed;  // the part that the order `key` treats as `connection` does
+    // The part that the order `key` treats as `connection` does; nullopt while that is all.
+    std::optional<Requests> only_unnamed;
     uint64_t first_strong_place = UINT64_MAX;
     uint64_t first_weak_place = UINT64_MAX;
   };

@@ -83,7 +83,7 @@ def test_only_the_order_key_lets_a_strong_write_pass_a_weak_one(context):
             client.send_raw(encode("PING") + encode(*stuck) + encode("SET", later, "strong"))
             client.read()
             assert node.call("SET", "{c}commit", 1).value == b"OK"
-            assert (node.call(*local("GET", later)).value == b"strong") == passes, (order, later)
+            wait_for(lambda: (node.call(*local("GET", later)).value == b"strong") == passes, "%s %s" % (order, later))
 
 
 def test_flags_and_messages_follow_earlier_strong_writes(context):

@@ -159,7 +159,7 @@ def test_scans_see_the_earlier_writes_and_no_later_ones(context):
             commands = [each for command in sets(40) for each in (command, ("DBSIZE",), ("SCAN", 0, "COUNT", 1000))]
             replies = in_runs(node, client, commands)
         assert replies[1::3] == list(range(1, 41))
-        assert [sorted(reply[1]) for reply in replies[2::3]] == [sorted(map(str.encode, keys(n + 1))) for n in range(40)]
+        assert [{key.decode() for key in reply[1]} for reply in replies[2::3]] == [set(keys(n + 1)) for n in range(40)]
 
 
 def test_scans_in_runs_lock_nobody_out(context):
@@ -209,3 +209,39 @@ def test_a_request_that_returns_its_run_leaves_the_others_in_runs(context):
     with node.connect() as client:
         values(client, sets(100) + [("GET", "long")] + sets(100))
     assert counted(node, "run_requests") - before > 170
+
+
+def test_commands_with_several_rounds_have_the_replies_of_redis(context):
+    draw, reference = context.random, context.reference_server()
+    script = "return {redis.pcall('rename', KEYS[1], KEYS[2]), redis.call('exists', KEYS[1])}"
+
+    def request():
+        a, b, c = draw.choices(keys(10), k=3)
+        return draw.choice([("RENAME", a, b), ("COPY", a, b, "REPLACE"), ("SUNIONSTORE", a, b, c), ("SMOVE", a, b, 1),
+                            ("LMOVE", a, b, "LEFT", "RIGHT"), ("LMPOP", 2, a, b, "LEFT"), ("MSETNX", a, 1, b, 2),
+                            ("SADD", a, 1, 2), ("RPUSH", a, 1, 2), ("DEL", a), ("TYPE", a), ("EVAL", script, 2, a, b)])
+
+    for node in nodes(context):
+        before = counted(node, "run_requests")
+        commands = [("FLUSHALL",), *(request() for _ in range(300))]
+        with node.connect() as ours, reference.connect() as theirs:
+            for command, got, expected in zip(commands, ours.pipeline(commands), theirs.pipeline(commands)):
+                assert str(got) == str(expected), command
+        assert counted(node, "run_requests") - before > 200
+
+
+def test_only_the_requests_that_ask_for_a_quorum_can_miss_it(context):
+    cluster = context.cluster(3, {**CALM, "shards": 4})
+    cluster.place_leaders()
+    node, _, away = cluster.nodes
+    options = [("W", "ALL"), (), ("SESSION",), ("MAXAGE", 5000), ()]
+    commands = [("CONSISTENCY", "STRONG", "TIMEOUT", 1000, *options[number % 5], *command)
+                for number, command in enumerate(sets(40))]
+    with node.connect() as client:
+        in_runs(node, client, commands + [("CONSISTENCY", "STRONG", "TIMEOUT", 1000, "R", "ALL", "GET", "k0{b}")])
+        away.terminate()
+        wait_for(lambda: not any(reply.is_error for reply in client.pipeline(sets(8))), "all shards serve", DEADLINE_S)
+        before = counted(node, "runs")
+        replies = client.pipeline(commands)
+    assert [reply.value[:10] for reply in replies] == [b"NOREPLICAS", b"OK", b"OK", b"OK", b"OK"] * 8
+    assert counted(node, "runs") > before

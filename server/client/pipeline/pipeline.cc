@@ -293,6 +293,7 @@ Pipeline::Plan Pipeline::plan_run() const {
   EffectOrder one_by_one;
   Plan plan;
   const Task* first = nullptr;
+  Consistency options;
   size_t commands = 0;
   size_t weight = 0;
   unsigned waits = 0;
@@ -317,7 +318,8 @@ Pipeline::Plan Pipeline::plan_run() const {
     }
     if (first == nullptr && step.uses_shards()) first = &task;
     if (!request.may_join || !request.refusal.empty() || request.table_epoch != host.slot_table().epoch() ||
-        (step.uses_shards() && !PipelineRun::are_alike(*first, task)))
+        (step.uses_shards() &&
+         !(PipelineRun::are_alike(*first, task) && PipelineRun::merge_options(options, task.consistency))))
       break;
     if (others.must_wait_in_run(step, order_rules)) {
       plan.will_grow = has_local_read;

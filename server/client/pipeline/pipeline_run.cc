@@ -6,6 +6,7 @@
 #include "server/commands/data/common/scan_across_shards.h"
 #include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/coordinator.h"
+#include "server/execution/transactions/spanning_request.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -18,12 +19,13 @@ void finish_request(ClientHost& host, Task& task, std::string_view reply) {
   task.on_done ? task.on_done(host, task, reply) : host.deliver(task.reply_to, reply, 0);
 }
 
-bool fits_run(const CommandSpec& spec, Router::Words words, const Router& router) {
+// Before Capability::kOpenRuns, a run takes only commands that need one round.
+bool fits_run(const CommandSpec& spec, Router::Words words, const Router& router, bool is_open) {
   if ((spec.scope != Scope::kShard && spec.scope != Scope::kSplit) ||
       (spec.flags & (kAdmin | kChangeFeed | kNoMulti)) != 0 ||
       spec.is(kShowsVersion | kResolvesSiblings | kChangesImportMarks) || may_block(spec, words))
     return false;
-  return spec.is(kInvokesScript) || (has_keys(spec) && (spec.scope == Scope::kSplit || router.only_shard(spec, words)));
+  return spec.is(kInvokesScript) || (has_keys(spec) && (is_open || !needs_rounds(spec, words, router)));
 }
 
 // DBSIZE, RANDOMKEY and SCAN.
@@ -33,10 +35,11 @@ bool is_quick_scan(const CommandSpec& spec) {
          ((spec.flags & kFast) != 0 || spec.join == Join::kPick || ScanAcrossShards::applies_to(spec));
 }
 
-bool has_options_of_run(const Consistency& consistency) {
-  return consistency.level == Level::kStrong && !consistency.write.is_set() && !consistency.read.is_set() &&
-         consistency.max_age_ms < 0 && !consistency.session && consistency.after.empty() && consistency.importer == 0 &&
-         !consistency.trace.sampled;
+// Returns false if both have the option, with different values.
+template <typename Option>
+bool merge_option(Option& merged, const Option& added, const Option& unset = {}) {
+  if (merged == unset) merged = added;
+  return added == unset || merged == added;
 }
 
 }  // namespace
@@ -53,13 +56,17 @@ bool PipelineRun::takes(const Task& task, ClientHost& host) {
   const bool is_open = supports(host.turn().protocol_version(), Capability::kOpenRuns);
   const bool is_single = task.as<OwnedArguments>() != nullptr;
   if (is_single && is_publication(*task.spec)) return is_open;
-  if (!has_options_of_run(task.consistency) || (task.consistency.id && !is_open)) return false;
+  const Consistency& options = task.consistency;
+  const bool has_options = !options.is_basic() || options.write.is_set() || options.read.is_set();
+  if (options.level != Level::kStrong || options.importer != 0 || options.trace.sampled || (has_options && !is_open))
+    return false;
   // A scan takes no locks, so it cannot be a part of a request that is atomic.
   if (is_single && is_quick_scan(*task.spec)) return is_open && !task.confined && !task.consistency.id;
   bool all = true;
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
-    all &= is_publication(spec) ? is_open : fits_run(spec, words, host.router());
-    all &= !task.confined || !spec.is(kInvokesScript);  // a run would let it use other shards
+    all &= is_publication(spec) ? is_open : fits_run(spec, words, host.router(), is_open);
+    // At the run's home, a script could use other shards.
+    all &= !task.confined || !spec.is(kInvokesScript) || script_stays_in_one_shard(task, spec, words, host.router());
   });
   return all;
 }
@@ -69,11 +76,19 @@ bool PipelineRun::are_alike(const Task& first, const Task& other) {
          first.no_touch == other.no_touch && first.caller == other.caller && first.tracks_keys == other.tracks_keys;
 }
 
+// A request loses nothing by the options of others: if they cannot be met, the run returns, or only they get the error.
+bool PipelineRun::merge_options(Consistency& merged, const Consistency& added) {
+  merged.session |= added.session;
+  return merge_option(merged.write, added.write) && merge_option(merged.read, added.read) &&
+         merge_option(merged.after, added.after) && merge_option(merged.max_age_ms, added.max_age_ms, int64_t{-1});
+}
+
 // The coordinator publishes the messages, so this node only counts its subscribers.
 std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
   Run all;
   all.commands.reserve(requests.size());
   const Task* last_on_keys = nullptr;
+  Consistency options;
   for (QueuedRequest& request : requests) {
     const Task& task = *request.task;
     const auto first = static_cast<uint32_t>(all.commands.size());
@@ -84,6 +99,7 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
       continue;
     }
     last_on_keys = &task;
+    CHECK(merge_options(options, task.consistency));
     if (!task.consistency.id) continue;
     all.identities.push_back({first, static_cast<uint32_t>(all.commands.size()) - first,
                               task.as<Transaction>() != nullptr, *task.consistency.id, request_identity(task).hash});
@@ -91,10 +107,9 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
   swap_arguments(all);
   CHECK(last_on_keys != nullptr, "runs rule 1: publications alone need no run");
   const Task& last = *last_on_keys;
-  auto run = std::make_unique<Task>(Task{last, home, last.consistency, nullptr, std::move(all)});
-  run->consistency.id.reset();
-  run->consistency.is_ordered_by_key =
-      host.clients().find(last.reply_to.client)->pipeline.orders_by_key(host.settings());
+  options.timeout_ms = last.consistency.timeout_ms;
+  options.is_ordered_by_key = host.clients().find(last.reply_to.client)->pipeline.orders_by_key(host.settings());
+  auto run = std::make_unique<Task>(Task{last, home, std::move(options), nullptr, std::move(all)});
   run->confined = false;
   run->max_reply_bytes = std::min(run->max_reply_bytes, kMaxBatchReplyBytes);
   run->spans = true;
@@ -130,10 +145,17 @@ void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view repl
       end = *next_end++;
       if (auto* const block = task.as<Transaction>()) block->reply_ends.push_back(end - begin);
     });
+    const std::string_view reply = replies.substr(begin, end - begin);
+    const std::string_view missed_quorum = replies.substr(run.reply_ends.back());
     if (request.step.is_publication()) {
       host.pubsub().reply_receivers(request.subscribers, task.reply_to);
+    } else if (!is_applied) {
+      request.fail(host, not_applied);
+    } else if (!missed_quorum.empty() && task.consistency.write.is_set() &&
+               (task.as<Transaction>() != nullptr || !reply.starts_with('-'))) {
+      request.fail(host, missed_quorum);
     } else {
-      is_applied ? finish_request(host, task, replies.substr(begin, end - begin)) : request.fail(host, not_applied);
+      finish_request(host, task, reply);
     }
   }
 }

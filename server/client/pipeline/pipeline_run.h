@@ -43,6 +43,8 @@ struct PipelineRun {
   static bool takes(const Task& task, ClientHost& host);
   // Whether one task can stand for both.
   static bool are_alike(const Task& first, const Task& other);
+  // Adds a request's options to those of its run. Returns false if they contradict each other.
+  static bool merge_options(Consistency& merged, const Consistency& added);
 
   // Moves the requests' arguments into a new task.
   std::unique_ptr<Task> pack(ClientHost& host, ShardId home);

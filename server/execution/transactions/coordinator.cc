@@ -83,7 +83,8 @@ void Coordinator::send_calls(bool last, bool denies_oom) {
     part.state = ShardPart::State::kOpen;
     part.expected_results = part.unsent.size();
     part.positions.clear();
-    for (const BranchCall& call : part.unsent) part.positions.push_back(call.position);
+    if (header_.returns_events)
+      std::ranges::transform(part.unsent, std::back_inserter(part.positions), &BranchCall::position);
     request.calls = std::exchange(part.unsent, {});
   }
 }
@@ -229,7 +230,7 @@ void Coordinator::on_reply(ShardId shard, BranchReply reply) {
 }
 
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
-  for (size_t i = 0; i < reply.results.size(); ++i)
+  for (size_t i = 0; i < reply.results.size() && header_.returns_events; ++i)
     add_events(part.positions[part.results.size() + i], std::move(reply.results[i].events));
   if (part.results.empty()) part.results.swap(reply.results);
   std::ranges::move(reply.results, std::back_inserter(part.results));

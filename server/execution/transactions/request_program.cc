@@ -193,6 +193,8 @@ bool RequestProgram::start_in_run(const Task& task, const PlannedCommand& comman
   const bool runs_here =
       spec.is(kInvokesScript) && (!scripts_.empty() || !script_stays_in_one_shard(task, spec, command.words, router_));
   CHECK(runs_here || !task.caller || !spec.is(kInvokesScript), "runs rule 7: only the home knows a script's user");
+  // The group's scripts must see the results of each round.
+  if (!scripts_.empty() && needs_rounds(spec, command.words, router_) && !scripts_.finish()) return false;
   if (!runs_here) return (scripts_.empty() || scripts_.admit(command)) && planner_.start(command, reply);
   if (!groups_scripts_) return planner_.flush() && run_script(task, command, reply);
   if (turn_.scripts().lent() >= kMaxInterpreters && !scripts_.finish()) return false;

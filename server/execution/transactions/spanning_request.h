@@ -20,6 +20,12 @@ inline bool script_stays_in_one_shard(const Task& task, const CommandSpec& spec,
   return !task.caller && router.only_shard(spec, words, kWithoutKeys).value_or(kWithoutKeys) != kWithoutKeys;
 }
 
+// Whether a command other than a script may need several rounds of calls, like RENAME across shards or SCAN.
+inline bool needs_rounds(const CommandSpec& spec, Router::Words words, const Router& router) {
+  return (spec.scope == Scope::kShard || spec.join == Join::kCursor) && !spec.is(kInvokesScript) &&
+         !router.only_shard(spec, words);
+}
+
 struct SpanningRequest {
   // A key that the request names.
   struct KeyUse {

@@ -289,6 +289,8 @@ void TransactionManager::conclude_run(std::unique_ptr<SpanningRequest> request, 
     if (coordinator.error() != kNotAppliedError) return fail(std::move(request), coordinator.error());
     mark_unconfirmed_writes(*request, coordinator, host_.turn.router());
   }
+  if (ending == Ending::kCommitted && !coordinator.error().empty())
+    request->result.reply += encode_error(coordinator.error());  // a missed write quorum
   run.ending = Run::Ending::kCommitted;
   run.reply_ends = std::move(request->result.reply_ends);
   if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();

@@ -26,13 +26,14 @@ bool shares_commits(const SpanningRequest& request) {
 
 }  // namespace
 
-// A script at the home takes a round for each call to another shard, while all locks are held. So does SCAN.
+// A script at the home takes a round for each call to another shard, while all locks are held. So do some
+// commands.
 size_t batch_weight(const Task& task, const Router& router) {
   constexpr size_t kScriptWeight = kMaxBatchBytes / 64;
   size_t weight = forwarded_bytes(task);
   task.for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
     const bool runs_at_home = spec.is(kInvokesScript) && !script_stays_in_one_shard(task, spec, words, router);
-    if (runs_at_home || spec.join == Join::kCursor) weight += kScriptWeight;
+    if (runs_at_home || needs_rounds(spec, words, router)) weight += kScriptWeight;
   });
   return weight;
 }

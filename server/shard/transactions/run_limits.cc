@@ -20,7 +20,8 @@ bool only_adds(const Call& call) {
 // It may not use a key to which BLMOVE would have moved an element.
 bool RunLimits::admits(const Call& call) {
   const CommandSpec& spec = *call.spec;
-  if (spec.is(kInvokesScript) || is_branch_command(spec) || spec.scope == Scope::kConnection) return true;
+  const bool only_locks = &spec == &kLockKeys || &spec == &kShareKeys;
+  if (spec.is(kInvokesScript) || only_locks || names_id(spec) || spec.scope == Scope::kConnection) return true;
   bool admitted = !spec.is(kShowsVersion) && (destinations_.empty() || !spec.is(kSpansKeyspace | kReadsPatterns));
   for_each_key(spec, call.args, [&](size_t i) {
     if (!destinations_.empty() && destinations_.contains(hash64(call.args[i]))) {
