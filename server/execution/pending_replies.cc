@@ -47,8 +47,10 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, Co
 
 void PendingReplies::hold_events(Shard& shard, CommandResult&& result) { add(shard, {}, {}, {}, std::move(result)); }
 
+// Events do not pass the held ones of their own log.
 void PendingReplies::publish_at_once(ShardId shard, CommandResult& result) {
-  if (result.completion.kind == Completion::Kind::kRaft && holds_any(shard) && by_shard_[shard]->unpublished > 0) {
+  const bool raft = result.completion.kind == Completion::Kind::kRaft;
+  if (holds_any(shard) && (raft ? by_shard_[shard]->unpublished > 0 : !by_shard_[shard]->for_sync.empty())) {
     result.outcome = Outcome::kHeld;
     return;
   }

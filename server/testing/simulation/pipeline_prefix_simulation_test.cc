@@ -148,6 +148,24 @@ BOOST_FIXTURE_TEST_CASE(a_script_without_writes_publishes_only_after_earlier_wri
   cluster.crash(leader);  // ends the listener
 }
 
+BOOST_AUTO_TEST_CASE(the_notifications_of_a_key_keep_their_order_across_weak_levels) {
+  SimulatedCluster::Options options{.small_limits = false};
+  options.settings.pipeline_order = PipelineOrder::kKey;
+  options.settings.notify_events = parse_event_flags("KA").value();
+  SimulationObserver observer;
+  std::vector<std::string> heard;
+  SimulatedCluster cluster(1, options, observer);
+  const SimulatedNode& node = cluster.nodes()[0];
+  BOOST_REQUIRE(cluster.call(node, {.commands = {{"set", "other", "1"}}}) == "+OK\r\n");
+  BOOST_REQUIRE(cluster.call(node, {.client = 2, .commands = {{"subscribe", "__keyspace@0__:k"}}}).starts_with('*'));
+  cluster.enter(node).listen(2, [&heard](const SimulatedReply& message) {
+    if (!message.connection_lost) heard.push_back(array_elements(message.bytes).at(2));
+  });
+  cluster.enter(node).submit({1, {{Level::kEventual}}, {{"set", "k", "1"}}}, [](const SimulatedReply&) {});
+  BOOST_TEST(cluster.call(node, {1, {{Level::kLocal}}, {CommandWords{"del", "k"}}}) == ":1\r\n");
+  BOOST_TEST(heard == (std::vector<std::string>{"set", "del"}), boost::test_tools::per_element());
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan
