@@ -3,20 +3,12 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/client/pipeline/run_plan.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/shard/transactions/transaction_mutant.h"
-#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
-
-// A run takes up to three commits, and its locks cost other clients something.
-constexpr unsigned kWaitsForRun = 4;
-
-// The requests that runs are made of. A run takes them in their order, and leaves out none.
-bool is_for_runs(const EffectOrder::Step& step, EffectOrder::Rules rules) {
-  return step.uses_shards() ? step.is_strong() || !rules.has_levels : rules.order != PipelineOrder::kKey;
-}
 
 // A request that is split among the shards is routed when it starts.
 void route_queued(QueuedRequest& request, ClientHost& host) {
@@ -37,20 +29,6 @@ void route_queued(QueuedRequest& request, ClientHost& host) {
   route->spans ? make_spanning(task, host) : void(request.step.target = route->shard);
   // As a STRONG request it may be out of place among the queued ones, so it follows all earlier requests.
   if (route->spans) request.step.follows_until = EffectOrder::Step::kUnnamed;
-}
-
-bool has_all_leaders(const QueuedRequest& request, ClientHost& host) {
-  const RunHomes& homes = host.run_homes();
-  const uint32_t target = request.step.target;
-  if (target != EffectOrder::kSeveralShards) return !request.step.uses_shards() || homes.has_leader(target);
-  bool all = true;
-  request.task->for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
-    for_each_key(spec, words, [&](size_t i) { all &= homes.has_leader(host.router().shard_of(words[i])); });
-    if (spec.scope == Scope::kEveryShard)
-      all &= std::ranges::all_of(host.slot_table().ranges(),
-                                 [&](const auto& each) { return homes.has_leader(each.shard); });
-  });
-  return all;
 }
 
 }  // namespace
@@ -286,69 +264,25 @@ void Pipeline::start_alone(QueuedRequest request, const EffectOrder& earlier) {
 
 Pipeline::Plan Pipeline::plan_run() const {
   if (undecided_run_ || !forms_runs()) return {};
-  ClientHost& host = session_.host;
-  const EffectOrder::Rules order_rules = rules();
-  const size_t max_requests = run_policy_.max_requests(host.turn().monotonic_now_ms());
-  EffectOrder others;
-  EffectOrder one_by_one;
-  Plan plan;
-  const Task* first = nullptr;
-  Consistency options;
-  size_t commands = 0;
-  size_t weight = 0;
-  unsigned waits = 0;
-  bool has_effect = false;  // one of the requests in one_by_one
-  bool has_local_read = false;
+  const size_t max_requests = run_policy_.max_requests(session_.host.turn().monotonic_now_ms());
+  RunPlan plan(session_.host, rules(), waits_cost_commits());
   auto next = queue_.begin();
-  for (uint64_t place = session_.connection.first_place(); next != queue_.end() && plan.requests < max_requests;
+  for (uint64_t place = session_.connection.first_place(); next != queue_.end() && plan.requests() < max_requests;
        ++place) {
-    if (next->place() != place) {
-      const Step* const started = session_.connection.unanswered_step(place);
-      if (started == nullptr || started->in_run) continue;
-      others.add_started(*started, place, order_rules.notifies);
-      has_local_read |= started->is_local_read();
-      continue;
+    if (next->place() == place) {
+      if (!plan.add_queued(*next++)) break;
+    } else if (const Step* const started = session_.connection.unanswered_step(place)) {
+      plan.add_started(*started, place);
     }
-    const QueuedRequest& request = *next++;
-    const Task& task = *request.task;
-    const Step& step = request.step;
-    if (!is_for_runs(step, order_rules)) {
-      others.add_queued(step, place, order_rules.notifies);
-      continue;
-    }
-    if (first == nullptr && step.uses_shards()) first = &task;
-    if (!request.may_join || !request.refusal.empty() || request.table_epoch != host.slot_table().epoch() ||
-        (step.uses_shards() &&
-         !(PipelineRun::are_alike(*first, task) && PipelineRun::merge_options(options, task.consistency))))
-      break;
-    if (others.must_wait_in_run(step, order_rules)) {
-      plan.will_grow = has_local_read;
-      break;
-    }
-    commands += std::max<size_t>(task.commands().size(), 1);
-    weight += batch_weight(task, host.router());
-    if (commands > RunPolicy::kMaxCommands || weight > PipelineRun::kMaxBytes || !has_all_leaders(request, host)) break;
-    ++plan.requests;
-    // Reads pass a publication, so it needs no run among them.
-    if (step.is_publication() && !has_effect) continue;
-    if (one_by_one.must_wait(step, order_rules)) {
-      const bool saves_commit = step.spans || (waits_cost_commits() && (has_effect || step.has_effect));
-      waits += saves_commit ? 1 : 0;
-      one_by_one.clear();
-      has_effect = false;
-    }
-    one_by_one.add_started(step, place, order_rules.notifies);
-    has_effect |= step.has_effect && step.uses_shards();
   }
-  plan.pays = waits >= kWaitsForRun;
-  return plan;
+  return {plan.requests(), plan.pays(), plan.will_grow()};
 }
 
 bool Pipeline::start_run(size_t requests) {
   ClientHost& host = session_.host;
   const std::optional<ShardId> home = host.run_homes().choose();
   if (!home) return false;
-  CHECK(requests > kWaitsForRun, "runs rule 1: a run saves four waits or more");
+  CHECK(requests > RunPlan::kLeastWaits, "runs rule 1: a run saves four waits or more");
   CHECK(!undecided_run_, "runs rule 3: a run overlaps only decided runs");
   const EffectOrder::Rules order_rules = rules();
   PipelineRun run;
