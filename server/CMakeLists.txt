@@ -169,6 +169,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc
           execution/transactions/transaction_queue_test.cc shard/transactions/branch_messages_test.cc
+          client/pipeline/request_order_test.cc
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
     BATCH execution/transfer/slot_use_test.cc
           execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
@@ -192,7 +193,8 @@ if(CAPSTAN_TESTS)
             testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
             testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
             testing/simulation/forwarding_simulation_test.cc testing/simulation/max_age_simulation_test.cc
-            testing/simulation/pipeline_prefix_simulation_test.cc)
+            testing/simulation/pipeline_prefix_simulation_test.cc testing/simulation/publishing_run_simulation_test.cc
+            testing/simulation/round_trip_simulation_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
   if(NOT CAPSTAN_SANITIZE)
     target_link_libraries(simulation-tests PRIVATE PkgConfig::JEMALLOC)

@@ -369,6 +369,26 @@ BOOST_AUTO_TEST_CASE(a_run_and_its_endings_travel_in_the_form_of_exec) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(the_ids_of_a_run_arrive_if_they_name_its_commands) {
+  Task task;
+  task.consistency.timeout_ms = 1000;
+  task.spans = true;
+  Run& run = task.payload.emplace<Run>();
+  for (int i = 0; i < 3; ++i) run.commands.push_back({find_by_full_name("incr"), 0, arguments({"incr", "a"})});
+  run.identities = {{0, 1, false, {"first", 4}, 5}, {1, 2, true, {"second", 6}, UINT64_MAX}};
+  const std::unique_ptr<Task> read = decoded(1, task);
+  const auto fields = [](const Run::Identity& each) {
+    return std::tie(each.first_command, each.commands, each.is_block, each.id, each.hash);
+  };
+  BOOST_TEST(std::ranges::equal(read->as<Run>()->identities, run.identities, {}, fields, fields));
+  for (const uint32_t commands : {0U, 3U, UINT32_MAX}) {
+    run.identities[1].commands = commands;
+    resp::OutputBuffer out;
+    encode_call(1, task, 5000, out);
+    BOOST_TEST(!decode_call(Message(out).view(), 9000).ok());
+  }
+}
+
 BOOST_AUTO_TEST_CASE(the_flag_of_a_run_fits_only_a_spanning_exec) {
   const auto is_taken = [](std::string_view flags, const std::vector<std::string_view>& payload) {
     std::vector<std::string_view> words{"call", "1", "1", "1", "0", "strong", "2", "1000", "reach", flags};

@@ -88,6 +88,25 @@ BOOST_AUTO_TEST_CASE(a_reply_arrives_as_it_was_sent) {
   BOOST_TEST(BranchReply::decode(sent.encode() + '\1').error == kMalformedReplyError);
 }
 
+BOOST_AUTO_TEST_CASE(the_events_of_a_run_arrive_with_their_calls) {
+  BranchRequest request{.header = {.is_run = true, .returns_events = true}};
+  for (const CommandSpec* const spec : {&kClaimNewId, &kRememberReply})
+    request.calls.push_back(call_of(*spec, {spec->name, "client", "argument"}, kSessionDatabase));
+  BOOST_TEST(request_in(bytes_of(request)).value().header.returns_events);
+  request.calls[1].database = 0;
+  BOOST_TEST(!request_in(bytes_of(request)));
+
+  std::vector<Event> events{{EventClass::kList, 3, "rpush", "key"}, {EventClass::kMessage, 0, "", "news", "text"}};
+  BranchReply sent{.results = {{"+OK\r\n"}, {.reply = ":1\r\n", .events = take_events(events)}}};
+  const BranchReply read = BranchReply::decode(sent.encode());
+  BOOST_REQUIRE(events.empty() && read.results.at(0).events.empty());
+  BOOST_REQUIRE(decode_events(read.results.at(1).events, events) && events.size() == 2);
+  BOOST_TEST((events[0].event_class == EventClass::kList && events[0].database == 3 && events[0].name == "rpush"));
+  BOOST_TEST((events[0].key == "key" && events[1].key == "news" && events[1].message == "text"));
+  sent.results[1].events.pop_back();
+  BOOST_TEST(BranchReply::decode(sent.encode()).error == kMalformedReplyError);
+}
+
 BOOST_AUTO_TEST_CASE(a_returned_run_has_the_form_that_protocol_version_4_knows) {
   using Status = BranchReply::Status;
   const std::string bytes =

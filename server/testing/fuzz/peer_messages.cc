@@ -138,6 +138,7 @@ Inputs peer_message_samples() {
   append.entries = {{3, record, members}};
   std::string item;
   cluster::encode_batch_item(1, append, Encoder(item));
+  std::vector<Event> events{{EventClass::kList, 1, "rpush", "k"}, {EventClass::kMessage, 0, "", "news", "text"}};
   Inputs samples = {
       join_fields({"raft item", item}),
       join_fields({"raft", "1", "0", "append", "1", "2", "3", "commit", "4", "entries", "1", "3", record, members}),
@@ -145,10 +146,13 @@ Inputs peer_message_samples() {
       join_fields({call, "maxage", "5", "w", "2", "exec", "1", "0", "k", "9", "0", "incr", "2", "INCR", "k"}),
       join_fields({call, "watch", "0", "k"}),
       join_fields({call, "reach", "7", "earlier", "1", clock, "command", "0", "rename", "RENAME", "a", "b"}),
+      join_fields(
+          {call, "reach", "35", "runid", "0", "1", "0", "me", "1", "9", "exec", "0", "0", "incr", "2", "INCR", "k"}),
       join_fields({call, "probe", "5", "command", "0", "blpop", "BLPOP", "k", "0"}),
       join_fields({call, "branch", branch_request_sample()}),
       join_fields({"branch", branch_request_sample()}),
       join_fields({"branch reply", BranchReply{.results = {{"+OK\r\n"}, {"", 1, {"k"}}}}.encode()}),
+      join_fields({"branch reply", BranchReply{.results = {{":1\r\n", 0, {}, take_events(events)}}}.encode()}),
       join_fields({"prepared", PreparedRow{.locks = {{}, {1, {}}, {1, "k"}}, .record = record}.encode()}),
       join_fields({"decision", DecisionRow{Hlc{1}, {1, 2}}.encode()}),
       join_fields({"answer", "1", "7", "spanned", std::string(10, '\1'), "0", clock, "+OK\r\n"}),

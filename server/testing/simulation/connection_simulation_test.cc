@@ -22,7 +22,7 @@ constexpr int kMilliseconds = 3000;
 
 const Plan kPlans[] = {
     {.pipelines = true, .scenarios = {scenarios::a_write_shows_earlier_ones, scenarios::reads_follow_writes}},
-    {.pipelines = true, .upgrades = true},
+    {.pipelines = true, .first_protocol = first_version(Capability::kRuns) - 1},
     {.scenarios = {scenarios::keys_expire_on_time, scenarios::keys_expire_during_a_script,
                    scenarios::fields_expire_during_a_script, scenarios::options_show_a_weak_write,
                    scenarios::timeouts_end_requests, scenarios::waits_take_one_job,
@@ -31,15 +31,29 @@ const Plan kPlans[] = {
     {.scenarios = {scenarios::flushall_is_atomic, scenarios::flushall_is_atomic}},
 };
 
+// Returns a plan for the mixed pipelines. Its features vary with the seed, independently of the number of nodes.
+Plan mixed_plan(uint64_t seed) {
+  constexpr ProtocolVersion kFirstProtocols[] = {kNewestProtocol, first_version(Capability::kOpenRuns) - 1,
+                                                 kNewestProtocol, first_version(Capability::kRuns) - 1};
+  return {.pipelines = seed % 5 < 2,
+          .scenarios = {scenarios::mixes_keep_the_released_orders, scenarios::mixes_keep_the_released_orders,
+                        scenarios::mixes_keep_the_order_key},
+          .order = PipelineOrder::kKey,
+          .first_protocol = kFirstProtocols[seed % 4],
+          .notifies = seed % 7 < 3};
+}
+
 // Returns the traces.
 std::vector<uint64_t> simulate(uint64_t seed, Findings& sum) {
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
   std::vector<uint64_t> traces;
-  for (const Plan& plan : kPlans) {
-    traces.push_back(ConnectionSimulator(seed, plan, sum).run(kMilliseconds));
+  const auto run = [&](const Plan& plan, int milliseconds) {
+    traces.push_back(ConnectionSimulator(seed, plan, sum).run(milliseconds));
     BOOST_CHECK_MESSAGE(sum.violation.empty(), "seed " << seed << ": " << sum.violation);
     sum.violation.clear();
-  }
+  };
+  for (const Plan& plan : kPlans) run(plan, kMilliseconds);
+  run(mixed_plan(seed), kSanitized ? 500 : kMilliseconds / 2);
   return traces;
 }
 
@@ -50,7 +64,7 @@ void print(const Findings& sum) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
-  constexpr size_t kPromises = 28;
+  constexpr size_t kPromises = 40;
   Findings sum;
   with_new_seeds({.sanitized = 1, .usual = 9}, [&sum](uint64_t seed) { simulate(seed, sum); });
   print(sum);
@@ -101,8 +115,8 @@ void expect_caught(TransactionMutant mutant, const Plan& plan, const std::string
   expect_kept(seed, plan);
 }
 
-void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std::string& promise) {
-  expect_caught(mutant, Plan{.scenarios = std::vector(6, scenario)}, promise);
+void expect_caught(TransactionMutant mutant, Actor::Scenario scenario, const std::string& promise, size_t actors = 6) {
+  expect_caught(mutant, Plan{.scenarios = std::vector(actors, scenario)}, promise);
 }
 
 }  // namespace
@@ -112,7 +126,7 @@ BOOST_AUTO_TEST_CASE(mutant_orders_a_pipeline_only_within_each_shard) {
   Plan ordered{.pipelines = true};
   ordered.crash_chance = 0.003;
   Plan unordered = ordered;
-  unordered.order_across_shards = false;
+  unordered.order = PipelineOrder::kShard;
   for (const char* const promise : {"requests take effect in order", "a broken connection leaves a prefix"})
     expect_kept(expect_broken(promise, unordered), ordered);
 }
@@ -132,6 +146,25 @@ BOOST_AUTO_TEST_CASE(mutant_commits_a_run_shard_by_shard) {
 
 BOOST_AUTO_TEST_CASE(mutant_scans_past_a_prepared_run) {
   expect_caught(TransactionMutant::kScansIgnoreLocks, scenarios::a_write_shows_earlier_ones, "a scan sees");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_passes_queued_requests) {
+  expect_caught(TransactionMutant::kPassesQueuedRequests, scenarios::mixes_keep_the_released_orders, "a request sees",
+                2);
+  expect_caught(TransactionMutant::kPassesQueuedRequests, scenarios::mixes_keep_the_order_key, "a request sees", 2);
+}
+
+BOOST_AUTO_TEST_CASE(mutant_publishes_before_earlier_writes) {
+  expect_caught(TransactionMutant::kMessagesPassWrites, scenarios::mixes_keep_the_released_orders, "a message follows",
+                2);
+}
+
+BOOST_AUTO_TEST_CASE(mutant_lets_a_weak_write_pass_strong_ones) {
+  expect_caught(TransactionMutant::kWeakWritesPassStrong, scenarios::mixes_keep_the_order_key, "a write follows", 2);
+}
+
+BOOST_AUTO_TEST_CASE(mutant_ignores_the_keys_in_the_order_key) {
+  expect_caught(TransactionMutant::kIgnoresKeys, scenarios::mixes_keep_the_order_key, "a request sees", 2);
 }
 
 BOOST_AUTO_TEST_CASE(mutant_lets_keys_expire_during_a_script) {

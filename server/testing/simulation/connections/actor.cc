@@ -6,6 +6,7 @@ namespace capstan {
 
 Actor::Actor(uint64_t seed, uint64_t number, Scenario scenario, SimulatedCluster& cluster, Findings& findings)
     : random_(seed),
+      number_(number),
       last_number_(number * 10'000'000 + random_.below(5'000'000)),
       cluster_(cluster),
       findings_(findings),
@@ -22,8 +23,13 @@ bool Actor::step(bool repeats) {
   return fiber_.ended();
 }
 
+void Actor::note_error(uint64_t client) {
+  for (Client& each : clients_) each.had_error |= each.id == client;
+}
+
 void Actor::play(Scenario scenario) {
   while (repeats_ && !cancelled_) {
+    round_began_ = cluster_.now();
     scenario(*this);
     for (const Client& client : clients_) {
       if (client.node.process) cluster_.enter(client.node).disconnect(client.id);
@@ -46,11 +52,12 @@ Actor::Future& Actor::send(Client& client, Commands commands, Consistency consis
   process.submit({.client = client.id,
                   .consistency = std::move(consistency),
                   .commands = std::move(commands),
+                  .database = client.database,
                   .port = client.port},
                  [&future](const SimulatedReply& reply) { future = reply; });
   process.listen(client.id, [&client](const SimulatedReply& message) {
     client.lost = message.connection_lost;
-    CHECK(client.lost || message.bytes.starts_with('>'), "a request is answered once");
+    CHECK(client.lost || client.subscribes || message.bytes.starts_with('>'), "a request is answered once");
     if (!client.lost) client.pushes.push_back(message.bytes);
   });
   return future;

@@ -21,6 +21,9 @@ class Actor {
     ListenerKind port;
     bool lost = false;  // all further requests fail
     std::vector<std::string> pushes;
+    Database database = 0;
+    bool subscribes = false;  // with RESP2; its messages count as pushes
+    bool had_error = false;   // also if the error has not reached the client
   };
 
   // `number` is above 0, and differs between actors. The references outlive the actor.
@@ -30,10 +33,17 @@ class Actor {
 
   // Before each step of the cluster. Without `repeats`, it only finishes the current round. Returns true when it has.
   bool step(bool repeats);
+  // As in SimulationObserver.
+  void note_error(uint64_t client);
+  // A crash or partition disturbs the cluster until then.
+  void note_fault(consensus::Time until) { calm_from_ = std::max(calm_from_, until); }
 
   // --- for scenarios; clients and futures last until the end of the round
   Random& random() { return random_; }
   SimulatedCluster& cluster() { return cluster_; }
+  uint64_t number() const { return number_; }
+  // No node was down or cut off in this round so far.
+  bool is_calm() const { return round_began_ > calm_from_; }
   // A new one each time. As a key, it lies in a random slot.
   std::string name(const std::string& kind) { return kind + '-' + std::to_string(++last_number_); }
   Client& connect(const SimulatedNode& node, ListenerKind port = ListenerKind::kPlain);
@@ -56,6 +66,7 @@ class Actor {
   void play(Scenario scenario);
 
   Random random_;
+  const uint64_t number_;
   uint64_t last_number_;
   SimulatedCluster& cluster_;
   Findings& findings_;
@@ -63,6 +74,8 @@ class Actor {
   std::deque<Future> futures_;
   const Future* awaited_ = nullptr;
   consensus::Time wake_at_ = 0;
+  consensus::Time round_began_ = 0;
+  consensus::Time calm_from_ = 0;
   bool repeats_ = true;
   bool cancelled_ = false;
   Fiber fiber_;

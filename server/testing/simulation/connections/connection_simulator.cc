@@ -2,6 +2,7 @@
 
 #include "server/node/layout_keeper.h"
 #include "server/process/log.h"
+#include "server/testing/simulation/transaction_checks.h"
 
 namespace capstan {
 namespace {
@@ -17,10 +18,10 @@ SimulatedCluster::Options connection_options(uint64_t seed, const ConnectionSimu
   options.settings.io_threads = static_cast<unsigned>(random.between(1, 3));
   if (random.chance(0.5)) options.settings.append_fsync = Fsync::kAlways;
   options.settings.sloppy = false;
-  options.settings.pipeline_order = !plan.order_across_shards ? PipelineOrder::kShard
-                                    : seed % 2 == 0           ? PipelineOrder::kStrong
-                                                              : PipelineOrder::kConnection;
-  if (plan.upgrades && nodes > 1) options.first_protocol = first_version(Capability::kRuns) - 1;
+  options.settings.pipeline_order =
+      plan.order.value_or(seed % 2 == 0 ? PipelineOrder::kStrong : PipelineOrder::kConnection);
+  if (plan.notifies) options.settings.notify_events = parse_event_flags("Kl").value();
+  if (nodes > 1) options.first_protocol = plan.first_protocol;
   return options;
 }
 
@@ -43,6 +44,7 @@ ConnectionSimulator::~ConnectionSimulator() {
 
 void ConnectionSimulator::failed(uint64_t client) {
   if (pipelines_) pipelines_->failed(client);
+  for (Actor& actor : actors_) actor.note_error(client);
 }
 
 // ---- faults
@@ -52,7 +54,13 @@ void ConnectionSimulator::crash(SimulatedNode& node) {
   log_info(node.name + " crashes " + cluster_.describe());
   cluster_.crash(node);
   if (cluster_.options().settings.append_fsync == Fsync::kAlways) node.disk->lose_power();
-  heal_at_ = cluster_.now() + random_.between(1, 100) * consensus::kMillisecond;
+  heal_after(random_.between(1, 100));
+}
+
+void ConnectionSimulator::heal_after(int64_t milliseconds) {
+  constexpr consensus::Time kTimeToReconnect = 100 * consensus::kMillisecond;
+  heal_at_ = cluster_.now() + milliseconds * consensus::kMillisecond;
+  for (Actor& actor : actors_) actor.note_fault(heal_at_ + kTimeToReconnect);
 }
 
 void ConnectionSimulator::heal() {
@@ -76,9 +84,21 @@ void ConnectionSimulator::count_runs(const SimulatedNode& node) {
     const TransactionManager::Statistics& counted = executor->transactions().statistics();
     if (counted.runs != 0) findings_.checked["runs"] += counted.runs;
     if (counted.returned_runs != 0) findings_.checked["returned runs"] += counted.returned_runs;
-    if (counted.runs + counted.returned_runs != 0 && cluster_.options().first_protocol < kNewestProtocol)
+    if (counted.runs + counted.returned_runs != 0 && !supports(cluster_.options().first_protocol, Capability::kRuns))
       findings_.expect(std::ranges::all_of(cluster_.nodes(), &SimulatedNode::is_upgraded),
                        "runs begin after the last upgrade", node.name);
+  }
+}
+
+void ConnectionSimulator::check_open_runs() {
+  if (supports(cluster_.options().first_protocol, Capability::kOpenRuns)) return;
+  const bool is_upgraded = std::ranges::all_of(cluster_.nodes(), &SimulatedNode::is_upgraded);
+  for (const SimulatedNode& node : cluster_.nodes()) {
+    if (!node.process) continue;
+    node.process->for_each_attempt([&](const TransactionAttempt& attempt) {
+      if (attempt.coordinator().header().returns_events)
+        findings_.expect(is_upgraded, "runs take messages only after the last upgrade", node.name);
+    });
   }
 }
 
@@ -97,7 +117,7 @@ void ConnectionSimulator::disturb() {
   } else if (choice == 20) {
     log_info(node.name + " is isolated " + cluster_.describe());
     cluster_.isolate(node);
-    heal_at_ = cluster_.now() + random_.between(1, random_.chance(0.2) ? 2000 : 300) * consensus::kMillisecond;
+    heal_after(random_.between(1, random_.chance(0.2) ? 2000 : 300));
   } else {
     shard.checkpoint([](const Result<>&) {});
   }
@@ -126,6 +146,12 @@ bool ConnectionSimulator::step_actors(bool repeat) {
   return finished;
 }
 
+void ConnectionSimulator::check_remains() {
+  std::string remains;
+  const bool is_clean = cluster_.step_until([&] { return (remains = find_transaction_remains(cluster_)).empty(); });
+  findings_.expect(is_clean, "transactions leave nothing behind", remains);
+}
+
 uint64_t ConnectionSimulator::run(int milliseconds) {
   cluster_.set_crash_point([this](SimulatedNode& node) {
     if (random_.chance(crash_chance_)) crash(node);
@@ -136,6 +162,7 @@ uint64_t ConnectionSimulator::run(int milliseconds) {
     step_actors(true);
     disturb();
     cluster_.step(true);
+    check_open_runs();
   }
   cluster_.set_crash_point({});
   heal();
@@ -144,6 +171,7 @@ uint64_t ConnectionSimulator::run(int milliseconds) {
   });
   findings_.expect(ended, "every request ends after healing", cluster_.describe());
   if (pipelines_ && findings_.violation.empty()) pipelines_->check();
+  if (findings_.violation.empty()) check_remains();
   for (const SimulatedNode& node : cluster_.nodes()) count_runs(node);
   return cluster_.trace();
 }

@@ -15,9 +15,10 @@ class ConnectionSimulator final : private SimulationObserver {
   struct Plan {
     bool pipelines = false;
     std::vector<Actor::Scenario> scenarios;
-    bool order_across_shards = true;  // the directive pipeline-order
-    bool upgrades = false;            // a cluster begins with the protocol before runs, and is upgraded node by node
-    double crash_chance = 0.00003;    // in the middle of each loop iteration
+    std::optional<PipelineOrder> order;  // the directive pipeline-order; nullopt: `connection` or `strong`
+    ProtocolVersion first_protocol = kNewestProtocol;  // of a cluster, which is then upgraded node by node
+    bool notifies = false;                             // of changes to lists
+    double crash_chance = 0.00003;                     // in the middle of each loop iteration
   };
 
   // The run is added to `findings`, which outlives the simulator.
@@ -33,9 +34,12 @@ class ConnectionSimulator final : private SimulationObserver {
   void crash(SimulatedNode& node);
   void disturb();
   void reshard(SimulatedNode& node);
+  void heal_after(int64_t milliseconds);
   void heal();
   void upgrade_next();
   void count_runs(const SimulatedNode& node);
+  void check_open_runs();
+  void check_remains();
 
   Random random_;
   const double crash_chance_;

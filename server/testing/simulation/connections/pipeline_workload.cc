@@ -149,14 +149,16 @@ void PipelineWorkload::hear(const std::string& message) {
 // ---- checks
 
 // A read may pass publications, and reads of other shards. A write that was answered UNCERTAIN may take
-// effect at any time.
+// effect at any time. In the order `key`, a write may pass publications too.
 void PipelineWorkload::order_requests(const SharedConnection& connection) {
+  const bool orders_by_key = cluster_.options().settings.pipeline_order == PipelineOrder::kKey;
   for (const size_t index : connection.requests) {
     ObservedTransaction& later = history_[index];
     if (later.fate != ObservedTransaction::Fate::kCommitted || begins_with(later, "echo")) continue;
     for (const size_t before : connection.requests) {
       const ObservedTransaction& earlier = history_[before];
       if (before >= index || earlier.end < later.begin || begins_with(earlier, "echo")) continue;
+      if (orders_by_key && begins_with(earlier, "publish") && !begins_with(later, "publish")) continue;
       if (!begins_with(later, "lrange") || begins_with(earlier, "rpush") || share_a_key(earlier, later))
         later.follows.push_back(before);
     }

@@ -22,6 +22,9 @@ void tracking_skips_own_writes(Actor& actor);
 // --- pipelines
 void a_write_shows_earlier_ones(Actor& actor);
 void reads_follow_writes(Actor& actor);
+// Mixed levels, messages, IDs and scans in one pipeline. Each actor needs a number below 16, which is its database.
+void mixes_keep_the_released_orders(Actor& actor);
+void mixes_keep_the_order_key(Actor& actor);
 
 // --- commands across shards
 void failed_sorts_keep_siblings(Actor& actor);

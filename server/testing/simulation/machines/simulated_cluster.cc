@@ -318,6 +318,7 @@ bool SimulatedCluster::is_muted(unsigned node, ShardId shard) const {
 }
 
 consensus::Time SimulatedCluster::arrival(double chance_of_delay) {
+  if (options_.fixed_delay != 0) return now_ + options_.fixed_delay;
   return now_ + (random_.chance(chance_of_delay) ? random_.between(1, 60) : 1) * kMillisecond / 2;
 }
 

@@ -72,6 +72,7 @@ class SimulatedCluster {
     bool has_transactions = true;
     ProtocolVersion first_protocol = kNewestProtocol;
     bool slow_disks = false;  // SimulatedNode::sync_time may be set
+    Time fixed_delay = 0;     // of every message between nodes; 0: the delays are random
   };
 
   // Starts the founders. The observer outlives the cluster.

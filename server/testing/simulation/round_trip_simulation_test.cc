@@ -1,0 +1,186 @@
+// Mixing kinds of requests on one connection costs few round trips more than the slowest kind alone. The links have a
+// fixed delay and computing takes no simulated time, so the counts do not depend on the machine.
+// `--log_level=all` prints them.
+
+#include <boost/test/unit_test.hpp>
+#include <map>
+#include <string>
+#include <vector>
+
+#include "base/random_testing.h"
+#include "server/testing/simulation/machines/simulated_cluster.h"
+
+namespace capstan {
+
+BOOST_AUTO_TEST_SUITE(round_trip_simulation_test)
+
+namespace {
+
+constexpr consensus::Time kRoundTrip = 6 * consensus::kMillisecond;
+constexpr size_t kRequests = 200;
+// A mix may need a run where its kinds alone need none.
+constexpr double kRoundTripsOfARun = 5;
+
+// In the commands, KEY stands for a key that no other request of the pipeline uses.
+struct Kind {
+  std::string name;
+  Level level;
+  std::vector<CommandWords> commands;
+  bool has_id = false;
+  bool uses_all_keys = false;  // the order `key` does not help it
+};
+
+const Kind kKinds[] = {
+    {"SET", Level::kStrong, {{"set", "KEY", "1"}}},
+    {"GET", Level::kStrong, {CommandWords{"get", "KEY"}}},
+    {"LOCAL INCR", Level::kLocal, {CommandWords{"incr", "KEY"}}},
+    {"LOCAL GET", Level::kLocal, {CommandWords{"get", "KEY"}}},
+    {"EVENTUAL SET", Level::kEventual, {{"set", "KEY", "1"}}},
+    {"EVENTUAL GET", Level::kEventual, {CommandWords{"get", "KEY"}}},
+    {"PUBLISH", Level::kStrong, {{"publish", "news", "1"}}},
+    {"MGET", Level::kStrong, {{"mget", "KEY", "KEY"}}},
+    {"MULTI", Level::kStrong, {{"set", "KEY", "1"}, {"publish", "news", "1"}}},
+    {"EVAL", Level::kStrong, {{"eval", "return redis.call('incr', KEYS[1])", "1", "KEY"}}},
+    {"ID", Level::kStrong, {CommandWords{"incr", "KEY"}}, true},
+    {"TIME", Level::kStrong, {{"time"}}},
+    {"DBSIZE", Level::kStrong, {{"dbsize"}}, false, true},
+};
+const Kind& kSet = kKinds[0];
+
+// The requests take their kinds from it in turn.
+using Mix = std::vector<const Kind*>;
+
+std::string name_of(const Mix& mix) {
+  std::map<std::string, size_t> counts;
+  for (const Kind* const kind : mix) ++counts[kind->name];
+  std::string name;
+  for (const auto& [kind, count] : counts) name += (name.empty() ? "" : " + ") + std::to_string(count) + ' ' + kind;
+  return name;
+}
+
+// All pairs, each kind as one in twenty among each other kind, and random mixes of three to six kinds.
+std::vector<Mix> mixes_of(const Mix& kinds) {
+  std::vector<Mix> mixes;
+  for (const Kind* const usual : kinds) {
+    for (const Kind* const other : kinds) {
+      if (usual < other) mixes.push_back({usual, other});
+      if (usual != other) mixes.emplace_back(20, usual)[10] = other;
+    }
+  }
+  Random random(1);
+  for (int i = 0; i < 20; ++i) {
+    Mix chosen;
+    for (int64_t left = random.between(3, 6); left > 0; --left) chosen.push_back(kinds[random.below(kinds.size())]);
+    for (const Kind*& kind : mixes.emplace_back(20)) kind = chosen[random.below(chosen.size())];
+  }
+  return mixes;
+}
+
+SimulatedCluster::Options steady_cluster(uint32_t shards, PipelineOrder order) {
+  SimulatedCluster::Options options{.small_limits = false, .fixed_delay = kRoundTrip / 2};
+  options.settings.shards = shards;
+  options.settings.pipeline_order = order;
+  // Each reading of the simulated clock uses up a part of the scripts' time slice, which these two limit.
+  options.settings.script_blocking_limit_ms = options.settings.stall_timeout_ms = 60'000;
+  return options;
+}
+
+// Three nodes. The client's node follows shard 0, and the third node has a subscriber.
+class World : SimulationObserver {
+ public:
+  World(uint32_t shards, PipelineOrder order) : cluster_(1, steady_cluster(shards, order), *this) {
+    for (ShardId shard = 0; shard < shards; ++shard)
+      BOOST_REQUIRE(cluster_.step_until([&] { return cluster_.homes(shard)[0]->member(shard)->serves(); }));
+    const SimulatedNode& third = *cluster_.homes(0)[2];
+    BOOST_REQUIRE(cluster_.call(third, {.commands = {{"subscribe", "news"}}}).starts_with('*'));
+    cluster_.enter(third).listen(1, [](const SimulatedReply&) {});
+    for (const Kind& kind : kKinds) round_trips({&kind}, 20);  // stores the script, and starts follower reads
+  }
+
+  // On a new connection, with at most kRequests in flight.
+  double round_trips(const Mix& mix, size_t requests = kRequests) {
+    const SimulatedNode& follower = *cluster_.homes(0)[1];
+    const consensus::Time start = cluster_.now();
+    size_t sent = 0;
+    size_t answered = 0;
+    ++client_;
+    BOOST_REQUIRE(cluster_.step_until([&] {
+      for (; sent < std::min(requests, answered + kRequests); ++sent) {
+        cluster_.enter(follower).submit(request_of(*mix[sent % mix.size()], sent), [&](const SimulatedReply& reply) {
+          if (reply.failed()) BOOST_ERROR(name_of(mix) << ": " << reply.bytes);
+          ++answered;
+        });
+      }
+      return answered == requests;
+    }));
+    cluster_.enter(follower).disconnect(client_);
+    return static_cast<double>(cluster_.now() - start) / kRoundTrip;
+  }
+
+ private:
+  SimulatedRequest request_of(const Kind& kind, size_t index) const {
+    SimulatedRequest request{client_, {{kind.level}}, kind.commands};
+    const std::string name = kind.name + std::to_string(index);
+    for (CommandWords& words : request.commands) {
+      for (size_t i = 0; i < words.size(); ++i) {
+        if (words[i] == "KEY") words[i] = name + ':' + std::to_string(i);
+      }
+    }
+    if (kind.has_id) request.consistency.id = RequestId{name, client_};
+    return request;
+  }
+
+  SimulatedCluster cluster_;
+  uint64_t client_ = 1;
+};
+
+void check_mixes(PipelineOrder order, bool (*is_included)(const Kind&)) {
+  Mix kinds;
+  for (const Kind& kind : kKinds) {
+    if (is_included(kind)) kinds.push_back(&kind);
+  }
+  const std::vector<Mix> mixes = mixes_of(kinds);
+  for (const uint32_t shards : {1, 4}) {
+    World world(shards, order);
+    std::map<const Kind*, double> alone;
+    for (const Kind* const kind : kinds) {
+      alone[kind] = world.round_trips({kind});
+      BOOST_TEST_MESSAGE(shards << " shards: " << alone[kind] << " for " << kind->name << " alone");
+    }
+    for (size_t i = 0; i < mixes.size(); i += kSanitized ? 41 : 1) {
+      double slowest = 0;
+      for (const Kind* const kind : mixes[i]) slowest = std::max(slowest, alone[kind]);
+      const double count = world.round_trips(mixes[i]);
+      BOOST_TEST(count <= 2 * slowest + kRoundTripsOfARun,
+                 shards << " shards: " << count << " for " << name_of(mixes[i]) << ", slowest alone " << slowest);
+    }
+  }
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(any_mix_on_keys_is_quick_in_the_order_key) {
+  check_mixes(PipelineOrder::kKey, [](const Kind& kind) { return !kind.uses_all_keys; });
+}
+
+BOOST_AUTO_TEST_CASE(any_mix_without_weak_levels_is_quick_in_the_default_order) {
+  check_mixes(PipelineOrder::kConnection, [](const Kind& kind) { return kind.level == Level::kStrong; });
+}
+
+BOOST_AUTO_TEST_CASE(a_write_and_a_change_of_level_cost_about_one_commit_in_the_default_order) {
+  constexpr size_t kPairs = 20;
+  for (const uint32_t shards : {1, 4}) {
+    World world(shards, PipelineOrder::kConnection);
+    const double commit = world.round_trips({&kSet}, 1);
+    for (const Kind& kind : kKinds) {
+      if (kind.level == Level::kStrong) continue;
+      const double pair = world.round_trips({&kSet, &kind}, 2 * kPairs) / kPairs;
+      BOOST_TEST(pair <= 1.5 * commit,
+                 shards << " shards: " << pair << " for SET and " << kind.name << ", SET " << commit);
+    }
+  }
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan
