@@ -47,7 +47,9 @@ std::vector<ShardId> PhaseFaults::find_coordinated(SimulatedNode& node, const Fa
   std::vector<ShardId> found;
   node.process->for_each_attempt([&](const TransactionAttempt& attempt) {
     const Coordinator& coordinator = attempt.coordinator();
-    if (static_cast<int>(coordinator.phase()) != static_cast<int>(plan.phase) || !random_.chance(0.5)) return;
+    using enum Coordinator::Phase;
+    constexpr Coordinator::Phase kByPlan[] = {kExecuting, kPreparing, kDeciding, kCommitting};
+    if (coordinator.phase() != kByPlan[static_cast<size_t>(plan.phase)] || !random_.chance(0.5)) return;
     std::vector<ShardId> shards = attempt.requests()[0]->shards;
     std::erase(shards, coordinator.header().id.home);
     if (shards.empty()) return;
