@@ -245,3 +245,14 @@ def test_only_the_requests_that_ask_for_a_quorum_can_miss_it(context):
         replies = client.pipeline(commands)
     assert [reply.value[:10] for reply in replies] == [b"NOREPLICAS", b"OK", b"OK", b"OK", b"OK"] * 8
     assert counted(node, "runs") > before
+
+
+def test_a_run_that_returns_goes_on_without_further_input(context):
+    """The LOCAL write is answered at once while the queue starts, and the run takes all that is left."""
+    cluster = context.cluster(3, {**CALM, "shards": 4, "io-threads": 1})
+    cluster.place_leaders()
+    node = cluster.nodes[0]
+    node.call("SET", "long", "x" * (5 << 20))
+    with node.connect() as client:
+        values(client, [("SET", "{c}", 1), local("INCR", "{b}"), *sets(20), ("GET", "long")])
+    assert counted(node, "returned_runs") > 0
