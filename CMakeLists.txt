@@ -28,12 +28,14 @@ include(deploy/requirements.cmake)
 
 find_program(CCACHE ccache)
 if(CCACHE AND NOT CAPSTAN_PROFILE STREQUAL use)  # what it wants to be told before it remembers anything that uses a precompiled header
-  set(CMAKE_CXX_COMPILER_LAUNCHER ${CMAKE_COMMAND} -E env CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_DEPEND=1
-      ${CCACHE})
+  set(CMAKE_CXX_COMPILER_LAUNCHER env CCACHE_SLOPPINESS=pch_defines,time_macros CCACHE_DEPEND=1 ${CCACHE})
 endif()
+include(deploy/compiler_memory.cmake)
+list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER ${fast_memory})
 
-# CHECK stays on in every build; NDEBUG only silences the libraries' own asserts.
-set(CMAKE_CXX_FLAGS_RELEASE "-O3 -g1 -DNDEBUG")
+# CHECK stays on in every build; NDEBUG only silences the libraries' own asserts. Debug information would slow down the
+# build, and backtraces and profiles need only symbols and frame pointers.
+set(CMAKE_CXX_FLAGS_RELEASE "-O3 -DNDEBUG")
 add_compile_options(-Wall -Wextra -Wshadow -Wnon-virtual-dtor -Wno-missing-field-initializers -fno-omit-frame-pointer)
 # ARM's defaults differ from x86-64's, and replicas on both must compute the same results.
 add_compile_options(-fsigned-char -ffp-contract=off)
@@ -73,8 +75,6 @@ endif()
 if(CAPSTAN_SANITIZE)
   add_compile_options(-fsanitize=${CAPSTAN_SANITIZE} -fno-sanitize-recover=all)
   add_link_options(-fsanitize=${CAPSTAN_SANITIZE})
-  # clang compiles faster with jemalloc and huge pages.
-  list(PREPEND CMAKE_CXX_COMPILER_LAUNCHER env LD_PRELOAD=libjemalloc.so.2 MALLOC_CONF=thp:always)
 endif()
 if(CAPSTAN_PROFILE AND NOT CMAKE_CXX_COMPILER_ID STREQUAL "GNU")
   message(FATAL_ERROR "profile-guided optimisation needs GCC")

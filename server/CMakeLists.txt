@@ -21,7 +21,7 @@ set(server_headers ${THIRD_PARTY_HEADERS} [["server/table/command.h"]])
 add_library(precompiled-for-server OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
 target_precompile_headers(precompiled-for-server PRIVATE ${server_headers})
 # ccache takes the previous precompiled header for the input of the next one, and may then return a stale result.
-set_target_properties(precompiled-for-server PROPERTIES CXX_COMPILER_LAUNCHER "")
+set_target_properties(precompiled-for-server PROPERTIES CXX_COMPILER_LAUNCHER "${fast_memory}")
 
 # With sanitizers, optimising takes more than half of the compile time. It pays only for the code that the simulations
 # run, and with TSan for the code that serves clients. The other batches then join the unoptimised capstan-server-admin.
@@ -75,7 +75,7 @@ target_compile_options(capstan-server-admin PRIVATE $<$<CONFIG:Release>:-O1>)
 if(CAPSTAN_SANITIZE)
   target_compile_options(capstan-server-admin PRIVATE -O0)
   target_precompile_headers(capstan-server-admin PRIVATE ${server_headers})
-  set_target_properties(capstan-server-admin PROPERTIES CXX_COMPILER_LAUNCHER "")
+  set_target_properties(capstan-server-admin PROPERTIES CXX_COMPILER_LAUNCHER "${fast_memory}")
   # Moves these objects to the end of the archive, so that the linker prefers optimised copies of inline functions.
   add_custom_command(TARGET capstan-server POST_BUILD COMMAND_EXPAND_LISTS VERBATIM
       COMMAND ${CMAKE_AR} m $<TARGET_FILE:capstan-server> "$<FILTER:$<TARGET_OBJECTS:capstan-server-admin>,INCLUDE,[.]o$>")
