@@ -3,6 +3,7 @@
     test_name(context)        a test, which --only and --skip know as suite/name
     tests(context)            a generator of further (name, test) pairs; these run first, and it starts no server
     setup(context)            starts the servers that the suite's tests share
+    HEAVY = ["name"]          tests with the marker "heavy", which `./capstan test` runs only with --all
     SMALL_SEGMENTS = False    keeps the server's default size of journal segments
 
 A test that needs a compiler declares that with testbed.builds.needs_build.
@@ -94,16 +95,29 @@ class Suite(pytest.Module):
             if name.startswith("test_") and callable(function):
                 yield name.removeprefix("test_"), function
 
+    def heavy_names(self, names):
+        heavy = set(getattr(self.obj, "HEAVY", ()))
+        if unknown := heavy - names:
+            raise self.CollectError("HEAVY names no test of this suite: " + ", ".join(sorted(unknown)))
+        if heavy and heavy == names:
+            raise self.CollectError("HEAVY must leave at least one test of this suite in the quick set")
+        return heavy
+
     def collect(self):
         options = self.config.option
         self.add_marker(pytest.mark.timeout(options.timeout or (DEEP_DEADLINE_S if options.deep else DEADLINE_S)))
-        for name, function in self.functions():
+        functions = list(self.functions())
+        heavy = self.heavy_names({name for name, _ in functions})
+        for name, function in functions:
             full_name = "%s/%s" % (self.path.stem, name)
             if matches(full_name, options.only or [""]) and not matches(full_name, options.skip):
                 # No worker starts a test before all workers have finished collecting.
                 build = None if options.collectonly else getattr(function, "build", None)
                 failure = build and run_build(build, self.new_context(name))
-                yield pytest.Function.from_parent(self, name=name, callobj=as_pytest_function(function, failure))
+                test = pytest.Function.from_parent(self, name=name, callobj=as_pytest_function(function, failure))
+                if name in heavy:
+                    test.add_marker(pytest.mark.heavy)
+                yield test
 
 
 def pytest_pycollect_makemodule(module_path, parent):

@@ -10,6 +10,8 @@ from testbed.client_ports import REDIRECT, call, cluster_with_ports, settle
 from testbed.harness import wait_for
 from suites.backup.backup import archive, back_up, files, restore
 
+HEAVY = ["an_archived_restore"]
+
 
 def milliseconds(text):
     return round(datetime.datetime.fromisoformat(text).timestamp() * 1000)

@@ -13,6 +13,8 @@ from testbed.memory_limit import MemoryLimit
 from testbed.resp import encode
 from suites.clients.greedy_clients import statistic
 
+HEAVY = ["a_client_that_waits_or_reads_is_not_idle", "a_client_that_the_server_holds_up_is_not_stalled"]
+
 MB = 1 << 20
 VALUE = b"x" * (5 * MB)
 READS = encode("GET", "big") * 2

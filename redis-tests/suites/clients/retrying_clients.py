@@ -71,7 +71,7 @@ def test_a_write_that_misses_its_quorum_counts_once(context):
             assert client.run(eventual(*write)) == "UNCERTAIN"
             assert count(node, "w") == number
         reply = client.connection.pipeline([("MULTI",), ("INCR", "w"), eventual("EXEC")])[2]
-        assert reply.value == b"UNCERTAIN 1 of 2 replicas acknowledged; the write is kept and will spread"
+        assert reply.value == b"UNCERTAIN 1 of 2 replicas acknowledged; the write is kept and will spread", reply
 
 
 def test_a_write_behind_a_refused_read_counts_once(context):

@@ -15,6 +15,8 @@ from compare.engine import Comparison
 from testbed.harness import info, wait_for
 from testbed.resp import encode, show
 
+HEAVY = ["a_follower_answers_as_redis_does", "a_majority_is_enough", "what_is_not_agreed_on_is_not_notified"]
+
 
 # What is about keys, not about one process.
 KEYSPACE_CASES = """

@@ -6,6 +6,8 @@ import time
 from testbed.cluster import CALM
 from testbed.harness import wait_for
 
+HEAVY = ["a_busy_leader_stays_and_a_frozen_one_is_replaced", "a_long_computation_causes_no_election"]
+
 FROZEN = "cluster: %s seems frozen"
 
 

@@ -6,6 +6,8 @@ import time
 from testbed.harness import wait_for
 from suites.cluster.cluster_gossip import edit_command_line, view, wait_until_linked
 
+HEAVY = ["all_levels_work_and_a_leader_is_replaced"]
+
 DEADLINE_S = 120.0
 DEFAULTS = {"stall-timeout": "3000"}  # which the harness may lower
 

@@ -11,6 +11,8 @@ import redis
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
 
+HEAVY = ["resolve_replaces_exactly_the_listed_siblings"]
+
 SCENARIOS = os.path.join(os.path.dirname(__file__), "..", "..", "conflicts.scenarios")
 MANUAL = os.path.join(os.path.dirname(__file__), "..", "..", "..", "docs", "conflicts.md")
 PHASES = ("connected", "A is cut off", "B is cut off", "healed")

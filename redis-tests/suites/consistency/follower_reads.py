@@ -8,6 +8,8 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+HEAVY = ["several_shards_on_several_workers"]
+
 
 def count(node, name="follower_reads"):
     with node.connect() as client:

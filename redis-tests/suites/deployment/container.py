@@ -10,6 +10,8 @@ from testbed.container_specs import SECRETS, Spec, backup_pod, compose_service, 
 from testbed.containers import container_engine
 from testbed.harness import wait_for
 
+HEAVY = ["a_replaced_pod_is_ready_only_when_the_next_may_stop", "pods_grow_restart_and_are_backed_up"]
+
 KEYS = [b"key:%d" % number for number in range(60)]
 
 

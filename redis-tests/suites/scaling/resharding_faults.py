@@ -16,6 +16,8 @@ from testbed.resharding import (
 from suites.recovery.cluster_rebuild import lose_disk
 from suites.scaling.resharding import KEYS, expect_keys, fill, wait_for_folders
 
+HEAVY = ["from_a_single_node_to_a_sharded_cluster_and_back"]
+
 DIRECTIVES = {"io-threads": 2, "strong-timeout": 10_000}
 
 

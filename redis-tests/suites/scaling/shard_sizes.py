@@ -16,6 +16,12 @@ from suites.cluster.admin_tool import admin, report
 from suites.storage.faults import fill_up
 from suites.storage.full_disks import free, small_disks
 
+HEAVY = [
+    "a_copy_does_not_count_and_gaps_in_the_ids_are_no_fault",
+    "a_split_shows_its_progress_and_the_replicas_compact_in_turn",
+    "a_cluster",
+]
+
 MEGABYTE = 1 << 20
 VALUE = incompressible(1000).decode()
 

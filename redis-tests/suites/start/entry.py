@@ -12,6 +12,16 @@ from testbed.entry_tree import NODES
 from testbed.harness import wait_for
 from testbed.resp import Connection
 
+HEAVY = [
+    "redis_benchmark",
+    "a_leader_is_paused",
+    "paused_nodes_stop_and_come_up_with_the_others",
+    "a_cluster_keeps_its_shards",
+    "up_after_a_split",
+    "five_nodes",
+    "a_pattern_selects_tests",
+]
+
 KEYS = ["key:%d" % number for number in range(20)]  # of all shards
 
 @contextlib.contextmanager

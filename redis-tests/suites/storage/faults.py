@@ -13,6 +13,8 @@ from testbed.directories import refused_start
 from testbed.harness import Skip, durable, wait_for
 from testbed.resp import Closed, encode
 
+HEAVY = ["crashes_with_recycled_segments"]
+
 SMALL_SEGMENTS = False  # disk sizes and amounts written here assume the default
 MEGABYTE = 1 << 20
 

@@ -12,6 +12,13 @@ from suites.consistency.cluster_restarts import shard_field
 from suites.storage.faults import give_fault
 from suites.storage.full_disks import small_disks
 
+HEAVY = [
+    "the_first_slow_sync_causes_no_election",
+    "a_leader_whose_worker_hangs_in_a_sync_is_replaced",
+    "an_election_waits_for_a_slow_vote",
+    "a_shutdown_of_a_leader_is_only_a_pause",
+]
+
 SMALL_SEGMENTS = False
 PATIENCE_MS = 20000
 CLIENTS = 12

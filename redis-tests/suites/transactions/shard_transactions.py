@@ -10,6 +10,8 @@ from testbed.client_ports import REDIRECT, call, cluster_with_ports, connect
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 
+HEAVY = ["the_long_scripts_of_applications_succeed_with_default_settings"]
+
 shared = {}
 serials = itertools.count(1)
 SHARDED = {"shards": "4", "io-threads": "2"}
