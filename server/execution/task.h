@@ -80,7 +80,7 @@ struct Transaction {
 struct Run {
   enum class Ending : uint8_t {
     kReturned,   // no effect: the connection sends the requests one by one, and ignores the reply
-    kCommitted,  // the reply consists of the commands' replies
+    kCommitted,  // the reply consists of the commands' replies, and then the error if a write quorum was missed
     kUncertain,  // it may have committed, and the reply is the error for its writes
   };
 

@@ -160,7 +160,6 @@ void Pipeline::note_decision(uint64_t place) {
 // ---- starting
 
 void Pipeline::start_requests() {
-  is_resuming_ = false;
   if (is_mutant(TransactionMutant::kRunsOverlap)) undecided_run_.reset();
   while (!queue_.empty() && !session_.connection.dead() && (!undecided_run_ || queued_beside_runs_ > 0) &&
          visit_requests()) {

@@ -63,6 +63,7 @@ class Pipeline {
   bool has_work() const { return !queue_.empty() || undecided_run_; }
   // Starts what may start. Call it after each piece of input, and whenever the connection is resumed.
   void advance() {
+    is_resuming_ = false;
     if (!queue_.empty()) [[unlikely]]
       start_requests();
   }
