@@ -2,6 +2,7 @@
 // kept while the link is down. Times are on the monotonic clock; positions are those of ConfirmationWindow.
 #pragma once
 
+#include <absl/container/btree_map.h>
 #include <absl/container/flat_hash_map.h>
 #include <absl/functional/function_ref.h>
 
@@ -49,13 +50,12 @@ class PeerTopics {
     int64_t published_ms = 0;
     bool visited = false;
   };
-  template <typename Value>
-  using ByKind = std::array<absl::flat_hash_map<std::string, Value>, kTopicKinds>;
 
   void for_each_match(const Publication& publication, absl::FunctionRef<void(TopicKind, std::string_view, Known&)> f);
 
-  ByKind<Known> topics_;
-  ByKind<Miss> missed_;  // a subset of topics_
+  std::array<absl::flat_hash_map<std::string, Known>, kTopicKinds> topics_;
+  // A subset of topics_. Sorted, so that a simulated run sends the same reports each time.
+  std::array<absl::btree_map<std::string, Miss>, kTopicKinds> missed_;
   bool complete_ = false;
   bool any_unvisited_ = false;
 };

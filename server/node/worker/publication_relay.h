@@ -13,6 +13,8 @@
 // Before protocol version 3 there is only `publish`, to every node that keeps up. Belongs to worker 0.
 #pragma once
 
+#include <absl/container/btree_map.h>
+
 #include <array>
 #include <deque>
 #include <initializer_list>
@@ -97,7 +99,8 @@ class PublicationRelay final : public RemoteSubscribers {
   bool enabled_ = false;       // the cluster uses protocol version 3
   bool may_have_work_ = true;  // a Peer was used since the last flush()
   std::deque<Peer> peers_;     // by node
-  std::array<absl::flat_hash_map<std::string, OwnTopic>, kTopicKinds> own_topics_;
+  // Sorted, so that a simulated run sends the same list each time.
+  std::array<absl::btree_map<std::string, OwnTopic>, kTopicKinds> own_topics_;
   std::vector<int64_t> published_ms_;  // by a hash of the channel
 };
 
