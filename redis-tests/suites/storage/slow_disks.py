@@ -117,6 +117,13 @@ def test_a_quorum_write_blocks_no_worker(context):
         assert writer.read().plain() == b"OK"
 
 
+def test_a_missed_quorum_counts_the_slow_coordinator(context):
+    cluster = SlowCluster(context, {"io-threads": 1})
+    cluster.slow_down(100)
+    reply = cluster.leader.call("CONSISTENCY", "EVENTUAL", "W", 4, "SET", "key", "new")
+    assert reply.is_error and b" 0 of 4 replicas" not in reply.value and b" of 4 replicas" in reply.value, reply
+
+
 def test_an_election_waits_for_a_slow_vote(context):
     cluster = SlowCluster(context)
     quick, slow = cluster.followers

@@ -71,7 +71,7 @@ QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, 
   WriteAcknowledgements write{nodes.tally(quorum, acknowledged)};
   if (write.homes.met()) return {QuorumStatus::State::kMet, write.homes};
   // Even a failure says that the write is kept, so it waits until this node has stored it.
-  if (home_ ? round > coordinator().last_round() : !fallback_->has_stored(round))
+  if (home_ ? !acknowledged(nodes.self()) : !fallback_->has_stored(round))
     return {QuorumStatus::State::kWaiting, write.homes};
   if (home_) {
     write.responsive_homes =
