@@ -36,7 +36,8 @@ def findings(root: pathlib.Path, files: Mapping[str, str]) -> Iterator[str]:
     """Yields the linters' messages about the files, which map paths below `root` to their text."""
     python = [path for path in files if path.endswith(".py")]
     typed = [path for path in python if not path.startswith("redis-tests/") and not path.endswith("_test.py")]
-    shell = [path for path, text in files.items() if path.endswith(".sh") or re.match(r"#!.*\b(ba)?sh\b", text)]
+    shell = [path for path, text in files.items()
+             if path.endswith((".sh", ".bash")) or re.match(r"#!.*\b(ba)?sh\b", text)]
     for command, paths in ((FLAKE8, python), (MYPY, typed), (SHELLCHECK, shell)):
         if not paths:
             continue

@@ -26,6 +26,23 @@ install(FILES ${debian}/capstan-admin.default DESTINATION /etc/default RENAME ca
     PERMISSIONS OWNER_READ OWNER_WRITE ${package_only})
 install(FILES ${debian}/capstan.conf DESTINATION /etc/capstan ${package_only})
 install(FILES ${debian}/logrotate DESTINATION /etc/logrotate.d RENAME capstan ${package_only})
+install(FILES ${debian}/needrestart.conf DESTINATION /etc/needrestart/conf.d RENAME capstan.conf ${package_only})
+install(FILES ${debian}/lintian-overrides DESTINATION share/lintian/overrides RENAME capstan ${package_only})
+
+# Debian's policy requires a maintainer with an address, a copyright file and a compressed changelog. The project has no
+# mail address, so the default is in a reserved domain.
+set(CPACK_PACKAGE_CONTACT "Capstan project" CACHE STRING "the Maintainer field of the Debian package: Name <address>")
+set(CPACK_DEBIAN_PACKAGE_MAINTAINER "${CPACK_PACKAGE_CONTACT}")
+if(NOT CPACK_PACKAGE_CONTACT MATCHES "@")
+  string(APPEND CPACK_DEBIAN_PACKAGE_MAINTAINER " <capstan@example.org>")
+endif()
+file(READ LICENSE licence)
+string(TIMESTAMP package_date "%a, %d %b %Y %H:%M:%S +0000" UTC)
+configure_file(${debian}/copyright.in debian/copyright @ONLY)
+configure_file(${debian}/changelog.in debian/changelog @ONLY)
+install(CODE "execute_process(COMMAND gzip -9nkf [[${CMAKE_BINARY_DIR}/debian/changelog]] COMMAND_ERROR_IS_FATAL ANY)"
+    ${package_only})
+install(FILES ${CMAKE_BINARY_DIR}/debian/copyright ${CMAKE_BINARY_DIR}/debian/changelog.gz TYPE DOC ${package_only})
 
 set(CPACK_GENERATOR DEB)
 set(CPACK_DEB_COMPONENT_INSTALL ON)
@@ -34,7 +51,6 @@ set(CPACK_COMPONENTS_GROUPING ALL_COMPONENTS_IN_ONE)
 set(CPACK_STRIP_FILES ON)
 set(CPACK_INSTALL_DEFAULT_DIRECTORY_PERMISSIONS OWNER_READ OWNER_WRITE OWNER_EXECUTE GROUP_READ GROUP_EXECUTE WORLD_READ
     WORLD_EXECUTE)
-set(CPACK_PACKAGE_CONTACT "Capstan project" CACHE STRING "the Maintainer field of the Debian package")
 set(CPACK_PACKAGE_DESCRIPTION_SUMMARY "distributed key-value server that speaks the Redis protocol")
 set(CPACK_PACKAGE_DESCRIPTION "Each command chooses strong, eventual or local consistency.")
 set(CPACK_DEBIAN_FILE_NAME DEB-DEFAULT)

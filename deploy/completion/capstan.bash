@@ -1,4 +1,4 @@
-#!/bin/bash
+# shellcheck shell=bash
 # Completes the Capstan programs in bash, and in zsh after bashcompinit. The names come from the program's own --help,
 # so they always match its version. Other words complete as file names.
 

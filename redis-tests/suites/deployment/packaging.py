@@ -105,6 +105,19 @@ def check_versions(context, prefix, version):
     assert {tag for file in manifests for tag in re.findall(r"capstan:(\d+\.[\d.]+)", file.read_text())} == {version}
 
 
+def restarted_by_needrestart(root, units):
+    """Evaluates the package's file as needrestart does, after a rule that stands for needrestart's own."""
+    script = """
+        use strict;
+        my %nrconf = (override_rc => {qr(^dbus) => 0});
+        eval do { local $/; <STDIN> };
+        die $@ if $@;
+        my $rules = $nrconf{override_rc};
+        for my $unit (@ARGV) { print "$unit\\n" unless grep { $unit =~ /$_/ && !$rules->{$_} } keys %$rules }"""
+    rules = (root / "etc/needrestart/conf.d/capstan.conf").read_text()
+    return set(output("perl", "-e", script, *units, input=rules).split())
+
+
 def test_debian_package(context):
     with scratch_folder() as folder:
         package, root = make_package(context, folder), folder / "root"
@@ -112,7 +125,7 @@ def test_debian_package(context):
         control = dict(re.findall(r"(?m)^(\w+): (.*)", (root / "DEBIAN/control").read_text()))
         assert control["Package"] == "capstan" and "liblmdb" in control["Depends"]
         check_versions(context, root / "usr", control["Version"])
-        in_etc = {f"/{file.relative_to(root)}" for file in root.glob("etc/*/*")}
+        in_etc = {f"/{file.relative_to(root)}" for file in root.glob("etc/**/*") if file.is_file()}
         assert in_etc == set((root / "DEBIAN/conffiles").read_text().split())
         unit = (root / "usr/lib/systemd/system/capstan.service").read_text()
         program, file, flags = re.findall(r"ExecStart=/(\S+) /(\S+) (.*)", unit)[0]
@@ -121,6 +134,19 @@ def test_debian_package(context):
         assert set(os.listdir(root / "usr/lib/systemd/system")) == units
         assert (root / "etc/default/capstan-admin").stat().st_mode & 0o777 == 0o600
         check_manual(root / "usr")
+        documents = root / "usr/share/doc/capstan"
+        assert pathlib.Path(ROOT, "LICENSE").read_text() in (documents / "copyright").read_text()
+        changelog = gzip.decompress((documents / "changelog.gz").read_bytes()).decode()
+        assert changelog.startswith(f"capstan ({control['Version']}) ") and control["Maintainer"] in changelog
+        restarted = restarted_by_needrestart(root, [*units, "my-capstan.service", "dbus.service"])
+        assert restarted == units - {"capstan.service", "capstan-backup.service"} | {"my-capstan.service"}
+
+
+def test_lintian(context):
+    context.require_deep()
+    require("lintian")
+    with scratch_folder() as folder:
+        assert output("lintian", "--fail-on=error,warning", make_package(context, folder)) == ""
 
 
 def boot(root, folder):
