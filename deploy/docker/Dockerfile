@@ -9,7 +9,7 @@ RUN --mount=type=bind,from=build,source=/src/build/package,target=/package \
     groupadd --gid 10001 capstan \
     && useradd --uid 10001 --gid capstan --home-dir /data --shell /usr/sbin/nologin capstan \
     && apt-get update \
-    && apt-get install --yes --no-install-recommends /package/capstan_*.deb ca-certificates curl redis-tools \
+    && apt-get install --yes --no-install-recommends /package/capstan_*.deb ca-certificates curl jq openssl redis-tools \
     && rm -rf /var/lib/apt/lists/* \
     && install -d -o capstan -g capstan /data
 COPY --chmod=755 deploy/docker/capstan-entrypoint /usr/local/bin/
