@@ -1,8 +1,9 @@
 """Reads from the Dockerfile, the compose file and the Kubernetes manifests what their containers start with."""
 
 import dataclasses
+import pathlib
 import re
-from typing import Any
+from typing import Any, Callable
 
 import yaml
 
@@ -20,6 +21,7 @@ class Spec:
     environment: dict[str, str]
     files: dict[str, str]  # content by path
     volumes: list[str]  # the writable paths
+    binds: dict[str, pathlib.Path] = dataclasses.field(default_factory=dict)  # folders that outlast it, by path
 
 
 def image_instruction(name: str) -> str:
@@ -39,30 +41,48 @@ def manifest(file: str) -> Any:
     return next(yaml.safe_load_all((BASE / file).read_text()))
 
 
-def pod(template: Any, name: str, subdomain: str, labels: dict[str, str]) -> Spec:
-    namespace = manifest("kustomization.yaml")["namespace"]
-    fields = {"metadata.namespace": namespace} | {f"metadata.labels['{key}']": value for key, value in labels.items()}
-    container, = template["spec"]["containers"]
-    spec = Spec(name, f"{name}.{subdomain}.{namespace}.svc.cluster.local", [], {}, {}, [])
+def spec_of(pod: Any, read: Callable[[str, str], dict[str, str]]) -> Spec:
+    """Does a kubelet's part. read("secret" or "configMap", name) returns such an object's data, or raises KeyError."""
+    metadata = pod["metadata"]
+    name, namespace = metadata["name"], metadata["namespace"]
+    fields = {f"metadata.labels['{key}']": value for key, value in metadata["labels"].items()}
+    fields["metadata.namespace"] = namespace
+    container, = pod["spec"]["containers"]
+    spec = Spec(name, f"{name}.{pod['spec'].get('subdomain', 'pods')}.{namespace}.svc.cluster.local", [], {}, {}, [])
 
     def expand(text: str) -> str:
-        return re.sub(r"\$\((\w+)\)", lambda match: spec.environment[match[1]], text)
+        return re.sub(r"\$\$|\$\((\w+)\)", lambda match: spec.environment[match[1]] if match[1] else "$", text)
 
+    for source in container.get("envFrom", []):
+        spec.environment |= read("secret", source["secretRef"]["name"])
     for entry in container["env"]:
-        field = "valueFrom" in entry and entry["valueFrom"]["fieldRef"]["fieldPath"]
-        spec.environment[entry["name"]] = fields.get(field, "") if field else expand(entry["value"])
+        match entry.get("valueFrom"):
+            case {"fieldRef": field}:
+                spec.environment[entry["name"]] = fields.get(field["fieldPath"], "")
+            case {"configMapKeyRef": reference}:
+                spec.environment[entry["name"]] = read("configMap", reference["name"])[reference["key"]]
+            case _:
+                spec.environment[entry["name"]] = expand(entry.get("value", ""))
     spec.arguments = [expand(word) for word in container["args"]]
-    volumes = {volume["name"]: volume for volume in template["spec"]["volumes"]}
+    volumes = {volume["name"]: volume for volume in pod["spec"]["volumes"]}
     for mount in container["volumeMounts"]:
         volume, path = volumes.get(mount["name"], {}), mount["mountPath"]
-        if "secret" in volume:
-            spec.files |= {f"{path}/{key}": value for key, value in SECRETS.items()}
-        elif "configMap" in volume:
-            generator, = manifest("kustomization.yaml")["configMapGenerator"]
-            spec.files |= {f"{path}/{file}": (BASE / file).read_text() for file in generator["files"]}
-        else:
+        if kind := next((kind for kind in ("secret", "configMap") if kind in volume), None):
+            data = read(kind, volume[kind]["secretName" if kind == "secret" else "name"])
+            items = volume[kind].get("items") or [{"key": key, "path": key} for key in data]
+            spec.files |= {f"{path}/{item['path']}": data[item["key"]] for item in items}
+        elif "projected" not in volume:
             spec.volumes.append(path)
     return spec
+
+
+def pod(template: Any, name: str, subdomain: str, labels: dict[str, str]) -> Spec:
+    kustomization = manifest("kustomization.yaml")
+    generator, = kustomization["configMapGenerator"]
+    sources = {"secret": SECRETS, "configMap": {file: (BASE / file).read_text() for file in generator["files"]}}
+    metadata = {"name": name, "namespace": kustomization["namespace"], "labels": labels}
+    created = {"metadata": metadata, "spec": template["spec"] | {"subdomain": subdomain}}
+    return spec_of(created, lambda kind, _: sources[kind])
 
 
 def server_pod(ordinal: int, zone: str = "") -> Spec:

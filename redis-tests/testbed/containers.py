@@ -26,6 +26,7 @@ read -r pid _ </proc/self/stat && echo "$pid" >>pids
 mount --bind -o ro "$2" usr
 mount --bind /dev/null dev/null
 mount -t proc proc proc
+while read -r path folder; do mount --bind "$folder" ".$path"; done <binds
 echo "$1" >proc/sys/kernel/hostname
 shift 2
 exec chroot . "$@"
@@ -40,9 +41,13 @@ class Container:
         self.slot = 0
         self.user, self.group = map(int, engine.image.user.split(":"))
         output("cp", "-al", engine.template, self.root)
-        for path, text in spec.files.items():
-            output("install", "-D", "-m", "644", "/dev/stdin", self.root / path[1:], input=text)
+        (self.root / "binds").write_text("".join(f"{path} {folder}\n" for path, folder in spec.binds.items()))
+        self.write_files(spec.files)
         self.replace_volumes()
+
+    def write_files(self, files: dict[str, str]) -> None:
+        for path, text in files.items():
+            output("install", "-D", "-m", "644", "/dev/stdin", self.root / path[1:], input=text)
 
     def replace_volumes(self) -> None:
         for path in self.spec.volumes:

@@ -1,66 +1,68 @@
+# Generated from the Helm chart by deploy/kubernetes/generate.py.
 apiVersion: batch/v1
 kind: CronJob
-metadata:
-  name: capstan-backup
+metadata: {name: capstan-backup}
 spec:
-  schedule: "0 3 * * *"
-  timeZone: Etc/UTC
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      backoffLimit: 3
-      # A stuck job must not block the next one.
       activeDeadlineSeconds: 82800
+      backoffLimit: 3
       template:
         metadata:
           labels: {app.kubernetes.io/name: capstan-backup}
         spec:
+          containers:
+          - args: [capstan-admin, backup, --from, 'capstan:6379', --to, $(BACKUP_LOCATION), --keep, '14']
+            env:
+            - {name: BACKUP_LOCATION, value: /backups}
+            - {name: CAPSTAN_REQUIREPASS_FILE, value: /run/secrets/capstan/password}
+            image: capstan:0.4.0
+            name: backup
+            resources:
+              limits: {memory: 1Gi}
+              requests: {cpu: 100m, memory: 256Mi}
+            securityContext:
+              allowPrivilegeEscalation: false
+              capabilities:
+                drop: [ALL]
+              readOnlyRootFilesystem: true
+            volumeMounts:
+            - {mountPath: /backups, name: backups}
+            - {mountPath: /run/secrets/capstan, name: secrets, readOnly: true}
+            - {mountPath: /etc/capstan, name: config, readOnly: true}
+          enableServiceLinks: false
           restartPolicy: Never
-          serviceAccountName: capstan-backup
           securityContext:
+            fsGroup: 10001
+            fsGroupChangePolicy: OnRootMismatch
+            runAsGroup: 10001
             runAsNonRoot: true
             runAsUser: 10001
-            runAsGroup: 10001
-            fsGroup: 10001
             seccompProfile: {type: RuntimeDefault}
-          containers:
-            - name: backup
-              image: capstan:0.4.0
-              args: [capstan-admin, backup, --from, "capstan:6379", --to, $(BACKUP_LOCATION), --keep, "14"]
-              env:
-                - name: BACKUP_LOCATION
-                  value: /backups
-                - name: CAPSTAN_REQUIREPASS_FILE
-                  value: /run/secrets/capstan/password
-              resources:
-                requests: {cpu: 100m, memory: 256Mi}
-                limits: {memory: 1Gi}
-              securityContext:
-                allowPrivilegeEscalation: false
-                readOnlyRootFilesystem: true
-                capabilities: {drop: [ALL]}
-              volumeMounts:
-                - {name: backups, mountPath: /backups}
-                - {name: secrets, mountPath: /run/secrets/capstan, readOnly: true}
+          serviceAccountName: capstan-backup
           volumes:
-            - name: backups
-              persistentVolumeClaim: {claimName: capstan-backups}
-            - name: secrets
-              secret:
-                secretName: capstan
-                items: [{key: password, path: password}]
----
-apiVersion: v1
-kind: ServiceAccount
-metadata:
-  name: capstan-backup
-automountServiceAccountToken: false
+          - name: backups
+            persistentVolumeClaim: {claimName: capstan-backups}
+          - name: secrets
+            secret:
+              items:
+              - {key: password, path: password}
+              secretName: capstan
+          - configMap: {name: capstan}
+            name: config
+  schedule: 0 3 * * *
+  timeZone: Etc/UTC
 ---
 apiVersion: v1
 kind: PersistentVolumeClaim
-metadata:
-  name: capstan-backups
+metadata: {name: capstan-backups}
 spec:
   accessModes: [ReadWriteOnce]
   resources:
     requests: {storage: 100Gi}
+---
+apiVersion: v1
+automountServiceAccountToken: false
+kind: ServiceAccount
+metadata: {name: capstan-backup}

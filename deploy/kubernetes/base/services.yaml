@@ -1,25 +1,23 @@
-# For clients: any ready node.
+# Generated from the Helm chart by deploy/kubernetes/generate.py.
 apiVersion: v1
 kind: Service
-metadata:
-  name: capstan
+metadata: {name: capstan}
 spec:
-  selector: {app.kubernetes.io/name: capstan}
   ports:
-    - {name: redis, port: 6379, targetPort: redis}
-    - {name: redirect, port: 7379, targetPort: redirect}
-    - {name: http, port: 8080, targetPort: http}
+  - {name: redis, port: 6379, targetPort: redis}
+  - {name: redirect, port: 7379, targetPort: redirect}
+  - {name: http, port: 8080, targetPort: http}
+  selector: {app.kubernetes.io/name: capstan}
+  type: ClusterIP
 ---
-# Gives each pod its DNS name. Nodes must find each other before they are ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: capstan-nodes
+metadata: {name: capstan-nodes}
 spec:
   clusterIP: None
+  ports:
+  - {name: redis, port: 6379, targetPort: redis}
+  - {name: http, port: 8080, targetPort: http}
+  - {name: cluster, port: 16379, targetPort: cluster}
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: capstan}
-  ports:
-    - {name: redis, port: 6379, targetPort: redis}
-    - {name: http, port: 8080, targetPort: http}
-    - {name: cluster, port: 16379, targetPort: cluster}

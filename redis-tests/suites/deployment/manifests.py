@@ -5,21 +5,13 @@ import json
 import os
 import pathlib
 import shutil
-import subprocess
 
 import yaml
 
 from testbed.container_specs import compose_service
+from testbed.control_plane import PROGRAMS, control_plane
 from testbed.harness import Skip, wait_for
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
-from testbed.services import running
-
-KUBECONFIG = """
-current-context: test
-contexts: [{name: test, context: {cluster: test, user: test, namespace: capstan}}]
-clusters: [{name: test, cluster: {server: "https://127.0.0.1:6443", insecure-skip-tls-verify: true}}]
-users: [{name: test, user: {token: test}}]
-"""
 
 
 @contextlib.contextmanager
@@ -53,37 +45,14 @@ def test_swarm(context):
             assert "volumes" not in service or service["deploy"]["placement"]["constraints"]
 
 
-@contextlib.contextmanager
-def control_plane(folder, prefix):
-    """Yields a function that runs kubectl. There are no machines, so pods stay pending."""
-    (folder / "tokens").write_text("test,test,1,system:masters\n")
-    (folder / "kubeconfig").write_text(KUBECONFIG)
-    output("openssl", "genrsa", "-out", folder / "key")
-    config, etcd = f"--kubeconfig={folder}/kubeconfig", "http://127.0.0.1:2379"
-    api_server = [
-        "kube-apiserver", "--etcd-servers=" + etcd, "--bind-address=127.0.0.1", "--advertise-address=127.0.0.1",
-        "--endpoint-reconciler-type=none", "--service-cluster-ip-range=198.18.0.0/24", f"--cert-dir={folder}",
-        f"--token-auth-file={folder}/tokens", "--service-account-issuer=test",
-        f"--service-account-key-file={folder}/key", f"--service-account-signing-key-file={folder}/key",
-    ]
-    controllers = ["--controllers=statefulset,job,serviceaccount,disruption", "--leader-elect=false", "--secure-port=0"]
-    kubectl = [*prefix, "kubectl", config, "--warnings-as-errors"]
-    with running(*prefix, "etcd", f"--data-dir={folder}/etcd"), running(*prefix, *api_server):
-        wait_for(lambda: subprocess.call([*kubectl, "get", "--raw=/readyz"]) == 0, "the API server starts", 300, 2)
-        with running(*prefix, "kube-controller-manager", config, *controllers):
-            yield lambda *arguments: output(*kubectl, *arguments)
-
-
 def apply_overlay(context, overlay):
     """Returns the specs of a server's pod and of a backup's, as the controllers have created them."""
-    with workspace(context, "etcd", "kube-apiserver", "kube-controller-manager", "kubectl") as (folder, prefix):
+    with workspace(context, *PROGRAMS) as (folder, prefix):
         (folder / "kubernetes/eks/settings.env").write_text("BACKUP_LOCATION=s3://bucket\nIMAGE_REPOSITORY=mine\n")
         with control_plane(folder, prefix) as kubectl:
             def get(kind):
                 return {each["metadata"]["name"]: each for each in json.loads(kubectl("get", kind, "-ojson"))["items"]}
 
-            kubectl("create", "namespace", "capstan")
-            kubectl("label", "namespace", "capstan", "pod-security.kubernetes.io/enforce=restricted")
             kubectl("apply", "--validate=strict", "-k", folder / "kubernetes" / overlay)
             kubectl("scale", "statefulset", "capstan", "--replicas=5")
             kubectl("create", "job", "backup", "--from=cronjob/capstan-backup")
@@ -113,6 +82,12 @@ def test_kubernetes_on_eks(context):
     container, = backup["containers"]
     assert container["envFrom"][0]["configMapRef"]["name"].startswith("capstan-eks-")
     assert "BACKUP_LOCATION" not in [variable["name"] for variable in container["env"]]
+
+
+def test_the_base_is_generated_from_the_chart(context):
+    with workspace(context, "helm") as (folder, prefix):
+        output(*prefix, folder / "kubernetes/generate.py")
+        output("diff", "--recursive", "--unified", DEPLOY / "kubernetes/base", folder / "kubernetes/base")
 
 
 def test_terraform(context):

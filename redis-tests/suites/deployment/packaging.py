@@ -103,6 +103,8 @@ def check_versions(context, prefix, version):
     assert "[NAME=]HOST" in pages["capstan-admin.1.gz"]
     manifests = [DEPLOY / "docker/Dockerfile", *DEPLOY.rglob("*.yaml")]
     assert {tag for file in manifests for tag in re.findall(r"capstan:(\d+\.[\d.]+)", file.read_text())} == {version}
+    chart = (DEPLOY / "helm/Chart.yaml").read_text()
+    assert re.findall(r"(?m)^(?:version|appVersion): (.*)", chart) == [version] * 2
 
 
 def restarted_by_needrestart(root, units):

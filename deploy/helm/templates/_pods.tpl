@@ -1,0 +1,134 @@
+{{/* The fields that the specs of all pods share. */}}
+{{- define "capstan.pod" -}}
+# The variables for a service named capstan would look like directives.
+enableServiceLinks: false
+{{- $fields := pick .Values "nodeSelector" "tolerations" "priorityClassName" }}
+{{- $_ := set $fields "securityContext" .Values.podSecurityContext }}
+{{- range $name, $value := $fields }}
+{{- if $value }}
+{{ $name }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- with .Values.image.pullSecrets }}
+imagePullSecrets:
+  {{- range . }}
+  - name: {{ quote . }}
+  {{- end }}
+{{- end }}
+{{- end }}
+
+{{/* The fields that all containers share. */}}
+{{- define "capstan.container" -}}
+image: {{ print .Values.image.repository ":" (.Values.image.tag | default .Chart.AppVersion) | quote }}
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end }}
+
+{{/* What capstan-admin needs to connect, apart from the password. */}}
+{{- define "capstan.toolMounts" -}}
+- {name: config, mountPath: /etc/capstan, readOnly: true}
+{{- if include "capstan.tlsSecret" . }}
+- {name: tls, mountPath: /run/secrets/tls, readOnly: true}
+{{- end }}
+{{- end }}
+
+{{- define "capstan.toolVolumes" -}}
+- name: config
+  configMap: {name: {{ include "capstan.name" . }}}
+{{- with include "capstan.tlsSecret" . }}
+- name: tls
+  secret:
+    secretName: {{ quote . }}
+    items: [{key: ca.crt, path: ca.crt}]
+{{- end }}
+{{- end }}
+
+{{- define "capstan.passwordVolume" -}}
+- name: secrets
+  secret:
+    secretName: {{ include "capstan.authSecret" . | quote }}
+    items: [{key: password, path: password}]
+{{- end }}
+
+{{/* The pod template of the backup or the archiver. Takes the root and the subcommand. */}}
+{{- define "capstan.backupPod" -}}
+{{- $tool := last . }}
+{{- $ := first . }}
+{{- $name := include "capstan.name" $ }}
+{{- $backup := $.Values.backup -}}
+metadata:
+  labels: {{ include "capstan.toolSelector" . }}
+  annotations: {{ toJson $.Values.podAnnotations }}
+spec:
+  {{- include "capstan.pod" $ | nindent 2 }}
+  serviceAccountName: {{ $name }}-backup
+  {{- if eq $tool "backup" }}
+  restartPolicy: Never
+  {{- end }}
+  {{- if and (eq $tool "backup") $backup.archive (not $backup.s3.url) }}
+  # Only one machine can mount the volume.
+  affinity:
+    podAffinity:
+      requiredDuringSchedulingIgnoredDuringExecution:
+        - topologyKey: kubernetes.io/hostname
+          labelSelector:
+            matchLabels: {{ include "capstan.toolSelector" (list $ "archive") }}
+  {{- end }}
+  containers:
+    - name: {{ $tool }}
+      {{- include "capstan.container" $ | nindent 6 }}
+      args: [capstan-admin, {{ $tool }}, --from, "{{ $name }}:6379", --to, $(BACKUP_LOCATION)
+        {{- if eq $tool "backup" }}, --keep, "{{ int $backup.keep }}"{{ end }}]
+      env:
+        - name: BACKUP_LOCATION
+          value: {{ $backup.s3.url | default "/backups" | replace "$" "$$" | toJson }}
+        - name: CAPSTAN_REQUIREPASS_FILE
+          value: /run/secrets/capstan/password
+        {{- with $backup.s3.endpoint }}
+        - {name: AWS_ENDPOINT_URL_S3, value: {{ toJson . }}}
+        {{- end }}
+        {{- with $backup.s3.region }}
+        - {name: AWS_REGION, value: {{ quote . }}}
+        {{- end }}
+      {{- with $backup.s3.existingSecret }}
+      envFrom:
+        - secretRef: {name: {{ quote . }}}
+      {{- end }}
+      resources:
+        requests: {cpu: 100m, memory: 256Mi}
+        limits: {memory: 1Gi}
+      volumeMounts:
+        {{- if not $backup.s3.url }}
+        - {name: backups, mountPath: /backups}
+        {{- end }}
+        - {name: secrets, mountPath: /run/secrets/capstan, readOnly: true}
+        {{- if $backup.encrypted }}
+        - {name: backup-key, mountPath: /run/secrets/backup, readOnly: true}
+        {{- end }}
+        {{- include "capstan.toolMounts" $ | nindent 8 }}
+  volumes:
+    {{- if not $backup.s3.url }}
+    - name: backups
+      persistentVolumeClaim: {claimName: {{ $name }}-backups}
+    {{- end }}
+    {{- include "capstan.passwordVolume" $ | nindent 4 }}
+    {{- if $backup.encrypted }}
+    - name: backup-key
+      secret:
+        secretName: {{ include "capstan.backupKeySecret" $ | quote }}
+        items: [{key: backup.key, path: backup.key}]
+    {{- end }}
+    {{- include "capstan.toolVolumes" $ | nindent 4 }}
+{{- end }}
+
+{{/* The spec of a claim. Takes {size, storageClass}. */}}
+{{- define "capstan.claim" -}}
+accessModes: [ReadWriteOnce]
+{{- with .storageClass }}
+storageClassName: {{ quote . }}
+{{- end }}
+resources:
+  requests: {storage: {{ .size }}}
+{{- end }}

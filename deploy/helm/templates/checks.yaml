@@ -1,0 +1,58 @@
+{{- /* Refuses the values that the schema cannot judge. It renders nothing. */}}
+{{- $name := include "capstan.name" . }}
+{{- if not (regexMatch "^[a-z][-a-z0-9]{0,39}$" $name) }}
+  {{- fail (printf "the name %s must begin with a letter, and have at most 40 letters, digits and dashes" $name) }}
+{{- end }}
+{{- if and .Values.tls.existingSecret .Values.tls.issuerRef }}
+  {{- fail "set only one of tls.existingSecret and tls.issuerRef" }}
+{{- end }}
+{{- if and .Values.backup.s3.url (not .Values.backup.s3.existingSecret) }}
+  {{- fail "backup.s3.url needs backup.s3.existingSecret, because capstan-admin does not use roles" }}
+{{- end }}
+
+{{- $reserved := dict
+  "^shards$" "set the value shards"
+  "^http-allowed-hosts$" "set the value hostNames"
+  "^(requirepass|acl-recovery-password|cluster-(previous-)?secret)(-file)?$" "secrets come from auth.existingSecret"
+  "^(user|aclfile)$" "create users with ACL SETUSER"
+  "^cluster$" "the chart names the nodes, and CAPSTAN CONFIG SET changes the placement"
+  "^tls-(cluster|auth-clients|ca-cert-.*|(client-)?(cert|key)-file.*)$" "the values under tls set it"
+  "^((.*-)?port|cluster-announce-.*|bind|dir|include|daemonize)$" "the pods and Services depend on it" }}
+{{- range $directive, $_ := .Values.config }}
+  {{- range $pattern, $reason := $reserved }}
+    {{- if regexMatch $pattern $directive }}{{ fail (printf "config.%s is not allowed: %s" $directive $reason) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- $tls := include "capstan.tlsSecret" . }}
+{{- range $directive, $_ := .Values.config }}
+  {{- if and (hasPrefix "tls-" $directive) (not $tls) }}{{ fail (printf "config.%s has no effect without TLS" $directive) }}{{ end }}
+{{- end }}
+
+{{- /* Each row has a condition, its text, a section, and the keys in it that then have no effect. */}}
+{{- $defaults := .Files.Get "files/defaults.yaml" | fromYaml }}
+{{- $backup := .Values.backup }}
+{{- range list
+  (list (not $backup.enabled) "backup.enabled is false" "backup" (without (keys $defaults.backup) "enabled"))
+  (list (not $backup.encrypted) "backup.encrypted is false" "backup" (list "existingKeySecret"))
+  (list $backup.s3.url "backup.s3.url is set" "backup" (list "volume"))
+  (list (not $backup.s3.url) "backup.s3.url is empty" "backup" (list "s3"))
+  (list (not .Values.monitoring.enabled) "monitoring.enabled is false" "monitoring" (list "labels")) }}
+  {{- $row := . }}
+  {{- $section := index . 2 }}
+  {{- range index . 3 }}
+    {{- $value := index $.Values $section . }}
+    {{- if and (first $row) (not (kindIs "invalid" $value)) (ne (toJson $value) (toJson (index $defaults $section .))) }}
+      {{- fail (printf "%s.%s has no effect while %s" $section . (index $row 1)) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+
+{{- /* Only for an early and clear message. Without `lookup`, the API server and the manager refuse the change. */}}
+{{- with lookup "v1" "ConfigMap" .Release.Namespace (print $name "-fixed") }}
+  {{- $before := .data }}
+  {{- range $key, $value := include "capstan.fixed" $ | fromJson }}
+    {{- if ne $value (get $before $key) }}
+      {{- fail (printf "%s cannot change from %q to %q: see \"Fixed values\" in docs/kubernetes.md" $key (get $before $key) $value) }}
+    {{- end }}
+  {{- end }}
+{{- end }}

@@ -1,0 +1,108 @@
+# docs/kubernetes.md is the manual. Values marked [fixed] cannot change while the release's volumes exist.
+
+# There is no public image: build deploy/docker/Dockerfile, and push it to your registry.
+image:
+  repository: capstan
+  # Empty: the chart's appVersion.
+  tag: ""
+  # Names of Secrets.
+  pullSecrets: []
+
+# The number of nodes, from 3 to 64. Each key is stored on three of them.
+replicas: 3
+# [fixed] The number of shards at the first start. `capstan-admin reshard` changes it later.
+shards: 1
+
+# [fixed] Each node's volume.
+storage:
+  size: 20Gi
+  # Empty: the default class.
+  storageClass: ""
+
+# Directives of capstan.conf. A scalar is one argument, a list has several, and a list of lists gives several lines:
+#   maxmemory: 1gb
+#   client-output-buffer-limit: [pubsub, 32mb, 8mb, 60]
+#   consistency: [["session:*", local], ["cart:*", eventual]]
+config:
+  io-threads: 2
+  log-format: json
+  # The Service sends each connection to any pod.
+  reported-primary: self
+
+auth:
+  # A Secret with the keys `password` and `cluster-secret`. Empty: they are generated once.
+  existingSecret: ""
+  # For a rotation: nodes also accept the Secret's key `other-cluster-secret`.
+  acceptOtherClusterSecret: false
+
+# Set one of these to use TLS on all ports. [fixed] is only whether TLS is on.
+tls:
+  # A Secret with the keys tls.crt, tls.key and ca.crt. The certificate must be valid for servers and clients.
+  existingSecret: ""
+  # An issuer of cert-manager that supplies ca.crt, such as {name: my-ca, kind: ClusterIssuer}.
+  issuerRef: {}
+
+backup:
+  enabled: true
+  # In UTC.
+  schedule: "0 3 * * *"
+  # The number of backups to keep.
+  keep: 14
+  # Also stores all changes between the backups, for point-in-time recovery.
+  archive: true
+  encrypted: true
+  # A Secret with the key `backup.key`. Empty: it is generated once.
+  existingKeySecret: ""
+  # Holds the backups unless s3.url is set. Without the archive it may stay unbound until the first backup, and block --wait.
+  volume:
+    size: 100Gi
+    storageClass: ""
+  s3:
+    # s3://bucket/prefix
+    url: ""
+    # A Secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+    existingSecret: ""
+    # Empty: Amazon's.
+    endpoint: ""
+    region: ""
+
+monitoring:
+  # A ServiceMonitor and a PrometheusRule with the alerts. They need the Prometheus Operator.
+  enabled: false
+  # The labels by which your Prometheus selects both, such as {release: kube-prometheus-stack}.
+  labels: {}
+  # A ConfigMap for the dashboard sidecar of Grafana's chart.
+  dashboards: false
+
+service:
+  type: ClusterIP
+  annotations: {}
+# Further DNS names or IPv4 addresses by which clients connect. HTTP accepts them, and cert-manager's certificate has them.
+hostNames: []
+# Who may reach the client and HTTP ports, as the `from` list of a NetworkPolicy. Include Prometheus. Empty: everybody.
+allowedClients: []
+# [fixed]
+clusterDomain: cluster.local
+
+# Whether nodes must spread over zones and machines: preferred or required.
+spread:
+  zones: preferred
+  machines: preferred
+
+# For each node. It sizes its cache by the memory limit. A CPU limit would delay heartbeats.
+resources:
+  requests: {cpu: 500m, memory: 2Gi}
+  limits: {memory: 2Gi}
+
+# These apply to all pods of the release.
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile: {type: RuntimeDefault}

@@ -1,0 +1,310 @@
+"""With --deep, the Helm chart is installed on an API server, and its pods run in namespaces."""
+
+import base64
+import contextlib
+import hashlib
+import http.client
+import json
+import pathlib
+import re
+import signal
+import socket
+import ssl
+import subprocess
+
+from testbed.certificates import NEW_KEY, Authority
+from testbed.entry_tree import ROOT
+from testbed.helm_release import KEYS, helm_release
+from testbed.programs import output
+
+NODES = ["capstan-0", "capstan-1", "capstan-2"]
+NO_BACKUPS = {"backup": {"enabled": False}}
+
+
+def define_resources(release, group, *kinds):
+    """Lets the API server store an operator's objects. It does not know their fields."""
+    schema = {"openAPIV3Schema": {"type": "object", "x-kubernetes-preserve-unknown-fields": True}}
+    for kind in kinds:
+        plural = kind.lower() + "s"
+        spec = {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
+                "versions": [{"name": "v1", "served": True, "storage": True, "schema": schema}]}
+        release.kubectl("apply", "-f-", input=json.dumps({
+            "apiVersion": "apiextensions.k8s.io/v1", "kind": "CustomResourceDefinition",
+            "metadata": {"name": f"{plural}.{group}"}, "spec": spec}))
+    release.kubectl("wait", "crd", "--all", "--for=condition=Established")
+
+
+def issue_certificate(release, authority):
+    """Does cert-manager's part, and returns the certificate."""
+    spec = json.loads(release.kubectl("get", "certificates.cert-manager.io/capstan", "-ojson"))["spec"]
+    names = ["DNS:" + name for name in spec["dnsNames"]] + ["IP:" + address for address in spec["ipAddresses"]]
+    usages = [usage.replace(" auth", "Auth") for usage in spec["usages"] if usage.endswith(" auth")]
+    authority.openssl(
+        "req", "-x509", *NEW_KEY, "-CA", "ca.crt", "-CAkey", "ca.key", "-days", "90", "-keyout", "tls.key", "-out",
+        "tls.crt", "-subj", "/CN=" + spec["commonName"], "-addext", "subjectAltName=" + ",".join(names),
+        "-addext", "extendedKeyUsage=" + ",".join(usages), "-addext", "basicConstraints=CA:FALSE")
+    files = {name: pathlib.Path(authority.path(name)).read_text() for name in ("tls.crt", "tls.key", "ca.crt")}
+    release.put_secret(spec["secretName"], files)
+    return ssl.PEM_cert_to_DER_cert(files["tls.crt"])
+
+
+def scrape(release, path="/metrics"):
+    """Does Prometheus' part for one pod, and returns the status."""
+    monitor = json.loads(release.kubectl("get", "servicemonitor/capstan", "-ojson"))["spec"]
+    selector = ",".join(map("=".join, monitor["selector"]["matchLabels"].items()))
+    service, = json.loads(release.kubectl("get", "services", "-l", selector, "-ojson"))["items"]
+    endpoint, = monitor["endpoints"]
+    port, = (each["port"] for each in service["spec"]["ports"] if each["name"] == endpoint["port"])
+    keys = endpoint["basicAuth"]["username"], endpoint["basicAuth"]["password"], endpoint["tlsConfig"]["ca"]["secret"]
+    user, password, authority = (release.secret(each["name"])[each["key"]] for each in keys)
+    host = release.kubelet.pods["capstan-1"].container.host
+    with contextlib.closing(http.client.HTTPConnection(host, port)) as connection:
+        connection.sock = ssl.create_default_context(cadata=authority).wrap_socket(
+            socket.create_connection((host, port), 60), server_hostname=endpoint["tlsConfig"]["serverName"])
+        credentials = base64.b64encode(f"{user}:{password}".encode()).decode()
+        connection.request("GET", path, headers={"Authorization": "Basic " + credentials})
+        return connection.getresponse().status
+
+
+def run_from_manual(release, heading):
+    """Runs the shell block under that heading."""
+    section = pathlib.Path(ROOT, "docs/kubernetes.md").read_text().split(f"# {heading}\n")[1]
+    script = re.search(r"(?s)```sh\n(.*?)```", section)[1]
+    return output(*release.prefix, "bash", "-eo", "pipefail", input=script)
+
+
+def set_for_cluster(release, name, value):
+    release.wait_for(lambda: release.call(2, "CAPSTAN", "CONFIG", "SET", name, value) == b"OK", name + " is set")
+
+
+def wait_for_archive(release):
+    """Until it has all writes so far."""
+    folder = release.kubelet.volume("capstan-backups")
+    release.wait_for(lambda: any(folder.glob("archive-*.data")), "the archiver has begun")
+    before = len(list(folder.glob("archive-*.data")))
+    release.wait_for(lambda: release.call(0, "INCR", "tick") and len(list(folder.glob("archive-*.data"))) > before + 1,
+                     "the archive grows")
+    return folder
+
+
+def test_a_secure_release_is_monitored_renewed_and_restored(context):
+    values = {"tls": {"issuerRef": {"name": "ca"}}, "hostNames": ["db.example.com", "192.0.2.7"],
+              "monitoring": {"enabled": True, "dashboards": True}, "config": {"tls-protocols": "TLSv1.3"},
+              "allowedClients": [{"podSelector": {}}], "spread": {"zones": "required", "machines": "required"}}
+    with helm_release(context) as release, contextlib.closing(Authority("ca")) as authority:
+        define_resources(release, "cert-manager.io", "Certificate")
+        define_resources(release, "monitoring.coreos.com", "ServiceMonitor", "PrometheusRule")
+        assert "capstan.capstan.svc:6379 with TLS" in release.upgrade(values)
+        issue_certificate(release, authority)
+        release.tls = authority.client(with_certificate=False)
+        release.tls.check_hostname = False
+        release.wait_for_rollout()
+        assert all(release.kubelet.pods[name].passes(kind) for name in NODES for kind in ("startup", "liveness"))
+        output(*release.helm, "test", "capstan")
+        release.write_keys()
+        assert (scrape(release), scrape(release, "/kv/key:1")) == (200, 403)
+
+        def certificate(ordinal):
+            with release.connect(ordinal) as client:
+                return client.socket.getpeercert(binary_form=True)
+
+        renewed = issue_certificate(release, authority)
+        release.wait_for(lambda: set(map(certificate, range(3))) == {renewed}, "the nodes use the new certificate")
+        assert release.kubelet.stops == []
+
+        run_from_manual(release, "Back up")
+        release.call(0, "SET", "after", "the backup")
+        backups = wait_for_archive(release)
+        assert {file.read_bytes()[:12] for file in backups.glob("*.data")} == {b"CAPSTANB\2\0\0\0"}
+        output(*release.helm, "uninstall", "capstan", "--wait")
+        release.kubectl("delete", "pvc", *("data-" + name for name in NODES))
+        release.upgrade(values)
+        release.wait_for_rollout()
+        assert release.call(0, "DBSIZE") == 0 and scrape(release) == 200
+        run_from_manual(release, "Restore")
+        release.check_cluster(3)
+        assert release.call(0, "GET", "after") == b"the backup"
+        wait_for_archive(release)
+
+
+def test_an_upgrade_restarts_one_node_at_a_time_when_that_is_safe(context):
+    with helm_release(context) as release:
+        kubelet = release.kubelet
+        release.upgrade(NO_BACKUPS, "--wait")
+        assert kubelet.ready_nodes() == NODES
+        secrets = release.secret("capstan")
+        assert all(re.fullmatch("[0-9a-f]{64}", secret) for secret in secrets.values())
+        assert len({*secrets.values(), release.secret("capstan-backup-key")["backup.key"]}) == 3
+        release.write_keys()
+        assert 'shards cannot change from "1" to "2"' in release.refusal(NO_BACKUPS | {"shards": 2})
+        assert "tls cannot change" in release.refusal(NO_BACKUPS | {"tls": {"existingSecret": "tls"}})
+        for config, reason in (({"maxmemory": "much"}, "maxmemory"), ({"appendonly": True}, "appendonly")):
+            release.upgrade(NO_BACKUPS | {"config": config})
+            release.wait_for_manager(reason)
+
+        # All pods are ready, but writes would fail without any of them.
+        set_for_cluster(release, "eventual-write-quorum", "ALL")
+        changed = NO_BACKUPS | {"config": {"maxclients": 5000}}
+        release.upgrade(changed)
+        release.wait_for_manager("too few replicas for eventual-write-quorum")
+        # Kubernetes' own rolling update would now stop capstan-2.
+        kubelet.broken.add("capstan-0")
+        release.upgrade(NO_BACKUPS, "--wait")
+        kubelet.pods["capstan-0"].container.stop(signal.SIGKILL)
+        set_for_cluster(release, "eventual-write-quorum", "QUORUM")
+        # No node can start with this Secret.
+        release.put_secret("incomplete", {"password": secrets["password"]})
+        release.upgrade(changed | {"auth": {"existingSecret": "incomplete"}})
+        release.wait_for_manager("Waiting for the other pods to be ready before capstan-2 restarts")
+        assert kubelet.stops == [] and release.call(1, "MGET", *KEYS) == KEYS
+
+        kubelet.broken.clear()
+        release.upgrade(changed, "--wait")
+        assert kubelet.stops == [("capstan-2", NODES[:2]), ("capstan-1", NODES[::2])]
+        release.check_cluster(3)
+        assert [release.call(ordinal, "CONFIG", "GET", "maxclients")[1] for ordinal in range(3)] == [b"5000"] * 3
+        assert release.secret("capstan") == secrets
+
+
+def test_applied_manifests_grow_and_shrink(context):
+    """As with GitOps, there are no hooks and no `lookup`."""
+    with helm_release(context) as release:
+        def apply(**values):
+            text = release.render(NO_BACKUPS | {"shards": 4} | values)
+            release.kubectl("apply", "--validate=strict", "-f-", input=text)
+
+        apply(replicas=5)
+        release.wait_for_rollout()
+        secrets, claims = release.secret("capstan"), release.claims()
+        release.write_keys()
+        release.check_cluster(5)
+
+        set_for_cluster(release, "replicas", 4)
+        apply(replicas=3)
+        release.wait_for_manager("Refusing to shrink to 3 nodes, because a shard has 4 replicas")
+        release.kubelet.broken.add("capstan-1")
+        release.kubelet.pods["capstan-1"].container.stop(signal.SIGKILL)
+        set_for_cluster(release, "replicas", 3)
+        release.wait_for_manager("Waiting for an answer from capstan-1")
+        assert release.claims() == claims and len(release.call(0, "CAPSTAN", "NODES")) == 5
+        release.kubelet.broken.clear()
+        release.wait_for_rollout()
+        release.check_cluster(3)
+        assert release.claims() == {"data-" + name: claims["data-" + name] for name in NODES}
+
+        apply(replicas=4)
+        release.wait_for_rollout()
+        release.check_cluster(4)
+        # As after a shrink that was rolled back too late: the claim is marked, and the node leaves.
+        old = release.claims()["data-capstan-3"]
+        release.kubelet.request("PATCH", "persistentvolumeclaims/data-capstan-3",
+                                {"metadata": {"annotations": {"capstan/leaving": "true"}}})
+        assert release.call(0, "CAPSTAN", "LEAVE", "capstan-3") == b"OK"
+        release.wait_for(lambda: release.claims().get("data-capstan-3", old) != old, "the claim is replaced")
+        release.wait_for_manager("All 4 nodes are ready")
+        release.check_cluster(4)
+
+        command = [*release.prefix, "kubectl", "apply", "-f-"]
+        text = release.render(NO_BACKUPS | {"shards": 2, "replicas": 3})
+        assert "immutable" in subprocess.run(command, input=text, capture_output=True, text=True).stderr
+        release.wait_for_manager("Refusing to change the fixed values")
+        release.check_cluster(4)
+        assert release.secret("capstan") == secrets
+        assert not {name for name, _ in release.kubelet.stops} & set(NODES)
+
+
+def test_a_reinstall_keeps_data_replicas_and_secrets(context):
+    with helm_release(context) as release:
+        release.upgrade({"replicas": 5, "shards": 4}, "--wait")
+        release.write_keys()
+        secrets = {name: release.secret(name) for name in ("capstan", "capstan-backup-key")}
+        claims = release.claims()
+        output(*release.helm, "uninstall", "capstan", "--wait")
+        release.wait_for(lambda: not release.kubelet.get("pods"), "the pods are gone")
+        assert release.claims() == claims and len(claims) == 6
+        assert {name: release.secret(name) for name in secrets} == secrets
+        assert "shards cannot change" in release.refusal({})
+
+        release.kubectl("delete", "secret", *secrets)
+        release.kubectl("label", "pvc", "--all", "app.kubernetes.io/instance-")
+        release.upgrade({"shards": 4})
+        for name, data in secrets.items():
+            release.wait_for_manager(f"The Secret {name} is missing")
+            release.put_secret(name, data)
+        release.wait_for_rollout()
+        release.check_cluster(3)
+        assert release.claims().items() < claims.items() and len(release.claims()) == 4
+
+        # Replacing the StatefulSet resets its size.
+        release.kubectl("scale", "statefulset/capstan", "--replicas=1")
+        release.wait_for(lambda: "capstan-2" not in release.kubelet.ready_nodes(), "the pods stop")
+        release.check_cluster(3)
+
+
+def test_tls_is_turned_on_and_a_volume_is_replaced(context):
+    with helm_release(context) as release, contextlib.closing(Authority("ca")) as authority:
+        release.upgrade({}, "--wait")
+        release.write_keys()
+        wait_for_archive(release)
+        output(*release.helm, "uninstall", "capstan", "--wait")
+        release.kubectl("delete", "configmap", "capstan-fixed")
+        paths = zip(("tls.crt", "tls.key", "ca.crt"), (*authority.issue("node"), authority.certificate))
+        release.put_secret("tls", {key: pathlib.Path(path).read_text() for key, path in paths})
+        release.upgrade({"tls": {"existingSecret": "tls"}, "backup": {"archive": False}}, "--wait")
+        release.tls = authority.client(with_certificate=False)
+        release.tls.check_hostname = False
+        release.check_cluster(3)
+        assert release.kubelet.pods["capstan-0"].container.succeeds("capstan-admin", "archive", "--stop")
+        release.wait_for(lambda: b"archive_enabled:0" in release.call(0, "INFO", "backup"), "archiving has ended")
+
+        old = release.claims()["data-capstan-0"]
+        release.kubectl("delete", "pvc", "data-capstan-0", "--wait=false")
+        release.kubectl("delete", "pod", "capstan-0")
+        release.wait_for(lambda: release.claims().get("data-capstan-0", old) != old, "the claim is replaced")
+        release.check_cluster(3)
+
+
+def test_own_secrets_are_used_and_rotated(context):
+    with helm_release(context) as release:
+        release.auth_secret = "mine"
+        secret = {"password": 'a "pass" ; $word\n', "cluster-secret": "a ; 'secret'"}
+        release.put_secret("mine", secret)
+        release.put_secret("key", {"backup.key": hashlib.sha256().hexdigest()})
+        values = {"auth": {"existingSecret": "mine"}, "backup": {"existingKeySecret": "key"}}
+        release.upgrade(values, "--wait")
+        release.write_keys()
+        assert set(release.kubelet.get("secrets")) == {"mine", "key"}
+
+        assert release.call(0, "ACL", "SETUSER", "default", ">" + secret["password"].strip(), ">new") == b"OK"
+        secret |= {"password": "new", "other-cluster-secret": "next"}
+        release.put_secret("mine", secret)
+        release.upgrade(values | {"auth": {"existingSecret": "mine", "acceptOtherClusterSecret": True}}, "--wait")
+        release.put_secret("mine", secret | {"cluster-secret": "next"})
+        release.upgrade(values, "--wait")
+        release.check_cluster(3)
+        assert release.kubelet.stops == [(name, sorted(set(NODES) - {name})) for name in NODES[::-1]] * 2
+
+
+def test_a_failed_upgrade_stops_one_node_and_is_rolled_back(context):
+    with helm_release(context) as release:
+        release.upgrade(NO_BACKUPS | {"replicas": 4}, "--wait")
+        release.write_keys()
+        # A node that is removed by force may have the only copy of some writes, so its volume stays.
+        claims = release.claims()
+        release.kubelet.broken.add("capstan-3")
+        release.kubelet.pods["capstan-3"].container.stop(signal.SIGKILL)
+        release.upgrade(NO_BACKUPS)
+        release.wait_for_manager("Waiting for an answer from capstan-3")
+        release.wait_for(lambda: release.call(0, "CAPSTAN", "LEAVE", "capstan-3", "FORCE") == b"OK", "it is removed")
+        release.wait_for_rollout()
+        assert release.claims() == claims
+
+        release.put_secret("other", release.secret("capstan") | {"cluster-secret": "wrong"})
+        release.upgrade(NO_BACKUPS | {"auth": {"existingSecret": "other"}})
+        release.wait_for(lambda: release.kubelet.stops, "a node restarts")
+        release.wait_for(lambda: b"link-refused" in release.call(0, "INFO", "health"), "it is locked out")
+        release.wait_for_manager("Waiting for the other pods to be ready before capstan-1 restarts")
+        assert release.call(0, "MGET", *KEYS) == KEYS
+        output(*release.helm, "rollback", "capstan", "--wait", "--timeout=10m")
+        release.check_cluster(3)
+        assert release.kubelet.stops == [("capstan-2", NODES[:2])] * 2

@@ -1,0 +1,146 @@
+"""With --deep, Helm renders the chart, and the programs that read the results check them."""
+
+import json
+import re
+import subprocess
+
+import yaml
+
+from testbed.container_specs import spec_of
+from testbed.helm_release import CHART
+from testbed.programs import DEPLOY, output, require, scratch_folder
+from testbed.s3_stand_in import CREDENTIALS, s3_stand_in
+
+S3 = {"url": "s3://bucket/prefix", "existingSecret": "keys"}
+EVERYTHING = {
+    "image": {"repository": "registry.example.com:5000/db/capstan", "tag": "1.10", "pullSecrets": ["123"]},
+    "replicas": 6, "shards": 2, "storage": {"size": "1Ti", "storageClass": "true"}, "config": {"maxmemory": "1gb"},
+    "auth": {"existingSecret": "456", "acceptOtherClusterSecret": True}, "tls": {"existingSecret": "no"},
+    "backup": {"schedule": "*/5 * * * *", "keep": 1000000, "existingKeySecret": "null",
+               "s3": S3 | {"endpoint": "https://s3.example.com", "region": "on"}},
+    "monitoring": {"enabled": True, "labels": {"release": "1"}, "dashboards": True},
+    "service": {"type": "LoadBalancer", "annotations": {"a": "b: 'c'\n"}}, "hostNames": ["db.example.com"],
+    "allowedClients": [{"podSelector": {}}], "clusterDomain": "example.internal",
+    "spread": {"zones": "required", "machines": "required"}, "resources": {"limits": {"memory": "8Gi"}},
+    "nodeSelector": {"disk": "1"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
+    "podAnnotations": {"note": '"{{ .Release.Name }}"\n'}, "podSecurityContext": {"fsGroup": 1000680000},
+}
+REFUSED = [
+    ({"replicas": 2}, "replicas"),
+    ({"replicaCount": 5}, "replicaCount"),
+    ({"tls": {"enabled": True}}, "enabled"),
+    ({"tls": {"issuerRef": {"kind": "Issuer"}}}, "name"),
+    ({"tls": {"existingSecret": "a", "issuerRef": {"name": "b"}}}, "only one of"),
+    ({"image": {"repository": "capstan:1"}}, "repository"),
+    ({"hostNames": ["a\nport 1"]}, "hostNames"),
+    ({"config": {"port 1\nmaxmemory": 1}}, "config"),
+    ({"config": {"consistency": ["strong", ["a", "local"]]}}, "consistency"),
+    ({"config": {"tls-protocols": "TLSv1.3"}}, "no effect without TLS"),
+    *(({"config": {name: "1"}}, f"config.{name} is not allowed")
+      for name in ("port", "sentinel-port", "dir", "shards", "requirepass", "user", "cluster", "tls-cert-file")),
+    ({"backup": {"s3": {"url": "s3://bucket"}}}, "needs backup.s3.existingSecret"),
+    ({"backup": {"s3": {"region": "west"}}}, "backup.s3 has no effect"),
+    ({"backup": {"s3": S3, "volume": {"size": "1Gi"}}}, "backup.volume has no effect"),
+    ({"backup": {"enabled": False, "keep": 3}}, "backup.keep has no effect"),
+    ({"backup": {"encrypted": False, "existingKeySecret": "key"}}, "backup.existingKeySecret has no effect"),
+    ({"monitoring": {"labels": {"a": "b"}}}, "monitoring.labels has no effect"),
+]
+
+
+def setup(context):
+    context.require_deep()
+    require("helm")
+
+
+def template(values, release="capstan", chart=CHART):
+    command = ["helm", "template", release, chart, "--namespace=db", "--values=-"]
+    return subprocess.run(command, input=json.dumps(values), capture_output=True, text=True)
+
+
+def render(values, **options):
+    done = template(values, **options)
+    assert done.returncode == 0, done.stderr
+    objects = filter(None, yaml.safe_load_all(done.stdout))
+    return {f"{each['kind']}/{each['metadata']['name']}": each for each in objects}
+
+
+def leaves(value):
+    if isinstance(value, (dict, list)):
+        return [leaf for each in (value.values() if isinstance(value, dict) else value) for leaf in leaves(each)]
+    return [value]
+
+
+def test_the_chart_passes_lint_and_packages(context):
+    output("helm", "lint", "--strict", CHART, "--values=-", input=json.dumps(EVERYTHING))
+    with scratch_folder() as folder:
+        output("helm", "package", CHART, "--destination", folder)
+        assert render(EVERYTHING, chart=next(folder.glob("*.tgz"))) == render(EVERYTHING)
+
+
+def test_values_arrive_as_they_are(context):
+    assert EVERYTHING.keys() == yaml.safe_load((CHART / "values.yaml").read_text()).keys()
+    found = leaves(render(EVERYTHING))
+    parts_of_others = [*EVERYTHING["image"].values(), 6, 2, "1gb", 1000000, "db.example.com", "required"]
+    assert [leaf for leaf in leaves(EVERYTHING) if leaf not in found and leaf not in parts_of_others] == []
+    assert {"registry.example.com:5000/db/capstan:1.10", "6", "2", "1000000", "DoNotSchedule"} <= set(found)
+
+
+def test_values_without_effect_are_refused(context):
+    for values, reason in REFUSED:
+        done = template(values)
+        assert done.returncode != 0 and reason in done.stderr.partition("Error")[2], (values, done.stderr)
+    assert "at most 40" in template({}, release="x" * 33).stderr
+
+
+def test_two_releases_share_no_names_or_pods(context):
+    first, second = (render(EVERYTHING, release=name) for name in ("capstan", "orders"))
+    assert not first.keys() & second.keys()
+    selectors = re.findall(r'"(?:selector|matchLabels)": ({[^{}]*})', json.dumps(second))
+    assert len(selectors) > 5 and {json.loads(each)["app.kubernetes.io/instance"] for each in selectors} == {"orders"}
+
+
+def test_the_server_reads_config_values_as_text(context):
+    for text in ("plain", "", "two words", 'a "b" \'c\' \\n $(d) {{ e }} # f', "x\nport 1\n", "é\t\r\f\u2028\u00a0"):
+        config = {"syslog-ident": text, "maxmemory": 10 ** 10, "sloppy": False, "trace-sample-ratio": 0.5,
+                  "client-output-buffer-limit": ["pubsub", "2mb", "1mb", 7], "log-format": None,
+                  "consistency": [["a b*", "local"], ["c*", "eventual"]]}
+        with scratch_folder() as folder:
+            (folder / "conf").write_text(render({"config": config})["ConfigMap/capstan"]["data"]["capstan.conf"])
+            server = context.server({"redirect-port": 0}, config_file=str(folder / "conf"))
+            values = {name: server.call("CONFIG", "GET", name).plain()[1].decode() for name in config}
+            server.kill()
+        assert values.pop("client-output-buffer-limit").endswith("pubsub 2097152 1048576 7")
+        assert values == {"syslog-ident": text, "maxmemory": "10000000000", "sloppy": "no", "log-format": "text",
+                          "trace-sample-ratio": "0.5", "consistency": 'strong ; "a b*" local ; c* eventual'}, values
+
+
+def test_the_backup_reaches_s3(context):
+    server = context.server()
+    server.call("SET", "a", "1")
+    with s3_stand_in() as bucket:
+        s3 = S3 | {"url": "s3://bucket/a $(b) 'c'", "endpoint": bucket.variables["AWS_ENDPOINT_URL"]}
+        objects = render({"backup": {"s3": s3, "encrypted": False}})
+        assert "PersistentVolumeClaim/capstan-backups" not in objects
+        pod = objects["CronJob/capstan-backup"]["spec"]["jobTemplate"]["spec"]["template"]
+        pod["metadata"] |= {"name": "backup", "namespace": "db"}
+        spec = spec_of(pod, lambda kind, name: CREDENTIALS if name == "keys" else {"password": ""})
+        program, *arguments = (word.replace("capstan:6379", f"127.0.0.1:{server.port}") for word in spec.arguments)
+        output(context.program.replace("capstan-server", program), "--no-config", *arguments, env=spec.environment)
+        assert any(key.startswith("a $(b) 'c'/") and key.endswith(".manifest") for key in bucket.objects)
+
+
+def test_alerts_and_dashboards_are_the_packages(context):
+    require("promtool")
+    objects = render(EVERYTHING)
+    dashboards = {file.name: json.loads(file.read_text()) for file in DEPLOY.glob("grafana/dashboards/*")}
+    rendered = objects["ConfigMap/capstan-dashboards"]["data"]
+    assert {name: json.loads(text) for name, text in rendered.items()} == dashboards
+    rules = objects["PrometheusRule/capstan"]["spec"]
+    with scratch_folder() as folder:
+        (folder / "rules").write_text(json.dumps(rules))
+        output("promtool", "check", "rules", folder / "rules")
+    scope = 'namespace="db",service="capstan-nodes"'
+    for rule in (rule for group in rules["groups"] for rule in group["rules"]):
+        assert rule["expr"].count(scope) == len(re.findall(r"\bkvstore_|\bup{", rule["expr"])) > 0, rule
+        rule["expr"] = rule["expr"].replace(scope + ",", "").replace("{" + scope + "}", "")
+    assert rules["groups"][:-1] == yaml.safe_load((DEPLOY / "prometheus/alerts.yml").read_text())["groups"]
