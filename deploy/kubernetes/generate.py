@@ -17,6 +17,9 @@ HEADER = "# Generated from the Helm chart by deploy/kubernetes/generate.py.\n"
 SHARDS_LINES = f"""# The initial number: leave it once there is data, and use `capstan-admin reshard`.
 shards {SHARDS}
 """
+SCALING_LINES = """# Before you lower `replicas`, run `capstan-admin leave` for each pod that will go.
+# Keep CLUSTER_INITIAL_NODES as it is when you scale.
+"""
 
 
 def without_release(value: Any) -> Any:
@@ -50,6 +53,7 @@ def main() -> None:
     objects["backup.yaml"].sort(key=lambda each: each["kind"])
     texts = {name: yaml.safe_dump_all(documents, default_flow_style=None, width=120)
              for name, documents in objects.items()}
+    texts["statefulset.yaml"] = SCALING_LINES + texts["statefulset.yaml"]
     config, = (each["data"] for each in render("config.yaml") if "capstan.conf" in each["data"])
     texts["capstan.conf"] = SHARDS_LINES + config["capstan.conf"]
     for name, text in texts.items():

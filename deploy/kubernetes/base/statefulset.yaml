@@ -1,4 +1,6 @@
 # Generated from the Helm chart by deploy/kubernetes/generate.py.
+# Before you lower `replicas`, run `capstan-admin leave` for each pod that will go.
+# Keep CLUSTER_INITIAL_NODES as it is when you scale.
 apiVersion: apps/v1
 kind: StatefulSet
 metadata: {name: capstan}
