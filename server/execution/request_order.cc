@@ -46,7 +46,8 @@ void EffectOrder::Requests::add(const Step& step, bool notifies) {
   in_run |= step.in_run;
   if (!step.uses_shards()) return;
   has_script |= step.has_script;
-  spans |= step.spans || step.scans;
+  spans |= step.spans || (step.scans && step.is_strong());
+  weak_scans |= step.scans && step.is_weak();
   used.add(step.target);
   (step.is_strong() ? strong : weak).add(step.target);
   if (step.has_effect) (step.is_strong() ? strong_writes : weak_writes).add(step.target);
@@ -85,7 +86,7 @@ bool EffectOrder::must_wait_in_run(const Step& next, Rules rules) const {
 // The orders `connection`, `strong` and `shard`.
 bool EffectOrder::follows(const Requests& earlier, bool have_started, const Step& next, Rules rules) {
   if (!earlier.any()) return false;
-  if (earlier.spans || next.spans || next.scans) return true;
+  if (earlier.spans || earlier.weak_scans || next.spans || next.scans) return true;
   const bool passes_strong = rules.has_levels && next.is_local_read();
   if (earlier.in_run && !passes_strong) return true;
   const Shards& own_path = passes_strong && !earlier.has_script ? earlier.weak : earlier.used;
@@ -123,12 +124,13 @@ bool EffectOrder::follows_by_key(const Stage& stage, bool have_started, const St
   if (!next.uses_shards()) return false;
   if (next.is_strong()) {
     if (stage.first_weak_place < next.follows_until || unnamed.weak.any()) return true;
-    if (earlier.spans || earlier.in_run || (next.spans && earlier.strong.any())) return true;
+    if (earlier.spans || earlier.in_run || ((next.spans || next.scans) && earlier.strong.any())) return true;
     if (!have_started && earlier.strong.may_include(next.target)) return true;
     return (next.has_effect ? earlier.strong : earlier.strong_writes).any_besides(next.target) &&
            (next.has_effect || !is_mutant(TransactionMutant::kReadsPassWrites));
   }
   if (!next.is_local_read() && (stage.first_strong_place < next.follows_until || unnamed.strong.any())) return true;
+  if (next.has_effect ? earlier.weak_scans : next.scans && earlier.weak_writes.any()) return true;
   return !have_started && (next.has_effect ? earlier.weak : earlier.weak_writes).may_include(next.target) &&
          !is_mutant(TransactionMutant::kPassesQueuedRequests);
 }

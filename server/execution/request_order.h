@@ -130,7 +130,8 @@ class EffectOrder {
     bool publishes = false;
     bool subscribes = false;  // or another command on channels
     bool has_script = false;
-    bool spans = false;  // or scans
+    bool spans = false;  // or scans, at STRONG
+    bool weak_scans = false;
     bool in_run = false;
   };
   struct Stage {

@@ -20,7 +20,7 @@ void KeyOrder::begin(const Step& step, uint64_t place, uint64_t first_place) {
   keys_.clear();
 }
 
-// A script counts with its declared keys.
+// A script counts with its declared keys. SCAN, DBSIZE and the like count as reads of no key.
 void KeyOrder::add_command(const CommandSpec& spec, std::span<const std::string_view> words) {
   if (is_publication(spec)) return;
   const bool writes = (spec.flags & (kWrite | kMayReplicate)) != 0;
@@ -29,8 +29,8 @@ void KeyOrder::add_command(const CommandSpec& spec, std::span<const std::string_
     has_key = true;
     if (needs_keys_) keys_.push_back({hash64(words[i]), writes});
   });
-  names_all_keys_ &= has_key && spec.scope != Scope::kConnection && (spec.flags & (kAdmin | kChangeFeed)) == 0 &&
-                     !spec.is(kReadsPatterns);
+  names_all_keys_ &= (has_key || (!writes && spec.is(kSpansKeyspace))) && spec.scope != Scope::kConnection &&
+                     (spec.flags & (kAdmin | kChangeFeed)) == 0 && !spec.is(kReadsPatterns);
 }
 
 uint64_t KeyOrder::follows_until() const {

@@ -57,7 +57,7 @@ bool must_follow_in(PipelineOrder order, const Request& earlier, const Request& 
   if (!earlier.writes() && !later.writes()) return false;
   if (later.level == Level::kLocal && !later.writes() && earlier.is_strong()) return false;
   if (order == PipelineOrder::kKey) {
-    const bool share_a_key = !has_keys || earlier.key == later.key;
+    const bool share_a_key = has_keys && earlier.key == later.key;
     if (earlier.is_strong() != later.is_strong()) return share_a_key || (earlier.is_strong() && later.writes());
     return !is_on_path && (later.is_strong() || share_a_shard);
   }
@@ -149,7 +149,7 @@ BOOST_AUTO_TEST_CASE(no_request_passes_one_that_it_must_follow) {
       Connection connection(order);
       for (uint32_t i = 0; i < 2000; ++i) {
         Request request{kKinds[random.below(std::size(kKinds))]};
-        if (request.has_key()) request.level = static_cast<Level>(random.below(3));
+        if (request.has_key() || order == kKey) request.level = static_cast<Level>(random.below(3));
         request.key = static_cast<uint32_t>((i + random.below(8)) % keys);
         connection.send(request);
         for (const uint64_t left = random.below(8); connection.unanswered() > left;) connection.answer_any(random);
@@ -166,6 +166,13 @@ BOOST_AUTO_TEST_CASE(the_order_key_lets_requests_on_other_keys_start) {
   BOOST_TEST(connection.send({Kind::kWrite, Level::kStrong, 3}));
   BOOST_TEST(connection.send({Kind::kRead, Level::kLocal, 5}));
   BOOST_TEST(!connection.send({Kind::kRead, Level::kStrong, 1}));
+}
+
+BOOST_AUTO_TEST_CASE(the_order_key_lets_a_read_without_keys_pass_weak_writes) {
+  Connection connection(PipelineOrder::kKey);
+  BOOST_TEST(connection.send({Kind::kWrite, Level::kLocal, 1}));
+  BOOST_TEST(connection.send({Kind::kDbsize}));
+  BOOST_TEST(!connection.send({Kind::kWrite, Level::kLocal, 1}));
 }
 
 BOOST_AUTO_TEST_CASE(a_run_that_returns_is_tried_again_in_halves) {

@@ -27,7 +27,6 @@ struct Kind {
   Level level;
   std::vector<CommandWords> commands;
   bool has_id = false;
-  bool uses_all_keys = false;  // the order `key` does not help it
 };
 
 const Kind kKinds[] = {
@@ -43,7 +42,7 @@ const Kind kKinds[] = {
     {"EVAL", Level::kStrong, {{"eval", "return redis.call('incr', KEYS[1])", "1", "KEY"}}},
     {"ID", Level::kStrong, {CommandWords{"incr", "KEY"}}, true},
     {"TIME", Level::kStrong, {{"time"}}},
-    {"DBSIZE", Level::kStrong, {{"dbsize"}}, false, true},
+    {"DBSIZE", Level::kStrong, {{"dbsize"}}},
 };
 const Kind& kSet = kKinds[0];
 
@@ -159,8 +158,8 @@ void check_mixes(PipelineOrder order, bool (*is_included)(const Kind&)) {
 
 }  // namespace
 
-BOOST_AUTO_TEST_CASE(any_mix_on_keys_is_quick_in_the_order_key) {
-  check_mixes(PipelineOrder::kKey, [](const Kind& kind) { return !kind.uses_all_keys; });
+BOOST_AUTO_TEST_CASE(any_mix_is_quick_in_the_order_key) {
+  check_mixes(PipelineOrder::kKey, [](const Kind&) { return true; });
 }
 
 BOOST_AUTO_TEST_CASE(any_mix_without_weak_levels_is_quick_in_the_default_order) {

@@ -222,20 +222,24 @@ class MixedPipeline {
   void check_replies() {
     std::array<size_t, kKeys> lengths = {};
     const auto keys = [&] { return kKeys - static_cast<size_t>(std::ranges::count(lengths, 0U)); };
-    std::vector<std::pair<size_t, size_t>> sizes;
+    // In the order `key`, a read without keys may miss the keys that only weak writes have created.
+    std::set<size_t> surely_seen;
+    const auto is_right_count = [](size_t count, size_t least, size_t most) { return least <= count && count <= most; };
+    std::vector<std::array<size_t, 3>> sizes;
     for (const Request& request : requests_) {
       lengths[request.key] += request.writes() ? 1 : 0;
+      if (request.writes() && (request.is_strong() || order_ != "key")) surely_seen.insert(request.key);
       const SimulatedReply& reply = request.answer();
       if (reply.failed() || request.kind == Kind::kPublish) continue;
       const std::string details = "request " + std::to_string(&request - requests_.data());
       if (request.kind == Kind::kDbsize) {
-        sizes.emplace_back(number_in(reply), keys());
+        sizes.push_back({number_in(reply), surely_seen.size(), keys()});
       } else if (request.kind == Kind::kScan) {
         const std::vector<resp::Reply> page = resp::array_items(resp::first_reply(reply.bytes));
         const std::vector<std::string> found = array_elements(page.at(1).bytes);
         if (page[0].text == "0")
-          expect(std::set(found.begin(), found.end()).size() == keys(), "SCAN sees exactly the earlier writes",
-                 details);
+          expect(is_right_count(std::set(found.begin(), found.end()).size(), surely_seen.size(), keys()),
+                 "SCAN sees exactly the earlier writes", details);
       } else {
         const size_t expected = request.kind != Kind::kExists ? lengths[request.key]
                                                               : std::min<size_t>(lengths[request.key], 1) +
@@ -249,8 +253,9 @@ class MixedPipeline {
     // A write of an earlier round may have arrived late.
     const SimulatedReply size = actor_.call(writer_, {"dbsize"});
     if (size.failed() || number_in(size) != older_keys_ + keys()) return;
-    for (const auto& [counted, written] : sizes)
-      expect(counted == older_keys_ + written, "DBSIZE counts exactly the earlier writes", std::to_string(counted));
+    for (const auto& [counted, least, most] : sizes)
+      expect(is_right_count(counted - older_keys_, least, most), "DBSIZE counts exactly the earlier writes",
+             std::to_string(counted));
   }
 
   // Returns the request behind each push. A notification names no request, so it has one only if none is missing.
