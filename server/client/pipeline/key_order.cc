@@ -15,6 +15,7 @@ void KeyOrder::begin(const Step& step, uint64_t place, uint64_t first_place) {
   is_strong_ = step.is_strong();
   has_effect_ = step.has_effect;
   names_all_keys_ = true;
+  has_keys_ = false;
   const uint64_t other_end = all_[is_strong_ ? 0 : 1].of_all;
   needs_keys_ = other_end != 0 && other_end + kRecentPlaces > first_place;
   keys_.clear();
@@ -29,12 +30,14 @@ void KeyOrder::add_command(const CommandSpec& spec, std::span<const std::string_
     has_key = true;
     if (needs_keys_) keys_.push_back({hash64(words[i]), writes});
   });
+  has_keys_ |= has_key;
   names_all_keys_ &= (has_key || (!writes && spec.is(kSpansKeyspace))) && spec.scope != Scope::kConnection &&
                      (spec.flags & (kAdmin | kChangeFeed)) == 0 && !spec.is(kReadsPatterns);
 }
 
 uint64_t KeyOrder::follows_until() const {
   if (!names_all_keys_) return Step::kUnnamed;
+  if (!has_keys_ && !has_effect_) return 0;
   const size_t other = is_strong_ ? 0 : 1;
   uint64_t end = has_effect_ ? unrecorded_[other].of_all : unrecorded_[other].of_writes;
   if (!is_strong_ && has_effect_ && !is_mutant(TransactionMutant::kWeakWritesPassStrong)) end = all_[other].of_all;
@@ -52,7 +55,7 @@ void KeyOrder::record(const Step& step) {
     if (writes) own.of_writes = place_ + 1;
   };
   note(all_, has_effect_);
-  if (step.follows_until == Step::kUnnamed || is_mutant(TransactionMutant::kIgnoresKeys)) return;
+  if (step.follows_until == Step::kUnnamed || !has_keys_ || is_mutant(TransactionMutant::kIgnoresKeys)) return;
   if (!needs_keys_) return note(unrecorded_, has_effect_);
   for (const NamedKey& key : keys_) note(uses_[key.hash], key.writes);
   constexpr size_t kFewUses = 256;

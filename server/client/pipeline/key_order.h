@@ -56,6 +56,7 @@ class KeyOrder {
   bool is_strong_ = false;
   bool has_effect_ = false;
   bool names_all_keys_ = false;
+  bool has_keys_ = false;
   bool needs_keys_ = false;
   std::vector<NamedKey> keys_;
 };

@@ -59,7 +59,7 @@ bool must_follow_in(PipelineOrder order, const Request& earlier, const Request& 
   if (order == PipelineOrder::kKey) {
     const bool share_a_key = has_keys && earlier.key == later.key;
     if (earlier.is_strong() != later.is_strong()) return share_a_key || (earlier.is_strong() && later.writes());
-    return !is_on_path && (later.is_strong() || share_a_shard);
+    return later.is_strong() ? !is_on_path : share_a_shard && !earlier.has_started;
   }
   if (earlier.publishes() && later.writes()) return true;
   if (is_on_path) return false;

@@ -27,6 +27,7 @@ struct Kind {
   Level level;
   std::vector<CommandWords> commands;
   bool has_id = false;
+  bool reads_all_keys = false;  // so at STRONG it commits the weak writes that it sees, and then costs as much as a SET
 };
 
 const Kind kKinds[] = {
@@ -42,7 +43,7 @@ const Kind kKinds[] = {
     {"EVAL", Level::kStrong, {{"eval", "return redis.call('incr', KEYS[1])", "1", "KEY"}}},
     {"ID", Level::kStrong, {CommandWords{"incr", "KEY"}}, true},
     {"TIME", Level::kStrong, {{"time"}}},
-    {"DBSIZE", Level::kStrong, {{"dbsize"}}},
+    {"DBSIZE", Level::kStrong, {{"dbsize"}}, false, true},
 };
 const Kind& kSet = kKinds[0];
 
@@ -148,7 +149,10 @@ void check_mixes(PipelineOrder order, bool (*is_included)(const Kind&)) {
     }
     for (size_t i = 0; i < mixes.size(); i += kSanitized ? 41 : 1) {
       double slowest = 0;
-      for (const Kind* const kind : mixes[i]) slowest = std::max(slowest, alone[kind]);
+      const bool is_strong =
+          std::ranges::all_of(mixes[i], [](const Kind* kind) { return kind->level == Level::kStrong; });
+      for (const Kind* const kind : mixes[i])
+        slowest = std::max(slowest, alone[kind->reads_all_keys && !is_strong ? &kSet : kind]);
       const double count = world.round_trips(mixes[i]);
       BOOST_TEST(count <= 2 * slowest + kRoundTripsOfARun,
                  shards << " shards: " << count << " for " << name_of(mixes[i]) << ", slowest alone " << slowest);
