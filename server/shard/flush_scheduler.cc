@@ -67,8 +67,17 @@ bool FlushScheduler::wants_flush(int64_t now_ms) const {
   const lmdb_store::Position flushable = flushable_position();
   if (flushable <= flushed) return false;
   const uint64_t released = shard_.journal->bytes_since(flushed) - shard_.journal->bytes_since(flushable);
-  return static_cast<double>(released) >=
-         due * static_cast<double>(std::min(limits_.journal_bytes, budget.journal_bytes));
+  return static_cast<double>(released) >= due * static_cast<double>(journal_limit());
+}
+
+// A new segment is filled with zeros first, and a released one is reused as it is. So where the data are much smaller
+// than the journal, an early flush saves more than it costs.
+uint64_t FlushScheduler::journal_limit() const {
+  constexpr uint64_t kLeastBytes = 256 << 20;
+  constexpr uint64_t kTimesTheData = 16;
+  const uint64_t data_bytes = shard_.store->size_bytes() + shard_.keyspace->memory().dirty_bytes();
+  return std::min({limits_.journal_bytes, shard_.journal->budget().journal_bytes,
+                   std::max(kLeastBytes, kTimesTheData * limits_.shards * data_bytes)});
 }
 
 // Writes wait for a whole job when flushes cannot keep up. Small jobs keep that wait short.

@@ -18,6 +18,7 @@ class FlushScheduler {
   struct Limits {
     uint64_t journal_bytes;  // unreleased
     uint64_t job_bytes;      // of rows
+    uint64_t shards = 1;     // that share the journal
   };
 
   // The references outlive the scheduler.
@@ -62,6 +63,7 @@ class FlushScheduler {
 
   void notice_time(int64_t now_ms);
   bool wants_flush(int64_t now_ms) const;
+  uint64_t journal_limit() const;
   uint64_t job_bytes() const;
   void start_flush(int64_t now_ms);
   std::shared_ptr<lmdb_store::FlushJob> begin_flush(lmdb_store::Position position, uint64_t bytes);

@@ -48,8 +48,11 @@ struct Shard::Impl : ShardState {
   bool may_evict_first = false;
   int64_t last_turn_ms = INT64_MAX;
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
-  FlushScheduler flushes{
-      *this, parts.feed, services.flush_thread, services.completions, {options.journal_limit, options.flush_job_bytes}};
+  FlushScheduler flushes{*this,
+                         parts.feed,
+                         services.flush_thread,
+                         services.completions,
+                         {options.journal_limit, options.flush_job_bytes, options.shards_per_journal}};
   StoreMaintenance maintenance{*this, flushes, services.completions};
   std::unique_ptr<ShardRecovery> recovery =
       std::make_unique<ShardRecovery>(*this, flushes, parts.feed);  // until start()

@@ -68,6 +68,7 @@ class Shard {
   struct Options {
     lmdb_store::Keyspace::Options keyspace;
     uint64_t journal_limit = uint64_t{4} << 30;  // bytes of unreleased journal from which a flush starts
+    uint64_t shards_per_journal = 1;
     // Records that were written but not synced may be lost when the system crashes (appendfsync everysec, no).
     bool tail_may_be_lost = true;
     // The identity of this boot of the system; empty: ask the system.

@@ -63,6 +63,23 @@ def test_the_journal_starts_small_and_a_clean_stop_deletes_it(context):
         assert front.call("MGET", *range(100)).plain() == [incompressible(100000)] * 100
 
 
+def test_a_long_journal_of_little_data_is_flushed(context):
+    context.require_capstan()
+    server = context.server({"shards": 1, "io-threads": 1})
+    with server.connect() as client:
+        def has_flushed():
+            client.pipeline([["SET", "key", b"v" * MEGABYTE]] * 8)
+            written.append(8)
+            return flushes() > before
+
+        def flushes():
+            return int(info(server, "shards")["shard0"].rpartition("flushes=")[2])
+
+        written, before = [], flushes()
+        wait_for(has_flushed, "a flush", DEADLINE_S)
+    assert 120 < sum(written) < 1000, sum(written)
+
+
 def test_mass_deletion_and_expiry_return_disk_space(context):
     """The keys that stay are spread over all pages of the file."""
     context.require_capstan()

@@ -71,6 +71,7 @@ lmdb_store::Keyspace::Options memory_options(const Settings& settings, const Slo
 Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id) {
   Shard::Options options;
   options.journal_limit = settings.journal_limit;
+  options.shards_per_journal = (held_shards(settings, table.size()) + settings.io_threads - 1) / settings.io_threads;
   options.tail_may_be_lost = settings.append_fsync != Fsync::kAlways;
   options.group = group_options(settings, table, id);
   options.keyspace = memory_options(settings, table, id);
