@@ -12,7 +12,9 @@ constexpr size_t kBlockBytes = 256 * 1024;
 
 }  // namespace
 
-Log::Log(Base base) : base_(std::move(base)) { configurations_.emplace_back(base_.index, base_.configuration); }
+Log::Log(Base base) : base_(std::move(base)), last_(base_.index) {
+  configurations_.emplace_back(base_.index, base_.configuration);
+}
 
 const Log::Slot& Log::slot(Index index) const {
   CHECK(index > base_.index && index <= last());
@@ -57,6 +59,7 @@ void Log::append(const Entry& entry) {
   std::copy(entry.configuration.begin(), entry.configuration.end(), at + entry.record.size());
   slots_.push_back(
       {entry.term, at, static_cast<uint32_t>(entry.record.size()), static_cast<uint32_t>(entry.configuration.size())});
+  ++last_;
   if (entry.configuration.empty()) return;
   Result<Configuration> configuration = Configuration::decode(entry.configuration);
   configurations_.emplace_back(last(), std::move(configuration.value()));
@@ -67,6 +70,7 @@ void Log::truncate_from(Index index) {
   if (index > last()) return;
   for (Index dropped = index; dropped <= last(); ++dropped) entry_bytes_ -= bytes_at(dropped);
   slots_.resize(index - base_.index - 1);
+  last_ = index - 1;
   while (configurations_.back().first >= index) configurations_.pop_back();
   for (auto block = blocks_.rbegin(); block != blocks_.rend() && block->last >= index; ++block) block->last = index - 1;
 }

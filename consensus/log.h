@@ -29,8 +29,8 @@ class Log {
 
   Index base() const { return base_.index; }
   Index first() const { return base_.index + 1; }
-  Index last() const { return base_.index + slots_.size(); }
-  Term last_term() const { return term_at(last()); }
+  Index last() const { return last_; }
+  Term last_term() const { return slots_.empty() ? base_.term : slots_.back().term; }
   // Precondition: base() ≤ index ≤ last().
   Term term_at(Index index) const;
   // An entry of that term is at that index, or the base is. False outside of the log.
@@ -81,6 +81,7 @@ class Log {
   char* allocate(size_t size);
 
   Base base_;
+  Index last_;  // the size of a deque is slow to compute
   std::deque<Slot> slots_;
   std::deque<Block> blocks_;
   std::vector<std::pair<Index, Configuration>> configurations_;  // ascending; the first is in force at the base
