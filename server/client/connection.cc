@@ -30,7 +30,8 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort
       descriptor_(descriptor),
       channel_(descriptor, port.tls ? host.settings().tls_contexts->clients.get() : nullptr,
                cluster::Channel::Side::kAccepting),
-      pipeline_timer_(host.executor().timers()) {
+      pipeline_timer_(host.executor().timers()),
+      batch_(host.executor().timers()) {
   session.listener = port.kind;
   session.tls = port.tls;
   read_event_ = event_new(host.base(), descriptor, EV_READ | EV_PERSIST, &Connection::on_readable, this);
@@ -98,6 +99,7 @@ bool Connection::received(ssize_t result) {
   if (result > 0) [[likely]] {
     host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
     request_bytes_ += static_cast<size_t>(result);
+    batch_.note_input();
     note_progress();
     return true;
   }
@@ -217,10 +219,10 @@ void Connection::end_reply_slowly() {
   if (wanted && places_.empty() && !retry.held) {
     output_.append(reply.view());
   } else if (wanted) {
-    places_.emplace_back();
-    places_.back().ready = !retry.held;
-    places_.back().retry = retry;
-    keep(places_.back(), reply.view());
+    Place& added = add_place();
+    added.ready = !retry.held;
+    added.retry = retry;
+    keep(added, reply.view());
   }
   reply.clear();
 }
@@ -245,16 +247,22 @@ void Connection::note_output_growth() {
   if (place_bytes_ >= ClientEviction::kSmallBytes) host_.clients().eviction().count(*this);
 }
 
-uint64_t Connection::open_place(WaitingCommand command) {
-  places_.emplace_back();
+Connection::Place& Connection::add_place() {
+  Place& added = places_.emplace_back();
+  added.begins_batch = batch_.take_new_input();
+  return added;
+}
+
+uint64_t Connection::open_place(WaitingCommand&& command) {
+  Place& added = add_place();
   // CLIENT REPLY does not suppress the confirmation of a subscription.
   const bool confirms = (command.spec->flags & (kPubsub | kWhileSubscribed)) == (kPubsub | kWhileSubscribed);
-  places_.back().discard = (session.flags & (kReplyOff | kReplySkip)) != 0 && !confirms;
+  added.discard = (session.flags & (kReplyOff | kReplySkip)) != 0 && !confirms;
   if (session.blocked) command.blocked_ns = monotonic_ns();
-  places_.back().command = std::move(command);
-  places_.back().retry = retryable_.begin_command();
-  places_.back().operation = std::exchange(operation, {});
-  pipeline.expect_reply(places_.back().command.step, next_place() - 1);
+  added.command = std::move(command);
+  added.retry = retryable_.begin_command();
+  added.operation = std::exchange(operation, {});
+  pipeline.expect_reply(added.command.step, next_place() - 1);
   return next_place() - 1;
 }
 
@@ -310,6 +318,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   if (number != first_place_ || !target.ready) {
     if (!target.discard) keep(target, reply);
   } else {
+    if (std::exchange(target.begins_batch, false)) batch_.keep_from(sent_ + output_.size());
     if (!target.discard) output_.append(reply);
     move_ready_places();
     host_.clients().list_output(*this);
@@ -362,13 +371,17 @@ void Connection::move_ready_places() {
   const bool was_full = too_much_outstanding();
   do {
     Place& first = places_[head_];
-    place_bytes_ -= first.bytes.size() + first.pushed.size();
-    output_.append(first.bytes.view());
-    output_.append(first.pushed);
-    first = Place();
+    if (first.begins_batch) batch_.keep_from(sent_ + output_.size());
+    if (!first.bytes.empty() || !first.pushed.empty() || first.finishing) {
+      place_bytes_ -= first.bytes.size() + first.pushed.size();
+      output_.append(first.bytes.view());
+      output_.append(first.pushed);
+      first = Place();
+    }
     ++head_;
     ++first_place_;
   } while (head_ < places_.size() && places_[head_].ready);
+  if (head_ == places_.size() || places_[head_].begins_batch) batch_.release();
   if (head_ == places_.size()) {
     places_.clear();
     head_ = 0;
@@ -413,9 +426,20 @@ void Connection::on_writable(evutil_socket_t, short, void* self) {
   connection->host_.clients().list_output(*connection);
 }
 
+size_t Connection::sendable_bytes() {
+  const size_t durable = held_.empty() ? output_.size() : static_cast<size_t>(released_ - sent_);
+  if (!batch_.keeps_replies()) return durable;
+  if (session.blocked || output_.size() > kMaxBatchBytes) {
+    batch_.release();
+    return durable;
+  }
+  batch_.limit_wait([this] { host_.clients().list_output(*this); });
+  return std::min<size_t>(durable, batch_.kept_from() - sent_);
+}
+
 void Connection::send() {
   if (dead_) return;
-  size_t left = held_.empty() ? output_.size() : static_cast<size_t>(released_ - sent_);
+  size_t left = sendable_bytes();
   if (gateway_ != nullptr || socket_lost_) [[unlikely]] {
     if (gateway_ != nullptr) gateway_->on_replies(output_.view().substr(0, left));
     if (left > 0) note_progress();

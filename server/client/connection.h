@@ -22,6 +22,7 @@
 #include "resp/parser.h"
 #include "server/client/gateway.h"
 #include "server/client/pipeline/pipeline.h"
+#include "server/client/reply_batch.h"
 #include "server/client/retryable_errors.h"
 #include "server/client/session.h"
 #include "server/client/waiting_command.h"
@@ -82,7 +83,7 @@ class Connection {
     return number >= first_place_ && place(number).command.spec != nullptr ? &place(number).command.step : nullptr;
   }
   // A reply to come.
-  uint64_t open_place(WaitingCommand command);
+  uint64_t open_place(WaitingCommand&& command);
   int64_t waited_ns(uint64_t number) { return place(number).command.waited_ns(); }
   // Call it before a command that follows outstanding ones: see retryable_errors.h.
   void next_command_writes(bool writes) { retryable_.next_command_writes(writes); }
@@ -170,6 +171,7 @@ class Connection {
   struct Place {
     bool ready = false;
     bool discard = false;  // CLIENT REPLY OFF or SKIP
+    bool begins_batch = false;
     RetryableErrors::Command retry;
     size_t gathered_bytes = 0;
     resp::OutputBuffer bytes;
@@ -185,6 +187,7 @@ class Connection {
   };
   static constexpr size_t kMaxOutstanding = 1024;
   static constexpr size_t kMaxOutstandingBytes = 1 << 20;
+  static constexpr size_t kMaxBatchBytes = 64 << 10;  // of replies that wait for the rest of their batch
   static constexpr size_t kMaxSentBytes = 512 << 10;  // per turn
   // While no command is taken, this much input is read nevertheless: a client that goes is noticed at once.
   static constexpr size_t kReadAhead = 64 << 10;
@@ -215,8 +218,10 @@ class Connection {
   void end_reply_slowly();
   void end_error();
   Place& place(uint64_t number) { return places_[head_ + (number - first_place_)]; }
+  Place& add_place();
   void fill(uint64_t number, std::string_view reply);
   void move_ready_places();
+  size_t sendable_bytes();
   RetryGuard retry_guard() const;
   bool holds_immediate_errors() const;
   bool waits_for_rest_of_pipeline();
@@ -235,6 +240,7 @@ class Connection {
   event* read_event_;
   event* write_event_ = nullptr;
   Timer pipeline_timer_;
+  ReplyBatch batch_;
   bool reading_ = false;
   bool ended_ = false;        // the client sends no more
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped

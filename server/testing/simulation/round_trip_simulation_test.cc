@@ -46,6 +46,7 @@ const Kind kKinds[] = {
     {"DBSIZE", Level::kStrong, {{"dbsize"}}, false, true},
 };
 const Kind& kSet = kKinds[0];
+const Kind& kEventualGet = kKinds[5];
 
 // The requests take their kinds from it in turn.
 using Mix = std::vector<const Kind*>;
@@ -117,6 +118,21 @@ class World : SimulationObserver {
     return static_cast<double>(cluster_.now() - start) / kRoundTrip;
   }
 
+  // Sends an EVENTUAL GET and a SET together, and returns when their replies arrive. `stalls`: the leader's are late.
+  std::vector<consensus::Time> reply_times(bool stalls) {
+    const SimulatedNode& follower = *cluster_.homes(0)[1];
+    const consensus::Time start = cluster_.now();
+    std::vector<consensus::Time> times;
+    ++client_;
+    for (const Kind* const kind : {&kEventualGet, &kSet}) {
+      cluster_.enter(follower).submit(request_of(*kind, 0),
+                                      [&](const SimulatedReply&) { times.push_back(cluster_.now() - start); });
+    }
+    if (stalls) cluster_.stall_one_way(*cluster_.homes(0)[0], follower, 100 * consensus::kMillisecond);
+    BOOST_REQUIRE(cluster_.step_until([&] { return times.size() == 2; }));
+    return times;
+  }
+
  private:
   SimulatedRequest request_of(const Kind& kind, size_t index) const {
     SimulatedRequest request{client_, {{kind.level}}, kind.commands};
@@ -182,6 +198,15 @@ BOOST_AUTO_TEST_CASE(a_write_and_a_change_of_level_cost_about_one_commit_in_the_
                  shards << " shards: " << pair << " for SET and " << kind.name << ", SET " << commit);
     }
   }
+}
+
+BOOST_AUTO_TEST_CASE(replies_leave_together_unless_one_is_late) {
+  World world(1, PipelineOrder::kKey);
+  const std::vector<consensus::Time> usual = world.reply_times(false);
+  BOOST_TEST(usual[0] == usual[1]);
+  const std::vector<consensus::Time> stalled = world.reply_times(true);
+  BOOST_TEST(stalled[0] < 40 * consensus::kMillisecond);
+  BOOST_TEST(stalled[1] >= 100 * consensus::kMillisecond);
 }
 
 BOOST_AUTO_TEST_SUITE_END()
