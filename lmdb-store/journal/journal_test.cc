@@ -198,6 +198,21 @@ BOOST_AUTO_TEST_CASE(segments_grow_with_the_journal_and_a_clean_stop_deletes_the
   }
 }
 
+BOOST_AUTO_TEST_CASE(the_small_first_segments_do_not_keep_large_ones_from_being_reused) {
+  TestNode node;
+  node.options.min_segment_bytes = 8192;
+  node.options.segment_bytes = 65536;
+  node.options.spare_segments = 3;
+  BOOST_REQUIRE(node.start().ok());
+  BOOST_REQUIRE(node.put(std::string(600'000, 'x')).ok());
+  node.journal().release(0, node.journal().write().value());
+  std::vector<size_t> spares;
+  for (const std::string& path : node.files.paths()) {
+    if (path.ends_with(".spare")) spares.push_back(node.files.content(path).size());
+  }
+  BOOST_TEST(spares == std::vector<size_t>(3, 65536));
+}
+
 BOOST_AUTO_TEST_CASE(an_idle_journal_deletes_its_spares, *boost::unit_test::timeout(120)) {
   TestNode node;
   node.options.background = true;

@@ -181,8 +181,8 @@ void SegmentPool::prepare(Lock& lock) {
   retry_now_ = false;
   std::optional<std::string> spare;
   if (!spares_.empty()) {
-    spare = std::move(spares_.front());
-    spares_.pop_front();
+    spare = std::move(spares_.back());  // older ones may be too small
+    spares_.pop_back();
   }
   const uint32_t number = next_number_;
   const uint64_t bytes =
@@ -284,9 +284,15 @@ Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string&
 void SegmentPool::discard(Lock& lock) {
   const uint32_t number = retired_.front();
   retired_.pop_front();
-  const bool keep = spares_.size() < options_.spare_segments;
+  const bool keep = options_.spare_segments > 0;
+  std::optional<std::string> oldest;
+  if (keep && spares_.size() >= options_.spare_segments) {
+    oldest = std::move(spares_.front());
+    spares_.pop_front();
+  }
   lock.unlock();
-  Result<> done = put_away(number, keep);
+  Result<> done = oldest ? files_.unlink(*oldest) : Result<>();
+  if (done) done = put_away(number, keep);
   lock.lock();
   if (!done) {
     failure_.fail(done.error());
@@ -294,11 +300,10 @@ void SegmentPool::discard(Lock& lock) {
     lock.unlock();
     notify();
     lock.lock();
-  } else if (keep) {
-    spares_.push_back(spare_path(directory_, number));
-  } else {
-    retry_now_ = true;
+    return;
   }
+  if (keep) spares_.push_back(spare_path(directory_, number));
+  retry_now_ |= !keep || oldest;
 }
 
 // Each step is synced before the next segment's begins, so that a crash never leaves a gap.

@@ -74,7 +74,7 @@ bool FlushScheduler::wants_flush(int64_t now_ms) const {
 // than the journal, an early flush saves more than it costs.
 uint64_t FlushScheduler::journal_limit() const {
   constexpr uint64_t kLeastBytes = 256 << 20;
-  constexpr uint64_t kTimesTheData = 16;
+  constexpr uint64_t kTimesTheData = 8;
   const uint64_t data_bytes = shard_.store->size_bytes() + shard_.keyspace->memory().dirty_bytes();
   return std::min({limits_.journal_bytes, shard_.journal->budget().journal_bytes,
                    std::max(kLeastBytes, kTimesTheData * limits_.shards * data_bytes)});
