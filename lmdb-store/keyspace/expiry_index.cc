@@ -9,6 +9,16 @@
 namespace capstan::lmdb_store {
 namespace {
 
+// Later times are never deferred, so a search among them reads no bucket. Imports tag their TTLs with such times.
+constexpr int64_t kDistantMs = int64_t{1} << 42;
+
+std::array<int64_t, 2> index_times_of(const TableRow& row, const LogDictionary& logs) {
+  StringForm form;
+  const RowStanding standing = parse_string_form(row.payload(), form) ? RowStanding{.expire_at_ms = form.expire_at_ms}
+                                                                      : standing_of(row.payload(), 0, logs);
+  return standing.index_times();
+}
+
 // Whether the key's entry at that time asks for a removal. Only one of its two entries does, unless they are equal.
 bool is_due(const KeyInfo& key, int64_t entry_ms) {
   return entry_ms == (key.expired && !key.fields_expired ? key.expire_at_ms : key.first_deadline_ms);
@@ -21,20 +31,81 @@ void ExpiryIndex::update(uint64_t sort_key, const RowStanding& before, const Row
   for (const int64_t at_ms : before.index_times()) {
     if (at_ms != kNeverExpires && std::ranges::count(times, at_ms) == 0) unflushed_.erase({at_ms, sort_key});
   }
+  const size_t bucket = DirtySet::bucket_of(sort_key);
+  const bool may_defer = is_small(bucket);
+  if (!may_defer && deferred_from(bucket) != INT64_MAX) read_bucket(bucket);
   for (const int64_t at_ms : times) {
     // Also if it is unchanged, because the row may have been clean.
-    if (at_ms != kNeverExpires) unflushed_.emplace(at_ms, sort_key);
+    if (at_ms != kNeverExpires) add(at_ms, sort_key, may_defer);
   }
   ttl_writes_ += after.expire_at_ms != kNeverExpires && after.expire_at_ms != before.expire_at_ms;
   ttl_writes_ += after.deadlines.count - std::min(after.deadlines.count, before.deadlines.count);
 }
 
+void ExpiryIndex::add(int64_t at_ms, uint64_t sort_key, bool may_defer) {
+  if (!may_defer || at_ms < horizon_ms_ || at_ms >= kDistantMs) {
+    unflushed_.emplace(at_ms, sort_key);
+    return;
+  }
+  int64_t& from_ms = deferred_from(DirtySet::bucket_of(sort_key));
+  from_ms = std::min(from_ms, at_ms);
+  first_deferred_ms_ = std::min(first_deferred_ms_, at_ms);
+}
+
+int64_t& ExpiryIndex::deferred_from(size_t bucket) {
+  std::unique_ptr<BucketTimes>& times = deferred_[bucket / DirtySet::kBucketsPerDatabase];
+  if (!times) [[unlikely]] {
+    times = std::make_unique<BucketTimes>();
+    times->fill(INT64_MAX);
+  }
+  return (*times)[bucket % DirtySet::kBucketsPerDatabase];
+}
+
+// A bucket is read at once, so a large one defers nothing. Keys with a common hash tag share a bucket.
+bool ExpiryIndex::is_small(size_t bucket) const {
+  constexpr size_t kMaxRows = 4096;
+  return rows_.dirty().key_rows(bucket).size() <= kMaxRows;
+}
+
+bool ExpiryIndex::prepare(int64_t now_ms) {
+  constexpr int64_t kLeadMs = 2'000;
+  constexpr int64_t kHorizonMs = 15'000;  // beyond the lead, it is the shortest time between two reads of a bucket
+  constexpr size_t kSliceRows = 2'000;
+  now_ms = std::min(now_ms, kDistantMs);
+  horizon_ms_ = std::max(horizon_ms_, now_ms + kHorizonMs);
+  read_buckets(now_ms + kLeadMs, kSliceRows);
+  return first_deferred_ms_ < now_ms + kLeadMs;
+}
+
+void ExpiryIndex::read_buckets(int64_t end_ms, size_t max_rows) {
+  if (first_deferred_ms_ >= end_ms) return;
+  first_deferred_ms_ = INT64_MAX;
+  size_t rows = 0;
+  for (Database database = 0; database < kDatabases; ++database) {
+    if (!deferred_[database]) continue;
+    size_t bucket = database * DirtySet::kBucketsPerDatabase;
+    for (const int64_t& from_ms : *deferred_[database]) {
+      if (from_ms < end_ms && rows < max_rows) rows += read_bucket(bucket);
+      first_deferred_ms_ = std::min(first_deferred_ms_, from_ms);
+      ++bucket;
+    }
+  }
+}
+
+size_t ExpiryIndex::read_bucket(size_t bucket) {
+  deferred_from(bucket) = INT64_MAX;
+  const bool may_defer = is_small(bucket);
+  return rows_.visit_dirty_keys(bucket, [&](const TableRow& row) {
+    for (const int64_t at_ms : index_times_of(row, logs_)) {
+      if (at_ms != kNeverExpires) add(at_ms, row.sort_key, may_defer);
+    }
+  });
+}
+
+// Deferred times need nothing here, because the search of LMDB's table never passes one.
 void ExpiryIndex::note_flushed(const TableRow& row) {
   if (unflushed_.empty()) return;
-  StringForm form;
-  const RowStanding standing = parse_string_form(row.payload(), form) ? RowStanding{.expire_at_ms = form.expire_at_ms}
-                                                                      : standing_of(row.payload(), 0, logs_);
-  for (const int64_t at_ms : standing.index_times()) {
+  for (const int64_t at_ms : index_times_of(row, logs_)) {
     if (at_ms == kNeverExpires) continue;
     unflushed_.erase({at_ms, row.sort_key});
     std::string from(8, '\0');
@@ -44,6 +115,9 @@ void ExpiryIndex::note_flushed(const TableRow& row) {
 }
 
 void ExpiryIndex::drop_databases(DatabaseSet databases) {
+  for (Database database = 0; database < kDatabases; ++database) {
+    if (databases[database]) deferred_[database].reset();
+  }
   if (databases.all()) return discarded_.take(unflushed_);
   absl::erase_if(unflushed_, [&](const auto& entry) { return databases.test(sort_key_database(entry.second)); });
 }
@@ -60,7 +134,9 @@ bool ExpiryIndex::expired_keys(int64_t now_ms, size_t count, std::vector<std::pa
     out.emplace_back(database, name);
     return true;
   };
-  return take_unflushed(now_ms, take) < now_ms || take_stored(now_ms, count * kEntriesPerKey, take) < now_ms;
+  prepare(now_ms);
+  return take_unflushed(now_ms, take) < now_ms || first_deferred_ms_ < now_ms ||
+         take_stored(now_ms, count * kEntriesPerKey, take) < now_ms;
 } catch (const DamagedData&) {
   return false;  // the rest expires after the salvage
 }
@@ -68,12 +144,18 @@ bool ExpiryIndex::expired_keys(int64_t now_ms, size_t count, std::vector<std::pa
 int64_t ExpiryIndex::next_expiry_ms(int64_t now_ms) try {
   constexpr size_t kMaxEntries = 256;
   const auto refuse = [](Database, std::string_view) { return false; };
-  return std::min(take_unflushed(now_ms, refuse), take_stored(now_ms, kMaxEntries, refuse));
+  prepare(now_ms);
+  const int64_t in_memory_ms = std::min(take_unflushed(now_ms, refuse), first_deferred_ms_);
+  return std::min(in_memory_ms, take_stored(std::min(now_ms, first_deferred_ms_), kMaxEntries, refuse));
 } catch (const DamagedData&) {
   return now_ms;
 }
 
-bool ExpiryIndex::visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take) const {
+bool ExpiryIndex::visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take) {
+  if (from_ms < kDistantMs) {
+    horizon_ms_ = std::max(horizon_ms_, end_ms);
+    read_buckets(end_ms, SIZE_MAX);
+  }
   bool refused = false;
   for (auto it = unflushed_.lower_bound({from_ms, 0}); it != unflushed_.end() && it->first < end_ms; ++it) {
     rows_.key_rows().for_each_at(it->second, [&](const TableRow* row) {

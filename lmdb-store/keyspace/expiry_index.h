@@ -1,12 +1,17 @@
 // Finds keys whose TTL has passed, and hashes with a field that has expired. A key has an entry for its TTL, and one
 // for the first deadline of its fields. The entries of dirty rows are kept here, and LMDB's table `expiry` has the
 // others.
+//
+// Most rows are flushed or changed again long before they expire. So an entry that is not due soon is deferred: only
+// the earliest such time of each dirty bucket is noted, and the bucket's rows are read when that time is near.
 #pragma once
 
 #include <absl/container/btree_set.h>
 #include <absl/functional/function_ref.h>
 
+#include <array>
 #include <cstdint>
+#include <memory>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -32,14 +37,18 @@ class ExpiryIndex {
       int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out,
       KeyFilter skip = [](Database, std::string_view) { return false; });
   void rewind() { position_.clear(); }
-  // A lower bound of the TTLs that expired_keys() has yet to report; INT64_MAX if there are none.
+  // A lower bound of the TTLs that expired_keys() has yet to report; INT64_MAX only if there are none.
   int64_t next_expiry_ms(int64_t now_ms);
   // Passes on the keys with an entry at or after from_ms and before end_ms, until `take` refuses one. Returns whether
-  // it has. Throws DamagedData.
-  bool visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take) const;
-  bool any_between(int64_t from_ms, int64_t end_ms) const {
+  // it has. Throws DamagedData. A range that begins before the year 2109 may have to read all dirty rows.
+  bool visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take);
+  bool any_between(int64_t from_ms, int64_t end_ms) {
     return visit_between(from_ms, end_ms, [](Database, std::string_view) { return false; });
   }
+  // Makes a slice of the deferred entries that are due soon, so that searches need not. Returns true if more are left.
+  bool prepare(int64_t now_ms);
+  // The entries that take memory.
+  size_t size() const { return unflushed_.size(); }
   // The number of TTLs set since the start, and of fields that got a deadline.
   uint64_t ttl_writes() const { return ttl_writes_; }
 
@@ -55,8 +64,15 @@ class ExpiryIndex {
 
  private:
   using Entries = absl::btree_set<std::pair<int64_t, uint64_t>>;  // TTL and sort key
+  using BucketTimes = std::array<int64_t, DirtySet::kBucketsPerDatabase>;
 
   void update(uint64_t sort_key, const RowStanding& before, const RowStanding& after);
+  void add(int64_t at_ms, uint64_t sort_key, bool may_defer);
+  int64_t& deferred_from(size_t bucket);
+  bool is_small(size_t bucket) const;
+  // Reads the buckets with a deferred time before end_ms, until they had `max_rows` rows.
+  void read_buckets(int64_t end_ms, size_t max_rows);
+  size_t read_bucket(size_t bucket);
   // Both pass expired keys to `take` until it refuses one, and return the TTL at which they stopped.
   int64_t take_unflushed(int64_t now_ms, KeyFilter take);
   int64_t take_stored(int64_t now_ms, size_t max_entries, KeyFilter take);
@@ -68,6 +84,10 @@ class ExpiryIndex {
   const LostKeys& lost_;
   Entries unflushed_;
   Discarded<Entries> discarded_;
+  int64_t horizon_ms_ = 0;  // earlier times are no longer deferred
+  // Lower bounds of the deferred times, by bucket and of all; INT64_MAX: none.
+  std::array<std::unique_ptr<BucketTimes>, kDatabases> deferred_;
+  int64_t first_deferred_ms_ = INT64_MAX;
   std::string position_;  // where the search of LMDB's table continues
   uint64_t ttl_writes_ = 0;
 };

@@ -98,7 +98,7 @@ class FlushJob {
   // Optional. Runs on the flush thread before anything is written, to sync files that must not be older than LMDB.
   std::function<void()> prepare;
 
-  // The rows of a bucket; nullptr: it is not this job's.
+  // The rows of a bucket; nullptr: it is not this job's. Flusher::finish() sets the rows that it has finished to null.
   const DirtySet::Bucket* bucket(size_t index) const {
     return index - first_bucket < buckets.size() ? &buckets[index - first_bucket] : nullptr;
   }

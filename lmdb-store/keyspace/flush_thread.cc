@@ -15,11 +15,6 @@ FlushThread::~FlushThread() {
   if (thread_.joinable()) thread_.join();
 }
 
-void FlushThread::submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done) {
-  // The job keeps its error; the shard looks at it when done is called.
-  submit([job = std::move(job)] { (void)job->run(); }, completions, std::move(done));
-}
-
 void FlushThread::submit(absl::AnyInvocable<void()> work, Completions& completions, std::function<void()> done) {
   completions.jobs_.fetch_add(1, std::memory_order_relaxed);
   {

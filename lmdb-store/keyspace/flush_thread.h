@@ -23,9 +23,7 @@ class FlushThread {
   ~FlushThread();
   FlushThread(const FlushThread&) = delete;
 
-  // done is called by completions.drain(), after the job has ended. Any thread.
-  void submit(std::shared_ptr<FlushJob> job, Completions& completions, std::function<void()> done);
-  // The same for other work, which is destroyed before `done` is called.
+  // completions.drain() calls `done` after the work has ended and is destroyed. Any thread.
   void submit(absl::AnyInvocable<void()> work, Completions& completions, std::function<void()> done);
   // Runs the oldest waiting job on this thread. Returns false if there is none.
   bool run_next();

@@ -1,5 +1,7 @@
 #include "lmdb-store/keyspace/flusher.h"
 
+#include <utility>
+
 #include "base/check.h"
 #include "base/prefetch.h"
 
@@ -8,7 +10,7 @@ namespace capstan::lmdb_store {
 namespace {
 
 // The key rows come first, then the element rows.
-TableRow* row_in_bucket(const DirtySet::Bucket& bucket, size_t index) {
+TableRow*& row_in_bucket(DirtySet::Bucket& bucket, size_t index) {
   return index < bucket.keys.size() ? bucket.keys[index] : bucket.elements[index - bucket.keys.size()];
 }
 
@@ -74,12 +76,12 @@ bool Flusher::finish_rows() {
   constexpr size_t kPrefetchDistance = 8;
   const bool failed = !job_->result().ok();
   for (size_t left = kSliceRows; finished_bucket_ < job_->buckets.size(); ++finished_bucket_, finished_row_ = 0) {
-    const DirtySet::Bucket& bucket = job_->buckets[finished_bucket_];
+    DirtySet::Bucket& bucket = job_->buckets[finished_bucket_];
     for (; finished_row_ < bucket.size(); ++finished_row_) {
       if (left-- == 0) return true;
       const size_t ahead = finished_row_ + kPrefetchDistance;
       if (ahead < bucket.keys.size()) prefetch_line(bucket.keys[ahead]);
-      TableRow* const row = row_in_bucket(bucket, finished_row_);
+      TableRow* const row = std::exchange(row_in_bucket(bucket, finished_row_), nullptr);
       if (rows_.finish_row(row, failed)) expiry_.note_flushed(*row);
     }
   }
@@ -99,7 +101,7 @@ void Flusher::note_store_replaced() {
 
 void Flusher::forget_job_rows() {
   for (size_t index = finished_bucket_; job_ && index < job_->buckets.size(); ++index) {
-    const DirtySet::Bucket& bucket = job_->buckets[index];
+    DirtySet::Bucket& bucket = job_->buckets[index];
     for (size_t i = index == finished_bucket_ ? finished_row_ : 0; i < bucket.size(); ++i) {
       TableRow* const row = row_in_bucket(bucket, i);
       if (!row->has(TableRow::kReplaced)) rows_.forget(row);

@@ -43,6 +43,7 @@ BOOST_FIXTURE_TEST_CASE(erasing_all_during_a_flush_frees_every_row_and_empties_t
 
 BOOST_FIXTURE_TEST_CASE(erasing_all_leaves_collections_and_ttls_to_be_freed_in_slices, Fixture) {
   constexpr size_t kKeys = 200;
+  keyspace->expiry().prepare(4000);  // only TTLs that are near have entries
   for (size_t i = 0; i < kKeys; ++i) {
     if (i == kKeys / 2) begin_flush();
     const std::string key = "hash" + std::to_string(i);

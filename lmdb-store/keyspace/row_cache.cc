@@ -61,6 +61,22 @@ TableRow* RowCache::load_element(std::string_view key) {
   return row || complete_ ? row : read_element_row(key);
 }
 
+size_t RowCache::visit_dirty_keys(size_t bucket, absl::FunctionRef<void(const TableRow&)> visit) const {
+  constexpr size_t kRowsAhead = 8;
+  size_t visited = 0;
+  const auto visit_all = [&](std::span<TableRow* const> rows) {
+    for (size_t i = 0; i < rows.size(); ++i) {
+      if (i + kRowsAhead < rows.size() && rows[i + kRowsAhead] != nullptr) rows[i + kRowsAhead]->prefetch();
+      if (rows[i] == nullptr || rows[i]->has(TableRow::kReplaced)) continue;
+      visit(*rows[i]);
+      ++visited;
+    }
+  };
+  visit_all(dirty_.key_rows(bucket));
+  if (const DirtySet::Bucket* const taken = flush_ ? flush_->bucket(bucket) : nullptr) visit_all(taken->keys);
+  return visited;
+}
+
 // --- loading
 
 TableRow* RowCache::read_key_row(Database database, std::string_view key, uint64_t hash) {
@@ -113,7 +129,7 @@ TableRow* RowCache::add_clean(RowTable& table, uint64_t sort, std::string_view k
   }
   TableRow* row = TableRow::make(sort, key, payload.size(), element);
   if (!payload.empty()) std::memcpy(row->payload_data(), payload.data(), payload.size());
-  row->used_s = clock_s_;
+  row->set_used_s(clock_s_);
   table.insert(row, hash);
   ++added_;
   row_bytes_ += row->allocated_bytes();
@@ -151,7 +167,7 @@ TableRow* RowCache::write(RowTable& table, TableRow* old, uint64_t sort, std::st
   if (row != old && flushing) old->set(TableRow::kReplaced);
   if (row != old && old && !flushing) free_row(old);
   row->resize_payload(payload_bytes);
-  row->used_s = clock_s_;
+  row->set_used_s(clock_s_);
   return row;
 }
 
@@ -244,7 +260,7 @@ bool RowCache::evict(size_t rows, uint64_t max_bytes) {
 // The index is freed in smaller slices: its parts lie between the freed rows, so freeing them makes the allocator
 // return all that memory to the system.
 bool RowCache::free_discarded(size_t rows) {
-  constexpr size_t kRowsPerPart = 64;
+  constexpr size_t kRowsPerPart = 512;
   if (discarded_.empty()) return false;
   RowTable& table = *discarded_.back();
   if (table.size() > 0) {

@@ -66,6 +66,9 @@ class RowCache {
   std::unique_ptr<ReadView> open_view() const;
   const RowTable& key_rows() const { return keys_; }
   DirtySet& dirty() { return dirty_; }
+  const DirtySet& dirty() const { return dirty_; }
+  // Visits the bucket's key rows that are dirty, also those that a flush job has taken. Returns their number.
+  size_t visit_dirty_keys(size_t bucket, absl::FunctionRef<void(const TableRow&)> visit) const;
 
   // --- lookups
   // Returns kUnknown if the row has to be fetched first (RowFetcher), which `at_once` rules out. Throws DamagedData for
@@ -110,11 +113,11 @@ class RowCache {
   void set_clock(uint32_t now_s) { clock_s_ = now_s; }
   // Notes that a command has used the row.
   void use(TableRow& row) {
-    row.used_s = clock_s_;
+    row.set_used_s(clock_s_);
     row.set(TableRow::kUsed);
   }
-  uint32_t idle_s(const TableRow& row) const { return clock_s_ - row.used_s; }
-  void set_idle_s(TableRow& row, uint32_t seconds) const { row.used_s = clock_s_ - seconds; }
+  uint32_t idle_s(const TableRow& row) const { return (clock_s_ - row.used_s()) % TableRow::kClockPeriodS; }
+  void set_idle_s(TableRow& row, uint32_t seconds) const { row.set_used_s(clock_s_ - seconds); }
 
   // --- changes
   // Makes target.row a dirty row with a payload of this size, for the caller to fill. `sort` is target.sort().

@@ -9,7 +9,7 @@ namespace capstan::lmdb_store {
 void DirtySet::note_position(TableRow& row, size_t index, size_t position) const {
   if (row.has(TableRow::kElement)) row.set_element_bucket(static_cast<uint16_t>(index));
   is_odd_turn(index) ? row.set(TableRow::kOddTurn) : row.unset(TableRow::kOddTurn);
-  row.dirty_index = static_cast<uint32_t>(position);
+  row.dirty_index = static_cast<uint16_t>(position);
 }
 
 void DirtySet::add(TableRow* row, size_t index) {
@@ -30,9 +30,11 @@ void DirtySet::replace(const TableRow* row, TableRow* with) {
   its.bytes += with->allocated_bytes() - row->allocated_bytes();
   bytes_ += with->allocated_bytes() - row->allocated_bytes();
   Rows& named = rows(its, row);
-  CHECK(row->dirty_index < named.size() && named[row->dirty_index] == row);
-  note_position(*with, bucket_of(*row), row->dirty_index);
-  named[row->dirty_index] = with;
+  size_t position = row->dirty_index;
+  while (position < named.size() && named[position] != row) position += size_t{UINT16_MAX} + 1;
+  CHECK(position < named.size());
+  note_position(*with, bucket_of(*row), position);
+  named[position] = with;
 }
 
 DirtySet::Bucket DirtySet::take(size_t bucket) {
@@ -68,7 +70,7 @@ const DirtySet::Rows& DirtySet::sorted_key_rows(size_t bucket) {
   if (sorted == rows.size()) return rows;
   std::sort(rows.begin() + sorted, rows.end(), in_key_order);
   std::inplace_merge(rows.begin(), rows.begin() + sorted, rows.end(), in_key_order);
-  for (uint32_t i = 0; i < rows.size(); ++i) rows[i]->dirty_index = i;
+  for (size_t i = 0; i < rows.size(); ++i) rows[i]->dirty_index = static_cast<uint16_t>(i);
   sorted = static_cast<uint32_t>(rows.size());
   return rows;
 }

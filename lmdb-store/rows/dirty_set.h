@@ -8,6 +8,7 @@
 #include <bitset>
 #include <cstdint>
 #include <memory>
+#include <span>
 #include <utility>
 #include <vector>
 
@@ -61,6 +62,11 @@ class DirtySet {
   // Forgets a database.
   void drop(Database database);
 
+  // The bucket's key rows, in any order.
+  std::span<TableRow* const> key_rows(size_t bucket) const {
+    const auto& database = databases_[bucket / kBucketsPerDatabase];
+    return database ? database->buckets[bucket % kBucketsPerDatabase].keys : std::span<TableRow* const>();
+  }
   // The bucket's key rows in key order; sorts what was added since the last call.
   const Rows& sorted_key_rows(size_t bucket);
 

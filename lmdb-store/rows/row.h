@@ -28,40 +28,47 @@ struct TableRow {
     kOddTurn = 16,  // of its dirty bucket, when the row was added (dirty_set.h)
   };
 
-  uint64_t sort_key;     // row_key.h; of an element row its generation
-  uint32_t used_s;       // when it was last used, in seconds of the keyspace's clock
-  uint32_t dirty_index;  // while it is dirty: its position in its bucket
-  // Element rows, and rows whose sizes do not fit here, have an extension with u32 key size, u32 payload size and
-  // u16 bucket.
-  uint16_t small_payload_bytes;
-  uint8_t small_key_bytes;  // or kExtended
-  uint8_t flags;
+  static constexpr unsigned kFlagBits = 5;
+  // The time of the last use wraps after this many seconds, which is about four years.
+  static constexpr uint32_t kClockPeriodS = uint32_t{1} << (32 - kFlagBits);
+
+  uint64_t sort_key;       // row_key.h; of an element row its generation
+  uint32_t use_and_flags;  // the flags, and above them the time of the last use, in seconds of the keyspace's clock
+  uint16_t dirty_index;    // while it is dirty: the lower bits of its position in its bucket
+  // The key's size, and above it the payload's. Element rows, and rows whose sizes do not fit, have kExtended here, and
+  // an extension with u32 key size, u32 payload size and u16 bucket.
+  uint16_t small_sizes;
 
   std::string_view key() const {
     if (is_extended()) [[unlikely]]
       return {bytes() + kExtensionBytes, load_le<uint32_t>(bytes())};
-    return {bytes(), small_key_bytes};
+    return {bytes(), small_key_bytes()};
   }
   std::string_view payload() const {
-    return {key().data() + key().size(),
-            is_extended() ? load_le<uint32_t>(bytes() + kPayloadSizeOffset) : small_payload_bytes};
+    if (is_extended()) [[unlikely]]
+      return {key().data() + key().size(), load_le<uint32_t>(bytes() + kPayloadSizeOffset)};
+    return {bytes() + small_key_bytes(), size_t{small_sizes} >> kKeySizeBits};
   }
   char* payload_data() { return const_cast<char*>(payload().data()); }
   // The row is known not to exist.
   bool absent() const { return payload().empty(); }
-  bool has(Flag flag) const { return (flags & flag) != 0; }
-  void set(Flag flag) { flags = static_cast<uint8_t>(flags | flag); }
-  void unset(Flag flag) { flags = static_cast<uint8_t>(flags & ~flag); }
-  size_t allocated_bytes() const { return allocation(is_extended(), key().size() + payload().size()); }
+  bool has(Flag flag) const { return (use_and_flags & flag) != 0; }
+  void set(Flag flag) { use_and_flags |= flag; }
+  void unset(Flag flag) { use_and_flags &= ~uint32_t{flag}; }
+  uint32_t used_s() const { return use_and_flags >> kFlagBits; }
+  void set_used_s(uint32_t seconds) { use_and_flags = seconds << kFlagBits | use_and_flags % (1U << kFlagBits); }
+  [[gnu::always_inline]] size_t allocated_bytes() const {
+    return allocation(is_extended(), key().size() + payload().size());
+  }
   // A payload of that size fits into this allocation and would not waste a smaller one.
   bool fits(size_t payload_bytes) const {
     return allocation(is_extended(), key().size() + payload_bytes) == allocated_bytes() &&
-           (is_extended() || payload_bytes <= UINT16_MAX);
+           (is_extended() || payload_bytes <= kMaxSmallPayloadBytes);
   }
   // Precondition: fits().
   void resize_payload(size_t payload_bytes) {
     if (is_extended()) return store_le(bytes() + kPayloadSizeOffset, static_cast<uint32_t>(payload_bytes));
-    small_payload_bytes = static_cast<uint16_t>(payload_bytes);
+    small_sizes = static_cast<uint16_t>(payload_bytes << kKeySizeBits | small_key_bytes());
   }
   // Loads the row's first 112 bytes into the processor's caches. A row need not begin with a cache line.
   void prefetch() const {
@@ -84,8 +91,11 @@ struct TableRow {
   }
 
  private:
-  static constexpr size_t kHeaderBytes = 20;  // without the struct's padding
-  static constexpr uint8_t kExtended = UINT8_MAX;
+  static constexpr size_t kHeaderBytes = 16;
+  static constexpr unsigned kKeySizeBits = 7;
+  static constexpr size_t kMaxSmallKeyBytes = (1 << kKeySizeBits) - 2;  // so that no sizes look like kExtended
+  static constexpr size_t kMaxSmallPayloadBytes = UINT16_MAX >> kKeySizeBits;
+  static constexpr uint16_t kExtended = UINT16_MAX;
   static constexpr size_t kPayloadSizeOffset = 4;
   static constexpr size_t kBucketOffset = 8;
   static constexpr size_t kExtensionBytes = 10;
@@ -93,21 +103,21 @@ struct TableRow {
   static constexpr size_t allocation(bool extended, size_t content) {
     return size_class(kHeaderBytes + (extended ? kExtensionBytes : 0) + content);
   }
-  bool is_extended() const { return small_key_bytes == kExtended; }
+  bool is_extended() const { return small_sizes == kExtended; }
+  size_t small_key_bytes() const { return small_sizes % (1U << kKeySizeBits); }
   char* bytes() { return reinterpret_cast<char*>(this) + kHeaderBytes; }
   const char* bytes() const { return reinterpret_cast<const char*>(this) + kHeaderBytes; }
 };
 
 inline TableRow* TableRow::make(uint64_t sort_key, std::string_view key, size_t payload_bytes, bool element) {
-  static_assert(offsetof(TableRow, flags) + sizeof(TableRow::flags) == kHeaderBytes);
+  static_assert(sizeof(TableRow) == kHeaderBytes);
   CHECK(key.size() < UINT32_MAX && payload_bytes < UINT32_MAX);
-  const bool extended = element || key.size() >= kExtended || payload_bytes > UINT16_MAX;
+  const bool extended = element || key.size() > kMaxSmallKeyBytes || payload_bytes > kMaxSmallPayloadBytes;
   TableRow* row = static_cast<TableRow*>(::operator new(allocation(extended, key.size() + payload_bytes)));
   row->sort_key = sort_key;
-  row->used_s = 0;
+  row->use_and_flags = element ? kElement | kUsed : kUsed;
   row->dirty_index = 0;
-  row->small_key_bytes = extended ? kExtended : static_cast<uint8_t>(key.size());
-  row->flags = element ? kElement | kUsed : kUsed;
+  row->small_sizes = extended ? kExtended : static_cast<uint16_t>(key.size());
   if (extended) store_le(row->bytes(), static_cast<uint32_t>(key.size()));
   row->resize_payload(payload_bytes);
   key.copy(row->bytes() + (extended ? kExtensionBytes : 0), key.size());

@@ -12,7 +12,7 @@ TableRow* RowTable::find(uint8_t database, std::string_view key, uint64_t hash) 
   for (uint32_t i = home(tag, part.capacity);; i = i + 1 == part.capacity ? 0 : i + 1) {
     const Entry entry = entries[i];
     if (entry == 0) return nullptr;
-    if (entry >> 48 != tag || !live(entry)) continue;
+    if (tag_in(entry) != tag || !live(entry)) continue;
     TableRow* row = row_of(entry);
     if (row->sort_key >> 56 == database && row->key() == key) return row;
   }
@@ -25,7 +25,7 @@ const TableRow* RowTable::prefetch_row(uint64_t hash) const {
   for (uint32_t i = home(tag, part.capacity);; i = i + 1 == part.capacity ? 0 : i + 1) {
     const Entry entry = part.entries[i];
     if (entry == 0) return nullptr;
-    if (entry >> 48 != tag || !live(entry)) continue;
+    if (tag_in(entry) != tag || !live(entry)) continue;
     const TableRow* const row = row_of(entry);
     row->prefetch();
     return row;
@@ -43,7 +43,7 @@ void RowTable::insert(TableRow* row, uint64_t hash) {
 }
 
 void RowTable::place(Part& part, Entry entry) {
-  uint32_t i = home(entry >> 48, part.capacity);
+  uint32_t i = home(tag_in(entry), part.capacity);
   while (part.entries[i] != 0) i = i + 1 == part.capacity ? 0 : i + 1;
   part.entries[i] = entry;
   ++part.taken;
@@ -53,7 +53,7 @@ RowTable::Entry* RowTable::find_entry(const TableRow* row, uint64_t hash) {
   Part& part = parts_[part_of(hash)];
   const Entry wanted = make_entry(tag_of(hash), row);
   CHECK(part.capacity != 0);
-  for (uint32_t i = home(wanted >> 48, part.capacity);; i = i + 1 == part.capacity ? 0 : i + 1) {
+  for (uint32_t i = home(tag_in(wanted), part.capacity);; i = i + 1 == part.capacity ? 0 : i + 1) {
     CHECK(part.entries[i] != 0, "the row is not in the table");
     if (part.entries[i] == wanted) return &part.entries[i];
   }

@@ -1,5 +1,5 @@
 // The row table's index: row key → row, a hash table of many small open-addressing tables that grow one by one, so that
-// growth never stops a worker for long (one big table stalled it for 0.6 s at ten million rows). An entry is a 16-bit
+// growth never stops a worker for long (one big table stalled it for 0.6 s at ten million rows). An entry is a 20-bit
 // tag of the hash and a pointer; an entry's home is proportional to its tag, so growing reads no row.
 //
 // Finds rows by (database, key) for key rows and by key alone for element rows; owns no row. One worker's.
@@ -62,9 +62,18 @@ class RowTable {
   void for_each(Visit&& visit) const;
 
  private:
-  using Entry = uint64_t;  // tag in the upper 16 bits, pointer in the lower 48; 0: empty, kErased: was there
+  using Entry = uint64_t;  // the tag, and below it the row's address; 0: empty, kErased: was there
   static constexpr Entry kErased = 1;
-  static constexpr size_t kParts = 8192;
+  // An address has 48 bits, of which the lowest are zero.
+  static constexpr unsigned kAlignmentBits = 4;
+  static constexpr unsigned kAddressBits = 48 - kAlignmentBits;
+  static constexpr unsigned kTagBits = 64 - kAddressBits;
+  static_assert(__STDCPP_DEFAULT_NEW_ALIGNMENT__ >= 1 << kAlignmentBits);
+  // More parts would waste memory while they are small, and fewer would take longer to grow.
+  static constexpr size_t kParts = 1024;
+  // A step of the clock hand visits every eighth entry of a part. Emptying a run of entries instead would crowd the
+  // others together when the part is resized.
+  static constexpr size_t kSweepStride = 8;
 
   struct Part {
     std::unique_ptr<Entry[]> entries;
@@ -72,14 +81,18 @@ class RowTable {
     uint32_t taken = 0;  // live and erased
   };
 
-  size_t part_of(uint64_t hash) const { return (hash >> 27) & (parts_.size() - 1); }
-  static uint64_t tag_of(uint64_t hash) { return (hash >> 11) & 0xffff; }
+  size_t part_of(uint64_t hash) const { return (hash >> 30) & (parts_.size() - 1); }
+  static uint64_t tag_of(uint64_t hash) { return (hash >> 10) % (1U << kTagBits); }
+  static uint64_t tag_in(Entry entry) { return entry >> kAddressBits; }
   static TableRow* row_of(Entry entry) {
-    return reinterpret_cast<TableRow*>(entry & 0xffff'ffff'ffff);  // NOLINT(performance-no-int-to-ptr): tag and pointer
+    // NOLINTNEXTLINE(performance-no-int-to-ptr): tag and pointer
+    return reinterpret_cast<TableRow*>(entry << kTagBits >> (kTagBits - kAlignmentBits));
   }
   static bool live(Entry entry) { return entry > kErased; }
-  static uint32_t home(uint64_t tag, uint32_t capacity) { return static_cast<uint32_t>((tag * capacity) >> 16); }
-  static Entry make_entry(uint64_t tag, const TableRow* row) { return tag << 48 | reinterpret_cast<uintptr_t>(row); }
+  static uint32_t home(uint64_t tag, uint32_t capacity) { return static_cast<uint32_t>((tag * capacity) >> kTagBits); }
+  static Entry make_entry(uint64_t tag, const TableRow* row) {
+    return tag << kAddressBits | reinterpret_cast<uintptr_t>(row) >> kAlignmentBits;
+  }
   Entry* find_entry(const TableRow* row, uint64_t hash);
   void grow(Part& part);
   static void place(Part& part, Entry entry);
@@ -93,10 +106,11 @@ class RowTable {
 template <typename Visit>
 void RowTable::sweep(size_t count, Visit&& visit) {
   size_t seen = 0;
-  for (size_t turned = 0; seen < count && turned < kParts && size_ > 0; ++turned) {
-    Part& part = parts_[hand_];
-    hand_ = (hand_ + 1) % kParts;
-    for (uint32_t i = 0; i < part.capacity; ++i) {
+  for (size_t turned = 0; seen < count && turned < kParts * kSweepStride && size_ > 0; ++turned) {
+    Part& part = parts_[hand_ % kParts];
+    const size_t first = hand_ / kParts;
+    hand_ = (hand_ + 1) % (kParts * kSweepStride);
+    for (size_t i = first; i < part.capacity; i += kSweepStride) {
       if (!live(part.entries[i])) continue;
       ++seen;
       if (!visit(row_of(part.entries[i]))) continue;
@@ -113,7 +127,7 @@ void RowTable::for_each_at(uint64_t sort_key, Visit&& visit) const {
   const uint64_t tag = tag_of(sort_key);
   for (uint32_t i = home(tag, part.capacity); part.entries[i] != 0; i = i + 1 == part.capacity ? 0 : i + 1) {
     const Entry entry = part.entries[i];
-    if (entry >> 48 == tag && live(entry) && row_of(entry)->sort_key == sort_key) visit(row_of(entry));
+    if (tag_in(entry) == tag && live(entry) && row_of(entry)->sort_key == sort_key) visit(row_of(entry));
   }
 }
 

@@ -27,14 +27,15 @@ struct SlotStatistic {
 class SlotStatistics {
  public:
   // Changes mod 2^64: what goes down is added as its complement.
-  void add(Database database, Slot slot, const SlotStatistic& change) {
-    if (!databases_[database]) [[unlikely]]
-      databases_[database] = std::make_unique<PerDatabase>();
+  [[gnu::always_inline]] void add(Database database, Slot slot, const SlotStatistic& change) {
+    if (!databases_[database] || !databases_[database]->slots[slot / kBlock]) [[unlikely]]
+      make_block(database, slot);
     PerDatabase& all = *databases_[database];
-    all.slots[slot].digest += change.digest;
+    SlotStatistic& statistic = (*all.slots[slot / kBlock])[slot % kBlock];
+    statistic.digest += change.digest;
     if ((change.keys | change.expiring) == 0) return;
-    all.slots[slot].keys += change.keys;
-    all.slots[slot].expiring += change.expiring;
+    statistic.keys += change.keys;
+    statistic.expiring += change.expiring;
     all.blocks[slot / kBlock] += change.keys;
     all.keys += change.keys;
     all.expiring += change.expiring;
@@ -47,10 +48,11 @@ class SlotStatistics {
     return static_cast<int64_t>(entries - expiring(database)) > 0 ? entries - expiring(database) : 0;
   }
   void prefetch(Database database, Slot slot) const {
-    if (databases_[database]) prefetch_line(&databases_[database]->slots[slot]);
+    if (const SlotStatistic* const statistic = find(database, slot)) prefetch_line(statistic);
   }
   SlotStatistic at(Database database, Slot slot) const {
-    return databases_[database] ? databases_[database]->slots[slot] : SlotStatistic{};
+    const SlotStatistic* const statistic = find(database, slot);
+    return statistic ? *statistic : SlotStatistic{};
   }
   uint64_t keys(Database database) const { return databases_[database] ? databases_[database]->keys : 0; }
   uint64_t expiring(Database database) const { return databases_[database] ? databases_[database]->expiring : 0; }
@@ -61,7 +63,7 @@ class SlotStatistics {
     uint64_t sum = 0;
     for (size_t slot = first; slot < end;) {
       const bool whole_block = slot % kBlock == 0 && slot + kBlock <= end;
-      sum += whole_block ? all.blocks[slot / kBlock] : all.slots[slot].keys;
+      sum += whole_block ? all.blocks[slot / kBlock] : at(database, static_cast<Slot>(slot)).keys;
       slot += whole_block ? kBlock : 1;
     }
     return sum;
@@ -79,10 +81,9 @@ class SlotStatistics {
     std::vector<MerkleLeaf> leaves;
     for (Database database = 0; database < kDatabases; ++database) {
       if (!databases_[database]) continue;
-      Slot slot = 0;
-      for (const SlotStatistic& statistic : databases_[database]->slots) {
-        if (statistic.digest != 0) leaves.push_back({merkle_bucket(database, slot), statistic.digest});
-        ++slot;
+      for (Slot slot = 0; slot < kSlots; ++slot) {
+        const uint64_t digest = at(database, slot).digest;
+        if (digest != 0) leaves.push_back({merkle_bucket(database, slot), digest});
       }
     }
     return leaves;
@@ -93,20 +94,32 @@ class SlotStatistics {
     const PerDatabase& all = *databases_[database];
     size_t block = 0;
     while (index >= all.blocks[block]) index -= all.blocks[block++];
-    size_t slot = block * kBlock;
-    while (index >= all.slots[slot].keys) index -= all.slots[slot++].keys;
-    return static_cast<Slot>(slot);
+    const Block& slots = *all.slots[block];
+    size_t slot = 0;
+    while (index >= slots[slot].keys) index -= slots[slot++].keys;
+    return static_cast<Slot>(block * kBlock + slot);
   }
 
  private:
   static constexpr size_t kBlock = 128;
+  using Block = std::array<SlotStatistic, kBlock>;
   struct PerDatabase {
-    std::array<SlotStatistic, kSlots> slots{};
+    std::array<std::unique_ptr<Block>, kSlots / kBlock> slots;  // made on demand: a shard may own few slots
     std::array<uint64_t, kSlots / kBlock> blocks{};
     uint64_t keys = 0;
     uint64_t expiring = 0;
     uint64_t index_entries = 0;
   };
+
+  [[gnu::noinline]] void make_block(Database database, Slot slot) {
+    if (!databases_[database]) databases_[database] = std::make_unique<PerDatabase>();
+    databases_[database]->slots[slot / kBlock] = std::make_unique<Block>();
+  }
+  const SlotStatistic* find(Database database, Slot slot) const {
+    const Block* const block = databases_[database] ? databases_[database]->slots[slot / kBlock].get() : nullptr;
+    return block ? &(*block)[slot % kBlock] : nullptr;
+  }
+
   std::array<std::unique_ptr<PerDatabase>, kDatabases> databases_;
 };
 

@@ -8,6 +8,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "lmdb-store/io/fault_guard.h"
+#include "server/process/memory_use.h"
 
 namespace capstan {
 
@@ -89,10 +90,19 @@ uint64_t FlushScheduler::job_bytes() const {
   return std::min(limits_.job_bytes, std::max(memory.dirty_limit() / kJobsPerLimit, kMinJobBytes));
 }
 
+// LMDB keeps the memory of a job for the next one, and frees it only when its file is reopened. That delays the readers
+// of a large file, which therefore waits until the shard is idle.
+bool FlushScheduler::frees_memory(int64_t now_ms) const {
+  constexpr uint64_t kSmallFileBytes = uint64_t{512} << 20;
+  if (now_ms - last_write_ms_ >= kIdleFlush_ms) return job_->last;
+  if (shard_.keyspace->rows().store().size_bytes() > kSmallFileBytes) return false;
+  return waiters_.empty() ? now_ms - shard_.stats.last_flush_ms >= kIdleFlush_ms : job_->last;
+}
+
 void FlushScheduler::start_flush(int64_t now_ms) {
   job_position_ = shard_.journal->end();
   job_ = begin_flush(flushable_position(), job_bytes());
-  job_->frees_memory = job_->last && now_ms - last_write_ms_ >= kIdleFlush_ms;
+  job_->frees_memory = frees_memory(now_ms);
   submitted_ = sync_requested_ = false;
 }
 
@@ -111,8 +121,14 @@ std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Posi
 }
 
 void FlushScheduler::submit_flush() {
+  constexpr uint64_t kMinPurgedJobBytes = 1 << 20;
   submitted_ = true;
-  thread_.submit(job_, completions_, [] {});
+  const auto run = [job = job_, purges = job_->frees_memory && job_->bytes >= kMinPurgedJobBytes] {
+    (void)job->run();  // the job keeps its result for end_flush()
+    // The allocator would keep the job's memory for seconds, and without its background threads until the next job.
+    if (purges) purge_memory();
+  };
+  thread_.submit(run, completions_, [] {});
 }
 
 // The state on disk never covers a record that the journal may lose: first the journal is synced. Its end wakes the

@@ -65,6 +65,7 @@ class FlushScheduler {
   bool wants_flush(int64_t now_ms) const;
   uint64_t journal_limit() const;
   uint64_t job_bytes() const;
+  bool frees_memory(int64_t now_ms) const;
   void start_flush(int64_t now_ms);
   std::shared_ptr<lmdb_store::FlushJob> begin_flush(lmdb_store::Position position, uint64_t bytes);
   std::shared_ptr<lmdb_store::FlushJob> take_rows(lmdb_store::Position position, uint64_t bytes);

@@ -254,6 +254,7 @@ bool Shard::turn(int64_t now_ms) {
   const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= join_deferred_elements(parts_);
+  more |= shard.keyspace->expiry().prepare(shard.clock.time(now_ms));
   more |= shard.remove_keys(now_ms);
   more |= shard.keyspace->memory().evict(kEvictionSlice);
   more |= shard.keyspace->expiry().free_discarded(kEvictionSlice);

@@ -1,4 +1,4 @@
-"""File format 4, and the memory of an idle node."""
+"""File format 4, and the memory of small keys and of an idle node."""
 
 import json
 import pathlib
@@ -7,7 +7,7 @@ import re
 from testbed.backup_tools import run_all
 from testbed.cluster import DEADLINE_S
 from testbed.data_files import data_file, incompressible, inspect, maintain
-from testbed.harness import wait_for
+from testbed.harness import Skip, info, wait_for
 from testbed.released_data import SCENARIOS, directives
 from suites.upgrading.released_data import unpack, wait_until_holds
 
@@ -70,6 +70,36 @@ def test_counters_with_a_ttl_fill_their_pages(context):
     run_all(server, [("SET", "{a}%d" % number, 1, "EX", 3600 + number) for number in range(20000)])
     server.terminate()
     assert data_file(server).stat().st_size < 20000 * 110
+
+
+def allocated_bytes(server):
+    memory = info(server, "memory")
+    if "jemalloc" not in memory["mem_allocator"]:
+        raise Skip("only jemalloc counts the allocated bytes")
+    return int(memory["used_memory"])
+
+
+def test_small_keys_take_little_memory_before_and_after_a_flush(context):
+    context.require_capstan()
+    keys = 40_000
+    for command, max_key_bytes in [(lambda number: ("SET", "key:%d" % number, 100, "EX", 3600), 100),
+                                   (lambda number: ("HSET", "user:%d" % number, "name", "user%d" % number, "age", 40,
+                                                    "visits", 100), 140)]:
+        server = context.server({"io-threads": 1, "shards": 4})
+        limit = allocated_bytes(server) + keys * max_key_bytes
+        run_all(server, [command(number) for number in range(keys)])
+        assert allocated_bytes(server) < limit
+        assert server.call("SAVE").value == b"OK"
+        assert allocated_bytes(server) < limit
+
+
+def test_a_counter_expires_from_memory_after_its_ttl_was_distant(context):
+    context.require_capstan()
+    context.require_deep()
+    server = context.server()
+    run_all(server, [("SET", number, 1, "EX", 17) for number in range(5000)])
+    # The writes prevent a flush.
+    wait_for(lambda: server.call("INCR", "busy") and server.call("DBSIZE").value == 1, "the keys expire", 60)
 
 
 def test_an_idle_node_returns_the_memory_of_its_flush(context):

@@ -88,7 +88,7 @@ void ActiveExpiry::remove_slice(int64_t now_ms, bool needs_room) {
 void ActiveExpiry::remove_postponed(int64_t now_ms) try {
   constexpr int64_t kIdleIntervalMs = 1000;
   if (std::abs(searched_ms_ - postponed_search_ms_) < kIdleIntervalMs) return;
-  const lmdb_store::ExpiryIndex& index = shard_.keyspace->expiry();
+  lmdb_store::ExpiryIndex& index = shard_.keyspace->expiry();
   const bool has_any = index.any_between(rdb::held_range_start_ms(0), rdb::held_range_start_ms(rdb::kHeldRanges));
   for (int64_t range = 0; has_any && range < rdb::kHeldRanges; ++range) {
     const int64_t start_ms = rdb::held_range_start_ms(range);

@@ -68,7 +68,7 @@ class RdbSurvey final : public rdb::FileVisitor {
 
  private:
   static constexpr size_t kPositionBytes = 8;
-  static constexpr size_t kStreamCountersBytes = 80;
+  static constexpr size_t kStreamCountersBytes = 48;
 
   void on_key(const rdb::Key& key) override;
   void on_key_end() override;
