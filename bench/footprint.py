@@ -1,7 +1,8 @@
 #!/usr/bin/env python3
 """Memory and disk space of one node for several kinds of data, beside peers with an append-only file.
 
-Memory is the anonymous RSS right after loading, or a second after a SAVE if that is more. Disk space is that of the data directory after a clean stop.
+Memory is the anonymous RSS right after loading, or a second after a SAVE if that is more.
+Disk space is that of the data directory after a clean stop.
 
 Targets: 1.1 x the peer's memory, 1.5 x its disk space, and an empty node under 16 MiB. Writes footprint.md into --out.
 """
