@@ -17,6 +17,7 @@ from testbed.harness import wait_for
 
 CLIENTS, VALUE_BYTES = 50, 64
 IDLE_SAMPLE_S, IDLE_CORES, IDLE_DEADLINE_S = 0.1, 0.2, 120
+BACKLOG_PER_SECOND = 250_000
 YCSB_READ_PERCENT = {"YCSB A": 50, "YCSB B": 95, "YCSB C": 100}
 
 Figures = dict[str, float]
@@ -29,12 +30,19 @@ class Load:
     clients: int = CLIENTS
     keys: int | None = None  # instead of --keys
     request: str = ""  # for a command that is no workload of capstan-bench
+    # For a request that consumes one element: the commands that make an empty queue, and the request that adds one.
+    reset: tuple[str, ...] = ()
+    fill: str = ""
+    key_prefix: str = ""  # instead of capstan-bench's; with a digit, <key> is a number
 
     def arguments(self) -> list[object]:
         percent = YCSB_READ_PERCENT.get(self.workload)
         workload = ["mixed", "--zipfian", "--get-percent", percent] if percent else [self.workload.lower()]
         commands: list[object] = ["--request", self.request] if self.request else ["--workload", *workload]
-        return [*commands, "--pipeline", self.pipeline, "--clients", self.clients]
+        return [*commands, *self.key_arguments(), "--pipeline", self.pipeline, "--clients", self.clients]
+
+    def key_arguments(self) -> list[object]:
+        return ["--key-prefix", self.key_prefix] if self.key_prefix else []
 
 
 @dataclasses.dataclass
@@ -51,12 +59,26 @@ class Side:
         for member in self.group.members:
             for directive in self.directives.items():
                 member.command("CONFIG", "SET", *directive)
+        front = self.group.front
+        # A consuming load has as many requests as its queue has elements, so each of them finds one.
+        extent = ["--requests", BACKLOG_PER_SECOND * options.seconds] if load.fill else ["--seconds", options.seconds]
+        common = ["--keys", load.keys or options.keys, "--value-size", VALUE_BYTES, *extent]
+        if load.fill:
+            for command in load.reset:
+                front.command(*command.split())
+            servers.generate(front, "--request", load.fill, *load.key_arguments(), "--pipeline", 16, *common)
+            self.wait_until_idle()
         cpu_before = self.group.cpu_s()
-        figures = servers.generate(
-            self.group.front, *load.arguments(), "--keys", load.keys or options.keys, "--value-size", VALUE_BYTES,
-            "--seconds", options.seconds, *(["--wait-replicas", self.wait] if self.wait else []))
+        figures = servers.generate(front, *load.arguments(), *common,
+                                   *(["--wait-replicas", self.wait] if self.wait else []))
+        self.wait_until_idle()
+        cpu_s = self.group.cpu_s() - cpu_before
+        if load.fill and front.command(*load.request.split()):
+            raise RuntimeError(f"{self.group.label}: {load.workload} has left elements, so some requests took none")
+        return {**figures, "cpu_us": cpu_s / figures["operations"] * 1e6}
+
+    def wait_until_idle(self) -> None:
         wait_for(self.is_idle, f"{self.group.label} finishes its background work", IDLE_DEADLINE_S)
-        return {**figures, "cpu_us": (self.group.cpu_s() - cpu_before) / figures["operations"] * 1e6}
 
     def is_idle(self) -> bool:
         # A child that rewrites the append-only file shows in the CPU time only once it has ended.

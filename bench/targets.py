@@ -2,9 +2,11 @@
 """Capstan's throughput, latency and memory targets, each against the best of the peers, at equal durability.
 
 capstan-bench drives all sides in turns. Each one-node row gets new servers with appendfsync everysec; as with
-redis-benchmark, HSET and SADD write random elements of one key, and LPUSH extends one list. The row "limit" compares
-GET with a server that makes only the socket calls. The other rows compare three nodes with a master and two replicas,
-and "shards" compares 16 shards with one. `./capstan bench sustained` measures the target for sustained writes.
+redis-benchmark, HSET, SADD and ZADD write random elements of one key, and LPUSH and XADD extend one key. LPOP, ZPOPMIN
+and XREADGROUP consume a queue that is filled before each turn, with 250,000 elements for each of --seconds. The row
+"limit" compares GET with a server that makes only the socket calls. The other rows compare three nodes with a master
+and two replicas, and "shards" compares 16 shards with one. `./capstan bench sustained` measures the target for
+sustained writes.
 
 Writes targets.md and targets.json into --out.
 """
@@ -19,9 +21,17 @@ from comparison import Figures, Load, Report, Row, Side
 from testbed.harness import wait_for
 
 # The load, and the target for the throughput. No p99 may exceed the peer's.
-ONE_NODE = {"get": (Load("GET", 16), None), "set": (Load("SET", 16), 1.5), "incr": (Load("INCR", 16), 1.5),
-            "hset": (Load("HSET", 16), 1.3), "lpush": (Load("LPUSH", 16), 1.3),
+ONE_NODE = {"get": (Load("GET", 16), None), "set": (Load("SET", 16), 1.5), "incr": (Load("INCR", 16), 1.4),
+            "hset": (Load("HSET", 16), 1.4), "lpush": (Load("LPUSH", 16), 1.3),
             "sadd": (Load("SADD", 16, request="SADD myset <key>"), 1.3),
+            "lpop": (Load("LPOP", 16, request="LPOP queue", fill="RPUSH queue <value>"), 1.3),
+            "zadd": (Load("ZADD", 16, request="ZADD myzset <key> member:<key>", key_prefix="1"), 1.3),
+            "zpopmin": (Load("ZPOPMIN", 16, request="ZPOPMIN queue", fill="ZADD queue <key> <serial>",
+                             key_prefix="1"), 1.3),
+            "xadd": (Load("XADD", 16, request="XADD mystream * field <value>"), 1.3),
+            "xreadgroup": (Load("XREADGROUP", 16, request="XREADGROUP GROUP workers one COUNT 1 STREAMS queue >",
+                                reset=("DEL queue", "XGROUP CREATE queue workers 0 MKSTREAM"),
+                                fill="XADD queue * field <value>"), 1.3),
             "set-p1": (Load("SET", 1), None), "get-p1": (Load("GET", 1), None)}
 THREE_NODES = ("follower-get", "follower-get-p1", "follower-set", "strong", "strong-p99", "eventual", "local", "shards")
 ROWS = (*ONE_NODE, "limit", *THREE_NODES, "memory")

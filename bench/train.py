@@ -11,6 +11,7 @@ OTHERS = ("HSET hash <key> <value>", "HGET hash <key>", "HSET h<key> a 1 b <valu
           "LPUSH list <value>", "RPUSH list <value>; LRANGE list 0 9; LPOP list; RPOP list",
           "SADD set <key>", "SISMEMBER set <key>; SREM set <key>",
           "ZINCRBY zset 1 <key>; ZADD zset 2 <key>; ZRANK zset <key>; ZRANGE zset 0 9", "XADD stream * f <value>",
+          "LPOP list", "ZADD queue <serial> <key>", "ZPOPMIN queue", "XREADGROUP GROUP g c COUNT 1 STREAMS stream >",
           "MSET {a}<key> <value> {a}<key> <value>; MGET {a}<key> {a}<key>; EXISTS <key>; EXPIRE t<key> 100",
           "MULTI; INCR {a}n<key>; SET {a}<key> <value>; EXEC")
 
@@ -23,6 +24,7 @@ def send(server: servers.Server, request: str, batches: int) -> None:
 
 def train_single_node() -> None:
     server = servers.capstan("everysec")
+    server.command("XGROUP", "CREATE", "stream", "g", 0, "MKSTREAM")
     for request in (*STRINGS, *OTHERS):
         send(server, request, 10_000)
     server.stop()
