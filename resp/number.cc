@@ -25,6 +25,11 @@ std::optional<double> parse_double(std::string_view text) {
 }
 
 char* store_double(char* to, double value) {
+  // Most scores and most numbers in scripts are whole. They have the same text as integers, which is faster.
+  if (std::fabs(value) >= 1 && std::fabs(value) < 1e17) {
+    const auto whole = static_cast<int64_t>(value);
+    if (static_cast<double>(whole) == value) return std::to_chars(to, to + kMaxDoubleBytes, whole).ptr;
+  }
   const auto [end, error] = std::to_chars(to, to + kMaxDoubleBytes, value, std::chars_format::general, 17);
   CHECK(error == std::errc());
   return end;

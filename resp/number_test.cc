@@ -128,6 +128,18 @@ BOOST_AUTO_TEST_CASE(doubles_are_formatted_as_by_printf_and_read_back) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(whole_doubles_are_formatted_as_by_printf) {
+  for (double power = 1; power < 1e20; power *= 10) {
+    for (const double size : {power, power - 1, power + 0.5, std::nextafter(power, 0.0), 7 * power + 1}) {
+      for (const double value : {size, -size}) {
+        char expected[64];
+        std::snprintf(expected, sizeof expected, "%.17g", value);
+        BOOST_TEST(format_double(value) == expected);
+      }
+    }
+  }
+}
+
 BOOST_AUTO_TEST_CASE(float_counters_have_17_decimals_and_no_exponent) {
   const std::vector<std::pair<std::string, std::string>> cases = {
       {"3.3", "3.3"},
