@@ -96,13 +96,10 @@ void Collection::contested_members(std::vector<std::string>& out) {
 }
 
 void Collection::complete(ElementView& element) {
-  if (!ordered_by_id(kind_)) return;
-  id_.clear();
-  append_position(element.place, id_);
-  element.place.id = id_;
+  if (ordered_by_id(kind_)) element.place.id = position_at(element.place, id_);
 }
 
-bool Collection::find(std::string_view id, ElementView& out) {
+[[gnu::flatten]] bool Collection::find(std::string_view id, ElementView& out) {
   if (by_id_.find(place_of(id), out, {}) != Sequence::Answer::kYes) return false;
   if (is_sorted_set()) score_ = score_in(out);
   out.place.id = id;
@@ -116,19 +113,25 @@ void Collection::put(const ElementView& element, const ElementView* old) {
   if (is_measured(placed.place))
     size_.bytes += stored_size(kind_, id, element) - (old != nullptr ? stored_size(kind_, id, *old) : 0);
   index_deadline(id, old != nullptr ? old->deadline.at_ms : kNeverExpires, element.deadline.at_ms);
+  if (!is_sorted_set()) {
+    by_id_.put(placed);
+    return;
+  }
+  const Place old_place = place_by_score(score_, id);
+  ElementView by_score;
+  by_score.place = place_by_score(score_in(element), id);
+  const bool moves = old == nullptr || old_place.word != by_score.place.word;
+  // The waits for these two leaves overlap each other and the work below.
+  if (moves && old != nullptr) index_->approach(old_place);
+  if (moves) index_->approach(by_score.place);
   by_id_.put(placed);
-  if (!is_sorted_set()) return;
   if (element.general && has_contested_score(element)) {
     contested_.emplace(id);
   } else if (!contested_.empty()) {
     contested_.erase(std::string(id));
   }
-  const double score = score_in(element);
-  if (old != nullptr && ordered_score(score_) == ordered_score(score)) return;
-  if (old != nullptr) index_->erase(place_by_score(score_, id));
-  ElementView by_score;
-  by_score.place = place_by_score(score, id);
-  index_->put(by_score);
+  if (moves && old != nullptr) index_->erase(old_place);
+  if (moves) index_->put(by_score);
 }
 
 void Collection::erase(const ElementView& old) {
@@ -139,7 +142,10 @@ void Collection::erase(const ElementView& old) {
   if (is_measured(place)) size_.bytes -= stored_size(kind_, id, old);
   index_deadline(id, old.deadline.at_ms, kNeverExpires);
   by_id_.erase(place);
-  if (is_sorted_set()) index_->erase(place_by_score(score_, id));
+  if (!is_sorted_set()) return;
+  index_->erase(place_by_score(score_, id));
+  // A priority queue loses its members in the order of scores, which is a random order of ids.
+  if (const std::optional<Place> next = index_->next_in_line()) by_id_.approach(place_of(next->id));
 }
 
 inline void Collection::index_deadline(std::string_view id, int64_t before_ms, int64_t after_ms) {
@@ -184,7 +190,7 @@ void Collection::visit(absl::FunctionRef<void(const ElementView&)> f) {
   });
 }
 
-void Collection::walk(uint64_t rank, bool backwards, Visitor f) {
+[[gnu::flatten]] void Collection::walk(uint64_t rank, bool backwards, Visitor f) {
   Sequence& sequence = ordered();
   Sequence::Cursor cursor;
   if (backwards) rank = std::min(rank, sequence.count() - 1);
@@ -206,7 +212,7 @@ uint64_t Collection::rank(const Place& place) {
   return below;
 }
 
-void Collection::visit_from(const Place& place, Visitor f) {
+[[gnu::flatten]] void Collection::visit_from(const Place& place, Visitor f) {
   Sequence::Cursor cursor;
   auto answer = by_id_.seek(place, cursor, {});
   for (; answer == Sequence::Answer::kYes; answer = by_id_.next(cursor, {})) {

@@ -69,6 +69,7 @@ class Collection final : public Elements {
   void erase(const ElementView& old) override;
   void visit(absl::FunctionRef<void(const ElementView&)> f) override;
   void walk(uint64_t rank, bool backwards, Visitor f) override;
+  void walk_from(const Place& place, Visitor f) override { visit_from(place, f); }
   uint64_t rank(const Place& place) override;
   void scan(uint64_t word, Visitor f) override { visit_from({word, {}}, f); }
   // Reads all members once if the collection was loaded with contested scores.
@@ -85,8 +86,8 @@ class Collection final : public Elements {
 
   // With what it takes itself: many have but one small page.
   uint64_t memory_bytes() const {
-    return sizeof(Collection) + (index_ ? sizeof(Sequence) : 0) + pages_.memory_bytes() +
-           contested_.capacity() * sizeof(std::string);
+    return sizeof(Collection) + by_id_.finger_bytes() + (index_ ? sizeof(Sequence) + index_->finger_bytes() : 0) +
+           pages_.memory_bytes() + contested_.capacity() * sizeof(std::string);
   }
   void set_most_bytes(uint64_t bytes) { pages_.set_most_bytes(bytes); }
   uint64_t dirty_bytes() const { return pages_.dirty_bytes(); }
@@ -138,7 +139,7 @@ class Collection final : public Elements {
   bool flushing_ = false;
   absl::flat_hash_set<std::string> contested_;  // members with a contested score
   bool contested_complete_ = true;
-  std::string id_;                    // a position that was put together
+  std::string id_;                    // the buffer for a position that is put together
   double score_ = 0;                  // of what find() found last
   char score_bytes_[sizeof(double)];  // of what walk() shows
 };

@@ -192,7 +192,7 @@ void append_collection_form(const CollectionForm& form, std::string& payload, Ro
     to = store_varint(to, form.touched.size());
     for (const LogNumber& record : form.touched) to = store_log_number(to, record);
   }
-  if (form.has_ttl) to = write_element(to, form.ttl, kFromZero);
+  if (form.has_ttl) to = write_element(to, ttl_bytes, form.ttl, kFromZero);
   if (has_deadlines) {
     to = store_varint(to, form.deadlines.count);
     to = store_u64(to, static_cast<uint64_t>(form.deadlines.first_ms));

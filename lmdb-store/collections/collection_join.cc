@@ -19,7 +19,7 @@ using Action = ElementEffect::Action;
 
 namespace {
 
-Versions decoded(std::string_view bytes) {
+[[gnu::noinline]] Versions decoded(std::string_view bytes) {
   Versions versions;
   Decoder in(bytes);
   CHECK(decode_versions(in, versions) && in.done() && !versions.empty(), "an element's versions are malformed");
@@ -111,7 +111,7 @@ uint64_t element_digest(uint64_t key_hash, ElementKind kind, std::string_view id
   return sum;
 }
 
-std::string_view value_in(const ElementView& element, ElementKind kind, std::string& scratch) {
+[[gnu::noinline]] std::string_view value_in(const ElementView& element, ElementKind kind, std::string& scratch) {
   if (!element.general) return element.value;
   const Versions versions = decoded(element.value);
   // A view of a version would not outlive it.
@@ -333,8 +333,9 @@ bool CollectionJoin::amend_in_place(const ElementView& old, const ElementEffect&
   return true;
 }
 
-CollectionJoin::Joined CollectionJoin::join_versions(const ElementView* old, const ElementEffect& effect,
-                                                     const RecordHead& head, Replay replay) {
+[[gnu::noinline]] CollectionJoin::Joined CollectionJoin::join_versions(const ElementView* old,
+                                                                       const ElementEffect& effect,
+                                                                       const RecordHead& head, Replay replay) {
   Versions versions;
   if (old != nullptr) versions = versions_of(*old, logs_);
   Joined joined;

@@ -34,6 +34,8 @@ class ElementsReader {
   // their positions, sorted sets in that of scores and members, others in one that lasts until the next change. Of a
   // sorted set's elements only id and score are given.
   virtual void walk(uint64_t rank, bool backwards, Visitor f) = 0;
+  // Of lists and streams: walks forwards from the first element at or behind the place.
+  virtual void walk_from(const Place& place, Visitor f) { walk(rank(place), false, f); }
   // How many elements stand before that place: of sorted sets place_by_score(), else place_by_id(); of hashes and sets
   // one where an element is.
   virtual uint64_t rank(const Place& place) = 0;

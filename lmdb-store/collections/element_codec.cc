@@ -62,11 +62,14 @@ char* write_raw(char* to, std::string_view bytes) { return std::copy(bytes.begin
 
 Place place_by_id(ElementKind kind, std::string_view id) {
   if (kind == ElementKind::kJson) return {is_json_edit(id) ? 0 : std::max<uint64_t>(hash64(id), 1), id};
-  if (!ordered_by_id(kind)) return {hash64(id), id};
+  return ordered_by_id(kind) ? place_by_position(id) : Place{hash64(id), id};
+}
+
+Place place_by_position(std::string_view id) {
   if (id.size() >= kWordBytes) return {load_be64(id.data()), id.substr(kWordBytes)};
   uint64_t word = 0;
-  for (size_t i = 0; i < id.size(); ++i) word |= uint64_t{static_cast<uint8_t>(id[i])} << (56 - 8 * i);
-  return {word, id.substr(id.size())};
+  for (const char byte : id) word = word << 8 | static_cast<uint8_t>(byte);
+  return {word << (8 * (kWordBytes - id.size()) % 64), id.substr(id.size())};
 }
 
 Place place_by_score(double score, std::string_view member) { return {ordered_score(score), member}; }
@@ -83,12 +86,13 @@ double score_of(uint64_t ordered) {
 }
 
 // A position never ends in 0, so the zeros at the end of its word are padding.
-void append_position(const Place& place, std::string& out) {
-  char word[kWordBytes];
-  store_be64(word, place.word);
-  const size_t padding = place.id.empty() ? static_cast<size_t>(std::countr_zero(place.word)) / 8 : 0;
-  const size_t in_word = kWordBytes - padding;
-  out.append(word, in_word).append(place.id);
+std::string_view position_at(const Place& place, std::string& buffer) {
+  const size_t bytes = kWordBytes + place.id.size();
+  if (buffer.size() < bytes) buffer.resize(bytes);
+  store_be64(buffer.data(), place.word);
+  if (place.id.empty()) return {buffer.data(), kWordBytes - static_cast<size_t>(std::countr_zero(place.word)) / 8};
+  write_raw(buffer.data() + kWordBytes, place.id);
+  return {buffer.data(), bytes};
 }
 
 Place separator_between(const Place& left, const Place& right, bool low) {
@@ -103,10 +107,12 @@ size_t element_bytes(const ElementView& element, const ElementBase& base) {
   return 1 + varint_bytes(body) + body;
 }
 
-char* write_element(char* to, const ElementView& element, const ElementBase& base) {
+char* write_element(char* to, size_t bytes, const ElementView& element, const ElementBase& base) {
   const uint8_t bits = bits_of(element, base);
   *to++ = static_cast<char>(bits);
-  to = store_varint(to, body_bytes(element, base));
+  size_t size_bytes = 1;
+  while (varint_bytes(bytes - 1 - size_bytes) > size_bytes) ++size_bytes;
+  to = store_varint(to, bytes - 1 - size_bytes);
   to = store_varint(to, element.place.id.size());
   to = write_raw(to, element.place.id);
   if ((bits & kExpiresBit) != 0) to = store_varint(to, deadline_difference(element, base));

@@ -32,8 +32,10 @@ Place place_by_score(double score, std::string_view member);
 // Words that compare as the scores do; −0 is +0.
 uint64_t ordered_score(double score);
 double score_of(uint64_t ordered);
-// The position whose place this is, appended. Precondition: it came from place_by_id(kPosition, …).
-void append_position(const Place& place, std::string& out);
+// place_by_id() for the kinds that are ordered by id.
+Place place_by_position(std::string_view id);
+// The inverse of place_by_position(). The result views `buffer`.
+std::string_view position_at(const Place& place, std::string& buffer);
 
 // The shortest place above `left` and at or below `right`: their separator in a B+-tree (Bayer, Unterauer, "Prefix
 // B-trees", 1977). With `low` it is the lowest of those without an id. Precondition: left < right. Views `right`.
@@ -63,8 +65,8 @@ struct ElementView {
 
 // Bytes that write_element() will write.
 size_t element_bytes(const ElementView& element, const ElementBase& base);
-// Returns the end. Precondition: room for element_bytes().
-char* write_element(char* to, const ElementView& element, const ElementBase& base);
+// Writes `bytes` bytes, which must be element_bytes(), and returns the end.
+char* write_element(char* to, size_t bytes, const ElementView& element, const ElementBase& base);
 
 // Of bytes that write_element() wrote, or that checked_element() has found to be such.
 size_t element_bytes(const char* at);
@@ -78,8 +80,11 @@ size_t checked_element(std::string_view bytes, const ElementBase& base);
 // LEB128 as Encoder writes it, at places whose bounds are known.
 constexpr size_t varint_bytes(uint64_t value) { return (static_cast<size_t>(std::bit_width(value | 1)) + 6) / 7; }
 inline uint64_t load_varint(const char*& at) {
-  uint64_t value = 0;
-  for (unsigned shift = 0;; shift += 7) {
+  uint64_t value = static_cast<uint8_t>(*at++);
+  if (value < 0x80) [[likely]]
+    return value;
+  value &= 0x7f;
+  for (unsigned shift = 7;; shift += 7) {
     const auto byte = static_cast<uint8_t>(*at++);
     value |= static_cast<uint64_t>(byte & 0x7f) << shift;
     if (byte < 0x80) return value;

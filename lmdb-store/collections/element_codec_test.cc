@@ -43,7 +43,7 @@ BOOST_AUTO_TEST_CASE(positions_stand_in_the_order_of_their_bytes) {
       a += '\1', b += '\2';  // never ends in 0
       BOOST_TEST((a < b) == (position(a) < position(b)), "seed " << seed);
       std::string back;
-      append_position(place_by_id(ElementKind::kPosition, a), back);
+      back = std::string(position_at(place_by_id(ElementKind::kPosition, a), back));
       BOOST_TEST(back == a);
     }
   });
@@ -70,7 +70,7 @@ BOOST_AUTO_TEST_CASE(elements_come_back) {
       const ElementBase base{other.dot, other.hlc};
       const ElementView view = element.view(place);
       std::string bytes(element_bytes(view, base), '\0');
-      BOOST_REQUIRE(write_element(bytes.data(), view, base) == bytes.data() + bytes.size());
+      BOOST_REQUIRE(write_element(bytes.data(), bytes.size(), view, base) == bytes.data() + bytes.size());
       BOOST_REQUIRE_MESSAGE(same(read_element(bytes.data(), place.word, base), view), "seed " << seed);
       BOOST_TEST(element_id(bytes.data()) == place.id);
       BOOST_TEST(element_bytes(bytes.data()) == bytes.size());
@@ -98,12 +98,12 @@ BOOST_AUTO_TEST_CASE(what_is_damaged_is_refused_or_is_another_element) {
       const TestElement element = random_element(random, random.below(40));
       const ElementView view = element.view(place);
       std::string bytes(element_bytes(view, base), '\0');
-      write_element(bytes.data(), view, base);
+      write_element(bytes.data(), bytes.size(), view, base);
       const std::vector<char> broken = damaged(random, bytes);
       const size_t size = checked_element({broken.data(), broken.size()}, base);
       if (size == 0) continue;
       std::string again(size, '\0');
-      write_element(again.data(), read_element(broken.data(), 1, base), base);
+      write_element(again.data(), again.size(), read_element(broken.data(), 1, base), base);
       BOOST_REQUIRE_MESSAGE(again == std::string(broken.data(), size), "seed " << seed);
     }
   });

@@ -18,7 +18,9 @@ bool InlineElements::valid(const CollectionForm& form) {
 bool InlineElements::find(std::string_view id, ElementView& out) {
   const std::string_view all = form_.elements;
   for (size_t at = 0; at < all.size(); at += element_bytes(all.data() + at)) {
-    if (element_id(all.data() + at) != id) continue;
+    // Ids of one size mostly differ in their last byte, which saves the call that compares them.
+    const std::string_view other = element_id(all.data() + at);
+    if (other.size() != id.size() || (!id.empty() && other.back() != id.back()) || other != id) continue;
     out = read_element(all.data() + at, 0, form_.base);
     found_ = at;
     return true;
@@ -34,28 +36,33 @@ void InlineElements::visit(absl::FunctionRef<void(const ElementView&)> f) {
 }
 
 // Of lists and sorted sets, which are kept in their order.
-Place InlineElements::place_of(const ElementView& element) const {
+[[gnu::noinline]] Place InlineElements::place_of(const ElementView& element) const {
   return form_.ordered_by_score() ? place_by_score(score_in(element), element.place.id)
                                   : place_by_id(form_.kind, element.place.id);
 }
 
+[[gnu::flatten]] InlineElements::Bound InlineElements::lower_bound(const Place& place) const {
+  const std::string_view all = form_.elements;
+  const bool by_position = ordered_by_id(form_.kind);
+  Bound bound;
+  for (; bound.offset < all.size(); ++bound.rank) {
+    const char* const at = all.data() + bound.offset;
+    if ((by_position ? place_by_position(element_id(at)) : place_of(read_element(at, 0, form_.base))) >= place) break;
+    bound.offset += element_bytes(at);
+  }
+  return bound;
+}
+
 // Where a new element goes: of hashes and sets behind the others.
 size_t InlineElements::insertion(const ElementView& element) const {
-  const std::string_view all = form_.elements;
-  if (!is_sorted(form_.kind, element.place.id)) return all.size();
-  const Place place = place_of(element);
-  size_t at = 0;
-  while (at < all.size() && place_of(read_element(all.data() + at, 0, form_.base)) < place) {
-    at += element_bytes(all.data() + at);
-  }
-  return at;
+  return is_sorted(form_.kind, element.place.id) ? lower_bound(place_of(element)).offset : form_.elements.size();
 }
 
 void InlineElements::splice(size_t at, size_t old_bytes, const ElementView* by) {
   if (form_.elements.data() != bytes_.data()) bytes_ = form_.elements;
   const size_t bytes = by == nullptr ? 0 : element_bytes(*by, form_.base);
   bytes_.replace(at, old_bytes, bytes, '\0');
-  if (by != nullptr) write_element(bytes_.data() + at, *by, form_.base);
+  if (by != nullptr) write_element(bytes_.data() + at, bytes, *by, form_.base);
   form_.elements = bytes_;
 }
 
@@ -89,10 +96,10 @@ void InlineElements::walk(uint64_t rank, bool backwards, Visitor f) {
 }
 
 uint64_t InlineElements::rank(const Place& place) {
-  const bool ordered = is_sorted(form_.kind, place.id);
+  if (is_sorted(form_.kind, place.id)) return lower_bound(place).rank;
   uint64_t below = 0;
   walk(0, false, [&](const ElementView& element) {
-    const bool stands_before = ordered ? place_of(element) < place : element.place.id != place.id;
+    const bool stands_before = element.place.id != place.id;
     below += stands_before;
     return stands_before;
   });

@@ -26,6 +26,13 @@ class InlineElements : public Elements {
   void scan(uint64_t word, Visitor f) override;
 
  private:
+  struct Bound {
+    size_t offset = 0;
+    uint64_t rank = 0;
+  };
+
+  // The first element that is not before the place. Precondition: is_sorted() holds for the place.
+  Bound lower_bound(const Place& place) const;
   size_t insertion(const ElementView& element) const;
   Place place_of(const ElementView& element) const;
   void splice(size_t at, size_t old_bytes, const ElementView* by);

@@ -39,6 +39,7 @@ class InnerPage : public Page {
   Page* page(size_t index) const { return children_[index]; }
   // Above all that stands before the child, at or below its first element; of the first child {0, ""}.
   Place separator(size_t index) const { return {words_[index], id(index)}; }
+  uint64_t separator_word(size_t index) const { return words_[index]; }
 
   // The child in which the place is, or would be. Precondition of these two: there are children.
   size_t child_for(const Place& place) const;

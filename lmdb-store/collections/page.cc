@@ -143,7 +143,7 @@ void LeafPage::prefetch_element(const Place& place) const {
   prefetch_line(element_at(slot) + kCacheLineBytes);
 }
 
-LeafPage::Found LeafPage::find(const Place& place) const {
+[[gnu::noinline]] LeafPage::Found LeafPage::find(const Place& place) const {
   size_t slot = first_of(place.word);
   // Rarely there are several of one word.
   while (slot < count && word_at(slot) == place.word) {
@@ -160,6 +160,24 @@ LeafPage::Found LeafPage::find(const Place& place) const {
   return {slot, false};
 }
 
+std::strong_ordering LeafPage::compare(size_t slot, const Place& place) const {
+  const uint64_t word = word_at(slot);
+  return word != place.word ? word <=> place.word : id_at(slot) <=> place.id;
+}
+
+LeafPage::Found LeafPage::find_near(size_t slot, const Place& place) const {
+  slot = std::min(slot, count - size_t{1});
+  const std::strong_ordering order = compare(slot, place);
+  if (std::is_eq(order)) return {slot, true};
+  if (std::is_lt(order)) {
+    if (++slot == count) return {slot, false};
+    if (const std::strong_ordering next = compare(slot, place); std::is_gteq(next)) return {slot, std::is_eq(next)};
+  } else if (slot == 0 || std::is_lt(compare(slot - 1, place))) {
+    return {slot, false};
+  }
+  return find(place);
+}
+
 Place LeafPage::place(size_t slot) const { return {word_at(slot), id_at(slot)}; }
 
 ElementView LeafPage::element(size_t slot) const {
@@ -174,7 +192,7 @@ size_t LeafPage::stored_bytes(LeafForm form, const ElementView& element, const E
   return varint_bytes(element.place.id.size()) + element.place.id.size();
 }
 
-size_t LeafPage::stored_bytes(size_t slot) const {
+[[gnu::always_inline]] inline size_t LeafPage::stored_bytes(size_t slot) const {
   const char* const at = element_at(slot);
   if (form_ == LeafForm::kElements) return lmdb_store::element_bytes(at);
   const std::string_view id = stored_id(at);
@@ -194,9 +212,9 @@ void LeafPage::open_slot(size_t slot, uint64_t word, size_t bytes) {
 }
 
 namespace {
-void write_stored(char* to, LeafForm form, const ElementView& element, const ElementBase& base) {
+void write_stored(char* to, size_t bytes, LeafForm form, const ElementView& element, const ElementBase& base) {
   if (form == LeafForm::kElements) {
-    write_element(to, element, base);
+    write_element(to, bytes, element, base);
   } else {
     const std::string_view id = element.place.id;
     std::copy(id.begin(), id.end(), store_varint(to, id.size()));
@@ -204,10 +222,10 @@ void write_stored(char* to, LeafForm form, const ElementView& element, const Ele
 }
 }  // namespace
 
-void LeafPage::insert(size_t slot, const ElementView& element) {
+void LeafPage::insert(size_t slot, const ElementView& element, size_t bytes) {
   CHECK(alone_ == stands_alone(element) && (!alone_ || count == 0));
-  open_slot(slot, element.place.word, stored_bytes(form_, element, base()));
-  write_stored(body() + begin_, form_, element, base());
+  open_slot(slot, element.place.word, bytes - kSlotBytes);
+  write_stored(body() + begin_, bytes - kSlotBytes, form_, element, base());
 }
 
 bool LeafPage::replace(size_t slot, const ElementView& element) {
@@ -216,7 +234,7 @@ bool LeafPage::replace(size_t slot, const ElementView& element) {
   // An allocation of just one element's size is not kept for a smaller one.
   if (alone_ ? bytes != before : bytes > before) return false;
   if (alone_ != stands_alone(element)) return false;
-  write_stored(body() + load_le<uint16_t>(slot_at(slot) + sizeof(uint64_t)), form_, element, base());
+  write_stored(body() + load_le<uint16_t>(slot_at(slot) + sizeof(uint64_t)), bytes, form_, element, base());
   element_bytes_ -= static_cast<uint32_t>(before - bytes);
   return true;
 }
@@ -230,20 +248,36 @@ void LeafPage::erase(size_t slot) {
   if (count == 0) begin_ = capacity_;
 }
 
-void LeafPage::append(const LeafPage& from, size_t slot) {
+[[gnu::flatten]] void LeafPage::append(const LeafPage& from, size_t begin, size_t end) {
   if (from.base_log_ != base_log_ || from.base_number_ != base_number_ || from.base_hlc_ != base_hlc_) {
-    return insert(count, from.element(slot));
+    for (size_t slot = begin; slot < end; ++slot) insert(count, from.element(slot));
+    return;
   }
-  const size_t bytes = from.stored_bytes(slot);
-  open_slot(count, from.word_at(slot), bytes);
-  std::memcpy(body() + begin_, from.element_at(slot), bytes);
+  const size_t slots_end = slots_bytes() + (end - begin) * kSlotBytes;
+  size_t offset = begin_;
+  char* to = body() + slots_bytes();
+  for (size_t slot = begin; slot < end; ++slot, to += kSlotBytes) {
+    const size_t bytes = from.stored_bytes(slot);
+    CHECK(slots_end + bytes <= offset, "a leaf has no room");
+    offset -= bytes;
+    std::memcpy(body() + offset, from.element_at(slot), bytes);
+    store_le(to, from.word_at(slot));
+    store_le(to + sizeof(uint64_t), static_cast<uint16_t>(offset));
+  }
+  element_bytes_ += static_cast<uint32_t>(begin_ - offset);
+  begin_ = static_cast<uint32_t>(offset);
+  count = static_cast<uint16_t>(count + end - begin);
 }
 
-LeafPage* LeafPage::slice(size_t begin, size_t end, size_t room) const {
-  size_t bytes = room;
-  for (size_t slot = begin; slot < end; ++slot) bytes += kSlotBytes + stored_bytes(slot);
+[[gnu::noinline]] LeafPage* LeafPage::slice(size_t begin, size_t end, size_t room) const {
+  size_t bytes = room + (end - begin) * kSlotBytes;
+  if (end - begin == count) {
+    bytes += element_bytes_;
+  } else {
+    for (size_t slot = begin; slot < end; ++slot) bytes += stored_bytes(slot);
+  }
   LeafPage* const page = make(form_, base(), bytes, alone_ && begin < end);
-  for (size_t slot = begin; slot < end; ++slot) page->append(*this, slot);
+  page->append(*this, begin, end);
   return page;
 }
 
@@ -254,7 +288,7 @@ LeafPage* LeafPage::join(const LeafPage& left, const LeafPage& right) {
   for (size_t slot = 0; slot < right.count; ++slot) bytes += left.bytes_of(right.element(slot));
   if (left.bytes() + bytes > kMaxJoinedBytes) return nullptr;
   LeafPage* const page = left.slice(0, left.count, bytes);
-  for (size_t slot = 0; slot < right.count; ++slot) page->append(right, slot);
+  page->append(right, 0, right.count);
   return page;
 }
 
@@ -287,14 +321,18 @@ void LeafPage::encode(std::string& out) const {
   to.u16(base_log_);
   to.u64(base_number_);
   to.u64(base_hlc_.value);
+  out.resize(begin + bytes());
+  char* const page = out.data() + begin;
   size_t offset = kHeadBytes + slots_bytes();
   for (size_t slot = 0; slot < count; ++slot) {
-    to.u64(word_at(slot));
-    to.u16(static_cast<uint16_t>(offset));
-    offset += stored_bytes(slot);
+    const size_t size = stored_bytes(slot);
+    CHECK(offset + size <= bytes());
+    store_le(page + kHeadBytes + slot * kSlotBytes, word_at(slot));
+    store_le(page + kHeadBytes + slot * kSlotBytes + sizeof(uint64_t), static_cast<uint16_t>(offset));
+    std::memcpy(page + offset, element_at(slot), size);
+    offset += size;
   }
-  for (size_t slot = 0; slot < count; ++slot) to.raw({element_at(slot), stored_bytes(slot)});
-  CHECK(out.size() - begin == bytes());
+  CHECK(offset == bytes());
 }
 
 Result<LeafPage*> LeafPage::decode(std::string_view bytes) {

@@ -89,6 +89,8 @@ class LeafPage : public Page {
   static void prefetch_front(const Page* leaf);
   void prefetch_element(const Place& place) const;
   Found find(const Place& place) const;
+  // The same, but faster if the result is that slot or a neighbour. Precondition: the page is not empty.
+  Found find_near(size_t slot, const Place& place) const;
   Place place(size_t slot) const;
   // Of the form kPlaces nothing but the place.
   ElementView element(size_t slot) const;
@@ -97,7 +99,9 @@ class LeafPage : public Page {
   size_t bytes_of(const ElementView& element) const { return kSlotBytes + stored_bytes(form_, element, base()); }
   size_t room() const { return begin_ - slots_bytes(); }
   // Preconditions: bytes_of(element) ≤ room(); the slot is that of find(); it stands alone if the page is alone().
-  void insert(size_t slot, const ElementView& element);
+  void insert(size_t slot, const ElementView& element) { insert(slot, element, bytes_of(element)); }
+  // `bytes` is bytes_of(element).
+  void insert(size_t slot, const ElementView& element, size_t bytes);
   // False, and nothing done: the new one does not fit where the old one lies.
   bool replace(size_t slot, const ElementView& element);
   void erase(size_t slot);
@@ -122,8 +126,8 @@ class LeafPage : public Page {
   size_t slots_bytes() const { return size_t{count} * kSlotBytes; }
   static size_t stored_bytes(LeafForm form, const ElementView& element, const ElementBase& base);
   size_t stored_bytes(size_t slot) const;
-  // Copies a page's element behind all others, as it is where both have the same base.
-  void append(const LeafPage& from, size_t slot);
+  // Copies a page's elements [begin, end) behind all others. Precondition: they fit.
+  void append(const LeafPage& from, size_t begin, size_t end);
   void open_slot(size_t slot, uint64_t word, size_t bytes);
   static Result<LeafPage*> decode_elements(std::string_view bytes, LeafPage* page);
 
@@ -133,6 +137,7 @@ class LeafPage : public Page {
   uint64_t word_at(size_t slot) const { return load_le<uint64_t>(slot_at(slot)); }
   const char* element_at(size_t slot) const { return body() + load_le<uint16_t>(slot_at(slot) + sizeof(uint64_t)); }
   std::string_view id_at(size_t slot) const;
+  std::strong_ordering compare(size_t slot, const Place& place) const;
   // The first slot of that word, or of a higher one.
   size_t first_of(uint64_t word) const;
 

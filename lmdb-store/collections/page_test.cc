@@ -128,6 +128,10 @@ BOOST_AUTO_TEST_CASE(a_page_does_what_a_map_does) {
         const auto [slot, here] = page->find(place.view());
         BOOST_REQUIRE(here == (model.count(place) != 0));
         BOOST_REQUIRE(slot == static_cast<size_t>(std::distance(model.begin(), model.lower_bound(place))));
+        for (size_t hint = slot - std::min<size_t>(slot, 2); page->count != 0 && hint <= slot + 2; ++hint) {
+          const LeafPage::Found found = page->find_near(hint, place.view());
+          BOOST_REQUIRE(found.slot == slot && found.here == here);
+        }
         if (random.chance(0.5)) {
           const TestElement element = random_element(random, form == LeafForm::kElements ? random.below(200) : 0);
           if (put(page, place, element)) model[place] = element;

@@ -21,7 +21,8 @@ void Sequence::note(const InnerPage::Child& child, unsigned level, const Target&
   missing.pages->push_back({ref, target.by_rank, target.rank, target.place.word, std::string(target.place.id)});
 }
 
-Page* Sequence::resident(const InnerPage::Child& child, unsigned level, const Target& target, Missing missing) {
+[[gnu::noinline]] Page* Sequence::resident(const InnerPage::Child& child, unsigned level, const Target& target,
+                                           Missing missing) {
   if (child.page != nullptr) return child.page;
   const PageRef ref{child.number, static_cast<uint8_t>(level), form_, child.elements};
   Page* const page = store_.load(ref, missing.pages == nullptr);
@@ -45,42 +46,110 @@ Page* Sequence::child_page(InnerPage& parent, size_t index, const Target& target
   return page;
 }
 
-void Sequence::Finger::narrow(const InnerPage& page, size_t index) {
-  if (index > 0) low = page.separator(index).word;
-  if (index + 1 < page.count) high = page.separator(index + 1).word;
+// ---- fingers -------------------------------------------------------------------------------------------------------
+
+inline bool Sequence::Finger::holds(const Place& place) const {
+  if (place.word - low > high - low || leaf == nullptr) return false;
+  const auto separator = [this](unsigned level, size_t after) {
+    return steps[level].page->separator(steps[level].index + after).id;
+  };
+  return (place.word != low || low_level == 0 || separator(low_level, 0) <= place.id) &&
+         (place.word != high || high_level == 0 || place.id < separator(high_level, 1));
 }
 
-bool Sequence::descend(Target& target, Missing missing) {
-  finger_.leaf = nullptr;
-  finger_.low = 0;
-  finger_.high = UINT64_MAX;
-  Page* page = root_page(target, missing);
+LeafPage::Found Sequence::Finger::find(const Place& place) {
+  const LeafPage::Found found = slot == kNoSlot || leaf->count == 0 ? leaf->find(place) : leaf->find_near(slot, place);
+  slot = static_cast<uint16_t>(found.slot);
+  return found;
+}
+
+Sequence::Finger& Sequence::take_finger() {
+  if (fingers_.size() == 1 && root_level_ > 0 && root_.page != nullptr &&
+      (root_level_ > 1 || root_.page->count >= kLeavesForFingers)) {
+    fingers_.resize(kFingers);
+  }
+  if (++oldest_finger_ >= fingers_.size()) oldest_finger_ = 0;
+  finger_ = &fingers_[oldest_finger_];
+  finger_->leaf = nullptr;
+  return *finger_;
+}
+
+void Sequence::drop_fingers() {
+  for (Finger& finger : fingers_) finger.leaf = nullptr;
+}
+
+[[gnu::noinline]] Page* Sequence::descend(Target& target, const Missing* missing) {
+  Finger& finger = take_finger();
+  finger.low = 0;
+  finger.high = UINT64_MAX;
+  finger.low_level = finger.high_level = 0;
+  finger.slot = Finger::kNoSlot;
+  Page* page = root_.page != nullptr || missing == nullptr ? root_.page : root_page(target, *missing);
   for (unsigned level = root_level_; page != nullptr && level > 0; --level) {
     auto& inner = *static_cast<InnerPage*>(page);
     const size_t index = target.choose(inner);
-    finger_.steps[level] = {&inner, index};
-    if (level == 1) LeafPage::prefetch_front(inner.page(index));
-    finger_.narrow(inner, index);
-    page = child_page(inner, index, target, missing);
+    page = inner.page(index);
+    if (level == 1) LeafPage::prefetch_front(page);
+    finger.steps[level] = {&inner, index};
+    if (index > 0) {
+      finger.low = inner.separator_word(index);
+      finger.low_level = static_cast<uint8_t>(level);
+    }
+    if (index + 1 < inner.count) {
+      finger.high = inner.separator_word(index + 1);
+      finger.high_level = static_cast<uint8_t>(level);
+    }
+    if (page == nullptr && missing != nullptr) page = child_page(inner, index, target, *missing);
   }
-  if (page == nullptr) return false;
-  page->set(Page::kUsed);
-  finger_.leaf = static_cast<LeafPage*>(page);
-  return true;
+  return finger.leaf = static_cast<LeafPage*>(page);
 }
 
-Sequence::Path* Sequence::path_to(const Place& place, Missing missing) {
+inline Sequence::Finger* Sequence::finger_holding(const Place& place) {
+  if (finger_->holds(place)) return finger_;
+  for (Finger& finger : fingers_) {
+    if (&finger != finger_ && finger.holds(place)) return finger_ = &finger;
+  }
+  return nullptr;
+}
+
+// For a rank in the first or the last leaf, which is nearly all that lists are used for. The rank becomes the slot.
+Sequence::Finger* Sequence::finger_at_end(uint64_t& rank) {
+  for (Finger& finger : fingers_) {
+    if (finger.leaf == nullptr || (finger.low_level != 0 && finger.high_level != 0)) continue;
+    const uint64_t first = finger.low_level == 0 ? 0 : count() - finger.leaf->count;
+    if (rank - first >= finger.leaf->count) continue;
+    rank -= first;
+    return finger_ = &finger;
+  }
+  return nullptr;
+}
+
+Sequence::Finger* Sequence::finger_to(Target& target, Missing missing) {
+  Page* const leaf = descend(target, &missing);
+  if (leaf == nullptr) return nullptr;
+  leaf->set(Page::kUsed);
+  return finger_;
+}
+
+Sequence::Finger* Sequence::path_to(const Place& place, Missing missing) {
+  if (Finger* const finger = finger_holding(place)) return finger;
   Target target{place};
-  return finger_.holds(place.word) || descend(target, missing) ? &finger_ : nullptr;
+  return finger_to(target, missing);
+}
+
+// It does not mark the leaf as used, which would wait for its memory.
+void Sequence::approach(const Place& place) {
+  Target target{place};
+  if (finger_holding(place) == nullptr) descend(target, nullptr);
 }
 
 // ---- reading -------------------------------------------------------------------------------------------------------
 
 Sequence::Answer Sequence::find(const Place& place, ElementView& out, Missing missing) {
   if (count() == 0) return Answer::kNo;
-  const Path* const path = path_to(place, missing);
+  Finger* const path = path_to(place, missing);
   if (path == nullptr) return Answer::kUnknown;
-  const auto [slot, here] = path->leaf->find(place);
+  const auto [slot, here] = path->find(place);
   if (!here) return Answer::kNo;
   out = path->leaf->element(slot);
   return Answer::kYes;
@@ -88,9 +157,9 @@ Sequence::Answer Sequence::find(const Place& place, ElementView& out, Missing mi
 
 Sequence::Answer Sequence::seek(const Place& from, Cursor& out, Missing missing) {
   if (count() == 0) return Answer::kNo;
-  const Path* const path = path_to(from, missing);
+  Finger* const path = path_to(from, missing);
   if (path == nullptr) return Answer::kUnknown;
-  const size_t slot = path->leaf->find(from).slot;
+  const size_t slot = path->find(from).slot;
   Cursor cursor;
   put_cursor(cursor, *path, std::min<size_t>(slot, path->leaf->count - size_t{1}));
   if (slot == path->leaf->count) {
@@ -100,21 +169,12 @@ Sequence::Answer Sequence::seek(const Place& from, Cursor& out, Missing missing)
   return Answer::kYes;
 }
 
-// The finger is on the leaf of the first or last element, and that is asked for: nearly all that lists are used for.
-bool Sequence::finger_at_end(uint64_t rank) const {
-  if (finger_.leaf == nullptr) return false;
-  return (rank == 0 && at_edge(finger_, 1, false)) || (rank == count() - 1 && at_edge(finger_, 1, true));
-}
-
 Sequence::Answer Sequence::at(uint64_t rank, Cursor& out, Missing missing) {
   if (rank >= count()) return Answer::kNo;
-  if (finger_at_end(rank)) {
-    put_cursor(out, finger_, rank == 0 ? 0 : finger_.leaf->count - size_t{1});
-    return Answer::kYes;
-  }
   Target target{{}, true, rank};
-  if (!descend(target, missing)) return Answer::kUnknown;
-  put_cursor(out, finger_, target.rank);
+  if (finger_at_end(target.rank) == nullptr && finger_to(target, missing) == nullptr) return Answer::kUnknown;
+  finger_->slot = static_cast<uint16_t>(target.rank);
+  put_cursor(out, *finger_, target.rank);
   return Answer::kYes;
 }
 
@@ -131,9 +191,9 @@ const LeafPage* Sequence::prefetch(const Place& place) const {
 Sequence::Answer Sequence::rank(const Place& place, uint64_t& below, Missing missing) {
   below = 0;
   if (count() == 0) return Answer::kNo;
-  const Path* const path = path_to(place, missing);
+  Finger* const path = path_to(place, missing);
   if (path == nullptr) return Answer::kUnknown;
-  const auto [slot, here] = path->leaf->find(place);
+  const auto [slot, here] = path->find(place);
   below = rank_of(*path, root_level_, slot);
   return here ? Answer::kYes : Answer::kNo;
 }
@@ -147,7 +207,7 @@ uint64_t Sequence::rank_of(const Path& path, unsigned root_level, size_t slot) {
 }
 
 void Sequence::put_cursor(Cursor& cursor, const Path& path, size_t slot) const {
-  std::copy(path.steps + 1, path.steps + 1 + root_level_, cursor.path_.steps + 1);
+  for (unsigned level = 1; level <= root_level_; ++level) cursor.path_.steps[level] = path.steps[level];
   cursor.path_.leaf = path.leaf;
   cursor.root_level_ = root_level_;
   cursor.slot_ = slot;
@@ -163,14 +223,17 @@ Sequence::Answer Sequence::step(Cursor& cursor, bool forward, Missing missing) {
 }
 
 void Sequence::leave_leaf(const Path& path) {
-  if (!store_.crowded() || path.leaf == finger_.leaf || store_.state(*path.leaf) != PageState::kClean) return;
+  if (!store_.crowded() || path.leaf == finger_->leaf || store_.state(*path.leaf) != PageState::kClean) return;
+  for (Finger& finger : fingers_) {
+    if (finger.leaf == path.leaf) finger.leaf = nullptr;
+  }
   const auto [parent, index] = path.steps[1];
   store_.evict(path.leaf);
   parent->set_page(index, nullptr);
 }
 
 // Up to where there is another child in that direction, and down again along its edge.
-Sequence::Answer Sequence::enter_neighbour(Cursor& cursor, bool forward, Missing missing) {
+[[gnu::noinline]] Sequence::Answer Sequence::enter_neighbour(Cursor& cursor, bool forward, Missing missing) {
   Path path = cursor.path_;
   unsigned level = 1;
   while (level <= root_level_ && path.steps[level].at_edge(forward)) ++level;

@@ -5,7 +5,10 @@
 // The shard's worker's. A flush job reads pages of it meanwhile; PageStore, the port behind it, keeps that apart.
 #pragma once
 
+#include <absl/container/inlined_vector.h>
+
 #include <cstdint>
+#include <optional>
 #include <string>
 
 #include "lmdb-store/collections/inner_page.h"
@@ -78,6 +81,8 @@ class Sequence {
   Answer at(uint64_t rank, Cursor& out, Missing missing);
   // The leaf in which the place is, on its way into the processor's caches; nullptr if it is not in memory.
   const LeafPage* prefetch(const Place& place) const;
+  // For a place that is about to be used: prefetches its leaf if that is in memory, and saves the next descent.
+  void approach(const Place& place);
   // How many elements stand before the place; kYes and kNo: whether one stands there.
   Answer rank(const Place& place, uint64_t& below, Missing missing);
   // kNo: there is none, and the cursor stays.
@@ -92,6 +97,8 @@ class Sequence {
   bool put(const ElementView& element);
   // False: there is none.
   bool erase(const Place& place);
+  // Call it right after erase(). If that took an element at an end of a leaf, returns the one that is there now.
+  std::optional<Place> next_in_line() const;
 
   // --- memory
   // Frees clean pages that were not used since it last came by, from a hand on that goes round (CLOCK). Looks at so
@@ -101,6 +108,8 @@ class Sequence {
   // Nothing but this may be called from then on.
   bool drop(size_t pages);
   bool in_memory() const { return root_.page != nullptr; }
+  // What it has allocated besides pages.
+  size_t finger_bytes() const { return fingers_.size() > 1 ? fingers_.capacity() * sizeof(Finger) : 0; }
 
   struct Census {
     size_t leaves = 0;
@@ -119,14 +128,25 @@ class Sequence {
     uint64_t rank = 0;
     size_t choose(const InnerPage& page) { return by_rank ? page.child_at(rank) : page.child_for(place); }
   };
-  // The path of the last descent, and between which words its leaf alone has elements. A command finds an element and
-  // then changes it, and the next command is often about a neighbour.
+  // The path of a recent descent; unused if it has no leaf. A command finds an element and then changes it, and the
+  // next command is often about a neighbour.
   struct Finger : Path {
+    static constexpr uint16_t kNoSlot = UINT16_MAX;
+
+    // The words of the separators around the leaf, and the levels that have them; level 0: the tree ends there.
     uint64_t low = 0;
     uint64_t high = 0;
-    bool holds(uint64_t word) const { return leaf != nullptr && low < word && word < high; }
-    void narrow(const InnerPage& page, size_t index);
+    uint8_t low_level = 0;
+    uint8_t high_level = 0;
+    uint16_t slot = kNoSlot;  // the last one that was used; only a hint
+
+    bool holds(const Place& place) const;
+    // Precondition: holds(place).
+    LeafPage::Found find(const Place& place);
   };
+  // A queue is used at both ends, and a stream with a consumer group in up to six places. Small trees have one finger.
+  static constexpr size_t kFingers = 6;
+  static constexpr size_t kLeavesForFingers = 16;
   struct Hand;
 
   // sequence.cc
@@ -135,12 +155,19 @@ class Sequence {
   Page* root_page(const Target& target, Missing missing);
   Page* child_page(InnerPage& parent, size_t index, const Target& target, Missing missing);
   void note(const InnerPage::Child& child, unsigned level, const Target& target, Missing missing) const;
-  // Moves the finger, and leaves of a rank what is left in the leaf; false: pages are missing.
-  bool descend(Target& target, Missing missing);
-  Path* path_to(const Place& place, Missing missing);
+  // Makes the oldest finger the current one, without a leaf.
+  Finger& take_finger();
+  void drop_fingers();
+  // Moves a finger to the target's leaf, and returns that; nullptr: pages are missing. A target's rank becomes the
+  // slot. Without `missing` it loads nothing.
+  Page* descend(Target& target, const Missing* missing);
+  // These make the finger that they return the current one. nullptr: there is none, or pages are missing.
+  Finger* finger_holding(const Place& place);
+  Finger* finger_at_end(uint64_t& rank);
+  Finger* finger_to(Target& target, Missing missing);
+  Finger* path_to(const Place& place, Missing missing);
   static uint64_t rank_of(const Path& path, unsigned root_level, size_t slot);
   void put_cursor(Cursor& cursor, const Path& path, size_t slot) const;
-  bool finger_at_end(uint64_t rank) const;
   Answer step(Cursor& cursor, bool forward, Missing missing);
   Answer enter_neighbour(Cursor& cursor, bool forward, Missing missing);
   void leave_leaf(const Path& path);
@@ -155,6 +182,7 @@ class Sequence {
   size_t room_at_edge(const Path& path) const;
   bool try_put(const ElementView& element);
   bool make_room(Path& path, size_t slot, const ElementView& element);
+  void renew_path(Path& path);
   void split(Path& path, size_t at, const ElementView& incoming, size_t room = 0);
   void insert_child(Path& path, unsigned level, const InnerPage::Child& child, const Place& separator);
   void split_inner(Path& path, unsigned level, const InnerPage::Child& child, const Place& separator);
@@ -173,7 +201,9 @@ class Sequence {
   InnerPage::Child root_;
   uint8_t root_level_ = 0;
   bool keeps_found_leaves_ = false;
-  Finger finger_;
+  uint8_t oldest_finger_ = 0;
+  absl::InlinedVector<Finger, 1> fingers_ = {Finger()};
+  Finger* finger_ = fingers_.data();  // the one that was used last
   uint64_t hand_word_ = 0;
   std::string hand_id_;
 };

@@ -8,6 +8,11 @@ namespace capstan::lmdb_store {
 // ---- along a path --------------------------------------------------------------------------------------------------
 
 void Sequence::set_page(Path& path, unsigned level, Page* page) {
+  const Page* const old =
+      level == root_level_ ? root_.page : path.steps[level + 1].page->page(path.steps[level + 1].index);
+  for (Finger& other : fingers_) {
+    if (old != page && &other != &path && (level > 0 || other.leaf == old)) other.leaf = nullptr;
+  }
   if (level == root_level_) {
     root_.page = page;
     root_.number = page->number;
@@ -17,19 +22,23 @@ void Sequence::set_page(Path& path, unsigned level, Page* page) {
   }
 }
 
-void Sequence::make_writable(Path& path) {
+// The pages above a dirty leaf are dirty too.
+inline void Sequence::make_writable(Path& path) {
+  if (store_.state(*path.leaf) != PageState::kDirty) renew_path(path);
+}
+
+[[gnu::noinline]] void Sequence::renew_path(Path& path) {
   for (unsigned level = root_level_; level > 0; --level) {
     InnerPage*& inner = path.steps[level].page;
     if (store_.state(*inner) == PageState::kDirty) continue;
     inner = static_cast<InnerPage*>(store_.writable(inner));
     set_page(path, level, inner);
   }
-  if (store_.state(*path.leaf) == PageState::kDirty) return;
   path.leaf = static_cast<LeafPage*>(store_.writable(path.leaf));
   set_page(path, 0, path.leaf);
 }
 
-void Sequence::replace_leaf(Path& path, LeafPage* by) {
+[[gnu::noinline]] void Sequence::replace_leaf(Path& path, LeafPage* by) {
   store_.replace(path.leaf, by);
   path.leaf = by;
   set_page(path, 0, by);
@@ -52,9 +61,9 @@ bool Sequence::at_edge(const Path& path, unsigned level, bool last) const {
 
 // ---- putting -------------------------------------------------------------------------------------------------------
 
-bool Sequence::put(const ElementView& element) {
+[[gnu::flatten]] bool Sequence::put(const ElementView& element) {
   const uint64_t before = count();
-  while (!try_put(element)) finger_.leaf = nullptr;
+  while (!try_put(element)) drop_fingers();
   return count() != before;
 }
 
@@ -65,21 +74,25 @@ bool Sequence::try_put(const ElementView& element) {
     store_.add(*leaf);
     root_ = {leaf, leaf->number, 0};
   }
-  Path& path = *path_to(element.place, {});
+  Finger& path = *path_to(element.place, {});
   make_writable(path);
-  const auto [slot, here] = path.leaf->find(element.place);
+  const auto [slot, here] = path.find(element.place);
   if (here) {
     if (path.leaf->replace(slot, element)) return true;
     path.leaf->erase(slot);
     add_elements(path, -1);
   }
-  if (!make_room(path, slot, element)) return false;
-  path.leaf->insert(slot, element);
+  size_t bytes = path.leaf->bytes_of(element);
+  if (bytes > path.leaf->room() || path.leaf->count == 0 || path.leaf->alone() || LeafPage::stands_alone(element)) {
+    if (!make_room(path, slot, element)) return false;
+    bytes = path.leaf->bytes_of(element);  // an empty leaf gets a new base
+  }
+  path.leaf->insert(slot, element, bytes);
   add_elements(path, 1);
   return true;
 }
 
-bool Sequence::make_room(Path& path, size_t slot, const ElementView& element) {
+[[gnu::noinline]] bool Sequence::make_room(Path& path, size_t slot, const ElementView& element) {
   LeafPage& leaf = *path.leaf;
   const bool alone = LeafPage::stands_alone(element);
   if (leaf.count == 0) {
@@ -91,7 +104,6 @@ bool Sequence::make_room(Path& path, size_t slot, const ElementView& element) {
     return false;
   }
   const size_t bytes = leaf.bytes_of(element);
-  if (bytes <= leaf.room()) return true;
   if (leaf.bytes() + bytes <= LeafPage::kMaxBytes) {
     replace_leaf(path, leaf.slice(0, leaf.count, bytes));
     return true;
@@ -173,10 +185,10 @@ void Sequence::raise_root(Path& path) {
 
 // ---- erasing -------------------------------------------------------------------------------------------------------
 
-bool Sequence::erase(const Place& place) {
+[[gnu::flatten]] bool Sequence::erase(const Place& place) {
   if (count() == 0) return false;
-  Path& path = *path_to(place, {});
-  const auto [slot, here] = path.leaf->find(place);
+  Finger& path = *path_to(place, {});
+  const auto [slot, here] = path.find(place);
   if (!here) return false;
   make_writable(path);
   path.leaf->erase(slot);
@@ -189,8 +201,14 @@ bool Sequence::erase(const Place& place) {
   return true;
 }
 
+std::optional<Place> Sequence::next_in_line() const {
+  const LeafPage* const leaf = finger_->leaf;
+  if (leaf == nullptr || (finger_->slot != 0 && finger_->slot != leaf->count)) return std::nullopt;
+  return leaf->place(finger_->slot == 0 ? 0 : leaf->count - size_t{1});
+}
+
 // Takes out what is empty and joins what is small to a neighbour, from the leaf up.
-void Sequence::shrink(Path& path) {
+[[gnu::noinline]] void Sequence::shrink(Path& path) {
   for (unsigned level = 1; level <= root_level_; ++level) {
     const auto [parent, index] = path.steps[level];
     Page* const page = parent->page(index);
@@ -201,7 +219,7 @@ void Sequence::shrink(Path& path) {
     } else if (!small || (!join(*parent, index) && (index == 0 || !join(*parent, index - 1)))) {
       return;
     }
-    finger_.leaf = nullptr;
+    drop_fingers();
   }
   lower_root();
 }
@@ -236,13 +254,13 @@ void Sequence::lower_root() {
     store_.remove(root);
     root_ = child;
     --root_level_;
-    finger_.leaf = nullptr;
+    drop_fingers();
   }
   if (root_.elements > 0) return;
   store_.remove(root_.page);
   root_ = {};
   root_level_ = 0;
-  finger_.leaf = nullptr;
+  drop_fingers();
 }
 
 }  // namespace capstan::lmdb_store

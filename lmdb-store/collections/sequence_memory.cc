@@ -14,7 +14,7 @@ struct Sequence::Hand {
 
 size_t Sequence::evict(size_t pages) {
   if (root_.page == nullptr || pages == 0) return 0;
-  finger_.leaf = nullptr;
+  drop_fingers();
   const std::string id = std::move(hand_id_);
   Hand hand{{hand_word_, id}, pages};
   hand_word_ = 0;
@@ -66,7 +66,7 @@ bool Sequence::sweep(InnerPage& page, bool on_hand, Hand& hand) {
 }
 
 bool Sequence::drop(size_t pages) {
-  finger_.leaf = nullptr;
+  drop_fingers();
   if (root_.page == nullptr) return false;
   if (root_level_ > 0 && !drop_below(*static_cast<InnerPage*>(root_.page), pages)) return true;
   if (pages == 0) return true;

@@ -109,6 +109,35 @@ BOOST_AUTO_TEST_CASE(a_queue_keeps_few_pages) {
   BOOST_TEST(unsigned{sequence.root().level} <= 1u);
 }
 
+// As in a stream with a consumer group: several queues in one tree, each with one word for all its elements.
+BOOST_AUTO_TEST_CASE(queues_in_one_tree_keep_their_places_through_flushes_and_evictions) {
+  constexpr uint64_t kQueues = 3;
+  const auto id_of = [](uint64_t number) { return std::to_string(1'000'000 + number); };
+  Random random(1);
+  std::array<uint64_t, kQueues> heads{}, tails{};
+  const PageJob* job = nullptr;
+  for (int step = 1; step <= 30'000; ++step) {
+    const uint64_t queue = random.below(kQueues);
+    if (heads[queue] == tails[queue] || random.chance(0.6)) {
+      BOOST_REQUIRE(sequence.put(element_at(queue, id_of(tails[queue]++), std::string(random.below(200), 'v'))));
+    } else {
+      const std::string head = id_of(heads[queue]++);
+      Sequence::Cursor cursor;
+      BOOST_REQUIRE(sequence.seek({queue, {}}, cursor, kAtOnce) == Answer::kYes);
+      BOOST_REQUIRE(cursor.element().place == Place({queue, head}));
+      BOOST_REQUIRE(sequence.erase({queue, head}));
+      if (const std::optional<Place> next = sequence.next_in_line()) sequence.approach(*next);
+    }
+    if (step % 200 == 50) job = &store.begin_flush();
+    if (step % 200 != 100) continue;
+    store.write(*job);
+    store.finish_flush(true, SIZE_MAX);
+    if (random.chance(0.2)) sequence.evict(100);
+    census();
+  }
+  BOOST_TEST(sequence.finger_bytes() > 0u);
+}
+
 BOOST_AUTO_TEST_CASE(prefetching_finds_the_leaf_and_reads_nothing) {
   BOOST_TEST(sequence.prefetch({500, "id"}) == nullptr);
   for (uint64_t word = 0; word < 20'000; ++word) put(word);
@@ -118,6 +147,7 @@ BOOST_AUTO_TEST_CASE(prefetching_finds_the_leaf_and_reads_nothing) {
   flush();
   evict_all();
   BOOST_TEST(sequence.prefetch({500, "id"}) == nullptr);
+  sequence.approach({500, "id"});
   BOOST_TEST(!sequence.in_memory());
 }
 

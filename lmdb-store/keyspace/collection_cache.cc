@@ -12,6 +12,10 @@ uint64_t pages_in(uint64_t bytes) { return bytes / LeafPage::kMaxBytes + 1; }
 
 }  // namespace
 
+uint64_t CollectionCache::Entry::current_bytes() const {
+  return sizeof(Entries::value_type) + collection->memory_bytes();
+}
+
 void CollectionCache::set_cache_bytes(uint64_t bytes) {
   cache_bytes_ = bytes;
   for (auto& [generation, entry] : entries_) entry.collection->set_most_bytes(bytes);
@@ -37,7 +41,11 @@ CollectionCache::Entry& CollectionCache::add(std::unique_ptr<Collection> collect
 }
 
 CollectionCache::Entry& CollectionCache::entry_for(const CollectionForm& form, uint64_t sort_key) {
-  if (Entry* const known = find(form.generation)) return *known;
+  Entry* const known = find(form.generation);
+  return known != nullptr ? *known : add_stored(form, sort_key);
+}
+
+[[gnu::noinline]] CollectionCache::Entry& CollectionCache::add_stored(const CollectionForm& form, uint64_t sort_key) {
   Entry& entry = add(std::make_unique<Collection>(store_, form, DirtySet::bucket_of(sort_key)), sort_key);
   if (auto kept = kept_sizes_.extract(form.generation)) entry.collection->size() = std::move(kept.mapped().size);
   account(entry);
@@ -49,7 +57,7 @@ Collection& CollectionCache::create(ElementKind kind, uint64_t generation, uint6
               .collection;
 }
 
-Collection& CollectionCache::pages(const CollectionForm& form, uint64_t sort_key) {
+[[gnu::flatten]] Collection& CollectionCache::pages(const CollectionForm& form, uint64_t sort_key) {
   account_last_read();
   last_read_ = form.generation;
   return open(form, sort_key);
@@ -57,8 +65,8 @@ Collection& CollectionCache::pages(const CollectionForm& form, uint64_t sort_key
 
 // The caller of pages() loads pages afterwards. They are counted at the next call, and before an eviction.
 void CollectionCache::account_last_read() {
-  const auto read = entries_.find(std::exchange(last_read_, 0));
-  if (read != entries_.end()) account(read->second);
+  Entry* const read = last_read_ != 0 ? find(std::exchange(last_read_, 0)) : nullptr;
+  if (read != nullptr && read->memory_bytes != read->current_bytes()) account(*read);
 }
 
 void CollectionCache::visit(const CollectionForm& form, absl::FunctionRef<void(const ElementView&)> visitor) const {
@@ -69,9 +77,9 @@ void CollectionCache::visit(const CollectionForm& form, absl::FunctionRef<void(c
   stored.visit(visitor);
 }
 
-void CollectionCache::account(Entry& entry) {
+[[gnu::noinline]] void CollectionCache::account(Entry& entry) {
   const Collection& collection = *entry.collection;
-  const uint64_t bytes = sizeof(Entries::value_type) + collection.memory_bytes();
+  const uint64_t bytes = entry.current_bytes();
   if (bytes > entry.memory_bytes) added_pages_ += pages_in(bytes - entry.memory_bytes);
   memory_bytes_ += bytes - std::exchange(entry.memory_bytes, bytes);
   dirty_bytes_ += collection.dirty_bytes() - std::exchange(entry.dirty_bytes, collection.dirty_bytes());

@@ -70,6 +70,8 @@ class CollectionCache {
     uint64_t memory_bytes = 0;    // its share of memory_bytes_
     uint64_t dirty_bytes = 0;     // its share of dirty_bytes_
     size_t dirty_index = kClean;  // in its bucket of dirty_
+
+    uint64_t current_bytes() const;
   };
   using Entries = std::map<uint64_t, Entry>;
   struct KeptSize {
@@ -81,6 +83,7 @@ class CollectionCache {
   Entry* find(uint64_t generation);
   Entry& entry_for(const CollectionForm& form, uint64_t sort_key);
   Entry& add(std::unique_ptr<Collection> collection, uint64_t sort_key);
+  Entry& add_stored(const CollectionForm& form, uint64_t sort_key);
   void account(Entry& entry);
   void account_last_read();
   std::unique_ptr<Collection> remove(Entries::iterator at);
