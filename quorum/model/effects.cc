@@ -338,7 +338,8 @@ std::vector<std::string_view> Effects::Arena::ranges() const {
 KeyEffect& Effects::key(Database database, std::string_view name) {
   const ptrdiff_t found = key_index(database, name);
   if (found >= 0) return record_.keys[static_cast<size_t>(found)];
-  KeyEffect& added = record_.keys.emplace_back();
+  static const KeyEffect kEmpty;  // copying it is cheaper than zeroing the room for two elements
+  KeyEffect& added = record_.keys.emplace_back(kEmpty);
   added.database = database;
   added.key = name;
   if (record_.keys.size() == kScanned + 1) {

@@ -24,8 +24,12 @@ CollectionRead CollectionOperations::find(const KeyRef& key, ElementKind kind) {
 
 // --- reads
 
-std::string_view CollectionOperations::resolve(const KeyRef& key, const ElementView& element, ElementKind kind) {
-  if (!element.general) return element.value;
+inline std::string_view CollectionOperations::resolve(const KeyRef& key, const ElementView& element, ElementKind kind) {
+  return element.general ? resolve_general(key, element, kind) : element.value;
+}
+
+[[gnu::noinline]] std::string_view CollectionOperations::resolve_general(const KeyRef& key, const ElementView& element,
+                                                                         ElementKind kind) {
   if (kind == ElementKind::kMember) return "";
   const Versions versions = lmdb_store::versions_of(element, state_.keyspace.logs());
   return buffers_.emplace_back(state_.conflicts.read_value(key, kind, element.place.id, versions, resolved_));
@@ -93,6 +97,15 @@ void CollectionOperations::walk(const KeyRef& key, uint64_t rank, bool backwards
   const ElementKind kind = loaded.kind;
   state_.view.ordered_elements(key).walk(rank, backwards,
                                          [&](const ElementView& element) { return visit(show(key, element, kind)); });
+}
+
+void CollectionOperations::walk_from(const KeyRef& key, std::string_view id,
+                                     absl::FunctionRef<bool(const Element&)> visit) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return;
+  const ElementKind kind = loaded.kind;
+  state_.view.elements().walk_from(lmdb_store::place_by_position(id),
+                                   [&](const ElementView& element) { return visit(show(key, element, kind)); });
 }
 
 uint64_t CollectionOperations::rank(const KeyRef& key, const lmdb_store::Place& place) {

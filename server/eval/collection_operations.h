@@ -58,6 +58,8 @@ class CollectionOperations {
   void for_each(const KeyRef& key, Visitor visit);
   // Visits elements from that rank on, or back to the first, until `visit` returns false.
   void walk(const KeyRef& key, uint64_t rank, bool backwards, absl::FunctionRef<bool(const Element&)> visit);
+  // Of a list or stream: visits elements from the first whose id is not below `id`, until `visit` returns false.
+  void walk_from(const KeyRef& key, std::string_view id, absl::FunctionRef<bool(const Element&)> visit);
   // Counts the elements before a place (lmdb_store::place_by_score, place_by_id), which need not be occupied.
   uint64_t rank(const KeyRef& key, const lmdb_store::Place& place);
   // HSCAN, SSCAN and ZSCAN: visits at least `count` elements from the cursor (53 bits) on, and returns the next cursor.
@@ -114,6 +116,7 @@ class CollectionOperations {
   void prepare_put(const KeyRef& key, const LoadedKey& loaded, std::span<const Element> elements);
   void report_replaced_expired(const KeyRef& key, std::span<const Element> fields);
   std::string_view resolve(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
+  std::string_view resolve_general(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   Element show(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   int64_t field_time_ms() const { return std::min(as_of_ms_, state_.writes.now_ms); }
   bool find_live(const KeyRef& key, std::string_view id, lmdb_store::ElementView& out);

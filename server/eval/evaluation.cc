@@ -26,7 +26,7 @@ inline void Evaluation::start() {
   collections_.reset();
 }
 
-void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
+[[gnu::flatten]] void Evaluation::begin(bool strong, int64_t now_ms, const RecordHead& head) {
   WriteSet& writes = state_.writes;
   writes.effects.reset();
   Record& record = writes.effects.record();

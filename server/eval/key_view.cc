@@ -12,7 +12,7 @@ namespace capstan {
 using lmdb_store::ElementsReader;
 
 // A damaged key that the write set has removed reads as missing, so that it can be replaced.
-lmdb_store::FoundRow KeyView::find_row(const KeyRef& key) try {
+[[gnu::always_inline]] inline lmdb_store::FoundRow KeyView::find_row(const KeyRef& key) try {
   return rows_.find(key);
 } catch (const lmdb_store::DamagedData&) {
   invalidate();
@@ -21,9 +21,7 @@ lmdb_store::FoundRow KeyView::find_row(const KeyRef& key) try {
   return {};
 }
 
-const LoadedKey& KeyView::load(const KeyRef& key) {
-  if (name_ == key.name.data() && name_size_ == key.name.size() && database_ == key.database && name_ != nullptr)
-    return key_;
+const LoadedKey& KeyView::load_anew(const KeyRef& key) {
   if (guard_ != nullptr) [[unlikely]]
     guard_->check(key);
   dependencies_.add_key(key);
@@ -79,7 +77,7 @@ inline void KeyView::set_info(const lmdb_store::KeyInfo& info) {
   key_.fields_expired = info.fields_expired;
 }
 
-void KeyView::load_row(const KeyRef& key) {
+[[gnu::always_inline]] inline void KeyView::load_row(const KeyRef& key) {
   const std::string_view payload = key_.row->payload();
   const bool is_string = lmdb_store::parse_string_form(payload, key_.string_form);
   key_.is_collection = !is_string && lmdb_store::parse_collection_form(payload, key_.collection_form);

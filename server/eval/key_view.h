@@ -62,7 +62,11 @@ class KeyView {
         changes_(changes) {}
 
   // The next load() overwrites the result. Throws lmdb_store::DamagedData, and KeyBusy from the guard.
-  const LoadedKey& load(const KeyRef& key);
+  const LoadedKey& load(const KeyRef& key) {
+    const bool is_loaded =
+        name_ == key.name.data() && name_size_ == key.name.size() && database_ == key.database && name_ != nullptr;
+    return is_loaded ? key_ : load_anew(key);
+  }
   // As load(), for a command that depends on the key's type or TTL. It reports conflicts of those to the resolver.
   const LoadedKey& load_resolved(const KeyRef& key) {
     load(key);
@@ -106,6 +110,7 @@ class KeyView {
   void keep_expired(bool on) { keeps_expired_ = on; }
 
  private:
+  const LoadedKey& load_anew(const KeyRef& key);
   lmdb_store::FoundRow find_row(const KeyRef& key);
   ChangedCollection* find_guest(const KeyRef& key) const;
   void load_row(const KeyRef& key);

@@ -19,8 +19,7 @@ class Notifier {
 
   // `event` must be a literal. Commands need not report "expired" and "new", which the write operations add.
   void notify(EventClass event_class, std::string_view event, const KeyRef& key) {
-    if (!wants(event_class) || key.database >= kUserDatabases || conflicts_.refused()) return;
-    writes_.events.push_back({event_class, numbers_.current().selected(key.database), event, std::string(key.name)});
+    if (wants(event_class)) add(event_class, event, key);
   }
   bool wants(EventClass event_class) const { return (static_cast<uint32_t>(event_class) & classes_) != 0; }
 
@@ -29,6 +28,11 @@ class Notifier {
   void set_classes(uint32_t classes) { classes_ = classes; }
 
  private:
+  [[gnu::noinline]] void add(EventClass event_class, std::string_view event, const KeyRef& key) {
+    if (key.database >= kUserDatabases || conflicts_.refused()) return;
+    writes_.events.push_back({event_class, numbers_.current().selected(key.database), event, std::string(key.name)});
+  }
+
   WriteSet& writes_;
   const ConflictResolver& conflicts_;
   DatabaseNumbers& numbers_;

@@ -14,7 +14,10 @@ class CommandCache {
   // Returns nullptr if there is no such command.
   const CommandSpec* look_up(std::string_view name) {
     if (name.empty() || name.size() > CachedName::kMaxBytes) return find_command(name);
-    const size_t hash = name.size() + static_cast<uint8_t>(name.front()) * 3u + static_cast<uint8_t>(name.back()) * 7u;
+    // The middle letter tells HGET from HSET, and HMGET from HMSET.
+    const auto letter = [name](size_t index) -> size_t { return static_cast<uint8_t>(name[index]); };
+    const size_t last = name.size() - 1;
+    const size_t hash = last + letter(0) * 3 + letter(last / 2) * 29 + letter(last) * 7;
     CachedName& cached = cached_names_[hash % cached_names_.size()];
     if (cached.size == name.size() && std::memcmp(cached.name, name.data(), name.size()) == 0) return cached.spec;
     const CommandSpec* const spec = find_command(name);
@@ -33,7 +36,7 @@ class CommandCache {
     const CommandSpec* spec = nullptr;
   };
 
-  std::array<CachedName, 64> cached_names_;
+  std::array<CachedName, 256> cached_names_;
 };
 
 }  // namespace capstan

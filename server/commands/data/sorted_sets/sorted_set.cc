@@ -59,7 +59,7 @@ Outcome add_members(Call& call, const KeyRef& key, std::span<const ScoredMember>
   absl::flat_hash_map<std::string_view, double> earlier;  // of several members, those among `elements`
   int64_t added = 0, changed = 0;
   for (const auto& [member, score] : members) {
-    const auto repeated = earlier.find(member);
+    const auto repeated = earlier.empty() ? earlier.end() : earlier.find(member);
     const std::optional<double> before =
         repeated != earlier.end() ? repeated->second : score_before_add(call, key, member, options);
     if (!puts(options, before, score)) continue;

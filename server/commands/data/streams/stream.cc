@@ -83,9 +83,13 @@ uint64_t Stream::first_rank() {
 }
 
 StreamId Stream::first_entry_id() {
-  if (!first_entry_id_)
-    first_entry_id_ = stored_length() == 0 ? StreamId() : read_stream_id(elements_.at(first_rank()).id);
-  return *first_entry_id_;
+  if (first_entry_id_) return *first_entry_id_;
+  StreamId first;
+  elements_.scan(StreamKey(StreamSection::kEntries), StreamKey().end(), [&first](const Element& element) {
+    first = read_stream_id(element.id);
+    return false;
+  });
+  return first_entry_id_.emplace(first);
 }
 
 StreamId Stream::read_last_entry_id(uint64_t size) {

@@ -40,7 +40,8 @@ class StreamElements {
   void for_each(RankRange ranks, absl::FunctionRef<void(const Element&)> visit);
   // Visits the elements from `first` up to, but not including, `end`.
   void scan(const StreamKey& first, const StreamKey& end, Visitor visit) {
-    walk(rank(first), false, [&](const Element& element) { return element.id < end.view() && visit(element); });
+    evaluation_.collections().walk_from(
+        key_, first.view(), [&](const Element& element) { return element.id < end.view() && visit(element); });
   }
   // Visits each number that follows the prefix in some id, at the cost of one look-up. `visit` may read elements.
   void for_each_number(const StreamKey& prefix, absl::FunctionRef<void(uint64_t)> visit);

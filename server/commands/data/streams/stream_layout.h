@@ -62,7 +62,10 @@ class StreamKey {
   }
   // The padding lets the name end in any byte (ordered_by_id). Precondition: the key has at most kNameOffset bytes.
   std::string with_name(std::string_view name) const {
-    return std::string(view()).append(kNameOffset - size_, '\1').append(name);
+    std::string id(kNameOffset + name.size(), '\1');
+    view().copy(id.data(), size_);
+    name.copy(id.data() + kNameOffset, name.size());
+    return id;
   }
   // Sorts after this key and all that extend it, and before any other greater key.
   StreamKey end() const {
