@@ -29,14 +29,12 @@ size_t InnerPage::allocated_bytes() const {
 size_t InnerPage::child_for(const Place& place) const {
   const uint64_t* const words = words_.data();
   constexpr size_t kWordsPerLine = 8;
-  for (size_t i = 0; i < count; i += kWordsPerLine) prefetch_line(words + i);
-  // How many separators are at or below the place. The first one always is.
+  // Counts the separators at or below the place, first by cache lines and then within one. Unlike the steps of a binary
+  // search, these loads do not wait for each other. The first separator is always below.
   size_t below = 0;
-  for (size_t left = count; left > 0;) {  // without branches that depend on what is compared
-    const size_t half = (left + 1) / 2;
-    below += half & -static_cast<size_t>(words[below + half - 1] <= place.word);
-    left -= half;
-  }
+  for (size_t i = kWordsPerLine; i < count; i += kWordsPerLine) below += words[i] <= place.word ? kWordsPerLine : 0;
+  for (size_t i = below, end = std::min<size_t>(i + kWordsPerLine, count); i < end; ++i)
+    below += words[i] <= place.word ? 1 : 0;
   // Only those of the very word of the place are told apart by their ids.
   if (below > 1 && words[below - 1] == place.word && id(below - 1) > place.id) {
     const auto first = static_cast<size_t>(std::lower_bound(words, words + below, place.word) - words);
