@@ -50,13 +50,17 @@ def test_each_key_has_the_history_that_it_has_on_redis(context):
                     assert str(got) == str(expected), command
 
 
-def test_a_command_without_keys_sees_all_earlier_writes(context):
+def test_a_read_without_keys_sees_the_earlier_writes_of_its_kind(context):
+    """It may miss those of the other kind, which run beside it."""
     for node in all_nodes(context):
-        node.call("FLUSHALL")
-        writes = [("SET", key, 1) if number % 2 else local("SET", key, 1) for number, key in enumerate(keys(30))]
-        with node.connect() as client:
-            replies = values(client, [each for write in writes for each in (write, eventual("DBSIZE"))])
-        assert replies[1::2] == list(range(1, 31))
+        for read, first in ((("KEYS", "*"), 1), (eventual("KEYS", "*"), 0)):
+            node.call("FLUSHALL")
+            names = [key.encode() for key in keys(30)]
+            writes = [("SET", key, 1) if number % 2 else local("SET", key, 1) for number, key in enumerate(names)]
+            with node.connect() as client:
+                replies = client.pipeline([each for write in writes for each in (write, read)])
+            for number, reply in enumerate(replies[1::2]):
+                assert set(reply.plain()) & set(names[first::2]) == set(names[first:number + 1:2]), (read, number)
 
 
 def test_strong_requests_share_runs_across_weak_ones(context):

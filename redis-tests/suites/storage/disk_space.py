@@ -75,6 +75,7 @@ def test_a_long_journal_of_little_data_is_flushed(context):
         def flushes():
             return int(info(server, "shards")["shard0"].rpartition("flushes=")[2])
 
+        client.call("SAVE")  # waits for the flush that follows the start
         written, before = [], flushes()
         wait_for(has_flushed, "a flush", DEADLINE_S)
     assert 120 < sum(written) < 1000, sum(written)

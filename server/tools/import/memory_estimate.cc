@@ -25,7 +25,7 @@ uint64_t MemoryEstimate::size_of(const rdb::Key& key) const {
   constexpr uint64_t kIndexBytes = 40;
   constexpr uint64_t kStringRowBytes = 56;
   constexpr uint64_t kCollectionRowBytes = 104;
-  constexpr uint64_t kTreeBytes = 640;
+  constexpr uint64_t kTreeBytes = 672;
   constexpr uint64_t kElementBytes = 24;
   constexpr uint64_t kInlineElementBytes = 16;
   constexpr uint64_t kMaxInlineStringBytes = 64 << 10;
