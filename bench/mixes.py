@@ -111,6 +111,9 @@ class Cluster:
         servers.load(self.leader, KEYS, 64, clients=4, pipeline=IN_FLIGHT)
         servers.generate(self.leader, "--request", "SET shared:<key> 1", "--zipfian", "--keys", KEYS,
                          "--requests", KEYS // 10, "--clients", 1, "--pipeline", IN_FLIGHT)
+        # SCAN is slower once keys are in LMDB. That must not change between a row and the one it is compared with.
+        for member in self.group.members:
+            member.command("SAVE")
 
     def prepare(self, order: str, consistency: str = "strong", events: str = "") -> None:
         """Sets the directives of the next row, and lets the background work of the previous one end."""
