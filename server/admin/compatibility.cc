@@ -68,6 +68,8 @@ constexpr Difference kDifferences[] = {
      "Capstan has its own encodings"},
     {"the order of a hash's fields", "insertion order, for up to 512 short fields", "the same, but up to 128",
      "a larger row would be slow to rewrite at each change; neither server promises an order"},
+    {"the text of a score, and of a Lua number as an argument", "the shortest that reads back the same, since 7.2",
+     "17 digits, as in 7.0: `0.10000000000000001`, `1e+17`", "both parse to the same double"},
     {"a score of −0", "`0` while the sorted set is small, else `-0`", "always `0`",
      "the order by score does not tell them apart"},
     {"`ZRANGE … BYLEX` and its like, where scores differ", "unspecified",
