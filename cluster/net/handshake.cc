@@ -18,8 +18,6 @@ constexpr std::string_view kHello = "hello";
 constexpr std::string_view kProof = "proof";
 constexpr size_t kHelloWords = 6;
 constexpr size_t kProofWords = 2;
-// Two secrets, each also as its file spells it. This limits the guesses per connection.
-constexpr size_t kMaxProofs = 4;
 constexpr size_t kProcessBytes = 8;
 // So that the secret proves nothing here that it may be used for elsewhere.
 constexpr std::string_view kPurpose = "capstan link";
@@ -29,13 +27,13 @@ Error refusal(std::string why) { return Error{ErrorCode::kInvalid, std::move(why
 // What a stranger calls things goes to the log only if it is a name.
 std::string shown(const std::string& name) { return is_name(name) ? name : "(not a name)"; }
 
-std::vector<std::string_view> valid_secrets(const Nodes& nodes) {
-  std::vector<std::string_view> secrets(nodes.older_secrets.begin(), nodes.older_secrets.end());
-  secrets.emplace_back(nodes.secret);
+}  // namespace
+
+std::vector<std::string> valid_secrets(const Nodes& nodes) {
+  std::vector<std::string> secrets = nodes.older_secrets;
+  secrets.push_back(nodes.secret);
   return secrets;
 }
-
-}  // namespace
 
 Nonce random_nonce() {
   Nonce nonce;
@@ -105,21 +103,36 @@ std::optional<Error> Handshake::judge() const {
   return std::nullopt;
 }
 
-std::optional<std::string_view> Handshake::proven_secret(std::span<const std::string_view> proofs) const {
-  std::optional<std::string_view> proven;
-  for (const std::string_view secret : valid_secrets(nodes_)) {
-    const Proof expected = proof_of(role_ == Role::kConnecting ? Role::kAccepting : Role::kConnecting, secret);
-    for (const std::string_view proof : proofs.first(std::min(proofs.size(), kMaxProofs))) {
-      if (proof.size() == expected.size() && CRYPTO_memcmp(proof.data(), expected.data(), expected.size()) == 0)
-        proven = secret;
-    }
+std::string Handshake::current_proofs() const {
+  std::string proofs;
+  for (const std::string& secret : valid_secrets(nodes_)) proofs.append(proof_of(role_, secret).data(), sizeof(Proof));
+  return proofs;
+}
+
+void Handshake::take_proofs(std::string_view proofs) { peer_proofs_ = proofs.substr(0, kMaxProofs * sizeof(Proof)); }
+
+bool Handshake::peer_knows(std::string_view secret) const {
+  const Proof expected = proof_of(role_ == Role::kConnecting ? Role::kAccepting : Role::kConnecting, secret);
+  bool found = false;
+  for (size_t at = 0; at + sizeof(Proof) <= peer_proofs_.size(); at += sizeof(Proof))
+    found |= CRYPTO_memcmp(&peer_proofs_[at], expected.data(), sizeof(Proof)) == 0;
+  return found;
+}
+
+std::optional<std::string> Handshake::proven_secret() const {
+  std::optional<std::string> proven;
+  for (const std::string& secret : valid_secrets(nodes_)) {
+    if (peer_knows(secret)) proven = secret;
   }
   return proven;
 }
 
 Result<> Handshake::receive_proof(std::span<const std::string_view> words, resp::OutputBuffer& out) {
   const bool well_formed = words.size() >= kProofWords && words[0] == kProof && words[1].size() == sizeof(Proof);
-  const std::optional<std::string_view> secret = well_formed ? proven_secret(words.subspan(1)) : std::nullopt;
+  for (size_t i = 1; i < words.size() && i <= kMaxProofs; ++i) {
+    if (words[i].size() == sizeof(Proof)) peer_proofs_ += words[i];
+  }
+  const std::optional<std::string> secret = proven_secret();
   // Only now, after the same work as for everybody else.
   if (judgement_) return fail(*judgement_);
   if (!well_formed) return fail(refusal("it says hello, but proves nothing"));
@@ -154,11 +167,11 @@ void Handshake::write_hello(resp::OutputBuffer& out) const {
   writer.bulk({process, sizeof process});
 }
 
-void Handshake::write_proofs(std::span<const std::string_view> keys, resp::OutputBuffer& out) const {
+void Handshake::write_proofs(std::span<const std::string> keys, resp::OutputBuffer& out) const {
   resp::Writer writer(out, resp::Protocol::kResp2);
   writer.array(1 + keys.size());
   writer.bulk(kProof);
-  for (const std::string_view key : keys) {
+  for (const std::string& key : keys) {
     const Proof proof = proof_of(role_, key);
     writer.bulk({proof.data(), proof.size()});
   }

@@ -15,6 +15,7 @@
 //
 // While the secret is rotated, the connecting side sends a proof for each of its secrets, and the accepting side
 // answers with one that both know. The oldest comes first, because released versions read only the first proof.
+// After the handshake, either side may prove its current secrets again (link.h).
 //
 // A guest (guest_call.h) gives "guest-1" as its version. Then only the secret is checked, not the names.
 //
@@ -30,6 +31,7 @@
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "base/result.h"
 #include "cluster/map/nodes.h"
@@ -44,6 +46,12 @@ inline constexpr std::string_view kAnyNode = "*";
 
 // What the other side may send before it has proved who it is; more closes the connection (link.h).
 inline constexpr size_t kMaxHandshakeBytes = 4096;
+
+// Two secrets, each also as its file spells it. This limits the guesses per connection.
+inline constexpr size_t kMaxProofs = 4;
+
+// The oldest first.
+std::vector<std::string> valid_secrets(const Nodes& nodes);
 
 // Fresh for each connection, and nobody can foresee them: else an old proof could be used again.
 using Nonce = std::array<char, 16>;
@@ -75,6 +83,12 @@ class Handshake {
   // Once done: the connecting side is a guest.
   bool guest() const { return (role_ == Role::kConnecting ? own_ : peer_).version == kGuestVersion; }
 
+  // Once done: the proofs of this side's current secrets as one string, and the receiving end of that.
+  std::string current_proofs() const;
+  void take_proofs(std::string_view proofs);
+  // Whether the other side's latest proofs include one of this secret.
+  bool peer_knows(std::string_view secret) const;
+
   // Why it came to nothing, for the log, if the other side closes the connection or says no more.
   Error unfinished() const;
 
@@ -94,8 +108,8 @@ class Handshake {
   std::optional<Error> judge() const;
   Result<> fail(Error error);
   void write_hello(resp::OutputBuffer& out) const;
-  void write_proofs(std::span<const std::string_view> keys, resp::OutputBuffer& out) const;
-  std::optional<std::string_view> proven_secret(std::span<const std::string_view> proofs) const;
+  void write_proofs(std::span<const std::string> keys, resp::OutputBuffer& out) const;
+  std::optional<std::string> proven_secret() const;
   Proof proof_of(Role role, std::string_view secret) const;
 
   const Role role_;
@@ -105,6 +119,7 @@ class Handshake {
   std::string binding_;
   Hello own_;
   Hello peer_;
+  std::string peer_proofs_;
   std::optional<Error> judgement_;  // what is wrong with the other's hello
 };
 

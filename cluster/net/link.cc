@@ -165,7 +165,13 @@ void Link::send_alive(std::initializer_list<std::string_view> arguments) {
   for (const std::string_view argument : arguments) writer.bulk(argument);
 }
 
+void Link::announce_secrets() { send_alive({"knows", handshake_.current_proofs()}); }
+
 void Link::take_alive(const resp::Arguments& words) {
+  if (words.size() == 3 && words[1] == "knows") {
+    handshake_.take_proofs(words[2]);
+    return owner_.on_secrets(*this);
+  }
   const std::optional<int64_t> number = words.size() == 3 ? resp::parse_integer(words[2]) : std::nullopt;
   if (!number || *number < 0) return;
   if (words[1] == "within") return health_.expect_keepalives(std::max(*number, limits_.freeze_ms));

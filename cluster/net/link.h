@@ -15,6 +15,9 @@
 // KeepaliveThread serves the link. Only a peer that has made this promise can be reported as frozen. That thread sends
 // `alive computing 0` while an event loop of the sender is in a long computation. Older nodes read it as `alive`.
 //
+// `alive knows <proofs>` replaces the sender's proofs of the handshake with those of its current secrets. Older nodes
+// read it as `alive`.
+//
 // Thread: the owner's, which turns the event base and calls send() once per turn; that also sends what the handshake
 // says. A link that is broken stays dead and calls nobody any more; the owner frees it, but not in a call that it got
 // from that link.
@@ -78,6 +81,8 @@ class Link {
     virtual void on_frozen(Link&) {}
     // The peer is in a long computation. Called for each of its keepalives.
     virtual void on_computing(Link&) {}
+    // peer_knows() may have changed. It may close the link.
+    virtual void on_secrets(Link&) {}
 
     Congestion congestion;
   };
@@ -110,6 +115,8 @@ class Link {
   bool send_now(Lanes& messages);
   // Any thread. Sends something, unless the link has done so since the last call and there is no computation to report.
   void keep_alive(bool computing);
+  // Proves this node's current secrets to the peer. Precondition: proven().
+  void announce_secrets();
   // Breaks the link. The owner's on_broken() is called before this returns.
   void close(const Error& why);
 
@@ -118,6 +125,7 @@ class Link {
   // The peer's keepalives have stopped, and nothing has arrived since.
   bool frozen() const { return health_.frozen() && silent_; }
   bool guest() const { return handshake_.guest(); }
+  bool peer_knows(std::string_view secret) const { return handshake_.peer_knows(secret); }
   int64_t round_trip_us() const { return health_.round_trip_us(); }
   const std::string& peer() const { return handshake_.peer(); }
   uint64_t peer_process() const { return handshake_.peer_process(); }

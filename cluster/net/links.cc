@@ -92,6 +92,7 @@ void Links::remove_peer(std::string_view name) {
   Peer* const peer = find(name);
   if (peer == nullptr) return;
   peer->removed = true;
+  review_secrets_ = true;
   peer->retry.reset();
   by_name_.erase(peer->name);
   std::erase_if(nodes_.all, [peer](const Node& node) { return node.name == peer->name; });
@@ -180,6 +181,7 @@ void Links::reset(std::string_view node, const std::string& why) {
 void Links::flush() {
   CHECK(calls_ == 0, "flush() from a callback");
   advance_calls();
+  if (std::exchange(review_secrets_, false)) retire_secrets_if_unused();
   // What down() makes callers append, for links that had their turn already, leaves in the next round.
   do {
     broken_ = false;
@@ -366,6 +368,8 @@ void Links::on_proven(Link& link) {
   peer->up_since_ms = monotonic_ms();
   peer->reported.clear();
   peer->refusals = {};
+  review_secrets_ = true;
+  if (!nodes_.older_secrets.empty()) link.announce_secrets();  // the handshake may have proved only one
   peer->relay = detour ? detour->relay : "";
   if (detour) {
     const std::string notice[] = {std::string(kRelayMessage), "through", peer->relay};
@@ -384,6 +388,7 @@ void Links::on_message(Link& link, std::span<const std::string_view> words) {
 
 void Links::on_broken(Link& link, const Error& why) {
   broken_ = true;
+  review_secrets_ = true;
   const auto place = std::find_if(peers_.begin(), peers_.end(), [&link](const Peer& peer) {
     return peer.link.get() == &link || peer.dialing.get() == &link;
   });

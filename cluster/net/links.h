@@ -65,6 +65,8 @@ class Links final : public PeerLinks, private Link::Owner {
   void remove_peer(std::string_view name) override;
   void set_announced(std::string_view name, std::optional<Endpoint> endpoint) override;
   void set_tls(std::shared_ptr<const TlsContext> tls) override { options_.tls = std::move(tls); }
+  Result<> set_secrets(const Nodes& configured) override;
+  std::vector<std::string> awaited_for_secret() const override;
   void set_relaying(bool enabled) override { relaying_ = enabled; }
   std::string_view relay_of(std::string_view node) const override;
   std::string_view refusal_of(std::string_view node) const override;
@@ -136,6 +138,7 @@ class Links final : public PeerLinks, private Link::Owner {
   void on_broken(Link& link, const Error& why) override;
   void on_frozen(Link& link) override;
   void on_computing(Link& link) override { notify(callbacks_.computing, link.peer()); }
+  void on_secrets(Link& link) override;
 
   static void on_retry(evutil_socket_t, short, void* peer);
   void create_peer(const Node& node);
@@ -152,6 +155,10 @@ class Links final : public PeerLinks, private Link::Owner {
   void take_relay_message(Peer& from, std::span<const std::string_view> words);
   void dial_through(const Peer& relay, Peer& target, std::string_view ticket);
   Handshake new_handshake(Handshake::Role role, const std::string& expected) const;
+  // Whether the peer knows one of the valid secrets, other than the `skipped` oldest.
+  bool shares_secret(const Link& link, size_t skipped) const;
+  void announce_secrets();
+  void retire_secrets_if_unused();
   void bury(std::unique_ptr<Link>& link);
   void bury_dead_strangers();
   void report_trouble(Peer& peer, const std::string& what);
@@ -167,6 +174,8 @@ class Links final : public PeerLinks, private Link::Owner {
   }
 
   Nodes nodes_;
+  size_t retiring_secrets_ = 0;  // so many of the first older_secrets are no longer configured
+  bool review_secrets_ = false;  // the peers or their secrets have changed since the last flush()
   LinksOptions options_;
   const Callbacks callbacks_;
   Random random_;

@@ -52,6 +52,11 @@ class PeerLinks {
   virtual void set_announced(std::string_view name, std::optional<Endpoint> endpoint) = 0;
   // For connections from now on.
   virtual void set_tls(std::shared_ptr<const TlsContext> tls) = 0;
+  // Accepts the secrets of `configured` at once. The replaced ones stay valid until every connected node, and a
+  // majority of all nodes, has proved a new one. So nodes may be given a new secret in any order, and no link breaks.
+  virtual Result<> set_secrets(const Nodes& configured) = 0;
+  // The nodes for whose sake a replaced secret is still valid.
+  virtual std::vector<std::string> awaited_for_secret() const = 0;
   // Whether this node asks for relays and serves as one. All nodes must support Capability::kRelays.
   virtual void set_relaying(bool enabled) = 0;
   // The node that carries the link; empty if the link is direct or down.

@@ -130,6 +130,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} reaches another node only through a relay."
 
+      - alert: CapstanSecretRotationUnfinished
+        expr: kvstore_problem{problem="secret-rotation-unfinished"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} still accepts the old cluster secret."
+
       - alert: CapstanClockSkew
         expr: kvstore_problem{problem="clock-skew"} == 1
         for: 1m

@@ -91,6 +91,8 @@ Result<> Configuration::take_secret_file(std::string_view name, std::string_view
   if (Result<> taken = take(name, std::vector<std::string_view>{secret->value}); !taken) return taken;
   if (const Directive* const directive = find_directive(name))
     secrets_from_files_.push_back(directive_number(*directive));
+  if (same_word(name, "cluster-secret")) cluster_secret_files_.current = path;
+  if (same_word(name, "cluster-previous-secret")) cluster_secret_files_.previous = path;
   if (secret->value != secret->verbatim) padded_secrets_[lower(name)] = *secret;
   return {};
 }

@@ -14,6 +14,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "server/config/cluster_secret_files.h"
 #include "server/config/directives.h"
 #include "server/config/settings.h"
 
@@ -34,6 +35,7 @@ class Configuration {
   Result<Settings> settings(uint64_t machine_memory_bytes) const;
 
   const DirectiveValues& values() const { return values_; }
+  const ClusterSecretFiles& cluster_secret_files() const { return cluster_secret_files_; }
   // Directives that were given although they mean nothing here, in the order of the table, each once.
   std::vector<std::string_view> without_meaning() const;
   // CAPSTAN_* variables that are no directives.
@@ -59,6 +61,7 @@ class Configuration {
   std::vector<bool> given_ = std::vector<bool>(all_directives().size());
   std::vector<size_t> secrets_from_files_;
   std::map<std::string, FileSecret> padded_secrets_;  // those with two spellings, by directive
+  ClusterSecretFiles cluster_secret_files_;
   std::string config_file_;
   std::vector<std::string> open_files_;
   std::vector<std::string> errors_;

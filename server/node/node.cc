@@ -64,9 +64,10 @@ void on_signal(evutil_socket_t, short, void* argument) {
 
 void on_hangup(evutil_socket_t, short, void* argument) {
   auto* const node = static_cast<Node*>(argument);
+  if (node->shutting_down()) return;
+  if (node->peers() != nullptr) node->peers()->reload_secrets();
   const auto settings = std::make_shared<Settings>(*node->settings());
-  if (node->shutting_down() || !(settings->has_tls_port() || settings->tls_cluster || settings->tls_replication))
-    return;
+  if (!(settings->has_tls_port() || settings->tls_cluster || settings->tls_replication)) return;
   if (const Result<> loaded = reload_tls(*settings); !loaded)
     return log_warning("keeping the old TLS certificates: " + loaded.error().message);
   node->publish(node->worker(0), settings, [](Worker&) { log_info("reloaded the TLS certificates"); });

@@ -98,13 +98,13 @@ Result<> check_listeners(const Settings& settings) {
 }
 
 // Reads the configuration and the files that it names. The error has a line for each mistake.
-Result<Settings> read_settings(const std::vector<std::string_view>& words, std::vector<std::string>& warnings) {
+Result<Settings> read_settings(const std::vector<std::string_view>& words, Configuration& configuration,
+                               std::vector<std::string>& warnings) {
   std::string errors;
   const auto passes = [&errors](const auto& result) {
     if (!result) errors.append(errors.empty() ? "" : "\n").append(result.error().message);
     return result.ok();
   };
-  Configuration configuration;
   passes(configuration.read_arguments(words, environ));
   Result<Settings> settings = configuration.settings(available_memory_bytes());
   if (passes(settings)) {
@@ -163,7 +163,8 @@ class PidFile {
   std::string path_;
 };
 
-int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settings) {
+int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settings,
+        const ClusterSecretFiles& secret_files) {
   for (const std::string& warning : warnings) log_warning(warning);
   NodeEnvironment environment;
   const Result<std::unique_ptr<Node>> node = Node::open(settings, environment);
@@ -172,6 +173,7 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
     if (!settings->log_file.empty()) log_warning(node.error().message);
     return fail(node.error().message);
   }
+  if (Peers* const peers = node.value()->peers()) peers->set_secret_files(secret_files);
   log_import_hints(*settings);
   const PidFile pid_file(settings->pid_file);
   if (settings->supervised) notify_supervisor();
@@ -207,7 +209,8 @@ int serve(std::vector<std::string_view> words) {
   const bool only_checks = std::erase(words, "--check-config") > 0;
   const auto forced_survivors = take_forced_survivors(words);
   std::vector<std::string> warnings;
-  Result<Settings> settings = read_settings(words, warnings);
+  Configuration configuration;
+  Result<Settings> settings = read_settings(words, configuration, warnings);
   if (!settings) return fail(settings.error().message);
   settings->forced_survivors = forced_survivors;
   if (only_checks) return report_valid(warnings);
@@ -220,7 +223,7 @@ int serve(std::vector<std::string_view> words) {
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
   set_background_purge(settings->background_purge);
   std::signal(SIGHUP, SIG_IGN);  // the terminal that it was started from may go
-  return run(warnings, std::make_shared<Settings>(settings.value()));
+  return run(warnings, std::make_shared<Settings>(settings.value()), configuration.cluster_secret_files());
 }
 
 }  // namespace

@@ -1,4 +1,4 @@
-"""The cluster secret changes in two rolling restarts, as docs/security.md describes."""
+"""The cluster secret changes in two rolling restarts, with `previous-secret`. secret_reload.py needs no restart."""
 
 import functools
 import pathlib

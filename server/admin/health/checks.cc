@@ -53,6 +53,15 @@ void find_refused_links(const Facts& facts, Findings& findings) {
            StrCat("node ", node, " answers, but its handshake with ", facts.node, " fails (", why, ")"));
 }
 
+void find_unfinished_rotation(const Facts& facts, Findings& findings) {
+  if (!facts.secret_error.empty()) {
+    report_own(facts, findings, "has kept its old cluster secret: " + facts.secret_error);
+  } else if (!facts.awaited_for_secret.empty()) {
+    report_own(facts, findings,
+               "still accepts the old cluster secret, and waits for " + absl::StrJoin(facts.awaited_for_secret, ", "));
+  }
+}
+
 void find_down_nodes(const Facts& facts, Findings& findings) {
   for (const Topology::Member& member : facts.topology.members()) {
     if (member.failing) report(findings, member.node->name, "node " + member.node->name + " has failed");
@@ -434,6 +443,8 @@ constexpr Check kChecks[] = {
     {"move-blocked", kWarning, find_blocked_moves,
      "Start the node, or remove it with capstan-admin leave NODE --force. CAPSTAN CANCEL ends a split or merge."},
     {"link-relayed", kWarning, find_relayed_links, "Repair the network between the two nodes."},
+    {"secret-rotation-unfinished", kWarning, find_unfinished_rotation,
+     "Install the same cluster-secret file on every node, and reload them. Restart no node until then."},
     {"clock-skew", kWarning, find_clock_skew, "Synchronise the clocks: TTLs and last-write-wins depend on them."},
     {"resolve-rules-differ", kWarning, find_policy_mismatch,
      "Give all nodes the same rules, for example with CAPSTAN CONFIG SET resolve."},

@@ -2,6 +2,7 @@
 
 #include <filesystem>
 
+#include "base/text_file.h"
 #include "lmdb-store/io/sync_timer.h"
 #include "server/acl/user.h"
 #include "server/admin/node_report.h"
@@ -52,6 +53,12 @@ void add_cluster_facts(Node& node, Facts& facts) {
   for (const cluster::Node& peer : links.nodes().all) {
     if (const std::string_view why = links.refusal_of(peer.name); !why.empty()) facts.refusals[peer.name] = why;
   }
+  facts.awaited_for_secret = links.awaited_for_secret();
+  facts.secret_error = node.peers()->secret_error();
+  // The spelling of the current secret with its file's white space is among the older ones.
+  facts.has_previous_secret = std::ranges::any_of(links.nodes().older_secrets, [&links](const std::string& secret) {
+    return trim_spaces(secret) != links.nodes().secret;
+  });
   const auto directory = node.members().snapshot();
   for (const auto& [name, view] : directory->members) {
     if (view.linked && !view.relay.empty()) facts.relays[name] = view.relay;

@@ -62,6 +62,9 @@ struct Facts {
   std::map<std::string, std::string> refusals;  // by node: why its handshakes fail
   std::map<std::string, int64_t> clock_leads;   // by node: the milliseconds that its clock is ahead, at least
   std::string nodes_with_other_policies;
+  std::vector<std::string> awaited_for_secret;  // the nodes that keep a replaced cluster secret valid
+  std::string secret_error;                     // of the last reload
+  bool has_previous_secret = false;
 };
 
 // A single node is called "local".

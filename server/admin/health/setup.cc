@@ -7,7 +7,6 @@
 
 #include <algorithm>
 
-#include "base/text_file.h"
 #include "cluster/net/address.h"
 #include "server/admin/health/facts.h"
 #include "server/admin/health/problems.h"
@@ -116,10 +115,7 @@ void find_plain_links(const Facts& facts, Findings& findings) {
 void find_temporary_access(const Facts& facts, Findings& findings) {
   const Settings& settings = *facts.settings;
   if (!settings.acl_recovery_password.empty()) report_setup(findings, "acl-recovery-password is set");
-  if (!settings.cluster) return;
-  // The spelling of the current secret with its file's white space is among the older ones.
-  const auto is_previous = [&](const std::string& secret) { return trim_spaces(secret) != settings.cluster->secret; };
-  if (std::ranges::any_of(settings.cluster->older_secrets, is_previous))
+  if (facts.has_previous_secret && facts.awaited_for_secret.empty())
     report_setup(findings, "the previous cluster secret is still accepted");
 }
 

@@ -115,6 +115,14 @@ std::vector<std::string> Peers::answer_guest(const cluster::Guest& guest, std::s
 
 // ---- who the nodes are
 
+void Peers::reload_secrets() {
+  if (secret_files_.current.empty() && secret_files_.previous.empty()) return;
+  const Result<cluster::Nodes> configured = secret_files_.read(node_.settings()->cluster_lines);
+  const Result<> taken = configured ? links_->set_secrets(*configured) : configured.error();
+  secret_error_ = taken ? "" : taken.error().message;
+  if (!taken) log_warning("keeping the old cluster secret: " + secret_error_);
+}
+
 Result<> Peers::start() {
   if (configured_.seeds.empty()) save_founding();  // a cluster of one node is founded at once
   Result<std::optional<cluster::ClusterMap>> map = starting_map(node_, founding_.document(), founding_.own());

@@ -18,6 +18,7 @@
 #include "cluster/membership/founding.h"
 #include "cluster/net/links.h"
 #include "cluster/net/loop_monitor.h"
+#include "server/config/cluster_secret_files.h"
 #include "server/node/membership/gossip_service.h"
 #include "server/node/membership/peer_gate.h"
 #include "server/node/worker/peer_compatibility.h"
@@ -59,6 +60,11 @@ class Peers {
   const cluster::PeerLinks& links() const { return *links_; }
   PeerGate& gate() { return gate_; }
   void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_->set_tls(std::move(tls)); }
+  void set_secret_files(ClusterSecretFiles files) { secret_files_ = std::move(files); }
+  // Reads those files again. Only links().nodes() has the new secrets; the settings keep those of the start.
+  void reload_secrets();
+  // Why the last reload has failed; empty if it has not.
+  const std::string& secret_error() const { return secret_error_; }
   GossipService& gossip() { return gossip_; }
   // A few times per second.
   void look_at_backlogs();
@@ -110,6 +116,8 @@ class Peers {
   const std::unique_ptr<cluster::PeerLinks> links_;
   GossipService gossip_{node_, *links_, links_->own_process()};
   const std::unique_ptr<Membership> membership_;
+  ClusterSecretFiles secret_files_;
+  std::string secret_error_;
   uint64_t lives_epoch_ = 0;  // of the map by which the workers were last told
   int64_t next_map_tick_ms_ = 0;
 };

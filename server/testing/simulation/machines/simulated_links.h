@@ -49,9 +49,11 @@ class SimulatedLinks final : public cluster::PeerLinks {
   void reset(std::string_view, const std::string& why) override { CHECK(false, why); }
   uint64_t own_process() const override { return process_; }
 
-  // There are no addresses, TLS, relays or backlogs.
+  // There are no addresses, TLS, secrets, relays or backlogs.
   void set_announced(std::string_view, std::optional<cluster::Endpoint>) override {}
   void set_tls(std::shared_ptr<const cluster::TlsContext>) override {}
+  Result<> set_secrets(const cluster::Nodes&) override { return {}; }
+  std::vector<std::string> awaited_for_secret() const override { return {}; }
   void set_relaying(bool) override {}
   std::string_view relay_of(std::string_view) const override { return {}; }
   std::string_view refusal_of(std::string_view) const override { return {}; }
