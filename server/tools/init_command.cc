@@ -13,6 +13,8 @@ struct InitArguments {
   std::string directory;
   std::vector<std::string> hosts;
   std::string added;
+  std::string removed;
+  bool rotates_secret = false;
   std::string renewed;
   std::string previous;
   int shards = 1;
@@ -42,7 +44,19 @@ Report init_report(const std::filesystem::path& directory, const init::NodeList&
   return {true,
           {{"nodes", rows}},
           table(rows, {"name", "address", "zone", "https", "folder"}) +
-              "Copy each folder to its machine, and run there as root:\n" + next_steps};
+              (nodes.empty() ? "" : "Copy each folder to its machine, and run there as root:\n") + next_steps};
+}
+
+Report update_report(const std::string& directory, const init::Update& update, const std::string& next_steps) {
+  Report report = init_report(directory, update.nodes, next_steps);
+  report.fields["changed"] = update.changed;
+  report.fields["skipped"] = update.skipped;
+  std::string text;
+  for (const std::string& name : update.changed) text += "Changed " + name + ".\n";
+  report.text = text + (text.empty() ? "" : "\n") + report.text;
+  for (const std::string& name : update.skipped)
+    report.text += "Warning: " + name + " is unchanged, because init does not recognise its list of nodes.\n";
+  return report;
 }
 
 Report run_init(const InitArguments& arguments) {
@@ -54,11 +68,23 @@ Report run_init(const InitArguments& arguments) {
                        install + "node.* /etc/capstan/\n  systemctl reload capstan\nFrom now on, use " +
                            printable(directory) + " in place of " + printable(arguments.renewed) + ".\n");
   }
+  if (arguments.rotates_secret) {
+    return update_report(directory, init::rotate_secret(directory),
+                         install +
+                             "cluster-secret /etc/capstan/\n  systemctl reload capstan\n"
+                             "Then check with `capstan-admin status --production --wait 60`.\n");
+  }
+  const std::string lists =
+      "Install the changed files of admin/ and prometheus/ again. No running node needs a change.\n";
   if (!arguments.added.empty()) {
-    return init_report(
-        directory,
-        init::add_host(directory, init::parse_host(arguments.added), arguments.order, arguments.certificates.days),
-        start + "Then add the node to admin/admin.conf, prometheus/prometheus.yml and their copies.\n");
+    const cluster::Node host = init::parse_host(arguments.added);
+    return update_report(directory, init::add_host(directory, host, arguments.order, arguments.certificates.days),
+                         start + lists);
+  }
+  if (!arguments.removed.empty()) {
+    const init::Update update = init::remove_node(directory, arguments.removed);
+    return update_report(directory, update,
+                         "The node's folder is now " + update.set_aside + ", which you may delete.\n" + lists);
   }
   init::NodeList hosts(arguments.hosts.size());
   std::ranges::transform(arguments.hosts, hosts.begin(), init::parse_host);
@@ -70,11 +96,27 @@ Report run_init(const InitArguments& arguments) {
                          "for /etc/capstan on the machine that takes the backups.\n");
 }
 
+// These issue no certificate, and so take none of the other options.
+void define_init_edits(CLI::App& command, InitArguments& arguments) {
+  CLI::Option* const remove =
+      command.add_option("--remove", arguments.removed, "The name of a node that has left the cluster")
+          ->check([](const std::string& name) -> std::string {
+            return cluster::is_name(name) ? "" : "expected a node's name";
+          });
+  CLI::Option* const rotate =
+      command.add_flag("--rotate-secret", arguments.rotates_secret, "Give all folders a new cluster secret")
+          ->excludes(remove);
+  for (CLI::Option* const option : {remove, rotate})
+    option->excludes("hosts", "--add", "--renew", "--order", "--days", "--shared-name");
+}
+
 }  // namespace
 
 Action define_init(CLI::App& command) {
   const auto arguments = std::make_shared<InitArguments>();
-  command.add_option("--dir", arguments->directory, "The directory to create; with --add, the existing one")
+  command
+      .add_option("--dir", arguments->directory,
+                  "The directory to create; with --add, --remove or --rotate-secret, the existing one")
       ->required()
       ->check([](const std::string& path) -> std::string { return path.empty() ? "must not be empty" : ""; });
   CLI::Option* const hosts =
@@ -104,9 +146,13 @@ Action define_init(CLI::App& command) {
       ->allow_extra_args(false)
       ->check(check_init_host<init::parse_shared_name>)
       ->excludes(add);
+  define_init_edits(command, *arguments);
   command.callback([arguments] {
-    if (arguments->added.empty() && arguments->renewed.empty() && arguments->hosts.size() < cluster::kDefaultReplicas)
-      throw CLI::ValidationError("init needs three or more hosts, so that one may fail, or else --add or --renew");
+    const bool is_new =
+        (arguments->added + arguments->removed + arguments->renewed).empty() && !arguments->rotates_secret;
+    if (is_new && arguments->hosts.size() < cluster::kDefaultReplicas)
+      throw CLI::ValidationError(
+          "init needs three or more hosts, so that one may fail, or else --add, --remove, --renew or --rotate-secret");
   });
   return [arguments](const GlobalOptions&) { return run_init(*arguments); };
 }

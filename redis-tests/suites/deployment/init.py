@@ -86,7 +86,8 @@ def test_adding_and_renewing(context):
             file.write("maxclients 500\n")
         before = files(old)
         assert init(context, old, "--add", "::2") == [("n4", "[::2]:6379")]
-        assert before.items() < files(old).items() and files(old)["n4/capstan.conf"].count("cluster join") == 3
+        assert files(old)["n1/capstan.conf"] == before["n1/capstan.conf"]
+        assert files(old)["n4/capstan.conf"].count("cluster join") == 3
         before = files(old)
         names = [name for name, _ in init(context, new, "--renew", old)]
         assert names == ["db", "n1", "n3", "n4"] and files(old) == before

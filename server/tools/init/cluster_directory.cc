@@ -1,7 +1,11 @@
 #include "server/tools/init/cluster_directory.h"
 
+#include <absl/cleanup/cleanup.h>
 #include <absl/strings/str_join.h>
+#include <fcntl.h>
 #include <re2/re2.h>
+#include <sys/file.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <optional>
@@ -12,6 +16,7 @@
 #include "server/tools/init/config_texts.h"
 #include "server/tools/init/host.h"
 #include "server/tools/init/new_directory.h"
+#include "server/tools/init/node_lists.h"
 
 namespace capstan::tools::init {
 namespace {
@@ -19,6 +24,7 @@ namespace {
 namespace fs = std::filesystem;
 
 constexpr char kPrometheusPassword[] = "prometheus/capstan-password";
+constexpr char kPrometheusTargets[] = "prometheus/capstan-nodes.yml";
 constexpr char kSharedNames[] = "shared-names";
 constexpr const char* kSecrets[] = {"password", "cluster-secret", "backup.key", kPrometheusPassword};
 
@@ -154,6 +160,46 @@ Files node_files(const Files& shared, const Issuer& issuer, const cluster::Node&
   return files;
 }
 
+// Two runs at once would lose each other's edits. File systems without locks get none.
+auto lock_directory(const fs::path& directory) {
+  const int descriptor = ::open(directory.c_str(), O_DIRECTORY | O_CLOEXEC);
+  if (descriptor >= 0) ::flock(descriptor, LOCK_EX);
+  return absl::MakeCleanup([descriptor] { ::close(descriptor); });
+}
+
+// Returns the new texts of the files that list nodes, and names them in `update`. A file that the user has deleted
+// stays deleted.
+Files edit_node_lists(const fs::path& directory, const NodeChange& change, Update& update) {
+  Files files;
+  const auto edit = [&](const std::string& name, const auto& edited) {
+    if (!exists(directory / name)) return;
+    const std::string before = read_required(directory / name);
+    const std::optional<std::string> after = edited(before, change);
+    if (after == before) return;
+    (after ? update.changed : update.skipped).push_back(name);
+    if (after) files[name] = *after;
+  };
+  edit("admin/admin.conf", edit_admin_config);
+  // Release 0.4 wrote the targets into the main file.
+  edit(exists(directory / kPrometheusTargets) ? kPrometheusTargets : "prometheus/prometheus.yml",
+       edit_prometheus_targets);
+  for (const cluster::Node& node : change.others) {
+    edit(node.name + "/capstan.conf", [&node](const std::string& text, const NodeChange& each) {
+      return edit_server_config(text, node.name, each);
+    });
+  }
+  return files;
+}
+
+// Otherwise a new file would have no effect on the node.
+void require_secret_file(const fs::path& folder) {
+  static const RE2 directive(R"((?i)cluster-secret-file\s+["']?(.*/)?cluster-secret["']?)");
+  const fs::path path = folder / "capstan.conf";
+  if (std::ranges::none_of(visible_lines(read_required(path)),
+                           [](const std::string& line) { return RE2::FullMatch(line, directive); }))
+    throw std::runtime_error(path.string() + " lacks the line `cluster-secret-file /etc/capstan/cluster-secret`");
+}
+
 }  // namespace
 
 NodeList create_cluster(const fs::path& directory, const fs::path& previous, const NodeList& hosts, int shards,
@@ -167,14 +213,16 @@ NodeList create_cluster(const fs::path& directory, const fs::path& previous, con
   files["admin/ca.crt"] = files["prometheus/capstan-ca.crt"] = files.at("ca.crt");
   files["admin/backup.key"] = files.at("backup.key");
   files["admin/admin.conf"] = admin_config(nodes, trim_spaces(files.at("password"))) + "key-file backup.key\n";
-  files["prometheus/prometheus.yml"] = prometheus_config(nodes);
+  files["prometheus/prometheus.yml"] = prometheus_config();
+  files[kPrometheusTargets] = prometheus_targets(nodes);
   const std::string lines = bootstrap_lines(nodes, shards) + order_lines(order);
   for (const cluster::Node& node : nodes) put_folder(files, node.name, node_files(files, issuer, node, lines));
   write_new_directory(directory, files);
   return nodes;
 }
 
-NodeList add_host(const fs::path& directory, const cluster::Node& host, const std::string& order, int days) {
+Update add_host(const fs::path& directory, const cluster::Node& host, const std::string& order, int days) {
+  const auto lock = lock_directory(directory);
   const Files shared = read_shared_files(directory);
   const Issuer issuer(shared, directory, {days, {}});
   const NodeList members = read_nodes(directory);
@@ -183,8 +231,42 @@ NodeList add_host(const fs::path& directory, const cluster::Node& host, const st
   const cluster::Node& added = nodes.back();
   const std::string lines =
       join_lines(added, members) + order_lines(order.empty() ? read_order(directory / members.front().name) : order);
-  write_new_directory(directory / added.name, node_files(shared, issuer, added, lines));
-  return {added};
+  const Files folder = node_files(shared, issuer, added, lines);
+  Update update{{added}, {}, {}};
+  replace_files(directory, edit_node_lists(directory, {added, true, members}, update),
+                [&] { write_new_directory(directory / added.name, folder); });
+  return update;
+}
+
+Update remove_node(const fs::path& directory, const std::string& name) {
+  const auto lock = lock_directory(directory);
+  NodeList others = read_nodes(directory);
+  const auto found = std::ranges::find(others, name, &cluster::Node::name);
+  if (found == others.end()) throw std::runtime_error(directory.string() + " has no folder of a node called " + name);
+  const cluster::Node removed = *found;
+  others.erase(found);
+  if (others.size() < 2)
+    throw std::runtime_error("add a node first: a sole node would create a new cluster after losing its disk");
+  Update update{{}, {}, {}, ".removed-" + name};
+  for (int number = 2; exists(symlink_status(directory / update.set_aside)); ++number)
+    update.set_aside = ".removed-" + name + "-" + std::to_string(number);
+  replace_files(directory, edit_node_lists(directory, {removed, false, others}, update),
+                [&] { rename_folder(directory / name, directory / update.set_aside); });
+  return update;
+}
+
+Update rotate_secret(const fs::path& directory) {
+  const auto lock = lock_directory(directory);
+  Update update{read_nodes(directory), {"cluster-secret"}, {}};
+  for (const cluster::Node& node : update.nodes) {
+    require_secret_file(directory / node.name);
+    update.changed.push_back(node.name + "/cluster-secret");
+  }
+  const std::string secret = random_secret() + "\n";
+  Files files;
+  for (const std::string& name : update.changed) files[name] = secret;
+  replace_files(directory, files, [] {});
+  return update;
 }
 
 NodeList renew_certificates(const fs::path& directory, const fs::path& previous, const CertificateOptions& options) {

@@ -1,7 +1,8 @@
 // The directory that `init` writes: the CA and the secrets, a folder for each node, one for the admin machine and one
 // for Prometheus (docs/admin.md). The nodes' folders are its only list of nodes.
 //
-// Each function writes one new directory and returns the nodes in it, or throws and changes nothing.
+// Each function does all of its work, or throws and changes nothing. If the process is killed while it changes an
+// existing directory, the same call completes the work.
 #pragma once
 
 #include <filesystem>
@@ -18,13 +19,25 @@ struct CertificateOptions {
   std::vector<std::string> shared_names;
 };
 
+// A change to an existing directory. Paths are relative to it.
+struct Update {
+  NodeList nodes;  // those whose folders are to be installed
+  std::vector<std::string> changed;
+  std::vector<std::string> skipped;  // the user has rewritten their lists of nodes
+  std::string set_aside = {};        // the new name of a removed node's folder
+};
+
 // With `previous`, the cluster keeps the CA, the passwords, the backup key and the shared names of that directory.
 // `order` is a value of `pipeline-order`, or empty for the default.
 NodeList create_cluster(const std::filesystem::path& directory, const std::filesystem::path& previous,
                         const NodeList& hosts, int shards, const std::string& order, const CertificateOptions& options);
-// Adds the folder of a node that joins the running cluster. An empty `order` stands for that of the first node.
-NodeList add_host(const std::filesystem::path& directory, const cluster::Node& host, const std::string& order,
-                  int days);
+// Adds a node that joins the running cluster: its folder, and its address in the other files.
+// An empty `order` stands for that of the first node.
+Update add_host(const std::filesystem::path& directory, const cluster::Node& host, const std::string& order, int days);
+// The reverse, for a node that has left the cluster.
+Update remove_node(const std::filesystem::path& directory, const std::string& name);
+// Gives the directory and every node's folder a new cluster secret.
+Update rotate_secret(const std::filesystem::path& directory);
 // Copies all of `previous`, with a new key and certificate for each node.
 NodeList renew_certificates(const std::filesystem::path& directory, const std::filesystem::path& previous,
                             const CertificateOptions& options);

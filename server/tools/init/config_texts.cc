@@ -54,8 +54,8 @@ scrape_configs:
     scheme: https
     tls_config: {ca_file: capstan-ca.crt}
     basic_auth: {username: prometheus, password_file: capstan-password}
-    static_configs:
-      - targets:
+    file_sd_configs:
+      - {files: [capstan-nodes.yml], refresh_interval: 15s}
 )";
 
 std::string node_line(const cluster::Node& node) {
@@ -74,11 +74,13 @@ std::string bootstrap_lines(std::span<const cluster::Node> nodes, int shards) {
 
 std::string join_lines(const cluster::Node& node, std::span<const cluster::Node> members) {
   std::string text = node_line(node);
-  for (const cluster::Node& member : members) {
-    text += absl::Substitute("cluster join $0 cluster-port $1\n", cluster::host_and_port(member.host, member.port),
-                             member.cluster_port);
-  }
+  for (const cluster::Node& member : members) text += join_line(member) + "\n";
   return text;
+}
+
+std::string join_line(const cluster::Node& member) {
+  return absl::Substitute("cluster join $0 cluster-port $1", cluster::host_and_port(member.host, member.port),
+                          member.cluster_port);
 }
 
 std::string order_lines(const std::string& order) {
@@ -105,9 +107,11 @@ std::string admin_config(std::span<const cluster::Node> nodes, std::string_view 
   return absl::Substitute(kAdminConfig, addresses, std::string(password));
 }
 
-std::string prometheus_config(std::span<const cluster::Node> nodes) {
-  std::string text = kPrometheusConfig;
-  for (const cluster::Node& node : nodes) text += "          - \"" + http_address(node) + "\"\n";
+std::string prometheus_config() { return kPrometheusConfig; }
+
+std::string prometheus_targets(std::span<const cluster::Node> nodes) {
+  std::string text = "- targets:\n";
+  for (const cluster::Node& node : nodes) text += "    - \"" + http_address(node) + "\"\n";
   return text;
 }
 

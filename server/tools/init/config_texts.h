@@ -14,8 +14,10 @@ std::string order_lines(const std::string& order);  // only a comment if `order`
 std::string server_config(const cluster::Node& node, std::span<const std::string> hosts,
                           const std::string& cluster_lines, const std::string& prometheus_hash);
 std::string admin_config(std::span<const cluster::Node> nodes, std::string_view password);
-std::string prometheus_config(std::span<const cluster::Node> nodes);
+std::string prometheus_config();
+std::string prometheus_targets(std::span<const cluster::Node> nodes);
 
+std::string join_line(const cluster::Node& member);  // without a line end
 std::string http_address(const cluster::Node& node);
 
 }  // namespace capstan::tools::init

@@ -7,6 +7,7 @@
 
 #include <algorithm>
 #include <csignal>
+#include <fstream>
 
 namespace capstan::tools::init {
 namespace {
@@ -109,17 +110,67 @@ class DirectoryWriter {
   std::map<fs::path, fs::perms> folders_;
 };
 
+// Ctrl-C takes effect once the result is destroyed.
+auto defer_signals() {
+  sigset_t all, before;
+  sigfillset(&all);
+  pthread_sigmask(SIG_BLOCK, &all, &before);
+  return absl::MakeCleanup([before] { pthread_sigmask(SIG_SETMASK, &before, nullptr); });
+}
+
+// Writes all new contents before it renames the first, so that a full disk changes nothing. The paths are canonical.
+void exchange_contents(const Files& files) {
+  std::map<fs::path, std::string> staged;
+  const absl::Cleanup discard = [&staged] {
+    for (const auto& [path, temporary] : staged) ::unlink(temporary.c_str());
+  };
+  for (const auto& [path, text] : files) {
+    std::string& temporary = staged[path] = (path.parent_path() / kStagingPrefix).string() + "XXXXXX";
+    const int descriptor = ::mkstemp(temporary.data());
+    require_written(descriptor >= 0, path);
+    const absl::Cleanup close_file = [descriptor] { ::close(descriptor); };
+    struct stat old {};
+    require_written(::stat(path.c_str(), &old) == 0, path);
+    require_written(::fchown(descriptor, old.st_uid, old.st_gid) == 0 || errno == EPERM, path);
+    write_and_sync(temporary, O_WRONLY, static_cast<fs::perms>(old.st_mode), text);
+  }
+  for (const auto& [path, temporary] : staged) {
+    require_written(::rename(temporary.c_str(), path.c_str()) == 0, path);
+    write_and_sync(path.parent_path(), O_DIRECTORY);
+  }
+}
+
 }  // namespace
+
+void replace_files(const fs::path& directory, const Files& files, const std::function<void()>& last_step) {
+  Files before;
+  Files after;
+  for (const auto& [name, text] : files) {
+    const fs::path path = canonical(directory / name);
+    std::ifstream file(path);
+    require_written(file.is_open(), path);
+    before[path].assign(std::istreambuf_iterator<char>(file), {});
+    after[path] = text;
+  }
+  const auto deferred = defer_signals();
+  exchange_contents(after);
+  try {
+    last_step();
+  } catch (const std::exception&) {
+    exchange_contents(before);
+    throw;
+  }
+}
+
+void rename_folder(const fs::path& from, const fs::path& to) {
+  require_written(::rename(from.c_str(), to.c_str()) == 0, to);
+  write_and_sync(absolute(to).parent_path(), O_DIRECTORY);
+}
 
 void write_new_directory(fs::path path, const Files& files, const fs::path& original) {
   if (!path.has_filename()) path = path.parent_path();
   if (exists(symlink_status(path))) throw std::runtime_error(path.string() + " exists, and init overwrites nothing");
-  // Ctrl-C takes effect once the staging directory is gone.
-  sigset_t all, before;
-  sigfillset(&all);
-  pthread_sigmask(SIG_BLOCK, &all, &before);
-  const absl::Cleanup unblock = [&before] { pthread_sigmask(SIG_SETMASK, &before, nullptr); };
-
+  const auto deferred = defer_signals();
   const fs::path parent = absolute(path).parent_path();
   std::string staging = (parent / kStagingPrefix).string() + "XXXXXX";
   require_written(::mkdtemp(staging.data()) != nullptr, path);
