@@ -11,6 +11,7 @@
 #include "server/tools/feed_endpoint.h"
 #include "server/tools/import/import_target.h"
 #include "server/tools/subcommand.h"
+#include "server/tools/user_restore.h"
 
 namespace capstan::tools {
 namespace {
@@ -25,7 +26,11 @@ struct BackupArguments {
   double interval_s = 10;
   bool stop = false;
   bool allow_eviction = false;
+  bool is_rehearsal = false;
+  UserOptions users;
 };
+
+constexpr char kNoUsersWarning[] = "The backup has no users, because the source refused ACL LIST. Grant +acl|list.";
 
 backup::Progress backup_progress(const GlobalOptions& options) {
   return [bar = std::make_shared<ProgressBar>(!options.json)](double fraction, const std::string& detail) {
@@ -40,7 +45,8 @@ Json backup_row(const backup::Backup& each) {
           {"time", backup::time_text(each.manifest.finished_ms)},
           {"shards", each.manifest.shards},
           {"keys", each.manifest.keys},
-          {"bytes", each.bytes}};
+          {"bytes", each.bytes},
+          {"users", each.has_users}};
 }
 
 bool wait_for_location(const std::string& error, bool first) {
@@ -83,7 +89,8 @@ std::string import_warning(FeedEndpoint& source) {
 Report run_backup(const GlobalOptions& options, const BackupArguments& arguments) {
   FeedEndpoint source(options.server, arguments.source);
   const auto store = open_store(arguments.location, true);
-  const backup::Backup taken = take_backup(source.client, *store, arguments.read, backup_progress(options));
+  const backup::Backup taken =
+      take_backup(source.client, json_transport(source), *store, arguments.read, backup_progress(options));
   backup::Pruning pruning;
   try {
     pruning = prune(*store, arguments.retention, backup_progress(options));
@@ -98,6 +105,7 @@ Report run_backup(const GlobalOptions& options, const BackupArguments& arguments
   report.fields.update(backup_row(taken));
   report.text += "Backup " + taken.id + " is complete: " + std::to_string(taken.manifest.keys) + " keys, " +
                  std::to_string(taken.bytes) + " bytes.\n";
+  if (store->encrypts() && !taken.has_users) report.text += std::string(kNoUsersWarning) + "\n";
   if (const std::string warning = import_warning(source); !warning.empty()) {
     report.fields["warning"] = warning;
     report.text += printable(warning) + "\n";
@@ -128,6 +136,18 @@ backup::PreparedRestore prepare_with_room(const backup::Catalog& catalog, const 
   return prepared;
 }
 
+void require_other_cluster(const backup::Catalog& catalog, backup::FeedClient& target) {
+  if (is_owner(catalog, target))
+    throw std::runtime_error("the target is the cluster that writes these backups; rehearse on another server");
+}
+
+Report restore_only_users(const backup::Catalog& catalog, const BackupArguments& arguments, FeedEndpoint& target) {
+  const backup::Backup chosen = plan_recovery(catalog, arguments.request.id, arguments.request.until).backup;
+  Report report{true, {{"id", chosen.id}}, ""};
+  UserRestore(catalog.store(), chosen, target, arguments.users.replace).run(report);
+  return report;
+}
+
 Report run_restore(const GlobalOptions& options, const BackupArguments& arguments) {
   bool loading = false;  // the target serves no data, and giving up would leave it so
   backup::Location location = arguments.location;
@@ -135,8 +155,12 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   const auto store = open_store(location, false);
   const backup::Catalog catalog(*store);
   FeedEndpoint target(options.server, arguments.target);
+  if (arguments.is_rehearsal) require_other_cluster(catalog, target.client);
+  if (arguments.users.without_data) return restore_only_users(catalog, arguments, target);
   const backup::PreparedRestore prepared = prepare_with_room(catalog, arguments, target, backup_progress(options));
   const auto& [plan, warning, staged, size, held_ttls, swaps_databases, time_ms] = prepared;
+  std::optional<UserRestore> users;
+  if (arguments.users.restore) users.emplace(*store, plan.backup, target, arguments.users.replace);
   if (!options.json && !staged)
     std::cerr << "The target answers LOADING until the restore is complete. If it is interrupted, run it again.\n";
   try {
@@ -155,7 +179,8 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
     report.fields["warning"] = warning;
     report.text += warning + "\n";
   }
-  if (!options.json) report.text += adoption_advice(*store, target.client);
+  if (users) users->run(report);  // only now, so that no application finds the target without its data
+  if (!options.json && !arguments.is_rehearsal) report.text += adoption_advice(*store, target.client);
   return report;
 }
 
@@ -211,6 +236,7 @@ Report run_list(const GlobalOptions&, const BackupArguments& arguments) {
     rows.back()["recoverable-until"] = until_ms == 0 ? Json() : Json(backup::time_text(until_ms));
   }
   std::vector<std::string> columns{"id", "time", "shards", "keys", "bytes", "recoverable-until", "error"};
+  if (std::ranges::any_of(catalog.backups(), &backup::Backup::has_users)) columns.insert(columns.end() - 1, "users");
   if (catalog.generation() > 0) columns.insert(columns.end() - 1, "generation");
   const std::string text = table(rows, columns);
   return {true, {{"backups", rows}}, rows.empty() ? "There are no backups.\n" : text};
@@ -230,8 +256,10 @@ void archive_until_stopped(const GlobalOptions& options, const BackupArguments& 
   FeedEndpoint source(options.server, arguments.source, wait_forever("source"));
   FeedEndpoint backup_source(options.server, arguments.source, wait_forever("backup's source"));
   const auto back_up = [&] {
-    return take_backup(backup_source.client, *open_store(location, false), arguments.read,
-                       [](double, const std::string&) {});
+    backup::Backup taken = take_backup(backup_source.client, json_transport(backup_source),
+                                       *open_store(location, false), arguments.read, [](double, const std::string&) {});
+    if (store->encrypts() && !taken.has_users) log_feed_event(kNoUsersWarning);
+    return taken;
   };
   backup::Archiver archiver(source.client, *store, arguments.read, back_up, log_feed_event);
   retry_forever(source, "source", [&] { archiver.store_received(); });
@@ -303,6 +331,8 @@ Action define_restore(CLI::App& command) {
         ->check(reject_empty);
     command.add_flag("--replace", arguments.request.replace, "Delete the target's data");
     command.add_flag(kAllowEvictionFlag, arguments.allow_eviction, kAllowEvictionHelp);
+    command.add_flag("--rehearsal", arguments.is_rehearsal, "A trial: refuse the cluster that writes these backups");
+    arguments.users.define(command);
   });
 }
 

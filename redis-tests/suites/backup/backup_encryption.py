@@ -68,7 +68,7 @@ def test_tampering_is_found(context):
         back_up(context, server, place, *key)
         back_up(context, server, plain)
         server.call("SET", "k", "newer")
-        older, older_manifest, data, manifest = files(place, "*")
+        older, older_manifest, data, manifest = [path for path in files(place, "*") if path.suffix != ".users"]
         intact, intact_manifest = data.read_bytes(), manifest.read_bytes()
         header = intact[:HEADER_BYTES]
         chunks = [intact[at:at + CHUNK_BYTES] for at in range(HEADER_BYTES, len(intact), CHUNK_BYTES)]

@@ -85,6 +85,8 @@ def test_a_restore_advises_adoption_only_where_backups_would_be_refused(context)
             back_up(context, source, place)
             other = context.server()
             assert advises(other) and "adopt" in refusal(context, "backup", other, place)
+            assert not advises(other, "--rehearsal")
+            assert "another server" in restore(context, place, source, "--replace", "--rehearsal")["error"]
             assert adopt(context, other, place) and not advises(other)
 
 

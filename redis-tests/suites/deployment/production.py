@@ -52,6 +52,11 @@ class Reader:
         assert tool.wait(120) == 0
         return text + log.read_text()
 
+    def rotate_the_secret(self, *numbers):
+        assert "still has" not in self.follow("Rotate the cluster secret")
+        for number in numbers:
+            self.run(f"ssh 10.0.0.{number} grep \"'secret is no longer accepted'\" /var/log/capstan/capstan.log")
+
     def serves_its_certificate(self, number):
         served = self.run(f"openssl s_client -connect 10.0.0.{number}:6379 -CAfile cluster/ca.crt -verify_return_error "
                           "-verify_hostname capstan.example.com")
@@ -84,6 +89,7 @@ def test_the_start(context):
         reader.follow("Renew the certificates")
         assert reader.run("cat cluster/users.txt") == "app" and reader.run("cat cluster/n3/node.crt") != old
         wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 3))), "the new certificates are in use", 60)
+        reader.rotate_the_secret(1, 2, 3)
 
 
 def test_names_ipv6_and_lost_disks(context):
@@ -124,21 +130,28 @@ def test_the_whole_page(context):
         reader.follow("Back up")
         wait_for(lambda: "is complete" in reader.run("cat /var/log/capstan-archive.out"), "archiving has begun", 120)
         assert "encrypted" in reader.run("! capstan-admin --no-config list /var/backups/capstan 2>&1")
-        assert reader.follow("Rehearse a restore").split()[-1] == "1000"
+        rehearsal = reader.follow("Rehearse a restore")
+        assert rehearsal.split()[-1] == "1000" and "Created: app" in rehearsal and "adopt" not in rehearsal
         assert "Restored" in reader.follow("Restore the cluster")
         assert "status has noticed" in reader.follow("Lose and replace a node")
         assert reader.run(AT_CLUSTER % 4 + "CONSISTENCY LOCAL GET 1999") == "2000"
+        query = "promtool query instant http://127.0.0.1:9090 up || true"
+        wait_for(lambda: '10.0.0.4:8379", job="capstan"} => 1' in reader.run(query), "Prometheus scrapes n4", 120, 0.5)
+        reader.run("""ssh 10.0.0.1 'systemctl stop capstan && rm -r /var/lib/capstan/*'
+          ssh 10.0.0.1 'cat >/etc/capstan/capstan.conf && systemctl start capstan' <cluster/n1/capstan.conf
+          capstan-admin status --strict --wait 120""")
         reader.follow("Split shards")
         assert reader.run(AT_CLUSTER % 2 + "SET written later") == "OK"
         reader.follow("Renew the certificates")
         wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 4))), "the new certificates are in use", 60)
+        reader.rotate_the_secret(1, 2, 4)
         now = reader.run("date -u +%FT%T.%3NZ")
         wait_for(lambda: max(re.findall(r"\d+-\S+Z", reader.run("capstan-admin list /var/backups/capstan"))) > now,
                  "the archive is current", 120)
         reader.run("""for i in 1 2 4; do ssh 10.0.0.$i systemctl stop capstan; done
           for i in 1 2 3; do ssh 10.0.0.$i 'rm -r /var/lib/capstan/*'; done""")
         assert "now belongs" in reader.follow("Lose all nodes")
-        reader.run("cp cluster/prometheus/* /etc/prometheus/; systemctl reload prometheus")
+        assert reader.run(AT_CLUSTER % 3 + "GET written") == "later"
         assert "NOREPLICAS" in reader.run(AT_REDIS + "SET late 1")
         reader.blocks = [(title, block.replace("--replace", "--replace --force")) for title, block in reader.blocks]
         assert "1001 keys" in reader.follow("Go back to Redis")

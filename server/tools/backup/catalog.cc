@@ -114,6 +114,11 @@ void Catalog::add_backup(const std::string& id, const StoredObject& manifest) {
   const std::string name = backup.data().name;
   const auto data = std::find_if(objects_.begin(), objects_.end(), [&](const auto& each) { return each.name == name; });
   if (data != objects_.end()) backup.bytes = data->size;
+  if (const auto users = std::ranges::find(objects_, backup.users().name, &StoredObject::name);
+      users != objects_.end()) {
+    backup.has_users = true;
+    backup.users_bytes = users->size;
+  }
   try {
     Manifest content;
     read_messages(store_, manifest, [&](Decoder& in) { content = Manifest::decode(in); });

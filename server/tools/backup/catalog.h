@@ -44,9 +44,12 @@ struct Backup {
   int64_t generation = 0;
   std::string error;    // found without reading the data
   bool locked = false;  // the error is a missing key rather than damage
+  bool has_users = false;
+  uint64_t users_bytes = 0;
 
   static std::string new_id();
   StoredObject data() const { return {kBackupPrefix + id + ".data", bytes}; }
+  StoredObject users() const { return {kBackupPrefix + id + ".users", users_bytes}; }
   std::string manifest_name() const { return kBackupPrefix + id + ".manifest"; }
 };
 

@@ -137,6 +137,8 @@ class DecryptingReader {
     }  // The reader of the blocks rejects any other start.
   }
 
+  bool is_encrypted() const { return cipher_.has_value(); }
+
   std::string next() {
     if (!cipher_) return start_.empty() ? stored_.take(kChunkBytes) : std::exchange(start_, {});
     if (ended_) return "";
@@ -175,8 +177,14 @@ class EncryptedStore final : public ObjectStore {
     const auto reader = std::make_shared<DecryptingReader>(store_->open(object), object.name, keys_);
     return [reader] { return reader->next(); };
   }
+  ObjectReader open_encrypted(const StoredObject& object) override {
+    const auto reader = std::make_shared<DecryptingReader>(store_->open(object), object.name, keys_);
+    if (!reader->is_encrypted()) return ObjectStore::open_encrypted(object);
+    return [reader] { return reader->next(); };
+  }
+  bool encrypts() const override { return !keys_.key_for_new_files().empty(); }
   std::unique_ptr<ObjectWriter> create(const std::string& name) override {
-    if (keys_.key_for_new_files().empty()) return store_->create(name);
+    if (!encrypts()) return store_->create(name);
     return std::make_unique<EncryptingWriter>(*store_, name, keys_.key_for_new_files(), random_salt());
   }
   void remove(const std::string& name) override { store_->remove(name); }

@@ -72,6 +72,12 @@ class ObjectStore {
   virtual std::unique_ptr<ObjectWriter> create(const std::string& name) = 0;
   // The object need not exist.
   virtual void remove(const std::string& name) = 0;
+  // Whether new objects are encrypted.
+  virtual bool encrypts() const { return false; }
+  // As open(), but refuses an unencrypted object, which anyone with access to the location could have written.
+  virtual ObjectReader open_encrypted(const StoredObject& object) {
+    throw DamagedFile(object.name, "it is not encrypted");
+  }
 
   void put(const std::string& name, std::string_view bytes);
 };

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "server/tools/backup/ownership.h"
 #include "server/tools/backup/replay.h"
+#include "server/tools/backup/users.h"
 
 namespace capstan::backup {
 namespace {
@@ -35,6 +36,7 @@ std::vector<size_t> essential_backups(const std::vector<Backup>& backups, const 
 void read_back(ObjectStore& store, Backup& backup, const Progress& progress) try {
   if (rehearse(store, {backup}, progress).inside)
     backup.error = "it ends inside a flush, and has only a part of the keys";
+  if (backup.has_users) read_users(store, backup);
 } catch (const DamagedFile& error) {
   backup.error = error.what();
 }
@@ -71,7 +73,8 @@ void require_one_cluster(ObjectStore& store, std::span<const Backup> expired, st
 // Manifests go first, so that an interruption leaves no backup without its data.
 std::vector<std::string> remove_backups_before(const Catalog& catalog, const std::string& oldest_id) {
   std::vector<std::string> deleted;
-  for (const std::string_view suffix : {".manifest", ".manifest.partial", ".data", ".data.partial"}) {
+  for (const std::string_view suffix :
+       {".manifest", ".manifest.partial", ".data", ".data.partial", ".users", ".users.partial"}) {
     for (const StoredObject& object : catalog.objects()) {
       const std::string id = backup_id_in(object.name, suffix);
       if (id.empty() || id >= oldest_id) continue;

@@ -104,13 +104,17 @@ class BackupWriter {
   }
 
   // Precondition: is_whole().
-  Backup commit() {
+  Backup commit(const JsonTransport& commands) {
     write_early_commits();
     if (!flushes_.may_have_keys()) backup_.manifest.keys = 0;  // a flush has deleted the keys that were copied
     backup_.manifest.data_checksum = encoder_.finish();
     write_blocks();
     file_->commit();
-    absl::Cleanup discard = [this] { try_remove(store_, backup_.data().name); };
+    absl::Cleanup discard = [this] {
+      try_remove(store_, backup_.data().name);
+      if (backup_.has_users) try_remove(store_, backup_.users().name);
+    };
+    backup_.has_users = back_up_users(commands, store_, backup_);
     // A backup takes long enough for the location to change hands, and for the source to be replaced.
     ShardClocks end;
     for (size_t i = 0; i < cursors_.size(); ++i) end[table_.ids()[i]] = cursors_[i].clock;
@@ -192,7 +196,8 @@ void reach_cut(BackupWriter& writer, Subscription& subscription) {
   }
 }
 
-Backup write_backup(FeedClient& source, const Catalog& catalog, Subscription& subscription, const ReadOptions& options,
+Backup write_backup(FeedClient& source, const JsonTransport& commands, const Catalog& catalog,
+                    Subscription& subscription, const ReadOptions& options,
                     const std::function<void(double fraction)>& progress) {
   uint64_t total = 1;
   for (const ShardId shard : source.slot_table().ids()) total += source.status(shard).keys;
@@ -203,12 +208,13 @@ Backup write_backup(FeedClient& source, const Catalog& catalog, Subscription& su
     progress(writer.has_all_keys() ? 1 : static_cast<double>(writer.keys()) / static_cast<double>(total));
   }
   reach_cut(writer, subscription);
-  return writer.commit();
+  return writer.commit(commands);
 }
 
 }  // namespace
 
-Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& options, const Progress& progress) {
+Backup take_backup(FeedClient& source, const JsonTransport& commands, ObjectStore& store, const ReadOptions& options,
+                   const Progress& progress) {
   constexpr int kAttempts = 3;
   constexpr int64_t kLeaseMs = 300'000;
   const Catalog catalog(store);
@@ -219,7 +225,7 @@ Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& op
     const auto show = [&](double done) { progress(done, attempt == 1 ? "copying" : "copying again after a gap"); };
     try {
       Backup backup;
-      source.with_current_table([&] { backup = write_backup(source, catalog, subscription, options, show); });
+      source.with_current_table([&] { backup = write_backup(source, commands, catalog, subscription, options, show); });
       return backup;
     } catch (const FeedGap& gap) {
       if (attempt == kAttempts) throw TemporaryError(gap.what() + std::string("; try a larger --buffer-mb"));

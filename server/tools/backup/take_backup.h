@@ -2,11 +2,14 @@
 
 #include "server/tools/backup/catalog.h"
 #include "server/tools/backup/feed_client.h"
+#include "server/tools/backup/users.h"
 
 namespace capstan::backup {
 
 // Writes a full backup, if the source owns the location. After a gap in the feed it starts again, and after a few it
 // throws TemporaryError. It also starts again after a split or merge that it could not delay.
-Backup take_backup(FeedClient& source, ObjectStore& store, const ReadOptions& options, const Progress& progress);
+// `commands` also leads to the source, and asks for its users.
+Backup take_backup(FeedClient& source, const JsonTransport& commands, ObjectStore& store, const ReadOptions& options,
+                   const Progress& progress);
 
 }  // namespace capstan::backup

@@ -5,6 +5,7 @@
 #include <span>
 
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/users.h"
 
 namespace capstan::backup {
 namespace {
@@ -24,6 +25,7 @@ class Verifier {
       if (flushes.unfinished())
         throw std::runtime_error("backup " + backup.id + " ends inside a flush, and has only a part of the keys");
     });
+    if (backup.has_users && backup.error.empty()) collect_problem([&] { read_users(catalog_.store(), backup); });
   }
 
   void check_archive() {
