@@ -2,6 +2,7 @@
 """Injects faults into a temporary cluster under load, then prints availability per level and the checker's verdict."""
 import argparse
 import contextlib
+import math
 import os
 import random
 import shutil
@@ -9,13 +10,14 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from testbed import directories
+from testbed import directories, growth
 from testbed.cluster import Cluster, Node, local
 from testbed.harness import wait_for
 from testbed.load import Load
 from testbed.resp import Closed
 from suites.consistency import cluster_histories as histories
 from suites.recovery.cluster_rebuild import lose_disk, votes
+import soak
 from temporary_cluster import temporary_cluster
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
@@ -180,18 +182,53 @@ def run(options: argparse.Namespace) -> None:
     print(f"\nverdict: PASS. {len(history)} STRONG operations are linearizable, and the replicas have converged.")
 
 
-def main() -> None:
+def positive(text: str) -> float:
+    if not 0 < float(text) < math.inf:
+        raise argparse.ArgumentTypeError("must be above 0")
+    return float(text)
+
+
+def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="./capstan chaos", description=__doc__)
-    parser.add_argument("scenario", choices=SCENARIOS)
-    parser.add_argument("--rounds", type=int, default=6, help="the number of faults, one after another (default 6)")
-    parser.add_argument("--nodes", type=int, choices=(3, 5, 7), default=3)
-    parser.add_argument("--seed", type=int, default=random.randrange(10**6), help="repeats the choice of faults")
+    parser.add_argument("scenario", choices=[*SCENARIOS, "soak"])
+    parser.add_argument("--rounds", type=int, help="the number of faults, one after another (default 6); not for soak")
+    parser.add_argument("--nodes", type=int, choices=(3, 5, 7), help="(default 3)")
+    parser.add_argument("--seed", type=int, help="repeats the random choices")
     parser.add_argument("--server", required=True, help=argparse.SUPPRESS)
+    group = parser.add_argument_group("soak", "Fails if memory, disk space, files, threads or the p99 keep growing.")
+    group.add_argument("--minutes", type=positive, help=f"(default 60; a verdict needs {growth.MIN_SECONDS // 60})")
+    group.add_argument("--rate", type=positive, help="requests per second (default 200)")
+    group.add_argument("--samples", metavar="FILE", help="where to write the measurements (default build/soak.jsonl)")
+    group.add_argument("--judge", metavar="FILE", help="judges the measurements of an earlier run, and starts nothing")
     options = parser.parse_args()
-    if options.rounds < 1:
+    defaults: dict[str, object] = {"nodes": 3, "seed": random.randrange(10**6)}
+    if options.scenario != "soak":
+        defaults |= {"rounds": 6}
+    elif options.judge is None:
+        defaults |= {"minutes": 60, "rate": 200, "samples": "build/soak.jsonl"}
+    else:
+        defaults = {"judge": None}
+    given = {name: value for name, value in vars(options).items() if value is not None}
+    for name in given.keys() - {"scenario", "server", *defaults}:
+        parser.error(f"--{name} does not apply to {'--judge' if 'judge' in defaults else options.scenario}")
+    if given.get("rounds", 1) < 1:
         parser.error("--rounds must be at least 1")
+    vars(options).update(defaults | given)
+    return options
+
+
+def main() -> None:
+    options = parse_options()
     try:
-        run(options)
+        if options.judge is not None:
+            soak.judge_file(options.judge)
+        elif options.scenario == "soak":
+            soak.run(options)
+        else:
+            run(options)
+    except growth.CannotJudge as reason:
+        print(f"\nverdict: NONE. {reason}")
+        sys.exit(2)
     except (AssertionError, OSError, Closed) as failure:
         print(f"\nverdict: FAIL. {failure}")
         sys.exit(1)

@@ -1,8 +1,14 @@
 """`./capstan chaos` reports every level and leaves nothing behind."""
 
+import json
+import os
+import pathlib
 import re
 
 from suites.start.demo import expect_nothing_left
+from suites.start.soak_verdict import run_of
+
+HEAVY = ["a_short_soak_runs_everything_but_gives_no_verdict"]
 
 
 def run_scenario(context, scenario, rounds):
@@ -21,3 +27,29 @@ def test_every_scenario(context):
     context.require_deep()
     for scenario in ("random-failures", "network-partition", "load-with-failures", "disk-faults"):
         run_scenario(context, scenario, 4)
+
+
+def test_a_short_soak_runs_everything_but_gives_no_verdict(context):
+    tree = context.tree()
+    admin = os.path.join(os.path.dirname(context.program), "capstan-admin")
+    os.symlink(admin, tree.path("build/release/bin/capstan-admin"))
+    status, said = tree.run("chaos", "soak", "--minutes", "0.1", "--seed", str(context.seed))
+    assert status == 2 and "verdict: NONE" in said and "too short" in said, said
+    assert re.search(r"3 backups, 1 failovers. Each of [1-9]\d* jobs was delivered once", said), said
+    samples = [json.loads(line) for line in pathlib.Path(tree.path("build/soak.jsonl")).read_text().splitlines()]
+    for name in ("n1: allocated memory", "n2: open files", "n3: disk space", "archiver: threads", "STRONG: p99"):
+        assert any(sample.get(name, 0) > 0 for sample in samples), name
+    expect_nothing_left(tree)
+
+
+def test_the_samples_of_a_soak_are_judged_again(context):
+    tree = context.tree()
+    file = pathlib.Path(tree.path("samples"))
+    for threads, status, verdict in ((lambda _: 9, 0, "PASS"),
+                                     (lambda s: s // 150, 1, "FAIL. These keep growing: n1: threads")):
+        file.write_text("".join(json.dumps(sample) + "\n" for sample in run_of("threads", threads)))
+        found = tree.run("chaos", "soak", "--judge", str(file))
+        assert found[0] == status and "verdict: " + verdict in found[1], found
+    file.write_text("[1]\n")
+    assert "Cannot read samples" in tree.refuses("chaos", "soak", "--judge", str(file))
+    assert "--rounds does not apply" in tree.refuses("chaos", "soak", "--rounds", "2")

@@ -1,0 +1,208 @@
+"""`./capstan chaos soak`: runs a steady load with backups, the archive and failovers, and looks for growth.
+
+Only the last node is ever restarted. The other nodes and the archiver live for the whole run, so their leaks add up.
+"""
+import argparse
+import contextlib
+import http.client
+import itertools
+import json
+import os
+import pathlib
+import tempfile
+import time
+from collections.abc import Iterator
+from typing import TextIO
+
+from testbed import growth
+from testbed.backup_tools import address
+from testbed.cluster import Cluster, Node, fields
+from testbed.harness import Process, free_port, info, wait_for
+from testbed.soak_load import LEVELS, SoakLoad
+from temporary_cluster import temporary_cluster
+
+SHARDS = 3
+# With the default limit, a journal under this load would need most of the run for its first cycle.
+DIRECTIVES = {"shards": SHARDS, "io-threads": 2, "journal-limit": "16mb", "journal-segment-size": "1mb",
+              "election-timeout": 1000}
+SAMPLE_S = 5
+FAILOVER_S = 150
+BACKUPS_PER_FAILOVER = 3
+DEADLINE_S = 120
+
+
+def configure(node: Node) -> None:
+    node.directives.update(DIRECTIVES, **{"http-port": free_port()})
+
+
+class Admin(Process):
+    """One run of capstan-admin, which is killed at the end of a `with` block."""
+
+    def __init__(self, program: str, folder: str, *arguments: str) -> None:
+        self.program, self.root, self.arguments = program, folder, arguments
+        self.log_path = os.path.join(folder, arguments[0] + ".log")
+
+    def command_line(self) -> list[str]:
+        return [self.program, *self.arguments]
+
+    def __enter__(self) -> "Admin":
+        pathlib.Path(self.log_path).write_text("")
+        self.spawn()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.kill()
+
+    def expect_success(self) -> None:
+        with self:
+            assert self.wait_exit(DEADLINE_S) == 0, f"{self.arguments[0]} failed:\n{self.log()[-2000:]}"
+
+
+def disk_bytes(folder: str) -> int:
+    total = 0
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            with contextlib.suppress(FileNotFoundError):
+                total += os.stat(os.path.join(parent, name)).st_blocks * 512
+    return total
+
+
+def measure_process(name: str, process: Process) -> growth.Sample:
+    assert process.is_running(), f"{name} has ended:\n{process.log()[-2000:]}"
+    return {f"{name}: resident memory": process.rss_bytes("RssAnon:") + process.rss_bytes("VmSwap:"),
+            f"{name}: open files": len(os.listdir(f"/proc/{process.pid}/fd")),
+            f"{name}: threads": len(os.listdir(f"/proc/{process.pid}/task"))}
+
+
+def measure_node(node: Node) -> growth.Sample:
+    sample = measure_process(node.name, node)
+    with contextlib.closing(http.client.HTTPConnection(node.host, node.directives["http-port"], DEADLINE_S)) as scraper:
+        scraper.request("GET", "/metrics")
+        assert b"kvstore_" in scraper.getresponse().read(), f"{node} serves no metrics"
+    with node.connect() as client:
+        found = info(client)
+    # The sawtooth of the Raft logs would hide a small leak. Resident memory still includes them.
+    log_bytes = sum(int(found[f"raft_shard{shard}"].rpartition("log_bytes=")[2]) for shard in range(SHARDS))
+    sample[f"{node}: allocated memory"] = int(found["used_memory"]) - log_bytes
+    sample[f"{node}: shards led"] = leaders(node).count(node.name)
+    return sample
+
+
+def leaders(node: Node) -> list[str]:
+    return [fields(shard)["leader"] for shard in node.call("CAPSTAN", "SHARDS").plain()]
+
+
+class Soak:
+    def __init__(self, cluster: Cluster, folder: str, options: argparse.Namespace) -> None:
+        self.cluster, self.folder = cluster, folder
+        *self.survivors, self.victim = cluster.nodes
+        self.program = os.path.join(os.path.dirname(cluster.program), "capstan-admin")
+        self.location = os.path.join(folder, "backups")
+        self.route = ("--from", address(*cluster.nodes), "--to", self.location)
+        self.archiver = self.admin("archive", *self.route)
+        self.load = SoakLoad(cluster.nodes, options.rate, options.seed)
+        self.duration_s = 60 * options.minutes
+        self.samples: list[growth.Sample] = []
+        self.failovers = self.backups = 0
+        self.began = time.monotonic()
+
+    def admin(self, *arguments: str) -> Admin:
+        return Admin(self.program, self.folder, *arguments)
+
+    def elapsed_s(self) -> float:
+        return time.monotonic() - self.began
+
+    def sample(self, file: TextIO) -> None:
+        sample = {"seconds": round(self.elapsed_s(), 1), "backups: disk space": disk_bytes(self.location),
+                  "requests": sum(client.requests for client in self.load.clients)}
+        sample |= measure_process("archiver", self.archiver)
+        for node in self.survivors:
+            sample |= measure_node(node)
+        for node in self.cluster.nodes:
+            sample[f"{node}: disk space"] = disk_bytes(node.directory)
+        for level in LEVELS:
+            if latencies := self.load.take_latencies_ms(level):
+                sample[f"{level}: p99"] = round(growth.quantile(latencies, 0.99), 2)
+        self.samples.append(sample)
+        print(json.dumps(sample), file=file, flush=True)
+
+    def back_up(self) -> None:
+        self.admin("backup", *self.route, "--keep", "3").expect_success()
+        self.backups += 1
+
+    def fail_over(self) -> None:
+        """Hands a shard to the victim and stops it, so that the survivors both lose and gain leadership."""
+        shard, crash = self.failovers % SHARDS, self.failovers % 2 == 0
+
+        def victim_leads() -> bool:
+            self.victim.ask("CAPSTAN", "TRANSFER", shard, self.victim.name)
+            return leaders(self.victim)[shard] == self.victim.name
+
+        wait_for(victim_leads, f"{self.victim} leads shard {shard}", DEADLINE_S, 0.1)
+        if crash:
+            self.victim.kill()
+        else:
+            assert self.victim.terminate() == 0, f"{self.victim} failed to stop:\n{self.victim.log()[-2000:]}"
+        names = {node.name for node in self.survivors}
+        self.load.wait_until(lambda: set(leaders(self.survivors[0])) <= names, "the other nodes lead", 0.1)
+        self.victim.start(DEADLINE_S)
+        self.failovers += 1
+        print(f"minute {self.elapsed_s() / 60:.1f}: {self.victim} was {'killed' if crash else 'stopped'} as a leader",
+              flush=True)
+
+    def schedule(self) -> Iterator[int]:
+        """Yields once per backup, when it is due. Even the shortest run has one failover."""
+        period_s = min(FAILOVER_S, self.duration_s) / BACKUPS_PER_FAILOVER
+        for number in itertools.count():
+            due_s = min((number + 0.5) * period_s, self.duration_s)
+            while self.elapsed_s() < due_s:
+                step_s = min(self.elapsed_s() + 1, due_s)
+                self.load.wait_until(lambda: self.elapsed_s() >= step_s, "time passes", 0.1)
+            if due_s == self.duration_s:
+                return
+            yield number
+
+    def run(self, file: TextIO) -> None:
+        self.load.repeat(self.sample, file, pause_s=min(SAMPLE_S, self.duration_s / 10))
+        with self.archiver:
+            with self.load:
+                for number in self.schedule():
+                    self.back_up()
+                    if number % BACKUPS_PER_FAILOVER == 1:
+                        self.fail_over()
+            self.sample(file)
+        assert self.victim.is_running(), f"{self.victim} has ended:\n{self.victim.log()[-2000:]}"
+        jobs = self.load.check_jobs()
+        self.admin("verify", self.location).expect_success()
+        assert any(sample[f"{node}: shards led"] for sample in self.samples for node in self.survivors), \
+            "no node that lived for the whole run has led a shard"
+        print(f"\n{self.samples[-1]['requests']} requests, {self.backups} backups, {self.failovers} failovers. "
+              f"Each of {jobs} jobs was delivered once, and the archive has no gap.")
+
+
+def judge(samples: list[growth.Sample]) -> None:
+    trends = growth.judge(samples)
+    print(f"\n{'quarter of the run':<28}{2:>9}{3:>9}{4:>9}", *trends, sep="\n")
+    growing = [trend.name for trend in trends if trend.grows]
+    assert not growing, "These keep growing: " + "; ".join(growing)
+    print("\nverdict: PASS. Nothing keeps growing.")
+
+
+def judge_file(path: str) -> None:
+    try:
+        with open(path, encoding="utf-8") as file:
+            judge([json.loads(line) for line in file])
+    except (OSError, ValueError, LookupError, TypeError) as error:
+        raise growth.CannotJudge(f"Cannot read samples from {path}: {error}") from None
+
+
+def run(options: argparse.Namespace) -> None:
+    print(f"soak: {options.nodes} nodes, {options.minutes:g} minutes, {options.rate:g} requests per second, "
+          f"seed {options.seed}, samples in {options.samples}", flush=True)
+    with (open(options.samples, "w", encoding="utf-8") as file,
+          temporary_cluster(os.path.abspath(options.server), options.nodes, "loopback", configure) as cluster,
+          tempfile.TemporaryDirectory(prefix="capstan-soak.") as folder):
+        cluster.wait_until_serves()
+        soak = Soak(cluster, folder, options)
+        soak.run(file)
+    judge(soak.samples)
