@@ -152,6 +152,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           commands/data/strings/set_options_test.cc commands/data/keys/slot_walk_test.cc
           commands/data/common/slicing_test.cc commands/data/common/version_text_test.cc eval/event_test.cc
           eval/field_deadlines_test.cc execution/batch_test.cc execution/shard_activity_test.cc process/machine_memory_test.cc
+          process/progress_pacer_test.cc
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
           eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc

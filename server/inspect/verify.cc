@@ -1,5 +1,6 @@
 // capstan-inspect verify: reads every journal frame and every entry of every data file.
 #include <fmt/format.h>
+#include <unistd.h>
 
 #include <algorithm>
 
@@ -8,6 +9,7 @@
 #include "lmdb-store/keyspace/scrubber.h"
 #include "server/inspect/inspect.h"
 #include "server/process/data_directory.h"
+#include "server/process/progress_pacer.h"
 
 namespace capstan::inspect {
 namespace {
@@ -34,11 +36,13 @@ class Verifier {
   uint64_t total_bytes_ = 0;
   uint64_t problems_ = 0;
   int64_t progress_at_ms_ = 0;
+  ProgressPacer pacer_;
 };
 
 void Verifier::begin(std::string path) {
   path_ = std::move(path);
   file_bytes_ = verified_bytes_ = 0;
+  pacer_ = {};
   progress_at_ms_ = monotonic_ms();
   std::fflush(stdout);
   fmt::print(stderr, "verifying {}\n", path_);
@@ -49,8 +53,8 @@ void Verifier::advance(uint64_t bytes) {
   total_bytes_ += bytes;
   if (monotonic_ms() - progress_at_ms_ < 1000) return;
   progress_at_ms_ = monotonic_ms();
-  fmt::print(stderr, "  {}{}\n", megabytes(verified_bytes_),
-             file_bytes_ ? " of at most " + megabytes(file_bytes_) : "");
+  const std::string line = megabytes(verified_bytes_) + (file_bytes_ ? " of at most " + megabytes(file_bytes_) : "");
+  if (isatty(STDERR_FILENO) != 0 || pacer_.is_due(line, progress_at_ms_)) fmt::print(stderr, "  {}\n", line);
 }
 
 void Verifier::problem(const std::string& text) {

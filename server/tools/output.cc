@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <iostream>
+#include <utility>
 
 #include "base/clock.h"
 #include "server/tools/backup/json_string.h"
@@ -73,23 +74,23 @@ std::string json_text(Json value) {
 }
 
 ProgressBar::~ProgressBar() {
-  if (!shown_.empty() && isatty(STDERR_FILENO) != 0) std::cerr << '\n';
+  if (!shown_.empty()) std::cerr << '\n';
 }
 
 void ProgressBar::show(double fraction, const std::string& detail) {
   constexpr size_t kWidth = 20;
+  if (!visible_) return;
   const auto percent = static_cast<size_t>(std::clamp(fraction, 0.0, 1.0) * 100);
+  const std::string text = std::to_string(percent) + "% " + detail;
+  if (isatty(STDERR_FILENO) == 0) {
+    // The suffix makes the end of a phase due at once.
+    if (pacer_.is_due(percent == 100 ? text + " (end)" : text, monotonic_ms())) std::cerr << text + "\n";
+    return;
+  }
+  if (std::exchange(shown_, text) == text) return;
   std::string bar(percent * kWidth / 100, '#');
   bar.resize(kWidth, '.');
-  const std::string line = "[" + bar + "] " + std::to_string(percent) + "% " + detail;
-  if (!visible_ || line == shown_) return;
-  // A log gets at most one line a second that differs only in the percentage.
-  if (isatty(STDERR_FILENO) == 0 && percent < 100 && shown_.ends_with("% " + detail) &&
-      monotonic_ms() < shown_ms_ + 1000)
-    return;
-  shown_ms_ = monotonic_ms();
-  shown_ = line;
-  std::cerr << (isatty(STDERR_FILENO) != 0 ? "\r" + line + "\x1b[K" : line + "\n");
+  std::cerr << "\r[" + bar + "] " + text + "\x1b[K";
 }
 
 }  // namespace capstan::tools

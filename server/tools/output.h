@@ -5,6 +5,7 @@
 #include <string_view>
 #include <vector>
 
+#include "server/process/progress_pacer.h"
 #include "server/tools/connection/printable.h"
 #include "server/tools/connection/server_connection.h"
 
@@ -25,7 +26,7 @@ Json findings_rows(const Findings& findings, const char* column);
 // A string that is not valid UTF-8 becomes {"hex": "…"}.
 std::string json_text(Json value);
 
-// On standard error: redrawn on a terminal, and elsewhere one line per change.
+// On standard error: a bar that is redrawn on a terminal, and elsewhere a few lines (see ProgressPacer).
 class ProgressBar {
  public:
   explicit ProgressBar(bool visible) : visible_(visible) {}
@@ -36,8 +37,8 @@ class ProgressBar {
 
  private:
   const bool visible_;
-  std::string shown_;
-  int64_t shown_ms_ = 0;
+  std::string shown_;  // on a terminal
+  ProgressPacer pacer_;
 };
 
 }  // namespace capstan::tools
