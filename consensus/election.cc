@@ -126,6 +126,7 @@ std::vector<Message> Group::vote_requests(MessageKind kind) const {
 }
 
 void Group::ask_for_votes(bool transfer) {
+  if (!transfer) ++unplanned_elections_;
   hard_state_ = {term() + 1, options_.self};
   held_.clear();
   role_ = Role::kCandidate;

@@ -198,6 +198,8 @@ class Group {
   Role role() const { return role_; }
   bool leads() const { return role_ == Role::kLeader; }
   Term term() const { return hard_state_.term; }
+  // The terms that this replica has begun without a leader's handover, since its construction.
+  uint64_t unplanned_elections() const { return unplanned_elections_; }
   const HardState& hard_state() const { return hard_state_; }
   PeerId self() const { return options_.self; }
   PeerId leader() const { return leader_; }  // kNoPeer: not known
@@ -379,6 +381,7 @@ class Group {
   // --- a candidate's
   absl::btree_set<PeerId> pre_votes_;  // for the next term
   absl::btree_set<PeerId> votes_;      // in this term; they still count while it asks for pre-votes again
+  uint64_t unplanned_elections_ = 0;
 
   // --- a leader's
   absl::btree_map<PeerId, Progress> peers_;

@@ -10,6 +10,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <span>
 #include <sstream>
 
 #include "base/check.h"
@@ -230,8 +231,17 @@ Result<> check_dates(const SSL_CTX* context, const NamedOption& file) {
   return {};
 }
 
+std::string serial_of(const X509* certificate) {
+  const ASN1_INTEGER* const serial = X509_get0_serialNumber(certificate);
+  std::string text;
+  for (const unsigned char byte : std::span(ASN1_STRING_get0_data(serial), ASN1_STRING_length(serial))) {
+    for (const int digit : {byte >> 4, byte & 15}) text += "0123456789ABCDEF"[digit];
+  }
+  return text;
+}
+
 // Only the chain counts, because a bundle may have unrelated authorities. Verifying builds it, whatever the result.
-void find_first_expiry(SSL_CTX* context, std::optional<CertificateExpiry>& first) {
+void add_expiries(SSL_CTX* context, std::set<CertificateExpiry>& expiries) {
   X509* const own = context == nullptr ? nullptr : SSL_CTX_get0_certificate(context);
   if (own == nullptr) return;
   STACK_OF(X509)* intermediates = nullptr;
@@ -244,11 +254,10 @@ void find_first_expiry(SSL_CTX* context, std::optional<CertificateExpiry>& first
   for (int i = 0; i < sk_X509_num(chain); ++i) {
     const X509* const certificate = sk_X509_value(chain, i);
     std::tm end{};
-    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) != 1 || (first && first->time_s <= timegm(&end)))
-      continue;
+    if (ASN1_TIME_to_tm(X509_get0_notAfter(certificate), &end) != 1) continue;
     char subject[256] = "";
     X509_NAME_oneline(X509_get_subject_name(certificate), subject, sizeof subject);
-    first = {timegm(&end), subject};
+    expiries.insert({timegm(&end), subject, serial_of(certificate)});
   }
 }
 
@@ -275,7 +284,7 @@ Result<std::shared_ptr<const TlsContext>> TlsContext::open(const TlsOptions& opt
       if (const Result<> done = step(made->get(), options); !done) return done.error();
     }
   }
-  for (SSL_CTX* const each : {made->context_, made->connecting_context_}) find_first_expiry(each, made->first_expiry_);
+  for (SSL_CTX* const each : {made->context_, made->connecting_context_}) add_expiries(each, made->expiries_);
   return std::shared_ptr<const TlsContext>(made);
 }
 

@@ -4,9 +4,11 @@
 // open connections keep the old one.
 #pragma once
 
+#include <compare>
 #include <cstdint>
 #include <memory>
 #include <optional>
+#include <set>
 #include <string>
 
 #include "base/result.h"
@@ -68,6 +70,9 @@ struct TlsOptions {
 struct CertificateExpiry {
   int64_t time_s = 0;  // Unix time
   std::string subject;
+  std::string serial;  // hexadecimal
+
+  auto operator<=>(const CertificateExpiry&) const = default;
 };
 
 class TlsContext {
@@ -82,8 +87,8 @@ class TlsContext {
   ssl_st* new_connection(ConnectionSide side, const std::string& host = {}) const;
   // Fails if the context's own certificate has expired or is not valid yet.
   Result<> check_validity_period() const;
-  // Among its own certificates and their issuers; nullopt if it has none.
-  const std::optional<CertificateExpiry>& first_expiry() const { return first_expiry_; }
+  // Of its own certificates and their issuers, the earliest first.
+  const std::set<CertificateExpiry>& expiries() const { return expiries_; }
 
   ssl_ctx_st* get() const { return context_; }
   TlsRole role() const { return role_; }
@@ -97,7 +102,7 @@ class TlsContext {
   const TlsRole role_;
   ssl_ctx_st* const context_;
   ssl_ctx_st* connecting_context_ = nullptr;  // of a peer that connects with client_cert_file
-  std::optional<CertificateExpiry> first_expiry_;
+  std::set<CertificateExpiry> expiries_;
 };
 
 }  // namespace capstan::cluster

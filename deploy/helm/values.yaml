@@ -44,7 +44,7 @@ tls:
 
 backup:
   enabled: true
-  # In UTC.
+  # In UTC. An alert fires after 26 hours without a backup; for a rarer schedule, set config.health-max-backup-age.
   schedule: "0 3 * * *"
   # The number of backups to keep.
   keep: 14

@@ -154,6 +154,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} ignores maxmemory or min-replicas-to-write until it is confirmed."
 
+      - alert: CapstanBackupOverdue
+        expr: kvstore_problem{problem="backup-overdue"} == 1
+        for: 1m
+        annotations:
+          summary: "{{ $labels.instance }} knows no complete backup within health-max-backup-age."
+
       - alert: CapstanArchiveLagging
         expr: kvstore_problem{problem="archive-lagging"} == 1
         for: 1m
@@ -223,10 +229,10 @@ groups:
           summary: "Reads or writes at {{ $labels.instance }} miss their quorum."
 
       - alert: CapstanFrequentElections
-        expr: delta(kvstore_raft_term[10m]) > 10
+        expr: sum without (instance, pod) (increase(kvstore_raft_unplanned_elections_total[10m])) > 5
         labels: {severity: warning}
         annotations:
-          summary: "Shard {{ $labels.shard }} had more than 10 elections in 10 minutes."
+          summary: "Shard {{ $labels.shard }} had more than 5 unplanned elections in 10 minutes."
 
       - alert: CapstanReplicationLag
         expr: kvstore_replication_lag_entries > 10000

@@ -117,6 +117,7 @@ void write_backup(InfoText& text, const InfoContext& context) {
   text.field("feed_subscribers", highest(&FeedStats::subscribers));
   text.field("feed_buffer_bytes", buffer_bytes);
   text.field("feed_loading", highest(&FeedStats::loading));
+  text.field("last_backup_time", highest(&FeedStats::last_backup_ms) / 1000);
   text.field("archive_enabled", highest(&FeedStats::archived));
   text.field("archive_lag_seconds", seconds(highest(&FeedStats::archive_lag_ms)));
   text.field("standby", highest(&FeedStats::standby));

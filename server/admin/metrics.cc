@@ -1,11 +1,15 @@
 #include "server/admin/metrics.h"
 
+#include <absl/strings/str_replace.h>
+
 #include <charconv>
+#include <filesystem>
 #include <map>
 #include <numeric>
 
 #include "lmdb-store/io/sync_timer.h"
 #include "server/admin/health/node_monitor.h"
+#include "server/config/tls_contexts.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 
@@ -26,12 +30,12 @@ class MetricsWriter {
   void sample(Labels labels, uint64_t value, std::string_view suffix = {}) {
     sample(labels, std::to_string(value), suffix);
   }
-  // Label values must not need escaping.
   void sample(Labels labels, std::string_view value, std::string_view suffix = {}) {
     text_.append(name_).append(suffix);
     std::string_view separator = "{";
     for (const auto& [label, text] : labels) {
-      text_.append(std::exchange(separator, ",")).append(label).append("=\"").append(text).append("\"");
+      text_.append(std::exchange(separator, ",")).append(label).append("=\"");
+      text_.append(absl::StrReplaceAll(text, {{"\\", "\\\\"}, {"\"", "\\\""}, {"\n", "\\n"}})).append("\"");
     }
     text_.append(labels.size() > 0 ? "} " : " ").append(value).append("\n");
   }
@@ -199,6 +203,8 @@ constexpr ShardMetric kShardMetrics[] = {
     {"raft_has_leader", "Whether this node knows a leader of the shard.",
      [](const ShardReport& s) -> uint64_t { return s.status.leads || !s.status.leader.empty(); }},
     {"raft_term", "The current Raft term.", [](const ShardReport& s) { return s.status.term; }},
+    {"raft_unplanned_elections_total", "Elections that this node has started without a leader's handover.",
+     [](const ShardReport& s) { return s.status.unplanned_elections; }},
     {"raft_commit_index", "The last Raft entry known to be committed.",
      [](const ShardReport& s) { return s.status.commit; }},
     {"raft_applied_index", "The last Raft entry applied.", [](const ShardReport& s) { return s.status.applied; }},
@@ -278,6 +284,39 @@ void write_journal_metrics(MetricsWriter& out, const NodeReport& report) {
   out.sample({}, full);
 }
 
+// ---- backups, disk and certificates; an unknown value has no sample
+
+void write_backup_age(MetricsWriter& out, const InfoContext& context) {
+  out.family("backup_age_seconds", "Age of the last complete backup, reported by the replicas of shard 0.");
+  for (const WorkerReport& worker : context.report) {
+    for (const ShardReport& shard : worker.shards) {
+      if (shard.id == 0 && shard.feed.last_backup_ms != 0)
+        out.sample({}, metric_seconds(std::max<int64_t>(context.now_ms - shard.feed.last_backup_ms, 0) * 1000));
+    }
+  }
+}
+
+void write_disk_metrics(MetricsWriter& out, const Settings& settings) {
+  std::error_code error;
+  const std::filesystem::space_info disk = std::filesystem::space(settings.directory, error);
+  if (error) return;
+  out.family("disk_free_bytes", "Space that the server may still use on the volume of its data directory.");
+  out.sample({}, disk.available);
+  out.family("disk_size_bytes", "The used and the free space of that volume.");
+  out.sample({}, disk.capacity - disk.free + disk.available);
+}
+
+void write_certificate_metrics(MetricsWriter& out, const InfoContext& context) {
+  out.family("certificate_expiry_seconds", "Time until a certificate in use, or one of its issuers, expires.");
+  if (!context.settings.tls_contexts) return;
+  std::set<std::pair<std::string, std::string>> written;  // two authorities may give out the same serial
+  for (const cluster::CertificateExpiry& each : context.settings.tls_contexts->expiries()) {
+    if (!written.emplace(each.subject, each.serial).second) continue;
+    out.sample({{"subject", each.subject}, {"serial", each.serial}},
+               std::to_string(each.time_s - context.now_ms / 1000));
+  }
+}
+
 void write_problem_metrics(MetricsWriter& out, Node& node) {
   const std::set<std::string_view> found = health::NodeMonitor::of(node).problem_names();
   out.family("problem", "Whether this node reports the problem. CAPSTAN HEALTH has the details and the remedy.");
@@ -300,6 +339,9 @@ std::string metrics_text(const InfoContext& context) {
   write_load_metrics(out, context.topology);
   write_peer_metrics(out, context.topology);
   write_journal_metrics(out, context.report);
+  write_backup_age(out, context);
+  write_disk_metrics(out, context.settings);
+  write_certificate_metrics(out, context);
   out.family("trace_spans_exported_total", "Spans that the collector accepted.");
   out.sample({}, SpanQueue::instance().exported.load());
   out.family("trace_spans_dropped_total", "Spans lost to a full queue or a failed export.");

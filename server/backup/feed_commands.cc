@@ -41,7 +41,9 @@ Outcome feed_details(Call& call, const FeedControl& control) {
 Outcome feed_note(Call& call) {
   const std::string_view name = call.args[3];
   const std::string_view text = call.args[5];
-  if (!name.starts_with(kExportSubscriberPrefix) || std::max(name.size(), text.size()) > kMaxSubscriberName)
+  const bool is_valid =
+      name == kLastBackupNote ? resp::parse_integer(text).value_or(0) > 0 : name.starts_with(kExportSubscriberPrefix);
+  if (!is_valid || std::max(name.size(), text.size()) > kMaxSubscriberName)
     return reply_error(call, kMalformedArgument);
   std::optional<CutOverNotes> notes = CutOverNotes::load(call.eval());
   if (!notes) return Outcome::kFetch;

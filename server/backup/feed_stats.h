@@ -11,6 +11,7 @@ struct FeedStats {
   int64_t archive_lag_ms = 0;
   int64_t standby_lag_ms = 0;
   int64_t export_lag_ms = 0;
+  int64_t last_backup_ms = 0;  // Unix time; 0: none is known
   bool archived = false;
   bool standby = false;
   bool loading = false;

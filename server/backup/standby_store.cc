@@ -1,6 +1,8 @@
 #include "server/backup/standby_store.h"
 
+#include "resp/number.h"
 #include "server/backup/change_import.h"
+#include "server/commands/data/dump/cut_over_notes.h"
 #include "server/commands/data/dump/import_marks.h"
 
 namespace capstan::backup {
@@ -142,6 +144,14 @@ StagedCopy::Phase applied_copy_phase(lmdb_store::Keyspace& keyspace) {
 
 TargetState::Role applied_role(lmdb_store::Keyspace& keyspace) {
   return applied_control(keyspace).value_or(FeedControl()).target.role;
+}
+
+int64_t applied_last_backup_ms(lmdb_store::Keyspace& keyspace) try {
+  const CutOverNotes notes = CutOverNotes::parse(applied_string(keyspace, kStandbyDatabase, kCutOverNotesKey));
+  const auto note = notes.all().find(kLastBackupNote);
+  return note == notes.all().end() ? 0 : resp::parse_integer(note->second).value_or(0);
+} catch (const lmdb_store::DamagedData&) {
+  return 0;
 }
 
 std::vector<rdb::UnfinishedImport> applied_imports(lmdb_store::Keyspace& keyspace, int64_t now_ms) try {

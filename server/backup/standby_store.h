@@ -52,6 +52,8 @@ std::optional<FeedControl> applied_control(lmdb_store::Keyspace& keyspace);
 // These describe the applied state. A damaged key counts as missing.
 StagedCopy::Phase applied_copy_phase(lmdb_store::Keyspace& keyspace);
 TargetState::Role applied_role(lmdb_store::Keyspace& keyspace);
+// Unix milliseconds; 0 if no backup is known. Only shard 0 has the time.
+int64_t applied_last_backup_ms(lmdb_store::Keyspace& keyspace);
 // Changes whenever applied_role() may have changed.
 uint64_t applied_role_version(const lmdb_store::Keyspace& keyspace);
 

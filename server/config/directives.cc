@@ -354,6 +354,8 @@ constexpr Directive kDirectives[] = {
         [](S& s, V v) { s.eventual_read_quorum = parse_quorum(v).value(); }),
     own("eventual-write-quorum", "QUORUM", parse_default_quorum,
         [](S& s, V v) { s.eventual_write_quorum = parse_quorum(v).value(); }),
+    integer("health-max-backup-age", "0", 0, kMaxInt,
+            [](S& s, V v) { s.health.max_backup_age_s = number_of<int64_t>(v); }),
     integer("health-max-lag", "60", 1, kMaxInt, [](S& s, V v) { s.health.max_lag_s = number_of<int64_t>(v); }),
     integer("health-max-sync-time", "2000", 1, kMaxInt,
             [](S& s, V v) { s.health.max_sync_ms = number_of<int64_t>(v); }),

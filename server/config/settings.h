@@ -57,6 +57,7 @@ struct CommandLogLimits {
 
 // The thresholds of the health checks.
 struct HealthLimits {
+  int64_t max_backup_age_s = 0;  // 0: no backups are expected
   int64_t max_lag_s = 60;
   int64_t max_sync_ms = 2000;
   int64_t min_certificate_days = 14;

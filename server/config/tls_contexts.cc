@@ -26,13 +26,12 @@ Result<> TlsContexts::check_validity_periods() const {
   return {};
 }
 
-std::optional<cluster::CertificateExpiry> TlsContexts::first_expiry() const {
-  std::optional<cluster::CertificateExpiry> first;
+std::set<cluster::CertificateExpiry> TlsContexts::expiries() const {
+  std::set<cluster::CertificateExpiry> all;
   for (const Context& context : {clients, peers, migrate ? *migrate : Context()}) {
-    if (context && context->first_expiry() && (!first || context->first_expiry()->time_s < first->time_s))
-      first = context->first_expiry();
+    if (context) all.insert(context->expiries().begin(), context->expiries().end());
   }
-  return first;
+  return all;
 }
 
 Result<> load_tls(Settings& settings) {

@@ -19,7 +19,7 @@ struct TlsContexts {
 
   // Fails if a certificate has expired or is not valid yet.
   Result<> check_validity_periods() const;
-  std::optional<cluster::CertificateExpiry> first_expiry() const;
+  std::set<cluster::CertificateExpiry> expiries() const;
 };
 
 // Reads the files into settings.tls_contexts.

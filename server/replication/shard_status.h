@@ -58,6 +58,7 @@ struct ShardStatus {
   bool leads = false;       // this node
   bool serves = false;      // it leads, and STRONG commands can be evaluated
   consensus::Term term = 0;
+  uint64_t unplanned_elections = 0;  // that this replica has started
   consensus::Index commit = 0;
   consensus::Index applied = 0;
   consensus::Index last = 0;

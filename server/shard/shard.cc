@@ -292,6 +292,7 @@ backup::FeedStats Shard::feed_stats() const {
   backup::FeedStats stats = parts_.feed.stats(wall_ms());
   stats.copying = backup::applied_copy_phase(*impl_->keyspace) != backup::StagedCopy::Phase::kNone;
   stats.loading &= !backup::installs_copy(*impl_->keyspace);
+  stats.last_backup_ms = backup::applied_last_backup_ms(*impl_->keyspace);
   return stats;
 }
 

@@ -100,6 +100,7 @@ Report run_backup(const GlobalOptions& options, const BackupArguments& arguments
   for (const backup::Backup& each : pruning.damaged) {
     if (each.id == taken.id) throw std::runtime_error("the new backup cannot be read back: " + each.error);
   }
+  announce_backup(source.client, taken);
   const bool prunes = arguments.retention.count != 0 || arguments.retention.days != 0;
   Report report = prunes ? pruning_report(pruning) : Report();
   report.fields.update(backup_row(taken));
@@ -259,6 +260,7 @@ void archive_until_stopped(const GlobalOptions& options, const BackupArguments& 
     backup::Backup taken = take_backup(backup_source.client, json_transport(backup_source),
                                        *open_store(location, false), arguments.read, [](double, const std::string&) {});
     if (store->encrypts() && !taken.has_users) log_feed_event(kNoUsersWarning);
+    announce_backup(backup_source.client, taken);
     return taken;
   };
   backup::Archiver archiver(source.client, *store, arguments.read, back_up, log_feed_event);

@@ -9,6 +9,9 @@
 {{- end }}
 
 {{- define "capstan.conf" -}}
+{{- if and .Values.backup.enabled (not (hasKey .Values.config "health-max-backup-age")) -}}
+health-max-backup-age 93600
+{{ end -}}
 {{- range $directive, $value := .Values.config }}
   {{- if not (kindIs "slice" $value) }}{{ $value = list $value }}{{ end }}
   {{- if not (kindIs "slice" (first $value)) }}{{ $value = list $value }}{{ end }}

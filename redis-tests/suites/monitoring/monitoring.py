@@ -11,6 +11,7 @@ from urllib.parse import quote
 
 import yaml
 
+from testbed.backup_tools import address, succeed
 from testbed.cluster import DEADLINE_S
 from testbed.entry_tree import ROOT
 from testbed.harness import free_port, wait_for
@@ -119,8 +120,10 @@ def provoke_failures(cluster, homes):
 def test_prometheus_scrapes_a_cluster(context):
     cluster = http_cluster(context, 4, {"enable-debug-command": "yes", "anti-entropy-interval": 0}, network="proxies")
     homes = [cluster[one["node"]] for one in Api(cluster.nodes[0]).expect(200, "GET /replicas/k")["replicas"]]
-    with prometheus(cluster.nodes) as wait_for_data:
-        wait_for_data("sum(up) == 4")
+    succeed(context, "backup", "--from", address(homes[0]), "--to", os.path.join(homes[0].root, "backups"))
+    with_tls, _ = http_server(context, {**context.authority("issuer").files("node"), "tls-port": free_port()})
+    with prometheus([*cluster.nodes, with_tls]) as wait_for_data:
+        wait_for_data("sum(up) == 5")
         outsider = cluster.others(*homes)
         for level in LEVELS:
             provoke(outsider, "forwarded_commands_total", lambda: outsider[0].call("CONSISTENCY", level, "GET", "k"))
@@ -133,7 +136,7 @@ def test_prometheus_scrapes_a_cluster(context):
         for name in re.findall(r"kvstore_\w+", (DEPLOY / "prometheus/alerts.yml").read_text()):
             wait_for_data(name)
     promtool("check", "config", str(DEPLOY / "prometheus/prometheus.yml"))
-    for node in homes[:2]:
+    for node in [*homes[:2], with_tls]:
         promtool("check", "metrics", input=Api(node).expect(200, "GET /metrics").decode())
 
 

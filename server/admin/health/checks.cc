@@ -24,6 +24,10 @@ void report(Findings& findings, const std::string& subject, std::string message,
   if (shard) finding.shards.insert(*shard);
 }
 
+std::string minute_text(int64_t unix_s) {
+  return absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(unix_s), absl::UTCTimeZone());
+}
+
 // The message continues "node n1 ".
 void report_own(const Facts& facts, Findings& findings, const std::string& message, std::optional<ShardId> shard = {}) {
   report(findings, facts.node, (facts.topology.clustered() ? "node " + facts.node + ' ' : "the node ") + message,
@@ -248,6 +252,19 @@ void find_archive_lag(const Facts& facts, Findings& findings) {
   find_lag(facts, findings, "the archive", &backup::FeedStats::archive_lag_ms);
 }
 
+// Without any backup, the age counts from the node's start, so that a new cluster has time for its first one.
+void find_overdue_backup(const Facts& facts, Findings& findings) {
+  const int64_t limit_ms = facts.settings->health.max_backup_age_s * 1000;
+  const auto replica = std::ranges::find(facts.replicas, 0, &ReplicaFacts::shard);
+  const auto is_catching_up = [](const ShardStatus& shard) { return shard.id == 0 && shard.catching_up; };
+  if (limit_ms == 0 || replica == facts.replicas.end() || std::ranges::any_of(facts.topology.shards(), is_catching_up))
+    return;
+  const int64_t last_ms = replica->feed.last_backup_ms;
+  if ((last_ms == 0 ? facts.uptime_ms : facts.now_ms - last_ms) <= limit_ms) return;
+  if (last_ms == 0) return report(findings, "", "no complete backup is known");
+  report_replicated(*replica, findings, "", "the last complete backup is from " + minute_text(last_ms / 1000));
+}
+
 void find_export_lag(const Facts& facts, Findings& findings) {
   find_lag(facts, findings, "an export", &backup::FeedStats::export_lag_ms);
 }
@@ -378,14 +395,15 @@ void find_unconfirmed_limits(const Facts& facts, Findings& findings) {
 template <bool has_expired>
 void find_certificates(const Facts& facts, Findings& findings) {
   constexpr int64_t kSecondsPerDay = 86'400;
-  const auto first = facts.settings->tls_contexts ? facts.settings->tls_contexts->first_expiry() : std::nullopt;
-  if (!first) return;
+  if (!facts.settings->tls_contexts) return;
+  const std::set<cluster::CertificateExpiry> expiries = facts.settings->tls_contexts->expiries();
+  if (expiries.empty()) return;
+  const auto first = expiries.begin();
   const int64_t left_s = first->time_s - facts.now_ms / 1000;
   if ((left_s < 0) != has_expired || left_s >= facts.settings->health.min_certificate_days * kSecondsPerDay) return;
-  report_own(
-      facts, findings,
-      StrCat("uses the certificate ", first->subject, has_expired ? ", which expired at " : ", which expires at ",
-             absl::FormatTime("%Y-%m-%d %H:%M UTC", absl::FromUnixSeconds(first->time_s), absl::UTCTimeZone())));
+  report_own(facts, findings,
+             StrCat("uses the certificate ", first->subject,
+                    has_expired ? ", which expired at " : ", which expires at ", minute_text(first->time_s)));
 }
 
 constexpr std::string_view kCertificateRemedy = "Replace the certificate's file, and send the server SIGHUP.";
@@ -450,6 +468,9 @@ constexpr Check kChecks[] = {
      "Give all nodes the same rules, for example with CAPSTAN CONFIG SET resolve."},
     {"limit-not-enforced", kWarning, find_unconfirmed_limits,
      "Confirm it with maxmemory-evict-old-data or min-replicas-enforce-old-data, or remove the limit."},
+    {"backup-overdue", kWarning, find_overdue_backup,
+     "Check the schedule and the log of capstan-admin backup, and run it now. If no backups are wanted, set "
+     "health-max-backup-age 0."},
     {"archive-lagging", kWarning, find_archive_lag,
      "Start capstan-admin archive, or check its storage. If the archive is no longer wanted, run archive --stop."},
     {"standby-lagging", kWarning, find_standby_lag,

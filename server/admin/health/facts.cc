@@ -79,6 +79,7 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
               .replicas = std::move(replicas),
               .node = own_name(worker.settings()),
               .now_ms = wall_ms(),
+              .uptime_ms = wall_ms() - node.started_ms(),
               .memory_bytes = memory_use().used_bytes,
               .clients = node.client_state().clients(),
               .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms(),

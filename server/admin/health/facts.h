@@ -46,6 +46,7 @@ struct Facts {
   std::vector<ReplicaFacts> replicas;  // of all workers
   std::string node;
   int64_t now_ms = 0;  // wall clock
+  int64_t uptime_ms = 0;
   uint64_t memory_bytes = 0;
   uint64_t clients = 0;
   // Of the file system, as df shows them.

@@ -13,6 +13,8 @@ inline constexpr uint8_t kFeedVersion = 1;
 inline constexpr std::string_view kArchiveSubscriber = "archive";
 inline constexpr std::string_view kChangesSubscriberPrefix = "changes ";
 inline constexpr std::string_view kExportSubscriberPrefix = "export ";  // the target's address follows
+// Shard 0's note with the Unix milliseconds of the last complete backup. It sorts last, so a full list keeps it.
+inline constexpr std::string_view kLastBackupNote = "last backup";
 // An export's changes stay this long after it has stored them, because its target may restart from an older RDB file.
 inline constexpr int64_t kExportMarginMs = 7'200'000;
 

@@ -248,6 +248,7 @@ void Replica::rebuilt(Index base) {
 void Replica::describe(ShardStatus& status, Time active_since) const {
   status.leads = group_.leads();
   status.term = group_.term();
+  status.unplanned_elections = group_.unplanned_elections();
   status.commit = group_.commit();
   status.applied = applied_;
   status.last = group_.log().last();

@@ -9,6 +9,7 @@
 #include "server/tools/backup/flush_tracker.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/ownership.h"
+#include "server/tools/connection/printable.h"
 
 namespace capstan::backup {
 namespace {
@@ -231,6 +232,14 @@ Backup take_backup(FeedClient& source, const JsonTransport& commands, ObjectStor
       if (attempt == kAttempts) throw TemporaryError(gap.what() + std::string("; try a larger --buffer-mb"));
     }
   }
+}
+
+void announce_backup(FeedClient& source, const Backup& backup) try {
+  source.call("SUBSCRIBE", 0, {std::string(kLastBackupNote), "NOTE", std::to_string(backup.manifest.finished_ms)});
+} catch (const std::runtime_error& error) {
+  if (is_reply_error(error, ErrorKind::kInvalid) || is_reply_error(error, ErrorKind::kUnsupported))
+    return;  // an earlier release
+  tools::print_warning("the source has not recorded the time of backup " + backup.id + ": " + error.what());
 }
 
 }  // namespace capstan::backup

@@ -11,5 +11,7 @@ namespace capstan::backup {
 // `commands` also leads to the source, and asks for its users.
 Backup take_backup(FeedClient& source, const JsonTransport& commands, ObjectStore& store, const ReadOptions& options,
                    const Progress& progress);
+// Tells the source that the backup is complete, for its metrics and alerts. A failure is only a warning.
+void announce_backup(FeedClient& source, const Backup& backup);
 
 }  // namespace capstan::backup

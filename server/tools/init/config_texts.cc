@@ -30,6 +30,9 @@ tls-auth-clients no
 requirepass-file /etc/capstan/password
 user prometheus on #$4 +capstan|metrics
 
+# Reports a problem after 26 hours without a complete backup.
+health-max-backup-age 93600
+
 cluster-secret-file /etc/capstan/cluster-secret
 cluster me $5
 $6)";

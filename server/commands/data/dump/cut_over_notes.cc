@@ -1,19 +1,17 @@
 #include "server/commands/data/dump/cut_over_notes.h"
 
 namespace capstan {
-namespace {
-
-// In kStandbyDatabase, because a key in kFeedDatabase makes every command look for import marks.
-constexpr std::string_view kCutOverNotesKey = "cut-overs";
-
-}  // namespace
 
 std::optional<CutOverNotes> CutOverNotes::load(Evaluation& eval) {
   const StringRead stored = eval.strings().get(KeyRef(kStandbyDatabase, kCutOverNotesKey));
   eval.lookups().take();  // no user's key
   if (stored.lookup == Lookup::kNotResident) return std::nullopt;
+  return parse(stored.value);
+}
+
+CutOverNotes CutOverNotes::parse(std::string_view stored) {
   CutOverNotes notes;
-  for (Decoder in(stored.value); in.remaining() > 0;) {
+  for (Decoder in(stored); in.remaining() > 0;) {
     const std::string_view name = in.bytes();
     notes.notes_.emplace(name, in.bytes());
   }

@@ -1,5 +1,6 @@
 // A shard's notes on the cut-overs of imports and exports. With them, capstan-admin refuses to overwrite a target that
-// clients have written since its cut-over (docs/migration.md, "After the cut-over").
+// clients have written since its cut-over (docs/migration.md, "After the cut-over"). Shard 0 also notes the time of the
+// last backup here.
 #pragma once
 
 #include <map>
@@ -10,8 +11,12 @@
 
 namespace capstan {
 
+// In kStandbyDatabase, because a key in kFeedDatabase makes every command look for import marks.
+inline constexpr std::string_view kCutOverNotesKey = "cut-overs";
+
 class CutOverNotes {
  public:
+  static CutOverNotes parse(std::string_view stored);
   // Includes pending changes. Returns nullopt if the row has to be fetched first.
   static std::optional<CutOverNotes> load(Evaluation& eval);
 
