@@ -78,7 +78,8 @@ def test_backups_without_users(context):
     secret = new_key(context)
     key, both = key_file(server, "key", secret), key_file(server, "both", "none", secret)
     with tempfile.TemporaryDirectory() as place:
-        text = output(context, "--user", "backup", "-a", "word", "backup", "--from", address(server), "--to", place, *key)
+        login = "--user", "backup", "-a", "word"
+        text = output(context, *login, "backup", "--from", address(server), "--to", place, *key)
         assert "is complete" in text and "+acl|list" in text
         assert not back_up(context, server, place, *both)["users"] and not files(place, "*.users")
         server.call("SET", "k", "v")

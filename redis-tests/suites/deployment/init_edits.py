@@ -1,4 +1,4 @@
-"""The options of capstan-admin init that change an existing directory. production.py runs a cluster from the results."""
+"""The options of capstan-admin init that change an existing directory. production.py runs the results."""
 
 import concurrent.futures
 import json

@@ -53,7 +53,7 @@ class Reader:
         return text + log.read_text()
 
     def rotate_the_secret(self, *numbers):
-        assert "still has" not in self.follow("Rotate the cluster secret")
+        assert "has not loaded" not in self.follow("Rotate the cluster secret")
         for number in numbers:
             self.run(f"ssh 10.0.0.{number} grep \"'secret is no longer accepted'\" /var/log/capstan/capstan.log")
 

@@ -76,7 +76,7 @@ def test_mistakes_are_reported_and_can_be_corrected(context):
     reload(first, "new")
     reload(second, "new")
     reload(third, "another")
-    expect_problem(context, first, "secret-rotation-unfinished", "still accepts the old cluster secret, and waits for n3")
+    expect_problem(context, first, "secret-rotation-unfinished", "accepts the old cluster secret, and waits for n3")
     assert problems(third, "LOCAL")[UNFINISHED]["message"].endswith("waits for n1, n2")
     for text, error in (("\n", "is empty"), ("x" * 1025, "over 1024 bytes"), (None, "not a regular file")):
         if text is None:
