@@ -6,12 +6,12 @@
 
 namespace capstan::json {
 
-ArrayLayout::ArrayLayout(ElementBuffer& elements, TextReader& reader, const std::string& address, Fragment text)
+ArrayLayout::ArrayLayout(ElementBuffer& elements, const std::string& address, uint32_t fingerprint, TextRange in_text)
     : elements_(elements),
       added_prefix_(added_prefix(address)),
-      removed_prefix_(removed_prefix(address, reader.fingerprint(text))),
-      in_text_(static_cast<uint32_t>(reader.child_count(text))),
-      removed_(elements.count(removed_prefix_, removed_prefix_ + slot_at(in_text_))),
+      removed_prefix_(removed_prefix(address, fingerprint)),
+      in_text_(in_text),
+      removed_(count_removals(in_text.end)),
       added_(elements.count(added_prefix_, tagged(address, kItemTag))) {}
 
 std::string ArrayLayout::added_prefix(const std::string& address) { return tagged(address, kAddedItemTag); }
@@ -22,24 +22,29 @@ std::string ArrayLayout::removed_prefix(const std::string& address, uint32_t fin
   return prefix;
 }
 
+size_t ArrayLayout::count_removals(uint32_t end) {
+  return elements_.count(removed_prefix_ + slot_at(in_text_.first), removed_prefix_ + slot_at(end));
+}
+
 size_t ArrayLayout::remaining_before(uint32_t index_in_text) {
-  if (index_in_text >= in_text_) return in_text_ - removed_;
-  return index_in_text -
-         (removed_ == 0 ? 0 : elements_.count(removed_prefix_, removed_prefix_ + slot_at(index_in_text)));
+  if (index_in_text >= in_text_.end) return text_items();
+  return index_in_text - in_text_.first - (removed_ == 0 ? 0 : count_removals(index_in_text));
 }
 
 size_t ArrayLayout::added_before(uint32_t index_in_text) {
-  if (index_in_text >= in_text_ || added_ == 0) return added_;
+  if (index_in_text >= in_text_.end || added_ == 0) return added_;
   return elements_.count(added_prefix_, added_prefix_ + slot_at(index_in_text + 1));
 }
 
-ArrayLayout::Item ArrayLayout::at(size_t index) {
-  const size_t inserted = in_text_ == 0 ? 0 : added_before(in_text_ - 1);
+ArrayLayout::Boundary ArrayLayout::before(size_t index) {
+  const size_t inserted = in_text_.size() == 0 ? 0 : added_before(in_text_.end - 1);
   const auto inserted_before = [&](uint32_t in_text) { return inserted == 0 ? 0 : added_before(in_text); };
+  const auto nth_in_text = [&](size_t n) {
+    return in_text_.first + static_cast<uint32_t>(std::min<size_t>(n, in_text_.size()));
+  };
   // Finds the first item of the text up to which the array has more than `index` items.
-  auto low = static_cast<uint32_t>(std::min<size_t>(index - std::min(index, inserted), in_text_));
-  auto high = static_cast<uint32_t>(std::min<size_t>(index + removed_, in_text_));
-  if (index >= in_text_ - removed_ + inserted) low = in_text_;
+  uint32_t low = index >= text_items() + inserted ? in_text_.end : nth_in_text(index - std::min(index, inserted));
+  uint32_t high = nth_in_text(index + removed_);
   while (low < high) {
     const uint32_t middle = low + (high - low) / 2;
     if (remaining_before(middle + 1) + inserted_before(middle) > index) {
@@ -48,9 +53,14 @@ ArrayLayout::Item ArrayLayout::at(size_t index) {
       low = middle + 1;
     }
   }
-  const size_t added_index = index - remaining_before(low);
-  if (low < in_text_ && added_index == inserted_before(low)) return {low};
-  return {.added = &elements_.at(added_prefix_, added_index)};
+  const size_t remaining = remaining_before(low);
+  return {low, remaining, index - remaining, low < in_text_.end && index - remaining == inserted_before(low)};
+}
+
+ArrayLayout::Item ArrayLayout::at(size_t index) {
+  const Boundary place = before(index);
+  if (place.is_before_text_item) return {place.index_in_text};
+  return {.added = &elements_.at(added_prefix_, place.added_items)};
 }
 
 std::vector<std::string> ArrayLayout::new_ids(size_t index, size_t count, LogId log) {

@@ -6,6 +6,7 @@
 
 #include "base/ids.h"
 #include "server/json/element_buffer.h"
+#include "server/json/elements.h"
 #include "server/json/text_reader.h"
 
 namespace capstan::json {
@@ -17,27 +18,39 @@ class ArrayLayout {
     uint32_t index_in_text = 0;
     const Stored* added = nullptr;
   };
+  // The place before an item. It counts the items of each kind that precede it.
+  struct Boundary {
+    uint32_t index_in_text = 0;  // of the next item of the text, which may be removed
+    size_t text_items = 0;       // without the removed ones
+    size_t added_items = 0;
+    bool is_before_text_item = false;
+  };
 
-  ArrayLayout(ElementBuffer& elements, TextReader& reader, const std::string& address, Fragment text);
+  // `in_text` has the items of the text that no cut has removed.
+  ArrayLayout(ElementBuffer& elements, const std::string& address, uint32_t fingerprint, TextRange in_text);
 
   // A slot completes these ids.
   static std::string added_prefix(const std::string& address);
   static std::string removed_prefix(const std::string& address, uint32_t fingerprint);
 
-  size_t size() const { return in_text_ - removed_ + added_; }
+  size_t size() const { return text_items() + added_; }
+  size_t text_items() const { return in_text_.size() - removed_; }
+  // Precondition: index <= size().
+  Boundary before(size_t index);
   // Precondition: index < size().
   Item at(size_t index);
   // Returns the ids for `count` items that `log` inserts before the index.
   std::vector<std::string> new_ids(size_t index, size_t count, LogId log);
 
  private:
+  size_t count_removals(uint32_t end);
   size_t remaining_before(uint32_t index_in_text);
   size_t added_before(uint32_t index_in_text);
 
   ElementBuffer& elements_;
   const std::string added_prefix_;
   const std::string removed_prefix_;
-  const uint32_t in_text_;
+  const TextRange in_text_;
   const size_t removed_;
   const size_t added_;
 };

@@ -10,8 +10,6 @@ namespace {
 
 // Stands for a value that an edit hides.
 constexpr std::string_view kPlaceholder = "null";
-// A shorter value is not worth a placeholder with its fingerprint.
-constexpr size_t kLeastReplacedBytes = 32;
 
 // An amendment changes one version. A sibling would keep its text, and lose the edits that are dropped.
 bool may_amend(const Fragment& text) { return text.element != nullptr && !text.element->has_siblings; }
@@ -63,30 +61,34 @@ std::string Compactor::compacted_value(Node& container) {
 
   const bool is_array = document_.type(container) == Type::kArray;
   const size_t children = document_.reader().child_count(container.value);
-  const bool drops_members = !is_array && children - existing.size() > kMostMergedEdits;
+  const bool drops_members = !is_array && children - existing.size() > kMostKeptRemovals;
   std::string text(1, is_array ? '[' : '{');
   uint32_t written = 0;
   uint32_t up_to_last_existing = 0;  // children, and their bytes
   size_t bytes_up_to_last_existing = text.size();
-  document_.reader().for_each_child(container.value, [&](std::string_view name, Fragment child) {
-    const bool exists = existing.contains(child.text.data());
-    if (!exists && drops_members && drop_deleted_member(container, name)) return;
-    if (written++ > 0) text += ',';
-    if (!is_array) text.append("\"").append(name).append("\":");
-    if (!exists) {
-      // A removed item holds its place, because the slots of later items are their indexes.
-      const std::string shorter = placeholder_for(child);
-      text += shorter.empty() ? child.stored_text() : shorter;
-      return;
-    }
-    const auto replacement = replacements.find(child.text.data());
-    text += replacement != replacements.end() ? replacement->second : child.stored_text();
-    up_to_last_existing = written;
-    bytes_up_to_last_existing = text.size();
-  });
-  if (is_array && written - up_to_last_existing > kMostMergedEdits) {
+  // The items before a cut only hold their places, and those behind it are dropped.
+  const TextRange uncut = is_array ? document_.uncut_items(container) : TextRange{0, UINT32_MAX};
+  for (; written < uncut.first; ++written) text += written > 0 ? ",0" : "0";
+  document_.reader().for_each_item(
+      container.value, uncut.first, uncut.size(), [&](std::string_view name, Fragment child) {
+        const bool exists = existing.contains(child.text.data());
+        if (!exists && drops_members && drop_deleted_member(container, name)) return;
+        if (written++ > 0) text += ',';
+        if (!is_array) text.append("\"").append(name).append("\":");
+        if (!exists) {
+          // A removed item holds its place, because the slots of later items are their indexes.
+          const std::string shorter = placeholder_for(child);
+          text += shorter.empty() ? child.stored_text() : shorter;
+          return;
+        }
+        const auto replacement = replacements.find(child.text.data());
+        text += replacement != replacements.end() ? replacement->second : child.stored_text();
+        up_to_last_existing = written;
+        bytes_up_to_last_existing = text.size();
+      });
+  if (is_array && written - up_to_last_existing > kMostKeptRemovals) {
     text.resize(bytes_up_to_last_existing);
-    drop_removals(container, up_to_last_existing, written);
+    drop_removals(container, up_to_last_existing);
   }
   text += is_array ? ']' : '}';
   if (text == container.value.text) return {};
@@ -108,11 +110,14 @@ bool Compactor::drop_deleted_member(Node& object, std::string_view escaped_name)
   return true;
 }
 
-// The items in [first, end) are no longer in the text.
-void Compactor::drop_removals(Node& array, uint32_t first, uint32_t end) {
+// The items from `first` on are no longer in the text.
+void Compactor::drop_removals(Node& array, uint32_t first) {
   const std::string prefix =
       ArrayLayout::removed_prefix(document_.address(array), document_.reader().fingerprint(array.value));
-  for (uint32_t index = first; index < end; ++index) erased_.push_back(prefix + slot_at(index));
+  for (const Stored* const edit : document_.elements().all(prefix)) {
+    const std::string_view slot = edit->id.substr(prefix.size());
+    if (slot.size() == kSlotIndexBytes && index_in_slot(slot) >= first) erased_.emplace_back(edit->id);
+  }
 }
 
 }  // namespace capstan::json

@@ -10,9 +10,11 @@
 
 namespace capstan::json {
 
-// Edits merge with concurrent writes, and take about 50 bytes each. A replicated shard gives that up only where one
-// command or one container has more of them than this.
-inline constexpr size_t kMostMergedEdits = 20'000;
+// A removal also applies to a concurrent assignment of the same text, and takes about 50 bytes. Compaction drops the
+// removals of a container that has more than this.
+inline constexpr size_t kMostKeptRemovals = 20'000;
+// A shorter value is not worth a placeholder with its fingerprint.
+inline constexpr size_t kLeastReplacedBytes = 32;
 
 class Compactor {
  public:
@@ -28,7 +30,7 @@ class Compactor {
   std::string placeholder_for(Fragment hidden);
 
   bool drop_deleted_member(Node& object, std::string_view escaped_name);
-  void drop_removals(Node& array, uint32_t first, uint32_t end);
+  void drop_removals(Node& array, uint32_t first);
   void amend(const Stored& element, std::string bytes);
 
   Document& document_;

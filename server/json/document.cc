@@ -166,12 +166,28 @@ std::string Document::address(Node& node) {
   return out;
 }
 
+TextRange Document::uncut_items(Node& array) {
+  TextRange range{0, static_cast<uint32_t>(reader_.child_count(open(array).value))};
+  // Compaction may have shortened a text that has a cut.
+  if (!array.has_edits || (range.end < kLeastCutItems && array.value.kept_fingerprint == 0)) return range;
+  for (const Stored* const cut :
+       edits_with(array, ArrayLayout::removed_prefix({}, reader_.fingerprint(array.value)).append(kCutPrefix)))
+    range = apply_cut(range, cut->id);
+  return range;
+}
+
+ArrayLayout Document::layout(Node& array) {
+  const TextRange in_text = uncut_items(array);
+  return {elements_, address(array), reader_.fingerprint(array.value), in_text};
+}
+
 std::optional<Node> Document::item_in_slot(Node& array, std::string_view slot) {
   Node child{.is_item = true};
   if (slot.size() > kSlotIndexBytes) {
     child.key = slot;
     child.original = whole(elements_.find(ArrayLayout::added_prefix(address(array)).append(slot)));
-  } else if (!elements_.contains(
+  } else if (uncut_items(array).contains(index_in_slot(slot)) &&
+             !elements_.contains(
                  ArrayLayout::removed_prefix(address(array), reader_.fingerprint(array.value)).append(slot))) {
     child.index = index_in_slot(slot);
     child.original = reader_.item(array.value, child.index);
@@ -368,7 +384,9 @@ void Document::for_each_item(Node& array, Visitor visit) {
   Edits added, removed;
   Keys edited;
   size_t slot_offset = 0;
+  TextRange in_text{0, UINT32_MAX};
   if (array.has_edits) {
+    in_text = uncut_items(array);
     edited = edited_children(array, kItemTag);
     added = edits_with(array, ArrayLayout::added_prefix({}));
     removed = edits_with(array, ArrayLayout::removed_prefix({}, reader_.fingerprint(array.value)));
@@ -387,7 +405,11 @@ void Document::for_each_item(Node& array, Visitor visit) {
     Node child = child_of(array, item, has_edits);
     visit(child);
   };
-  auto next_added = added.begin(), next_removed = removed.begin();
+  const auto removed_index = [&](const Stored* removal) {
+    return index_in_slot(removal->id.substr(slot_offset + sizeof array.fingerprint));
+  };
+  auto next_added = added.begin();
+  auto next_removed = std::ranges::lower_bound(removed, in_text.first, {}, removed_index);
   const auto show_added = [&](uint32_t last_gap) {
     for (; next_added != added.end(); ++next_added) {
       const std::string_view slot = (*next_added)->id.substr(slot_offset);
@@ -396,10 +418,10 @@ void Document::for_each_item(Node& array, Visitor visit) {
       show({.key = slot, .original = whole(*next_added), .is_item = true});
     }
   };
-  uint32_t index = 0;
-  reader_.for_each_child(array.value, [&](std::string_view, Fragment text) {
+  uint32_t index = in_text.first;
+  reader_.for_each_item(array.value, index, in_text.size(), [&](std::string_view, Fragment text) {
     show_added(index);
-    if (next_removed != removed.end() && (*next_removed)->id.ends_with(slot_at(index))) {
+    if (next_removed != removed.end() && removed_index(*next_removed) == index) {
       ++next_removed;
     } else {
       show({.original = text, .index = index, .is_item = true});

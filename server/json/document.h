@@ -91,7 +91,9 @@ class Document {
 
   // --- edits
   std::string address(Node& node);
-  ArrayLayout layout(Node& array) { return {elements_, reader_, address(array), open(array).value}; }
+  ArrayLayout layout(Node& array);
+  // Returns the items of the array's text that no cut has removed.
+  TextRange uncut_items(Node& array);
   // Follows an edit's address, and leaves the rest of the id in `id`. The result may be a missing member. It stops
   // early where a concurrent write hides the edit.
   Node& locate(std::string_view& id);

@@ -15,6 +15,8 @@ namespace {
 // Rewriting a member up to this size costs about as much as storing an edit.
 constexpr size_t kSmallMemberBytes = 2048;
 constexpr size_t kManyEdits = 1000;
+// A command runs in one piece. With more edits it could stall a leader until that is replaced, and so never commit.
+constexpr size_t kMostEdits = 250'000;
 // Above this, even a replicated shard assigns the array.
 constexpr size_t kLongSlotBytes = 512;
 // What an element takes beyond its id and value.
@@ -58,8 +60,6 @@ Editor::MemberChanges& Editor::changes_of(Node& node) {
   return found != changes_.end() ? found->second : changes_[elements_.keep(node.element_id())];
 }
 
-size_t Editor::most_edits() const { return must_merge() ? kMostMergedEdits : kManyEdits; }
-
 // A shortcut with the result of finish(): replaces a part of the open node's text in its member.
 bool Editor::splice(Node& node, std::string_view replaced, std::string_view text) {
   if (must_merge() || !options_.changes_once || elements_.may_have_edits() || !node.value.exists()) return false;
@@ -86,7 +86,9 @@ uint64_t Editor::take_position(std::string_view counter_id, uint64_t first) {
 
 void Editor::count_edit(Node& node, std::string_view id) {
   MemberChanges& changes = changes_of(node);
-  ++changes.edits;
+  std::string_view& common = changes.common_prefix;
+  common = changes.edits++ == 0 ? elements_.keep(id)
+                                : std::string_view(common.begin(), std::ranges::mismatch(common, id).in1);
   changes.edit_bytes += id.size() + kElementOverheadBytes;
 }
 
@@ -97,7 +99,9 @@ void Editor::put_edit(Node& node, std::string_view id, std::string_view bytes) {
 
 // Without text it deletes the member. Precondition: the node was opened before its edits were erased.
 void Editor::put_override(Node& node, std::string_view text, uint64_t position) {
-  if (node.value.element == node.original.element) changes_of(node).hidden_bytes += node.original.text.size();
+  const size_t hidden = node.original.text.size();
+  if (node.value.element == node.original.element && (!must_merge() || hidden >= kLeastReplacedBytes))
+    changes_of(node).hidden_bytes += hidden;
   put_edit(node, tagged(document_.address(node), text.empty() ? kDeletionTag : kValueTag),
            Override{text, document_.reader().fingerprint(node.original), position}.encode());
 }
@@ -205,10 +209,14 @@ void Editor::remove(Node& node) {
     std::string removals =
         ArrayLayout::removed_prefix(document_.address(parent), document_.reader().fingerprint(parent.value));
     put_edit(node, removals + node.slot(), "-");
-    if (removals == changes.removals) return;
-    changes.removals = std::move(removals);
-    changes.items_in_text = static_cast<uint32_t>(document_.reader().child_count(parent.value));
+    if (removals != changes.removals) note_removal(parent, changes, std::move(removals));
   }
+}
+
+void Editor::note_removal(Node& array, MemberChanges& changes, std::string removals) {
+  changes.removals = std::move(removals);
+  changes.uncut_items = document_.uncut_items(array);
+  changes.items_in_text = static_cast<uint32_t>(document_.reader().child_count(array.value));
 }
 
 void Editor::insert(Node& array, size_t index, std::span<const NewValue> values) {
@@ -234,9 +242,13 @@ void Editor::insert(Node& array, size_t index, std::span<const NewValue> values)
   if (ids.back().size() > address.size() + kLongSlotBytes) assign_items(array, {0, layout.size() + values.size()});
 }
 
+size_t Editor::max_assigned_bytes() const {
+  return std::min(options_.max_member_bytes, kMaxBytes - written_.bytes) / 2;
+}
+
 // Returns false if the text would be too long.
 bool Editor::assign_items(Node& array, ItemRange kept) {
-  Printer text(std::min(options_.max_member_bytes, kMaxBytes - written_.bytes) / 2);
+  Printer text(max_assigned_bytes());
   text.open("[");
   document_.for_each_in(array, kept, [&](Node& item) {
     text.element();
@@ -247,11 +259,52 @@ bool Editor::assign_items(Node& array, ItemRange kept) {
   return !text.overflowed();
 }
 
+size_t Editor::bytes_of(Node& array, TextRange items) {
+  if (items.size() == 0) return 0;
+  const std::string_view last = document_.reader().item(array.value, items.end - 1).text;
+  return static_cast<size_t>(last.data() + last.size() - document_.reader().item(array.value, items.first).text.data());
+}
+
+// Removes the items outside the boundaries. It visits their edits, but not the items of the text.
+void Editor::cut(Node& array, ArrayLayout::Boundary first, ArrayLayout::Boundary end) {
+  const TextRange kept =
+      first.text_items < end.text_items ? TextRange{first.index_in_text, end.index_in_text} : TextRange{};
+  MemberChanges& changes = changes_of(array);
+  changes.hidden_bytes += bytes_of(array, document_.uncut_items(array)) - bytes_of(array, kept);
+  const std::string address = document_.address(array), added_prefix = ArrayLayout::added_prefix(address);
+  std::string removals = ArrayLayout::removed_prefix(address, document_.reader().fingerprint(array.value));
+
+  const Edits added = elements_.all(added_prefix);
+  for (const Edits items : {added.first(first.added_items), added.subspan(end.added_items)}) {
+    for (const Stored* const item : items) {
+      Node node = document_.item_in_slot(array, item->id.substr(added_prefix.size())).value();
+      remove(node);
+    }
+  }
+  for (const Stored* const edit : elements_.all(tagged(address, kItemTag))) {
+    const std::string_view slot = Decoder(edit->id.substr(address.size() + 1)).bytes();
+    if (slot.size() > kSlotIndexBytes || kept.contains(index_in_slot(slot))) continue;
+    // Refunds what collect_garbage() has charged for the edit.
+    changes.hidden_bytes += (edit->id.size() + edit->bytes.size() + kElementOverheadBytes) / 2;
+    elements_.erase(edit->id);
+  }
+  for (const Stored* const edit : elements_.all(removals)) {  // with the earlier cuts
+    if (!kept.contains(index_in_slot(edit->id.substr(removals.size())))) elements_.erase(edit->id);
+  }
+  put_edit(array, removals + encode_cut(kept), kJsonCompactedMark);
+  note_removal(array, changes, std::move(removals));
+}
+
 void Editor::trim(Node& array, size_t first, size_t end) {
-  const size_t size = document_.child_count(array);
-  // Each removal from the text is an edit. Where many would outweigh the rest, that replaces the array.
-  const size_t removals = std::min(size - (end - first), document_.reader().child_count(array.value));
-  if (removals > std::max(most_edits(), end - first) && assign_items(array, {first, end - first})) return;
+  const size_t size = document_.child_count(array), kept = end - first;
+  const size_t most_removals = std::min(size - kept, document_.reader().child_count(array.value));
+  // An export copies the array again after a cut, so a cut must replace enough removals.
+  if (const size_t enough = std::max(kLeastCutItems, kept / kLeastCutItems); may_cut() && most_removals >= enough) {
+    ArrayLayout layout = document_.layout(array);
+    const ArrayLayout::Boundary from = layout.before(first), to = layout.before(end);
+    if (layout.text_items() - (to.text_items - from.text_items) >= enough) return cut(array, from, to);
+  }
+  if (!may_cut() && most_removals > std::max(kManyEdits, kept) && assign_items(array, {first, kept})) return;
   std::vector<Node> items;
   for (const ItemRange range : {ItemRange{0, first}, ItemRange{end, size - end}})
     document_.for_each_in(array, range, [&](Node& item) { items.push_back(item); });
@@ -270,15 +323,30 @@ bool Editor::rewrite(Node& member, size_t max_bytes) {
   return true;
 }
 
+// Replaces the command's edits by an assignment of the innermost value that contains them all.
+void Editor::assign_changed_value(Node& member, std::string_view common_prefix) {
+  std::string_view address = address_in(common_prefix);
+  Node& changed = document_.locate(address);
+  if (changed.is_element()) return void(rewrite(member));
+  if (!document_.exists(changed)) return;
+  Printer text(max_assigned_bytes());
+  print(document_, changed, text);
+  if (!text.overflowed()) assign(changed, {std::move(text.text())});
+}
+
 void Editor::finish_member(Node& member, const MemberChanges& changes) {
   if (!options_.stores_edits) {
     if (!rewrite(member)) reject(kTooLarge);
     return;
   }
+  if (may_cut() && changes.edits > kMostEdits) {
+    assign_changed_value(member, changes.common_prefix);
+    if (!document_.open(member).has_edits) return;
+  }
   const std::string address = document_.address(member);
   const size_t text_bytes = document_.open(member).original.text.size();
   const uint64_t stored_edits = elements_.count_stored(address, tagged(address, kEndTag));
-  const bool changes_most = changes.edits > most_edits() && changes.edit_bytes > text_bytes / 2;
+  const bool changes_most = !may_cut() && changes.edits > kManyEdits && changes.edit_bytes > text_bytes / 2;
   const bool is_cheap = text_bytes <= kSmallMemberBytes || changes.hidden_bytes > text_bytes / 2;
   if (stored_edits == 0 && (changes_most || (is_cheap && !must_merge())) && rewrite(member)) return;
   if (!is_weak()) return collect_garbage(member, changes, stored_edits);
@@ -314,9 +382,11 @@ void Editor::collect_garbage(Node& member, const MemberChanges& changes, uint64_
   int64_t garbage = before + static_cast<int64_t>(changes.hidden_bytes);
   // Once no item of an array's text remains, its removals are garbage too. They count twice, because earlier attempts
   // have charged for them.
-  if (const uint32_t items = changes.items_in_text;
-      items > kMostMergedEdits && elements_.count(changes.removals, changes.removals + slot_at(items)) == items)
-    garbage += static_cast<int64_t>(2 * size_t{items} * (changes.removals.size() + 2 * kElementOverheadBytes));
+  if (const auto [first, end] = changes.uncut_items;
+      changes.items_in_text > (first == end ? 0 : kMostKeptRemovals) &&
+      elements_.count(changes.removals + slot_at(first), changes.removals + slot_at(end)) == end - first)
+    garbage +=
+        static_cast<int64_t>(2 * size_t{changes.items_in_text} * (changes.removals.size() + 2 * kElementOverheadBytes));
   if (is_worth_freeing(garbage + static_cast<int64_t>(must_merge() ? 0 : changes.edit_bytes), text_bytes,
                        stored_edits)) {
     // Earlier writes have paid for this work, so it must not make the command fail.

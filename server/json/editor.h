@@ -16,7 +16,7 @@ struct WriteOptions {
   LogId log;
   bool is_replicated = false;  // writes may be concurrent
   bool stores_edits = true;    // otherwise every changed member is rewritten
-  bool may_compact = true;     // all nodes can read compacted text
+  bool may_compact = true;     // all nodes can read compacted text and cuts
   bool changes_once = false;   // the command calls assign(), increment() or insert() once, and then uses no node
   size_t max_member_bytes = kMaxBytes;
 };
@@ -49,16 +49,17 @@ class Editor {
     size_t hidden_bytes = 0;
     size_t edits = 0;
     size_t edit_bytes = 0;
+    std::string_view common_prefix;  // of the edits' ids
     // Of the last array from whose text an item was removed: the prefix of its removals, and the items in that text.
     std::string removals;
     uint32_t items_in_text = 0;
+    TextRange uncut_items;
   };
 
   bool is_weak() const { return options_.is_replicated && !options_.log.agreed(); }
   // Whether to avoid rewrites. They assign the whole member, and so override concurrent writes within it.
   bool must_merge() const { return options_.is_replicated && options_.stores_edits; }
-  // A command that needs more edits assigns their array or member instead.
-  size_t most_edits() const;
+  bool may_cut() const { return must_merge() && options_.may_compact; }
   void make_room(const NewValue& value, unsigned depth);
   MemberChanges& changes_of(Node& node);
   bool splice(Node& node, std::string_view replaced, std::string_view text);
@@ -70,7 +71,12 @@ class Editor {
   void assign_root(std::string_view text);
   void assign_top_member(Node& node, std::string_view text);
   void erase_edits(Node& node);
+  void note_removal(Node& array, MemberChanges& changes, std::string removals);
+  void cut(Node& array, ArrayLayout::Boundary first, ArrayLayout::Boundary end);
+  size_t bytes_of(Node& array, TextRange items);
+  size_t max_assigned_bytes() const;
   bool assign_items(Node& array, ItemRange kept);
+  void assign_changed_value(Node& member, std::string_view common_prefix);
   void finish_member(Node& member, const MemberChanges& changes);
   void collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits);
   bool is_worth_freeing(int64_t garbage, size_t text_bytes, uint64_t edits) const;

@@ -37,14 +37,20 @@ std::string_view element_of_edit(std::string_view id) {
   return in.u8() == kMemberTag ? in.bytes() : kJsonRootId;
 }
 
-bool is_layout_edit(std::string_view id) {
-  Decoder in(id.substr(kJsonEditPrefix.size()));
-  for (;;) {
+std::string_view address_in(std::string_view id) {
+  for (Decoder in(id.substr(kJsonEditPrefix.size()));;) {
+    const std::string_view address = id.substr(0, id.size() - in.remaining());
     const auto tag = static_cast<char>(in.u8());
-    if (!in.ok() || (tag != kMemberTag && tag != kItemTag)) return tag == kAddedItemTag || tag == kRemovedItemTag;
+    if (tag != kMemberTag && tag != kItemTag) return address;
     in.bytes();
     if (tag == kItemTag) in.u32();
+    if (!in.ok()) return address;
   }
+}
+
+bool is_layout_edit(std::string_view id) {
+  id.remove_prefix(address_in(id).size());
+  return id.starts_with(kAddedItemTag) || id.starts_with(kRemovedItemTag);
 }
 
 std::string slot_at(uint32_t index) {
@@ -54,6 +60,15 @@ std::string slot_at(uint32_t index) {
 }
 
 uint32_t index_in_slot(std::string_view slot) { return __builtin_bswap32(Decoder(slot).u32()); }
+
+std::string encode_cut(TextRange kept) { return std::string(kCutPrefix) + slot_at(kept.first) + slot_at(kept.end); }
+
+TextRange apply_cut(TextRange range, std::string_view id) {
+  const std::string_view bounds = id.substr(id.size() - 2 * kSlotIndexBytes);
+  const uint32_t first = range.clamp(index_in_slot(bounds));
+  const uint32_t end = range.clamp(index_in_slot(bounds.substr(kSlotIndexBytes)));
+  return first < end ? TextRange{first, end} : TextRange{};
+}
 
 std::string Override::encode() const {
   std::string bytes(text.empty() ? "-" : text);

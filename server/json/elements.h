@@ -5,6 +5,7 @@
 // a value are one range of ids.
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -34,7 +35,7 @@ enum Tag : char {
   kAddedItemTag = 'a',     // then a slot; the value is the item's text
   kItemTag = 'i',          // then a slot and the fingerprint of the item's text: the address of an item
   kMemberTag = 'm',        // then a name: the address of a member
-  kRemovedItemTag = 'r',   // then the fingerprint of the array's text, and a slot
+  kRemovedItemTag = 'r',   // then the fingerprint of the array's text, and a slot or a cut
   kEndTag = 'z',           // above all ids within the address
 };
 
@@ -45,6 +46,8 @@ void append_step(std::string& address, Tag tag, std::string_view name_or_slot);
 std::string address_of_element(std::string_view id);
 // The id of the top-level member or root element that an edit lies in.
 std::string_view element_of_edit(std::string_view id);
+// Returns the longest address with which an edit's id, or the beginning of one, starts.
+std::string_view address_in(std::string_view id);
 // Whether the edit adds or removes an item of an array.
 bool is_layout_edit(std::string_view id);
 
@@ -54,6 +57,23 @@ inline constexpr uint32_t kLastGap = UINT32_MAX;
 inline constexpr size_t kSlotIndexBytes = 4;
 std::string slot_at(uint32_t index);
 uint32_t index_in_slot(std::string_view slot);
+
+// The items of an array's text that have an index in [first, end).
+struct TextRange {
+  uint32_t first = 0;
+  uint32_t end = 0;
+
+  uint32_t size() const { return end - first; }
+  bool contains(uint32_t index) const { return index >= first && index < end; }
+  uint32_t clamp(uint32_t index) const { return std::clamp(index, first, end); }
+};
+
+// A *cut* removes all items of the text outside a range, in one edit. Cuts sort after the slots of removed items.
+inline constexpr std::string_view kCutPrefix = "\xff\xff\xff\xff";
+inline constexpr size_t kLeastCutItems = 64;
+std::string encode_cut(TextRange kept);
+// Returns the part of `range` that the cut at the end of `id` keeps.
+TextRange apply_cut(TextRange range, std::string_view id);
 
 // Replaces or deletes a value of the text.
 struct Override {

@@ -10,6 +10,9 @@
 namespace capstan::json {
 namespace {
 
+// Set in the encoded end of an ItemStep's range if its first index follows.
+constexpr uint32_t kHasFirstItem = 1U << 31;
+
 // A node, or the removed item in a slot of that node.
 struct ChangedValue {
   Node* node = nullptr;
@@ -38,8 +41,9 @@ std::optional<ChangedValue> change_by(Document& document, std::string_view id) {
   Decoder in(id.substr(1));
   if (tag == kRemovedItemTag && in.u32() != document.reader().fingerprint(node.value)) return std::nullopt;
   const std::string_view slot = in.rest();
-  // A compaction has dropped the item. It was removed before, so the reader no longer has it.
-  if (tag == kRemovedItemTag && index_in_slot(slot) >= document.reader().child_count(node.value)) return std::nullopt;
+  if (tag == kRemovedItemTag && slot.starts_with(kCutPrefix)) return ChangedValue{&node};
+  // A cut or a compaction has dropped the item, so the reader no longer has it.
+  if (tag == kRemovedItemTag && !document.uncut_items(node).contains(index_in_slot(slot))) return std::nullopt;
   const std::optional<Node> item = document.item_in_slot(node, slot);
   return item ? ChangedValue{&document.open(document.keep(*item))} : ChangedValue{&node, slot};
 }
@@ -55,7 +59,7 @@ std::string prefix_of(Document& document, const ChangedValue& change) {
 
 void add_item_step(Document& document, Node& array, std::string slot, Patch& patch) {
   patch.items.push_back({document.address(array), document.reader().fingerprint(array.value),
-                         static_cast<uint32_t>(document.reader().child_count(array.value)), std::move(slot)});
+                         document.uncut_items(array), std::move(slot)});
 }
 
 void add_path(Document& document, Node& node, Patch& patch) {
@@ -113,7 +117,8 @@ void Patch::encode(std::string& bytes) const {
   for (const ItemStep& item : items) {
     out.bytes(item.array_address);
     out.u32(item.fingerprint);
-    out.u32(item.items_in_text);
+    out.u32(item.in_text.end | (item.in_text.first != 0 ? kHasFirstItem : 0));
+    if (item.in_text.first != 0) out.u32(item.in_text.first);
     out.bytes(item.slot);
     out.bytes(item.path);
   }
@@ -126,7 +131,11 @@ bool Patch::decode(Decoder& in) {
   const auto next = [&] { return std::string(in.bytes()); };
   *this = {next(), {}, next(), next(), {}};
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) {
-    ItemStep item{next(), in.u32(), in.u32(), next(), next()};
+    ItemStep item{next(), in.u32(), {0, in.u32()}, {}};
+    if ((item.in_text.end & kHasFirstItem) != 0) item.in_text = {in.u32(), item.in_text.end & ~kHasFirstItem};
+    if (item.in_text.first > item.in_text.end) in.fail();
+    item.slot = next();
+    item.path = next();
     items.push_back(std::move(item));
   }
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) layout_edits.push_back(next());

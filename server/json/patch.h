@@ -16,7 +16,7 @@ struct Patch {
   struct ItemStep {
     std::string array_address;
     uint32_t fingerprint = 0;  // of the array's text
-    uint32_t items_in_text = 0;
+    TextRange in_text;         // the items that no cut has removed
     std::string slot;
     std::string path = {};  // the member steps that follow
   };

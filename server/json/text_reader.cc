@@ -127,6 +127,19 @@ const Outline::LargeValue& with_starts(Outline& outline, Fragment container) {
   return value;
 }
 
+// Returns a cursor whose next() finds the item.
+ChildCursor cursor_before(Fragment array, Outline* outline, size_t index) {
+  ChildCursor cursor{array, outline};
+  if (outline != nullptr && index > 0) {
+    const auto& starts = with_starts(*outline, array).starts;
+    const auto& [first, offset] = *std::prev(std::ranges::upper_bound(starts, index, {}, &Outline::Start::first));
+    index -= first;
+    cursor.at = offset;
+  }
+  while (index > 0 && cursor.next()) --index;
+  return cursor;
+}
+
 }  // namespace
 
 Fragment Fragment::with_suffix(const Stored* element, std::string_view stored_text) {
@@ -162,8 +175,10 @@ Outline* TextReader::outline_of(Fragment value) {
   return outline.get();
 }
 
-void TextReader::for_each_child(Fragment container, Visitor visit) {
-  for (ChildCursor cursor{container, outline_of(container)}; cursor.next();) {
+void TextReader::for_each_child(Fragment container, Visitor visit) { for_each_item(container, 0, SIZE_MAX, visit); }
+
+void TextReader::for_each_item(Fragment array, size_t first, size_t count, Visitor visit) {
+  for (ChildCursor cursor = cursor_before(array, outline_of(array), first); count > 0 && cursor.next(); --count) {
     budget_.charge(1 + (cursor.name.size() + std::min(cursor.child.text.size(), kLargeTextBytes)) / 64);
     visit(cursor.name, cursor.child);
   }
@@ -182,19 +197,9 @@ size_t TextReader::child_count(Fragment container) {
 }
 
 Fragment TextReader::item(Fragment array, size_t index) {
-  Outline* const outline = outline_of(array);
-  ChildCursor cursor{array, outline};
-  if (outline != nullptr) {
-    const auto& starts = with_starts(*outline, array).starts;
-    const auto& [first, offset] = *std::prev(std::ranges::upper_bound(starts, index, {}, &Outline::Start::first));
-    index -= first;
-    cursor.at = offset;
-  }
   budget_.charge(1 + std::min(array.text.size(), kBytesBetweenItemStarts) / 64);
-  while (cursor.next()) {
-    if (index-- == 0) return cursor.child;
-  }
-  return {};
+  ChildCursor cursor = cursor_before(array, outline_of(array), index);
+  return cursor.next() ? cursor.child : Fragment();
 }
 
 Fragment TextReader::member(Fragment object, std::string_view escaped_name) {

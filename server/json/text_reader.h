@@ -49,7 +49,9 @@ class TextReader {
   explicit TextReader(Budget& budget) : budget_(budget) {}
 
   void for_each_child(Fragment container, Visitor visit);
-  // The same for a text that is not stored and is read only once.
+  // Visits `count` items from an index on, or as many as the array has.
+  void for_each_item(Fragment array, size_t first, size_t count, Visitor visit);
+  // Like for_each_child(), for a text that is not stored and is read only once.
   static void split_object(std::string_view text, Visitor visit);
   size_t child_count(Fragment container);
   // Both return an empty fragment if the child is missing.

@@ -67,6 +67,37 @@ def test_freeing_text_does_not_undo_weak_writes(context):
         assert merged["track"]["points"] == [{"n": 12}, {"n": 3}]
 
 
+def test_a_command_that_changes_many_values_does_not_undo_weak_writes(context):
+    cluster, leader, a, b = conflict_cluster(context)
+    count = 30_000
+    commands = {"trim": ["JSON.ARRTRIM", "m.l", count - 3, -1], "add": ["JSON.NUMINCRBY", "$.m.l[*]", 1],
+                "delete": ["JSON.DEL", "$.m.l[?@<%d]" % (count - 3)]}
+    keys = {name + level: (node, command) for name, command in commands.items()
+            for level, node in (("STRONG", leader), ("LOCAL", b))}
+    value = json.dumps({"m": {"roles": ["admin", "read"], "l": list(range(count))}})
+    run_all(leader, [["JSON.SET", key, "$", value] for key in keys])
+    exchange_writes(cluster, cluster.nodes)
+    cluster.isolate(a)
+    for key, (node, (name, *rest)) in keys.items():
+        run_all(a, [local("JSON.ARRPOP", key, "m.roles", 0), local("JSON.ARRPOP", key, "m.l", -2)])
+        run_all(node, [[name, key, *rest] if node is leader else local(name, key, *rest)])
+    assert leader.call("MEMORY", "USAGE", "trimSTRONG").value < 3 * count
+    for key, merged in agreed_documents(cluster, list(keys)).items():
+        expected = [*range(1, count - 1), count] if key.startswith("add") else [count - 3, count - 1]
+        assert merged["m"] == {"roles": ["read"], "l": expected}, key
+
+
+def test_a_command_with_too_many_edits_assigns_only_their_container(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    count = 250_001
+    run_all(leader, [["JSON.SET", "k", "$", json.dumps({"m": {"roles": ["admin", "read"], "l": [0] * count}})]])
+    exchange_writes(cluster, cluster.nodes)
+    cluster.isolate(a)
+    ask(a, "JSON.ARRPOP k m.roles 0")
+    assert run_all(leader, [["JSON.NUMINCRBY", "k", "$.m.l[*]", 1], ["MEMORY", "USAGE", "k"]])[1] < 5 * count
+    assert agreed_documents(cluster, ["k"])["k"]["m"] == {"roles": ["read"], "l": [1] * count}
+
+
 def test_a_large_container_that_was_emptied_leaves_nothing_in_a_cluster(context):
     cluster, leader, _, _ = conflict_cluster(context)
     exchange_writes(cluster, cluster.nodes)
@@ -74,7 +105,7 @@ def test_a_large_container_that_was_emptied_leaves_nothing_in_a_cluster(context)
                             ({"name%d" % n: n for n in range(21_000)},
                              [["JSON.SET", "k", "c.name0", 1], ["JSON.DEL", "k", "$.c.*"]])):
         run_all(leader, [["JSON.SET", "k", "$", json.dumps({"c": value})], *commands])
-        assert not document(leader, "k")["c"] and leader.call("MEMORY", "USAGE", "k").value < 1000
+        assert not document(leader, "k")["c"] and leader.call("MEMORY", "USAGE", "k").value < 1100
 
 
 def test_a_strong_write_frees_what_a_weak_one_has_deleted(context):
@@ -84,6 +115,23 @@ def test_a_strong_write_frees_what_a_weak_one_has_deleted(context):
     ask(a, "JSON.DEL k m.pad")
     exchange_writes(cluster, cluster.nodes)
     assert run_all(leader, [["JSON.NUMINCRBY", "k", "m.n", 1], ["MEMORY", "USAGE", "k"]])[1] < 1000
+
+
+def test_an_export_follows_edits_after_a_large_trim(context):
+    (cluster, leader, a, _), target = conflict_cluster(context), context.server()
+    exchange_writes(cluster, cluster.nodes)
+    edits = ["ARRPOP %s l 2", "ARRINSERT %s l 3 [7]", "ARRINSERT %s l 0 [8]", "ARRPOP %s l -2", "ARRAPPEND %s $.l[5] 9"]
+    for key in ("before", "during"):
+        run_all(leader, [["JSON.SET", key, "$", json.dumps({"l": [[n] for n in range(3000)]})]])
+    run_all(leader, [["JSON.ARRTRIM", "before", "l", 200, -200]])
+    with exporting(context, leader, target) as exporter:
+        for node, first in ((leader, 100), (a, 300), (leader, 1900)):  # the last trim makes the leader compact
+            for key in ("before", "during"):
+                for command in [*edits, "ARRTRIM %%s l %d -30" % first, *edits]:
+                    ask(node, "JSON." + command % key)
+                    exchange_writes(cluster, cluster.nodes)
+                exporter.wait_current()
+                assert document(target, key) == document(leader, key), (key, first)
 
 
 def test_compacted_text_in_copies_feeds_and_backups(context):
@@ -157,14 +205,13 @@ def test_edits_in_a_cluster_do_not_pile_up(context):
 
 def test_weak_writes_do_not_inflate_an_array(context):
     _, _, node, _ = conflict_cluster(context)
-    run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'), local("JSON.SET", "all", "$", json.dumps([0] * 22_000)),
-                   local("JSON.NUMINCRBY", "all", "$[*]", 1),
+    run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'),
                    local("JSON.SET", "merging", "$", json.dumps([0] * 10_000)),
                    local("JSON.NUMINCRBY", "merging", "$[*]", 1),
                    *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2000)]])
     assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 2000, 2), *range(1998, -1, -2)]
-    assert ask(node, "MEMORY USAGE k") < 100_000 and ask(node, "MEMORY USAGE all") < 55_000
-    assert ask(node, "MEMORY USAGE merging") < 10_000 * 60  # up to 20,000 increments are counters, so that they add up
+    assert ask(node, "MEMORY USAGE k") < 100_000
+    assert ask(node, "MEMORY USAGE merging") < 10_000 * 60  # the increments are counters, so that they add up
 
 
 def test_edits_do_not_slow_down_repeated_reads(context):

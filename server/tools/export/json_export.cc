@@ -123,12 +123,12 @@ void export_members(const KeyDelta& delta, json::MemorySource& written, Operatio
 
 void add_item_words(const json::Patch::ItemStep& item, std::vector<std::string>& words) {
   const bool is_added = item.slot.size() > json::kSlotIndexBytes;
-  const uint32_t in_text = std::min(json::index_in_slot(item.slot), item.items_in_text);
+  const uint32_t in_text = item.in_text.clamp(json::index_in_slot(item.slot));
   const std::string added = json::ArrayLayout::added_prefix(item.array_address);
   const std::string removed = json::ArrayLayout::removed_prefix(item.array_address, item.fingerprint);
-  words.insert(words.end(), {is_added ? "1" : "0", std::to_string(in_text), added,
-                             added + (is_added ? item.slot : json::slot_at(in_text + 1)), removed,
-                             removed + json::slot_at(in_text), item.path});
+  words.insert(words.end(), {is_added ? "1" : "0", std::to_string(in_text - item.in_text.first), added,
+                             added + (is_added ? item.slot : json::slot_at(in_text + 1)),
+                             removed + json::slot_at(item.in_text.first), removed + json::slot_at(in_text), item.path});
 }
 
 void export_patch(std::string_view key, const json::Patch& patch, Operations& out) {

@@ -5,6 +5,7 @@
 
 #include "base/random.h"
 #include "base/random_testing.h"
+#include "server/json/elements.h"
 #include "server/testing/test_replica.h"
 
 namespace capstan {
@@ -41,8 +42,12 @@ class Group {
     const Record& record = replicas_[replica].begin(Hlc{++time_});
     std::string replies = replicas_[replica].run(script);
     if (!record.has_effect()) return replies;
-    for (const KeyEffect& key : record.keys)
+    for (const KeyEffect& key : record.keys) {
       compacted_texts += std::ranges::count(key.elements, ElementEffect::Action::kAssign, &ElementEffect::action);
+      cuts += std::ranges::count_if(key.elements, [](const ElementEffect& element) {
+        return element.value == kJsonCompactedMark && json::is_layout_edit(element.id);
+      });
+    }
     Encoder out(encoded_.emplace_back());
     encode_record(record, out);
     Decoder in(encoded_.back());
@@ -78,6 +83,7 @@ class Group {
 
   Random random;
   int64_t compacted_texts = 0;
+  int64_t cuts = 0;
 
  private:
   ResolveRules rules_;
@@ -186,6 +192,36 @@ std::string history_with_compactions(Group& group) {
   return outcome + group.get(1);
 }
 
+// Returns the replies and the outcome of a random history of one long array. Each assignment has a new text.
+std::string history_with_trims(Group& group) {
+  Random& random = group.random;
+  const auto assignment = [](int step) {
+    std::string command = R"(JSON.SET k $ {"m":{"l":[[)" + std::to_string(step) + ']';
+    for (int i = 1; i < 300; ++i) command += ",[" + std::to_string(1000 * step + i) + ",77777777]";
+    return command + "]}}";
+  };
+  group.write(0, assignment(0));
+  group.converge();
+  std::string outcome;
+  for (int step = 1; step <= 16; ++step) {
+    const size_t replica = group.step(true);
+    const std::string near = std::to_string(static_cast<int>(random.below(8)) - 4), value = std::to_string(-step);
+    const std::string far = std::to_string(random.below(100)),
+                      end = std::to_string(-1 - static_cast<int>(random.below(100)));
+    const std::string commands[] = {"JSON.ARRTRIM k m.l " + far + ' ' + end,
+                                    "JSON.ARRTRIM k m.l " + far + " -1",
+                                    "JSON.ARRPOP k m.l " + (random.chance(0.5) ? near : far),
+                                    "JSON.ARRINSERT k m.l " + (random.chance(0.5) ? near : far) + " [" + value + "] 5",
+                                    "JSON.NUMINCRBY k $.m.l[" + near + ',' + far + "][0] 5000",
+                                    "JSON.ARRAPPEND k $.m.l[" + far + ',' + end + "] " + value,
+                                    random.chance(0.3) ? assignment(step) : "JSON.ARRAPPEND k m.l " + value};
+    outcome += group.write(replica, commands[random.below(std::size(commands))]);
+    outcome += group.ask(replica, "JSON.GET k $.m.l[" + near + ',' + far + "] ; JSON.ARRLEN k m.l");
+  }
+  group.converge();
+  return outcome + group.get(1) + group.ask(2, "COPY k c ; JSON.GET c");
+}
+
 std::string zeros(size_t count) {
   std::string items = "[0";
   while (--count > 0) items += ",0";
@@ -254,6 +290,19 @@ BOOST_AUTO_TEST_CASE(freeing_hidden_text_changes_no_merge) {
     compacted_texts += compacting.compacted_texts;
   });
   BOOST_TEST(compacted_texts > 0);
+}
+
+BOOST_AUTO_TEST_CASE(a_cut_merges_like_the_removals_of_its_items) {
+  int64_t cuts = 0, compacted_texts = 0;
+  with_new_seeds(25, [&](uint64_t seed) {
+    BOOST_TEST_INFO_SCOPE("seed " << seed);
+    Group cutting(seed), removing(seed, first_version(Capability::kJsonCompaction) - 1);
+    BOOST_REQUIRE_EQUAL(history_with_trims(cutting), history_with_trims(removing));
+    BOOST_TEST(removing.cuts == 0);
+    cuts += cutting.cuts;
+    compacted_texts += cutting.compacted_texts;
+  });
+  BOOST_TEST((cuts > 0 && compacted_texts > 0));
 }
 
 BOOST_AUTO_TEST_CASE(a_strong_write_does_not_undo_a_weak_write_of_another_value) {
