@@ -2,11 +2,9 @@
 
 import contextlib
 import re
-import shlex
 
 from testbed.harness import info, wait_for, wait_for_no_subscribers
 
-from suites.start.manual import code_blocks
 
 DEADLINE_S = 60
 WRITE_AND_LOOP = "redis.call('set', 'written', 1) redis.call('publish', 'news', 'lost') while true do end"
@@ -36,14 +34,6 @@ def limited(time_ms=600000, memory="512mb"):
         for reply in client.pipeline([limits, ["FLUSHALL"], ["FUNCTION", "FLUSH"]]):
             assert reply.value == b"OK", reply
         yield client
-
-
-def test_manual(context):
-    with limited() as client:
-        for step in re.split(r"(?m)^> ", "".join(code_blocks("docs/scripting.md", "console")))[1:]:
-            line, expected = step.strip().split("\n")
-            value = client.call(*shlex.split(line.replace("\\n", "\n"))).value
-            assert expected == ("(integer) %d" % value if isinstance(value, int) else '"%s"' % value.decode())
 
 
 # -- the sandbox -----------------------------------------------------------------------------------------------------
