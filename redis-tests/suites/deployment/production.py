@@ -1,5 +1,6 @@
-"""Runs every block of commands in docs/production.md, in order, on testbed/machines.py. docs/deployment.md lists what
-is substituted."""
+"""Runs every block of commands in docs/production.md, in order, on testbed/machines.py, which has stand-ins for the
+machines, ssh, scp, apt-get and systemctl. The package comes from CPack on the existing build. If the test's files are
+on tmpfs or an overlay, `--strict` replaces `--production`."""
 
 import contextlib
 import pathlib
