@@ -21,7 +21,8 @@ from testbed.entry_tree import ROOT
 from testbed.harness import free_port, wait_for
 
 DOCS = pathlib.Path(ROOT, "docs")
-TESTED_ELSEWHERE = {"clients.md": "manual/redis_py_snippets", "http.md": "http_api/the_manual"}
+TESTED_ELSEWHERE = {"clients.md": "manual/redis_py_snippets", "http.md": "http_api/the_manual",
+                    "recipes.md": "recipes/"}
 
 
 def pages():

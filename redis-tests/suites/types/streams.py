@@ -1,8 +1,5 @@
 """Streams on one node and in a cluster. The comparison of single replies is in compare/streams.cases."""
 
-import concurrent.futures
-import threading
-
 import redis
 
 from testbed.backup_tools import run_all
@@ -10,7 +7,6 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
 from testbed.harness import durable, info, wait_for
-from testbed.sample_data import as_map
 from testbed.stream_generator import HOUR_MS, OlderStreamPair, StreamGenerator
 
 from suites.compatibility.differential import round_of
@@ -244,66 +240,6 @@ def test_a_waiting_claim_follows_a_handover(context):
     cluster.insist(other, "XCLAIM", "s", "g", "a", 0, 1, "IDLE", HOUR_MS - 100, "JUSTID")
     [[_, [[entry_id, _, idle_ms, deliveries]]]] = claimer.read().plain()
     assert (entry_id, deliveries) == (b"1-0", 1) and idle_ms >= HOUR_MS
-
-
-def test_the_manuals_queue_repeats_refused_commands(context):
-    """The installed redis-py turns the replies into exceptions, whose classes and texts depend on its version."""
-    recipe = {}
-    exec(code_blocks("docs/types.md", "python")[1], recipe)
-    parser = redis.connection.DefaultParser(1024)
-    errors = [parser.parse_error(code + " reason") for code in ("TRYAGAIN", "CLUSTERDOWN", "UNCERTAIN", "OVERLOADED")]
-
-    class Refusing:
-        def execute_command(self, *_):
-            if errors:
-                raise errors.pop()
-            return "done"
-
-    assert recipe["insist"](Refusing(), "PING") == "done"
-
-
-def test_exactly_once_queue_of_the_manual(context):
-    """Replies get lost, a worker dies with its orders, and the leader is killed under both producer and workers."""
-    cluster, leader, *followers = leader_and_followers(context)
-    recipe = {}
-    exec(code_blocks("docs/types.md", "python")[1], recipe)
-    recipe["CLAIM_AFTER_MS"] = 1  # so workers also take orders from each other
-    orders = 150
-
-    class LosingReplies(redis.Redis):
-        def execute_command(self, *args, **options):
-            reply = super().execute_command(*args, **options)
-            if context.random.random() < 0.05:
-                raise redis.ConnectionError("the reply is lost")
-            return reply
-
-    def produce(client):
-        for number in range(orders):
-            if number == orders // 2:
-                wait_for(lambda: followers[0].call("GET", "revenue").value, "the workers have begun", DEADLINE_S)
-                threading.Thread(target=leader.kill).start()
-            recipe["submit"](client, "shop-1", "order-%d" % number, 1000 + number)
-
-    def work(client, name):
-        while not stop.is_set():
-            recipe["work"](client, name, block_ms=50)
-
-    stop = threading.Event()
-    clients = [LosingReplies(node.host, node.port) for node in followers]
-    recipe["create_queue"](clients[0])
-    recipe["submit"](clients[0], "shop-2", "order-0", 7)
-    assert leader.call("XREADGROUP", "GROUP", "billing", "dead", "STREAMS", "orders", ">").value
-    with concurrent.futures.ThreadPoolExecutor() as pool:
-        workers = [pool.submit(work, client, "worker-%d" % n) for n, client in enumerate(clients)]
-        try:
-            produce(clients[1])
-            wait_for(lambda: followers[0].call("XLEN", "orders").value == 0, "the queue is empty", DEADLINE_S)
-        finally:
-            stop.set()
-    assert [worker.result() for worker in workers] == [None, None] and not leader.is_up()
-    assert int(cluster.insist(followers[0], "GET", "revenue").value) == 7 + sum(range(1000, 1000 + orders))
-    stream = as_map(cluster.insist(followers[0], "XINFO", "STREAM", "orders").plain())
-    assert stream[b"entries-added"] == orders + 1 and stream[b"iids-duplicates"] > 0
 
 
 def test_a_lost_disk_is_refilled(context):
