@@ -32,7 +32,7 @@ def load_page():
 
 
 class Scene:
-    """An empty cluster, the page's code as `page`, and clients: `old` of the leader, `near` and `far` of the followers."""
+    """An empty cluster and the page's code. `old` is a client of the leader; `near` and `far` use the followers."""
 
     def __init__(self, context):
         context.require_capstan()
