@@ -1,5 +1,5 @@
 // One replica's change feed: the snapshot and the transactions behind backups, the archive and standby clusters
-// (docs/changes.md, "How it works"). While the shard has a subscriber, every replica logs what it applies, so a reader
+// (docs/tools.md, "The change feed"). While the shard has a subscriber, every replica logs what it applies, so a reader
 // can continue after a restart and at the next leader. Belongs to the shard's worker.
 #pragma once
 

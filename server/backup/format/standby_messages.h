@@ -1,4 +1,4 @@
-// What a standby's shard stores beside its TargetState, and the messages about it (docs/standby.md, "How it works").
+// What a standby's shard stores beside its TargetState, and the messages about it (docs/tools.md, "The standby link").
 // Each decode() fails its decoder on malformed input.
 #pragma once
 

@@ -1,4 +1,4 @@
-// The container of every backup file: compressed blocks with chained checksums (docs/backup.md, "Format").
+// The container of every backup file: compressed blocks with chained checksums (docs/tools.md, "Backup format").
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// Encrypts the files of a location with AES-256-GCM (docs/backup.md, "Encryption" and "Format").
+// Encrypts the files of a location with AES-256-GCM (docs/backup.md, "Encryption"; docs/tools.md, "Backup format").
 #pragma once
 
 #include <memory>
