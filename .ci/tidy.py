@@ -38,8 +38,8 @@ MAY_INCLUDE = {
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
-    "server": ["process", "stats", "json", "rdb", "eval", "table", "acl", "commands/data", "scripting", "config",
-               "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
+    "server": ["process", "stats", "json", "rdb", "eval", "table", "acl", "traffic", "commands/data", "scripting",
+               "config", "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
                "admin/commands", "connection_commands", "startup", "tools/connection", "tools/import", "tools/backup",
                "tools/export", "tools/compare", "tools/rdb_export", "tools/init", "tools", "testing"],
     "quorum": ["model", "quorums", "writers", "repair", "testing"],

@@ -68,6 +68,7 @@ enum class Capability : ProtocolVersion {
 
   kJsonCompaction = 5,  // JSON text with kept fingerprints
   kOpenRuns = 5,        // runs with messages, IDs, scans and tracking clients
+  kTrafficSamples = 5,  // nodes sample their requests for CAPSTAN TRAFFIC
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -52,7 +52,7 @@ capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipel
     execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(capstan-server eval)
-capstan_batch(capstan-server table acl stats)
+capstan_batch(capstan-server table acl stats traffic)
 capstan_batch(${commands_target} scripting)
 capstan_batch(${commands_target} scripting/lua)
 capstan_batch(capstan-server replication replication/raft replication/writers backup)

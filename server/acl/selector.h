@@ -22,6 +22,7 @@ class Selector {
   std::optional<Denial> check(const CommandSpec& spec, Words words) const;
   // A subscription to a pattern needs that very pattern among the rules.
   bool allows_channel(std::string_view name, bool is_pattern) const;
+  bool reads_all_keys() const { return (all_keys_ & kKeyRead) != 0; }
   bool allows_all() const { return all_keys_ == kKeyReadWrite && all_channels_ && commands_.allows_all(); }
 
   std::string describe_commands() const { return commands_.describe(); }

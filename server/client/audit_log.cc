@@ -16,7 +16,8 @@ namespace {
 // Commands with the flag kAdmin are audited, except for these. They only report, or carry the data of a tool whose
 // start is audited.
 constexpr std::string_view kUnauditedCommands =
-    "acl|dryrun acl|getuser acl|list acl|users capstan|hotkeys capstan|slowlog changefeed|apply changefeed|erase "
+    "acl|dryrun acl|getuser acl|list acl|users capstan|hotkeys capstan|slowlog capstan|traffic "
+    "changefeed|apply changefeed|erase "
     "changefeed|history changefeed|read changefeed|stage changefeed|status client|list client|no-evict commandlog|get "
     "commandlog|len config|get latency|doctor latency|graph latency|histogram latency|history latency|latest "
     "module|list rdb.check rdb.consumer rdb.imports rdb.read rdb.scan rdb.stream rdb.usage replconf sentinel|ckquorum "

@@ -9,6 +9,7 @@
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/table/key_positions.h"
+#include "server/traffic/traffic_sampler.h"
 
 namespace capstan {
 namespace {
@@ -213,7 +214,10 @@ std::shared_ptr<const bool> ClientHost::publish_events(std::span<const Event> ev
 
 void ClientHost::note_command(Session& session, Database database, const CommandSpec& spec,
                               std::span<const std::string_view> words, std::optional<size_t> queued_at) {
-  if (spec.scope != Scope::kConnection && (spec.flags & kAdmin) == 0) count_keys(database, spec, words);
+  if (spec.scope != Scope::kConnection && (spec.flags & kAdmin) == 0) {
+    if (hot_keys_.is_sample()) sample_keys(database, spec, words);
+    if (traffic_sampler_ && !queued_at) sample_traffic(spec, words);  // EXEC samples its queue as one request
+  }
   if (!AuditLog::covers(spec, words)) return;
   AuditLog& log = shared_.audit();
   if (auto entry = log.command(AuditLog::Source::kClient, AuditLog::actor_of(session), database, spec, words))
@@ -231,6 +235,12 @@ void ClientHost::sample_keys(Database database, const CommandSpec& spec, std::sp
   for_each_key(spec, words, [&](size_t key) {
     if (position++ % stride == 0) hot_keys_.add(database, words[key], (spec.flags & kWrite) != 0, weight * stride);
   });
+}
+
+void ClientHost::set_traffic_sampler(std::unique_ptr<TrafficSampler> sampler) { traffic_sampler_ = std::move(sampler); }
+
+void ClientHost::sample_traffic(const CommandSpec& spec, std::span<const std::string_view> words) {
+  traffic_sampler_->add_command(spec, words);
 }
 
 LoggedWords ClientHost::loggable_words(const CommandSpec& spec, std::span<const std::string_view> words) const {

@@ -29,6 +29,7 @@
 namespace capstan {
 
 class ClientTracking;
+class TrafficSampler;
 
 // Why commands of this worker cannot take the fast path; zero in the ordinary state.
 enum WorkerFlag : uint32_t {
@@ -61,6 +62,9 @@ class ClientHost final : public ReplySink {
   TurnContext& turn() { return turn_; }
   CommandStats& stats() { return stats_; }
   HotKeys& hot_keys() { return hot_keys_; }
+  // nullptr unless the traffic is being sampled.
+  TrafficSampler* traffic_sampler() { return traffic_sampler_.get(); }
+  void set_traffic_sampler(std::unique_ptr<TrafficSampler> sampler);
   Mailbox& mailbox() { return mailbox_; }
   AccessControl& access() { return access_; }
   Executor& executor() { return executor_; }
@@ -130,6 +134,8 @@ class ClientHost final : public ReplySink {
   void count_keys(Database database, const CommandSpec& spec, std::span<const std::string_view> words) {
     if (hot_keys_.is_sample()) [[unlikely]]
       sample_keys(database, spec, words);
+    if (traffic_sampler_) [[unlikely]]
+      sample_traffic(spec, words);
   }
 
   // --- statistics of commands whose reply comes later
@@ -151,6 +157,7 @@ class ClientHost final : public ReplySink {
   }
   [[gnu::noinline]] void sample_keys(Database database, const CommandSpec& spec,
                                      std::span<const std::string_view> words);
+  [[gnu::noinline]] void sample_traffic(const CommandSpec& spec, std::span<const std::string_view> words);
   void note_positions(const Task& task);
   void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
   void account_notable(const CommandSpec& spec, const LoggedWords& words, const CommandCost& cost, uint64_t client,
@@ -168,6 +175,7 @@ class ClientHost final : public ReplySink {
   std::vector<unsigned> owners_;
   Random random_;
   CommandStats stats_;
+  std::unique_ptr<TrafficSampler> traffic_sampler_;
   HotKeys hot_keys_{random_.next()};
   Mailbox mailbox_;
   AccessControl access_{*this};

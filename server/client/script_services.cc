@@ -60,6 +60,8 @@ void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::st
     host_.monitors().send(monitor_line(wall_us(), call.selected_database(), "lua", call.args));
 }
 
+TrafficSampler* ScriptServices::traffic_sampler() { return host_.traffic_sampler(); }
+
 void ScriptServices::script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) {
   host_.access().log(denial, acl::Context::kScript, caller.user->name(), caller.client_info);
   const std::string_view words[] = {denial.spec->name};

@@ -25,6 +25,7 @@ class ScriptServices final : public ScriptHost {
   void deliver(uint64_t place, std::string_view reply);
 
   void script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) override;
+  TrafficSampler* traffic_sampler() override;
   void script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) override;
   void spread_script(std::string_view source) override;
   size_t count_receivers(std::string_view channel, bool sharded) const override;

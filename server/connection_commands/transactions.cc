@@ -9,6 +9,7 @@
 #include "server/client/finishing_transaction.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
+#include "server/traffic/traffic_sampler.h"
 
 namespace capstan {
 namespace {
@@ -195,6 +196,16 @@ Outcome run_mixed(Call& call, const Router::Route& route, std::vector<Transactio
   return Outcome::kLater;
 }
 
+void sample_transaction(TrafficSampler& sampler, const Session& session, const std::vector<TransactionCommand>& queue) {
+  SampledRequest request = SampledRequest::of_transaction();
+  for (const TransactionCommand& command : queue) {
+    sampler.count_keys(*command.spec, command.arguments.words());
+    request.add_queued(*command.spec, command.arguments.words());
+  }
+  for (const WatchedKey& key : session.watched.keys()) request.add_watched(key.name);
+  sampler.add_request(request);
+}
+
 Outcome multi(Call& call) {
   if (call.session->has(kInMulti)) return reply_error(call, "ERR MULTI calls can not be nested");
   call.session->set(kInMulti);
@@ -216,6 +227,7 @@ Outcome exec(Call& call) {
   follow_selects(queue, session.database);
   for (size_t i = 0; i < queue.size(); ++i)
     session.host.note_command(session, queue[i].database, *queue[i].spec, queue[i].arguments.words(), i);
+  if (TrafficSampler* const sampler = session.host.traffic_sampler()) sample_transaction(*sampler, session, queue);
   const bool all_on_shard =
       std::all_of(queue.begin(), queue.end(), [](const TransactionCommand& c) { return needs_shard(*c.spec); });
   if (queue.empty() && session.watched.empty()) {

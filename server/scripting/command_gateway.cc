@@ -23,7 +23,8 @@ bool is_for_scripts(const CommandSpec& spec) {
 
 }  // namespace
 
-void CommandGateway::begin(const Call& script, const ScriptShard& shard, bool may_write, bool allow_oom) {
+void CommandGateway::begin(const Call& script, std::string_view name, const ScriptShard& shard, bool may_write,
+                           bool allow_oom) {
   script_ = script;
   script_.database = script.selected_database();  // each command is translated when it runs
   script_.translated_from.reset();
@@ -34,6 +35,20 @@ void CommandGateway::begin(const Call& script, const ScriptShard& shard, bool ma
   may_write_ = may_write;
   allow_oom_ = allow_oom;
   protocol_ = resp::Protocol::kResp2;
+  if (host_.traffic_sampler() != nullptr) sampled_ = SampledRequest::of_script(*script.spec, script.args, name);
+}
+
+void CommandGateway::end(bool was_stopped) {
+  reply_.clear();
+  if (!sampled_) return;
+  if (TrafficSampler* const sampler = host_.traffic_sampler(); sampler != nullptr && !was_stopped)
+    sampler->add_request(*sampled_);
+  sampled_.reset();
+}
+
+void CommandGateway::sample_call(const CommandSpec& spec, Words words) {
+  sampled_->add_script_call(spec, words);
+  if (TrafficSampler* const sampler = host_.traffic_sampler()) sampler->count_keys(spec, words);
 }
 
 const CommandSpec* CommandGateway::find(Words words) {
@@ -82,6 +97,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   if (shard_->reach.other_shards && spec->scope != Scope::kConnection &&
       script_.router->only_shard(*spec, words, shard_->id) != shard_->id)
     return {};
+  if (sampled_) sample_call(*spec, words);
   // Effects view their arguments, and Evaluation recognises a key by its address, which Lua may reuse.
   for (std::string_view& word : words.subspan(1)) word = script_.eval().keep(word);
   Call command = script_;

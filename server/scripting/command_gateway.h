@@ -8,6 +8,7 @@
 #include "server/acl/denial.h"
 #include "server/scripting/script_host.h"
 #include "server/table/command_cache.h"
+#include "server/traffic/traffic_sampler.h"
 
 namespace capstan::scripting {
 
@@ -18,9 +19,9 @@ class CommandGateway {
   explicit CommandGateway(ScriptHost& host) : host_(host) {}
 
   // `script` is the EVAL or FCALL. `shard` stays alive until the script ends.
-  void begin(const Call& script, const ScriptShard& shard, bool may_write, bool allow_oom);
-  // Frees a large last reply.
-  void end() { reply_.clear(); }
+  void begin(const Call& script, std::string_view name, const ScriptShard& shard, bool may_write, bool allow_oom);
+  // Frees a large last reply. A script that `was_stopped` by the server may start again, and is sampled then.
+  void end(bool was_stopped);
 
   resp::Protocol protocol() const { return protocol_; }
   void set_protocol(resp::Protocol protocol) { protocol_ = protocol; }
@@ -38,6 +39,7 @@ class CommandGateway {
  private:
   std::string refusal(const CommandSpec* spec, Words words) const;
   bool may_leave_shard() const;
+  void sample_call(const CommandSpec& spec, Words words);
   // These two return false if the script has to stop.
   bool run_without_connection(Call& call);
   bool await_reply(Call& call, const ScriptHost::FutureReply& reply);
@@ -51,6 +53,7 @@ class CommandGateway {
   bool allow_oom_ = false;  // also after its first write, so that it does not stop halfway
   resp::Protocol protocol_ = resp::Protocol::kResp2;
   resp::OutputBuffer reply_;
+  std::optional<SampledRequest> sampled_;  // if the script began during a traffic sample
 };
 
 }  // namespace capstan::scripting

@@ -79,7 +79,7 @@ void Interpreter::run(const Callable& callable, Call& call, size_t keys, const S
     return call.reply().error(kOutOfMemoryError);
   if (callable.flags && script_writes && gateway_.lacks_min_replicas(shard.id))
     return call.reply().error(kNoReplicasError);
-  gateway_.begin(call, shard, command_writes && script_writes, allow_oom);
+  gateway_.begin(call, callable.name, shard, command_writes && script_writes, allow_oom);
   binding_ = {.gateway = &gateway_};
   const size_t reply_start = call.reply().position();
   const Result<> ran = sandbox_.protect([&](lua_State* lua) {
@@ -91,7 +91,7 @@ void Interpreter::run(const Callable& callable, Call& call, size_t keys, const S
     pop_reply(lua, gateway_.protocol(), call.reply());
   });
   binding_ = {};
-  gateway_.end();
+  gateway_.end(sandbox_.exceeded() != Exceeded::kNothing);
   if (ran) return;
   const std::string& location = sandbox_.error_location();
   call.reply().out().truncate(reply_start);

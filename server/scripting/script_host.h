@@ -11,6 +11,7 @@
 
 namespace capstan {
 
+class TrafficSampler;
 namespace acl {
 struct Denial;
 }
@@ -20,6 +21,8 @@ class ScriptHost {
  public:
   // For statistics and MONITOR.
   virtual void script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) = 0;
+  // nullptr unless the traffic is being sampled. It may change while a script pauses.
+  virtual TrafficSampler* traffic_sampler() = 0;
   // For ACL LOG.
   virtual void script_denied(const acl::ScriptCaller& caller, const acl::Denial& denial) = 0;
   // EVAL has stored a script in one shard. EVALSHA should soon find it whichever keys it names.

@@ -5,6 +5,7 @@
 
 #include "server/tools/move_watcher.h"
 #include "server/tools/reshard_plan.h"
+#include "server/tools/reshard_traffic.h"
 
 namespace capstan::tools {
 namespace {
@@ -12,6 +13,8 @@ namespace {
 struct ReshardArguments {
   size_t shards = 0;
   bool dry_run = false;
+  std::string by;  // "load", "bytes", or empty to let the sample decide
+  int sample_seconds = 5;
 };
 
 using ReshardClock = std::chrono::steady_clock;
@@ -20,11 +23,8 @@ std::string slots_text(SlotRange slots) { return std::to_string(slots.first) + '
 
 Json describe_step(const ReshardStep& step) {
   const auto name = [](const std::optional<ShardId>& id) { return id ? Json(*id) : Json("new"); };
-  return {{"action", step.merges ? "merge" : "split"},
-          {"shard", name(step.source.id)},
-          {"into", name(step.moved.id)},
-          {"slots", slots_text(step.moved.slots)},
-          {"bytes", step.moved.bytes}};
+  return {{"action", step.merges ? "merge" : "split"}, {"shard", name(step.source.id)}, {"into", name(step.moved.id)},
+          {"slots", slots_text(step.moved.slots)},     {"bytes", step.moved.bytes},     {"reason", step.reason}};
 }
 
 std::vector<std::string> command_of(const ReshardStep& step) {
@@ -34,13 +34,14 @@ std::vector<std::string> command_of(const ReshardStep& step) {
   return {"CAPSTAN", "SPLIT", source, "AT", std::to_string(step.moved.slots.first)};
 }
 
-// It plans again before every step, from the sizes that the earlier ones have really left.
+// It plans again before every step, from the sizes that the earlier ones have really left. The load of the
+// slots is sampled only once, because a running split disturbs it.
 class Resharder {
  public:
-  Resharder(const GlobalOptions& options, ServerConnection& server, size_t wanted)
-      : options_(options), wanted_(wanted), watcher_(options, server) {}
+  Resharder(const GlobalOptions& options, ServerConnection& server, const ReshardArguments& arguments)
+      : options_(options), arguments_(arguments), wanted_(arguments.shards), watcher_(options, server) {}
 
-  Report run(bool dry_run);
+  Report run();
 
  private:
   bool read_shards(ServerConnection& server);
@@ -50,13 +51,17 @@ class Resharder {
   void carry_out(const ReshardStep& step);
   void note_indivisible(const ReshardStep& split);
   bool spread_replicas();
+  std::string choose_balance(const SampledTraffic& traffic);
+  Report make_plan();
 
   const GlobalOptions& options_;
+  const ReshardArguments& arguments_;
   const size_t wanted_;
   MoveWatcher watcher_;
   Json rows_;                       // of CAPSTAN SHARDS
   std::vector<SizedShard> shards_;  // in slot order
   std::set<ShardId> indivisible_;
+  SlotLoad load_;    // zero if the plan balances the bytes
   size_t done_ = 0;  // steps
   size_t total_ = 0;
 };
@@ -170,29 +175,57 @@ bool Resharder::spread_replicas() {
   return in_place;
 }
 
-Report Resharder::run(bool dry_run) {
-  wait_for_shards(!dry_run);
+// Returns the sentence that explains the choice. By default a light load does not count, because no shard is busy.
+std::string Resharder::choose_balance(const SampledTraffic& traffic) {
+  constexpr uint64_t kBusyRate = 1000;
+  if (arguments_.by == "bytes") return "The plan balances the bytes.\n";
+  const std::string objection = traffic.objection(arguments_.by == "load" ? 0 : kBusyRate);
+  if (!objection.empty() && arguments_.by == "load") throw std::runtime_error("the load is unknown: " + objection);
+  if (!objection.empty()) return "The plan balances the bytes, because " + objection + ".\n";
+  load_ = traffic.load();
+  return "The plan balances the load of " + std::to_string(load_.total() / 60) +
+         " uses of keys per second. To balance the bytes instead, add --by bytes.\n";
+}
+
+Report Resharder::make_plan() {
+  if (arguments_.sample_seconds > 0 && !options_.json)
+    std::cerr << "Sampling the traffic for " << arguments_.sample_seconds << " s.\n";
+  const SampledTraffic traffic(watcher_.node(), arguments_.sample_seconds);
+  const std::string balance = choose_balance(traffic);
+  wait_for_shards(!arguments_.dry_run);  // they may have changed meanwhile
+  const std::vector<ReshardStep> steps = plan_resharding(shards_, wanted_, load_);
   Json plan = Json::array();
   uint64_t bytes = 0;
-  for (const ReshardStep& step : plan_resharding(shards_, wanted_)) {
+  for (const ReshardStep& step : steps) {
     plan.push_back(describe_step(step));
     bytes += step.moved.bytes;
   }
-  const std::string text = table(with_readable_bytes(plan), {"action", "shard", "into", "slots", "bytes"}) + "From " +
-                           std::to_string(shards_.size()) + " to " + std::to_string(wanted_) + " shards: about " +
-                           size_text(bytes) + " to move, for each replica.\n";
-  Json fields = {{"plan", plan}, {"bytes-to-move", bytes}, {"finished", !dry_run}};
-  if (dry_run) return {true, fields, text};
-  if (!options_.json) std::cout << text << std::endl;
+  Report report{true,
+                {{"plan", plan},
+                 {"bytes-to-move", bytes},
+                 {"balances", load_.total() == 0 ? "bytes" : "load"},
+                 {"finished", !arguments_.dry_run}},
+                table(with_readable_bytes(plan), {"action", "shard", "into", "slots", "bytes", "reason"}) + "From " +
+                    std::to_string(shards_.size()) + " to " + std::to_string(wanted_) + " shards: about " +
+                    size_text(bytes) + " to move, for each replica.\n" + balance};
+  traffic.describe(shards_, planned_slots(shards_, steps), report);
+  return report;
+}
+
+Report Resharder::run() {
+  wait_for_shards(!arguments_.dry_run);
+  Report planned = make_plan();
+  if (arguments_.dry_run) return planned;
+  if (!options_.json) std::cout << planned.text << std::endl;
   while (shards_.size() != wanted_) {
-    const std::vector<ReshardStep> steps = plan_resharding(shards_, wanted_);
+    const std::vector<ReshardStep> steps = plan_resharding(shards_, wanted_, load_);
     total_ = done_ + steps.size();
     carry_out(steps.front());
   }
   const bool leaders_in_place = !watcher_.is_cluster() || spread_replicas();
   if (!watcher_.is_cluster()) watcher_.bar().show(1, "done");
-  fields["shards"] = rows_;
-  return {true, fields,
+  planned.fields["shards"] = rows_;
+  return {true, planned.fields,
           table(with_readable_bytes(rows_), {"id", "slots", "keys", "bytes", "leader", "replicas"}) +
               "The number of shards is " + std::to_string(wanted_) +
               (leaders_in_place ? ".\n" : ". Some leaders have yet to move.\n")};
@@ -205,10 +238,15 @@ Action define_reshard(CLI::App& command) {
   command.add_option("--shards", arguments->shards, "The number of shards to reach")
       ->required()
       ->check(CLI::Range(1, static_cast<int>(kSlots)));
-  command.add_flag("--dry-run", arguments->dry_run, "Only print the plan and the bytes to move");
+  command.add_flag("--dry-run", arguments->dry_run, "Only print the plan, and the requests that would span shards");
+  command.add_option("--by", arguments->by, "What to balance; by default the load if there is much, else the bytes")
+      ->check(CLI::IsMember({"load", "bytes"}));
+  command.add_option("--sample", arguments->sample_seconds, "Seconds to sample the traffic; 0: no sample")
+      ->check(CLI::Range(0, 60))
+      ->capture_default_str();
   return [arguments](const GlobalOptions& options) {
     ServerConnection server(options.server);
-    return Resharder(options, server, arguments->shards).run(arguments->dry_run);
+    return Resharder(options, server, *arguments).run();
   };
 }
 

@@ -37,6 +37,7 @@ COVERED_ELSEWHERE = {
        objkeys objlen resp set
        strappend strlen toggle type""".split()},
     "capstan|metrics": "monitoring",
+    "capstan|traffic": "traffic",
     "capstan|transactions": "transaction_monitoring",
     **dict.fromkeys("capstan|promote capstan|demote changefeed|stage changefeed|standby".split(), "standby"),
     "changefeed": "backup",

@@ -7,6 +7,7 @@ from testbed.browser import ENTER, ESCAPE, MARKUP, TAB, UP, open_console
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.http_client import http_cluster, http_server
+from testbed.load import Load
 
 
 @contextlib.contextmanager
@@ -203,6 +204,21 @@ def test_keyboard_history_and_theme(context):
         console.visit(server, "keys", key="\\q", db=99)
         console.wait_for("#key", "is not an escape")
         console.wait_for("#browser", "out of range")
+
+
+def test_lists_requests_across_shards(context):
+    with open_console(context) as console:
+        server, _ = http_server(context, {"shards": 2})
+        console.visit(server, "diagnosis")
+        console.click("Sample")
+        console.wait_for("#spanning", "No request arrived")
+        commands = [("EVAL", "redis.call('GET', ARGV[1])", 1, "{a}" + MARKUP, b"{b}\xff"), ("GET", "k")]
+        with Load().client([server], lambda connection: connection.pipeline(commands), pause_s=0.01):
+            console.click("Sample")
+            console.wait_for("#spanning p", "requests span shards")
+        assert console.texts("#spanning code")[1:] == ["{a}" + MARKUP, r"{b}\xff"]
+        console.wait_for("#spanning td", "one {hash tag}")
+        console.check_layout("spanning")
 
 
 def test_diagnosis_covers_the_cluster(context):

@@ -23,6 +23,7 @@ HEAVY = [
 ]
 
 MEGABYTE = 1 << 20
+UNSAMPLED = ("--sample", "0")
 VALUE = incompressible(1000).decode()
 
 
@@ -195,7 +196,7 @@ def test_a_single_node_refuses_without_disk_space(context):
         assert re.fullmatch(r"ERR not enough disk space: the split needs \d+ bytes, and \d+ are free",
                             refusal_for_space(server, "SPLIT", 1))
         assert "the merge needs" in refusal_for_space(server, "MERGE", 0, 1)
-        assert "not enough disk space" in report(context, server, "reshard", "--shards", "3")["error"]
+        assert "not enough disk space" in report(context, server, "reshard", "--shards", "3", *UNSAMPLED)["error"]
         free(server)
         split(server, 1)
 
@@ -248,7 +249,7 @@ def test_reshard_plans(context):
     server = context.server({"shards": 8})
 
     def plan(count):
-        done = report(context, server, "reshard", "--shards", str(count), "--dry-run")
+        done = report(context, server, "reshard", "--shards", str(count), "--dry-run", *UNSAMPLED)
         assert done["ok"] and not done["finished"], done
         return [(step["action"], step["shard"], step["into"]) for step in done["plan"]]
 
@@ -273,7 +274,7 @@ def test_reshard_a_single_node(context):
     (whole,) = wait_for_keys(server, 6000)
     assert report(context, server, "reshard", "--shards", "2", "--dry-run")["bytes-to-move"] == whole["bytes"] // 2
     program = os.path.join(os.path.dirname(context.program), "capstan-admin")
-    command = [program, "-p", str(server.port), "reshard", "--shards", "3"]
+    command = [program, "-p", str(server.port), "reshard", "--shards", "3", *UNSAMPLED]
     for interruption in ("CANCEL", "kill"):
         with held_in_copying(server), subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE) as tool:
             limit = threading.Timer(MOVE_DEADLINE_S, tool.kill)
@@ -304,7 +305,7 @@ def test_a_cluster(context):
     wait_for(lambda: len(shards(other)) == 2, "the shard is split", MOVE_DEADLINE_S)
     cluster.retry("n2", "CAPSTAN", "CONFIG", "SET", "shard-split-size", "0")
 
-    done = report(context, other, "reshard", "--shards", "5")
+    done = report(context, other, "reshard", "--shards", "5", *UNSAMPLED)
     for names in ([row["leader"]] for row in done["shards"]), (row["replicas"] for row in done["shards"]):
         shares = collections.Counter(name for each in names for name in each)
         assert len(shares) == 5 and len(set(shares.values())) == 1, done

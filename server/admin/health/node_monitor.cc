@@ -11,6 +11,7 @@
 namespace capstan::health {
 namespace {
 
+constexpr int64_t kSurveyTimeoutMs = 2000;
 constexpr NodePoll kSurveyPoll{kSurveyMessage, Capability::kSurveys,
                                [](std::string_view bytes) { return decode_rows(bytes).has_value(); }};
 
@@ -20,8 +21,9 @@ void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, 
 }
 
 bool peers_know(Topic topic, Node& node) {
-  return topic != Topic::kSetup ||
-         (node.peers() != nullptr && supports(node.peers()->compatibility().version(), Capability::kSetupSurveys));
+  if (topic != Topic::kSetup && topic != Topic::kTraffic) return true;
+  const Capability needed = topic == Topic::kSetup ? Capability::kSetupSurveys : Capability::kTrafficSamples;
+  return node.peers() != nullptr && supports(node.peers()->compatibility().version(), needed);
 }
 
 Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
@@ -52,6 +54,7 @@ Result<> NodeMonitor::receive(const std::string& node, std::span<const std::stri
 
 void NodeMonitor::tick() {
   constexpr int64_t kCheckIntervalMs = 1000;
+  traffic_.tick();
   if (monotonic_ms() < next_check_ms_ || worker_.node().shutting_down()) return;
   next_check_ms_ = INT64_MAX;
   gather_facts(worker_, [this](const Facts& facts) {
@@ -83,6 +86,8 @@ void NodeMonitor::answer(Question question, const TakeRows& done) {
       return gather_rows(worker_, slow_command_rows, question.limit, sign);
     case Topic::kHotKeys:
       return gather_rows(worker_, hot_key_rows, question.limit, sign);
+    case Topic::kTraffic:
+      return traffic_.record(question.limit, sign);
   }
   done({});  // a topic of a later release
 }
@@ -93,12 +98,34 @@ void NodeMonitor::own_problems(const Done& done) {
 
 // This node answers last, so that it already knows of a peer that failed meanwhile.
 void NodeMonitor::survey(Question question, const Done& done) {
-  constexpr int64_t kTimeoutMs = 2000;
+  if (question.topic == Topic::kTraffic) return survey_at_once(question, done);
   const auto finish = [this, question, done](const NodePoll::Answers& answers) {
     answer(question, [this, question, done, answers](Rows own) { done(merge(question, std::move(own), answers)); });
   };
   if (!peers_know(question.topic, worker_.node())) return finish({});
-  kSurveyPoll.ask(worker_, to_bytes(question), kTimeoutMs, finish);
+  kSurveyPoll.ask(worker_, to_bytes(question), kSurveyTimeoutMs, finish);
+}
+
+// All nodes work on the answer during the same `limit` seconds.
+void NodeMonitor::survey_at_once(Question question, const Done& done) {
+  struct Parts {
+    std::optional<Rows> own;
+    std::optional<NodePoll::Answers> others;
+  };
+  const auto parts = std::make_shared<Parts>();
+  const auto finish_if_complete = [this, question, done, parts] {
+    if (parts->own && parts->others) done(merge(question, std::move(*parts->own), *parts->others));
+  };
+  answer(question, [=](Rows own) {
+    parts->own = std::move(own);
+    finish_if_complete();
+  });
+  const auto take_others = [=](const NodePoll::Answers& answers) {
+    parts->others = answers;
+    finish_if_complete();
+  };
+  if (!peers_know(question.topic, worker_.node())) return take_others({});
+  kSurveyPoll.ask(worker_, to_bytes(question), int64_t{1000} * question.limit + kSurveyTimeoutMs, take_others);
 }
 
 Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers& answers) const {
@@ -123,6 +150,8 @@ Survey NodeMonitor::merge(Question question, Rows rows, const NodePoll::Answers&
       return {merge_hot_keys(rows, question.limit), missing};
     case Topic::kSetup:
       return setup_survey(worker_.node(), rows, std::move(missing));
+    case Topic::kTraffic:
+      return {std::move(rows), missing};
     case Topic::kHistory:
       break;
   }

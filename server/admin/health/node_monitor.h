@@ -6,16 +6,17 @@
 
 #include "server/admin/health/history.h"
 #include "server/admin/health/problems.h"
+#include "server/admin/health/traffic_recorder.h"
 #include "server/node/node_observer.h"
 #include "server/node/node_poll.h"
 
 namespace capstan::health {
 
-enum class Topic : uint8_t { kProblems, kHistory, kActivity, kSlowCommands, kHotKeys, kSetup };
+enum class Topic : uint8_t { kProblems, kHistory, kActivity, kSlowCommands, kHotKeys, kSetup, kTraffic };
 
 struct Question {
   Topic topic = Topic::kProblems;
-  uint32_t limit = 0;  // of entries; for kHistory, of seconds
+  uint32_t limit = 0;  // of entries; for kHistory and kTraffic, of seconds
 
   void encode(Encoder& out) const;
   static Question decode(Decoder& in);
@@ -48,11 +49,13 @@ class NodeMonitor final : public NodeObserver {
 
   // This node's rows, each with the field "node".
   void answer(Question question, const TakeRows& done);
+  void survey_at_once(Question question, const Done& done);
   Survey merge(Question question, Rows rows, const NodePoll::Answers& answers) const;
 
   Worker& worker_;
   ProblemTracker problems_;
   History history_;
+  TrafficRecorder traffic_{worker_};
   int64_t next_check_ms_ = 0;
 };
 

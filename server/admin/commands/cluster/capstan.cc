@@ -7,6 +7,7 @@
 #include "server/admin/commands/cluster/resharding.h"
 #include "server/admin/commands/cluster/surveys.h"
 #include "server/admin/commands/cluster/topology_reply.h"
+#include "server/admin/commands/cluster/traffic.h"
 #include "server/admin/commands/cluster/transaction_list.h"
 #include "server/admin/commands/info.h"
 #include "server/admin/commands/key_sizes.h"
@@ -136,6 +137,8 @@ Outcome help(Call& call) {
           "    The slowest commands in the slow logs of all nodes.",
           "SPLIT <id> [AT <slot>]",
           "    Moves the slots from that one on to a new shard; by default half of the bytes.",
+          "TRAFFIC [<seconds>]",
+          "    Samples the requests of all nodes: the load of each slot, and which requests span shards.",
           "TRANSACTIONS",
           "    This node's open and in-doubt transactions, their age, and what they wait for.",
           "TRANSFER <id> <node>",
@@ -168,6 +171,8 @@ constexpr CommandSpec kSubcommands[] = {
                "[<count:integer>]"),
     survey_row("slowlog", kAdmin, capstan_slowlog, "Lists the slowest logged commands of all nodes",
                "[<count:integer>]"),
+    survey_row("traffic", kAdmin | kNoMulti, capstan_traffic,
+               "Samples the load of each slot, and the requests that span shards", "[<seconds:integer>]"),
     {.name = "bigkeys",
      .arity = -3,
      .flags = kReadonly | kNoscript | kNoMulti | kSkipSlowlog,
