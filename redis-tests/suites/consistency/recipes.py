@@ -43,8 +43,12 @@ class Scene:
         self.leader = self.cluster.settle()
         nodes = [self.leader, *self.cluster.others(self.leader)]
         self.clients = self.old, self.near, self.far = [self.page.connect(node.host, node.port) for node in nodes]
+        wait_for(self.flush, "all nodes are empty", DEADLINE_S)
+
+    def flush(self):
+        """FLUSHALL misses the weak writes of an earlier test that have not reached the leader yet."""
         self.page.strong(self.old, "FLUSHALL")
-        self.everywhere(lambda r: self.page.local(r, "DBSIZE"), 0)
+        return not any(self.page.local(r, "DBSIZE") for r in self.clients)
 
     def everywhere(self, read, expected):
         wait_for(lambda: all(read(r) == expected for r in self.clients), "all nodes have %r" % (expected,), DEADLINE_S)
