@@ -1,10 +1,6 @@
 #include "server/execution/batch.h"
 
 namespace capstan {
-namespace {
-// A batch that carried huge values gives their memory back.
-constexpr size_t kKeptBytes = 1 << 20;
-}  // namespace
 
 void Batch::clear() {
   kinds_.clear();
@@ -13,7 +9,11 @@ void Batch::clear() {
   replies_.clear();
   actions_.clear();
   bytes_.clear();
-  if (bytes_.capacity() > kKeptBytes) bytes_.shrink_to_fit();
+}
+
+size_t Batch::capacity_bytes() const {
+  const auto sum = [](const auto&... parts) { return ((parts.capacity() * sizeof(parts[0])) + ...); };
+  return sum(kinds_, commands_, lengths_, replies_, actions_, bytes_, scratch_);
 }
 
 void Batch::add_command(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
@@ -35,6 +35,21 @@ void Batch::add_reply(const ReplyAddress& to, std::string_view bytes, uint64_t w
 void Batch::add_action(Action action) {
   kinds_.push_back(Kind::kAction);
   actions_.push_back(std::move(action));
+}
+
+void BatchQueue::give_back(std::unique_ptr<Batch> batch) {
+  const size_t bytes = batch->capacity_bytes();
+  if (spare_bytes_.load(std::memory_order_relaxed) + bytes > kMaxSpareBytes) return;
+  batch->clear();
+  spare_bytes_.fetch_add(bytes, std::memory_order_relaxed);
+  if (!spare_.push(batch)) spare_bytes_.fetch_sub(bytes, std::memory_order_relaxed);
+}
+
+std::unique_ptr<Batch> BatchQueue::fresh() {
+  std::unique_ptr<Batch> batch = spare_.pop();
+  if (!batch) return std::make_unique<Batch>();
+  spare_bytes_.fetch_sub(batch->capacity_bytes(), std::memory_order_relaxed);
+  return batch;
 }
 
 }  // namespace capstan

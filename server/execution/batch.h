@@ -37,7 +37,9 @@ struct ForwardedReply {
 class Batch {
  public:
   bool empty() const { return kinds_.empty(); }
+  // Keeps the capacity.
   void clear();
+  size_t capacity_bytes() const;
 
   void add_command(const ForwardedCommand& command, std::span<const std::string_view> arguments);
   void add_reply(const ReplyAddress& to, std::string_view bytes, uint64_t weight);
@@ -64,20 +66,17 @@ class Batch {
 // state nothing is allocated.
 class BatchQueue {
  public:
+  // Spare batches take turns, so without a limit for all together, each would grow to the largest batch ever sent.
+  static constexpr size_t kMaxSpareBytes = 2 << 20;
+
   // False if the queue is full; the batch stays with the caller, who adds to it and tries again.
   bool push(std::unique_ptr<Batch>& batch) { return full_.push(batch); }
   std::unique_ptr<Batch> pop() { return full_.pop(); }
   bool empty() const { return full_.empty(); }
   // By the consumer.
-  void give_back(std::unique_ptr<Batch> batch) {
-    batch->clear();
-    spare_.push(batch);
-  }
+  void give_back(std::unique_ptr<Batch> batch);
   // By the producer: an empty batch.
-  std::unique_ptr<Batch> fresh() {
-    std::unique_ptr<Batch> batch = spare_.pop();
-    return batch ? std::move(batch) : std::make_unique<Batch>();
-  }
+  std::unique_ptr<Batch> fresh();
 
  private:
   static constexpr size_t kCapacity = 64;
@@ -108,6 +107,7 @@ class BatchQueue {
 
   Ring full_;
   Ring spare_;
+  std::atomic<size_t> spare_bytes_{0};
 };
 
 template <typename Receiver>

@@ -66,6 +66,22 @@ BOOST_AUTO_TEST_CASE(a_full_queue_leaves_the_batch_with_the_caller) {
   BOOST_CHECK(batch == nullptr);
 }
 
+BOOST_AUTO_TEST_CASE(large_replies_do_not_inflate_every_spare_batch) {
+  constexpr int kSpares = 50;
+  BatchQueue queue;
+  for (int i = 0; i < kSpares; ++i) queue.give_back(std::make_unique<Batch>());
+  const std::string reply(500'000, 'x');
+  for (int i = 0; i < 10 * kSpares; ++i) {
+    std::unique_ptr<Batch> batch = queue.fresh();
+    batch->add_reply({}, reply, 0);
+    queue.give_back(std::move(batch));
+  }
+  size_t kept = 0;
+  for (int i = 0; i < kSpares; ++i) kept += queue.fresh()->capacity_bytes() / reply.size() * reply.size();
+  BOOST_TEST(kept >= reply.size());  // a steady stream still allocates nothing
+  BOOST_TEST(kept <= BatchQueue::kMaxSpareBytes);
+}
+
 BOOST_AUTO_TEST_CASE(two_threads_hand_over_everything_once_and_in_order) {
   const uint64_t kReplies = 200'000;
   BatchQueue queue;
