@@ -114,7 +114,8 @@ class Soak:
 
     def sample(self, file: TextIO) -> None:
         sample = {"seconds": round(self.elapsed_s(), 1), "backups: disk space": disk_bytes(self.location),
-                  "requests": sum(client.requests for client in self.load.clients)}
+                  "requests": sum(client.requests for client in self.load.clients),
+                  growth.MACHINE_LOAD: round(os.getloadavg()[0], 1)}
         sample |= measure_process("archiver", self.archiver)
         for node in self.survivors:
             sample |= measure_node(node)

@@ -12,6 +12,7 @@ MIN_SECONDS = 20 * 60  # every quarter must hold whole cycles of flushes, backup
 MIN_SAMPLES_PER_QUARTER = 20
 TROUGHS, PEAKS = 0.1, 0.9  # quantiles
 MIB = 1 << 20
+MACHINE_LOAD = "load average"
 
 Sample = dict[str, float]  # "seconds" since the start, and values named "<subject>: <kind>"
 
@@ -57,12 +58,21 @@ def quantile(values: Sequence[float], share: float) -> float:
     return sorted(values)[int(share * len(values))]
 
 
+def last_quarters(name: str, samples: Sequence[Sample]) -> list[list[float]]:
+    length = samples[-1]["seconds"] / 4
+    return [[sample[name] for sample in samples if name in sample and n < sample["seconds"] / length <= n + 1]
+            for n in (1, 2, 3)]
+
+
+def machine_became_busier(samples: Sequence[Sample]) -> bool:
+    second, _, fourth = last_quarters(MACHINE_LOAD, samples)
+    return bool(second and fourth) and quantile(fourth, TROUGHS) > quantile(second, TROUGHS) + 1
+
+
 def trend(name: str, samples: Sequence[Sample]) -> Trend:
     """Returns the levels that grow, or else the troughs."""
     kind = KINDS[name.rpartition(": ")[2]]
-    length = samples[-1]["seconds"] / 4
-    quarters = [[sample[name] for sample in samples if name in sample and n < sample["seconds"] / length <= n + 1]
-                for n in (1, 2, 3)]
+    quarters = last_quarters(name, samples)
     if min(map(len, quarters)) < MIN_SAMPLES_PER_QUARTER:
         raise CannotJudge(f"A quarter of the run has fewer than {MIN_SAMPLES_PER_QUARTER} samples of {name}.")
     trends = []
@@ -79,4 +89,7 @@ def judge(samples: Sequence[Sample]) -> list[Trend]:
     names = sorted({name for sample in samples for name in sample if name.rpartition(": ")[2] in KINDS})
     if not names:
         raise CannotJudge("The samples have no known measurement.")
-    return [trend(name, samples) for name in names]
+    trends = [trend(name, samples) for name in names]
+    if {each.kind for each in trends if each.grows} == {KINDS["p99"]} and machine_became_busier(samples):
+        raise CannotJudge("Only the p99 grows, and so does the machine's load average. Repeat on a quiet machine.")
+    return trends

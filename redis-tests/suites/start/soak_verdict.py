@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from testbed.growth import MIB, CannotJudge, judge
+from testbed.growth import MACHINE_LOAD, MIB, CannotJudge, judge
 from testbed.soak_load import Queue
 
 
@@ -54,6 +54,14 @@ def test_too_few_samples_get_no_verdict(context):
     for samples in ([], short, sparse, ending, run_of("unknown", abs)):
         with pytest.raises(CannotJudge):
             judge(samples)
+
+
+def test_a_busier_machine_excuses_only_the_p99(context):
+    rising = [{**sample, MACHINE_LOAD: sample["seconds"] / 500} for sample in run_of("p99", abs)]
+    with pytest.raises(CannotJudge, match="load average"):
+        judge(rising)
+    assert judge([{**sample, MACHINE_LOAD: 7} for sample in rising])[0].grows
+    assert all(trend.grows for trend in judge([{**sample, "n1: threads": sample["seconds"]} for sample in rising]))
 
 
 def test_lost_and_doubled_jobs_fail(context):
