@@ -85,6 +85,7 @@ class PathParser {
     selector.name = in_.take_while([this](char c) {
       return static_cast<unsigned char>(c) > ' ' && !is_among(c, nesting_ == 0 ? ".[]()*,'\"" : ".[]()*,'\"=!<>&|");
     });
+    selector.has_tilde_suffix = selector.name.ends_with('~');
     return !selector.name.empty();
   }
 

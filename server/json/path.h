@@ -15,6 +15,7 @@ namespace capstan::json {
 struct Selector {
   enum class Kind : uint8_t { kName, kIndex, kSlice, kWildcard, kFilter };
   Kind kind = Kind::kName;
+  bool has_tilde_suffix = false;  // the name is not quoted, and Redis 8.10 reads its last byte as an operator
   std::string name;
   int64_t start = 0;  // also of kIndex
   int64_t end = 0;

@@ -22,9 +22,19 @@ std::string with_strict_dots(std::string_view text) {
 }
 
 // A valid pattern that matched nothing would make its negation select every value.
-std::nullopt_t too_large(Pattern::Dialect dialect) {
-  if (dialect != Pattern::Dialect::kOperator) reject("ERR the regular expression is too large");
+std::nullopt_t refuse(Pattern::Dialect dialect, std::string_view error) {
+  if (dialect != Pattern::Dialect::kOperator) reject(error);
   return std::nullopt;
+}
+
+std::nullopt_t too_large(Pattern::Dialect dialect) {
+  return refuse(dialect, "ERR the regular expression is too large");
+}
+
+// RE2 lacks \p{Cn}, which RFC 9535 has, and many classes of Redis' engine.
+bool has_unknown_class(const re2::RE2& pattern) {
+  return pattern.error_code() == re2::RE2::ErrorBadCharRange &&
+         (pattern.error_arg().starts_with("\\p") || pattern.error_arg().starts_with("\\P"));
 }
 
 std::shared_ptr<const re2::RE2> compile_re2(const std::string& text, Budget& budget) {
@@ -54,6 +64,8 @@ std::optional<Pattern> Pattern::compile(std::string_view text, Dialect dialect, 
   pattern.compiled_ = compile_re2(dialect == Dialect::kOperator ? std::string(text) : with_strict_dots(text), budget);
   const re2::RE2::ErrorCode error = pattern.compiled_->error_code();
   if (error == re2::RE2::ErrorPatternTooLarge || error == re2::RE2::ErrorRepeatSize) return too_large(dialect);
+  if (has_unknown_class(*pattern.compiled_))
+    return refuse(dialect, "ERR the regular expression has an unsupported Unicode class");
   if (!pattern.compiled_->ok()) return std::nullopt;
   pattern.width_ = static_cast<size_t>(pattern.compiled_->ProgramSize());
   budget.charge(kStepsPerInstruction * pattern.width_);

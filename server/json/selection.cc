@@ -122,7 +122,8 @@ class Selection {
     const Type type = document_.type(parent);
     if (selector.kind == Selector::Kind::kName) {
       if (type != Type::kObject) return;
-      if (Node child = document_.member(parent, selector.name); document_.exists(child)) add(child, out);
+      if (Node child = document_.member(parent, selector.name); document_.exists(child)) return add(child, out);
+      if (selector.has_tilde_suffix) refuse_keys_operator(parent, selector.name);
     } else if (selector.kind == Selector::Kind::kIndex || selector.kind == Selector::Kind::kSlice) {
       if (type == Type::kArray) pick_items(selector, parent, out);
     } else {
@@ -130,6 +131,13 @@ class Selection {
         if (selector.kind == Selector::Kind::kWildcard || passes(selector.filter, child)) add(child, out);
       });
     }
+  }
+
+  // `.a~` is a name in Redis 8.8, and lists the names in the object `a` in Redis 8.10. No match would mislead there.
+  void refuse_keys_operator(Node& parent, std::string_view name) {
+    Node operand = document_.member(parent, name.substr(0, name.size() - 1));
+    if (document_.type(operand) == Type::kObject)
+      reject("ERR the JSONPath operator ~ is not supported; use JSON.OBJKEYS, or quote a name that ends in ~");
   }
 
   void pick_items(const Selector& selector, Node& array, Matches& out) {

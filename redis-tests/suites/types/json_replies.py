@@ -67,10 +67,27 @@ JSON.GET k "$[?length(@) == count(@..[0]) || length(@) > 2].i" => $[3]
 JSON.GET k "$..[?match(@, 'r.')]" => $[]
 JSON.GET k "$..[?match(@, 'n.') || search(@, 'i')]" => $["big","né"]
 JSON.GET k "$[?!match(@.t[0], '(')].i" => $[1,2,3]
+JSON.GET k "$[?!match(@.t[0], '\\p{Cn}')]" => -ERR the regular expression has an unsupported Unicode class
+JSON.GET k "$[?search(@.t[0], '[\\P{Cn}a]')]" => -ERR the regular expression has an unsupported Unicode class
+JSON.GET k "$[?@.t[0] =~ '\\p{Cn}']" => -ERR invalid JSON path
+JSON.GET k "$[?@.i in [1,2]]" => -ERR invalid JSON path
+JSON.GET k "$[?@.i nin [1,2]]" => -ERR invalid JSON path
+JSON.GET k "$[?@.t.length() > 1]" => -ERR invalid JSON path
+JSON.GET k "$[?@.t size 2]" => -ERR invalid JSON path
+JSON.GET k "$[?@.i + 1 == 2]" => -ERR invalid JSON path
+JSON.GET k $[0]~ => -ERR invalid JSON path
 JSON.GET k "$[?length(@)]" => -ERR invalid JSON path
 JSON.GET k "$[?count(1) == 1]" => -ERR invalid JSON path
 JSON.GET k "$[?match(@, 'a') == true]" => -ERR invalid JSON path
 JSON.DEL k "$[?(@.t[*] != 'red')]" => :2
+
+JSON.GET k $.o~ => -ERR the JSONPath operator ~ is not supported
+JSON.GET k "$[?length($.o~) > 1]" => -ERR the JSONPath operator ~ is not supported
+JSON.GET k $.o.l.length() => -ERR invalid JSON path
+JSON.GET k "$['o~']" => $[]
+JSON.SET k $.new~ 1 => +OK
+JSON.SET k "$['o~']" 2 => +OK
+JSON.GET k $.o~ => $[2]
 
 JSON.NUMPOWBY k $.o.n 3 => $[125] <> [:125]
 JSON.NUMPOWBY k o.n -1 => $0.008 <> [,0.008]
