@@ -429,6 +429,54 @@ void Links::bury_dead_strangers() {
   std::erase_if(strangers_, [](const auto& stranger) { return stranger->dead(); });
 }
 
+// ---- changing the secret
+
+Result<> Links::set_secrets(const Nodes& configured) {
+  const Result<bool> changed = secrets_.configure(configured);
+  if (!changed) return changed.error();
+  if (!*changed) return {};
+  announce_secrets();
+  review_secrets_ = true;
+  notify(callbacks_.report, std::string("loaded a new cluster secret"));
+  return {};
+}
+
+// The unconnected nodes count only without a majority, so that a lost machine cannot keep the old secret valid.
+std::vector<std::string> Links::awaited_for_secret() const {
+  if (!secrets_.has_retiring()) return {};
+  std::vector<std::string> lacking;
+  std::vector<std::string> unconnected;
+  for (const Peer& peer : peers_) {
+    if (!peer.removed && (peer.link == nullptr || !secrets_.knows_configured(*peer.link)))
+      (peer.link == nullptr ? unconnected : lacking).push_back(peer.name);
+  }
+  if (2 * (lacking.size() + unconnected.size()) >= by_name_.size() + 1)
+    lacking.insert(lacking.end(), unconnected.begin(), unconnected.end());
+  return lacking;
+}
+
+void Links::announce_secrets() {
+  for (Peer& peer : peers_) {
+    if (peer.link != nullptr) peer.link->announce_secrets();
+  }
+}
+
+void Links::retire_secrets_if_unused() {
+  if (!secrets_.has_retiring() || !awaited_for_secret().empty()) return;
+  secrets_.retire();
+  announce_secrets();
+  for (const auto& guest : strangers_) {
+    if (!guest->dead() && guest->proven()) on_secrets(*guest);
+  }
+  notify(callbacks_.report, std::string("the old cluster secret is no longer accepted"));
+}
+
+// A link must not outlast the last common secret, or the next reconnection would fail by surprise.
+void Links::on_secrets(Link& link) {
+  review_secrets_ = true;
+  if (!secrets_.knows_valid(link)) link.close(Error{ErrorCode::kInvalid, "it no longer knows the cluster's secret"});
+}
+
 // ---- reports
 
 bool Links::Refusals::is_recent() const { return !reason.empty() && monotonic_ms() - last_ms < kRefusalExpiryMs; }

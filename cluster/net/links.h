@@ -29,6 +29,7 @@
 #include "cluster/net/listener.h"
 #include "cluster/net/peer_links.h"
 #include "cluster/net/relay.h"
+#include "cluster/net/secret_rotation.h"
 #include "cluster/net/tls_context.h"
 #include "resp/output_buffer.h"
 
@@ -155,8 +156,6 @@ class Links final : public PeerLinks, private Link::Owner {
   void take_relay_message(Peer& from, std::span<const std::string_view> words);
   void dial_through(const Peer& relay, Peer& target, std::string_view ticket);
   Handshake new_handshake(Handshake::Role role, const std::string& expected) const;
-  // Whether the peer knows one of the valid secrets, other than the `skipped` oldest.
-  bool shares_secret(const Link& link, size_t skipped) const;
   void announce_secrets();
   void retire_secrets_if_unused();
   void bury(std::unique_ptr<Link>& link);
@@ -174,7 +173,7 @@ class Links final : public PeerLinks, private Link::Owner {
   }
 
   Nodes nodes_;
-  size_t retiring_secrets_ = 0;  // so many of the first older_secrets are no longer configured
+  SecretRotation secrets_{nodes_};
   bool review_secrets_ = false;  // the peers or their secrets have changed since the last flush()
   LinksOptions options_;
   const Callbacks callbacks_;
