@@ -17,7 +17,7 @@ spec:
             env:
             - {name: BACKUP_LOCATION, value: /backups}
             - {name: CAPSTAN_REQUIREPASS_FILE, value: /run/secrets/capstan/password}
-            image: capstan:0.4.0
+            image: capstan:0.5.0
             name: backup
             resources:
               limits: {memory: 1Gi}
