@@ -22,7 +22,7 @@ storage:
 # Directives of capstan.conf. A scalar is one argument, a list has several, and a list of lists gives several lines:
 #   maxmemory: 1gb
 #   client-output-buffer-limit: [pubsub, 32mb, 8mb, 60]
-#   consistency: [["session:*", local], ["cart:*", eventual]]
+#   consistency: [["cache:*", local], ["cart:*", eventual]]
 config:
   io-threads: 2
   log-format: json

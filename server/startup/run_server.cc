@@ -45,7 +45,7 @@ constexpr std::string_view kUsage =
     "       capstan-server\n"
     "       capstan-server --port 7001 --dir d1 --appendfsync always\n"
     "       capstan-server /etc/capstan/capstan.conf --loglevel warning\n"
-    "       capstan-server --consistency '\"session:*\" eventual w=1'\n";
+    "       capstan-server --consistency '\"cache:*\" eventual w=1'\n";
 
 // Shell completion reads these lines, and the other directives from --print-compatibility.
 std::string further_flags() {
