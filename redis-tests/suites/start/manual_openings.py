@@ -21,6 +21,7 @@ from testbed.entry_tree import ROOT
 from testbed.harness import free_port, wait_for
 
 DOCS = pathlib.Path(ROOT, "docs")
+SCREEN_LINES = 50
 TESTED_ELSEWHERE = {"clients.md": "manual/redis_py_snippets", "http.md": "http_api/the_manual",
                     "recipes.md": "recipes/"}
 
@@ -85,5 +86,12 @@ def run_opening(page, context):
 
 def tests(context):
     for page in pages():
-        if examples(page) and page not in TESTED_ELSEWHERE:
+        if page not in TESTED_ELSEWHERE:
             yield page.removesuffix(".md"), functools.partial(run_opening, page)
+
+
+def test_each_fits_a_screen_and_has_an_example(context):
+    assert TESTED_ELSEWHERE.keys() < set(pages())
+    for page in pages():
+        assert opening(page).count("\n") <= SCREEN_LINES and "\n```" in opening(page), page
+        assert examples(page) or page in TESTED_ELSEWHERE, page
