@@ -178,12 +178,12 @@ def test_the_manuals_example_merges_a_cart(context):
     example = {"redis": redis}
     with open(MANUAL, encoding="utf-8") as file:
         exec(file.read().split("```python")[1].split("```")[0], example)
-    with redis.Redis(port=context.server().port) as client:
+    with redis.Redis(port=context.server().port, decode_responses=True) as client:
         client.config_set("resolve", "highscore:* max ; cart:* manual")
         token, _ = client.execute_command("SIBLINGS", "cart:1")
         for items in ("milk,tea", "eggs,tea"):
             client.execute_command("RESOLVE", "cart:1", "CONTEXT", token, items)
-        assert example["read_cart"](client, "cart:1") == client.get("cart:1") == b"eggs,milk,tea"
+        assert example["read_cart"](client, "cart:1") == client.get("cart:1") == "eggs,milk,tea"
 
 
 def test_refused_moves_keep_siblings(context):

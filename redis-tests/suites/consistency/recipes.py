@@ -236,7 +236,7 @@ def test_sessions_in_a_partition(context):
 def test_cart_in_a_failover(context):
     s = Scene(context)
     s.page.set_quantity(s.old, "ada", "tea", 1)
-    s.replicated("HGETALL", "cart:ada")
+    s.replicated("HGETALL", "cart-items:ada")
     s.cut_off_leader()  # so that only the leader has the next change
     s.page.set_quantity(s.old, "ada", "milk", 2)
     s.leader.kill()
@@ -252,7 +252,7 @@ def test_cart_in_a_partition(context):
     page = s.page
     for item in ("tea", "milk", "jam", "salt"):
         page.set_quantity(s.old, "ada", item, 1)
-    s.replicated("HGETALL", "cart:ada")
+    s.replicated("HGETALL", "cart-items:ada")
     s.cut_off_leader()
     for item, quantity in (("eggs", 6), ("tea", 3), ("milk", 4), ("salt", 1)):
         page.set_quantity(s.old, "ada", item, quantity)
@@ -269,7 +269,7 @@ def test_cart_in_a_partition(context):
 
 def test_counters_in_a_failover(context):
     s = Scene(context)
-    counter, client = s.page.ExactCounter(), s.losing_replies(s.near, 0.2)
+    counter, client = s.page.ExactCounter("till-1"), s.losing_replies(s.near, 0.2)
     with concurrent.futures.ThreadPoolExecutor() as pool:
         assert [counter.add(client, "points", 1) for _ in range(10)] == list(range(1, 11))
         s.cut_off_leader()  # so that only the leader has the next view
@@ -287,11 +287,12 @@ def test_counters_in_a_failover(context):
 def test_counters_in_a_partition(context):
     s = Scene(context)
     s.cut_off_leader()
-    s.gives_up(s.page.ExactCounter().add, "stock", 1)
+    s.gives_up(s.page.ExactCounter("till-1").add, "stock", 1)
     for r, views in ((s.old, 3), (s.near, 4), (s.far, 5)):
         for _ in range(views):
             s.page.count_view(r, "home")
-    assert s.page.ExactCounter().add(s.near, "points", 10) == 10
+    assert s.page.ExactCounter("till-1").add(s.near, "points", 10) == 10
+    assert s.page.ExactCounter("till-1").add(s.near, "points", 10) == 20  # the same name after a restart
     assert s.page.local(s.old, "GET", "views:home") == "3"
     s.cluster.heal()
-    s.everywhere(lambda r: s.page.local(r, "MGET", "views:home", "points"), ["12", "10"])
+    s.everywhere(lambda r: s.page.local(r, "MGET", "views:home", "points"), ["12", "20"])
