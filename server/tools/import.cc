@@ -320,7 +320,7 @@ class Import {
     constexpr int64_t kReportIntervalMs = 1000;
     if (cut_over_requested == 0) {
       std::signal(SIGINT, request_cut_over);
-      std::signal(SIGTERM, request_cut_over);
+      std::signal(SIGTERM, arguments_.fence ? SIG_DFL : request_cut_over);  // a reboot must not fence the source
     }
     std::cerr << following_message(arguments_.fence);
     ProgressBar bar(!options_.json);

@@ -339,7 +339,8 @@ class LiveExport {
     if (position_.phase != ExportPhase::kFollowing) return;
     changed_.reset();
     if (!arguments_.follow || std::exchange(is_following_, true)) return;
-    for (const int number : {SIGINT, SIGTERM}) std::signal(number, request_export_end);
+    std::signal(SIGINT, request_export_end);
+    std::signal(SIGTERM, arguments_.fence ? SIG_DFL : request_export_end);  // a reboot must not fence the source
     std::cerr << following_message(arguments_.fence);
   }
 

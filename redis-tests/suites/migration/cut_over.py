@@ -267,6 +267,19 @@ def test_fences_lose_no_write(context):
     assert run(redis, "SET late 1") == run(capstan, "CAPSTAN PROMOTE; SET late 1")[1:]
 
 
+def test_sigterm_fences_nothing(context):
+    capstan, fallback, redis = context.server(), context.reference_server(), context.reference_server(SOURCE)
+    for source, tool in ((capstan, exporting(context, capstan, fallback, "--fence")),
+                         (redis, following(context, context.server(), redis, "--fence"))):
+        with tool as running:
+            running.process.terminate()
+            assert running.process.wait(DEADLINE_S) == -signal.SIGTERM
+        assert source.call("SET", "later", 1).value == b"OK"
+    with exporting(context, capstan, fallback, "--fence") as exporter:
+        exporter.cut_over()
+    assert fallback.call("GET", "later").value == b"1"
+
+
 def test_a_fence_outlasts_a_restart_and_keeps_the_earlier_minimum(context):
     capstan, redis = context.server(), context.reference_server(SOURCE, start=False)
     redis.config_file = redis.root + "/redis.conf"
