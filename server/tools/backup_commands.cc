@@ -140,6 +140,8 @@ backup::PreparedRestore prepare_with_room(const backup::Catalog& catalog, const 
 void require_other_cluster(const backup::Catalog& catalog, backup::FeedClient& target) {
   if (is_owner(catalog, target))
     throw std::runtime_error("the target is the cluster that writes these backups; rehearse on another server");
+  if (target.status(0).target.role == backup::TargetState::Role::kStandby)
+    throw std::runtime_error("the target is a standby; rehearse on another server");
 }
 
 Report restore_only_users(const backup::Catalog& catalog, const BackupArguments& arguments, FeedEndpoint& target) {
@@ -333,7 +335,7 @@ Action define_restore(CLI::App& command) {
         ->check(reject_empty);
     command.add_flag("--replace", arguments.request.replace, "Delete the target's data");
     command.add_flag(kAllowEvictionFlag, arguments.allow_eviction, kAllowEvictionHelp);
-    command.add_flag("--rehearsal", arguments.is_rehearsal, "A trial: refuse the cluster that writes these backups");
+    command.add_flag("--rehearsal", arguments.is_rehearsal, "A trial: refuse the backed-up cluster, and a standby");
     arguments.users.define(command);
   });
 }

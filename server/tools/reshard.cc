@@ -34,8 +34,9 @@ std::vector<std::string> command_of(const ReshardStep& step) {
   return {"CAPSTAN", "SPLIT", source, "AT", std::to_string(step.moved.slots.first)};
 }
 
-// It plans again before every step, from the sizes that the earlier ones have really left. The load of the
-// slots is sampled only once, because a running split disturbs it.
+// It follows a plan of splits while that fits the shards. It plans again after a merge, after the server has chosen the
+// slot of a split, or if another client has changed the shards. The load is sampled only once, because a running split
+// disturbs it.
 class Resharder {
  public:
   Resharder(const GlobalOptions& options, ServerConnection& server, const ReshardArguments& arguments)
@@ -53,6 +54,7 @@ class Resharder {
   bool spread_replicas();
   std::string choose_balance(const SampledTraffic& traffic);
   Report make_plan();
+  ReshardStep next_step();
 
   const GlobalOptions& options_;
   const ReshardArguments& arguments_;
@@ -60,6 +62,7 @@ class Resharder {
   MoveWatcher watcher_;
   Json rows_;                       // of CAPSTAN SHARDS
   std::vector<SizedShard> shards_;  // in slot order
+  std::vector<ReshardStep> steps_;  // those of the plan that have not begun
   std::set<ShardId> indivisible_;
   SlotLoad load_;    // zero if the plan balances the bytes
   size_t done_ = 0;  // steps
@@ -193,10 +196,10 @@ Report Resharder::make_plan() {
   const SampledTraffic traffic(watcher_.node(), arguments_.sample_seconds);
   const std::string balance = choose_balance(traffic);
   wait_for_shards(!arguments_.dry_run);  // they may have changed meanwhile
-  const std::vector<ReshardStep> steps = plan_resharding(shards_, wanted_, load_);
+  steps_ = plan_resharding(shards_, wanted_, load_);
   Json plan = Json::array();
   uint64_t bytes = 0;
-  for (const ReshardStep& step : steps) {
+  for (const ReshardStep& step : steps_) {
     plan.push_back(describe_step(step));
     bytes += step.moved.bytes;
   }
@@ -208,8 +211,20 @@ Report Resharder::make_plan() {
                 table(with_readable_bytes(plan), {"action", "shard", "into", "slots", "bytes", "reason"}) + "From " +
                     std::to_string(shards_.size()) + " to " + std::to_string(wanted_) + " shards: about " +
                     size_text(bytes) + " to move, for each replica.\n" + balance};
-  traffic.describe(shards_, planned_slots(shards_, steps), report);
+  traffic.describe(shards_, planned_slots(shards_, steps_), report);
   return report;
+}
+
+ReshardStep Resharder::next_step() {
+  const auto source = [this] { return std::ranges::find(shards_, steps_.front().source.slots, &SizedShard::slots); };
+  if (steps_.empty() || steps_.front().merges || shards_.size() + steps_.size() != wanted_ || source() == shards_.end())
+    steps_ = plan_resharding(shards_, wanted_, load_);
+  total_ = done_ + steps_.size();
+  ReshardStep step = steps_.front();
+  step.source = *source();  // an earlier step may have created it
+  steps_.erase(steps_.begin());
+  if (step.halves) steps_.clear();
+  return step;
 }
 
 Report Resharder::run() {
@@ -217,11 +232,7 @@ Report Resharder::run() {
   Report planned = make_plan();
   if (arguments_.dry_run) return planned;
   if (!options_.json) std::cout << planned.text << std::endl;
-  while (shards_.size() != wanted_) {
-    const std::vector<ReshardStep> steps = plan_resharding(shards_, wanted_, load_);
-    total_ = done_ + steps.size();
-    carry_out(steps.front());
-  }
+  while (shards_.size() != wanted_) carry_out(next_step());
   const bool leaders_in_place = !watcher_.is_cluster() || spread_replicas();
   if (!watcher_.is_cluster()) watcher_.bar().show(1, "done");
   planned.fields["shards"] = rows_;

@@ -27,7 +27,7 @@ std::string hot_slot_text(const Json& hot) {
   }
   return text + " has " + cell_text(hot.at("percent-of-shard")) + "% of the load of shard " +
          cell_text(hot.at("shard")) +
-         ", and no split can divide a slot. Spread that load over more keys or hash tags, or read with LOCAL.\n";
+         ", and no split can divide a slot. To spread that load, use several keys or queues.\n";
 }
 
 // The table's columns. A remedy has a number, because several rows share it.

@@ -87,6 +87,9 @@ def test_a_restore_advises_adoption_only_where_backups_would_be_refused(context)
             assert advises(other) and "adopt" in refusal(context, "backup", other, place)
             assert not advises(other, "--rehearsal")
             assert "another server" in restore(context, place, source, "--replace", "--rehearsal")["error"]
+            standby = context.server()
+            run_all(standby, [("CAPSTAN", "DEMOTE")])
+            assert "is a standby" in restore(context, place, standby, "--replace", "--rehearsal")["error"]
             assert adopt(context, other, place) and not advises(other)
 
 

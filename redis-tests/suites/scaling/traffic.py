@@ -83,6 +83,15 @@ def test_a_hot_slot_is_named_and_not_split(context):
     assert [(hot["shard"], hot["slot"]) for hot in planned["traffic"]["hot-slots"]] == [(1, slot_of("a"))]
 
 
+def test_a_plan_by_load_is_followed(context):
+    context.require_capstan()
+    server = context.server()
+    with repeating(server, [("GET", "hotkey")] * 300 + [("GET", key) for key in keys_in(range(SLOTS), 200)]):
+        done = report(context, server, "reshard", "--shards", "3", "--by", "load", "--sample", "1")
+    planned = {0, *(int(step["slots"].split("-")[0]) for step in done["plan"])}
+    assert {min(slots) for slots in slots_by_shard(server).values()} == planned, done
+
+
 def test_the_prediction_comes_true(context):
     """Five of these ten requests have keys on both sides of the cut."""
     context.require_capstan()

@@ -462,7 +462,8 @@ constexpr Check kChecks[] = {
      "Start the node, or remove it with capstan-admin leave NODE --force. CAPSTAN CANCEL ends a split or merge."},
     {"link-relayed", kWarning, find_relayed_links, "Repair the network between the two nodes."},
     {"secret-rotation-unfinished", kWarning, find_unfinished_rotation,
-     "Install the same cluster-secret file on every node, and reload them. Restart no node until then."},
+     "Install the same cluster-secret file on every node, and reload them. Until then, restart only nodes of release "
+     "0.4, which cannot reload it."},
     {"clock-skew", kWarning, find_clock_skew, "Synchronise the clocks: TTLs and last-write-wins depend on them."},
     {"resolve-rules-differ", kWarning, find_policy_mismatch,
      "Give all nodes the same rules, for example with CAPSTAN CONFIG SET resolve."},

@@ -33,7 +33,7 @@ std::vector<FeedCut::Start> replay_backup(ObjectStore& store, const Backup& back
       end.early[mark->id] = frame.snapshot;
     observe(frame, false);
     keys += frame.snapshot_keys;
-    progress(static_cast<double>(keys + 1) / static_cast<double>(backup.manifest.keys + 1), "the backup");
+    progress(static_cast<double>(keys + 1) / static_cast<double>(backup.manifest.keys + 1), "reading the backup");
   });
   if (checksum != backup.manifest.data_checksum)
     throw DamagedFile(backup.data().name, "it does not match its manifest");
@@ -130,7 +130,7 @@ Replayed replay_files(ObjectStore& store, const RecoveryPlan& plan, const Change
         observe(frame, true);
       });
       archive.pass_changes();
-      progress(static_cast<double>(++segments) / static_cast<double>(plan.segments.size()), "the archive");
+      progress(static_cast<double>(++segments) / static_cast<double>(plan.segments.size()), "reading the archive");
     }
   } catch (const DamagedFile&) {
     if (!reached) throw;  // otherwise the segment was read only for a missing commit

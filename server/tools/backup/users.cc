@@ -45,8 +45,10 @@ bool back_up_users(const JsonTransport& source, ObjectStore& store, const Backup
 UserRules read_users(ObjectStore& store, const Backup& backup) {
   constexpr size_t kMaxBytes = 64 << 20;
   if (!backup.has_users) {
-    throw std::runtime_error("backup " + backup.id +
-                             " has no users: it is unencrypted or of an earlier release, or its user lacked +acl|list");
+    throw std::runtime_error(
+        "backup " + backup.id +
+        " has no users: it is unencrypted or of an earlier release, its user lacked +acl|list, or " +
+        backup.users().name + " was deleted");
   }
   ByteReader file(store.open_encrypted(backup.users()));
   const std::string text = file.take(kMaxBytes);

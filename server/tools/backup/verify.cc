@@ -77,7 +77,7 @@ class Verifier {
       });
       if (gap) report_gap(segments[i == 0 ? 0 : i - 1]);
       progress_(static_cast<double>(++result_.segments) / static_cast<double>(catalog_.segments().size()),
-                "the archive");
+                "reading the archive");
     }
     for (const FlushSpan& span : flushes.spans()) result_.flushes.push_back(span);
     if (result_.flushes.size() > kMaxFlushes)
