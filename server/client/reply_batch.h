@@ -27,10 +27,10 @@ class ReplyBatch {
   bool keeps_replies() const { return kept_from_ != kNothingKept; }
   uint64_t kept_from() const { return kept_from_; }
 
-  // Releases the replies and calls `send`, if the batch is still incomplete after 20 ms.
+  // Releases the replies and calls `send`, if the batch is still incomplete after 100 ms.
   template <typename Send>
   void limit_wait(Send send) {
-    constexpr int64_t kLongestMs = 20;
+    constexpr int64_t kLongestMs = 100;
     if (timer_.is_pending()) return;
     timer_.start(kLongestMs, [this, send] {
       release();
