@@ -44,12 +44,13 @@ tls:
 
 backup:
   enabled: true
-  # In UTC. An alert fires after 26 hours without a backup; for a rarer schedule, set config.health-max-backup-age.
+  # In UTC. An alert fires after 26 hours without a backup, so a rarer schedule needs config.health-max-backup-age.
   schedule: "0 3 * * *"
   # The number of backups to keep.
   keep: 14
   # Also stores all changes between the backups, for point-in-time recovery.
   archive: true
+  # Cannot change for a location.
   encrypted: true
   # A Secret with the key `backup.key`. Empty: it is generated once.
   existingKeySecret: ""

@@ -40,10 +40,14 @@ def render(template: str) -> list[Any]:
 
 
 def without_manager(stateful_set: Any) -> None:
-    """Leaves the size and the restarts to Kubernetes, and the number of shards to capstan.conf."""
+    """Leaves the size and the restarts to Kubernetes, and the number of shards to capstan.conf.
+
+    Kustomize gives each configuration its own ConfigMap, so a node needs no copy of the previous one.
+    """
     del stateful_set["spec"]["updateStrategy"]
     stateful_set["spec"]["replicas"] = 3
     container, = stateful_set["spec"]["template"]["spec"]["containers"]
+    container["args"] = ["/etc/capstan/capstan.conf"]
     container["env"] = [variable for variable in container["env"] if variable["name"] != "CAPSTAN_SHARDS"]
 
 

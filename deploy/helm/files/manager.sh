@@ -50,7 +50,6 @@ api() {  # method, path, body
 }
 
 read_objects() {
-  local fixed
   stateful_set=$(api GET "$stateful_set_path")
   [[ $(query "$stateful_set" '.metadata.annotations["capstan/values-checksum"] == env.VALUES_CHECKSUM and
     .status.observedGeneration == .metadata.generation') == true ]] ||
@@ -131,14 +130,19 @@ check_config() {
 # Sets `map` to a summary of the newest cluster map, `contact` to a node that has it, and `silent` to the members that
 # do not answer. Ready nodes are preferred, because one that is cut off would find its own restart unsafe.
 read_map() {
-  local node reply answers='' error='no pod is running'
-  for node in $(query "$pods" 'sort_by(ready | not) | .[] | select(running) | .metadata.name'); do
+  local node reply answers='' rejecting='' error='no pod is running'
+  for node in $(query "$pods" 'sort_by((ready | not), ordinal) | .[] | select(running) | .metadata.name'); do
     if reply=$(ask "$node" CAPSTAN MAP 2>&1) && [[ $reply == '{'* ]]; then
       answers+="{\"name\": \"$node\", \"map\": $reply}"
+    elif [[ $reply == *WRONGPASS* ]]; then
+      rejecting+=${rejecting:+, }$node
     else
       error="$node: ${reply%%$'\n'*}"
     fi
   done
+  [[ ! $rejecting ]] || report "The password in the Secret $AUTH_SECRET is rejected by $rejecting, because a running node" \
+    "keeps its password when the Secret changes. Log in with the old one and run 'ACL SETUSER default >OLD >NEW', or go" \
+    "back to the old Secret. Before you delete a pod, see \"Change the password\" in docs/kubernetes.md."
   [[ $answers ]] || report "Waiting for a node to answer ($error)."
   answers=$(query "$answers" 'to_entries | sort_by(-.value.map.epoch, .key) | map(.value)' --slurp)
   map=$(query "$answers" '.[0].map | {nodes, copies: (.shards | map(.target | length) | max)}')
@@ -164,6 +168,22 @@ grant_metrics() {
   hash=$(query "$login" '.data.password | @base64d' --join-output | sha256sum | cut -c-64)
   user=$(ask "$contact" ACL GETUSER "$name")
   [[ $user == *"$hash"* ]] || ask "$contact" ACL SETUSER "$name" reset on "#$hash" '+capstan|metrics' >/dev/null
+}
+
+# Records that the archive's subscription is the chart's. That of an archiver outside the chart must not be ended.
+mark_archiving() {  # JSON: "true" or null
+  [[ $(query "$fixed" ".metadata.annotations[\"capstan/archiving\"] == $1") == true ]] ||
+    api PATCH "$core/configmaps/$NAME-fixed" "{\"metadata\":{\"annotations\":{\"capstan/archiving\":$1}}}" >/dev/null
+}
+
+# The nodes keep changes for a removed archiver until they are told to stop. A running one would subscribe again.
+end_archiving() {
+  local archivers
+  [[ ! $ARCHIVES && $(query "$fixed" '.metadata.annotations["capstan/archiving"]') == true ]] || return 0
+  archivers=$(api GET "$core/pods?${of_nodes/=capstan,/=capstan-archive,}")
+  [[ $(query "$archivers" '.items | length') == 0 ]] || report "Waiting for the Deployment $NAME-archive to be deleted."
+  admin archive --stop
+  mark_archiving null
 }
 
 # ---- The steps of a pass
@@ -215,6 +235,20 @@ clean_up_after_leavers() {
   report "Deleted the volume of $node, which has left."
 }
 
+# A node checks more than check_config can, such as the files for TLS, and may so have started with a copy: see start.sh.
+require_config_in_use() {
+  local checksum nodes node info
+  checksum=$(sha256sum </etc/capstan/capstan.conf | cut -c-64)
+  nodes=$(query "$pods" '.[] | select(ready) | .metadata | select(.labels["controller-revision-hash"] == $revision) | .name' \
+    --arg revision "$revision")
+  for node in $nodes; do
+    info=$(ask "$node" INFO server 2>&1) || report "Waiting for an answer from $node."
+    [[ $info != *config_file:/data/* || $info == *"$checksum"* ]] ||
+      report "$node has refused the values under config, and runs with its previous ones. The start of its log says why." \
+        "Correct the values, or delete the pod if they are right by now."
+  done
+}
+
 # A terminating pod still answers safe-to-stop, so Kubernetes is asked too. An eviction also respects the disruption
 # budget, and so cannot coincide with a machine's drain.
 restart_outdated_pod() {
@@ -242,8 +276,6 @@ require_ready_pods() {
 remove_last_node() {
   local node=$NAME-$((size - 1)) copies
   ((size > REPLICAS)) || return 0
-  require_all_members
-  require_no_moves
   copies=$(query "$map" .copies)
   ((copies <= REPLICAS)) || report "Refusing to shrink to $REPLICAS nodes, because a shard has $copies replicas."
   admin leave "$node" --no-wait >/dev/null
@@ -253,6 +285,7 @@ remove_last_node() {
 
 pass() {
   read_objects
+  [[ ! $ARCHIVES ]] || mark_archiving '"true"'
   read_secrets
   ((size >= REPLICAS)) || resize "$REPLICAS"
   check_config
@@ -260,12 +293,14 @@ pass() {
   read_map
   fit_size_to_members
   clean_up_after_leavers
+  require_config_in_use
   restart_outdated_pod
-  remove_last_node
-  require_ready_pods
   require_all_members
+  require_ready_pods
   require_no_moves
+  remove_last_node
   grant_metrics
+  end_archiving
   echo "All $size nodes are ready and up to date."
 }
 

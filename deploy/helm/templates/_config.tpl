@@ -9,7 +9,7 @@
 {{- end }}
 
 {{- define "capstan.conf" -}}
-{{- if and .Values.backup.enabled (not (hasKey .Values.config "health-max-backup-age")) -}}
+{{- if and .Values.backup.enabled (not (hasKey (.Values.config | default dict) "health-max-backup-age")) -}}
 health-max-backup-age 93600
 {{ end -}}
 {{- range $directive, $value := .Values.config }}

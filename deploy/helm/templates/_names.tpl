@@ -47,3 +47,8 @@ kustomize.toolkit.fluxcd.io/prune: disabled
 {{- define "capstan.encrypts" -}}
 {{ if and .Values.backup.enabled .Values.backup.encrypted }}yes{{ end }}
 {{- end }}
+
+{{/* The suffix of the ConfigMap that records whether the backups' location is encrypted. */}}
+{{- define "capstan.locationSuffix" -}}
+-location-{{ .Values.backup.s3.url | default "/backups" | trimAll "/" | sha256sum | trunc 8 }}
+{{- end }}

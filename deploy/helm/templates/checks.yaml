@@ -10,6 +10,14 @@
   {{- fail "backup.s3.url needs backup.s3.existingSecret, because capstan-admin does not use roles" }}
 {{- end }}
 
+{{- if kindIs "invalid" .Values.config }}
+  {{- fail "config is null, which would drop the chart's own directives: write config: {} or leave it out" }}
+{{- end }}
+{{- $daily := `^\s*(@(hourly|daily|midnight)|\S+\s+\S+(\s+[*?]){3})\s*$` }}
+{{- if and .Values.backup.enabled (not (regexMatch $daily .Values.backup.schedule)) (not (hasKey .Values.config "health-max-backup-age")) }}
+  {{- fail "backup.schedule is not daily, but an alert fires after 26 hours without a backup: set config.health-max-backup-age, in seconds" }}
+{{- end }}
+
 {{- $reserved := dict
   "^shards$" "set the value shards"
   "^http-allowed-hosts$" "set the value hostNames"
@@ -17,10 +25,17 @@
   "^(user|aclfile)$" "create users with ACL SETUSER"
   "^cluster$" "the chart names the nodes, and CAPSTAN CONFIG SET changes the placement"
   "^tls-(cluster|auth-clients|ca-cert-.*|(client-)?(cert|key)-file.*)$" "the values under tls set it"
+  "^(logfile|pidfile|unixsocket.*)$" "a pod has a read-only root, logs to its standard output, and is reached over TCP"
   "^((.*-)?port|cluster-announce-.*|bind|dir|include|daemonize)$" "the pods and Services depend on it" }}
 {{- range $directive, $_ := .Values.config }}
   {{- range $pattern, $reason := $reserved }}
     {{- if regexMatch $pattern $directive }}{{ fail (printf "config.%s is not allowed: %s" $directive $reason) }}{{ end }}
+  {{- end }}
+{{- end }}
+{{- $needed := splitList " " "acl auth capstan changefeed client config consistency dbsize hello info ping select" }}
+{{- range regexSplit `[\s",\[\]]+` (get .Values.config "rename-command" | toJson | lower) -1 }}
+  {{- if has . $needed }}
+    {{- fail (printf "config.rename-command must not change %s, which the manager or the backups need: restrict users with ACL SETUSER" (upper .)) }}
   {{- end }}
 {{- end }}
 {{- $tls := include "capstan.tlsSecret" . }}
@@ -32,7 +47,7 @@
 {{- $defaults := .Files.Get "files/defaults.yaml" | fromYaml }}
 {{- $backup := .Values.backup }}
 {{- range list
-  (list (not $backup.enabled) "backup.enabled is false" "backup" (without (keys $defaults.backup) "enabled"))
+  (list (not $backup.enabled) "backup.enabled is false" "backup" (without (keys $defaults.backup) "enabled" "archive"))
   (list (not $backup.encrypted) "backup.encrypted is false" "backup" (list "existingKeySecret"))
   (list $backup.s3.url "backup.s3.url is set" "backup" (list "volume"))
   (list (not $backup.s3.url) "backup.s3.url is empty" "backup" (list "s3"))
@@ -53,6 +68,13 @@
   {{- range $key, $value := include "capstan.fixed" $ | fromJson }}
     {{- if ne $value (get $before $key) }}
       {{- fail (printf "%s cannot change from %q to %q: see \"Fixed values\" in docs/kubernetes.md" $key (get $before $key) $value) }}
+    {{- end }}
+  {{- end }}
+{{- end }}
+{{- if $backup.enabled }}
+  {{- with lookup "v1" "ConfigMap" .Release.Namespace (print $name (include "capstan.locationSuffix" .)) }}
+    {{- if ne (toString $backup.encrypted) (get .data "backup.encrypted") }}
+      {{- fail (printf "backup.encrypted cannot change for a location: set another backup.s3.url, or empty the location and delete the ConfigMap %s" .metadata.name) }}
     {{- end }}
   {{- end }}
 {{- end }}

@@ -14,3 +14,15 @@ metadata:
     {{- include "capstan.keep" . | nindent 4 }}
 immutable: true
 data: {{ include "capstan.fixed" . }}
+{{- if .Values.backup.enabled }}
+---
+# Likewise for each location of backups, because the tools refuse a mix of encrypted and plain files.
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "capstan.metadata" (list . (include "capstan.locationSuffix" .)) | nindent 2 }}
+  annotations:
+    {{- include "capstan.keep" . | nindent 4 }}
+immutable: true
+data: {backup.encrypted: {{ quote .Values.backup.encrypted }}}
+{{- end }}

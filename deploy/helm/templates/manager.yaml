@@ -20,7 +20,7 @@ metadata:
 rules:
   - {apiGroups: [apps], resources: [statefulsets], verbs: [get], resourceNames: [{{ $name }}]}
   - {apiGroups: [apps], resources: [statefulsets/scale], verbs: [patch], resourceNames: [{{ $name }}]}
-  - {apiGroups: [""], resources: [configmaps], verbs: [get], resourceNames: [{{ $name }}-fixed]}
+  - {apiGroups: [""], resources: [configmaps], verbs: [get, patch], resourceNames: [{{ $name }}-fixed]}
   - {apiGroups: [""], resources: [secrets], verbs: [get], resourceNames: {{ toJson $secrets }}}
   {{- if or (not .Values.auth.existingSecret) (not .Values.backup.existingKeySecret) .Values.monitoring.enabled }}
   - {apiGroups: [""], resources: [secrets], verbs: [create]}
@@ -84,6 +84,7 @@ spec:
               "BACKUP_KEY_SECRET" (include "capstan.backupKeySecret" .)
               "GENERATE_BACKUP_KEY" (.Values.backup.existingKeySecret | empty | ternary "yes" "")
               "ENCRYPTS_BACKUPS" (include "capstan.encrypts" .)
+              "ARCHIVES" (and .Values.backup.enabled .Values.backup.archive | ternary "yes" "")
               "MONITORED" (.Values.monitoring.enabled | empty | ternary "" "yes")
               "TMPDIR" "/tmp" }}
             - {name: {{ $variable }}, value: {{ toJson $value }}}

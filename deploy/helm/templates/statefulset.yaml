@@ -46,7 +46,11 @@ spec:
       containers:
         - name: capstan
           {{- include "capstan.container" . | nindent 10 }}
-          args: [/etc/capstan/capstan.conf]
+          args:
+            - bash
+            - -c
+            - |
+              {{- .Files.Get "files/start.sh" | trim | replace "$" "$$" | nindent 14 }}
           env:
             - name: POD_NAMESPACE
               valueFrom:

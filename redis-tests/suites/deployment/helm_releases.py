@@ -11,6 +11,7 @@ import signal
 import socket
 import ssl
 import subprocess
+import threading
 
 from testbed.certificates import NEW_KEY, Authority
 from testbed.entry_tree import ROOT
@@ -75,6 +76,14 @@ def run_from_manual(release, heading):
 
 def set_for_cluster(release, name, value):
     release.wait_for(lambda: release.call(2, "CAPSTAN", "CONFIG", "SET", name, value) == b"OK", name + " is set")
+
+
+def put_certificate(release, authority):
+    """Creates the Secret `tls`, and connects with TLS from now on."""
+    paths = zip(("tls.crt", "tls.key", "ca.crt"), (*authority.issue("node"), authority.certificate))
+    release.put_secret("tls", {key: pathlib.Path(path).read_text() for key, path in paths})
+    release.tls = authority.client(with_certificate=False)
+    release.tls.check_hostname = False
 
 
 def wait_for_archive(release):
@@ -187,7 +196,17 @@ def test_applied_manifests_grow_and_shrink(context):
         set_for_cluster(release, "replicas", 3)
         release.wait_for_manager("Waiting for an answer from capstan-1")
         assert release.claims() == claims and len(release.call(0, "CAPSTAN", "NODES")) == 5
+        # A terminating pod still answers.
+        pod, may_stop = release.kubelet.pods["capstan-3"], threading.Event()
+        terminate = pod.terminate
+        pod.terminate = lambda: (may_stop.wait(300), terminate())
+        release.kubectl("delete", "pod", "capstan-3", "--wait=false")
         release.kubelet.broken.clear()
+        release.wait_for(lambda: "capstan-1" in release.kubelet.ready_nodes(), "capstan-1 is back")
+        release.wait_for_manager("Waiting for all pods to be ready")
+        rows = release.call(0, "CAPSTAN", "NODES")
+        may_stop.set()
+        assert len(rows) == 5 and not any(b"leaving" in row for row in rows)
         release.wait_for_rollout()
         release.check_cluster(3)
         assert release.claims() == {"data-" + name: claims["data-" + name] for name in NODES}
@@ -248,11 +267,8 @@ def test_tls_is_turned_on_and_a_volume_is_replaced(context):
         wait_for_archive(release)
         output(*release.helm, "uninstall", "capstan", "--wait")
         release.kubectl("delete", "configmap", "capstan-fixed")
-        paths = zip(("tls.crt", "tls.key", "ca.crt"), (*authority.issue("node"), authority.certificate))
-        release.put_secret("tls", {key: pathlib.Path(path).read_text() for key, path in paths})
+        put_certificate(release, authority)
         release.upgrade({"tls": {"existingSecret": "tls"}, "backup": {"archive": False}}, "--wait")
-        release.tls = authority.client(with_certificate=False)
-        release.tls.check_hostname = False
         release.check_cluster(3)
         assert release.kubelet.pods["capstan-0"].container.succeeds("capstan-admin", "archive", "--stop")
         release.wait_for(lambda: b"archive_enabled:0" in release.call(0, "INFO", "backup"), "archiving has ended")
@@ -308,3 +324,97 @@ def test_a_failed_upgrade_stops_one_node_and_is_rolled_back(context):
         output(*release.helm, "rollback", "capstan", "--wait", "--timeout=10m")
         release.check_cluster(3)
         assert release.kubelet.stops == [("capstan-2", NODES[:2])] * 2
+
+
+def test_pods_start_while_the_config_is_refused(context):
+    values = NO_BACKUPS | {"tls": {"existingSecret": "tls"}, "config": {"maxclients": 5000}}
+    with helm_release(context) as release, contextlib.closing(Authority("ca")) as authority:
+        kubelet = release.kubelet
+
+        def wait_for_previous_config(name):
+            def has_started():
+                with contextlib.suppress(KeyError, AttributeError, OSError):
+                    log = kubelet.pods[name].container.log()
+                    return re.search("Starting with the previous configuration.*maxmemory", log)
+
+            release.wait_for(has_started, name + " starts with its previous configuration")
+
+        put_certificate(release, authority)
+        release.upgrade(values, "--wait")
+        release.write_keys()
+        release.upgrade(values | {"config": {"maxmemory": "much"}})
+        release.wait_for_manager("Refusing the values under config")
+        crashing = kubelet.pods["capstan-1"].container
+        release.wait_for(lambda: "much" in crashing.spec.files["/etc/capstan/capstan.conf"], "the pod has the new file")
+        crashing.stop(signal.SIGKILL)
+        release.kubectl("delete", "pod", "capstan-2")
+        for name in NODES[1:]:
+            wait_for_previous_config(name)
+        release.check_cluster(3)
+        assert [release.call(ordinal, "CONFIG", "GET", "maxclients")[1] for ordinal in range(3)] == [b"5000"] * 3
+        release.wait_for_manager("Refusing the values under config")
+
+        # Only a node can find this mistake.
+        release.upgrade(values | {"config": {"tls-ciphers": "unknown"}})
+        release.wait_for_manager("capstan-2 has refused the values under config")
+        release.upgrade(values, "--wait")
+        release.check_cluster(3)
+        assert {name for name, _ in kubelet.stops} == {"capstan-2"}
+
+
+def test_a_password_that_changed_too_early_is_repaired(context):
+    with helm_release(context) as release:
+        def switch_and_delete_a_pod():
+            release.upgrade(NO_BACKUPS | {"auth": {"existingSecret": "other"}})
+            release.wait_for_manager("Secret other is rejected by capstan-0, capstan-1, capstan-2, because")
+            release.kubectl("delete", "pod", "capstan-2")
+            release.wait_for(lambda: release.kubelet.ready_nodes() == NODES, "capstan-2 is back")
+            release.wait_for_manager("Secret other is rejected by capstan-0, capstan-1, because")
+
+        release.upgrade(NO_BACKUPS, "--wait")
+        release.write_keys()
+        secret = release.secret("capstan")
+        release.put_secret("other", secret | {"password": "new"})
+        switch_and_delete_a_pod()
+        release.upgrade(NO_BACKUPS)
+        release.wait_for_manager("Secret capstan is rejected by capstan-2, because")
+        release.kubectl("delete", "pod", "capstan-2")
+        release.wait_for_rollout()
+        release.check_cluster(3)
+
+        switch_and_delete_a_pod()
+        release.wait_for_manager("ACL SETUSER default >OLD >NEW")
+        assert release.call(0, "ACL", "SETUSER", "default", ">" + secret["password"], ">new") == b"OK"
+        release.wait_for_rollout()
+        for release.auth_secret in ("capstan", "other"):
+            release.check_cluster(3)
+
+
+def test_encryption_is_fixed_and_archiving_ends(context):
+    with helm_release(context) as release:
+        def archives():
+            return b"archive_enabled:1" in release.call(0, "INFO", "backup")
+
+        # With this directive, turning the backups off restarts no node.
+        values = {"config": {"health-max-backup-age": 0}}
+        release.upgrade(values, "--wait")
+        release.wait_for(archives, "the archiver has begun")
+        plain = {"backup": {"encrypted": False}}
+        assert "backup.encrypted cannot change" in release.refusal(values | plain)
+        command = [*release.prefix, "kubectl", "apply", "--dry-run=server", "-f-"]
+        text = release.render(values | plain)
+        assert "immutable" in subprocess.run(command, input=text, capture_output=True, text=True).stderr
+        elsewhere = {"backup": {"encrypted": False, "s3": {"url": "s3://bucket", "existingSecret": "keys"}}}
+        release.upgrade(values | elsewhere, "--dry-run=server")
+
+        release.upgrade(values | NO_BACKUPS, "--wait")
+        release.wait_for(lambda: not archives(), "archiving has ended")
+        assert "backup.encrypted cannot change" in release.refusal(values | plain)
+
+        # An archiver outside the chart keeps its subscription.
+        node = release.kubelet.pods["capstan-0"].container
+        archiver = ["timeout", "3", "capstan-admin", "--no-config", "archive", "--to", "/data/own-archive"]
+        release.wait_for(lambda: not node.succeeds(*archiver) and archives(), "it has subscribed")
+        release.upgrade(values | {"backup": {"enabled": False, "archive": False}}, "--wait")
+        release.wait_for_manager("All 3 nodes are ready")
+        assert archives()

@@ -37,7 +37,12 @@ REFUSED = [
     ({"config": {"consistency": ["strong", ["a", "local"]]}}, "consistency"),
     ({"config": {"tls-protocols": "TLSv1.3"}}, "no effect without TLS"),
     *(({"config": {name: "1"}}, f"config.{name} is not allowed")
-      for name in ("port", "sentinel-port", "dir", "shards", "requirepass", "user", "cluster", "tls-cert-file")),
+      for name in ("port", "sentinel-port", "dir", "shards", "requirepass", "user", "cluster", "tls-cert-file",
+                   "logfile", "pidfile", "unixsocket")),
+    ({"config": None}, "config is null"),
+    ({"config": {"rename-command": ["CAPSTAN", ""]}}, "must not change CAPSTAN"),
+    ({"config": {"rename-command": [["KEYS", ""], ["config", "other"]]}}, "must not change CONFIG"),
+    *(({"backup": {"schedule": schedule}}, "config.health-max-backup-age") for schedule in ("0 3 * * 0", "@weekly")),
     ({"backup": {"s3": {"url": "s3://bucket"}}}, "needs backup.s3.existingSecret"),
     ({"backup": {"s3": {"region": "west"}}}, "backup.s3 has no effect"),
     ({"backup": {"s3": S3, "volume": {"size": "1Gi"}}}, "backup.volume has no effect"),
@@ -90,6 +95,17 @@ def test_values_without_effect_are_refused(context):
         done = template(values)
         assert done.returncode != 0 and reason in done.stderr.partition("Error")[2], (values, done.stderr)
     assert "at most 40" in template({}, release="x" * 33).stderr
+
+
+def test_values_near_the_refused_ones_are_accepted(context):
+    def directives(values):
+        return render(values)["ConfigMap/capstan"]["data"]["capstan.conf"]
+
+    assert "rename-command KEYS my-config\n" in directives({"config": {"rename-command": ["KEYS", "my-config"]}})
+    assert "backup-age" not in directives({"backup": {"enabled": False, "archive": False}})
+    assert "backup-age 93600" in directives({"backup": {"schedule": "@daily"}})
+    weekly = directives({"backup": {"schedule": "0 3 * * 0"}, "config": {"health-max-backup-age": 612000}})
+    assert re.findall(r"backup-age (\d+)", weekly) == ["612000"]
 
 
 def test_two_releases_share_no_names_or_pods(context):
