@@ -131,3 +131,5 @@ def test_a_failure_changes_nothing(context):
         for arguments in (("--remove", "n1"), ("--add", "n5=e")):
             assert admin(context, "init", "--dir", directory, *arguments, wrap=small_files).returncode != 0
         assert files(directory) == before
+        config.unlink()  # the node must not be skipped, and so keep the old secret
+        assert "n3/capstan.conf" in admin(context, "init", "--dir", directory, "--rotate-secret").stderr

@@ -94,7 +94,7 @@ NodeList read_nodes(const fs::path& directory) {
   for (const fs::directory_entry& entry : fs::directory_iterator(directory)) {
     std::error_code broken_link;
     if (entry.path().filename().string().starts_with('.') || !entry.is_directory(broken_link)) continue;
-    if (!exists(entry.path() / "capstan.conf") && !exists(entry.path() / "cluster-secret")) continue;
+    if (!exists(entry.path() / "capstan.conf") && !exists(entry.path() / "node.crt")) continue;
     if (const std::optional<cluster::Node> node = read_node(entry.path())) nodes.push_back(*node);
   }
   if (nodes.empty()) throw std::runtime_error(directory.string() + " has no folder of a node");
