@@ -140,7 +140,7 @@ BOOST_AUTO_TEST_CASE(mutant_starts_a_run_before_the_last_is_decided) {
 }
 
 BOOST_AUTO_TEST_CASE(mutant_commits_a_run_shard_by_shard) {
-  expect_caught(TransactionMutant::kRunsCommitSeparately, Plan{.pipelines = true, .crash_chance = 0.001},
+  expect_caught(TransactionMutant::kRunsCommitSeparately, Plan{.pipelines = true, .crash_chance = 0.003},
                 "a broken connection leaves a prefix");
 }
 

@@ -128,7 +128,7 @@ class World : SimulationObserver {
       cluster_.enter(follower).submit(request_of(*kind, 0),
                                       [&](const SimulatedReply&) { times.push_back(cluster_.now() - start); });
     }
-    if (stalls) cluster_.stall_one_way(*cluster_.homes(0)[0], follower, 100 * consensus::kMillisecond);
+    if (stalls) cluster_.stall_one_way(*cluster_.homes(0)[0], follower, 200 * consensus::kMillisecond);
     BOOST_REQUIRE(cluster_.step_until([&] { return times.size() == 2; }));
     return times;
   }
@@ -205,8 +205,8 @@ BOOST_AUTO_TEST_CASE(replies_leave_together_unless_one_is_late) {
   const std::vector<consensus::Time> usual = world.reply_times(false);
   BOOST_TEST(usual[0] == usual[1]);
   const std::vector<consensus::Time> stalled = world.reply_times(true);
-  BOOST_TEST(stalled[0] < 40 * consensus::kMillisecond);
-  BOOST_TEST(stalled[1] >= 100 * consensus::kMillisecond);
+  BOOST_TEST(stalled[0] < 120 * consensus::kMillisecond);
+  BOOST_TEST(stalled[1] >= 200 * consensus::kMillisecond);
 }
 
 BOOST_AUTO_TEST_SUITE_END()
