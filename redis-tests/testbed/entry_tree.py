@@ -37,7 +37,8 @@ class Tree:
         shutil.copy(os.path.join(ROOT, "capstan"), self.root)
         for folder in ("conf", "deploy"):
             shutil.copytree(os.path.join(ROOT, folder), self.path(folder))
-        os.symlink(os.path.join(ROOT, "redis-tests"), self.path("redis-tests"))
+        for name in ("redis-tests", "docs"):  # the manual's index names some tests
+            os.symlink(os.path.join(ROOT, name), self.path(name))
         os.mkdir(self.path("tmp"))
         self.ports = {name: free_port() for name in NODES}
         self.peer_ports = {name: free_port() for name in NODES}
