@@ -70,6 +70,7 @@ struct TextRange {
 
 // A *cut* removes all items of the text outside a range, in one edit. Cuts sort after the slots of removed items.
 inline constexpr std::string_view kCutPrefix = "\xff\xff\xff\xff";
+// A trim that removes fewer items stores a removal for each, so readers look for no cut in a shorter text.
 inline constexpr size_t kLeastCutItems = 64;
 std::string encode_cut(TextRange kept);
 // Returns the part of `range` that the cut at the end of `id` keeps.
