@@ -1,5 +1,6 @@
 #include "quorum/model/position.h"
 
+#include <algorithm>
 #include <cstdint>
 #include <cstdlib>
 
@@ -39,6 +40,31 @@ std::string number(int head, uint64_t value) {
   return out;
 }
 
+// Counting leaves no room between neighbours, so insertions that keep halving one gap would each add a number to the
+// path. Long paths therefore use wide numbers, with room for forty such insertions between them.
+constexpr size_t kLeastWidePrefixBytes = 8;
+constexpr int kWideHead = kZero + kMaxDigits;
+constexpr uint64_t kStride = uint64_t{1} << 41;
+constexpr uint64_t kFirstWide = uint64_t{2} << 54 | 1;
+constexpr uint64_t kLastStrided = uint64_t{3} << 54 | 1;  // the rest is left for counting
+
+bool is_wide(std::string_view position) { return !position.empty() && head_of(position) == kWideHead; }
+
+// An even step that leaves room on both sides of the new number, if the gap has any.
+uint64_t step_within(uint64_t gap) { return std::clamp<uint64_t>(gap / 4 * 2, 2, kStride); }
+
+// Returns a number above the first one of `low`. It is below that of `high` if there is room. `high` may be empty.
+std::string number_above(std::string_view low, std::string_view high) {
+  if (!is_wide(low)) return position_after(low);
+  const uint64_t value = value_of(low), limit = high.empty() ? std::max(value, kLastStrided) : value_of(high);
+  return number(kWideHead, value + step_within(limit - value));
+}
+
+std::string number_below(std::string_view high) {
+  const uint64_t value = value_of(high);
+  return is_wide(high) && value > 1 ? number(kWideHead, value - step_within(value)) : position_before(high);
+}
+
 }  // namespace
 
 std::string first_position() { return number(kZero, 0); }
@@ -61,15 +87,17 @@ std::string position_between(std::string_view low, std::string_view high) {
   size_t size = 0;
   do {
     common += size;
-    if (common == low.size()) return std::string(low) + position_before(high.substr(common));
+    if (common == low.size()) return std::string(low) + number_below(high.substr(common));
     size = number_bytes(low.substr(common));
   } while (low.substr(common, size) == high.substr(common, size));
-  const std::string next = position_after(low.substr(common));
-  // What goes on from there may be a writer's own place, or come before one.
   const std::string_view above = high.substr(common);
+  const std::string next = number_above(low.substr(common), above);
+  // A path that begins with `next` may belong to a writer, whose suffix could sort behind `high`.
   if (next < above && !above.starts_with(next)) return std::string(low.substr(0, common)) + next;
-  const std::string_view below = low.substr(common + size);
-  return std::string(low.substr(0, common + size)) + (below.empty() ? first_position() : position_after(below));
+  const std::string parent(low.substr(0, common + size));
+  const std::string_view below = low.substr(parent.size());
+  if (parent.size() >= kLeastWidePrefixBytes && !is_wide(below)) return parent + number(kWideHead, kFirstWide);
+  return parent + (below.empty() ? first_position() : number_above(below, {}));
 }
 
 std::string position_within(std::string_view low, std::string_view high) {
@@ -79,7 +107,7 @@ std::string position_within(std::string_view low, std::string_view high) {
 
 // A number below it that counting does not reach.
 std::string position_of(LogId log, std::string position) {
-  if (!log.agreed()) position += number(kZero + kMaxDigits, (log.value & (greatest(kMaxDigits) >> 1)) | 1);
+  if (!log.agreed()) position += number(kWideHead, (log.value & (greatest(kMaxDigits) >> 1)) | 1);
   return position;
 }
 

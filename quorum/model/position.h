@@ -12,6 +12,10 @@
 
 namespace capstan {
 
+// Positions grow by a byte for every five insertions that each land between the previous two. No scheme can bound
+// them without giving elements new ones, which conflicts with concurrent writes. That happens at this length.
+inline constexpr size_t kLongPositionBytes = 512;
+
 // Of the first element of an empty list.
 std::string first_position();
 // Behind the last element, and before the first one: at most 8 bytes.

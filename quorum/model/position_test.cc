@@ -94,6 +94,35 @@ BOOST_AUTO_TEST_CASE(between_any_two_neighbours_there_is_room) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(positions_grow_slowly_while_insertions_halve_a_gap) {
+  Random random(9);
+  for (const uint64_t logs : {1, 3}) {
+    for (const double to_the_right : {-1.0, 0.1, 0.5, 0.9}) {  // -1: it alternates
+      const LogId writers[] = {LogId{LogId::kAgreedBit | 1}, LogId{random.next() >> 1}, LogId{random.next() >> 1}};
+      std::string low = first_position(), high = position_after(low);
+      for (int i = 0; i < 2000; ++i) {
+        const std::string middle = position_of(writers[random.below(logs)], position_between(low, high));
+        check_sorted({low, middle, high});
+        BOOST_REQUIRE_LE(middle.size(), kLongPositionBytes);
+        ((to_the_right < 0 ? i % 2 == 0 : random.chance(to_the_right)) ? low : high) = middle;
+      }
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(many_inserts_at_one_place_of_a_long_path_add_little) {
+  for (const bool moves_low : {false, true}) {
+    std::string low = first_position(), high = position_after(low);
+    for (int i = 0; i < 100; ++i) (i % 2 == 0 ? low : high) = position_between(low, high);
+    const size_t before = std::max(low.size(), high.size());
+    for (int i = 0; i < 50'000; ++i) {
+      const std::string middle = position_between(low, high);
+      BOOST_REQUIRE(low < middle && middle < high && middle.size() <= before + 16);
+      (moves_low ? low : high) = middle;
+    }
+  }
+}
+
 // Two writers push to the same list at the same time: both elements are there, and there is room around them.
 BOOST_AUTO_TEST_CASE(no_two_logs_have_the_same_position) {
   Random random(7);

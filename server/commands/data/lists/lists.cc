@@ -77,13 +77,10 @@ Outcome lset(Call& call, const KeyRef& key, uint64_t size) {
   return Outcome::kDone;
 }
 
-// Where elements are inserted next to the last one, now before it and now behind, each position is longer than the one
-// before. At the one length, those of the elements around that are beyond the other are made anew.
-constexpr size_t kLongPosition = 64;
-constexpr size_t kShortPosition = 16;
-
-// Two writers that did this at the same time would double the elements: it is for log R alone.
+// Gives new positions to the elements around the rank that have long ones. Only log R does this, because two writers
+// that did it concurrently would double the elements.
 void shorten_positions(Call& call, const KeyRef& key, uint64_t size, uint64_t rank) {
+  constexpr size_t kShortPosition = 16;
   std::deque<Element> moved;
   std::string low, high;
   const auto gather = [&](uint64_t from, bool backwards, std::string& end) {
@@ -132,7 +129,7 @@ Outcome linsert(Call& call) {
   }
   const uint64_t rank = after ? pivot + 1 : pivot;
   std::string position = new_position(call, key, size, rank);
-  if (position.size() > kLongPosition && call.eval().log().agreed()) {
+  if (position.size() > kLongPositionBytes && call.eval().log().agreed()) {
     shorten_positions(call, key, size, rank);
     position = new_position(call, key, size, rank);
   }
