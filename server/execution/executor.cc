@@ -25,9 +25,6 @@ constexpr size_t kMaxWaitingBytes = 256 << 20;
 // A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
 constexpr int64_t kDepartedGraceMs = 100;
 
-// A timeout restarts in steps, because each restart costs a forwarded task a message.
-int64_t restart_interval_ms(const Task& task) { return std::min<int64_t>(task.patience_ms() / 4, 500); }
-
 bool is_strong_scan(const Task& task, const Shard& shard) {
   return task.as<OwnedArguments>() != nullptr && task.spec->is(kSpansKeyspace) && !task.writes() &&
          (task.level() == Level::kStrong || !shard.clustered());
@@ -189,7 +186,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   }
   if (is_delayed) {
     if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms()) return Outcome::kDone;  // as kReturned
-    if (waited_ms(task) > task.consistency.timeout_ms) return refuse_task(task, out, admission_.timeout_error(task));
+    if (has_waited(task, task.consistency.timeout_ms)) return refuse_task(task, out, admission_.timeout_error(task));
     if (verdict.kind == Kind::kForward) return Outcome::kForward;
     if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
       follower_reads_.ask_for_commit(shard);
@@ -335,7 +332,7 @@ void Executor::span(std::unique_ptr<Task> task) {
 
 // A calling node gives up after the timeout.
 Outcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
-  if (task.remote && waited_ms(task) > task.consistency.timeout_ms)
+  if (task.remote && has_waited(task, task.consistency.timeout_ms))
     return refuse_task(task, out, "OVERLOADED earlier replies are still on their way to the client's node");
   reply_window().wait(task);
   return Outcome::kWait;
@@ -351,6 +348,11 @@ void Executor::client_departed(uint64_t client) {
 
 int64_t Executor::waited_ms(const Task& task) const {
   return task.parked_since_ms == 0 ? 0 : host_.turn.monotonic_now_ms() - task.parked_since_ms;
+}
+
+bool Executor::has_waited(const Task& task, int64_t timeout_ms) const {
+  return waited_ms(task) > timeout_ms &&
+         host_.turn.monotonic_now_ms() > host_.turn.extended_deadline(task.parked_since_ms + timeout_ms, timeout_ms);
 }
 
 void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {

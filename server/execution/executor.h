@@ -183,7 +183,8 @@ class Executor {
   void prefetch(Task& task);
   void run_queue(const ClientShard& key);
   int64_t waited_ms(const Task& task) const;
-  bool is_overdue(const Task& task) const { return waited_ms(task) > task.patience_ms(); }
+  bool has_waited(const Task& task, int64_t timeout_ms) const;
+  bool is_overdue(const Task& task) const { return has_waited(task, task.patience_ms()); }
 
   const ExecutorHost host_;
   TimerQueue timers_;

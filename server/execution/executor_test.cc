@@ -202,6 +202,33 @@ BOOST_FIXTURE_TEST_CASE(pending_replies_time_out_without_delaying_other_quorums,
   BOOST_TEST(await(all).starts_with("-NOREPLICAS 2 of 3"));
 }
 
+BOOST_FIXTURE_TEST_CASE(turn_context_extends_long_timeouts_while_a_node_computes, SilentNodes) {
+  static std::atomic<int64_t> computed_ms;
+  computed_ms = 0;
+  for (const SimulatedNode* const node : {leader, follower, fallback})
+    cluster.interrupt(*node).node().worker(0).host().turn().watch_computations(computed_ms);
+  const auto compute_for_seconds = [&](int seconds) {
+    while (seconds-- > 0) {
+      pass_ms(1000);
+      cluster.interrupt(*leader);
+      computed_ms = monotonic_ms();
+    }
+  };
+  isolate(third);
+  const std::string& held = send(leader, "EVENTUAL W ALL", "incr a", 2);
+  const std::string& queued = send(follower, "EVENTUAL R ALL", "get a", 3);
+  const std::string& brief = send(leader, "EVENTUAL W ALL TIMEOUT 3000", "incr b", 4);
+  compute_for_seconds(8);
+  BOOST_TEST(brief.starts_with("-NOREPLICAS"));
+  BOOST_TEST(held + queued == "");
+  pass_ms(5500);
+  BOOST_TEST((held.starts_with("-NOREPLICAS") && queued.starts_with("-NOREPLICAS")), held << queued);
+
+  const std::string& starved = send(leader, "EVENTUAL W ALL", "incr a", 2);
+  compute_for_seconds(66);
+  BOOST_TEST(starved.starts_with("-NOREPLICAS"));
+}
+
 BOOST_FIXTURE_TEST_CASE(pending_replies_tell_unknown_outcomes_from_replaced_entries, SilentNodes) {
   isolate(leader);
   const std::string& patient = send(leader, "STRONG TIMEOUT 50000", "incr a", 2);

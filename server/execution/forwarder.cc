@@ -7,6 +7,7 @@
 #include "base/mutant.h"
 #include "server/acl/user.h"
 #include "server/execution/call_batches.h"
+#include "server/execution/timeout_restart.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
 
@@ -94,12 +95,12 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     encode_call(id, *task, now_ms, out.messages());
   host_.sink.count_forwarded();
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
-  const int64_t deadline_ms = now_ms + call_patience_ms(*task);
+  const int64_t patience_ms = call_patience_ms(*task);
   task->forwarded = true;
   if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
   if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
   sessions_.call_sent(*task, node, id);
-  calls_.emplace(id, SentTask{std::move(task), node, deadline_ms});
+  calls_.emplace(id, SentTask{std::move(task), node, now_ms + patience_ms, patience_ms});
 }
 
 void Forwarder::refuse(const Task& task) {
@@ -134,7 +135,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
     sent->second.deadline_ms += answer.more_ms;
     int64_t& since_ms = sent->second.task->parked_since_ms;  // in case the task is sent back
     since_ms = std::min(since_ms + answer.more_ms, host_.turn.monotonic_now_ms());
-    return;
+    return restart_timeouts_behind(host_, shards_[sent->second.task->shard], queues_, *sent->second.task);
   }
   std::unique_ptr<Task> task = take_call(sent);
   if (answer.outcome == Answer::Outcome::kSpans) {
@@ -250,7 +251,7 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
 
 void Forwarder::check_deadlines(int64_t now_ms) {
   fail_calls([this, now_ms](const SentTask& sent) {
-    if (now_ms <= sent.deadline_ms) return false;
+    if (!is_overdue(sent, now_ms)) return false;
     silent_.insert(sent.node);
     return true;
   });
@@ -265,7 +266,7 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   std::sort(ids.begin(), ids.end());  // the clients' order
   for (const uint64_t id : ids) {
     const auto sent = calls_.find(id);
-    const bool is_late = host_.turn.monotonic_now_ms() > sent->second.deadline_ms;
+    const bool is_late = is_overdue(sent->second, host_.turn.monotonic_now_ms());
     std::unique_ptr<Task> task = take_call(sent);
     if (!task->is_repeatable()) {
       const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;

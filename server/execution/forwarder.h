@@ -74,6 +74,7 @@ class Forwarder {
     std::unique_ptr<Task> task;
     unsigned node;
     int64_t deadline_ms;
+    int64_t patience_ms;
     bool blocked = false;      // it waits there for elements
     bool handed_over = false;  // that node no longer leads, but will report the outcome
   };
@@ -81,6 +82,9 @@ class Forwarder {
   using Calls = absl::flat_hash_map<uint64_t, SentTask>;
 
   std::unique_ptr<Task> take_call(Calls::iterator sent);
+  bool is_overdue(const SentTask& sent, int64_t now_ms) const {
+    return now_ms > host_.turn.extended_deadline(sent.deadline_ms, sent.patience_ms);
+  }
   bool has_stepped_down(unsigned node, ShardId shard) const;
   void on_blocked(const Answer& answer, unsigned node);
   void send_unblock(unsigned node, uint64_t id, Unblock how);

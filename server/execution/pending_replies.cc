@@ -1,6 +1,7 @@
 #include "server/execution/pending_replies.h"
 
 #include <algorithm>
+#include <functional>
 #include <utility>
 
 #include "server/process/error_table.h"
@@ -95,6 +96,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   reply.write = consistency.write;
   reply.completion = completion;
   reply.deadline_ms = host_.turn.monotonic_now_ms() + consistency.timeout_ms;
+  reply.timeout_ms = consistency.timeout_ms;
   reply.bytes = bytes;
   const size_t held_bytes = bytes.size() + bytes_of(result.events);
   if (held_bytes >= ReplyWindow::kLargeReplyBytes)
@@ -247,7 +249,7 @@ void PendingReplies::check_deadlines(int64_t now_ms) {
 void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
   std::vector<Reply> overdue;
   for (Reply& reply : queue) {
-    if (reply.only_events() || now_ms <= reply.deadline_ms) continue;
+    if (reply.only_events() || !is_overdue(reply, now_ms)) continue;
     Reply& taken = overdue.emplace_back(std::exchange(reply, Reply()));
     reply.completion = taken.completion;
     if (taken.completion.gate.wrote) reply.events.swap(taken.events);
@@ -263,11 +265,12 @@ void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, 
 }
 
 void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
-  const auto overdue = [now_ms](const Reply& reply) { return now_ms > reply.deadline_ms; };
+  std::vector<Reply> overdue;
   for (Reply& reply : queue) {
-    if (overdue(reply)) finish_quorum(shard, reply, quorum_status(shard, reply).tally);
+    if (is_overdue(reply, now_ms)) overdue.push_back(std::exchange(reply, Reply()));
   }
-  std::erase_if(queue, overdue);
+  std::erase_if(queue, std::mem_fn(&Reply::only_events));
+  for (Reply& reply : overdue) finish_quorum(shard, reply, quorum_status(shard, reply).tally);
 }
 
 // ---- questions

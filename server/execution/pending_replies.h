@@ -62,6 +62,7 @@ class PendingReplies {
     Completion completion;
     QuorumRound round = 0;  // 0: not begun
     int64_t deadline_ms = 0;
+    int64_t timeout_ms = 0;
     std::string bytes;
     ReplyWindow::Hold window_hold;
     std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
@@ -97,6 +98,9 @@ class PendingReplies {
   void release_completed(Shard& shard, std::deque<Reply>& queue);
   void end_strong_command(const Shard& shard, const Reply& reply);
   void release_acknowledged(Shard& shard, QuorumQueue& queue);
+  bool is_overdue(const Reply& reply, int64_t now_ms) const {
+    return now_ms > host_.turn.extended_deadline(reply.deadline_ms, reply.timeout_ms);
+  }
   void expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
   void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
   static QuorumStatus quorum_status(Shard& shard, const Reply& reply);

@@ -6,7 +6,7 @@ import time
 from testbed.cluster import CALM
 from testbed.harness import wait_for
 
-HEAVY = ["a_busy_leader_stays_and_a_frozen_one_is_replaced", "a_long_computation_causes_no_election"]
+HEAVY = ["a_busy_leader_stays_and_a_frozen_one_is_replaced", "a_long_computation_causes_no_election_and_no_timeout"]
 
 FROZEN = "cluster: %s seems frozen"
 
@@ -38,23 +38,25 @@ def test_a_busy_leader_stays_and_a_frozen_one_is_replaced(context):
     assert FROZEN % followers[1].name not in leader.log()
 
 
-def test_a_long_computation_causes_no_election(context):
-    """Followers wait up to 2 s for a silent leader. The transaction grows until it takes longer than that."""
+def test_a_long_computation_causes_no_election_and_no_timeout(context):
+    """Followers wait up to 2 s for a silent leader. The transaction grows until it takes longer than that, and than
+    its timeout."""
     cluster = context.cluster(directives={"election-timeout": "500", "stall-timeout": "1000", "io-threads": "2",
-                                          "shards": "2", "strong-timeout": "60000"})
+                                          "shards": "2", "strong-timeout": "4000", "bulk-threshold": "0"})
     cluster.settle()
     cluster.wait_until_serves()
     leader, term = cluster.leader_of("list"), newest_term(cluster)
-    with leader.connect(timeout=60) as client:
+    follower = cluster.others(leader)[0]
+    with follower.connect(timeout=60) as client:
         client.call("RPUSH", "list", *context.random.sample(range(10**6), 20_000))
         sorts, elapsed_s = 10, 0.0
-        while elapsed_s < 2.6:
+        while elapsed_s < 4.5:
             began = time.monotonic()
             replies = client.pipeline([("MULTI",), *[("SORT", "list", "LIMIT", 0, 1)] * sorts, ("INCR", "{list}n"),
-                                       ("EXEC",)])
+                                       ("EXEC",), ("CONSISTENCY", "EVENTUAL", "GET", "{list}n")])
             elapsed_s = time.monotonic() - began
-            assert not replies[-1].is_error, replies[-1]
-            sorts = int(sorts * min(3.2 / elapsed_s, 10)) + 1
+            assert not replies[-2].is_error and int(replies[-1].value) == replies[-2].value[-1].value, replies[-2:]
+            sorts = int(sorts * min(5.5 / elapsed_s, 10)) + 1
     cluster.wait_until_serves()
     assert newest_term(cluster) == term
 

@@ -306,6 +306,19 @@ def test_long_scripts_let_others_work(context):
     assert second.call("SCARD", "a").value == count
 
 
+def test_requests_behind_a_long_script_do_not_time_out(context):
+    """The leader queues the STRONG ones, and the client's node the weak ones."""
+    script = """local function now() local time = redis.call('time') return time[1] + time[2] / 1e6 end
+                local ends = now() + 2.5
+                while now() < ends do end
+                return redis.call('incr', KEYS[1])"""
+    with nodes(context)[0].connect() as client:  # n3 leads the key's shard
+        replies = client.pipeline([("CONSISTENCY", "STRONG", "TIMEOUT", 1500), ("EVAL", script, 1, "{a}behind"),
+                                   ("INCR", "{a}behind"),
+                                   ("CONSISTENCY", "EVENTUAL", "TIMEOUT", 1500, "INCR", "{a}behind")])
+    assert [reply.value for reply in replies[1:]] == [1, 2, 3]
+
+
 def test_a_long_script_gets_the_version_that_it_writes(context):
     """A script pauses after 50 ms at the latest. With locks, it would see only a provisional version."""
     context.require_capstan()

@@ -7,6 +7,7 @@
 #include <string>
 #include <vector>
 
+#include "server/execution/executor_host.h"
 #include "server/execution/task.h"
 #include "server/table/router.h"
 
@@ -62,6 +63,11 @@ struct SpanningRequest {
   unsigned torn_reads = 0;
   // Of the last attempt.
   Remembered result;
+
+  // It is negative after the deadline.
+  int64_t time_left_ms(TurnContext& turn) const {
+    return turn.extended_deadline(deadline_ms, task->patience_ms()) - turn.monotonic_now_ms();
+  }
 };
 
 }  // namespace capstan

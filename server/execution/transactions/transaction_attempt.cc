@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/execution/forwarding.h"
+#include "server/execution/timeout_restart.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/lock_gate.h"
@@ -70,7 +71,7 @@ bool TransactionAttempt::prepare_rerun(TimeWindow window) {
   TurnContext& turn = services_.host.turn;
   started_ms_ = turn.monotonic_now_ms();
   for (const auto& request : requests_) {
-    if (started_ms_ > request->deadline_ms) return false;
+    if (request->time_left_ms(turn) < 0) return false;
   }
   const Hlc timestamp = home_.participant().rerun_timestamp(window, turn.now_ms(), turn.settings().max_clock_skew_ms);
   return coordinator_.rerun_at(timestamp) && pause();
@@ -149,6 +150,13 @@ void TransactionAttempt::postpone_deadline(int64_t more_ms) {
   request.deadline_ms += more_ms;
   if (request.task->remote)
     encode_running(*request.task, more_ms, services_.host.peers.to_peer(request.task->remote->node));
+  restart_timeouts_behind(services_.host, home_, services_.queues, *request.task);
+}
+
+int64_t TransactionAttempt::least_time_left_ms() const {
+  int64_t least_ms = INT64_MAX;
+  for (const auto& each : requests_) least_ms = std::min(least_ms, each->time_left_ms(services_.host.turn));
+  return least_ms;
 }
 
 // ---- outside the fiber
@@ -180,9 +188,7 @@ void TransactionAttempt::advance() {
 void TransactionAttempt::publish() {
   const int64_t now_ms = services_.host.turn.monotonic_now_ms();
   if (!delivered_) {
-    int64_t deadline_ms = INT64_MAX;
-    for (const auto& each : requests_) deadline_ms = std::min(deadline_ms, each->deadline_ms);
-    delivery_deadline_ms_ = now_ms + (deadline_ms - now_ms) / 2;
+    delivery_deadline_ms_ = now_ms + least_time_left_ms() / 2;
     delivered_ = services_.host.sink.publish_events(coordinator_.events());
   }
   const bool awaits = delivered_ && !*delivered_ && (now_ms < delivery_deadline_ms_ || !home_.clustered());
@@ -204,9 +210,7 @@ void TransactionAttempt::trace_phase() {
 void TransactionAttempt::send(Coordinator::Message message) {
   BranchRequest& request = message.request;
   const int64_t now_ms = services_.host.turn.monotonic_now_ms();
-  int64_t time_left_ms = INT64_MAX;
-  for (const auto& each : requests_) time_left_ms = std::min(time_left_ms, each->deadline_ms - now_ms);
-  time_left_ms = std::max(time_left_ms, kShortestTimeoutMs);
+  const int64_t time_left_ms = std::max(least_time_left_ms(), kShortestTimeoutMs);
   request.age_ms = now_ms - started_ms_;
   request.patience_ms = std::min(time_left_ms, request.header.is_batch ? kBatchPatienceMs : kLockPatienceMs);
   const auto has_other_journal = [this](ShardId shard) { return services_.shards.find(shard) == nullptr; };

@@ -5,6 +5,7 @@
 #include <memory>
 #include <vector>
 
+#include "server/execution/client_queues.h"
 #include "server/execution/shard_set.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"
@@ -18,6 +19,7 @@ class TransactionAttempt final : private ProgramHost {
   struct Services {
     const ExecutorHost& host;
     const ShardSet& shards;
+    ClientQueues& queues;
     BranchClient& client;
     // Makes the callback for a request's reply. It calls on_reply() if the attempt still exists.
     absl::FunctionRef<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for;
@@ -65,6 +67,7 @@ class TransactionAttempt final : private ProgramHost {
   void commit(const Branch& home);
   void note_progress();
   void postpone_deadline(int64_t more_ms);
+  int64_t least_time_left_ms() const;
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
   bool pause();
   void abort(Coordinator::Ending ending, std::string_view error);

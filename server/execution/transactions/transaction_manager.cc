@@ -108,7 +108,8 @@ void TransactionManager::check_periodically(int64_t now_ms) {
   next_check_ms_ = now_ms + kCheckIntervalMs;
   recovery_.check(now_ms);
   const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
-    return now_ms > each.deadline_ms || (each.task->is_run() && now_ms - each.arrived_ms > 2 * run_patience_ms());
+    return each.time_left_ms(host_.turn) < 0 ||
+           (each.task->is_run() && now_ms - each.arrived_ms > 2 * run_patience_ms());
   };
   for (auto& request : queue_.take_if(is_overdue)) fail(std::move(request), kNoLocksError);
   return_slow_runs(now_ms);
@@ -194,9 +195,9 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
   }
   running_scripts_ += batch.requests[0]->has_scripts ? 1 : 0;
   Running& running = running_[batch.number];
-  running.attempt =
-      std::make_unique<TransactionAttempt>(TransactionAttempt::Services{host_, shards_, client_, callback_for_},
-                                           std::move(header), std::move(batch.requests));
+  running.attempt = std::make_unique<TransactionAttempt>(
+      TransactionAttempt::Services{host_, shards_, queues_, client_, callback_for_}, std::move(header),
+      std::move(batch.requests));
   running.attempt->advance();
   follow(batch.number);
 }
@@ -327,7 +328,7 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   } else {
     return fail(std::move(request), error);
   }
-  if (host_.turn.monotonic_now_ms() > request->deadline_ms) return fail(std::move(request), error);
+  if (request->time_left_ms(host_.turn) < 0) return fail(std::move(request), error);
   queue_.add(std::move(request));
 }
 
@@ -335,7 +336,7 @@ void TransactionManager::retry(std::unique_ptr<SpanningRequest> request) {
   constexpr unsigned kMaxDoublings = 5;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   ++statistics_.retries;
-  if (now_ms > request->deadline_ms) return fail(std::move(request), kNoLocksError);
+  if (request->time_left_ms(host_.turn) < 0) return fail(std::move(request), kNoLocksError);
   request->not_before_ms = now_ms + (int64_t{1} << std::min(request->attempts, kMaxDoublings));
   request->may_batch &= ++request->attempts < kAttemptsInBatches;
   queue_.add(std::move(request));

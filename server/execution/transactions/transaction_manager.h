@@ -89,7 +89,7 @@ class TransactionManager {
   const uint64_t process_;
   BranchClient client_{host_};
   TransactionQueue queue_;
-  TransactionRecovery recovery_{shards_, client_};
+  TransactionRecovery recovery_{host_.turn, shards_, client_};
   const std::function<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for_;
   std::map<uint64_t, Running> running_;  // by TransactionId::number
   std::vector<uint64_t> yielded_;

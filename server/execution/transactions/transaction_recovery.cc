@@ -61,7 +61,9 @@ void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, cons
   Branch* const branch = participant == nullptr ? nullptr : participant->participant().table().find(id);
   if (branch == nullptr) return;
   branch->asks_home = false;
-  if (reply.status == Status::kOpen) {
+  // The home may have missed the timeout because it evaluates this very transaction.
+  const bool may_compute = reply.status == Status::kFailed && turn_.last_computation_ms() > branch->heard_ms;
+  if (reply.status == Status::kOpen || may_compute) {
     branch->heard_ms = monotonic_ms();
   } else if (branch->state == Branch::State::kOpen) {
     participant->participant().table().erase(*branch);

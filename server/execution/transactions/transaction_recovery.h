@@ -11,7 +11,8 @@ namespace capstan {
 class TransactionRecovery {
  public:
   // The references outlive the object.
-  TransactionRecovery(const ShardSet& shards, BranchClient& client) : shards_(shards), client_(client) {}
+  TransactionRecovery(const TurnContext& turn, const ShardSet& shards, BranchClient& client)
+      : turn_(turn), shards_(shards), client_(client) {}
 
   // Call it several times a second. `now_ms` is monotonic.
   void check(int64_t now_ms);
@@ -23,6 +24,7 @@ class TransactionRecovery {
   void on_status(ShardId shard, const TransactionId& id, const BranchReply& reply);
   void repeat_commit(const TransactionId& id, const DecisionRow& row);
 
+  const TurnContext& turn_;
   const ShardSet& shards_;
   BranchClient& client_;
 };

@@ -32,7 +32,8 @@ void excuse_silence(Worker& worker, absl::FunctionRef<bool(const std::string& no
   for (const auto& shard : worker.executor().shards()) shard->driver().excuse_silence(is_excused, boot_ns());
 }
 
-void wait_for_computing_peer(Node& node, const std::string& name) {
+void wait_for_computing_peer(Node& node, cluster::LoopMonitor& loops, const std::string& name) {
+  loops.note_computation(monotonic_ms());
   node.worker(0).post_to_all([name](Worker& worker) {
     excuse_silence(worker, [&name](const std::string& member) { return member == name; });
   });
@@ -103,7 +104,7 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                       .report = [](const std::string& what) { log_info("cluster: " + what); },
                       .guest = std::bind_front(&Peers::answer_guest, this),
                       .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); },
-                      .computing = [this](const std::string& name) { wait_for_computing_peer(node_, name); }}),
+                      .computing = [this](const std::string& name) { wait_for_computing_peer(node_, loops_, name); }}),
           current_platform().random_word())),
       membership_(std::make_unique<Membership>(node, nodes_, *links_, founding_.own())) {}
 
@@ -134,8 +135,10 @@ Result<> Peers::start() {
   founds_ = !membership_->has_stored_map();
   if (!founds_) compatibility_.require(first_version(Capability::kClusterMap));
   compatibility_.refresh(*node_.settings());
-  for (unsigned i = 0; i < node_.workers(); ++i)
+  for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(i).lifecycle().set_protocol_version(compatibility_.version());
+    node_.worker(i).host().turn().watch_computations(loops_.last_computation_ms());
+  }
   if (Result<> started = gate_.start(*links_, founding_.own(), only_copy); !started) return started;
   if (Result<> started = links_->start(node_.worker(0).base()); !started) return started;
   advance_founding();
