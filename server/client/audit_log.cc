@@ -102,7 +102,7 @@ void AuditLog::outcome(const Entry& entry, std::string_view result) {
 std::optional<AuditLog::Entry> AuditLog::command(Source source, const Actor& actor, std::optional<Database> database,
                                                  const CommandSpec& spec, Words words) {
   constexpr std::string_view kEvents[] = {"command", "script", "denied"};
-  if (source == Source::kClient && command_full_name(spec) == "changefeed|subscribe") {
+  if (source == Source::kClient && command_full_name(spec) == "changefeed|subscribe" && !same_word(words[4], "note")) {
     subscription(actor, words[3], words[4] != "0");
     return std::nullopt;
   }

@@ -92,7 +92,8 @@ def test_a_backup_and_a_restore_are_logged_without_their_data(context):
     with tempfile.TemporaryDirectory() as place:
         back_up(context, source, place)
         assert restore(context, place, target)["ok"]
-    assert [line.split()[0] for line in audit(source) if 'reader="backup ' in line] == ["feed-start", "feed-stop"]
+    assert [line.split()[0] for line in audit(source) if "reader=" in line] == ["feed-start", "feed-stop"]
+    assert [line.split()[0] for line in audit(source) if '"last backup"' in line] == ["command"]
     assert '"CHANGEFEED" "ATTACH"' in audit(target)[0] and "private" not in target.log()
 
 
