@@ -7,12 +7,14 @@ new item to a filter with room for it, and SETBIT sets random bits of a bitmap o
 A second table has the CPU time and the journal bytes of nested commands, on documents of three sizes.
 A third has the CPU time of all three nodes of a cluster, and the size of a key, for STRONG commands on small documents.
 A fourth has their CPU time for unpipelined reads of an array, without and with an edit in each item.
+A fifth has the time of single commands on an array of a million numbers, and the key's size after each.
 """
 import argparse
 import json
 import random
 import statistics
 import subprocess
+import time
 
 import servers
 from testbed.data_files import journal_bytes
@@ -91,6 +93,17 @@ def cost_with_edits(cluster: servers.Group, commands: list[str], edits: bool) ->
     return f"{(cluster.cpu_s() - before_s) / repeats * 1e6:.0f}"
 
 
+def print_wildcard_costs(cluster: servers.Group) -> None:
+    numbers = json.dumps({"l": list(range(1_000_000))})
+    print("\n| command on a million numbers | seconds | MB of the key |\n|---|---:|---:|")
+    for command in (["JSON.SET", "k", "$", numbers], ["JSON.GET", "k"], ["JSON.NUMINCRBY", "k", "$.l[*]", "1"],
+                    ["JSON.GET", "k"], ["JSON.GET", "k"], ["JSON.SET", "k", "$", numbers]):
+        began = time.monotonic()
+        cluster.front.command(*command)
+        seconds, size = time.monotonic() - began, int(cluster.front.command("MEMORY", "USAGE", "k"))
+        print(f"| `{' '.join(command[:3])}` | {seconds:.2f} | {size / 1e6:.0f} |")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=int, default=3)
@@ -114,6 +127,7 @@ def main() -> None:
     for commands in ON_ITEMS:
         costs = [cost_with_edits(cluster, commands, edits) for edits in (False, True)]
         print(f"| `{'`, `'.join(commands)}` | {' | '.join(costs)} |")
+    print_wildcard_costs(cluster)
 
 
 if __name__ == "__main__":

@@ -327,6 +327,7 @@ void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
 }
 
 void decode_key(Decoder& in, LogId log, size_t unpacked, KeyEffect& key) {
+  constexpr size_t kLeastElementBytes = 8;  // of most elements
   const uint8_t head = in.u8();
   key.database = head & kDatabaseBits;
   key.remove = (head & kRemovesKey) != 0;
@@ -339,6 +340,9 @@ void decode_key(Decoder& in, LogId log, size_t unpacked, KeyEffect& key) {
   if (key.database >= kDatabases || (count == 0 && !key.remove)) in.fail();
   key.elements.clear();
   key.packed = {};
+  // The remaining bytes bound the count of a malformed record.
+  if (count > key.elements.capacity()) [[unlikely]]
+    key.elements.reserve(std::min<uint64_t>({count, unpacked, in.remaining() / kLeastElementBytes}));
   for (; count != 0 && in.ok(); --count) {
     if (unpacked-- == 0 && leave_packed(in, log, count, key)) return;
     decode_element(in, log, key.elements.emplace_back());

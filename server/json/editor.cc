@@ -5,6 +5,7 @@
 #include "base/number_text.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/float_error.h"
+#include "quorum/model/position.h"
 #include "server/json/compactor.h"
 #include "server/json/parser.h"
 #include "server/json/text.h"
@@ -15,10 +16,6 @@ namespace {
 // Rewriting a member up to this size costs about as much as storing an edit.
 constexpr size_t kSmallMemberBytes = 2048;
 constexpr size_t kManyEdits = 1000;
-// A command runs in one piece. With more edits it could stall a leader until that is replaced, and so never commit.
-constexpr size_t kMostEdits = 250'000;
-// Above this, even a replicated shard assigns the array.
-constexpr size_t kLongSlotBytes = 512;
 // What an element takes beyond its id and value.
 constexpr size_t kElementOverheadBytes = 24;
 
@@ -86,9 +83,7 @@ uint64_t Editor::take_position(std::string_view counter_id, uint64_t first) {
 
 void Editor::count_edit(Node& node, std::string_view id) {
   MemberChanges& changes = changes_of(node);
-  std::string_view& common = changes.common_prefix;
-  common = changes.edits++ == 0 ? elements_.keep(id)
-                                : std::string_view(common.begin(), std::ranges::mismatch(common, id).in1);
+  ++changes.edits;
   changes.edit_bytes += id.size() + kElementOverheadBytes;
 }
 
@@ -239,7 +234,7 @@ void Editor::insert(Node& array, size_t index, std::span<const NewValue> values)
     put_edit(array, ids[i], values[i].text);
   }
   // Slots grow while insertions keep halving one gap.
-  if (ids.back().size() > address.size() + kLongSlotBytes) assign_items(array, {0, layout.size() + values.size()});
+  if (ids.back().size() > address.size() + kLongPositionBytes) assign_items(array, {0, layout.size() + values.size()});
 }
 
 size_t Editor::max_assigned_bytes() const {
@@ -323,25 +318,10 @@ bool Editor::rewrite(Node& member, size_t max_bytes) {
   return true;
 }
 
-// Replaces the command's edits by an assignment of the innermost value that contains them all.
-void Editor::assign_changed_value(Node& member, std::string_view common_prefix) {
-  std::string_view address = address_in(common_prefix);
-  Node& changed = document_.locate(address);
-  if (changed.is_element()) return void(rewrite(member));
-  if (!document_.exists(changed)) return;
-  Printer text(max_assigned_bytes());
-  print(document_, changed, text);
-  if (!text.overflowed()) assign(changed, {std::move(text.text())});
-}
-
 void Editor::finish_member(Node& member, const MemberChanges& changes) {
   if (!options_.stores_edits) {
     if (!rewrite(member)) reject(kTooLarge);
     return;
-  }
-  if (may_cut() && changes.edits > kMostEdits) {
-    assign_changed_value(member, changes.common_prefix);
-    if (!document_.open(member).has_edits) return;
   }
   const std::string address = document_.address(member);
   const size_t text_bytes = document_.open(member).original.text.size();

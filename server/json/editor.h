@@ -49,7 +49,6 @@ class Editor {
     size_t hidden_bytes = 0;
     size_t edits = 0;
     size_t edit_bytes = 0;
-    std::string_view common_prefix;  // of the edits' ids
     // Of the last array from whose text an item was removed: the prefix of its removals, and the items in that text.
     std::string removals;
     uint32_t items_in_text = 0;
@@ -76,7 +75,6 @@ class Editor {
   size_t bytes_of(Node& array, TextRange items);
   size_t max_assigned_bytes() const;
   bool assign_items(Node& array, ItemRange kept);
-  void assign_changed_value(Node& member, std::string_view common_prefix);
   void finish_member(Node& member, const MemberChanges& changes);
   void collect_garbage(Node& member, const MemberChanges& changes, uint64_t stored_edits);
   bool is_worth_freeing(int64_t garbage, size_t text_bytes, uint64_t edits) const;

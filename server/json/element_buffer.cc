@@ -8,6 +8,7 @@ namespace capstan::json {
 namespace {
 
 constexpr size_t kStepsPerElement = 2;
+constexpr size_t kStepsPerIdByte = 3;  // an array on the way takes 10 bytes, and up to 30 steps
 
 bool has_id_with(const absl::btree_set<std::string_view>& ids, std::string_view prefix) {
   const auto found = ids.lower_bound(prefix);
@@ -95,11 +96,14 @@ const Stored* ElementBuffer::next(std::string_view prefix, std::string_view from
   return stored != nullptr ? complete(stored) : known;
 }
 
+// A command that is within its budget on plain text must not fail because the same values are stored as edits. So each
+// edit adds the steps for loading it, and for the lookups along its address.
 void ElementBuffer::load(std::string_view prefix) {
   if (is_loaded(prefix)) return;
   std::vector<const Stored*> large;
   auto hint = entries_.lower_bound(prefix);
   source_.walk(source_.rank(prefix), prefix, [&](const Stored& element) {
+    budget_.extend(kStepsPerIdByte * element.id.size() + element.bytes.size() / 16);
     const Stored* const kept = copy(element);
     if (kept->bytes.empty()) {
       large.push_back(kept);

@@ -37,20 +37,14 @@ std::string_view element_of_edit(std::string_view id) {
   return in.u8() == kMemberTag ? in.bytes() : kJsonRootId;
 }
 
-std::string_view address_in(std::string_view id) {
+bool is_layout_edit(std::string_view id) {
   for (Decoder in(id.substr(kJsonEditPrefix.size()));;) {
-    const std::string_view address = id.substr(0, id.size() - in.remaining());
     const auto tag = static_cast<char>(in.u8());
-    if (tag != kMemberTag && tag != kItemTag) return address;
+    if (tag != kMemberTag && tag != kItemTag) return tag == kAddedItemTag || tag == kRemovedItemTag;
     in.bytes();
     if (tag == kItemTag) in.u32();
-    if (!in.ok()) return address;
+    if (!in.ok()) return false;
   }
-}
-
-bool is_layout_edit(std::string_view id) {
-  id.remove_prefix(address_in(id).size());
-  return id.starts_with(kAddedItemTag) || id.starts_with(kRemovedItemTag);
 }
 
 std::string slot_at(uint32_t index) {

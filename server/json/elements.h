@@ -46,8 +46,6 @@ void append_step(std::string& address, Tag tag, std::string_view name_or_slot);
 std::string address_of_element(std::string_view id);
 // The id of the top-level member or root element that an edit lies in.
 std::string_view element_of_edit(std::string_view id);
-// Returns the longest address with which an edit's id, or the beginning of one, starts.
-std::string_view address_in(std::string_view id);
 // Whether the edit adds or removes an item of an array.
 bool is_layout_edit(std::string_view id);
 

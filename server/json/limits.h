@@ -1,7 +1,9 @@
 // The limits of JSON values and paths (docs/types.md, "JSON limits"). All errors here are ready to be replied.
 #pragma once
 
+#include <algorithm>
 #include <cstddef>
+#include <cstdint>
 #include <string>
 #include <string_view>
 
@@ -67,6 +69,7 @@ class Budget {
     if (steps > left_) reject(kTooMuchWork);
     left_ -= steps;
   }
+  void extend(size_t steps) { left_ += std::min(steps, SIZE_MAX - left_); }
 
  private:
   size_t left_;

@@ -87,15 +87,30 @@ def test_a_command_that_changes_many_values_does_not_undo_weak_writes(context):
         assert merged["m"] == {"roles": ["read"], "l": expected}, key
 
 
-def test_a_command_with_too_many_edits_assigns_only_their_container(context):
+def test_weak_writes_outlast_hundreds_of_thousands_of_edits(context):
     cluster, leader, a, _ = conflict_cluster(context)
-    count = 250_001
-    run_all(leader, [["JSON.SET", "k", "$", json.dumps({"m": {"roles": ["admin", "read"], "l": [0] * count}})]])
+    arrays = [list(range(66))] * 4000
+    run_all(leader, [["JSON.SET", "k", "$", json.dumps({"l": arrays})]])
     exchange_writes(cluster, cluster.nodes)
     cluster.isolate(a)
-    ask(a, "JSON.ARRPOP k m.roles 0")
-    assert run_all(leader, [["JSON.NUMINCRBY", "k", "$.m.l[*]", 1], ["MEMORY", "USAGE", "k"]])[1] < 5 * count
-    assert agreed_documents(cluster, ["k"])["k"]["m"] == {"roles": ["read"], "l": [1] * count}
+    run_all(a, [local("JSON.ARRPOP", "k", "l[0]"), local("JSON.NUMINCRBY", "k", "l[1][-1]", 5),
+                local("JSON.ARRPOP", "k", "l", 2)])
+    run_all(leader, [["JSON.ARRTRIM", "k", "$.l[*]", 63, -1]])
+    assert agreed_documents(cluster, ["k"])["k"]["l"] == [[63, 64], [63, 64, 70]] + [[63, 64, 65]] * 3997
+
+
+def test_weak_writes_outlast_insertions_in_the_middle(context):
+    cluster, leader, a, _ = conflict_cluster(context)
+    count = 2000
+    run_all(leader, [["JSON.SET", "k", "$", '{"l":["admin",-1]}'], ["RPUSH", "list", "admin", -1]])
+    insertions = [["LINSERT", "list", "BEFORE" if n % 2 else "AFTER", n - 1, n] for n in range(count)]
+    run_all(leader, insertions[:20])
+    exchange_writes(cluster, cluster.nodes)
+    cluster.isolate(a)
+    run_all(a, [local("JSON.ARRPOP", "k", "l", 0), local("LREM", "list", 1, 19)])
+    run_all(leader, [["JSON.ARRINSERT", "k", "l", 1 + n // 2, n] for n in range(count)] + insertions[20:])
+    assert agreed_documents(cluster, ["k"])["k"]["l"] == [*range(1, count, 2), *range(count - 2, -1, -2), -1]
+    assert ask(leader, "LLEN list") == count + 1
 
 
 def test_a_large_container_that_was_emptied_leaves_nothing_in_a_cluster(context):
@@ -208,8 +223,8 @@ def test_weak_writes_do_not_inflate_an_array(context):
     run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'),
                    local("JSON.SET", "merging", "$", json.dumps([0] * 10_000)),
                    local("JSON.NUMINCRBY", "merging", "$[*]", 1),
-                   *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2000)]])
-    assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 2000, 2), *range(1998, -1, -2)]
+                   *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(3000)]])
+    assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 3000, 2), *range(2998, -1, -2)]
     assert ask(node, "MEMORY USAGE k") < 100_000
     assert ask(node, "MEMORY USAGE merging") < 10_000 * 60  # the increments are counters, so that they add up
 
