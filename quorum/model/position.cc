@@ -50,19 +50,21 @@ constexpr uint64_t kLastStrided = uint64_t{3} << 54 | 1;  // the rest is left fo
 
 bool is_wide(std::string_view position) { return !position.empty() && head_of(position) == kWideHead; }
 
-// An even step that leaves room on both sides of the new number, if the gap has any.
-uint64_t step_within(uint64_t gap) { return std::clamp<uint64_t>(gap / 4 * 2, 2, kStride); }
+// An even step that divides the gap among `count` new numbers, if it has room.
+uint64_t step_within(uint64_t gap, uint64_t count) {
+  return std::clamp<uint64_t>(gap / (count + 1) / 2 * 2, 2, kStride);
+}
 
 // Returns a number above the first one of `low`. It is below that of `high` if there is room. `high` may be empty.
-std::string number_above(std::string_view low, std::string_view high) {
+std::string number_above(std::string_view low, std::string_view high, uint64_t count) {
   if (!is_wide(low)) return position_after(low);
   const uint64_t value = value_of(low), limit = high.empty() ? std::max(value, kLastStrided) : value_of(high);
-  return number(kWideHead, value + step_within(limit - value));
+  return number(kWideHead, value + step_within(limit - value, count));
 }
 
 std::string number_below(std::string_view high) {
   const uint64_t value = value_of(high);
-  return is_wide(high) && value > 1 ? number(kWideHead, value - step_within(value)) : position_before(high);
+  return is_wide(high) && value > 1 ? number(kWideHead, value - step_within(value, 1)) : position_before(high);
 }
 
 }  // namespace
@@ -81,7 +83,7 @@ std::string position_before(std::string_view first) {
   return value > 1 ? number(head, value - 2) : number(head - 1, greatest(digits_of(head - 1)));
 }
 
-std::string position_between(std::string_view low, std::string_view high) {
+std::string position_between(std::string_view low, std::string_view high, uint64_t count) {
   CHECK(low < high);
   size_t common = 0;
   size_t size = 0;
@@ -91,17 +93,17 @@ std::string position_between(std::string_view low, std::string_view high) {
     size = number_bytes(low.substr(common));
   } while (low.substr(common, size) == high.substr(common, size));
   const std::string_view above = high.substr(common);
-  const std::string next = number_above(low.substr(common), above);
+  const std::string next = number_above(low.substr(common), above, count);
   // A path that begins with `next` may belong to a writer, whose suffix could sort behind `high`.
   if (next < above && !above.starts_with(next)) return std::string(low.substr(0, common)) + next;
   const std::string parent(low.substr(0, common + size));
   const std::string_view below = low.substr(parent.size());
   if (parent.size() >= kLeastWidePrefixBytes && !is_wide(below)) return parent + number(kWideHead, kFirstWide);
-  return parent + (below.empty() ? first_position() : number_above(below, {}));
+  return parent + (below.empty() ? first_position() : number_above(below, {}, count));
 }
 
-std::string position_within(std::string_view low, std::string_view high) {
-  if (!low.empty()) return high.empty() ? position_after(low) : position_between(low, high);
+std::string position_within(std::string_view low, std::string_view high, uint64_t count) {
+  if (!low.empty()) return high.empty() ? position_after(low) : position_between(low, high, count);
   return high.empty() ? first_position() : position_before(high);
 }
 

@@ -5,6 +5,7 @@
 // however many there are; what is inserted between neighbours counts below one of them.
 #pragma once
 
+#include <cstdint>
 #include <string>
 #include <string_view>
 
@@ -21,10 +22,10 @@ std::string first_position();
 // Behind the last element, and before the first one: at most 8 bytes.
 std::string position_after(std::string_view last);
 std::string position_before(std::string_view first);
-// Precondition: low < high.
-std::string position_between(std::string_view low, std::string_view high);
+// The first of `count` positions that are about to be inserted in ascending order. Precondition: low < high.
+std::string position_between(std::string_view low, std::string_view high, uint64_t count = 1);
 // Either neighbour may be missing, and is then empty.
-std::string position_within(std::string_view low, std::string_view high);
+std::string position_within(std::string_view low, std::string_view high, uint64_t count = 1);
 // One of these as the log has it that the element is written to. R's as it is; a writer's right behind it, before
 // whatever was behind it, and no other log's ("ordered by position, then by log identity"), 8 bytes longer.
 std::string position_of(LogId log, std::string position);

@@ -110,6 +110,24 @@ BOOST_AUTO_TEST_CASE(positions_grow_slowly_while_insertions_halve_a_gap) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(positions_grow_slowly_while_batches_land_within_the_previous_one) {
+  for (const LogId log : {LogId{LogId::kAgreedBit | 1}, LogId{12345}}) {
+    for (const auto& [count, batches] : {std::pair{2, 1500}, {10, 700}, {100, 350}, {1000, 220}}) {
+      std::string low = first_position(), high = position_after(low);
+      for (int i = 0; i < batches; ++i) {
+        std::vector<std::string> batch{low};
+        for (int left = count; left > 0; --left)
+          batch.push_back(position_of(log, position_between(batch.back(), high, left)));
+        batch.push_back(high);
+        BOOST_REQUIRE(std::ranges::adjacent_find(batch, std::greater_equal<>()) == batch.end());
+        BOOST_REQUIRE_MESSAGE(longest(batch) <= kLongPositionBytes, i << " batches of " << count);
+        low = batch[count / 2];
+        high = batch[count / 2 + 1];
+      }
+    }
+  }
+}
+
 BOOST_AUTO_TEST_CASE(many_inserts_at_one_place_of_a_long_path_add_little) {
   for (const bool moves_low : {false, true}) {
     std::string low = first_position(), high = position_after(low);

@@ -75,7 +75,7 @@ std::vector<std::string> ArrayLayout::new_ids(size_t index, size_t count, LogId 
   std::string position(previous.starts_with(gap) ? previous.substr(gap.size()) : "");
   std::vector<std::string> ids;
   while (ids.size() < count) {
-    position = position_of(log, position_within(position, high));
+    position = position_of(log, position_within(position, high, count - ids.size()));
     ids.push_back(gap + position);
   }
   return ids;

@@ -99,7 +99,7 @@ void shorten_positions(Call& call, const KeyRef& key, uint64_t size, uint64_t ra
   std::vector<Element> placed;
   absl::flat_hash_set<std::string_view> taken;
   for (const Element& element : moved) {
-    low = position_within(low, high);
+    low = position_within(low, high, moved.size() - placed.size());
     placed.push_back({call.eval().keep(low), element.value});
     taken.insert(placed.back().id);
   }
