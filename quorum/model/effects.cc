@@ -299,6 +299,7 @@ std::string_view Effects::Arena::add(std::string_view bytes) {
   char* to = at_;
   if (size > left_ && size > kBlockBytes / 4) {
     to = large_.emplace_back(std::make_unique_for_overwrite<char[]>(size), size).first.get();
+    large_bytes_ += size;
   } else {
     if (size > left_) {
       to = blocks_.emplace_back(std::make_unique_for_overwrite<char[]>(kBlockBytes)).get();
@@ -314,12 +315,14 @@ std::string_view Effects::Arena::add(std::string_view bytes) {
 void Effects::Arena::free_since(const KeptMark& mark) {
   blocks_.resize(mark.blocks);
   large_.resize(mark.large);
+  large_bytes_ = mark.large_bytes;
   at_ = mark.at;
   left_ = mark.left;
 }
 
 void Effects::Arena::reset() {
   if (!large_.empty()) large_.clear();
+  large_bytes_ = 0;
   if (blocks_.empty()) return;
   if (blocks_.size() > 1) blocks_.resize(1);
   at_ = blocks_[0].get();

@@ -55,9 +55,12 @@ class Effects {
   struct KeptMark {
     size_t blocks = 0;
     size_t large = 0;
+    size_t large_bytes = 0;
     char* at = nullptr;
     size_t left = 0;
   };
+  // About the size of all copies.
+  size_t kept_bytes() const { return kept_.bytes(); }
   KeptMark kept_mark() const { return kept_.mark(); }
   void free_kept_since(const KeptMark& mark) { kept_.free_since(mark); }
   // Copies every key, id and value that is still borrowed, so that the effects can outlive the commands' arguments.
@@ -104,7 +107,8 @@ class Effects {
    public:
     std::string_view add(std::string_view bytes);
     void reset();
-    KeptMark mark() const { return {blocks_.size(), large_.size(), at_, left_}; }
+    size_t bytes() const { return blocks_.size() * kBlockBytes + large_bytes_; }
+    KeptMark mark() const { return {blocks_.size(), large_.size(), large_bytes_, at_, left_}; }
     void free_since(const KeptMark& mark);
     // Returns the memory that it owns, sorted by address.
     std::vector<std::string_view> ranges() const;
@@ -115,6 +119,7 @@ class Effects {
     std::vector<std::unique_ptr<char[]>> blocks_;  // all but the first are given back
     // With their sizes; one for each run of bytes that would waste a block.
     std::vector<std::pair<std::unique_ptr<char[]>, size_t>> large_;
+    size_t large_bytes_ = 0;
     char* at_ = nullptr;  // in the last block
     size_t left_ = 0;
   };

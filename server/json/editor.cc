@@ -326,7 +326,8 @@ void Editor::finish_member(Node& member, const MemberChanges& changes) {
   const std::string address = document_.address(member);
   const size_t text_bytes = document_.open(member).original.text.size();
   const uint64_t stored_edits = elements_.count_stored(address, tagged(address, kEndTag));
-  const bool changes_most = !may_cut() && changes.edits > kManyEdits && changes.edit_bytes > text_bytes / 2;
+  const bool may_rewrite = !may_cut() || changes.edit_bytes > options_.room_for_edits;
+  const bool changes_most = may_rewrite && changes.edits > kManyEdits && changes.edit_bytes > text_bytes / 2;
   const bool is_cheap = text_bytes <= kSmallMemberBytes || changes.hidden_bytes > text_bytes / 2;
   if (stored_edits == 0 && (changes_most || (is_cheap && !must_merge())) && rewrite(member)) return;
   if (!is_weak()) return collect_garbage(member, changes, stored_edits);

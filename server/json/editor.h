@@ -19,6 +19,7 @@ struct WriteOptions {
   bool may_compact = true;     // all nodes can read compacted text and cuts
   bool changes_once = false;   // the command calls assign(), increment() or insert() once, and then uses no node
   size_t max_member_bytes = kMaxBytes;
+  size_t room_for_edits = SIZE_MAX;  // in bytes; a member with many edits that do not fit is rewritten
 };
 
 class Editor {

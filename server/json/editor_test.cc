@@ -1,13 +1,21 @@
+#include "server/json/editor.h"
+
 #include <boost/test/unit_test.hpp>
 
-#include "server/json/editor.h"
 #include "server/json/selection.h"
+#include "server/json/text.h"
 
 namespace capstan::json {
 
-BOOST_AUTO_TEST_SUITE(element_buffer_test)
+BOOST_AUTO_TEST_SUITE(editor_test)
 
 namespace {
+
+std::string array_of(const std::string& item, int count) {
+  std::string text = "[" + item;
+  while (--count > 0) text.append(",").append(item);
+  return text + ']';
+}
 
 // Assigns all matches as a leader would, and copies the new edits. Returns false if the steps do not suffice.
 bool assigns_within(size_t steps, ElementSource& source, const std::string& path, MemorySource* edits = nullptr) try {
@@ -33,9 +41,7 @@ BOOST_AUTO_TEST_CASE(stored_edits_do_not_make_a_command_exceed_its_steps) {
                                        {"[[[[[[[[0]]]]]]]]", "[*][0][0][0][0][0][0][0][-1]"},
                                        {R"({"a":{"a":{"a":{"n":0}}}})", "..n"}}) {
       const std::string name(name_bytes, 'n'), path = "$." + name + suffix;
-      std::string text = "[" + std::string(item);
-      for (int i = 1; i < 1000; ++i) text.append(",").append(item);
-      text += ']';
+      const std::string text = array_of(item, 1000);
       MemorySource plain, edited;
       for (MemorySource* const source : {&plain, &edited}) {
         source->add({kJsonRootId, kObjectRoot});
@@ -46,6 +52,22 @@ BOOST_AUTO_TEST_CASE(stored_edits_do_not_make_a_command_exceed_its_steps) {
       BOOST_TEST(assigns_within(steps, edited, path), name_bytes << " bytes, then " << suffix);
       BOOST_TEST(!assigns_within(0, edited, path));
     }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_member_is_rewritten_only_if_its_edits_do_not_fit) {
+  for (const size_t room : {1'000'000, 10'000}) {
+    MemorySource source;
+    source.add({kJsonRootId, array_of("0", 2000)});
+    Budget budget;
+    Document document(source, budget);
+    Size written;
+    Editor editor(document, {.log = LogId{1}, .is_replicated = true, .room_for_edits = room}, written);
+    const Path path = parse_path("$[*]", budget).value();
+    for (Node* const match : select(document, path)) editor.assign(*match, {"1"});
+    editor.finish();
+    BOOST_TEST(document.elements().all(kJsonEditPrefix).size() == (room == 10'000 ? 0U : 2000U));
+    BOOST_TEST(text_of(document, document.root()) == array_of("1", 2000));
   }
 }
 

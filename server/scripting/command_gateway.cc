@@ -5,6 +5,7 @@
 #include "server/acl/user.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/process/stopwatch.h"
+#include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/router.h"
@@ -58,6 +59,11 @@ const CommandSpec* CommandGateway::find(Words words) {
 
 std::optional<acl::Denial> CommandGateway::check_permissions(const CommandSpec& spec, Words words) const {
   return script_.caller == nullptr || !script_.caller->user ? std::nullopt : script_.caller->user->check(spec, words);
+}
+
+bool CommandGateway::may_store_edits(std::string_view name) {
+  constexpr std::string_view kPrefix = "json.";
+  return same_word(name.substr(0, kPrefix.size()), kPrefix) && script_.eval().dependencies().replicated();
 }
 
 bool CommandGateway::may_leave_shard() const {

@@ -32,6 +32,9 @@ class CommandGateway {
   const CommandSpec* find(Words words);
   // Checks the permissions of the script's caller. Precondition: the arity fits.
   std::optional<acl::Denial> check_permissions(const CommandSpec& spec, Words words) const;
+  // Whether it is a JSON command in a cluster. Its edits can cost several times as much as the rewrite that a single
+  // node or release 0.4 makes, and the same script must still stay within its limits.
+  bool may_store_edits(std::string_view name);
   // Returns the reply, which is valid until the next call, or nothing if the script has to stop. It replaces `words` by
   // copies that belong to the record.
   std::string_view call(std::span<std::string_view> words, size_t max_reply_bytes);

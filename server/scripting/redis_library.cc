@@ -61,7 +61,11 @@ bool run_command(lua_State* lua) {
     return_field(lua, "err", error);
     return false;
   }
-  const std::string_view reply = gateway_of(lua).call({words.data(), words.size()}, Sandbox::of(lua).memory_limit());
+  std::string_view reply;
+  const auto call = [&] {
+    reply = gateway_of(lua).call({words.data(), words.size()}, Sandbox::of(lua).memory_limit());
+  };
+  gateway_of(lua).may_store_edits(words[0]) ? Sandbox::of(lua).run_discounted(call) : call();
   if (reply.empty()) Sandbox::of(lua).interrupt();
   Sandbox::of(lua).require_memory(lua, reply == kReplyOverLimit ? Sandbox::of(lua).memory_limit() : reply.size());
   lua_settop(lua, 0);

@@ -118,7 +118,11 @@ void ScriptEngine::function_returned() {
 void ScriptEngine::note_interruption(const std::shared_ptr<Progress>& progress, int64_t started_ms) {
   retry_at_ms_ = coarse_ms() + kPauseBetweenAttemptsMs;
   progress->function_call = std::exchange(interrupted_call_, {});
-  if (++progress->attempts > 1) return;
+  const bool was_first = progress->attempts++ == 0;
+  // One long command may have overshot the next slices too.
+  while (progress->attempts + 1 < kAttempts && slice_ms(progress->attempts) < coarse_ms() - started_ms)
+    ++progress->attempts;
+  if (!was_first) return;
   progress->started_ms = started_ms;
   add_busy(progress);
 }

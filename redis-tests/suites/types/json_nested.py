@@ -4,11 +4,11 @@ import json
 import pathlib
 
 from suites.changes.changes import present, transactions
-from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes
+from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes, wait_until_upgraded
 from suites.performance.scaling import assert_flat, cpu_s
 from suites.types.json_convergence import agreed_documents, ask
 from testbed.backup_tools import address, run_all, succeed
-from testbed.cluster import local
+from testbed.cluster import CALM, local
 from testbed.data_files import journal_bytes
 from testbed.export_tools import exporting
 from testbed.harness import wait_for
@@ -97,6 +97,19 @@ def test_weak_writes_outlast_hundreds_of_thousands_of_edits(context):
                 local("JSON.ARRPOP", "k", "l", 2)])
     run_all(leader, [["JSON.ARRTRIM", "k", "$.l[*]", 63, -1]])
     assert agreed_documents(cluster, ["k"])["k"]["l"] == [[63, 64], [63, 64, 70]] + [[63, 64, 65]] * 3997
+
+
+def test_edits_count_less_towards_the_limits_of_a_script(context):
+    cluster = context.cluster(directives={**CALM, "script-memory-limit": "8mb"})
+    leader = cluster.settle()
+    wait_until_upgraded(cluster)
+    script = "redis.call('JSON.NUMINCRBY', KEYS[1], '$.l[*]', 1) return redis.call('JSON.GET', KEYS[1], 'l[0]')"
+    for level in ("STRONG", "LOCAL"):
+        for count, reply in ((20_000, b"1"), (100_000, b"exceeded script-memory-limit")):
+            key = level + str(count)
+            run_all(leader, [["JSON.SET", key, "$", json.dumps({"l": [0] * count})]])
+            value = leader.call("CONSISTENCY", level, "EVAL", script, 1, key).value
+            assert value == reply if count == 20_000 else reply in value, (key, value)
 
 
 def test_weak_writes_outlast_insertions_in_the_middle(context):

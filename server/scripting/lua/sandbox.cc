@@ -123,15 +123,25 @@ uint32_t Sandbox::next_random() {
 void Sandbox::set_limits(const Limits& limits) {
   limits_ = limits;
   thread_baseline_ = thread_allocated_bytes() - static_cast<int64_t>(used_bytes_);
+  discounted_bytes_ = discounted_ms_ = 0;
+}
+
+// Other commands may free the memory again, so its discount needs a bound.
+void Sandbox::run_discounted(absl::FunctionRef<void()> work) {
+  const int64_t bytes_before = thread_allocated_bytes() - thread_baseline_, began_ms = coarse_ms();
+  work();
+  const int64_t bytes = thread_allocated_bytes() - thread_baseline_ - bytes_before;
+  discounted_bytes_ = std::clamp<int64_t>(discounted_bytes_ + bytes, 0, 4 * static_cast<int64_t>(limits_.memory_bytes));
+  discounted_ms_ += coarse_ms() - began_ms;
 }
 
 // The thread's total includes the script's uncommitted writes, and the rows that it has read from disk.
 void Sandbox::check_limits(size_t more_bytes) {
   if (exceeded_ != Exceeded::kNothing) return;
-  const int64_t total = thread_allocated_bytes() - thread_baseline_;
+  const int64_t total = thread_allocated_bytes() - thread_baseline_ - discounted_bytes_ * 3 / 4;
   if (used_bytes_ + more_bytes > limits_.memory_bytes || std::cmp_greater(total, limits_.memory_bytes)) {
     exceeded_ = Exceeded::kMemory;
-  } else if (limits_.polls == 0 || coarse_ms() > limits_.deadline_ms) {
+  } else if (limits_.polls == 0 || coarse_ms() - discounted_ms_ * 3 / 4 > limits_.deadline_ms) {
     exceeded_ = Exceeded::kTime;
   }
 }

@@ -26,6 +26,10 @@ Editor& StoredDocument::editor(bool changes_once) {
   options.may_compact = supports(eval.protocol_version(), Capability::kJsonCompaction);
   options.changes_once = changes_once;
   options.max_member_bytes = request_.call.max_string_bytes;
+  // A weak transaction is one record of at most 512 MiB. A STRONG one stages its edits as bulk writes.
+  constexpr size_t kMostWeakBytes = size_t{384} << 20;
+  if (!options.log.agreed())
+    options.room_for_edits = kMostWeakBytes - std::min(kMostWeakBytes, eval.effects().kept_bytes());
   return editor_.emplace(document_, options, request_.written);
 }
 
