@@ -203,15 +203,15 @@ BOOST_FIXTURE_TEST_CASE(pending_replies_time_out_without_delaying_other_quorums,
 }
 
 BOOST_FIXTURE_TEST_CASE(turn_context_extends_long_timeouts_while_a_node_computes, SilentNodes) {
-  static std::atomic<int64_t> computed_ms;
-  computed_ms = 0;
-  for (const SimulatedNode* const node : {leader, follower, fallback})
-    cluster.interrupt(*node).node().worker(0).host().turn().watch_computations(computed_ms);
+  static std::array<std::atomic<int64_t>, 2> computed_ms;  // each node has its own clock
+  const SimulatedNode* const nodes[] = {leader, follower};
   const auto compute_for_seconds = [&](int seconds) {
     while (seconds-- > 0) {
       pass_ms(1000);
-      cluster.interrupt(*leader);
-      computed_ms = monotonic_ms();
+      for (size_t i = 0; i < computed_ms.size(); ++i) {
+        cluster.interrupt(*nodes[i]).node().owner(0).host().turn().watch_computations(computed_ms[i]);
+        computed_ms[i] = monotonic_ms();
+      }
     }
   };
   isolate(third);
