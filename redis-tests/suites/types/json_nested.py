@@ -236,7 +236,9 @@ def test_weak_writes_do_not_inflate_an_array(context):
     run_all(node, [local("JSON.SET", "k", "$", '{"l":[]}'),
                    local("JSON.SET", "merging", "$", json.dumps([0] * 10_000)),
                    local("JSON.NUMINCRBY", "merging", "$[*]", 1),
-                   *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(3000)]])
+                   *[local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2500)]])
+    assert ask(node, "MEMORY USAGE k") < 1_000_000  # near its peak: the array is about to be rewritten
+    run_all(node, [local("JSON.ARRINSERT", "k", "l", n // 2, n) for n in range(2500, 3000)])
     assert json.loads(ask(node, "JSON.GET k l")) == [*range(1, 3000, 2), *range(2998, -1, -2)]
     assert ask(node, "MEMORY USAGE k") < 100_000
     assert ask(node, "MEMORY USAGE merging") < 10_000 * 60  # the increments are counters, so that they add up
