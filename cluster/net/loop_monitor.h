@@ -25,7 +25,7 @@ class LoopMonitor {
   // The result of the last sample. Any thread.
   bool computing() const { return computing_.load(std::memory_order_relaxed); }
 
-  // Another node has reported a long computation. Any thread.
+  // Records that this node or another one is in a long computation. Any thread.
   void note_computation(int64_t now_ms) { last_computation_ms_.store(now_ms, std::memory_order_relaxed); }
   // When this node or another one was last in a long computation, or 0.
   const std::atomic<int64_t>& last_computation_ms() const { return last_computation_ms_; }

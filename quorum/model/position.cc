@@ -107,7 +107,7 @@ std::string position_within(std::string_view low, std::string_view high, uint64_
   return high.empty() ? first_position() : position_before(high);
 }
 
-// A number below it that counting does not reach.
+// A writer appends a wide number made from its log's identity, so that its positions differ from those of other logs.
 std::string position_of(LogId log, std::string position) {
   if (!log.agreed()) position += number(kWideHead, (log.value & (greatest(kMaxDigits) >> 1)) | 1);
   return position;

@@ -269,7 +269,8 @@ void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queu
   for (Reply& reply : queue) {
     if (is_overdue(reply, now_ms)) overdue.push_back(std::exchange(reply, Reply()));
   }
-  std::erase_if(queue, std::mem_fn(&Reply::only_events));
+  std::erase_if(queue,
+                std::mem_fn(&Reply::only_events));  // the emptied ones; this queue has no others without a client
   for (Reply& reply : overdue) finish_quorum(shard, reply, quorum_status(shard, reply).tally);
 }
 

@@ -70,9 +70,7 @@ bool TransactionAttempt::prepare_rerun(TimeWindow window) {
   window.intersect(coordinator_.window());
   TurnContext& turn = services_.host.turn;
   started_ms_ = turn.monotonic_now_ms();
-  for (const auto& request : requests_) {
-    if (request->time_left_ms(turn) < 0) return false;
-  }
+  if (least_time_left_ms() < 0) return false;
   const Hlc timestamp = home_.participant().rerun_timestamp(window, turn.now_ms(), turn.settings().max_clock_skew_ms);
   return coordinator_.rerun_at(timestamp) && pause();
 }

@@ -42,7 +42,7 @@ class Sandbox {
     limits_.deadline_ms = deadline_ms;
     thread_baseline_ += others_bytes;
   }
-  // Runs `work`, of whose time and memory only a quarter counts. The script can so use up to four times its limits.
+  // Runs `work`, and counts only a quarter of its time and memory. A script can then use up to four times its limits.
   void run_discounted(absl::FunctionRef<void()> work);
   // Stops the script at the next poll, as an exceeded limit does. The sandbox can be reused afterwards.
   void interrupt() {
@@ -93,7 +93,7 @@ class Sandbox {
   size_t unchecked_bytes_ = 0;
   size_t live_bytes_ = 0;         // after the last full collection
   int64_t thread_baseline_ = 0;   // what the thread had allocated outside Lua at set_limits()
-  int64_t discounted_bytes_ = 0;  // these two were used within run_discounted()
+  int64_t discounted_bytes_ = 0;  // the memory and the time spent in run_discounted()
   int64_t discounted_ms_ = 0;
   uint64_t random_ = 0;
   int globals_ = LUA_NOREF;
