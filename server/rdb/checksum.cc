@@ -47,9 +47,7 @@ std::optional<Payload> split_trailer(std::string_view payload) {
   constexpr size_t kTrailerBytes = 10;
   if (payload.size() < kTrailerBytes) return std::nullopt;
   Decoder in(payload);
-  const Payload parts{in.raw(payload.size() - kTrailerBytes), in.u16(), payload.substr(0, payload.size() - 8),
-                      in.u64()};
-  return is_known_version(parts.version) ? std::optional(parts) : std::nullopt;
+  return Payload{in.raw(payload.size() - kTrailerBytes), in.u16(), payload.substr(0, payload.size() - 8), in.u64()};
 }
 
 std::optional<Payload> check_trailer(std::string_view payload) {

@@ -26,9 +26,9 @@ struct Payload {
   // Redis 8.10 omits the checksum from the RESTORE that replicates HIMPORT.
   bool accepts(uint64_t computed) const { return checksum == computed || (checksum == 0 && has_templates(version)); }
 };
-// Returns nullopt if the version is unknown. The caller verifies the checksum.
+// Returns nullopt if the payload is too short. The caller verifies the checksum.
 std::optional<Payload> split_trailer(std::string_view payload);
-// Returns nullopt if the version is unknown or the checksum wrong.
+// Returns nullopt if the payload is too short or the checksum wrong.
 std::optional<Payload> check_trailer(std::string_view payload);
 
 }  // namespace capstan::rdb

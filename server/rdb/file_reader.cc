@@ -23,12 +23,12 @@ namespace {
 unsigned read_header(Input& in) {
   std::string_view header = in.raw(9);
   if (!header.starts_with("REDIS") && !header.starts_with("VALKEY")) refuse_header(header);
-  header.remove_prefix(header.starts_with("REDIS") ? 5 : 6);
+  const bool is_redis = header.starts_with("REDIS");
+  header.remove_prefix(is_redis ? 5 : 6);
   unsigned version = 0;
   const char* const end = header.data() + header.size();
   require(std::from_chars(header.data(), end, version).ptr == end, "not an RDB file");
-  if (!is_known_version(version)) throw FormatError("unknown RDB version " + std::to_string(version));
-  return version;
+  return is_redis && version > kNewestValkeyVersion ? kNewestRedisVersion : version;
 }
 
 // Returns false if a module has marked its part as one that may not be ignored.
@@ -171,7 +171,7 @@ void read_file(Input& in, FileVisitor& visitor) {
 
 void read_payload(std::string_view payload, uint64_t max_string_bytes, Key key, FileVisitor& visitor) {
   const std::optional<Payload> parts = check_trailer(payload);
-  require(parts.has_value(), "a payload of an unknown version, or with a wrong checksum");
+  require(parts.has_value(), "a payload with a wrong checksum");
   Input in(parts->body, max_string_bytes);
   const uint8_t code = in.byte();
   const bool has_metadata = Opcode{code} == Opcode::kKeyMetadata;

@@ -18,16 +18,13 @@ inline void require(bool condition, const char* problem) {
   if (!condition) throw FormatError(problem);
 }
 
+// A version is never refused. One that is newer than these is read as the newest of its product, which fails only at an
+// unknown type or opcode.
 inline constexpr unsigned kWrittenVersion = 10;       // Redis 7.0
 inline constexpr unsigned kNewestRedisVersion = 15;   // Redis 8.10
 inline constexpr unsigned kValkeyVersion = 80;        // Valkey 9.0
 inline constexpr unsigned kNewestValkeyVersion = 81;  // Valkey 9.2
-constexpr bool is_valkey_version(uint64_t version) {
-  return version >= kValkeyVersion && version <= kNewestValkeyVersion;
-}
-constexpr bool is_known_version(uint64_t version) {
-  return version <= kNewestRedisVersion || is_valkey_version(version);
-}
+constexpr bool is_valkey_version(uint64_t version) { return version >= kValkeyVersion; }
 
 // Whether the version has the additions of Redis 8.10.
 constexpr bool has_templates(unsigned version) { return version >= 15 && !is_valkey_version(version); }

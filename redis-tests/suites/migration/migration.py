@@ -118,7 +118,7 @@ def test_damaged_files_change_nothing(context):
         (good[:-1], "unexpected end"),
         (good.replace(b"binary name", b"binary game"), "wrong checksum"),
         (good + b"*1\r\n", "append-only"),
-        (b"REDIS0099" + good[9:], "version 99"),
+        (b"REDIS0099" + good[9:], "wrong checksum"),
         (b"some other file", "not an RDB file"),
         (b"REDIS0010\0\1k\x81" + b"\x7f" * 8, "proto-max-bulk-len, in the key k"),
         (b"REDIS0010\x63\1k", "type 99, in the key k"),

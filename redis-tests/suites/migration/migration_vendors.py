@@ -117,7 +117,29 @@ def test_valkey_9_2(context):
     assert_refused(context, rdb_file(routes, header=b"VALKEY080"), "type 23, in the key routes")
     assert_refused(context, rdb_file(b"\x18\1s\0", header=V81), "type 24, in the key s")
     assert_refused(context, rdb_file(b"\xf2\0\1\1f", header=V81), "unknown opcode 242")
-    assert_refused(context, rdb_file(header=b"VALKEY082"), "version 82")
+
+
+def test_newer_versions_are_tried(context):
+    """Type 22 is a hash with field TTLs, which Redis and Valkey encode differently."""
+    of_redis = b"\1\x81" + struct.pack(">q", FAR_MS) + b"\1f\1v"
+    for header, fields in ((b"REDIS0017", of_redis), (b"REDIS0099", of_redis), (b"VALKEY082", FIELD_WITH_TTL)):
+        assert imported(context, rdb_file(rdb_key("k", 1), b"\x16\1h" + fields, header=header))["imported"] == 2
+        assert call("GET", "k") == b"1" and call("HPEXPIRETIME", "h", "FIELDS", 1, "f") == [FAR_MS]
+        assert_refused(context, rdb_file(b"\x28\1s\0", header=header), "type 40, in the key s")
+        assert_refused(context, rdb_file(b"\xf0\0", header=header), "unknown opcode 240")
+    for version, fields in ((17, of_redis), (82, FIELD_WITH_TTL)):
+        target = context.server()
+        with FakeSource() as source, following(context, target, source) as importer:
+            source.payloads["copied"] = with_trailer(b"\x16" + fields, version)
+            source.send("NEWCOMMAND copied")
+            importer.cut_over()
+        assert target.call("HPEXPIRETIME", "copied", "FIELDS", 1, "f").plain() == [FAR_MS]
+
+
+def test_restore_tries_newer_versions(context):
+    for version in (17, 82):
+        assert call("RESTORE", "newer", 0, with_trailer(b"\0\1v", version), "REPLACE") == b"OK"
+        assert b"type 40" in shared["target"].call("RESTORE", "unknown", 0, with_trailer(b"\x28\0", version)).value
 
 
 def test_a_followed_path_hash_is_named(context):
