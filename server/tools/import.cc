@@ -83,7 +83,7 @@ class Import {
       load(file, arguments_.replace);
       while (arguments_.follow && !follow()) reload();
       source_.reset();
-      hold_.release(target_.pipeline());
+      if (follower_) follower_->restore_ttls();
       target_.reconnect();  // the server may have closed a connection that was idle during the load
       evicts_ = memory_.check_result();
       has_fallback_ = arguments_.fallback && !holds_writes(source_options());
@@ -165,6 +165,7 @@ class Import {
     const ConnectionOptions source = source_options();
     ServerConnection questions(source);
     const auto keys = static_cast<double>(questions.count_stored_keys());
+    if (!follower_) warn_of_sentinel(questions);
     RdbFile file = RdbFile::temporary(mark_.snapshot);
     ProgressBar bar(!options_.json);
     const auto progress = [&] { bar.show(static_cast<double>(survey_.keys) / std::max(keys, 1.0), "downloading"); };
@@ -330,7 +331,11 @@ class Import {
       bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());
       next_report_ms = monotonic_ms() + kReportIntervalMs;
     }
-    if (arguments_.fence && !fence_) fence_.emplace(source_options());
+    if (arguments_.fence && !fence_) {
+      std::cerr << "Restoring the TTLs. The source still takes writes.\n";
+      follower_->restore_ttls_early();
+      fence_.emplace(source_options());
+    }
     bar.show(1, fence_ ? "cutting over" : "cutting over once the source is idle");
     cut_over(*source_, *follower_, options_.server.timeout_s, fence_.has_value());
     return true;

@@ -20,10 +20,13 @@ using rdb::kHeldRanges;
 struct HeldRanges {
   int64_t first = 0;
   int64_t end = 0;
+  ReleaseHooks hooks;
 
-  std::optional<int64_t> real_time(std::string_view reply) const {
+  // Returns nullopt unless the time is to be restored now.
+  std::optional<int64_t> real_time(std::string_view key, std::string_view reply) const {
     const int64_t time = parse_integer(reply).value_or(-1);
     if (time < held_range_start_ms(first) || time >= held_range_start_ms(end)) return std::nullopt;
+    if (hooks.admits && !hooks.admits(key, rdb::time_held_in(time))) return std::nullopt;
     return rdb::time_held_in(time);
   }
 };
@@ -75,16 +78,18 @@ uint64_t release_pages(WritePipeline& target, const Names& scan_options,
   return released;
 }
 
-uint64_t release_keys(WritePipeline& target, const Names& keys, HeldRanges ranges) {
+uint64_t release_keys(WritePipeline& target, const Names& keys, const HeldRanges& ranges) {
   std::string requests;
   for (const std::string& key : keys) append_request(requests, {"PEXPIRETIME", key});
   RespSocket& socket = target.drained_socket();
   socket.send(requests);
   std::vector<std::pair<std::string_view, int64_t>> held;
   for (const std::string& key : keys) {
-    if (const auto time = ranges.real_time(require_success(socket.read_reply()).text)) held.emplace_back(key, *time);
+    if (const auto time = ranges.real_time(key, require_success(socket.read_reply()).text))
+      held.emplace_back(key, *time);
   }
   for (const auto& [key, time] : held) target.add({"PEXPIREAT", key, std::to_string(time)});
+  if (ranges.hooks.after_page) ranges.hooks.after_page();
   return held.size();
 }
 
@@ -113,7 +118,7 @@ void read_next_fields(RespSocket& socket, std::vector<HashScan>& scans) {
   }
 }
 
-void find_held_fields(RespSocket& socket, std::vector<HashScan>& scans, HeldRanges ranges) {
+void find_held_fields(RespSocket& socket, std::vector<HashScan>& scans, const HeldRanges& ranges) {
   std::string requests;
   for (const HashScan& scan : scans) {
     const Names& fields = scan.page.names;
@@ -128,16 +133,18 @@ void find_held_fields(RespSocket& socket, std::vector<HashScan>& scans, HeldRang
     if (has_no_field_ttls(reply)) continue;
     const std::vector<resp::Reply> times = resp::array_items(require_success(reply));
     for (size_t i = 0; i < times.size(); ++i) {
-      if (const auto time = ranges.real_time(times[i].text)) scan.held[*time].push_back(scan.page.names.at(i));
+      if (const auto time = ranges.real_time(scan.key, times[i].text))
+        scan.held[*time].push_back(scan.page.names.at(i));
     }
   }
 }
 
 // The hashes are scanned side by side, so that small ones share their round trips.
-uint64_t release_fields(WritePipeline& target, const Names& keys, HeldRanges ranges) {
+uint64_t release_fields(WritePipeline& target, const Names& keys, const HeldRanges& ranges) {
   uint64_t released = 0;
   std::vector<HashScan> scans;
   for (const std::string& key : keys) scans.push_back({key});
+  if (keys.empty() && ranges.hooks.after_page) ranges.hooks.after_page();
   while (!scans.empty()) {
     read_next_fields(target.drained_socket(), scans);
     find_held_fields(target.drained_socket(), scans, ranges);
@@ -152,11 +159,12 @@ uint64_t release_fields(WritePipeline& target, const Names& keys, HeldRanges ran
       }
     }
     std::erase_if(scans, [](const HashScan& scan) { return scan.page.cursor == "0"; });
+    if (ranges.hooks.after_page) ranges.hooks.after_page();
   }
   return released;
 }
 
-uint64_t release_ranges(WritePipeline& target, HeldRanges ranges, bool of_fields, bool of_keys) {
+uint64_t release_ranges(WritePipeline& target, const HeldRanges& ranges, bool of_fields, bool of_keys) {
   uint64_t released = 0;
   if (of_fields) {
     released += release_pages(target, {"COUNT", "250", "TYPE", "hash"},
@@ -190,8 +198,17 @@ int64_t ExpiryHold::hold_field(int64_t expire_at_ms) {
   return std::max<int64_t>(expire_at_ms, 0) + held_range_start_ms(range_);
 }
 
-uint64_t ExpiryHold::release(WritePipeline& target) const {
-  return release_ranges(target, {range_, range_ + 1}, holds_fields_, holds_keys_);
+bool ExpiryHold::has_in_range(int64_t held_time_ms) const {
+  return held_time_ms >= held_range_start_ms(range_) && held_time_ms < held_range_start_ms(range_ + 1);
+}
+
+uint64_t ExpiryHold::release(WritePipeline& target, const ReleaseHooks& hooks) const {
+  return release_ranges(target, {range_, range_ + 1, hooks}, holds_fields_, holds_keys_);
+}
+
+void ExpiryHold::release_page(WritePipeline& target, const Names& keys, const ReleaseHooks& hooks) const {
+  if (holds_fields_) release_fields(target, keys, {range_, range_ + 1, hooks});
+  if (holds_keys_) release_keys(target, keys, {range_, range_ + 1, hooks});
 }
 
 uint64_t ExpiryHold::release_all(WritePipeline& target) { return release_ranges(target, {0, kHeldRanges}, true, true); }

@@ -5,6 +5,7 @@
 
 #include "base/clock.h"
 #include "base/number_text.h"
+#include "server/tools/connection/printable.h"
 
 namespace capstan::tools {
 namespace {
@@ -30,6 +31,17 @@ std::string psync_advice(std::string_view reply) {
 }
 
 }  // namespace
+
+// Every Sentinel subscribes to this channel. If the user may not count its subscribers, any channel could be that one.
+void warn_of_sentinel(ServerConnection& source) {
+  std::map<std::string, std::string> info = source.info("default");
+  if (info["role"] != "master" || parse_integer(info["pubsub_channels"]).value_or(0) == 0) return;
+  const std::optional<Json> subscribers = source.try_call({"PUBSUB", "NUMSUB", "__sentinel__:hello"});
+  if (subscribers && subscribers->at(1) == 0) return;
+  print_warning(std::string(subscribers ? "Sentinel monitors the source, so" : "if Sentinel monitors the source,") +
+                " it may keep this import as a dead replica with port 0. After the import, run SENTINEL RESET <name> "
+                "on one Sentinel after the other, 30 seconds apart");
+}
 
 RedisSource::RedisSource(ConnectionOptions options) : options_(std::move(options)) {
   std::string line;
@@ -169,11 +181,20 @@ std::vector<KeyCopy> RedisSource::copy(std::span<const KeyName> keys) {
   return copies;
 }
 
+// A node of a Redis Cluster checks the permissions before it redirects.
+bool RedisSource::may_copy() try {
+  copy(std::vector<KeyName>{{0, "capstan-import"}});
+  return true;
+} catch (const ReplyError& error) {
+  client_.reset();  // it has unread replies
+  return error.is(ErrorKind::kRedirected);
+}
+
 KeyCopy RedisSource::read_copy(RespSocket& socket, const KeyName& key) const {
   const auto require = [&](bool condition, std::string_view problem) {
     if (condition) return;
-    throw std::runtime_error("cannot copy the key " + key.name.substr(0, 100) +
-                             " from the source: " + std::string(problem));
+    throw ReplyError("cannot copy the key " + key.name.substr(0, 100) + " from the source: " + std::string(problem),
+                     kind_of_error(problem));
   };
   resp::Reply reply;
   for (int command = 0; command < 6; ++command) {

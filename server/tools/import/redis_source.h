@@ -31,6 +31,9 @@ struct SourceStatus {
   bool has_lost_replicas = false;  // since an earlier status
 };
 
+// Sentinel remembers every replica that it has seen, and the import is one. Prints the remedy if that may apply.
+void warn_of_sentinel(ServerConnection& source);
+
 class RedisSource {
  public:
   // Requests a full synchronization. The snapshot is next on socket().
@@ -51,6 +54,8 @@ class RedisSource {
   Json call(const std::vector<std::string>& command);
   // Fails if the source has restarted, since it could have lost the keys.
   std::vector<KeyCopy> copy(std::span<const KeyName> keys);
+  // Whether the source has the commands for copy(), and the user may run them.
+  bool may_copy();
 
  private:
   std::string request_sync(const std::string& from_offset);

@@ -6,6 +6,7 @@
 #include "base/number_text.h"
 #include "server/process/text.h"
 #include "server/tools/connection/export_keys.h"
+#include "server/tools/connection/printable.h"
 #include "server/tools/import/json_replay.h"
 #include "server/tools/import/rdb_loader.h"
 
@@ -63,6 +64,7 @@ void SourceFollower::begin(RedisSource& source, uint64_t database) {
   groups_.clear();
   sent_.clear();
   stale_ = {};
+  early_release_.reset();
   torn_ = false;
   unsupported_keys_.clear();
   target_.pipeline().on_reply([this](const resp::Reply& reply, uint64_t number) { return on_reply(reply, number); });
@@ -92,6 +94,33 @@ bool SourceFollower::settle() try {
   return !torn_ && !splits_transaction_ && stale_.empty();
 } catch (const std::runtime_error&) {
   return false;
+}
+
+void SourceFollower::restore_ttls_early() {
+  if (std::exchange(has_tried_early_release_, true)) return;
+  catch_up();
+  const std::optional<Json> time = target_.control().try_call({"TIME"});
+  if (!time || !source_->may_copy()) {
+    return print_warning(
+        "writes pause until all TTLs are restored, because the target's user may not run TIME, or the "
+        "source's user may not copy keys");
+  }
+  const auto part = [&](size_t index) { return std::stoll(time->at(index).get<std::string>()); };
+  hold_.lose_field_order();
+  early_release_.emplace(target_.pipeline(), hold_, part(0) * 1000 + part(1) / 1000).run([this] { catch_up(); });
+}
+
+void SourceFollower::restore_ttls() {
+  if (early_release_) return early_release_->finish();
+  hold_.release(target_.pipeline());
+}
+
+// The time limit lets the cut-over proceed even if the source writes faster than the target.
+void SourceFollower::catch_up() {
+  const int64_t end_ms = monotonic_ms() + 1000;
+  source_->keep_alive();
+  target_.keep_alive();
+  for (const int64_t offset = source_->status().offset; source_->offset() < offset && monotonic_ms() < end_ms;) step();
 }
 
 void SourceFollower::take(Words command) {
@@ -275,8 +304,8 @@ void SourceFollower::apply_planned() {
     } else if (write.keys.written.empty()) {
       send_groups();
       target_.pipeline().drain();
-      if (swaps(write.command) && !stale_.empty())
-        throw SnapshotNeeded("the source ran SWAPDB while keys were being copied");
+      if (swaps(write.command) && (!stale_.empty() || early_release_))
+        throw SnapshotNeeded("the source ran SWAPDB while keys were being copied or TTLs restored");
       send({{std::move(write)}});
     } else {
       Group& group = groups_[table_.shard_of(slot_of(write.keys.written[0].name))];
@@ -361,11 +390,22 @@ bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
       leave_out(writes[i], "refused");
     } else if (json_reply_needs_copy(lower(writes[i].command[0]), (i < results.size() ? results[i] : reply).bytes)) {
       leave_out(writes[i], kResultMayDiffer);
-    } else if (touches_stale_key(writes[i].keys)) {
+    } else if (touches_stale_key(writes[i].keys) || !was_in_time(writes[i])) {
       leave_out(writes[i], "");
     }
   }
   sent_.pop_front();
+  return true;
+}
+
+// Whether the target has applied the write before a restored TTL could change its result.
+bool SourceFollower::was_in_time(const Write& write) {
+  if (!early_release_) return true;
+  if (!overwrites(write.command)) {
+    if (!early_release_->note_write(write.keys)) return false;
+    if (hold_.holds_fields() || !is_named(write.command[0], {"pexpireat", "persist"})) return true;
+  }
+  for (const KeyName& key : write.keys.written) early_release_->note_replaced(key);
   return true;
 }
 
@@ -411,6 +451,7 @@ void SourceFollower::install(const KeyCopy& copy) {
       unsupported_keys_[copy.key] = what;
   }
   if (!has_valid_name) return;
+  if (early_release_) early_release_->note_replaced(copy.key);
   target_.pipeline().select(key.database);
   // RESTORE replaces a document in one step, so the target's readers never miss it.
   if (!readable || !survey.shapes.contains(rdb::Shape::kJson)) target_.pipeline().add({"DEL", key.name});

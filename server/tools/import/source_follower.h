@@ -4,6 +4,7 @@
 
 #include "cluster/map/slot_table.h"
 #include "server/tools/import/command_keys.h"
+#include "server/tools/import/early_release.h"
 #include "server/tools/import/import_target.h"
 #include "server/tools/import/source_keys.h"
 #include "server/tools/import/stale_keys.h"
@@ -34,6 +35,11 @@ class SourceFollower {
   void step();
   // After step() has thrown: completes what was sent, and tells whether the target has a whole state of the source.
   bool settle();
+  // Restores most TTLs, and keeps applying commands meanwhile. Only the first call has an effect, so that a source that
+  // keeps causing new snapshots cannot put off the cut-over.
+  void restore_ttls_early();
+  // Restores the TTLs that are still postponed, after the last step().
+  void restore_ttls();
 
   // Whether the target has every write up to that position of the stream.
   bool has_applied(int64_t offset) const { return applied_offset_ >= offset && stale_.empty() && !in_transaction_; }
@@ -84,8 +90,10 @@ class SourceFollower {
   static std::vector<Write> with_selects(std::vector<Write> writes);
   void send(Group group);
   bool on_reply(const resp::Reply& reply, uint64_t number);
+  bool was_in_time(const Write& write);
   void leave_out(const Write& write, std::string_view reason);
   void drain();
+  void catch_up();
   void install_copies();
   void install(const KeyCopy& copy);
 
@@ -105,6 +113,8 @@ class SourceFollower {
   size_t grouped_bytes_ = 0;
   std::deque<Sent> sent_;
   StaleKeys stale_;
+  std::optional<EarlyRelease> early_release_;
+  bool has_tried_early_release_ = false;
   SourceKeys source_keys_;                           // only with --merge
   std::map<KeyName, std::string> unsupported_keys_;  // which copying again would not help, and why
   // A change of the target has begun and not ended. It stays set if the target fails.

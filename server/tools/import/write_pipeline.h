@@ -22,6 +22,7 @@ class WritePipeline {
   // Adds `items` to the command that begins with `head` (RPUSH key), which is split when it gets long.
   void extend(std::initializer_list<std::string_view> head, std::initializer_list<std::string_view> items);
   void select(uint64_t database);
+  uint64_t database() const { return database_; }
   // Waits for all replies.
   void drain();
   // For a request that does not go through the pipeline.
