@@ -6,7 +6,9 @@ import subprocess
 import time
 
 from testbed.backup_tools import Tool, attempt
-from testbed.import_tools import SOURCE, address, following, other_servers
+from testbed.export_tools import exporting, run_export
+from testbed.harness import info, wait_for
+from testbed.import_tools import SOURCE, address, following, other_servers, run_import
 from testbed.link_relay import Relay
 from testbed.sample_data import FAR_MS, LIBRARY, fill, run_all
 from testbed.write_commands import parsed
@@ -239,6 +241,33 @@ def test_while_an_export_follows(context):
         assert exporter.stop()["ok"]
     found = compare(context, here, there, "--strict")
     assert found["ok"] and found["postponed-ttls"] == 0, found
+
+
+def test_ttls_that_no_tool_will_restore_differ(context):
+    here, there = context.server(), context.reference_server(SOURCE)
+    for server in (here, there):
+        run_all(server, parsed("ACL SETUSER reader on nopass ~* +@read +info +select +function|list"))
+    here.call("ACL", "SETUSER", "reader", "+consistency")
+    there.call("SET", "session", 1, "PXAT", FAR_MS)
+    users = [[], ["--user", "reader", "--pass", "x", "--with-user", "reader", "--with-pass", "x"]]
+    with following(context, here, there, "--merge", "--online"):
+        assert [compare(context, here, there, *user)["postponed-ttls"] for user in users] == [1, 1]
+        held_ms = here.call("PEXPIRETIME", "session").value
+        restored = context.server()  # as from a backup that was taken during the import
+        restored.call("SET", "session", 1, "PXAT", held_ms)
+        assert kinds(compare(context, restored, there)) == {"session": "ttl"}
+        assert kinds(compare(context, here, restored)) == {}
+    wait_for(lambda: info(there)["connected_slaves"] == "0", "the import is gone")
+    for user in users:
+        assert kinds(compare(context, here, there, *user)) == {"session": "ttl"}
+    assert "postponed" in compare(context, there, here)["differences"][0]["there"]
+    assert run_import(context, here, "--finish")["ok"] and kinds(compare(context, here, there)) == {}
+
+    with exporting(context, here, there, "--replace"):
+        pass
+    found = attempt(context, *command_line(here, there), "--recheck", 0, timeout_s=1)
+    assert kinds(found) == {"session": "ttl"} and "postponed" in found["differences"][0]["there"]
+    assert run_export(context, here, there, "--finish")["ok"] and kinds(compare(context, here, there)) == {}
 
 
 def test_tls_and_read_only_users(context):

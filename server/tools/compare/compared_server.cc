@@ -15,7 +15,8 @@ namespace capstan::tools::compare {
 namespace {
 
 bool concerns_all_keys(const ReplyError& error) {
-  return error.is_denial() || error.is(ErrorKind::kUnauthenticated, ErrorKind::kLoading, ErrorKind::kRedirected);
+  return error.is_denial() ||
+         error.is(ErrorKind::kUnauthenticated, ErrorKind::kLoading, ErrorKind::kRedirected, ErrorKind::kUnsupported);
 }
 
 // A node of an earlier release does not report it in INFO, and its user need not have CONFIG.
@@ -39,6 +40,8 @@ ComparedServer::ComparedServer(const ConnectionOptions& options) try
     : connection_(options), timeout_ms_(int64_t{options.timeout_s} * 1000) {
   std::map<std::string, std::string> info = connection_.info("default");
   is_capstan_ = info.contains("capstan_version");
+  if (const std::string& version = info["redis_version"]; !version.empty() && std::atoi(version.c_str()) < 7)
+    throw std::runtime_error(options.address() + " is Redis " + version + ", and compare needs 7.0 or later");
   is_cluster_node_ = !is_capstan_ && info["cluster_enabled"] == "1";
   run_id_ = info["run_id"];
   // A Capstan node's INFO counts only the keys that the node stores.

@@ -163,22 +163,30 @@ bool KeyComparison::turn_page(size_t elements) {
 }
 
 void KeyComparison::expect_same_deadline(std::string_view kind, std::string_view at, std::array<int64_t, 2> times) {
-  for (int64_t& time : times) {
-    if (rdb::is_held_time(time)) {
-      time = rdb::time_held_in(time);
-      has_postponed_ttl_ = true;
-    }
+  const auto text = [](int64_t time) { return time < 0 ? std::string(kAbsent) : to_string(time); };
+  const auto accept_postponed = [&](Side side, int64_t real_time, bool will_be_restored) {
+    times[side] = real_time;
+    std::array<std::string, 2> texts{text(times[kHere]), text(times[kThere])};
+    texts[side] += " (postponed; run --finish)";
+    if (!will_be_restored) throw Difference(kind, at, texts[kHere], texts[kThere]);
+    has_postponed_ttl_ = true;
+  };
+  const bool are_equal = times[kHere] == times[kThere];  // a standby has the times of its source
+  for (const Side side : {kHere, kThere}) {
+    int64_t& time = times[side];
+    const auto has_import = [&](Side into) {
+      return (into == side || are_equal) && rules_.tools->has_import(into, time);
+    };
+    if (rdb::is_held_time(time))
+      accept_postponed(side, rdb::time_held_in(time), has_import(kHere) || has_import(kThere));
     if (kind == "field-ttl") time = std::min(time, rdb::kMaxFieldDeadlineMs);  // only Valkey has later ones
   }
   // A fallback has real times until the export's first pass reaches them.
   const int64_t restored = rules_.is_export_target ? real_time_in_target(times[kThere]) : times[kThere];
-  if (times[kHere] >= 0 && std::abs(restored - times[kHere]) < std::abs(times[kThere] - times[kHere])) {
-    times[kThere] = restored;
-    has_postponed_ttl_ = true;
-  }
+  if (times[kHere] >= 0 && std::abs(restored - times[kHere]) < std::abs(times[kThere] - times[kHere]))
+    accept_postponed(kThere, restored, rules_.tools->has_export());
   const auto [earlier, later] = std::minmax(times[kHere], times[kThere]);
   if (earlier == later || (earlier >= 0 && later - earlier <= rules_.ttl_tolerance_ms)) return;
-  const auto text = [](int64_t time) { return time < 0 ? std::string(kAbsent) : to_string(time); };
   throw Difference(kind, at, text(times[kHere]), text(times[kThere]));
 }
 

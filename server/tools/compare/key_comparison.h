@@ -7,6 +7,7 @@
 #include "server/rdb/steps.h"
 #include "server/tools/compare/compared_server.h"
 #include "server/tools/compare/difference.h"
+#include "server/tools/compare/running_tools.h"
 
 namespace capstan::tools::compare {
 
@@ -17,6 +18,7 @@ struct Rules {
   std::array<bool, 2> prints_exact_floats{};
   bool is_export_target = false;  // an export has postponed the other server's TTLs
   bool same_filter_layout = false;
+  RunningTools* tools = nullptr;
 };
 
 // kPresence only checks that the key exists here.

@@ -8,7 +8,8 @@
 namespace capstan::tools::compare {
 
 ServerPair::ServerPair(const ConnectionOptions& here, const ConnectionOptions& there, const Rules& rules, uint64_t rate)
-    : here_(here), there_(there), rules_(rules), rate_(rate) {
+    : here_(here), there_(there), tools_(here, there), rules_(rules), rate_(rate) {
+  rules_.tools = &tools_;
   rules_.has_field_ttls = {here_.has_field_ttls(), there_.has_field_ttls()};
   rules_.is_export_target = !there_.is_cluster_node() && there_.call({"EXISTS", std::string(kExportStateKey)}) == 1;
   rules_.prints_exact_floats = {here_.is_capstan(), there_.is_capstan()};

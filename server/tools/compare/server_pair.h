@@ -28,6 +28,7 @@ class ServerPair {
 
   ComparedServer here_;
   ComparedServer there_;
+  RunningTools tools_;
   Rules rules_;
   const uint64_t rate_;
   int64_t paced_until_ns_ = 0;

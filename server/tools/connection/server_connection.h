@@ -43,8 +43,10 @@ class ServerConnection {
   RespSocket socket_;
 };
 
+// Part of the line in INFO replication for a tool such as the import, which announces no port.
+inline constexpr std::string_view kToolReplica = ",port=0,";
 // Returns the offset of each replica in the fields of INFO replication, or -1 while it synchronizes. It leaves out
-// tools such as the import, which announce no port.
+// tools.
 std::vector<int64_t> replica_offsets_in(const std::map<std::string, std::string>& info);
 
 // Converts a RESP2 map, in which names and values alternate.
