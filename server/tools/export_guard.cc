@@ -48,9 +48,8 @@ void ExportGuard::require_recent(int64_t target_time_ms, const ExportPosition& p
 void ExportGuard::require_replaceable(ExportTarget& target) const {
   if (!target.has_data()) return;
   if (!arguments_.replace) throw std::runtime_error("the target has keys or functions; use --replace to delete them");
-  const TargetFeatures& features = target.features();
-  if (!features.flushes_all || (features.has_libraries && !features.functions))
-    throw std::runtime_error("for --replace, the target's user needs FLUSHALL, and FUNCTION if there are libraries");
+  if (const std::string& problem = target.features().replace_problem; !problem.empty())
+    throw std::runtime_error("--replace cannot delete the target's data: " + problem);
   if (target.position() || arguments_.force) return;
   source_.require_unused(export_name(arguments_.target), TargetStatus::read(target.server()).run_id,
                          target.write_count(), arguments_.follow);

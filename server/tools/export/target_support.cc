@@ -9,18 +9,21 @@
 namespace capstan::tools {
 namespace {
 
-// Returns the names of the commands that are unknown or denied. Commas separate the examples.
-std::string unusable_commands(ServerConnection& server, const std::string& examples) {
+// Says which commands are unknown, or else which are denied. Returns an empty string if all can run. Commas separate
+// the examples.
+std::string command_problem(ServerConnection& server, const std::string& examples) {
   constexpr const char* kScript = R"lua(
-    local names = {}
+    local unknown, denied = {}, {}
     for example in ARGV[1]:gmatch('[^,]+') do
       local words = {}
       for word in example:gmatch('%S+') do words[#words + 1] = word end
       local known, allowed = pcall(redis.acl_check_cmd, unpack(words))
-      if not known or allowed ~= true then names[#names + 1] = words[1] end
+      if not known or allowed ~= true then table.insert(known and denied or unknown, words[1]) end
     end
-    return table.concat(names, ', '))lua";
-  return server.call({"EVAL_RO", kScript, "0", examples}).get<std::string>();
+    return {table.concat(unknown, ', '), table.concat(denied, ', ')})lua";
+  const std::vector<std::string> names = server.call({"EVAL_RO", kScript, "0", examples});
+  if (!names.at(0).empty()) return "the target has no " + names[0] + "; look for rename-command in its configuration";
+  return names.at(1).empty() ? "" : "the target's user needs these commands on all keys: " + names[1];
 }
 
 constexpr const char* kRequiredCommands =
@@ -56,13 +59,14 @@ TargetFeatures TargetFeatures::probe(ServerConnection& server) {
   if (std::atoi(info["redis_version"].c_str()) < 7)
     throw std::runtime_error("the target must be Redis 7.0 or later, or Valkey");
   if (info["cluster_enabled"] == "1") throw std::runtime_error("the target must not run in cluster mode");
-  if (const std::string missing = unusable_commands(server, kRequiredCommands); !missing.empty())
-    throw std::runtime_error("the target's user needs these commands on all keys: " + missing);
-  const auto has = [&](const char* examples) { return unusable_commands(server, examples).empty(); };
+  if (const std::string problem = command_problem(server, kRequiredCommands); !problem.empty())
+    throw std::runtime_error(problem);
+  const std::string function_commands = "FUNCTION LOAD s, FUNCTION DELETE f, FUNCTION FLUSH, FUNCTION LIST";
+  const auto has = [&](const std::string& examples) { return command_problem(server, examples).empty(); };
   TargetFeatures features{.flushes = has("FLUSHDB"),
                           .flushes_all = has("FLUSHALL"),
                           .swaps = has("SWAPDB 0 1"),
-                          .functions = has("FUNCTION LOAD s, FUNCTION DELETE f, FUNCTION FLUSH, FUNCTION LIST"),
+                          .functions = has(function_commands),
                           .json = has("JSON.SET k $ 1, JSON.DEL k, JSON.TYPE k, JSON.ARRPOP k, JSON.ARRINSERT k $ 0 1,"
                                       "ZSCORE k v, ZLEXCOUNT k - +, ZREMRANGEBYLEX k - +"),
                           .field_ttls = has("HPEXPIREAT k 1 FIELDS 1 f, HPEXPIRETIME k FIELDS 1 f"),
@@ -71,6 +75,8 @@ TargetFeatures TargetFeatures::probe(ServerConnection& server) {
                           .packs_sets = !info["redis_version"].starts_with("7.0."),
                           .has_libraries = std::atoi(info["number_of_libraries"].c_str()) > 0,
                           .is_capstan = info.contains("capstan_version")};
+  features.replace_problem =
+      command_problem(server, features.has_libraries ? "FLUSHALL," + function_commands : "FLUSHALL");
   if (!features.is_capstan) add_write_commands(server.call({"COMMAND"}), features.write_commands);
   std::ranges::sort(features.write_commands);  // so that every run loads the same script
   while (features.databases < kUserDatabases && has_database(server, features.databases)) ++features.databases;

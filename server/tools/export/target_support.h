@@ -25,6 +25,7 @@ struct TargetFeatures {
   bool packs_sets = false;
   bool has_libraries = false;
   bool is_capstan = false;
+  std::string replace_problem;  // why --replace cannot delete the data; empty if it can
   // In lower case, with subcommands as in INFO commandstats. It is empty for Capstan, whose nodes count only their own.
   std::vector<std::string> write_commands;
 };
