@@ -35,6 +35,14 @@ def other_servers(context):
     return other_programs()
 
 
+def old_servers(context):
+    """CAPSTAN_OLD_SERVERS lists server programs of Redis 6, separated by colons."""
+    context.require_deep()
+    if not os.environ.get("CAPSTAN_OLD_SERVERS"):
+        raise Skip("no CAPSTAN_OLD_SERVERS")
+    return os.environ["CAPSTAN_OLD_SERVERS"].split(":")
+
+
 def other_server(release, reference="redis-server"):
     """The program of a release such as "Redis 8.8": the reference, or one of the other servers."""
     programs = [reference]

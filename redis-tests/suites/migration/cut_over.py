@@ -18,7 +18,6 @@ HEAVY = [
     "evicted_keys_are_copied_again",
     "a_promoted_replica_fails_the_cut_over",
     "data_that_does_not_fit_is_refused_first",
-    "a_fence_outlasts_a_restart_and_keeps_the_earlier_minimum",
 ]
 
 WEEK_MS = 7 * 86_400_000
@@ -278,23 +277,6 @@ def test_sigterm_fences_nothing(context):
     with exporting(context, capstan, fallback, "--fence") as exporter:
         exporter.cut_over()
     assert fallback.call("GET", "later").value == b"1"
-
-
-def test_a_fence_outlasts_a_restart_and_keeps_the_earlier_minimum(context):
-    capstan, redis = context.server(), context.reference_server(SOURCE, start=False)
-    redis.config_file = redis.root + "/redis.conf"
-    with open(redis.config_file, "w", encoding="ascii") as file:
-        file.write("min-replicas-to-write 1\nsave 3600 1\n")
-    replica_of(context, redis.start())
-    run_all(redis, sessions(3))
-    with following(context, capstan, redis, "--fence") as importer:
-        assert importer.cut_over()["fenced"] and "replicas have no fence" in importer.log()
-    again = run_import(context, capstan, "--from", address(redis), "--replace", "--follow", "--fence")
-    assert "already fenced" in again["error"]
-    assert redis.restart().call("SET", "late", 1).value.startswith(b"NOREPLICAS")
-    wait_for(lambda: info(redis).get("min_slaves_good_slaves") == "1", "the replica is back", DEADLINE_S)
-    assert run_export(context, capstan, redis, "--replace")["ok"]
-    assert run(redis.restart(), "CONFIG GET min-replicas-to-write")[0][1] == b"1"
 
 
 def test_fences_are_checked_first(context):

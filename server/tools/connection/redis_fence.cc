@@ -16,14 +16,6 @@ int64_t configured_minimum(ServerConnection& server) {
   return std::stoll(server.config(kMinimumDirective).value_or("0"));
 }
 
-// Returns the error, or an empty string.
-std::string rewrite_configuration(ServerConnection& server) try {
-  server.call({"CONFIG", "REWRITE"});
-  return {};
-} catch (const ReplyError& error) {
-  return error.what();
-}
-
 }  // namespace
 
 void RedisFence::check(ServerConnection& server) {
@@ -34,12 +26,31 @@ void RedisFence::check(ServerConnection& server) {
   server.call(set_minimum(configured_minimum(server)));
 }
 
+// Scripts ignore the fence before Redis 6.0.17 and 6.2.7, and in forks of those releases. No other client sees the
+// fence of this transaction, and PEXPIREAT without a valid time changes nothing.
+void RedisFence::check_scripts(ServerConnection& server) {
+  const std::string version = server.info("server")["redis_version"];
+  if (std::atoi(version.c_str()) >= 7) return;
+  const int64_t minimum = configured_minimum(server);
+  std::string problem = "lets scripts write through a fence";
+  try {
+    server.call({"MULTI"});
+    server.call(set_minimum(kFenceReplicas));
+    server.call({"EVAL", "return redis.pcall('PEXPIREAT', '', 'never').err:match('NOREPLICAS')", "0"});
+    server.call(set_minimum(minimum));
+    if (server.call({"EXEC"}).at(1) == "NOREPLICAS") return;
+  } catch (const ReplyError& error) {
+    problem =
+        std::string("may let scripts write through a fence, and the test of that has failed (") + error.what() + ")";
+  }
+  throw std::runtime_error("Redis " + version + " " + problem + ". Upgrade it, or stop its writers and omit --fence");
+}
+
 RedisFence RedisFence::raise(ServerConnection& server) {
   check(server);
   RedisFence fence(configured_minimum(server) % kFenceReplicas);
   server.call(fence.close_command());
   server.try_call({"CLIENT", "UNPAUSE"});
-  fence.restart_problem_ = rewrite_configuration(server);
   return fence;
 }
 
@@ -58,18 +69,19 @@ Json RedisFence::call_through(ServerConnection& server, const std::vector<std::s
   return server.call_together({open_command(), command, close_command()}).at(1);
 }
 
-// A server without a configuration file has not stored the fence.
+// The file has the fence if the operator has added it, or anyone has run CONFIG REWRITE, as release 0.5 did.
 void RedisFence::lift(ServerConnection& server) const {
   server.call(open_command());
-  const std::string problem = rewrite_configuration(server);
-  if (problem.empty() || server.info("server")["config_file"].empty()) return;
-  print_warning("run CONFIG REWRITE on " + server.socket().address() +
-                ", or a restart may bring its fence back: " + problem);
+  const std::string file = server.info("server")["config_file"];
+  if (file.empty()) return;
+  print_warning("if " + file + " on " + server.socket().address() + " has `" + directive() + "`, change that to " +
+                std::to_string(earlier_minimum_) + ", or a restart brings the fence back");
 }
 
 std::string RedisFence::lift_advice() const {
-  return std::string("CONFIG SET ") + kMinimumDirective + " " + std::to_string(earlier_minimum_) +
-         (restart_problem_.empty() ? ", then CONFIG REWRITE" : "");
+  return std::string("CONFIG SET ") + kMinimumDirective + " " + std::to_string(earlier_minimum_);
 }
+
+std::string RedisFence::directive() const { return std::string(kMinimumDirective) + " " + close_command().back(); }
 
 }  // namespace capstan::tools

@@ -1,5 +1,8 @@
 // Makes a Redis refuse the writes of all clients, by asking for more replicas than it can have. Unlike CLIENT PAUSE,
 // this answers an error and never ends by itself. The setting encodes its earlier value, so any process can lift it.
+//
+// The fence is never saved. CONFIG REWRITE would also copy the command line, included files and temporary settings into
+// the configuration file, and Redis does not start with a module or a user that is defined twice.
 #pragma once
 
 #include <optional>
@@ -12,6 +15,8 @@ class RedisFence {
  public:
   // Throws if raise() would fail. It changes nothing.
   static void check(ServerConnection& server);
+  // Throws unless the fence stops scripts too. It changes nothing.
+  static void check_scripts(ServerConnection& server);
   // It can be repeated. Writers that wait in CLIENT PAUSE get their error too, if the user may end the pause.
   static RedisFence raise(ServerConnection& server);
   // Returns nullopt if the server has no fence, or the user may not read its configuration.
@@ -27,14 +32,13 @@ class RedisFence {
   void lift(ServerConnection& server) const;
   // For the operator.
   std::string lift_advice() const;
-  // Why a restart of the server lifts the fence; empty if it does not.
-  const std::string& restart_problem() const { return restart_problem_; }
+  // The fence as a line of a configuration file.
+  std::string directive() const;
 
  private:
   explicit RedisFence(int64_t earlier_minimum) : earlier_minimum_(earlier_minimum) {}
 
   int64_t earlier_minimum_;
-  std::string restart_problem_;
 };
 
 }  // namespace capstan::tools
