@@ -73,6 +73,8 @@ Result<> Handshake::receive_hello(std::span<const std::string_view> words, resp:
   judgement_ = judge();
   state_ = State::kProof;
   if (role_ == Role::kConnecting) {
+    // The other node cannot tell that it was not meant. With a proof, it would replace its good link by this one.
+    if (!guest() && peer_.node != expected_) return fail(judgement_.value());
     write_proofs(valid_secrets(nodes_), out);
   } else {
     write_hello(out);

@@ -11,7 +11,8 @@
 // secret, of who makes it (the connecting or the accepting side), of both hellos and, over TLS, of the very connection,
 // so that nobody in between can pass proofs on; further words of a hello are skipped. The process is an
 // identity that changes with each start of a node. Who has a wrong version, cluster or name is refused only where a
-// wrong proof would be, so a stranger does not learn which half was wrong.
+// wrong proof would be, so a stranger does not learn which half was wrong. But a connecting side that has reached the
+// wrong node, as through a stale DNS record, sends no proof.
 //
 // While the secret is rotated, the connecting side sends a proof for each of its secrets, and the accepting side
 // answers with one that both know. The oldest comes first, because released versions read only the first proof.

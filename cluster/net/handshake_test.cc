@@ -301,7 +301,7 @@ BOOST_AUTO_TEST_CASE(a_right_proof_does_not_help_who_is_wrong) {
 BOOST_AUTO_TEST_CASE(the_connecting_side_knows_whom_it_means) {
   Pair pair(nodes_as("n1"), nodes_as("n2"), "n3");
   pair.run();
-  BOOST_TEST(!pair.connecting.handshake.done());
+  BOOST_TEST((!pair.connecting.handshake.done() && !pair.accepting.handshake.done()));
   BOOST_TEST(says(pair.connecting.error, "it is n2 and not n3"));
   Pair itself(nodes_as("n1"), nodes_as("n1"), "n2");
   itself.run();

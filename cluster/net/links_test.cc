@@ -484,6 +484,20 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(a_newer_connection_takes_the_place_of_an_older_one
   BOOST_TEST_REQUIRE(world.loop.until([&] { return second.messages.size() == 1; }));
 }
 
+BOOST_AUTO_TEST_CASE_TEMPLATE(a_connection_meant_for_another_node_disturbs_nothing, World, Worlds) {
+  World world;
+  Member& third = world.add("n3", 3);
+  Member& first = world.add("n1", 3);
+  world.connect_all();
+  cluster::Node stale = nodes_as("n1", 3).all[2];
+  stale.name = "n2";
+  first.links.add_peer(stale);
+  BOOST_TEST_REQUIRE(world.loop.until(
+      [&] { return first.has_reported("it is n3 and not n2") && third.has_reported("proved nothing"); }));
+  BOOST_TEST((first.events == Texts{"up n3"}));
+  BOOST_TEST((third.events == Texts{"up n1"}));
+}
+
 BOOST_AUTO_TEST_CASE_TEMPLATE(garbage_disturbs_nobody, World, Worlds) {
   World world;
   world.two_nodes();
