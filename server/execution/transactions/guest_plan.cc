@@ -26,7 +26,8 @@ GuestPlan::GuestPlan(CommandPlanner& planner, const PlannedCommand& command, Dat
   });
   const size_t overwritten = command.spec->key_use.find("OW");
   if (overwritten != std::string_view::npos && last != first) destination_ = overwritten == 0 ? first : last;
-  shard_ = router_.shard_of(command.words[destination_ != 0 ? destination_ : first]);
+  // Only the source's own shard can remove it.
+  shard_ = router_.shard_of(command.words[destination_ != 0 && !command.spec->is(kMovesKey) ? destination_ : first]);
 }
 
 bool GuestPlan::start() {
