@@ -45,7 +45,7 @@ capstan_batch(${clients_target} client client/pipeline client/pubsub client/trac
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/pipeline.cc
-    execution/request_order.cc
+    execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc

@@ -177,7 +177,9 @@ void Connection::process(std::string_view bytes) {
 }
 
 void Connection::resume() {
-  if (retryable_.any_held() && !dead_ && !waits_for_rest_of_pipeline()) release_retryable_errors();
+  if (retryable_.any_held() && !dead_ && (write_awaits_errors_ || !waits_for_rest_of_pipeline()))
+    release_retryable_errors();
+  write_awaits_errors_ = false;
   if (!dead_ && takes_commands()) take_held_input();
   pipeline.advance();
   if (ended_ && session.has(kPostponed) && pipeline.has_work()) give_up_waiting();
@@ -304,7 +306,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   CHECK(!target.ready);
   host_.account_waited(target.command, reply, session.id);
   session.audited.replied(number, reply);
-  pipeline.note_reply(target.command.step, reply, input_.size());
+  pipeline.note_reply(target.command.step, number, reply, input_.size());
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
@@ -349,9 +351,14 @@ bool Connection::waits_for_rest_of_pipeline() {
   return true;
 }
 
+void Connection::release_errors_for_write() {
+  if (retryable_.any_held() && !std::exchange(write_awaits_errors_, true)) host_.clients().resume_later(*this);
+}
+
 void Connection::release_retryable_errors() {
   using Verdict = RetryableErrors::Verdict;
-  RetryableErrors::Pass pass{next_place(), session.blocked || (!input_.empty() && !session.has(kClosing))};
+  RetryableErrors::Pass pass{next_place(),
+                             write_awaits_errors_ || session.blocked || (!input_.empty() && !session.has(kClosing))};
   for (uint64_t number = next_place(); number-- > first_place_;) {
     Place& error = place(number);
     const Verdict verdict = retryable_.examine(error.retry, number, error.bytes.view(), pass);
@@ -439,6 +446,7 @@ size_t Connection::sendable_bytes() {
 
 void Connection::send() {
   if (dead_) return;
+  if (pipeline.note_sending(first_place_)) batch_.release();
   size_t left = sendable_bytes();
   if (gateway_ != nullptr || socket_lost_) [[unlikely]] {
     if (gateway_ != nullptr) gateway_->on_replies(output_.view().substr(0, left));

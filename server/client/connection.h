@@ -87,6 +87,8 @@ class Connection {
   int64_t waited_ns(uint64_t number) { return place(number).command.waited_ns(); }
   // Call it before a command that follows outstanding ones: see retryable_errors.h.
   void next_command_writes(bool writes) { retryable_.next_command_writes(writes); }
+  // A write is about to start, so the held errors become UNCERTAIN. It does not change the places.
+  void release_errors_for_write();
   // The place waits for several parts.
   void gather_at(uint64_t place, std::unique_ptr<Gather> gather);
   void finish_at(uint64_t place, std::unique_ptr<FinishingTransaction> finishing);
@@ -256,6 +258,7 @@ class Connection {
   size_t outstanding_bytes_ = 0;
   size_t place_bytes_ = 0;  // of what places_ hold
   RetryableErrors retryable_;
+  bool write_awaits_errors_ = false;
   size_t request_bytes_ = 0;  // received since replies were last sent
 
   uint64_t sent_ = 0;  // bytes ever sent

@@ -177,7 +177,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
     step_ = connection_step(spec, spec.flags, Level::kStrong);
     if (step_.publishes && connection.pipeline.orders_by_key(host_.settings()))
       connection.pipeline.describe_keys(step_, spec, parsed.words);
-    if (connection.pipeline.must_wait(step_)) return run_slowly(connection);
+    if (connection.pipeline.may_wait(step_)) return run_slowly(connection);
     if (!admit_publisher(connection, spec, parsed.words)) return false;
     note_write(connection.session, spec, Level::kStrong);
     run_connection_command(connection, spec, parsed.words);
@@ -191,7 +191,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   step_ = shard_step(spec.flags, parsed.shard->id(), consistency);
   consistency.is_ordered_by_key = connection.pipeline.orders_by_key(host_.settings());
   if (consistency.is_ordered_by_key) connection.pipeline.describe_keys(step_, spec, parsed.command);
-  if (connection.pipeline.must_wait(step_)) [[unlikely]]
+  if (connection.pipeline.may_wait(step_)) [[unlikely]]
     return run_slowly(connection);
   if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
       consistency.read.is_set()) [[unlikely]] {

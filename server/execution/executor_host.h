@@ -188,6 +188,9 @@ inline void make_spanning(Task& task, ReplySink& sink) {
   if (std::exchange(task.consistency.level, Level::kStrong) != Level::kStrong) {
     sink.count_weak_transaction();
     task.freshness.seen.reset();
+    // Its connection has ordered it as a weak request, so it follows all earlier ones here.
+    task.consistency.is_ordered_by_key = false;
+    task.was_weak = true;
   }
   task.spans = true;
 }

@@ -87,7 +87,7 @@ bool EffectOrder::must_wait_in_run(const Step& next, Rules rules) const {
 bool EffectOrder::follows(const Requests& earlier, bool have_started, const Step& next, Rules rules) {
   if (!earlier.any()) return false;
   if (earlier.spans || earlier.weak_scans || next.spans || next.scans) return true;
-  const bool passes_strong = rules.has_levels && next.is_local_read();
+  const bool passes_strong = rules.has_levels && next.is_plain_local_read();
   if (earlier.in_run && !passes_strong) return true;
   const Shards& own_path = passes_strong && !earlier.has_script ? earlier.weak : earlier.used;
   if (!have_started && next.uses_shards() && own_path.may_include(next.target) &&
@@ -129,7 +129,8 @@ bool EffectOrder::follows_by_key(const Stage& stage, bool have_started, const St
     return (next.has_effect ? earlier.strong : earlier.strong_writes).any_besides(next.target) &&
            (next.has_effect || !is_mutant(TransactionMutant::kReadsPassWrites));
   }
-  if (!next.is_local_read() && (stage.first_strong_place < next.follows_until || unnamed.strong.any())) return true;
+  if (!next.is_plain_local_read() && (stage.first_strong_place < next.follows_until || unnamed.strong.any()))
+    return true;
   if (next.has_effect ? earlier.weak_scans : next.scans && earlier.weak_writes.any()) return true;
   return !have_started && (next.has_effect ? earlier.weak : earlier.weak_writes).may_include(next.target) &&
          !is_mutant(TransactionMutant::kPassesQueuedRequests);

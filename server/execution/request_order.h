@@ -63,6 +63,7 @@ class EffectOrder {
     bool scans = false;           // it visits one shard after the other
     bool in_run = false;          // it has started as a part of a run
     bool is_independent = false;  // of all requests on keys, like PING or MULTI
+    bool needs_recency = false;   // it has SESSION, AFTER, MAXAGE or R
     int64_t timeout_ms = 0;
     // With the order `key`, for a request that names all its keys: it follows the requests of the other kind, STRONG or
     // weak, that have a lower place than this (KeyOrder). kUnnamed for any other request.
@@ -73,7 +74,8 @@ class EffectOrder {
     bool is_strong() const { return uses_shards() && level == Level::kStrong; }
     bool is_weak() const { return uses_shards() && level != Level::kStrong; }
     bool is_publication() const { return target == kChannels && publishes; }
-    bool is_local_read() const { return uses_shards() && !is_ordered(level, has_effect); }
+    // Only such a request may pass STRONG ones that have not started.
+    bool is_plain_local_read() const { return uses_shards() && !is_ordered(level, has_effect) && !needs_recency; }
   };
   struct Rules {
     PipelineOrder order = PipelineOrder::kConnection;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/shard/transactions/transaction_mutant.h"
 
 namespace capstan {
 
@@ -123,6 +124,7 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
 void SessionTracker::call_sent(const Task& task, unsigned node, uint64_t id) {
   if (task.is_internal()) return;
   Client& client = count_call(task, 1);
+  if (task.was_weak) client.chain = 0;
   if (!task.writes()) return;
   client.last_write_call = id;
   if (task.level() == Level::kStrong) return;
@@ -134,6 +136,8 @@ SessionTracker::Client& SessionTracker::count_call(const Task& task, int change)
   Client& client = clients_[ClientShard(task)];
   if (task.level() == Level::kStrong) {
     client.strong_calls += change;
+    // In the order `key`, later weak requests wait only for weak ones.
+    if (task.was_weak && !is_mutant(TransactionMutant::kPassesConvertedRequests)) client.weak_writes += change;
   } else {
     (task.writes() ? client.weak_writes : client.weak_reads) += change;
     replica_has_forwarded_ |= !shards_.held_elsewhere(task.shard);

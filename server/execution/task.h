@@ -179,6 +179,7 @@ struct Task : RequestOrigin {
   std::unique_ptr<TaskTrace> trace;  // if it is sampled
 
   bool spans = false;            // it runs as a transaction with locks, and `shard` is its home
+  bool was_weak = false;         // until it turned out to need such a transaction
   bool pinned = false;           // it was meant for one node, and fails instead of running anywhere else
   bool forwarded = false;        // it was sent to another node before
   bool client_departed = false;  // the connection has closed, at least for sending

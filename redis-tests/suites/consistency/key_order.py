@@ -1,5 +1,7 @@
 """The order `key`: what it keeps within a pipeline, and what no longer waits. {b}, {c}, {d}, {a} are shards 0 to 3."""
 
+import itertools
+
 from suites.transactions.pipeline_runs import counted, keys, values
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
@@ -123,3 +125,27 @@ def test_weak_requests_stay_available_in_a_partition(context):
     with node.connect() as client:
         replies = client.pipeline(commands)
     assert all(reply.is_error for reply in replies[::2]) and [reply.value for reply in replies[1::2]] == [1] * 20
+
+
+def test_a_local_read_with_session_sees_its_pipeline_in_every_order(context):
+    for node in all_nodes(context):
+        for order in ("CONNECTION", "KEY", "STRONG", "SHARD"):
+            with node.connect() as client:
+                client.call("CONSISTENCY", "ORDER", order)
+                token = client.call("CONSISTENCY", "TOKEN").value
+                options = [(), ("R", "ALL"), ("MAXAGE", 5000), ("AFTER", token), ("TIMEOUT", 30000)]
+                for number, (more, others) in enumerate(itertools.product(options, (1, 12))):
+                    value = f"{node} {order} {number}".encode()
+                    writes = [("SET", key, value) for key in [*keys(others), "{c}k"]]
+                    read = ("CONSISTENCY", "LOCAL", "SESSION", *more, "GET", "{c}k")
+                    assert client.pipeline([*writes, read])[-1].value == value, (more, others)
+
+
+def test_weak_requests_follow_a_weak_script_that_becomes_a_transaction(context):
+    script = "redis.call('set', KEYS[1], 'script') return redis.call('get', ARGV[1])"
+    for node in all_nodes(context):
+        for key, other in itertools.permutations(keys(4), 2):
+            with node.connect() as client:
+                replies = client.pipeline([local("EVAL", script, 1, key, other), eventual("GET", key),
+                                           local("EVAL", script, 1, key, other), local("SET", key, "later")])
+                assert (replies[1].value, client.call("GET", key).value) == (b"script", b"later"), (node, key, other)

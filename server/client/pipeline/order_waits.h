@@ -27,7 +27,7 @@ class OrderWaits {
  private:
   bool count(const EffectOrder::Step& step, int change) {
     if (step.is_strong()) strong_ += change;
-    if (step.is_weak() && !step.is_local_read()) weak_ += change;
+    if (step.is_weak() && !step.is_plain_local_read()) weak_ += change;
     return weak_ > 0 || since_ns_ != 0;
   }
 

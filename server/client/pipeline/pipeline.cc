@@ -73,9 +73,16 @@ void Pipeline::describe_keys(Step& step, const CommandSpec& spec, std::span<cons
   step.follows_until = options != nullptr && options->session ? Step::kUnnamed : keys_->follows_until();
 }
 
+Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<Queueing()> queueing) {
+  const Verdict verdict = admit_in_order(step, queueing);
+  if (verdict != Verdict::kStart || !awaits_error(step, session_.connection.next_place())) return verdict;
+  session_.set(kAwaitsQueue);
+  return Verdict::kStall;
+}
+
 // After a run, even a request that could start is queued. Otherwise the first one of each burst would go alone, and
 // hold up the others for a commit.
-Pipeline::Verdict Pipeline::admit(const Step& step, absl::FunctionRef<Queueing()> queueing) {
+Pipeline::Verdict Pipeline::admit_in_order(const Step& step, absl::FunctionRef<Queueing()> queueing) {
   if (expects_run_ > 0 && --expects_run_ == 0) session_.set(kQueueing, !queue_.empty());
   if (step.is_independent) return Verdict::kStart;
   const bool waits = must_wait(step);
@@ -122,14 +129,37 @@ void Pipeline::count_waits() {
   session_.host.stats().counters().order_wait_ns.add(static_cast<uint64_t>(lost_ns));
 }
 
-void Pipeline::note_error(const Step& step, std::string_view reply, size_t held_bytes) {
-  if (repeats_error_ || step.target >= EffectOrder::kSeveralShards ||
-      classify_reply(reply).cause != ErrorClass::Cause::kShardDown)
-    return;
+void Pipeline::note_error(const Step& step, uint64_t place, std::string_view reply, size_t held_bytes) {
+  const ErrorClass::Cause cause = classify_reply(reply).cause;
+  if (step.is_strong() && step.has_effect && cause != ErrorClass::Cause::kRequest &&
+      !is_mutant(TransactionMutant::kWritesPassErrors))
+    unsent_errors_.insert(place);
+  if (repeats_error_ || step.target >= EffectOrder::kSeveralShards || cause != ErrorClass::Cause::kShardDown) return;
   if (holds_input_ || !queue_.empty()) outages_.add(step, reply, held_bytes);
   for (QueuedRequest& request : queue_) {
     if (request.refusal.empty() && ShardOutages::shares_outage(step, request.step)) request.refusal = reply;
   }
+}
+
+// A write starts only when the errors of earlier STRONG writes have left. Otherwise a crash of this node could leave
+// the client with a later write in effect, and no word of the earlier one's failure. A write for a shard without a
+// leader does not wait: it will probably fail too, and then the errors need not become UNCERTAIN (RetryableErrors).
+bool Pipeline::awaits_error(const Step& step, uint64_t place) {
+  if (unsent_errors_.empty() || *unsent_errors_.begin() > place || !step.has_effect) return false;
+  const RunHomes& homes = session_.host.run_homes();
+  if (step.is_strong() &&
+      !(step.target == EffectOrder::kSeveralShards ? homes.choose().has_value() : homes.has_leader(step.target)))
+    return false;
+  session_.connection.release_errors_for_write();
+  return true;
+}
+
+bool Pipeline::forget_errors_before(uint64_t place) {
+  if (*unsent_errors_.begin() >= place) return false;
+  unsent_errors_.erase(unsent_errors_.begin(), unsent_errors_.lower_bound(place));
+  session_.set(kAwaitsQueue, false);
+  resume_later();
+  return true;
 }
 
 void Pipeline::repeat_error(absl::FunctionRef<void()> answer) {
@@ -192,6 +222,7 @@ bool Pipeline::visit_requests() {
         return false;
       }
       bool waits = !is_refused && earlier.must_wait(next->step, order_rules);
+      if (!is_refused && !waits && awaits_error(next->step, place)) return false;
       if (for_runs && may_plan && planned_alone == 0 && next->refusal.empty()) {
         const Plan plan = plan_run();
         if (plan.pays && start_run(plan.requests)) return true;
@@ -262,7 +293,7 @@ void Pipeline::start_alone(QueuedRequest request, const EffectOrder& earlier) {
 // ---- runs
 
 Pipeline::Plan Pipeline::plan_run() const {
-  if (undecided_run_ || !forms_runs()) return {};
+  if (undecided_run_ || !forms_runs() || !unsent_errors_.empty()) return {};
   const size_t max_requests = run_policy_.max_requests(session_.host.turn().monotonic_now_ms());
   RunPlan plan(session_.host, rules(), waits_cost_commits());
   auto next = queue_.begin();

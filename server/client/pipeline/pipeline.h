@@ -5,6 +5,7 @@
 
 #include <list>
 #include <optional>
+#include <set>
 
 #include "server/client/pipeline/key_order.h"
 #include "server/client/pipeline/order_waits.h"
@@ -33,8 +34,8 @@ class Pipeline {
   // Completes the step for the order `key`. An EXEC stands for the commands in the session's queue.
   void describe_keys(Step& step, const CommandSpec& spec, std::span<const std::string_view> words,
                      const Consistency* options = nullptr);
-  // Enough for a decision unless the session has the flag kQueueing.
-  bool must_wait(const Step& step) const { return earlier_.is_active() && earlier_.must_wait(step, rules()); }
+  // False: the request may start without admit(), unless the session has the flag kQueueing.
+  bool may_wait(const Step& step) const { return must_wait(step) || !unsent_errors_.empty(); }
   // After kQueue, pass the request to enqueue(). After kStall, the connection takes no input until it may ask again.
   Verdict admit(const Step& step, absl::FunctionRef<Queueing()> queueing);
   void enqueue(std::unique_ptr<Task> task, const Step& step);
@@ -45,16 +46,18 @@ class Pipeline {
   // --- replies that come later
   void expect_reply(const Step& step, uint64_t place);
   // `held_bytes`: the input that has not been parsed.
-  void note_reply(const Step& step, std::string_view reply, size_t held_bytes) {
+  void note_reply(const Step& step, uint64_t place, std::string_view reply, size_t held_bytes) {
     if (waits_.remove(step)) count_waits();
     if (reply.starts_with('-')) [[unlikely]]
-      note_error(step, reply, held_bytes);
+      note_error(step, place, reply, held_bytes);
     if (!queue_.empty()) resume_later();
   }
   void note_all_replies_sent() {
     earlier_.clear();
     holds_input_ = false;
   }
+  // The replies before `place` are about to be sent. Returns true if later writes wait for one of them.
+  bool note_sending(uint64_t place) { return !unsent_errors_.empty() && forget_errors_before(place); }
   // The latest run will commit, so the next one may start.
   void note_decision(uint64_t place);
 
@@ -85,10 +88,14 @@ class Pipeline {
   };
 
   EffectOrder::Rules rules() const;
+  bool must_wait(const Step& step) const { return earlier_.is_active() && earlier_.must_wait(step, rules()); }
+  Verdict admit_in_order(const Step& step, absl::FunctionRef<Queueing()> queueing);
+  bool awaits_error(const Step& step, uint64_t place);
+  bool forget_errors_before(uint64_t place);
   bool forms_runs() const;
   bool waits_cost_commits() const;
   void count_waits();
-  void note_error(const Step& step, std::string_view reply, size_t held_bytes);
+  void note_error(const Step& step, uint64_t place, std::string_view reply, size_t held_bytes);
   void resume_later();
   void start_requests();
   bool visit_requests();
@@ -107,6 +114,7 @@ class Pipeline {
   Queue queue_;                            // by place
   size_t queued_beside_runs_ = 0;          // at least those in the queue that no run can take
   std::optional<uint64_t> undecided_run_;  // its place
+  std::set<uint64_t> unsent_errors_;       // the places of failed STRONG writes
   std::string refusal_;                    // from refuse_queued()
   RunPolicy run_policy_;
   unsigned expects_run_ = 0;  // after a run: for so many further requests

@@ -24,6 +24,7 @@ struct Request {
   Kind kind = Kind::kRead;
   Level level = Level::kStrong;
   uint32_t key = 0;
+  bool has_max_age = false;
   Step step = {};
   bool has_started = false;
   bool is_answered = false;
@@ -42,7 +43,8 @@ Request with_step(Request request) {
                                                              : EffectOrder::kSeveralShards,
                   .level = request.level,
                   .has_effect = request.writes() || request.publishes(),
-                  .publishes = request.publishes()};
+                  .publishes = request.publishes(),
+                  .needs_recency = request.has_max_age};
   return request;
 }
 
@@ -55,7 +57,7 @@ bool must_follow_in(PipelineOrder order, const Request& earlier, const Request& 
   const bool share_a_shard = !has_keys || earlier.shard() == later.shard();
   const bool is_on_path = earlier.has_started && (has_keys ? share_a_shard : !later.writes());
   if (!earlier.writes() && !later.writes()) return false;
-  if (later.level == Level::kLocal && !later.writes() && earlier.is_strong()) return false;
+  if (later.level == Level::kLocal && !later.writes() && !later.has_max_age && earlier.is_strong()) return false;
   if (order == PipelineOrder::kKey) {
     const bool share_a_key = has_keys && earlier.key == later.key;
     if (earlier.is_strong() != later.is_strong()) return share_a_key || (earlier.is_strong() && later.writes());
@@ -151,6 +153,7 @@ BOOST_AUTO_TEST_CASE(no_request_passes_one_that_it_must_follow) {
         Request request{kKinds[random.below(std::size(kKinds))]};
         if (request.has_key() || order == kKey) request.level = static_cast<Level>(random.below(3));
         request.key = static_cast<uint32_t>((i + random.below(8)) % keys);
+        request.has_max_age = random.chance(0.3);
         connection.send(request);
         for (const uint64_t left = random.below(8); connection.unanswered() > left;) connection.answer_any(random);
       }

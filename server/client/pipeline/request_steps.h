@@ -19,6 +19,7 @@ inline EffectOrder::Step shard_step(uint32_t flags, uint32_t target, const Basic
           .has_effect = (flags & kEffectFlags) != 0,
           .has_script = (flags & kScripting) != 0,
           .publishes = (flags & kPubsub) != 0,
+          .needs_recency = consistency.read.is_set(),
           .timeout_ms = consistency.timeout_ms};
 }
 
@@ -66,6 +67,7 @@ inline EffectOrder::Step step_of(const Session& session, const CommandChecks::Re
   EffectOrder::Step step =
       uses_shards ? shard_step(flags, has_one_shard ? route->shard : EffectOrder::kSeveralShards, request.consistency)
                   : connection_step(spec, flags, request.consistency.level);
+  step.needs_recency |= !request.consistency.is_basic();
   step.spans = route != nullptr && route->spans;
   step.scans = route != nullptr && !route->parts.empty() && ScanAcrossShards::applies_to(spec);
   return step;

@@ -28,7 +28,7 @@ bool has_all_leaders(const QueuedRequest& request, ClientHost& host) {
 void RunPlan::add_started(const EffectOrder::Step& step, uint64_t place) {
   if (step.in_run) return;
   others_.add_started(step, place, rules_.notifies);
-  has_local_read_ |= step.is_local_read();
+  has_local_read_ |= step.is_plain_local_read();
 }
 
 bool RunPlan::add_queued(const QueuedRequest& request) {

@@ -34,6 +34,11 @@ enum class TransactionMutant : uint8_t {
   kWeakWritesPassStrong,
   kIgnoresKeys,
   kCommitsBeforeMessages,
+  kClosesOverOpenBranches,
+  kClosesOverPreparedBranches,
+  kCommitsBesideRefusal,
+  kWritesPassErrors,
+  kPassesConvertedRequests,
 };
 
 }  // namespace capstan

@@ -167,6 +167,10 @@ BOOST_AUTO_TEST_CASE(mutant_ignores_the_keys_in_the_order_key) {
   expect_caught(TransactionMutant::kIgnoresKeys, scenarios::mixes_keep_the_order_key, "a request sees", 2);
 }
 
+BOOST_AUTO_TEST_CASE(mutant_passes_a_weak_script_that_has_become_a_transaction) {
+  expect_caught(TransactionMutant::kPassesConvertedRequests, scenarios::mixes_keep_the_order_key, "a request sees", 2);
+}
+
 BOOST_AUTO_TEST_CASE(mutant_lets_keys_expire_during_a_script) {
   expect_caught(TransactionMutant::kIgnoresTimeWindows, scenarios::keys_expire_during_a_script,
                 "a script sees expiring keys");

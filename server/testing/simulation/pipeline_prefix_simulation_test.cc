@@ -115,7 +115,39 @@ bool forwarded_write_follows_undecided_one() {
   return !world.exists(later);
 }
 
+// A write to `a` fails, because its leader crashes or because its shard has none. The write to `b` behind it succeeds.
+bool error_leaves_before_later_write(bool leader_crashes) {
+  World world;
+  for (const SimulatedNode& node : world.cluster.nodes()) {
+    if (!leader_crashes || &node == &world.leader) world.cluster.mute(node, 0, 60'000 * kMs);
+  }
+  if (!leader_crashes) world.run_for(1000 * kMs);
+  world.send(world.third, {"set", world.a, "1"}, {{.timeout_ms = 500}});
+  world.send(world.third, {"set", world.b, "1"});
+  world.run_for(20 * kMs);
+  if (leader_crashes) world.cluster.crash(world.leader);
+  const GroupMember& member = *world.other.member(1);
+  BOOST_REQUIRE(world.cluster.step_until([&, before = member.next_number()] { return member.next_number() > before; }));
+  const bool has_error = !world.replies.empty();
+  BOOST_REQUIRE(world.cluster.step_until([&] { return world.replies.size() == 2; }));
+  BOOST_TEST((world.replies[0].starts_with("-UNCERTAIN") && world.replies[1] == "+OK\r\n"), world.replies[0]);
+  return has_error;
+}
+
 }  // namespace
+
+BOOST_AUTO_TEST_CASE(the_error_of_a_write_leaves_before_a_later_write_starts) {
+  for (const bool leader_crashes : {true, false})
+    expect_rule([=] { return error_leaves_before_later_write(leader_crashes); }, TransactionMutant::kWritesPassErrors);
+}
+
+BOOST_FIXTURE_TEST_CASE(a_pipeline_at_a_node_without_leaders_can_be_repeated_whole, World) {
+  cluster.isolate(third);
+  run_for(1000 * kMs);
+  for (const std::string& key : {a, b, a, b}) send(third, {"set", key, "1"}, {{.timeout_ms = 100}});
+  BOOST_REQUIRE(cluster.step_until([&] { return replies.size() == 4; }));
+  for (const std::string& reply : replies) BOOST_TEST(reply.starts_with("-CLUSTERDOWN"), reply);
+}
 
 BOOST_AUTO_TEST_CASE(a_script_writes_another_shard_only_after_earlier_writes_have_committed) {
   for (const bool is_forwarded : {false, true}) {

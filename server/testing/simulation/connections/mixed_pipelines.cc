@@ -48,7 +48,7 @@ class MixedPipeline {
   struct Request {
     Kind kind;
     size_t key;
-    size_t other_key;  // of kExists
+    size_t other_key;  // of kExists, and the undeclared key that half of the scripts read
     Consistency consistency;
     Actor::Commands commands = {};
     const Actor::Future* reply = nullptr;
@@ -98,8 +98,11 @@ class MixedPipeline {
       case Kind::kBlock:
         return {push, publish};
       case Kind::kScript:
-        return {{"eval", "redis.call('publish', ARGV[1], ARGV[2]) return redis.call(ARGV[3], KEYS[1], ARGV[2])", "1",
-                 push[1], channel_, value, push[0]}};
+        return {{"eval",
+                 "redis.call('llen', ARGV[4]) redis.call('publish', ARGV[1], ARGV[2]) "
+                 "return redis.call(ARGV[3], KEYS[1], ARGV[2])",
+                 "1", push[1], channel_, value, push[0],
+                 request.other_key % 2 == 0 ? push[1] : key(request.other_key)}};
       case Kind::kPublish:
         return {publish};
       case Kind::kLength:
@@ -122,6 +125,7 @@ class MixedPipeline {
                     random_.below(kKeys)};
     if (request.kind != kPublish && request.kind < kDbsize && !random_.chance(strong_share)) {
       request.consistency.level = random_.chance(0.5) ? Level::kEventual : Level::kLocal;
+      request.consistency.session = random_.chance(0.2);
     } else if (request.writes() && random_.chance(0.15)) {
       request.consistency = actor_.new_id();
     }
@@ -218,7 +222,7 @@ class MixedPipeline {
     return !both_are_weak || earlier.publishes() || later.publishes() || notifies_;
   }
 
-  // A LOCAL read may be stale. So may any weak request while the node of an earlier write is out of reach.
+  // A LOCAL read without SESSION may be stale. So may any weak request while an earlier write's node is out of reach.
   void check_replies() {
     std::array<size_t, kKeys> lengths = {};
     const auto keys = [&] { return kKeys - static_cast<size_t>(std::ranges::count(lengths, 0U)); };
@@ -244,8 +248,8 @@ class MixedPipeline {
         const size_t expected = request.kind != Kind::kExists ? lengths[request.key]
                                                               : std::min<size_t>(lengths[request.key], 1) +
                                                                     std::min<size_t>(lengths[request.other_key], 1);
-        const bool is_local_read = !request.writes() && request.consistency.level == Level::kLocal;
-        const bool is_exact = request.is_strong() || (actor_.is_calm() && !is_local_read);
+        const bool may_pass = !request.writes() && request.consistency.level == Level::kLocal;
+        const bool is_exact = request.is_strong() || (actor_.is_calm() && (!may_pass || request.consistency.session));
         expect(is_exact ? number_in(reply) == expected : number_in(reply) <= expected,
                "a request sees exactly the earlier writes to its keys", details);
       }
