@@ -29,7 +29,10 @@ Outcome with_control(Call& call) {
   const StringRead stored = eval.strings().get(KeyRef(kFeedDatabase, kControlKey));
   if (stored.lookup == Lookup::kNotResident) return Outcome::kFetch;
   FeedControl control = from_bytes<FeedControl>(stored.value).value_or(FeedControl());
-  return Handler(call, control);
+  const bool was_read_only = control.read_only();
+  const Outcome outcome = Handler(call, control);
+  call.closes_shard = !was_read_only && control.read_only();
+  return outcome;
 }
 
 // Parses the last N arguments as non-negative integers.

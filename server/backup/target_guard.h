@@ -15,7 +15,7 @@ class TargetGuard {
 
   // Only a loader may change the users' keys. Not even expiry may, because the source may have extended the TTL.
   bool read_only() const { return state_.role != TargetState::Role::kPrimary; }
-  // Returns the error for a command that may not run, or else an empty string. Precondition: read_only().
+  // Returns the error for a command that may not run, or else an empty string. Precondition: the shard takes no writes.
   std::string_view refusal(const CommandSpec& spec) const;
 
  private:

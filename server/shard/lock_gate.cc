@@ -18,7 +18,7 @@ bool LockGate::may_be_locked(const KeyRef& key, bool strong) try {
 
 // If the locks cannot be loaded, every key counts as locked.
 bool LockGate::owner_excludes(const LockTarget& target, LockMode mode) try {
-  if (loader_ != nullptr) loader_->load_locks();
+  if (owners_ != nullptr) owners_->load_locks();
   return locks_.owner_excludes(target, mode);
 } catch (const lmdb_store::DamagedData&) {
   return true;
@@ -134,6 +134,15 @@ void LockGate::cancel_overwritten(Effects& effects) {
   }
   for (const std::string& name : names) effects.remove(kBulkDatabase, effects.keep(name));
   released_ |= !names.empty();
+}
+
+// Damage can keep such writes from ever ending, and a restore is its remedy.
+bool LockGate::has_unfinished_writes() try {
+  owners_->load_locks();
+  conflict_ = owners_->any_prepared() ? std::optional(Conflict()) : std::nullopt;
+  return wait_if(conflict_ || (!keyspace_.damage().damaged() && !intents_.targets(std::nullopt, true).empty()));
+} catch (const lmdb_store::DamagedData&) {
+  return false;
 }
 
 bool LockGate::wait_if(bool blocked) {

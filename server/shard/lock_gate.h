@@ -17,13 +17,16 @@
 
 namespace capstan {
 
-// Brings the lock table's owned locks up to date with the leader's term.
-class LockLoader {
+// The branches that own locks in the table.
+class LockOwners {
  public:
+  // Brings their locks up to date with the leader's term.
   virtual void load_locks() = 0;
+  virtual void abort_open() = 0;
+  virtual bool any_prepared() const = 0;
 
  protected:
-  ~LockLoader() = default;
+  ~LockOwners() = default;
 };
 
 class LockGate final : private KeyGuard {
@@ -34,8 +37,8 @@ class LockGate final : private KeyGuard {
     locks_.set_stored_locks(intents_);
   }
 
-  // `loader` outlives all further queries.
-  void set_loader(LockLoader& loader) { loader_ = &loader; }
+  // `owners` outlives all further queries.
+  void set_owners(LockOwners& owners) { owners_ = &owners; }
   // While a branch evaluates, it is asked instead of the other branches' locks. nullptr ends that.
   void set_branch(KeyGuard* branch) { branch_ = branch; }
 
@@ -70,6 +73,11 @@ class LockGate final : private KeyGuard {
   bool blocks(const Record& record);
   // Adds the removal of the staging keys whose target the record removes.
   void cancel_overwritten(Effects& effects);
+
+  // --- closing the shard
+  void abort_open_branches() { owners_->abort_open(); }
+  // Whether a prepared branch or a committed bulk write still has to change keys. The caller then waits as for a lock.
+  bool has_unfinished_writes();
 
   // --- waiting
   // Whether blocked commands should run again: a lock may have ended, or they have to check their timeouts.
@@ -108,7 +116,7 @@ class LockGate final : private KeyGuard {
   LockTable& locks_;
   BulkIntents intents_;
   const bool clustered_;
-  LockLoader* loader_ = nullptr;
+  LockOwners* owners_ = nullptr;
   KeyGuard* branch_ = nullptr;
   std::optional<Conflict> conflict_;
   bool bulk_conflict_ = false;

@@ -254,6 +254,7 @@ struct Call {
   uint64_t importer = 0;  // Consistency::importer
   // Of the shard, with the flag kChangeFeed.
   backup::ChangeFeed* feed = nullptr;
+  bool closes_shard = false;  // set by such a command: its record makes a writable shard read-only
 
   std::unique_ptr<CommandState>* slicing_state() const { return state != nullptr ? state : nested_state; }
   resp::Writer& reply() { return *writer; }

@@ -307,7 +307,8 @@ class LiveExport {
     ProgressBar bar(!options_.json);
     for (ChangeBatch batch;;) {
       const bool ends = should_end();
-      if (ends && arguments_.fence && source_.fence_indexes().empty() && position_.is_consistent()) fence_source();
+      // Bulk writes may overlap without end. The fence waits for those that have committed.
+      if (ends && arguments_.fence && source_.fence_indexes().empty() && position_.is_following()) fence_source();
       const int64_t start_ms = monotonic_ms();
       const ExportPhase phase = position_.phase;
       const uint64_t keys = reader.copied_keys();

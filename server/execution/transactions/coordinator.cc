@@ -71,6 +71,10 @@ bool Coordinator::needs_two_phases() const {
              shards_, [](const auto& each) { return each.second.writes || has_write_call(each.second.unsent); }) > 1;
 }
 
+bool Coordinator::has_writer() const {
+  return std::ranges::any_of(shards_, [](const auto& each) { return each.second.writes; });
+}
+
 void Coordinator::send_calls(bool last, bool denies_oom) {
   CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
   const bool prepares = last && needs_two_phases() && !commits_separately(header_);

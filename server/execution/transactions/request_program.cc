@@ -223,7 +223,9 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
     for (const std::string& reply : replies_) bytes += reply.size();
     result.reply.reserve(std::min<size_t>(bytes, task.max_reply_bytes));
   }
-  task.for_each_command([&](const CommandSpec&, Database, auto) {
+  task.for_each_command([&](const CommandSpec& spec, Database, auto) {
+    // A script may return any error, so its calls count instead. Those of a run's script may have run in a branch.
+    if (header_.is_run || !spec.is(kInvokesScript)) note_reply(replies_.front());
     const bool fits = result.reply.size() + replies_.front().size() <= task.max_reply_bytes;
     result.reply += fits ? std::string_view(replies_.front()) : kReplyOverLimit;
     all_fit &= fits && replies_.front() != kReplyOverLimit;
@@ -231,6 +233,11 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
     if (task.as<OwnedArguments>() == nullptr) result.reply_ends.push_back(result.reply.size());
   });
   return all_fit;
+}
+
+void RequestProgram::note_reply(std::string_view reply) {
+  if (is_state_refusal(reply) && !is_mutant(TransactionMutant::kCommitsBesideRefusal))
+    refusal_ = reply.substr(1, reply.size() - 3);
 }
 
 // ---- scripts
@@ -248,7 +255,12 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   call.router = &router_;
   call.now_ms = header_.timestamp.ms();
   PausingScript script(turn_.scripts(), host_);
-  const auto run_command = [&](Call& inner) { return call_from_script(script, inner, command.position); };
+  const auto run_command = [&](Call& inner) {
+    const size_t reply_start = inner.reply().position();
+    const Outcome outcome = call_from_script(script, inner, command.position);
+    if (outcome == Outcome::kDone) note_reply(inner.reply().out().view().substr(reply_start));
+    return outcome;
+  };
   const auto pause = [&] { return script.while_paused([this] { return host_.yield(); }); };
   const Result<> ran = script.run(call, {home_.id(), run_command, {.in_transaction = true}, pause},
                                   [&] { home_.commands().run_nested(call); });

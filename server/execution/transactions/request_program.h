@@ -48,6 +48,8 @@ class RequestProgram {
 
   // Returns false if the transaction has failed. Precondition: several requests may all be batched.
   bool run(std::span<const std::unique_ptr<SpanningRequest>> requests);
+  // The error with which a shard has refused a command because of its state, such as READONLY; empty if none has.
+  const std::string& refusal() const { return refusal_; }
 
  private:
   bool run_alone(SpanningRequest& request);
@@ -63,6 +65,7 @@ class RequestProgram {
   void collect_events(uint32_t position);
   bool remember_ids(std::span<const std::unique_ptr<SpanningRequest>> runs);
   bool take_replies(SpanningRequest& request);
+  void note_reply(std::string_view reply);
 
   ProgramHost& host_;
   TurnContext& turn_;
@@ -76,6 +79,7 @@ class RequestProgram {
   std::deque<std::string> replies_;       // of the commands that were started, in order
   SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
   bool has_written_ = false;
+  std::string refusal_;
 };
 
 // The reply to a tentative attempt of a blocking command whose ID has ended without an element before.

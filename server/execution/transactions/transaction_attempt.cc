@@ -38,7 +38,8 @@ TransactionAttempt::~TransactionAttempt() {
 
 void TransactionAttempt::run_program() {
   while (is_executing()) {
-    const bool succeeded = RequestProgram(*this, services_.host.turn, home_, coordinator_.header()).run(requests_);
+    RequestProgram program(*this, services_.host.turn, home_, coordinator_.header());
+    const bool succeeded = program.run(requests_);
     open_home_.reset();
     BranchTable& table = home_.participant().table();
     Branch* const branch = succeeded ? table.find(coordinator_.header().id) : nullptr;
@@ -46,13 +47,16 @@ void TransactionAttempt::run_program() {
     TimeWindow window = table.window_of(*branch);
     window.intersect(coordinator_.window());
     if (is_mutant(TransactionMutant::kIgnoresTimeWindows)) window = {};
-    if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows)) return commit(*branch);
+    if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows))
+      return commit(*branch, program.refusal());
     if (!prepare_rerun(window)) return retry();
   }
 }
 
-void TransactionAttempt::commit(const Branch& home) {
+// Shards change their state one by one. If one has refused a command, the others must not keep their writes.
+void TransactionAttempt::commit(const Branch& home, std::string_view refusal) {
   const bool home_writes = home.writes && has_writes(*home.writes);
+  if (!refusal.empty() && (home_writes || coordinator_.has_writer())) return fail(refusal);
   coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() && home.needs_sealing());
   if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
 }

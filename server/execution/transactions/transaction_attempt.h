@@ -64,7 +64,7 @@ class TransactionAttempt final : private ProgramHost {
   void run_program();
   bool prepare_rerun(TimeWindow window);
   bool lock_databases();
-  void commit(const Branch& home);
+  void commit(const Branch& home, std::string_view refusal);
   void note_progress();
   void postpone_deadline(int64_t more_ms);
   int64_t least_time_left_ms() const;

@@ -19,7 +19,7 @@ size_t max_chunks_in_flight(const consensus::Group& group) {
 }  // namespace
 
 bool BulkApplier::may_write() const {
-  return enabled_ && records_.has_room() && !records_.read_only() &&
+  return enabled_ && records_.has_room() && records_.is_primary() &&
          (!shard_.clustered || (shard_.member && shard_.member->serves()));
 }
 
@@ -56,7 +56,8 @@ bool BulkApplier::turn(int64_t now_ms) try {
 }
 
 bool BulkApplier::advance(const std::string& name, int64_t now_ms) {
-  const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  record.completes = true;
   evaluation_.rows().read_at_once(true);
   evaluation_.lookups().without_use();
   try {

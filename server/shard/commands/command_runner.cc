@@ -150,11 +150,7 @@ Outcome CommandRunner::read_at_follower(Call& call) {
 
 Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
   const CommandSpec& spec = *call.spec;
-  if ((spec.flags & kChangeFeed) != 0) {
-    record.from_feed = true;
-    call.feed = &parts_.feed;
-    return run_data_command(spec, call);
-  }
+  if ((spec.flags & kChangeFeed) != 0) return evaluate_feed_command(call, record);
   const bool is_script = (spec.flags & kScripting) != 0;
   LockGate& guard = parts_.lock_gate;
   if (!guard.active()) return is_script ? evaluate_script(call, record) : run_data_command(spec, call);
@@ -165,6 +161,23 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
   if (!interrupted && !(outcome == Outcome::kDone && guard.blocks(call.eval().effects().record()))) return outcome;
   // A command that works in slices has used up what it had collected.
   if (!interrupted && call.state != nullptr && *call.state && (*call.state)->holds_locks()) call.state->reset();
+  call.reply().out().truncate(reply_start);
+  parts_.records.discard();
+  return Outcome::kWait;
+}
+
+// docs/model.md, "Closing a shard". Such a command is evaluated again after each wait.
+Outcome CommandRunner::evaluate_feed_command(Call& call, OpenRecord& record) {
+  record.from_feed = true;
+  call.feed = &parts_.feed;
+  const size_t reply_start = call.reply().position();
+  const Outcome outcome = run_data_command(*call.spec, call);
+  if (!call.closes_shard) return outcome;
+  CHECK(call.state != nullptr, "the change feed's commands run in no transaction");
+  const bool was_open = !parts_.records.read_only();
+  *call.state = parts_.records.begin_closing();
+  if (was_open) parts_.lock_gate.abort_open_branches();
+  if (!parts_.lock_gate.has_unfinished_writes()) return outcome;
   call.reply().out().truncate(reply_start);
   parts_.records.discard();
   return Outcome::kWait;
@@ -218,7 +231,8 @@ Outcome CommandRunner::run_nested(Call& call) {
 }
 
 [[gnu::noinline]] void CommandRunner::remember_reply(Call& call, size_t reply_start) {
-  parts_.replies.remember(identity_of(call), {.reply = std::string(call.reply().out().view().substr(reply_start))});
+  parts_.replies.remember_unless_refused(identity_of(call),
+                                         {.reply = std::string(call.reply().out().view().substr(reply_start))});
 }
 
 [[gnu::noinline]] void CommandRunner::reply_failed_proposal(Call& call, OpenRecord& record, size_t reply_start,

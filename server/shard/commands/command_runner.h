@@ -37,6 +37,7 @@ class CommandRunner {
   bool translate(Call& call, Level level);
   CommandResult run_checked(Call& call, Level level, bool can_wait);
   Outcome evaluate(Call& call, OpenRecord& record);
+  Outcome evaluate_feed_command(Call& call, OpenRecord& record);
   Outcome evaluate_script(Call& call, OpenRecord& record);
   CommandResult conclude(Call& call, OpenRecord& record, size_t reply_start, bool can_wait);
   bool hands_over(Call& call, Level level, bool can_wait);

@@ -22,7 +22,24 @@ bool changes_user_keys(const Record& record) {
   if (exists && std::ranges::min(effects.record().clears) < kUserDatabases) effects.remove(kSystemDatabase, key);
 }
 
+struct Closer final : CommandState {
+  explicit Closer(std::shared_ptr<const bool> all) : closers(std::move(all)) {}
+  bool holds_locks() const override { return true; }
+
+  const std::shared_ptr<const bool> closers;
+};
+
 }  // namespace
+
+std::unique_ptr<CommandState> RecordCommitter::begin_closing() {
+  is_closing_ = true;
+  return std::make_unique<Closer>(closers_);
+}
+
+bool RecordCommitter::is_still_closing() const {
+  is_closing_ = closers_.use_count() > 1 || ReplicaView(shard_).has_pending_write(kFeedDatabase, backup::kControlKey);
+  return is_closing_;
+}
 
 [[gnu::flatten]] OpenRecord RecordCommitter::begin(Level level, int64_t now_ms, bool by_write) {
   // The shard's clock advances to this timestamp only if the record is proposed.
@@ -42,7 +59,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   }
   if (effects.empty()) return {};
   // On a standby, reads remove neither expired keys nor losing siblings.
-  if (read_only() && !record.from_feed && changes_user_keys(effects.record())) [[unlikely]] {
+  if (read_only() && !record.from_feed && !record.completes && changes_user_keys(effects.record())) [[unlikely]] {
     discard();
     return {};
   }

@@ -32,6 +32,7 @@ struct OpenRecord {
   Level level = Level::kStrong;
   bool by_write = false;   // a read has an effect only if it expires a key or resolves a conflict
   bool from_feed = false;  // it may change the keys of a standby
+  bool completes = false;  // a prepared branch or a committed bulk write, which nothing may refuse any more
   bool proposed = false;
 };
 
@@ -59,8 +60,13 @@ class RecordCommitter {
     constexpr uint32_t kWritingScript = kScripting | kMayReplicate;
     return shard_.lacks_space() && ((flags & kDenyOom) != 0 || (flags & kWritingScript) == kWritingScript);
   }
-  // The shard is a standby or is being restored, so only the change feed may change users' keys.
-  bool read_only() const { return feed_.read_only(); }
+  // The shard is a standby or is being restored, or is about to be. It takes no new writes but the change feed's.
+  bool read_only() const { return feed_.read_only() || (is_closing_ && is_still_closing()); }
+  // Makes read_only() true ahead of the record that changes the shard's role. That lasts while the returned state
+  // exists, and then while the record is pending.
+  std::unique_ptr<CommandState> begin_closing();
+  // The applied role, which is the same on all replicas.
+  bool is_primary() const { return !feed_.read_only(); }
 
   // --- one record
   // Drops the effects and events of the previous evaluation.
@@ -90,6 +96,7 @@ class RecordCommitter {
   static constexpr uint64_t kMinimalRoom = uint64_t{64} << 10;
 
   void await(CommandResult& result, const Completion& completion) const;
+  bool is_still_closing() const;
 
   ShardState& shard_;
   const backup::ChangeFeed& feed_;
@@ -99,6 +106,8 @@ class RecordCommitter {
   std::shared_ptr<ReplicationLog> strong_log_;
   std::shared_ptr<ReplicationLog> weak_log_;
   std::vector<CommandResult> background_results_;
+  mutable bool is_closing_ = false;
+  const std::shared_ptr<const bool> closers_ = std::make_shared<bool>();  // shared with the states of begin_closing()
 };
 
 }  // namespace capstan

@@ -1,11 +1,27 @@
 #include "server/shard/commands/remembered_replies.h"
 
+#include <algorithm>
 #include <utility>
 
 #include "base/check.h"
 #include "server/table/run_command.h"
 
 namespace capstan {
+namespace {
+
+bool has_state_refusal(const Remembered& result) {
+  const auto begins_refusal = [&](size_t at) { return is_state_refusal(std::string_view(result.reply).substr(at)); };
+  return begins_refusal(0) || std::ranges::any_of(result.reply_ends, begins_refusal);
+}
+
+// EVAL stores its script even if that fails.
+bool has_effect(Evaluation& evaluation) {
+  const Record& record = evaluation.effects().record();
+  return !evaluation.events().empty() || !record.clears.empty() ||
+         std::ranges::any_of(record.keys, [](const KeyEffect& key) { return key.database != kScriptDatabase; });
+}
+
+}  // namespace
 
 RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& request) try {
   const StringRead stored = evaluation_.strings().get(KeyRef(kSessionDatabase, request.id->client));
@@ -28,6 +44,10 @@ void RememberedReplies::merge(std::string_view client, std::string_view encoded)
   const std::optional<Remembered> other = Remembered::decode(encoded);
   const auto rank = [](const Remembered& each) { return std::pair(each.serial, each.reply != kClaimedReply); };
   if (other && (!own || rank(*own) < rank(*other))) evaluation_.strings().set(key, encoded);
+}
+
+void RememberedReplies::remember_unless_refused(const RequestIdentity& request, Remembered reply) {
+  if (!has_state_refusal(reply) || has_effect(evaluation_)) remember(request, std::move(reply));
 }
 
 void RememberedReplies::remember(const RequestIdentity& request, Remembered reply) {

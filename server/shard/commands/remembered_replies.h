@@ -19,6 +19,11 @@ struct RequestIdentity {
 // A transaction's reply is stored at its home shard. The other shards of its keys remember this instead.
 inline constexpr std::string_view kClaimedReply = "-ERR another shard has the reply to the request with this ID\r\n";
 
+// Whether a shard has refused a command because it is a standby, is being loaded, or has too few replicas.
+inline bool is_state_refusal(std::string_view reply) {
+  return reply.starts_with("-READONLY ") || reply.starts_with("-LOADING ") || reply.starts_with("-NOREPLICAS ");
+}
+
 class RememberedReplies {
  public:
   struct Recall {
@@ -44,6 +49,8 @@ class RememberedReplies {
   Recall recall(const RequestIdentity& request);
   // Fills in the serial, the hash and the protocol of `reply`.
   void remember(const RequestIdentity& request, Remembered reply);
+  // For a request within this shard. If it was refused and has had no effect, its repetition has to run.
+  void remember_unless_refused(const RequestIdentity& request, Remembered reply);
   // Takes over what another shard remembers of a client, unless this one knows more. Both views outlive the record.
   void merge(std::string_view client, std::string_view encoded);
 

@@ -87,7 +87,7 @@ struct LongRead {
 // The shard is a standby or is being restored.
 struct Standby {
   static constexpr unsigned kPoints = kAtCommand | kNestedCommand;
-  static bool active(const Context& on, const CheckedRequest&) { return on.feed.read_only(); }
+  static bool active(const Context& on, const CheckedRequest&) { return on.records.read_only(); }
   static std::optional<Objection> object(const Context& on, const CheckedRequest& request);
 };
 

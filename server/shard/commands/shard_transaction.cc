@@ -36,7 +36,7 @@ std::optional<Objection> ShardTransaction::check(uint32_t flags, const RequestId
 Evaluation& ShardTransaction::evaluation() { return parts_.evaluation; }
 
 void ShardTransaction::remember(const RequestIdentity& identity, Remembered reply) {
-  parts_.replies.remember(identity, std::move(reply));
+  parts_.replies.remember_unless_refused(identity, std::move(reply));
 }
 
 Result<CommandResult> ShardTransaction::commit() {

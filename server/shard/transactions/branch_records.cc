@@ -57,8 +57,13 @@ std::string BranchRecords::encode_prepared(Branch& branch, const Dot& dot, Hlc t
 
 // ---- common steps
 
+// A read-only shard drops the effects of an open branch's record, so they must be those of reads.
 OpenRecord BranchRecords::resume(Branch& branch, int64_t now_ms) {
-  const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  record.completes = branch.state == Branch::State::kPrepared;
+  CHECK(record.completes || !branch.has_run_write || !records_.read_only() ||
+            is_mutant(TransactionMutant::kClosesOverOpenBranches),
+        "closing rule 2: no write of a branch is dropped behind a successful reply");
   const Record& next = evaluation_.effects().record();
   own_time_ = next.hlc;
   if (branch.writes) evaluation_.resume(std::move(*branch.writes), Dot(next.dot), Clock(next.context));
@@ -184,8 +189,6 @@ void BranchRecords::add_decision(const TransactionId& id, const DecisionRow& row
 BranchRecords::Step BranchRecords::commit(Branch& branch, Hlc time, int64_t now_ms) {
   CHECK(branch.state == Branch::State::kPrepared, "transactions rule 6: a repeated commit is applied once");
   if (!records_.has_room()) return failed_step(kDiskFullError);
-  // The shard has become a standby or is being restored, so its keys are being replaced.
-  if (records_.read_only()) branch.writes.reset();
   OpenRecord record = resume(branch, now_ms);
   remove_row({RowKind::kPrepared, branch.id});
   const Result<> proposed = propose_writes(branch, record, time == Hlc() ? own_time_ : time);

@@ -44,7 +44,7 @@ bool Branch::needs_sealing() const { return !bulk_writes.empty() || (!is_sealing
 
 BranchTable::BranchTable(ShardState& shard, LockTable& locks, LockGate& guard, RecordObservers& observers)
     : shard_(shard), locks_(locks), guard_(guard), observers_(observers), reader_(*shard.keyspace) {
-  guard_.set_loader(*this);
+  guard_.set_owners(*this);
 }
 
 // ---- terms
@@ -162,6 +162,18 @@ void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
   branch.state = Branch::State::kCommitted;
   branch.commit_index = index;
   committed_.push_back(branch.id);
+}
+
+void BranchTable::abort_open() {
+  if (is_mutant(TransactionMutant::kClosesOverOpenBranches)) return;
+  std::erase_if(branches_, [](const auto& each) { return each.second.state == Branch::State::kOpen; });
+  guard_.note_released();
+}
+
+bool BranchTable::any_prepared() const {
+  return std::ranges::any_of(branches_,
+                             [](const auto& each) { return each.second.state == Branch::State::kPrepared; }) &&
+         !is_mutant(TransactionMutant::kClosesOverPreparedBranches);
 }
 
 bool BranchTable::works_in_slices() const {

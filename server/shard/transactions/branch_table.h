@@ -65,6 +65,7 @@ struct Branch {
   int64_t opened_ms = 0;  // monotonic; 0: it was restored from its row
   int64_t heard_ms = 0;   // of the coordinator or the home shard
   bool waits_for_lock = false;
+  bool has_run_write = false;  // unlike a read, whose effects a read-only shard may drop
   bool asks_home = false;
   uint64_t commit_index = 0;
   uint64_t prepare_number = 0;          // orders the prepared branches; 0: it was restored from its row
@@ -94,9 +95,9 @@ struct Decision {
   bool awaits_messages = false;  // its coordinator is publishing, so nobody may commit yet
 };
 
-class BranchTable final : private LockLoader, private RecordObserver {
+class BranchTable final : private LockOwners, private RecordObserver {
  public:
-  // The references outlive the object, which becomes the guard's LockLoader.
+  // The references outlive the object, which becomes the guard's LockOwners.
   BranchTable(ShardState& shard, LockTable& locks, LockGate& guard, RecordObservers& observers);
 
   // Follows a change of term. Call it before any other method. Throws lmdb_store::DamagedData if a row is unreadable.
@@ -137,6 +138,8 @@ class BranchTable final : private LockLoader, private RecordObserver {
   std::vector<TransactionId>& forgotten() { return forgotten_; }
 
  private:
+  void abort_open() override;
+  bool any_prepared() const override;
   bool wants_records() const override { return !branches_.empty(); }
   void on_proposal(const Record& record, bool /*by_write*/) override { note_changes(record); }
   void on_applied(const Record& record) override;

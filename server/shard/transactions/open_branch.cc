@@ -135,6 +135,7 @@ Outcome OpenBranch::run_command(Call& call) {
   const ExpiredCounts expired = evaluation_.expired();
   evaluation_.view().set_guests(large.empty() ? nullptr : &large);
   evaluation_.set_branch(this);
+  branch_.has_run_write |= (call.spec->flags & kWrite) != 0 && !parts_.records.read_only();
   const Outcome outcome = CommandRunner(parts_).run_nested(call);
   evaluation_.set_branch(nullptr);
   evaluation_.view().set_guests(nullptr);

@@ -46,8 +46,9 @@ struct ExportPosition {
   bool replaced = false;      // a run had --replace, so a supervisor may repeat that option
   uint64_t replicas = 0;      // the most that the target has had
 
+  bool is_following() const { return phase != Phase::kCopying && phase != Phase::kCatchingUp; }
   // Whether the target has a state that the source has had.
-  bool is_consistent() const { return phase != Phase::kCopying && phase != Phase::kCatchingUp && bulk_writes.empty(); }
+  bool is_consistent() const { return is_following() && bulk_writes.empty(); }
 
   void encode(Encoder& out) const;
   static ExportPosition decode(Decoder& in);
