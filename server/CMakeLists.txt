@@ -139,7 +139,8 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 
 # ---- tests
 # What they compare with lies in the source tree.
-set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc PROPERTIES
+set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
+    testing/simulation/operations_simulation_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
     BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc json/editor_test.cc
@@ -185,9 +186,10 @@ if(CAPSTAN_TESTS)
 
   add_library(capstan-simulation)
   capstan_batch(capstan-simulation testing/simulation testing/simulation/machines testing/simulation/connections)
+  capstan_batch(capstan-simulation testing/simulation/operations)
   target_compile_options(capstan-simulation PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
-  capstan_tests(simulation
+  capstan_tests(simulation testing/simulation/operations_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc
             testing/simulation/follower_read_simulation_test.cc testing/simulation/group_simulation_test.cc
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc

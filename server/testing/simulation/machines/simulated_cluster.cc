@@ -34,6 +34,19 @@ void for_each_message(std::string_view messages,
   }
 }
 
+// CONFIG SET derives the settings from the directives' values, so those have to describe the node.
+Settings from_directives(const Settings& node, std::vector<std::pair<std::string, std::string>> directives) {
+  std::string cluster_lines;
+  for (const std::string& line : node.cluster_lines) cluster_lines += (cluster_lines.empty() ? "" : " ; ") + line;
+  directives.insert(directives.end(), {{"dir", node.directory},
+                                       {"shards", std::to_string(node.shards)},
+                                       {"io-threads", std::to_string(node.io_threads)},
+                                       {"cluster", cluster_lines}});
+  DirectiveValues values = node.values;
+  for (const auto& [name, value] : directives) values[directive_number(*find_directive(name))] = value;
+  return make_settings(std::move(values), uint64_t{1} << 30).value();
+}
+
 std::string describe_replica(const GroupMember& member, const Clock& applied) {
   const consensus::Group& group = member.group();
   std::string text = " term " + std::to_string(group.term()) + (group.leads() ? " leads" : "") +
@@ -176,11 +189,16 @@ SimulatedProcess::Hooks SimulatedCluster::hooks_of(const SimulatedNode& node) {
 Settings SimulatedCluster::settings_of(const SimulatedNode& node) const {
   Settings settings = options_.settings;
   settings.directory = kSimulatedDirectory;
-  settings.bind.clear();
   settings.redirect_port = 7100;
   settings.values = default_values();
+  if (options_.replicas != 0) add_cluster(settings, node);
+  if (!options_.directives.empty()) settings = from_directives(settings, options_.directives);
+  settings.bind.clear();
   settings.tls_contexts = std::make_shared<TlsContexts>();
-  if (options_.replicas == 0) return settings;
+  return settings;
+}
+
+void SimulatedCluster::add_cluster(Settings& settings, const SimulatedNode& node) const {
   settings.cluster_lines = {"me " + node.name,
                             node.has_joined ? "join seed:7000" : fmt::format("replicas {}", options_.replicas)};
   for (const SimulatedNode& each : nodes_) {
@@ -188,7 +206,6 @@ Settings SimulatedCluster::settings_of(const SimulatedNode& node) const {
       settings.cluster_lines.push_back(fmt::format("node {} {}:{}", each.name, each.name, each.address().port));
   }
   settings.cluster = cluster::parse_nodes(settings.cluster_lines).value();
-  return settings;
 }
 
 // Writes the files that the bootstrap or `cluster join` leaves on a new disk. Only a founder has a document.

@@ -73,6 +73,8 @@ class SimulatedCluster {
     ProtocolVersion first_protocol = kNewestProtocol;
     bool slow_disks = false;  // SimulatedNode::sync_time may be set
     Time fixed_delay = 0;     // of every message between nodes; 0: the delays are random
+    // If there are any, the nodes take only `shards` and `io_threads` from `settings`, and CONFIG SET works.
+    std::vector<std::pair<std::string, std::string>> directives = {};
   };
 
   // Starts the founders. The observer outlives the cluster.
@@ -164,6 +166,7 @@ class SimulatedCluster {
   Path& path(unsigned from, unsigned to) { return paths_[from * nodes_.size() + to]; }
   void switch_to(const SimulatedNode& node);
   Settings settings_of(const SimulatedNode& node) const;
+  void add_cluster(Settings& settings, const SimulatedNode& node) const;
   void install(SimulatedNode& node, const cluster::Document& document);
   void follow_map(SimulatedNode& node);
   void note_map(const cluster::MapSnapshot& adopted);

@@ -1,0 +1,1 @@
+"""Operators' actions beside requests of all shapes."""

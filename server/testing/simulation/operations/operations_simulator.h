@@ -1,0 +1,54 @@
+// Plays one action of the OperationsTable a few times, while a ShapeWorkload runs. A seed repeats its run, and chooses
+// between a single node, and clusters with one shard and with several.
+#pragma once
+
+#include "server/testing/simulation/operations/shape_workload.h"
+
+namespace capstan {
+
+class OperationsSimulator final : private SimulationObserver {
+ public:
+  static constexpr uint64_t kTopologies = 4;
+
+  // The run is added to `findings`. The references outlive the simulator.
+  OperationsSimulator(uint64_t seed, const OperationsTable& table, const OperationsTable::Entry& action,
+                      Findings& findings);
+  ~OperationsSimulator() override;
+
+  void run();
+
+ private:
+  void joined(const SimulatedNode& node, Shard& shard, const Record& record) override;
+
+  void crash_sometimes();
+  void run_until(absl::FunctionRef<bool()> condition, const std::string& what);
+  void run_for(int64_t milliseconds);
+  std::string call(const SimulatedNode& node, const CommandWords& command);
+  std::string insist(const SimulatedNode* node, const CommandWords& command);
+  void play(const CommandWords& line);
+  void on_each_node(const CommandWords& command);
+
+  // --- the table's functions
+  void attach_restore();
+  void fill_disks();
+  void free_disks();
+  void split();
+  void merge();
+  void move();
+  void await_moves();
+  void leave();
+  void hand_over();
+  void upgrade();
+
+  Random random_;
+  const OperationsTable::Entry& action_;
+  Findings& findings_;
+  SimulatedCluster cluster_;
+  ShapeWorkload workload_;
+  uint64_t last_client_ = 0;
+  bool sends_ = false;
+  const bool crashes_ = action_.has("crashes") && random_.chance(0.5);
+  SimulatedNode* crashed_ = nullptr;
+};
+
+}  // namespace capstan
