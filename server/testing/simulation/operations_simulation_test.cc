@@ -97,12 +97,12 @@ BOOST_AUTO_TEST_CASE(new_seeds_keep_every_write) {
   }
 }
 
-// CAPSTAN_STORY prints the events.
+// Runs CAPSTAN_SEED, or one action twice. CAPSTAN_STORY prints the events.
 BOOST_AUTO_TEST_CASE(the_seed_that_is_asked_for) {
-  std::map<std::string, Findings> by_action;
-  const char* const asked = std::getenv("CAPSTAN_SEED");
-  if (asked != nullptr) play_all(std::stoull(asked), by_action);
-  BOOST_TEST(by_action.empty() == (asked == nullptr), "there is no such action");
+  std::map<std::string, Findings> runs;
+  if (const char* const asked = std::getenv("CAPSTAN_SEED")) return play_all(std::stoull(asked), runs);
+  for (const char* const run : {"first", "second"}) BOOST_TEST(play(operations().actions[0], 4, runs[run]).empty());
+  BOOST_TEST((runs["first"] == runs["second"]), "a seed repeats its run");
 }
 
 #ifndef CAPSTAN_SANITIZED
