@@ -334,10 +334,10 @@ class Import {
     if (arguments_.fence && !fence_) {
       std::cerr << "Restoring the TTLs. The source still takes writes.\n";
       follower_->restore_ttls_early();
-      fence_.emplace(source_options());
+      follower_->ask_source([this] { fence_.emplace(source_options()); });
     }
     bar.show(1, fence_ ? "cutting over" : "cutting over once the source is idle");
-    cut_over(*source_, *follower_, options_.server.timeout_s, fence_.has_value());
+    cut_over(*follower_, options_.server.timeout_s, fence_.has_value());
     return true;
   } catch (const SnapshotNeeded& reason) {
     follower_->settle();

@@ -1,7 +1,10 @@
 """import --fence restores the TTLs before it stops the source's writes."""
 
+import signal
+
 from testbed.harness import wait_for
 from testbed.import_tools import DEADLINE_S, SOURCE, TargetRelay, following, other_servers
+from testbed.resp import Closed
 from testbed.sample_data import FAR_MS, assert_holds, contents, run_all
 
 from suites.migration.export_live import run
@@ -29,10 +32,16 @@ class ScanRelay(TargetRelay):
         self._source.close()
         super().__exit__()
 
+    def _is_fenced(self):
+        try:
+            return self._source.call("CONFIG", "GET", "min-replicas-to-write").plain()[1] != b"0"
+        except (OSError, Closed):
+            return False  # the test has killed it
+
     def answer(self, server, command):
         if command[0] in (b"SCAN", b"PEXPIRETIME") and command[1] != b"k":  # the permission check names k
             self._has_read_ttls |= command[0] == b"PEXPIRETIME"
-            if self._source.call("CONFIG", "GET", "min-replicas-to-write").plain()[1] != b"0":
+            if self._is_fenced():
                 self.fenced_commands.append(command)
         if self.act and self._has_read_ttls and command == [b"SELECT", b"1"]:
             self.act()
@@ -60,6 +69,22 @@ def test_the_pause_has_no_scan(context):
 
     _, paused = cut_over(context, target, source, write)
     assert len(paused) < 100 and all(command[0] != b"SCAN" for command in paused), paused[:5]
+
+
+def test_the_last_writes_of_a_source_that_dies_are_applied(context):
+    target, source = context.server(), context.reference_server(SOURCE)
+    run_all(source, sessions("a", 3))
+
+    def write_and_die():
+        run_all(source, [["INCR", "count"]] * 100)
+        source.call("PING")  # by now it has sent the writes to its replicas
+        source.kill()
+
+    with ScanRelay(target, source, write_and_die) as relay, following(context, relay, source, "--fence") as importer:
+        importer.process.send_signal(signal.SIGINT)
+        assert not importer.report()["ok"]
+    assert target.call("GET", "count").value == b"100"
+    assert target.call("PEXPIRETIME", "a:0").value == FAR_MS
 
 
 def test_swapped_databases_are_loaded_again(context):

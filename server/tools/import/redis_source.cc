@@ -99,21 +99,24 @@ void RedisSource::keep_alive() {
   }
 }
 
-void RedisSource::receive(int64_t applied) try {
+void RedisSource::receive(int64_t applied) {
   constexpr int kWaitMs = 100;
   constexpr size_t kMaxPollBytes = 1 << 20;
   const size_t before = socket().input().size();
+  const auto has_room = [&] { return socket().input().size() < before + kMaxPollBytes; };
   const auto receive_waiting = [&] {
-    while (socket().input().size() < before + kMaxPollBytes && socket().receive_within(0)) {
+    while (has_room() && socket().receive_within(0)) {
     }
   };
-  receive_waiting();
-  socket().send_command({"REPLCONF", "ACK", std::to_string(applied)});
-  if (socket().input().size() == before && socket().receive_within(kWaitMs)) receive_waiting();
-  if (heard_ms_ == 0 || socket().input().size() > before) heard_ms_ = monotonic_ms();
-  broken_ = monotonic_ms() - heard_ms_ > std::max(kMaxSilenceMs, int64_t{options_.timeout_s} * 1000);
-} catch (const ConnectionError&) {
-  broken_ = true;
+  try {
+    receive_waiting();
+    socket().send_command({"REPLCONF", "ACK", std::to_string(applied)});
+    if (socket().input().size() == before && socket().receive_within(kWaitMs)) receive_waiting();
+    if (heard_ms_ == 0 || socket().input().size() > before) heard_ms_ = monotonic_ms();
+    broken_ = monotonic_ms() - heard_ms_ > std::max(kMaxSilenceMs, int64_t{options_.timeout_s} * 1000);
+  } catch (const ConnectionError&) {
+    broken_ = has_room();  // otherwise more may have arrived
+  }
 }
 
 void RedisSource::poll(int64_t applied, const std::function<void(Words)>& apply) {

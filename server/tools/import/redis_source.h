@@ -49,6 +49,7 @@ class RedisSource {
 
   // The position in the replication stream up to which poll() has passed commands on.
   int64_t offset() const { return offset_; }
+  bool is_broken() const { return broken_; }
   SourceStatus status();
 
   Json call(const std::vector<std::string>& command);

@@ -100,7 +100,9 @@ void SourceFollower::restore_ttls_early() {
   if (std::exchange(has_tried_early_release_, true)) return;
   catch_up();
   const std::optional<Json> time = target_.control().try_call({"TIME"});
-  if (!time || !source_->may_copy()) {
+  bool may_copy = false;
+  ask_source([&] { may_copy = source_->may_copy(); });
+  if (!time || !may_copy) {
     return print_warning(
         "writes pause until all TTLs are restored, because the target's user may not run TIME, or the "
         "source's user may not copy keys");
@@ -118,9 +120,23 @@ void SourceFollower::restore_ttls() {
 // The time limit lets the cut-over proceed even if the source writes faster than the target.
 void SourceFollower::catch_up() {
   const int64_t end_ms = monotonic_ms() + 1000;
-  source_->keep_alive();
   target_.keep_alive();
-  for (const int64_t offset = source_->status().offset; source_->offset() < offset && monotonic_ms() < end_ms;) step();
+  for (const int64_t offset = source_status().offset; source_->offset() < offset && monotonic_ms() < end_ms;) step();
+}
+
+void SourceFollower::ask_source(const std::function<void()>& request) try {
+  request();
+} catch (const ConnectionError&) {
+  const int64_t end_ms = monotonic_ms() + 30'000;  // in case only new connections fail
+  for (int64_t offset = -1; offset != source_->offset() && !source_->is_broken() && monotonic_ms() < end_ms; step())
+    offset = source_->offset();
+  throw;
+}
+
+SourceStatus SourceFollower::source_status() {
+  SourceStatus status;
+  ask_source([&] { status = source_->status(); });
+  return status;
 }
 
 void SourceFollower::take(Words command) {
@@ -387,7 +403,8 @@ bool SourceFollower::on_reply(const resp::Reply& reply, uint64_t number) {
   for (size_t i = 0; i < writes.size(); ++i) {
     const bool refused = sent.refused || (i < results.size() && is_refused(writes[i], results[i]));
     if (refused) {
-      leave_out(writes[i], "refused");
+      const bool is_late = early_release_ && (touches_stale_key(writes[i].keys) || !was_in_time(writes[i]));
+      leave_out(writes[i], is_late ? "" : "refused");
     } else if (json_reply_needs_copy(lower(writes[i].command[0]), (i < results.size() ? results[i] : reply).bytes)) {
       leave_out(writes[i], kResultMayDiffer);
     } else if (touches_stale_key(writes[i].keys) || !was_in_time(writes[i])) {

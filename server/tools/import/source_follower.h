@@ -40,6 +40,10 @@ class SourceFollower {
   void restore_ttls_early();
   // Restores the TTLs that are still postponed, after the last step().
   void restore_ttls();
+  // Runs a request to the source. If the source is gone, the writes that have arrived from it may exist nowhere else,
+  // so this applies them before it throws.
+  void ask_source(const std::function<void()>& request);
+  SourceStatus source_status();
 
   // Whether the target has every write up to that position of the stream.
   bool has_applied(int64_t offset) const { return applied_offset_ >= offset && stale_.empty() && !in_transaction_; }
