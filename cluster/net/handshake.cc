@@ -153,7 +153,9 @@ Error Handshake::unfinished() const {
   if (judgement_) return *judgement_;
   if (state_ == State::kHello) return refusal("it said no hello");
   if (guest()) return refusal("authentication failed; check the cluster secret, and that the node is upgraded");
-  return refusal("it said hello, but proved nothing; is the secret the same on both nodes, and the list of nodes?");
+  return refusal(
+      "it said hello, but proved nothing; is the secret the same on both nodes, and are the addresses in the list of "
+      "nodes right?");
 }
 
 void Handshake::write_hello(resp::OutputBuffer& out) const {

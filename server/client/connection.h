@@ -87,6 +87,7 @@ class Connection {
   int64_t waited_ns(uint64_t number) { return place(number).command.waited_ns(); }
   // Call it before a command that follows outstanding ones: see retryable_errors.h.
   void next_command_writes(bool writes) { retryable_.next_command_writes(writes); }
+  bool holds_errors() const { return retryable_.any_held(); }
   // A write is about to start, so the held errors become UNCERTAIN. It does not change the places.
   void release_errors_for_write();
   // The place waits for several parts.

@@ -141,6 +141,7 @@ def test_a_write_that_reaches_some_of_its_shards(context):
         assert client.run(strong(100, "MGET", *keys)) == "CLUSTERDOWN"
         assert client.run(strong(100, "DEL", *unreachable)) == "CLUSTERDOWN"
         assert client.run(strong(100, "DEL", *keys)) == "CLUSTERDOWN", "a transaction has no effect"
+        assert client.run(*[strong(100, "DEL", *keys)] * 3) == "CLUSTERDOWN", "nor has a pipeline of them"
         reachable = [key for key in keys if key not in unreachable]
         assert node.call("EXISTS", *reachable).value == len(reachable)
         assert client.run(("CONSISTENCY", "EVENTUAL", "TIMEOUT", 100, "DEL", *keys)) == "UNCERTAIN"

@@ -142,13 +142,16 @@ void Pipeline::note_error(const Step& step, uint64_t place, std::string_view rep
 }
 
 // A write starts only when the errors of earlier STRONG writes have left. Otherwise a crash of this node could leave
-// the client with a later write in effect, and no word of the earlier one's failure. A write for a shard without a
-// leader does not wait: it will probably fail too, and then the errors need not become UNCERTAIN (RetryableErrors).
+// the client with a later write in effect, and no word of the earlier one's failure. A write that may need a shard
+// without a leader does not wait for held errors: if it fails too, they need not become UNCERTAIN (RetryableErrors).
 bool Pipeline::awaits_error(const Step& step, uint64_t place) {
   if (unsent_errors_.empty() || *unsent_errors_.begin() > place || !step.has_effect) return false;
-  const RunHomes& homes = session_.host.run_homes();
-  if (step.is_strong() &&
-      !(step.target == EffectOrder::kSeveralShards ? homes.choose().has_value() : homes.has_leader(step.target)))
+  const auto lacks_leader = [&](const SlotTable::Range& range) {
+    return (step.target == range.shard || step.target == EffectOrder::kSeveralShards) &&
+           !session_.host.run_homes().has_leader(range.shard);
+  };
+  if (step.is_strong() && session_.connection.holds_errors() &&
+      std::ranges::any_of(session_.host.slot_table().ranges(), lacks_leader))
     return false;
   session_.connection.release_errors_for_write();
   return true;
