@@ -173,3 +173,26 @@ def test_a_rename_across_shards_removes_its_source_whenever_bulk_threshold_chang
             for source, destination in [("{a}", "{b}"), ("{b}", "{a}")] * 150:
                 replies = client.pipeline([("RENAME", source, destination), ("EXISTS", source), ("LLEN", destination)])
                 assert [reply.value for reply in replies] == [b"OK", 0, 40]
+
+
+def test_a_request_that_all_its_shards_refuse_keeps_its_other_replies(context):
+    context.require_capstan()
+    server = context.server({"shards": 2})
+    server.call("MSET", "{a}", 1, "{b}", 2)
+    script = "return {redis.pcall('SET', KEYS[1], 3).err and 'refused', redis.call('GET', KEYS[2])}"
+    with server.connect() as client:
+        def transaction():
+            return client.pipeline([("MULTI",), ("GET", "{a}"), ("INCR", "{b}"), ("PUBLISH", "news", "x"),
+                                    ("CONSISTENCY", "STRONG", "ID", "client", 1, "EXEC")])[-1].value
+
+        def counter():
+            return client.pipeline([("MULTI",), ("INCR", "{a}"), ("INCR", "{b}"),
+                                    ("CONSISTENCY", "STRONG", "ID", "counter", 1, "EXEC")])[-1]
+
+        client.call("CAPSTAN", "DEMOTE")
+        assert client.call("EVAL", script, 2, "{a}", "{b}").plain() == [b"refused", b"2"]
+        read, write, _ = transaction()
+        assert (read.value, error_word(write)) == (b"1", "READONLY")
+        assert "READONLY" in str(counter())
+        client.call("CAPSTAN", "PROMOTE")
+        assert counter().plain() == [2, 3]

@@ -71,8 +71,9 @@ bool Coordinator::needs_two_phases() const {
              shards_, [](const auto& each) { return each.second.writes || has_write_call(each.second.unsent); }) > 1;
 }
 
-bool Coordinator::has_writer() const {
-  return std::ranges::any_of(shards_, [](const auto& each) { return each.second.writes; });
+bool Coordinator::has_writer_besides_home() const {
+  return std::ranges::any_of(shards_,
+                             [this](const auto& each) { return each.second.writes && each.first != header_.id.home; });
 }
 
 void Coordinator::send_calls(bool last, bool denies_oom) {

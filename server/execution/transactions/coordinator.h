@@ -52,7 +52,7 @@ class Coordinator {
   void add_events(uint32_t position, std::string events);
   // Of the replies so far.
   const TimeWindow& window() const { return window_; }
-  bool has_writer() const;
+  bool has_writer_besides_home() const;
   // Sends a round that makes every branch drop its writes, keep its locks and take the new timestamp. Returns false,
   // and does nothing, if a branch has prepared.
   bool rerun_at(Hlc timestamp);

@@ -87,8 +87,11 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
     request.result.reply = ending.view();
   }
   OpenBranch* const home = host_.enter_home();
-  if (home != nullptr) RememberedReplies(home->evaluation()).remember(identity, request.result);
-  return home != nullptr;
+  if (home == nullptr) return false;
+  RememberedReplies replies(home->evaluation());
+  refusal_.empty() ? replies.remember(identity, request.result)
+                   : replies.remember_unless_refused(identity, request.result);
+  return true;
 }
 
 // The lock on the ID keeps a second copy of the request waiting until this one has ended.

@@ -20,6 +20,15 @@ constexpr int64_t kLockPatienceMs = 500;
 constexpr int64_t kShortestTimeoutMs = 50;
 constexpr int64_t kAbortTimeoutMs = 1000;
 
+// A stored script or reply does not count, and neither does a message or what a read has changed.
+bool changes_data(const Branch& branch) {
+  if (!branch.has_run_write || !branch.writes) return false;
+  const Record& record = branch.writes->effects.record();
+  return !record.clears.empty() || std::ranges::any_of(record.keys, [](const KeyEffect& key) {
+    return key.database != kScriptDatabase && key.database != kSessionDatabase;
+  });
+}
+
 }  // namespace
 
 TransactionAttempt::TransactionAttempt(const Services& services, TransactionHeader header, Requests requests)
@@ -56,7 +65,7 @@ void TransactionAttempt::run_program() {
 // Shards change their state one by one. If one has refused a command, the others must not keep their writes.
 void TransactionAttempt::commit(const Branch& home, std::string_view refusal) {
   const bool home_writes = home.writes && has_writes(*home.writes);
-  if (!refusal.empty() && (home_writes || coordinator_.has_writer())) return fail(refusal);
+  if (!refusal.empty() && (changes_data(home) || coordinator_.has_writer_besides_home())) return fail(refusal);
   coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() && home.needs_sealing());
   if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
 }
