@@ -148,7 +148,8 @@ void FlushTracker::remember(const Clearing& clearing) {
   clearings_.push_back(clearing);
 }
 
-// A clearing belongs to the earliest recent command that should have deleted its keys.
+// A clearing belongs to the earliest recent command that should have deleted its keys, after those that have cleared
+// its shard before. The age of the keys alone does not ensure that, because it may be unknown after a merge.
 std::vector<FlushTracker::Command> FlushTracker::commands() const {
   std::vector<Clearing> clearings(clearings_.begin(), clearings_.end());
   for (const auto& [id, shard] : shards_) {
@@ -162,11 +163,14 @@ std::vector<FlushTracker::Command> FlushTracker::commands() const {
     const int64_t earliest_ms = std::max(clearing.keys_since_ms, clearing.span.first_ms - kLongestFlushMs);
     const auto recent = std::partition_point(found.begin(), found.end(),
                                              [&](const Command& each) { return each.span.first_ms < earliest_ms; });
-    auto command = std::find_if(recent, found.end(), [&](const Command& each) {
-      return each.span.is_restore == clearing.span.is_restore && each.in_backup == clearing.in_backup &&
-             may_be_one_command(each.databases, clearing.databases) &&
-             std::find(each.shards.begin(), each.shards.end(), clearing.shard) == each.shards.end();
-    });
+    auto command = found.end();
+    for (auto each = recent; each != found.end(); ++each) {
+      if (each->span.is_restore != clearing.span.is_restore || each->in_backup != clearing.in_backup ||
+          !may_be_one_command(each->databases, clearing.databases))
+        continue;
+      const bool has_shard = std::ranges::count(each->shards, clearing.shard) != 0;
+      command = has_shard ? found.end() : std::min(command, each);
+    }
     if (command == found.end())
       command = found.insert(command, {.span = clearing.span, .in_backup = clearing.in_backup});
     command->span.last_ms = std::max(command->span.last_ms, clearing.span.last_ms);

@@ -99,6 +99,19 @@ BOOST_AUTO_TEST_CASE(commands_that_each_find_keys_in_one_shard_are_separate) {
   BOOST_TEST(times() == (Times{105, 105, 115, 115, 125, 125}));
 }
 
+BOOST_AUTO_TEST_CASE(a_flush_after_a_merge_does_not_extend_one_that_its_shard_had_missed) {
+  add(0, 10, setting("key"));
+  add(0, 100, flush_all());
+  add(2, 150, setting("key"));
+  add(2, 200, flush_all());
+  std::string acquisition;
+  TransferMark{.step = TransferMark::Step::kAcquisition, .source = 1, .target = 2, .slots = {100, 200}, .merges = true}
+      .encode(acquisition);
+  add(2, 250, acquisition);
+  add(2, 300, flush_all());
+  BOOST_TEST(times() == (Times{100, 100, 200, 200, 300, 300}));
+}
+
 BOOST_AUTO_TEST_CASE(flushes_of_different_databases_are_separate) {
   add(0, 10, setting("key", 1));
   add(1, 10, setting("key", 2));
