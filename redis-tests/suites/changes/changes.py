@@ -105,16 +105,16 @@ def test_lists_streams_and_large_collections(context):
 
 
 def test_the_present_includes_the_rest_of_a_bulk_write(context):
-    server, size = context.server({"bulk-threshold": 8, "shards": 1}), 1500
+    server, size = context.server({"bulk-threshold": 8, "shards": 1, "enable-debug-command": "yes"}), 1500
     run_all(server, [("SADD", "set", *range(size))])
     cursor = present(context, [server])
-    run_all(server, [("RENAME", "set", "renamed"), ("CAPSTAN", "DEMOTE")])  # a standby does not continue the write
+    run_all(server, [("DEBUG", "SET-BULK-APPLY", 0), ("RENAME", "set", "renamed")])
     command = command_line(context, [server], "--cursor", cursor)
     impatient = subprocess.run([*command[:3], "1", *command[4:]], capture_output=True, text=True, timeout=PATIENCE_S)
     assert impatient.returncode == 1 and "incomplete" in impatient.stderr
     with subprocess.Popen(command, stdout=subprocess.PIPE, text=True) as reader:
         printed = [reader.stdout.readline()]
-        run_all(server, [("CAPSTAN", "PROMOTE")])
+        run_all(server, [("DEBUG", "SET-BULK-APPLY", 1)])
         printed += reader.stdout.readlines()
     members = {element["member"] for line in printed for each in json.loads(line)["changes"]
                for element in each.get("elements", [])}
