@@ -90,6 +90,9 @@ class MixedPipeline {
   }
 
   Actor::Commands commands_of(const Request& request, const std::string& value) const {
+    constexpr const char* kScript =
+        "redis.call('llen', ARGV[4]) redis.call('publish', ARGV[1], ARGV[2]) "
+        "return redis.call(ARGV[3], KEYS[1], ARGV[2])";
     const CommandWords push{request.verb(), key(request.key), value};
     const CommandWords publish{"publish", channel_, value};
     switch (request.kind) {
@@ -98,10 +101,7 @@ class MixedPipeline {
       case Kind::kBlock:
         return {push, publish};
       case Kind::kScript:
-        return {{"eval",
-                 "redis.call('llen', ARGV[4]) redis.call('publish', ARGV[1], ARGV[2]) "
-                 "return redis.call(ARGV[3], KEYS[1], ARGV[2])",
-                 "1", push[1], channel_, value, push[0],
+        return {{"eval", kScript, "1", push[1], channel_, value, push[0],
                  request.other_key % 2 == 0 ? push[1] : key(request.other_key)}};
       case Kind::kPublish:
         return {publish};
