@@ -40,8 +40,7 @@ class SourceFollower {
   void restore_ttls_early();
   // Restores the TTLs that are still postponed, after the last step().
   void restore_ttls();
-  // Runs a request to the source. If the source is gone, the writes that have arrived from it may exist nowhere else,
-  // so this applies them before it throws.
+  // Runs the request. If the source is gone, this first applies its received writes, which may exist nowhere else.
   void ask_source(const std::function<void()>& request);
   SourceStatus source_status();
 
