@@ -89,8 +89,11 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
   OpenBranch* const home = host_.enter_home();
   if (home == nullptr) return false;
   RememberedReplies replies(home->evaluation());
-  refusal_.empty() ? replies.remember(identity, request.result)
-                   : replies.remember_unless_refused(identity, request.result);
+  if (refusal_.empty()) {
+    replies.remember(identity, request.result);
+  } else {  // no other shard keeps a write: see TransactionAttempt::commit()
+    replies.remember_unless_refused(identity, request.result);
+  }
   return true;
 }
 

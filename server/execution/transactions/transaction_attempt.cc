@@ -20,7 +20,8 @@ constexpr int64_t kLockPatienceMs = 500;
 constexpr int64_t kShortestTimeoutMs = 50;
 constexpr int64_t kAbortTimeoutMs = 1000;
 
-// A stored script or reply does not count, and neither does a message or what a read has changed.
+// Whether a write command has changed keys or functions. Cached scripts, remembered replies, published messages and the
+// side effects of reads do not count.
 bool changes_data(const Branch& branch) {
   if (!branch.has_run_write || !branch.writes) return false;
   const Record& record = branch.writes->effects.record();

@@ -49,7 +49,7 @@ class RememberedReplies {
   Recall recall(const RequestIdentity& request);
   // Fills in the serial, the hash and the protocol of `reply`.
   void remember(const RequestIdentity& request, Remembered reply);
-  // For a request within this shard. If it was refused and has had no effect, its repetition has to run.
+  // Remembers no refusal that had no effect, so that a repetition runs. Precondition: no other shard keeps a write.
   void remember_unless_refused(const RequestIdentity& request, Remembered reply);
   // Takes over what another shard remembers of a client, unless this one knows more. Both views outlive the record.
   void merge(std::string_view client, std::string_view encoded);

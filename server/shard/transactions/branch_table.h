@@ -65,7 +65,7 @@ struct Branch {
   int64_t opened_ms = 0;  // monotonic; 0: it was restored from its row
   int64_t heard_ms = 0;   // of the coordinator or the home shard
   bool waits_for_lock = false;
-  bool has_run_write = false;  // unlike a read, whose effects a read-only shard may drop
+  bool has_run_write = false;  // a write command has run; a read-only shard may drop only the effects of reads
   bool asks_home = false;
   uint64_t commit_index = 0;
   uint64_t prepare_number = 0;          // orders the prepared branches; 0: it was restored from its row
