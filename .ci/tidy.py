@@ -15,6 +15,7 @@ import posixpath
 import re
 import subprocess
 import sys
+from collections.abc import Iterator
 
 import clang_tidy
 import cpp
@@ -46,6 +47,14 @@ LAYERS = {
     "cluster": ["map", "net", "membership"],
     "lmdb-store": ["io", "journal", "backend", "rows", "collections", "keyspace", "tools", "testing"],
 }
+
+# The only parts of server/ that server/tools/ may include, besides itself: three format libraries and single headers.
+SHARED_WITH_TOOLS = (
+    "server/backup/format/", "server/json/", "server/rdb/",
+    "server/backup/load_marks.h", "server/commands/data/streams/stream_layout.h", "server/eval/bulk_format.h",
+    "server/eval/resolve_rule.h", "server/process/error_table.h", "server/process/progress_pacer.h",
+    "server/process/text.h", "server/process/version.h", "server/replication/transfer/rebuild_wire.h",
+)
 
 # The libraries each folder may use, by how their headers begin.
 LIBRARIES = {
@@ -143,6 +152,15 @@ def subfolders_include_only_lower_layers(tree):
                 name = header.strip('"')
                 if folder_of(name) == folder_of(path) and (layer_of(name) or 0) > layer_of(path):
                     yield f"{path}:{line}: {posixpath.dirname(path)}/ may not include {posixpath.dirname(name)}/"
+
+
+def tools_include_only_shared_headers(tree: Tree) -> Iterator[str]:
+    for path in tree.cpp():
+        if path.startswith("server/tools/"):
+            for line, header in tree.includes(path):
+                name = header.strip('"')
+                if folder_of(name) == "server" and not name.startswith(("server/tools/", *SHARED_WITH_TOOLS)):
+                    yield f"{path}:{line}: the tools may not include {header}, which SHARED_WITH_TOOLS does not list"
 
 
 def folders_use_the_libraries_they_may(tree):
@@ -307,7 +325,7 @@ def image_tags_name_the_version(tree):
                 yield f"{path}:{cpp.line_of(text, tag.start())}: {tag.group()} is not the version in version.h"
 
 
-RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers,
+RULES = [folders_include_what_they_may, subfolders_include_only_lower_layers, tools_include_only_shared_headers,
          folders_use_the_libraries_they_may, pure_folders_see_no_outside_world,
          production_code_includes_no_test_code, no_include_cycles, headers_are_guarded, file_sizes, function_sizes,
          tests_are_listed, sources_are_listed, tests_hold_their_own_suite, tests_do_not_sleep, the_readme_tells_the_truth,
