@@ -1,12 +1,12 @@
 // capstan-admin import: loads an RDB file, or copies a live Redis and follows it until cut-over (docs/migration.md).
 #include <algorithm>
-#include <csignal>
 #include <filesystem>
 #include <iostream>
 
 #include "base/clock.h"
 #include "base/hash.h"
 #include "base/number_text.h"
+#include "server/tools/backup/interrupt.h"
 #include "server/tools/export_recovery.h"
 #include "server/tools/import/code_check.h"
 #include "server/tools/import/cut_over.h"
@@ -40,13 +40,6 @@ struct ImportArguments {
   bool finish = false;
   bool force = false;
 };
-
-volatile std::sig_atomic_t cut_over_requested = 0;
-
-void request_cut_over(int signal_number) {
-  cut_over_requested = 1;
-  std::signal(signal_number, SIG_DFL);
-}
 
 // The same for every attempt at an import, so that attempts leave at most one file.
 std::string download_path(const std::string& source, const std::string& target) {
@@ -319,13 +312,10 @@ class Import {
   // False: it needs a new snapshot.
   bool follow() try {
     constexpr int64_t kReportIntervalMs = 1000;
-    if (cut_over_requested == 0) {
-      std::signal(SIGINT, request_cut_over);
-      std::signal(SIGTERM, arguments_.fence ? SIG_DFL : request_cut_over);  // a reboot must not fence the source
-    }
+    if (!backup::cut_over_requested) backup::catch_stop_signals<backup::cut_over_requested>(arguments_.fence);
     std::cerr << following_message(arguments_.fence);
     ProgressBar bar(!options_.json);
-    for (int64_t next_report_ms = 0; cut_over_requested == 0; follower_->step()) {
+    for (int64_t next_report_ms = 0; !backup::cut_over_requested; follower_->step()) {
       if (monotonic_ms() < next_report_ms) continue;
       memory_.check_growth();
       bar.show(1, std::to_string(follower_->commands()) + " commands applied, " + lag_text());

@@ -1,11 +1,11 @@
 #include "server/tools/live_export.h"
 
-#include <csignal>
 #include <iostream>
 #include <thread>
 
 #include "base/clock.h"
 #include "server/tools/backup/catalog.h"
+#include "server/tools/backup/interrupt.h"
 #include "server/tools/export/batch_translation.h"
 #include "server/tools/export/export_reader.h"
 #include "server/tools/export/target_size.h"
@@ -18,13 +18,6 @@ namespace capstan::tools {
 namespace {
 
 using ExportPhase = ExportPosition::Phase;
-
-volatile std::sig_atomic_t export_must_end = 0;
-
-void request_export_end(int) {
-  export_must_end = 1;
-  for (const int number : {SIGINT, SIGTERM}) std::signal(number, SIG_DFL);
-}
 
 constexpr const char* kLiftSourceFence = "CAPSTAN PROMOTE lifts its fence";
 
@@ -290,7 +283,7 @@ class LiveExport {
 
   // --- copying and following
 
-  bool should_end() const { return !arguments_.follow || export_must_end != 0; }
+  bool should_end() const { return !arguments_.follow || backup::cut_over_requested; }
 
   bool is_second_over() {
     if (monotonic_ms() < next_second_ms_) return false;
@@ -340,8 +333,7 @@ class LiveExport {
     if (position_.phase != ExportPhase::kFollowing) return;
     changed_.reset();
     if (!arguments_.follow || std::exchange(is_following_, true)) return;
-    std::signal(SIGINT, request_export_end);
-    std::signal(SIGTERM, arguments_.fence ? SIG_DFL : request_export_end);  // a reboot must not fence the source
+    backup::catch_stop_signals<backup::cut_over_requested, backup::SecondSignal::kEither>(arguments_.fence);
     std::cerr << following_message(arguments_.fence);
   }
 
@@ -408,7 +400,7 @@ class LiveExport {
     const int64_t lag_ms = std::max<int64_t>(source_.client.read(0, {}).time_ms - reached_ms_, 0);
     bar.show(1, std::to_string(changes_) + " changes applied, " + std::to_string(lag_ms / 1000) + "." +
                     std::to_string(lag_ms % 1000 / 100) + " s behind" +
-                    (export_must_end != 0 ? "; cutting over once the source is idle" : ""));
+                    (backup::cut_over_requested ? "; cutting over once the source is idle" : ""));
   }
 
   // The operator should know this before stopping the applications.

@@ -1,4 +1,5 @@
-// Turns SIGINT and SIGTERM into an exception, so that destructors remove partial files and subscriptions.
+// Turns SIGINT and SIGTERM into a request to stop or to cut over. A stop throws an exception, so that destructors
+// remove partial files and subscriptions.
 #pragma once
 
 #include <atomic>
@@ -14,13 +15,21 @@ struct Interrupted : std::runtime_error {
 };
 
 inline std::atomic<bool> stop_requested = false;
+inline std::atomic<bool> cut_over_requested = false;
 
-// A second signal ends the process at once.
-inline void catch_stop_signals() {
-  struct sigaction action = {};
-  action.sa_handler = [](int) { stop_requested = true; };
-  action.sa_flags = static_cast<int>(SA_RESETHAND | SA_RESTART);
-  for (const int number : {SIGINT, SIGTERM}) sigaction(number, &action, nullptr);
+// Which second signal ends the process at once: only a repeat of the first, or either of the two.
+enum class SecondSignal { kSame, kEither };
+
+// `fences`: the request fences the source. A reboot must not do that, so SIGTERM then ends the process.
+template <std::atomic<bool>& requested = stop_requested, SecondSignal second = SecondSignal::kSame>
+void catch_stop_signals(bool fences = false) {
+  const auto handler = +[](int received) {
+    requested = true;
+    for (const int number : {SIGINT, SIGTERM})
+      if (number == received || second == SecondSignal::kEither) std::signal(number, SIG_DFL);
+  };
+  std::signal(SIGINT, handler);
+  std::signal(SIGTERM, fences ? SIG_DFL : handler);
 }
 
 inline void throw_if_interrupted() {
