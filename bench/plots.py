@@ -4,8 +4,7 @@ import argparse
 import dataclasses
 import pathlib
 
-import matplotlib
-from matplotlib.figure import Figure
+import svg
 
 DOCS = pathlib.Path(__file__).resolve().parent.parent / "docs"
 PAIR = {"Capstan": "#1f5f9f", "the fastest peer": "#d9822b"}
@@ -38,29 +37,18 @@ def table(page: str, heading: str) -> list[dict[str, str]]:
     return [dict(zip(rows[0], row)) for row in rows[2:]]
 
 
-def draw(plot: Plot, rows: list[dict[str, str]]) -> Figure:
-    figure = Figure(figsize=(8, 5), layout="constrained")
-    axes = figure.subplots()
-    height = 0.8 / len(plot.series)
-    for index, (name, colour) in enumerate(plot.series.items()):
-        rates = [float(row["thousand/s"].split("/")[index]) for row in rows]
-        positions = [number - 0.4 + index * height for number in range(len(rows))]
-        axes.barh(positions, rates, height, align="edge", label=name, color=colour)
-    axes.set_yticks(range(len(rows)), [plot.label.format_map(row) for row in rows])
-    axes.invert_yaxis()
-    axes.set(title=plot.heading, xlabel="thousand commands per second")
-    axes.spines[["top", "right"]].set_visible(False)
-    axes.legend(frameon=False, ncol=len(plot.series), loc="upper center", bbox_to_anchor=(0.5, -0.12))
-    return figure
+def draw(plot: Plot, rows: list[dict[str, str]]) -> str:
+    labels = [plot.label.format_map(row) for row in rows]
+    rates = {name: [1e3 * float(row["thousand/s"].split("/")[i]) for row in rows] for i, name in enumerate(plot.series)}
+    return svg.bars(plot.heading, "commands per second", labels, rates, list(plot.series.values()))
 
 
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
-    matplotlib.rcParams.update({"svg.fonttype": "none", "svg.hashsalt": "capstan"})  # small, reproducible files
     page = (DOCS / "performance.md").read_text()
     for plot in PLOTS:
         path = DOCS / "plots" / f"{plot.name}.svg"
-        draw(plot, table(page, plot.heading)).savefig(path, metadata={"Date": None})
+        path.write_text(draw(plot, table(page, plot.heading)))
         print(path)
 
 

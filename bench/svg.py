@@ -24,11 +24,12 @@ def number(value):
 
 
 class _Canvas:
-    def __init__(self, width, height, title, y_title, top, names):
+    def __init__(self, width, height, title, y_title, top, names, colours=COLOURS, margin=0):
         self.width, self.height = width, height
-        self.parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 {width} {height}" width="{width}" '
-                      f'height="{height}" font-family="sans-serif" font-size="12">',
-                      f'<rect width="{width}" height="{height}" fill="white"/>']
+        outer = f'width="{width + margin}" height="{height + margin}"'  # the margin is on the left and below
+        self.parts = [f'<svg xmlns="http://www.w3.org/2000/svg" viewBox="{-margin} 0 {width + margin} {height + margin}" '
+                      f'{outer} font-family="sans-serif" font-size="12">',
+                      f'<rect x="{-margin}" {outer} fill="white"/>']
         self.text(LEFT, 22, title, size=15, colour="#1f2328")
         self.scale = ticks(top)
         for value in self.scale:
@@ -38,7 +39,7 @@ class _Canvas:
         x = width - RIGHT
         for index, name in reversed(list(enumerate(names))):
             x -= 8 * len(name) + 24
-            self.rect(x, TOP - 24, 12, 12, COLOURS[index % len(COLOURS)])
+            self.rect(x, TOP - 24, 12, 12, colours[index % len(colours)])
             self.text(x + 16, TOP - 14, name)
 
     def y(self, value):
@@ -60,21 +61,19 @@ class _Canvas:
         return "\n".join(self.parts + ["</svg>"]) + "\n"
 
 
-def bars(title, y_title, groups, series, reference=None):
-    """Grouped bars. groups: names along x; series: {name: [value per group, None where there is none]}; reference: a
-    value to draw a line at."""
+def bars(title, y_title, groups, series, colours=COLOURS):
+    """Grouped bars. groups: names along x; series: {name: [value per group, None where there is none]}."""
     per_group = max(14 * len(series) + 16, 56, 400 / len(groups))
-    top = max([value for values in series.values() for value in values if value is not None] + [reference or 0])
-    canvas = _Canvas(round(LEFT + RIGHT + per_group * len(groups)), 360, title, y_title, top, list(series))
+    top = max([value for values in series.values() for value in values if value is not None] + [0])
+    margin = max(0, 6 * max(map(len, groups)) - LEFT)  # room for long, slanted names
+    canvas = _Canvas(round(LEFT + RIGHT + per_group * len(groups)), 360, title, y_title, top, list(series), colours, margin)
     for g, group in enumerate(groups):
         left = LEFT + (g + 0.5) * per_group - 7 * len(series)
         for s, values in enumerate(series.values()):
             if values[g] is not None:
                 y = canvas.y(values[g])
-                canvas.rect(left + s * 14, y, 12, canvas.y(0) - y, COLOURS[s % len(COLOURS)])
+                canvas.rect(left + s * 14, y, 12, canvas.y(0) - y, colours[s % len(colours)])
         canvas.text(left + 7 * len(series), canvas.y(0) + 14, group, anchor="end", turn=-30)
-    if reference is not None:
-        canvas.line(LEFT, canvas.y(reference), canvas.width - RIGHT, canvas.y(reference), "#cf222e", 1.5)
     return canvas.done()
 
 
