@@ -44,7 +44,7 @@ capstan_batch(capstan-server execution execution/transactions execution/transfer
 capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking node/worker connection_commands)
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
-capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/pipeline.cc
+capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
     execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
@@ -171,7 +171,6 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc
           execution/transactions/transaction_queue_test.cc shard/transactions/branch_messages_test.cc
-          client/pipeline/request_order_test.cc
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
     BATCH execution/transfer/slot_use_test.cc
           execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
@@ -190,14 +189,15 @@ if(CAPSTAN_TESTS)
   target_compile_options(capstan-simulation PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
   capstan_tests(simulation testing/simulation/operations_simulation_test.cc
+      BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
+            testing/simulation/timeout_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc
             testing/simulation/follower_read_simulation_test.cc testing/simulation/group_simulation_test.cc
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
             testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
             testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
             testing/simulation/forwarding_simulation_test.cc testing/simulation/max_age_simulation_test.cc
-            testing/simulation/pipeline_prefix_simulation_test.cc testing/simulation/publishing_run_simulation_test.cc
-            testing/simulation/round_trip_simulation_test.cc)
+            testing/simulation/pipeline_prefix_simulation_test.cc testing/simulation/publishing_run_simulation_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
   if(NOT CAPSTAN_SANITIZE)
     target_link_libraries(simulation-tests PRIVATE PkgConfig::JEMALLOC)

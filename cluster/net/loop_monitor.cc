@@ -46,7 +46,6 @@ bool LoopMonitor::sample(int64_t now_ms) {
     hangs |= !awaits_sync && (!used_cpu || elapsed_ms > limit_ms_);
   }
   computing_.store(computes && !hangs, std::memory_order_relaxed);
-  if (computing()) note_computation(now_ms);
   return computing();
 }
 

@@ -24,11 +24,7 @@ class LoopMonitor {
   bool sample(int64_t now_ms);
   // The result of the last sample. Any thread.
   bool computing() const { return computing_.load(std::memory_order_relaxed); }
-
-  // Records that this node or another one is in a long computation. Any thread.
-  void note_computation(int64_t now_ms) { last_computation_ms_.store(now_ms, std::memory_order_relaxed); }
-  // When this node or another one was last in a long computation, or 0.
-  const std::atomic<int64_t>& last_computation_ms() const { return last_computation_ms_; }
+  int64_t long_ms() const { return long_ms_; }
 
  private:
   struct alignas(64) Loop {
@@ -46,7 +42,6 @@ class LoopMonitor {
   const int64_t limit_ms_;
   const int64_t sync_limit_ms_;
   std::atomic<bool> computing_{false};
-  std::atomic<int64_t> last_computation_ms_{0};
 };
 
 }  // namespace capstan::cluster

@@ -113,8 +113,14 @@ void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_
   if (to.worker != index()) return send_to_worker(to, reply, weight);
   if (observer != nullptr) observer->delivered(to, reply);
   Connection* const connection = clients_.find(to.client);
-  if (connection != nullptr) return connection->deliver(to.place, to.part, reply, weight);
-  if (to.client == ScriptServices::kClient) scripts_.deliver(to.place, reply);
+  if (connection != nullptr) {
+    connection->deliver(to.place, to.part, reply, weight);
+    // Hundreds of large replies may arrive in one loop iteration.
+    if (reply.size() >= ClientEviction::kSmallBytes && !dispatcher_.is_busy())
+      clients_.eviction().after_commands(*connection);
+  } else if (to.client == ScriptServices::kClient) {
+    scripts_.deliver(to.place, reply);
+  }
 }
 
 void ClientHost::send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight) {

@@ -16,7 +16,7 @@
 #include "server/client/dispatcher.h"
 #include "server/client/mailbox.h"
 #include "server/client/monitor_feed.h"
-#include "server/client/pipeline/run_homes.h"
+#include "server/client/pipeline/run_policy.h"
 #include "server/client/pubsub/pubsub.h"
 #include "server/client/redirector.h"
 #include "server/client/script_services.h"
@@ -109,6 +109,8 @@ class ClientHost final : public ReplySink {
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
   void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) override;
   void count_weak_transaction() override;
+  std::string_view leader_of(ShardId shard) const override { return redirector_.leader_of(shard); }
+  bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }
   void run_decided(const ReplyAddress& run) override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
@@ -187,7 +189,7 @@ class ClientHost final : public ReplySink {
   const std::unique_ptr<ClientTracking> tracking_;
   MonitorFeed monitors_;
   SpanningWaits spanning_waits_{*this};
-  RunHomes run_homes_{*this};
+  RunHomes run_homes_;
   WritePause write_pause_{*this};
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
 };

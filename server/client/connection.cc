@@ -31,6 +31,7 @@ Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort
       channel_(descriptor, port.tls ? host.settings().tls_contexts->clients.get() : nullptr,
                cluster::Channel::Side::kAccepting),
       pipeline_timer_(host.executor().timers()),
+      holding_timer_(host.executor().timers()),
       batch_(host.executor().timers()) {
   session.listener = port.kind;
   session.tls = port.tls;
@@ -68,10 +69,14 @@ void Connection::receive() {
 void Connection::receive_into_own(size_t wanted) {
   const size_t read_ahead =
       session.blocked ? std::min<size_t>(kBlockedReadAhead, host_.settings().query_buffer_limit / 2) : kReadAhead;
-  if (!takes_commands() && input_.size() >= read_ahead) return want_reads(false);
+  if (!takes_commands() && input_.size() >= read_ahead) {
+    arrivals_.begin_backlog(input_.size(), host_.turn().monotonic_now_ms());
+    return want_reads(false);
+  }
   const size_t room = std::max(wanted, kReadAhead);
   const ssize_t bytes = channel_.receive({input_.prepare(room), room});
   if (!received(bytes)) return;
+  note_arrival(static_cast<size_t>(bytes));
   input_.commit(static_cast<size_t>(bytes));
   if (input_.size() > host_.settings().query_buffer_limit) {
     host_.stats().counters().query_buffer_disconnections.add();
@@ -80,6 +85,11 @@ void Connection::receive_into_own(size_t wanted) {
   resume();
   receive_held_input();
   host_.clients().eviction().after_commands(*this);
+}
+
+void Connection::note_arrival(size_t bytes) {
+  arrivals_.add(input_.size(), bytes, host_.turn().monotonic_now_ms());
+  if (arrivals_.has_backlog() && !is_socket_ready(descriptor_, true, false)) arrivals_.end_backlog();
 }
 
 void Connection::note_progress() {
@@ -170,6 +180,8 @@ void Connection::notice_hangup() {
 
 void Connection::process(std::string_view bytes) {
   if (dead_) return;
+  note_arrival(bytes.size());
+  pipeline.set_arrival(arrivals_.oldest().arrived_ms);
   const size_t done = host_.dispatcher().process(*this, bytes);
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
   pipeline.advance();
@@ -177,20 +189,23 @@ void Connection::process(std::string_view bytes) {
 }
 
 void Connection::resume() {
+  if (!dead_ && takes_commands()) take_held_input();
   if (retryable_.any_held() && !dead_ && (write_awaits_errors_ || !waits_for_rest_of_pipeline()))
     release_retryable_errors();
   write_awaits_errors_ = false;
-  if (!dead_ && takes_commands()) take_held_input();
   pipeline.advance();
+  if (retryable_.any_held() && !dead_) limit_holding();
   if (ended_ && session.has(kPostponed) && pipeline.has_work()) give_up_waiting();
 }
 
 void Connection::take_held_input() {
   want_reads(!ended_);
-  if (!input_.empty()) {
-    const size_t done = host_.dispatcher().process(*this, input_.view());
+  for (bool goes_on = true; goes_on && !input_.empty();) {
+    const InputArrivals::Piece piece = arrivals_.oldest();
+    pipeline.set_arrival(piece.arrived_ms);
+    const size_t done = host_.dispatcher().process(*this, input_.view().substr(0, piece.end));
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
-    pipeline.outages().input_consumed(done);
+    goes_on = arrivals_.consume(done, takes_commands());
   }
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
@@ -255,7 +270,7 @@ Connection::Place& Connection::add_place() {
   return added;
 }
 
-uint64_t Connection::open_place(WaitingCommand&& command) {
+uint64_t Connection::open_place(const RequestStep& step, WaitingCommand&& command) {
   Place& added = add_place();
   // CLIENT REPLY does not suppress the confirmation of a subscription.
   const bool confirms = (command.spec->flags & (kPubsub | kWhileSubscribed)) == (kPubsub | kWhileSubscribed);
@@ -264,7 +279,7 @@ uint64_t Connection::open_place(WaitingCommand&& command) {
   added.command = std::move(command);
   added.retry = retryable_.begin_command();
   added.operation = std::exchange(operation, {});
-  pipeline.expect_reply(added.command.step, next_place() - 1);
+  pipeline.expect_reply(step, next_place() - 1);
   return next_place() - 1;
 }
 
@@ -306,7 +321,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   CHECK(!target.ready);
   host_.account_waited(target.command, reply, session.id);
   session.audited.replied(number, reply);
-  pipeline.note_reply(target.command.step, number, reply, input_.size());
+  pipeline.note_reply(number, reply, target.command.blocked_ns != 0);
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
@@ -343,6 +358,7 @@ bool Connection::waits_for_rest_of_pipeline() {
   constexpr size_t kPacketBytes = 1024;
   constexpr int64_t kWaitMs = 100;
   if (pipeline_timer_.is_pending()) return true;
+  if (!input_.empty() && takes_commands()) return true;  // the rest of a request
   if (request_bytes_ < kPacketBytes || retry_guard() < RetryGuard::kRefusals) return false;
   pipeline_timer_.start(kWaitMs, [this] {
     request_bytes_ = 0;
@@ -369,8 +385,29 @@ void Connection::release_retryable_errors() {
     keep(error, RetryableErrors::as_uncertain(error.retry, original.view()));
   }
   if (!places_[head_].ready) return;
+  holding_timer_.stop();
   move_ready_places();
   host_.clients().list_output(*this);
+}
+
+// A held error has to leave by its own timeout. So the writes that it waits for then stop waiting for a leader. If
+// they are still unanswered after their grace, it leaves as UNCERTAIN.
+void Connection::limit_holding() {
+  const Place& first = places_[head_];
+  if (!first.retry.held) return;
+  const int64_t timeout_ms = first.command.timeout_ms;
+  const int64_t waited_ms = first.command.started_ns != 0 ? first.command.waited_ns() / 1'000'000 : 0;
+  const int64_t left_ms = std::max(timeout_ms - waited_ms, -3 * RequestDeadline::kGraceMs / 2);
+  if (left_ms > RequestDeadline::kGraceMs)
+    return holding_timer_.start(left_ms, [this] { host_.clients().resume_later(*this); });
+  if (!holding_timer_.is_pending())
+    holding_timer_.start(left_ms + 2 * RequestDeadline::kGraceMs, [this] { release_errors_for_write(); });
+  if (first.retry.pipeline_end == 0) return;
+  for (const unsigned i : host_.owners()) {
+    host_.post(i, [client = session.id, timeout_ms](ClientHost& owner) {
+      owner.executor().stop_waiting_for_replicas(client, timeout_ms);
+    });
+  }
 }
 
 // The first place is ready and its bytes are out.
@@ -394,7 +431,6 @@ void Connection::move_ready_places() {
     head_ = 0;
     outstanding_bytes_ = 0;
     idle_since_ms_.reset();
-    pipeline.note_all_replies_sent();
     session.set(kStalled, false);
     if (!input_.empty() || !reading_) host_.clients().resume_later(*this);
     return;

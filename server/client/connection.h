@@ -21,7 +21,8 @@
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
 #include "server/client/gateway.h"
-#include "server/client/pipeline/pipeline.h"
+#include "server/client/input_arrivals.h"
+#include "server/client/pipeline/pipeline_driver.h"
 #include "server/client/reply_batch.h"
 #include "server/client/retryable_errors.h"
 #include "server/client/session.h"
@@ -46,7 +47,7 @@ class Connection {
   Session session;
   resp::Parser parser;
   PendingOperation operation;  // of the command that is being dispatched
-  Pipeline pipeline{session};
+  PipelineDriver pipeline{session};
 
   // Once: addresses, socket options, whether the client may be here at all.
   void open();
@@ -78,12 +79,8 @@ class Connection {
   uint64_t next_place() const { return first_place_ + (places_.size() - head_); }
   // The requests before it have been answered.
   uint64_t first_place() const { return first_place_; }
-  // Returns nullptr unless the request is unanswered. Precondition: the place has been opened.
-  EffectOrder::Step* unanswered_step(uint64_t number) {
-    return number >= first_place_ && place(number).command.spec != nullptr ? &place(number).command.step : nullptr;
-  }
   // A reply to come.
-  uint64_t open_place(WaitingCommand&& command);
+  uint64_t open_place(const RequestStep& step, WaitingCommand&& command);
   int64_t waited_ns(uint64_t number) { return place(number).command.waited_ns(); }
   // Call it before a command that follows outstanding ones: see retryable_errors.h.
   void next_command_writes(bool writes) { retryable_.next_command_writes(writes); }
@@ -188,7 +185,6 @@ class Connection {
     lmdb_store::Position position;
     uint64_t end;  // in bytes ever put out
   };
-  static constexpr size_t kMaxOutstanding = 1024;
   static constexpr size_t kMaxOutstandingBytes = 1 << 20;
   static constexpr size_t kMaxBatchBytes = 64 << 10;  // of replies that wait for the rest of their batch
   static constexpr size_t kMaxSentBytes = 512 << 10;  // per turn
@@ -201,6 +197,7 @@ class Connection {
   static void on_writable(evutil_socket_t, short, void* self);
   void receive();
   void take_held_input();
+  void note_arrival(size_t bytes);
   void receive_into_own(size_t bytes);
   bool received(ssize_t result);
   void receive_held_input();
@@ -215,7 +212,7 @@ class Connection {
   void want_reads(bool wanted);
   void want_writes(bool wanted);
   bool too_much_outstanding() const {
-    return outstanding() >= kMaxOutstanding || outstanding_bytes_ >= kMaxOutstandingBytes;
+    return outstanding() >= pipeline.max_requests() || outstanding_bytes_ >= kMaxOutstandingBytes;
   }
   resp::OutputBuffer& begin_reply_slowly();
   void end_reply_slowly();
@@ -229,6 +226,7 @@ class Connection {
   bool holds_immediate_errors() const;
   bool waits_for_rest_of_pipeline();
   void release_retryable_errors();
+  void limit_holding();
   void keep(Place& place, std::string_view reply);
   void note_output_growth();
   void note_progress();
@@ -243,6 +241,7 @@ class Connection {
   event* read_event_;
   event* write_event_ = nullptr;
   Timer pipeline_timer_;
+  Timer holding_timer_;  // for a held error at the first place
   ReplyBatch batch_;
   bool reading_ = false;
   bool ended_ = false;        // the client sends no more
@@ -252,6 +251,7 @@ class Connection {
   resp::OutputBuffer output_;
   size_t reply_begin_ = 0;    // in output_, of the reply that is being written
   resp::OutputBuffer input_;  // an incomplete command, or what came while none was taken
+  InputArrivals arrivals_;
 
   std::vector<Place> places_;  // from head_ on
   size_t head_ = 0;

@@ -52,6 +52,7 @@ size_t Dispatcher::process(Connection& connection, std::string_view input) {
   input_bytes_ = input.size();
   while (connection.takes_commands() && take_batch(connection, input, done)) {
   }
+  input_bytes_ = 0;
   StalledReads::input_consumed(connection.session, done);
   if (connection.has_output()) host_.clients().list_output(connection);
   return done;
@@ -200,8 +201,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   note_write(connection.session, spec, consistency.level);
   host_.count_keys(connection.session.database, spec, parsed.command);
   const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
-  if (!refuse_as_unavailable(connection, spec, parsed.command))
-    run_here(connection, spec, parsed.command, *parsed.shard, consistency);
+  run_here(connection, spec, parsed.command, *parsed.shard, consistency);
   return true;
 }
 
@@ -238,7 +238,6 @@ bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, c
   note_write(session, spec, consistency.level);
   host_.count_keys(session.database, spec, parsed.command);
   const OperationMeter::Dispatch measured = meter_.measure(connection, spec, consistency.level);
-  if (refuse_as_unavailable(connection, spec, parsed.command)) return true;
   if (verdict.kind == Kind::kRun) {
     connection.operation.started_ns = session.read_index.since_ns;
     run_here(connection, spec, parsed.command, shard, consistency, [&](Call& call) {
@@ -284,7 +283,8 @@ bool Dispatcher::admit(Connection& connection, Request& request, const Router::R
   const Pipeline::Verdict verdict = connection.pipeline.admit(
       step_, [&] { return route != nullptr ? queueing_of(session, request, step_) : Queueing::kNo; });
   queues_ = verdict == Pipeline::Verdict::kQueue;
-  if (verdict != Pipeline::Verdict::kStall && admit_publisher(connection, *request.spec, request.words)) return true;
+  if ((queues_ || verdict == Pipeline::Verdict::kStart) && admit_publisher(connection, *request.spec, request.words))
+    return true;
   queues_ = false;
   return false;
 }
@@ -299,22 +299,12 @@ bool Dispatcher::enqueue_if_waiting(Connection& connection, std::unique_ptr<Task
   return queues_;
 }
 
-[[gnu::always_inline]] inline bool Dispatcher::refuse_as_unavailable(Connection& connection, const CommandSpec& spec,
-                                                                     std::span<const std::string_view> words) {
-  if (connection.pipeline.outages().empty()) [[likely]]
-    return false;
-  const std::string reply(connection.pipeline.outages().refusal(step_));
-  if (!reply.empty())
-    connection.pipeline.repeat_error([&] { connection.deliver(open_place(connection, spec, words), 0, reply, 0); });
-  return !reply.empty();
-}
-
 uint64_t Dispatcher::open_place(Connection& connection, const CommandSpec& spec,
                                 std::span<const std::string_view> words) {
   const int64_t started_ns = watch_.lap_start_ns();
   watch_.lap_ns();
-  return connection.open_place(
-      {&spec, step_, started_ns, 0, host_.loggable_words(spec, words), host_.stats().large_request_bytes(words)});
+  return connection.open_place(step_, {&spec, step_.timeout_ms, started_ns, 0, host_.loggable_words(spec, words),
+                                       host_.stats().large_request_bytes(words)});
 }
 
 inline Shard* Dispatcher::local_shard(const CommandSpec& spec, std::span<const std::string_view> words) {
@@ -348,14 +338,14 @@ template <typename Run>
     std::unique_ptr<Task> task =
         begin_task(connection, request, shard.id(), words, session.origin(open_place(connection, spec, words)));
     task->state = std::move(state);
-    if (result.outcome == Outcome::kFetch && !shard.serves(consistency.level))
+    if (result.outcome == TaskOutcome::kFetch && !shard.serves(consistency.level))
       task->freshness.read_index_ticket = session.read_index.ticket;
     return host_.executor().proceed(std::move(task), std::move(result), {});
   }
   const std::string_view reply = out.view().substr(before);
   if (host_.observer != nullptr) [[unlikely]]
     host_.observer->evaluated(shard.id(), session.id, reply);
-  if (result.outcome == Outcome::kDone) [[likely]] {
+  if (result.outcome == TaskOutcome::kDone) [[likely]] {
     host_.account(spec, words, watch_.lap_ns(), reply, session.id, host_.index());
     close_if_over_limit(connection, reply);
     return connection.end_reply(out);
@@ -431,6 +421,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     const int64_t waited_ms = host_.turn().monotonic_now_ms() - host_.executor().gate().closed_since_ms();
     const bool gives_up = waited_ms > request.consistency.timeout_ms;
     gives_up ? checks_.reject(connection, kSlotsMovingError, &spec) : session.set(kPostponed);
+    if (gives_up) connection.pipeline.note_timeout(request.consistency.timeout_ms);
     return gives_up;
   }
   const bool is_promoted =
@@ -490,7 +481,6 @@ Result<Router::Route> Dispatcher::find_route(const Session& session, const Reque
 void Dispatcher::dispatch(Connection& connection, const Request& request, Result<Router::Route>& found) {
   feed_monitors(connection.session, *request.spec, connection.session.database, arguments_);
   if (!found) return checks_.reject(connection, found.error().message, request.spec);
-  if (refuse_as_unavailable(connection, *request.spec, request.words)) return;
   if (found->spans || queues_) return send_as_task(connection, request, *found);
   if (found->parts.empty()) return send_to_shard(connection, request, found->shard);
   scatter(connection, request, found->parts,
@@ -555,6 +545,7 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
   }
   Shard* const shard = host_.executor().shard(id);
   if (shard != nullptr && !request.consistency.needs_task() && connection.session.audited.empty() &&
+      connection.pipeline.lost_ms() == 0 &&
       host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
     return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }

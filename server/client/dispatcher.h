@@ -46,6 +46,8 @@ class Dispatcher {
   // then wait for memory together, too.
   void prefetch(std::span<const Received> received);
 
+  // Inside process(), which views the connection's buffers.
+  bool is_busy() const { return input_bytes_ != 0; }
   resp::OutputBuffer& scratch() { return scratch_; }
   OperationMeter& meter() { return meter_; }
   StalledReads& stalled_reads() { return stalled_reads_; }
@@ -104,8 +106,6 @@ class Dispatcher {
   // Sets step_ and queues_. Returns false if the request may not begin yet, and has stalled the connection.
   bool admit(Connection& connection, Request& request, const Router::Route* route);
   bool admit_publisher(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
-  // Answers the command if its shard has just failed an earlier one of the pipeline.
-  bool refuse_as_unavailable(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
   uint64_t open_place(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words);
 
   static void note_write(Session& session, const CommandSpec& spec, Level level);
@@ -134,7 +134,7 @@ class Dispatcher {
   StalledReads stalled_reads_{host_};
   lmdb_store::Prefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
-  EffectOrder::Step step_;                       // of that command
+  RequestStep step_;                             // of that command
   bool queues_ = false;                          // that command joins the Pipeline's queue
   resp::OutputBuffer scratch_;
   Stopwatch watch_;

@@ -38,7 +38,9 @@ class Redirector {
   // Several times a second, so that commands which wait for a leader can time out.
   void resume_waiting();
 
-  bool has_leader(ShardId shard) const { return !shards_[shard].route.leader.empty(); }
+  std::string_view leader_of(ShardId shard) const {
+    return shard < shards_.size() ? shards_[shard].route.leader : std::string_view();
+  }
   bool leads(ShardId shard) const { return shards_[shard].route.leads; }
   // Whether scans, key counts and key events include the shard. With a single shard every node stands for the whole
   // keyspace, as a Redis replica does.

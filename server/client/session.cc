@@ -5,14 +5,15 @@
 namespace capstan {
 
 RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
-  return {{host.index(), part, id, place},
-          database,
-          protocol,
-          connection.max_reply_bytes(),
-          is_confined(),
-          wrote_alone,
-          no_touch,
-          has(kTracking)};
+  return {.reply_to = {host.index(), part, id, place},
+          .database = database,
+          .protocol = protocol,
+          .max_reply_bytes = connection.max_reply_bytes(),
+          .confined = is_confined(),
+          .wrote_weakly = wrote_alone,
+          .no_touch = no_touch,
+          .tracks_keys = has(kTracking),
+          .lost_ms = connection.pipeline.lost_ms()};
 }
 
 void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }

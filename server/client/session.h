@@ -43,8 +43,7 @@ enum SessionFlag : uint32_t {
   kLocalReads = 1u << 10,       // READONLY
   kClosing = 1u << 11,          // no command is taken; closed when the output is sent (or at once, if it is dead)
   kAwaitsReadIndex = 1u << 13,  // no command is taken before StalledReads resumes it
-  kQueueing = 1u << 14,         // new requests join the Pipeline's queue
-  kAwaitsQueue = 1u << 15,      // no command is taken before that queue is empty, or an error has been sent
+  kAwaitsQueue = 1u << 15,      // no command is taken before the Pipeline's queue is empty, or an error has been sent
   kSubscribed = 1u << 12,       // Session::subscriber is set
 };
 

@@ -3,7 +3,6 @@
 #pragma once
 
 #include "base/clock.h"
-#include "server/execution/request_order.h"
 #include "server/stats/command_log.h"
 #include "server/table/command.h"
 
@@ -11,7 +10,7 @@ namespace capstan {
 
 struct WaitingCommand {
   const CommandSpec* spec = nullptr;  // nullptr: it has been counted
-  EffectOrder::Step step;
+  int64_t timeout_ms = 0;
   int64_t started_ns = 0;
   int64_t blocked_ns = 0;  // when it began to wait for an element or the like; 0: it has not
   LoggedWords words;

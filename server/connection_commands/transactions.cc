@@ -86,16 +86,17 @@ void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
   host.deliver(task.reply_to, out.view(), 0);
 }
 
-// If the task ends at once on this worker, `reply_now` takes its reply, and its on_done is not called.
+// If the task ends at once on this worker, `reply_now` takes its reply, and its on_done is not called. A timeout
+// must not end it in that way, because the connection may have to hold the error (RetryableErrors).
 Outcome run_or_submit(ClientHost& host, std::unique_ptr<Task> task,
                       absl::FunctionRef<void(const Task&, std::string_view)> reply_now) {
-  if (host.executor().shard(task->shard) == nullptr) {
+  if (host.executor().shard(task->shard) == nullptr || task->lost_ms > 0) {
     host.submit_to_owner(std::move(task));
     return Outcome::kLater;
   }
   resp::OutputBuffer reply;
   CommandResult result = host.executor().try_now(*task, reply);
-  if (result.outcome == Outcome::kDone) {
+  if (result.outcome == TaskOutcome::kDone) {
     reply_now(*task, reply.view());
     return Outcome::kDone;
   }

@@ -230,7 +230,9 @@ class WaitForSettling : public Waiting {
       if (!error.empty()) return ask(done.shard);
       if (--unsettled_shards_ == 0) end();
     };
-    calls_.send(make_task(session_.origin(0), shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest()), on_reply,
+    RequestOrigin origin = session_.origin(0);
+    origin.lost_ms = 0;  // each attempt has its own timeout
+    calls_.send(make_task(origin, shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest()), on_reply,
                 &submit_if_unsettled);
   }
 

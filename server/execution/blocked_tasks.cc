@@ -50,7 +50,9 @@ bool BlockedTasks::has_waiters(Database database, std::string_view name,
   Key key{database, std::string(name), ElementKind::kPosition};
   if (const auto list = queues_.find(key); list != queues_.end()) {
     for (const Turn& turn : list->second.turns) {
-      if (const Task& task = *tasks_.at(turn); task.spec->is(kMovesElement)) visit_destination(task.words()[2]);
+      // A probe moves nothing. It wakes a transaction, which waits for the run's locks.
+      if (const Task& task = *tasks_.at(turn); task.spec->is(kMovesElement) && !task.blocking->probe_waited_ms)
+        visit_destination(task.words()[2]);
     }
     return true;
   }

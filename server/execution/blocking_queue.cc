@@ -72,9 +72,9 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     reply_.clear();
     CommandResult result = runner_.run(*task, shard, reply_);
     state.woken_by.reset();  // the task may outlive `key`
-    if (result.outcome == Outcome::kWait) defer_behind_lock(key, shard);
-    if (result.outcome == Outcome::kBlock) blocked_.schedule_claim(*task, key, host_.turn.monotonic_now_ms());
-    if (result.outcome == Outcome::kBlock || result.outcome == Outcome::kWait) continue;
+    if (result.outcome == TaskOutcome::kWait) defer_behind_lock(key, shard);
+    if (result.outcome == TaskOutcome::kBlock) blocked_.schedule_claim(*task, key, host_.turn.monotonic_now_ms());
+    if (result.outcome == TaskOutcome::kBlock || result.outcome == TaskOutcome::kWait) continue;
     std::unique_ptr<Task> served = blocked_.take(turn);
     woke_probe |= competes && served->blocking->probe_waited_ms && !reply_.view().starts_with('-');
     rerun_copies(*served);
@@ -112,8 +112,8 @@ void BlockingQueue::end(std::unique_ptr<Task> task, Unblock how) {
 }
 
 void BlockingQueue::reply(std::unique_ptr<Task> task, CommandResult&& result) {
-  if (result.outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply_.view(), std::move(result));
-  CHECK(result.outcome == Outcome::kDone);
+  if (result.outcome == TaskOutcome::kHeld) return pending_.hold(std::move(task), reply_.view(), std::move(result));
+  CHECK(result.outcome == TaskOutcome::kDone);
   replies_.complete(std::move(task), reply_.view());
 }
 

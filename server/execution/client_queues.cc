@@ -7,18 +7,25 @@
 
 namespace capstan {
 
-void ClientQueues::push(std::unique_ptr<Task> task, int64_t now_ms) {
-  task->parked_since_ms = now_ms;
+// A request that has waited at its connection goes before the later ones that have passed it, unless they are at work.
+bool ClientQueues::push(std::unique_ptr<Task> task) {
   ++tasks_;
   bytes_ += task->argument_bytes;
   Queue& queue = queues_[ClientShard(*task)];
-  queue.tasks.push_back(std::move(task));
+  auto next = queue.tasks.end();
+  const auto is_later = [&task](const Task& other) {
+    return other.reply_to.place > task->reply_to.place && !other.state;
+  };
+  while (task->was_queued && !queue.fetching && next != queue.tasks.begin() && is_later(**std::prev(next))) --next;
+  const bool is_first = next == queue.tasks.begin() && queue.expected_answers == 0;
+  queue.tasks.insert(next, std::move(task));
+  return is_first;
 }
 
 void ClientQueues::put_back(std::unique_ptr<Task> task, int64_t now_ms) {
   const ClientShard key(*task);
   // Time spent waiting for elements does not count towards the timeout.
-  if (task->has_blocked()) task->parked_since_ms = now_ms;
+  task->has_blocked() ? task->deadline.restart(now_ms) : task->deadline.end_grace();
   ++tasks_;
   bytes_ += task->argument_bytes;
   auto& waiting = queues_[key].tasks;

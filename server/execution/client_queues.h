@@ -19,8 +19,8 @@ class ClientQueues {
   size_t bytes() const { return bytes_; }  // the sum of Task::argument_bytes
   void clear() { queues_.clear(); }
 
-  // The caller says with one of the methods below what a new queue waits for.
-  void push(std::unique_ptr<Task> task, int64_t now_ms);
+  // Returns true if the task is the first of its queue. The caller then says with a method below what it waits for.
+  bool push(std::unique_ptr<Task> task);
   // Puts back a task that has had no effect, at its place in the client's order. It waits for wake().
   void put_back(std::unique_ptr<Task> task, int64_t now_ms);
   // Returns nullptr if the queue is gone, or waits for rows or for an answer.

@@ -5,7 +5,6 @@
 
 #include "server/execution/call_batches.h"
 #include "server/execution/task_tracing.h"
-#include "server/execution/timeout_restart.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/execution/transfer/transfer_driver.h"
 #include "server/execution/transfer/transfer_reporter.h"
@@ -37,15 +36,15 @@ Executor::Executor(const ExecutorHost& host, uint64_t seed)
       shards_(host_),
       gate_(host_, shards_),
       replies_(host_, shards_),
-      pending_(host_, shards_, queues_, replies_),
+      pending_(host_, shards_, queues_, replies_, timeouts_),
       sessions_(host_, shards_, pending_),
-      forwarder_(host_, shards_, queues_, replies_, sessions_, seed),
+      forwarder_(host_, shards_, queues_, replies_, sessions_, timeouts_, seed),
       admission_(host_, shards_, sessions_, forwarder_),
       follower_reads_(host_, shards_, sessions_, gate_, seed),
       read_grants_(host_, shards_, gate_),
       runner_(host_, sessions_, pending_, gate_),
       blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_),
-      transactions_(std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, gate_, seed)),
+      transactions_(std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, timeouts_, gate_, seed)),
       transfer_reporter_(std::make_unique<TransferReporter>(host_, shards_, gate_)),
       transfer_driver_(std::make_unique<TransferDriver>(transactions_->client())) {}
 
@@ -111,7 +110,8 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   if (!shards_.accepts(command.shard)) [[unlikely]]
     return refuse_for_closed_shard(as_task());
   Shard& shard = shards_[command.shard];
-  if (!runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client)) return submit(as_task());
+  if (command.lost_ms > 0 || !runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client))
+    return submit(as_task());
   std::unique_ptr<CommandState> state;
   scratch_.clear();
   resp::Writer writer = command.reply_writer(scratch_);
@@ -124,7 +124,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   host_.sink.note_evaluated(command.shard, command.reply_to.client, scratch_.view());
   host_.sink.account(*command.spec, arguments, watch.lap_ns(), scratch_.view(), command.reply_to.client,
                      command.reply_to.worker);
-  if (result.outcome == Outcome::kHeld)
+  if (result.outcome == TaskOutcome::kHeld)
     return hold(shard, command, command.consistency, scratch_.view(), std::move(result));
   host_.sink.deliver(command.reply_to, scratch_.view(), shard.keys_in(command.database));
 }
@@ -143,11 +143,25 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
   const bool here = !shard.clustered() || node == host_.nodes().me;
   task->pinned = !here || !shard.serves(Level::kLocal);
   const std::optional<unsigned> peer = here ? std::nullopt : host_.find_node(node);
+  start_deadline(*task);
   if (peer && host_.peers.connected(*peer)) return forwarder_.send(std::move(task), *peer);
   submit(std::move(task));
 }
 
+// Returns false if the task has used up its time at its connection. A LOCAL one may still run if it need not wait.
+bool Executor::start_deadline(Task& task) {
+  if (task.deadline.has_started()) return true;
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  task.deadline = {now_ms - task.lost_ms, task.consistency.timeout_ms};
+  if (RequestDeadline::is_too_late(std::exchange(task.lost_ms, 0), task.consistency.timeout_ms))
+    return task.level() == Level::kLocal && !task.consistency.write.is_set();
+  task.deadline.give_grace(now_ms);
+  return true;
+}
+
 CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
+  if (!start_deadline(task)) [[unlikely]]
+    return refuse_task(task, out, timeouts_.too_late_error());
   if (task.consistency.trace.sampled) [[unlikely]]
     task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote.has_value());
   const bool is_plain_command = task.as<OwnedArguments>() && !task.remote && !task.spans;
@@ -155,26 +169,16 @@ CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
                           !task.consistency.needs_task() &&
                           follower_reads_.offers(shards_[task.shard], *task.spec, task.consistency);
   task.freshness.read_index_ticket = is_offered ? follower_reads_.ticket() : 0;
-  return queues_.contains(ClientShard(task)) ? Outcome::kAgain : attempt(task, out);
+  return queues_.contains(ClientShard(task)) ? TaskOutcome::kAgain : attempt(task, out);
 }
 
 CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   Shard& shard = shards_[task.shard];
   std::unique_ptr<LockOwner> reservations = std::move(task.reservations);
-  if (lacks_earlier_writes(task)) [[unlikely]]
-    return Outcome::kFetch;
-  if (task.blocking->unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
-    write_unblocked(task.blocking->unblock, task.protocol, out);
-    return Outcome::kDone;
-  }
-  if (task.client_departed && waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) [[unlikely]]
-    return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
-  if (task.remote && forwarder_.has_broken_chain(task)) return Outcome::kForward;
-  if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
-  if (const std::optional<Outcome> held = pass_gate(task, out)) return *held;
-  if (task.freshness.read_index_ticket != 0) {
-    if (const std::optional<Outcome> outcome = read_at_follower(task, shard, out)) return *outcome;
-  }
+  std::optional<TaskOutcome> early = screen(task, out);
+  if (!early) early = pass_gate(task, out);
+  if (!early && task.freshness.read_index_ticket != 0) early = read_at_follower(task, shard, out);
+  if (early) return *early;
   using Kind = Admission::Verdict::Kind;
   const Admission::Verdict verdict = admission_.check(task);
   const bool is_delayed = verdict.kind == Kind::kWait || verdict.kind == Kind::kForward;
@@ -184,48 +188,77 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     shards_.wake(task.shard);
     return runner_.write_blindly(task, shard, out);
   }
-  if (is_delayed) {
-    if (task.is_run() && waited_ms(task) > transactions_->run_patience_ms()) return Outcome::kDone;  // as kReturned
-    if (has_waited(task, task.consistency.timeout_ms)) return refuse_task(task, out, admission_.timeout_error(task));
-    if (verdict.kind == Kind::kForward) return Outcome::kForward;
-    if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
-      follower_reads_.ask_for_commit(shard);
-    return Outcome::kWait;
-  }
-  if (const std::optional<Outcome> outcome = admit(task, shard, out)) return *outcome;
+  if (is_delayed) return delay(task, shard, verdict.kind == Kind::kForward, out);
+  if (const std::optional<TaskOutcome> outcome = admit(task, shard, out)) return *outcome;
   blocking_.serve();
   CommandResult result = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
   // Time spent in or behind a sliced command that advances does not count towards the timeouts.
-  if (result.outcome == Outcome::kAgain && shard.records().evaluation().locks().any_held() &&
-      waited_ms(task) >= restart_interval_ms(task))
-    restart_timeouts(host_, shard, queues_, task, host_.turn.monotonic_now_ms());
-  if (result.outcome == Outcome::kWait) result.outcome = await_lock(task, std::move(reservations), out);
+  if (result.outcome == TaskOutcome::kAgain && shard.records().evaluation().locks().any_held())
+    timeouts_.note_progress(task, host_.turn.monotonic_now_ms());
+  if (result.outcome == TaskOutcome::kWait) result.outcome = await_lock(task, std::move(reservations), out);
   return result;
 }
 
+// Returns nullopt unless the task's own history keeps it from running here.
+[[gnu::always_inline]] inline std::optional<TaskOutcome> Executor::screen(Task& task, resp::OutputBuffer& out) {
+  if (lacks_earlier_writes(task)) [[unlikely]]
+    return TaskOutcome::kFetch;
+  if (task.blocking->unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
+    write_unblocked(task.blocking->unblock, task.protocol, out);
+    return TaskOutcome::kDone;
+  }
+  if (task.client_departed && timeouts_.waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task))
+      [[unlikely]]
+    return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
+  if (task.remote && forwarder_.has_broken_chain(task)) return TaskOutcome::kForward;
+  if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
+  return std::nullopt;
+}
+
+// The task needs another node, a leader or a more recent state. A run has locks elsewhere, so it soon gives up.
+TaskOutcome Executor::delay(Task& task, Shard& shard, bool forwards, resp::OutputBuffer& out) {
+  if (const int64_t waited_ms = timeouts_.waited_ms(task); waited_ms > 0) {
+    const bool lacks_replica = admission_.lacks_replica(task);
+    const BranchRequest* const request = task.branch_request();
+    const bool is_of_run = task.is_run() || (request != nullptr && request->header.is_run && !request->calls.empty());
+    if (is_of_run && (lacks_replica || !forwards) && waited_ms > transactions_->run_patience_ms(shard))
+      return task.is_run() ? TaskOutcome::kReturned : refuse_task(task, out, kRunReturnedError);
+    if (lacks_replica) task.deadline.end_grace();
+    if (timeouts_.left_ms(task) < 0) return refuse_task(task, out, admission_.timeout_error(task));
+  }
+  if (forwards) return TaskOutcome::kForward;
+  if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
+    follower_reads_.ask_for_commit(shard);
+  return TaskOutcome::kWait;
+}
+
+TaskOutcome Executor::wait_or_fail(Task& task, resp::OutputBuffer& out, std::string_view error) {
+  return timeouts_.lock_time_left_ms(task) < 0 ? refuse_task(task, out, error) : TaskOutcome::kWait;
+}
+
 // Returns nullopt unless a split or merge is in the task's way.
-[[gnu::always_inline]] inline std::optional<Outcome> Executor::pass_gate(Task& task, resp::OutputBuffer& out) {
+[[gnu::always_inline]] inline std::optional<TaskOutcome> Executor::pass_gate(Task& task, resp::OutputBuffer& out) {
   const SlotGate::Verdict verdict = gate_.check(task);
   if (verdict == SlotGate::Verdict::kRun) [[likely]]
     return std::nullopt;
-  if (task.is_run()) return Outcome::kDone;  // as kReturned
+  if (task.is_run()) return TaskOutcome::kReturned;
   task.restart_long_read();
   task.freshness.read_index_ticket = 0;
-  if (verdict == SlotGate::Verdict::kReroute) return Outcome::kMoved;
-  if (is_overdue(task)) return refuse_task(task, out, kSlotsMovingError);
-  return admission_.must_forward(task) ? Outcome::kForward : Outcome::kWait;
+  if (verdict == SlotGate::Verdict::kReroute) return TaskOutcome::kMoved;
+  if (timeouts_.lock_time_left_ms(task) < 0) return refuse_task(task, out, kSlotsMovingError);
+  return admission_.must_forward(task) ? TaskOutcome::kForward : TaskOutcome::kWait;
 }
 
 // Returns nullopt if the task has to go to the leader after all.
-std::optional<Outcome> Executor::read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out) {
+std::optional<TaskOutcome> Executor::read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out) {
   using Kind = FollowerReads::Verdict::Kind;
   const FollowerReads::Verdict verdict =
       follower_reads_.check(shard, task.freshness.read_index_ticket, task.reply_to.client);
-  if (verdict.kind == Kind::kWait) return Outcome::kWait;
+  if (verdict.kind == Kind::kWait) return TaskOutcome::kWait;
   if (verdict.kind == Kind::kRun) {
     if (!reply_window().admits(task)) return throttle(task, out);
-    const Outcome outcome = runner_.read_at_follower(task, shard, verdict.now_ms, out);
-    if (outcome != Outcome::kForward) return outcome;
+    const TaskOutcome outcome = runner_.read_at_follower(task, shard, verdict.now_ms, out);
+    if (outcome != TaskOutcome::kForward) return outcome;
   }
   task.freshness.read_index_ticket = 0;
   return std::nullopt;
@@ -246,48 +279,43 @@ void Executor::reroute(std::unique_ptr<Task> task) {
 }
 
 // The shard serves the task's level. Returns nullopt if the task may be evaluated now.
-[[gnu::always_inline]] inline std::optional<Outcome> Executor::admit(Task& task, Shard& shard,
-                                                                     resp::OutputBuffer& out) {
+[[gnu::always_inline]] inline std::optional<TaskOutcome> Executor::admit(Task& task, Shard& shard,
+                                                                         resp::OutputBuffer& out) {
   if (shard.lock_gate().blocks_all() && (task.flags() & kChangeFeed) == 0) [[unlikely]] {
     task.restart_long_read();
-    return is_overdue(task) ? refuse_task(task, out, "LOADING the standby is installing a new copy") : Outcome::kWait;
+    return wait_or_fail(task, out, "LOADING the standby is installing a new copy");
   }
   if (writes_parked_ && task.writes()) {
     const bool overdue =
-        queues_.bytes() > kMaxWaitingBytes || waited_ms(task) > host_.turn.settings().overload_timeout_ms;
+        queues_.bytes() > kMaxWaitingBytes || timeouts_.waited_ms(task) > host_.turn.settings().overload_timeout_ms;
     return overdue ? refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up")
-                   : Outcome::kAgain;
+                   : TaskOutcome::kAgain;
   }
   // A long read that has begun holds a lock on its key, so it goes on.
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
-  if (task.spans) return Outcome::kSpan;
+  if (task.spans) return TaskOutcome::kSpan;
   if (is_strong_scan(task, shard) && shard.participant().table().delays_scan(task.freshness.prepared_before))
       [[unlikely]]
-    return is_overdue(task) ? refuse_task(task, out, "TRYAGAIN a transaction is still being committed")
-                            : Outcome::kWait;
-  if (task.branch_request() != nullptr && lets_waiters_pass(task, shard)) return Outcome::kAgain;
+    return wait_or_fail(task, out, "TRYAGAIN a transaction is still being committed");
+  if (task.branch_request() != nullptr && lets_waiters_pass(task, shard)) return TaskOutcome::kAgain;
   return std::nullopt;
 }
 
 // A command that has waited for a while keeps younger transactions away from its keys, so that they cannot starve it.
-Outcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out) {
+TaskOutcome Executor::await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out) {
   constexpr int64_t kReserveAfterMs = 10;
   Shard& shard = shards_[task.shard];
-  if (task.branch_request() != nullptr) return Outcome::kWait;  // it has its own patience
-  if (!reservations && waited_ms(task) >= kReserveAfterMs)
-    reservations = std::make_unique<LockOwner>(LockAge{(host_.turn.now_ms() - waited_ms(task)) * 1000});
+  if (task.branch_request() != nullptr) return TaskOutcome::kWait;  // it has its own patience
+  if (const int64_t waited_ms = timeouts_.waited_ms(task); !reservations && waited_ms >= kReserveAfterMs)
+    reservations = std::make_unique<LockOwner>(LockAge{(host_.turn.now_ms() - waited_ms) * 1000});
   const bool by_branch = shard.lock_gate().take_branch_conflict(reservations.get());
-  if (waited_ms(task) >= restart_interval_ms(task) && (!by_branch || shard.participant().table().works_in_slices())) {
-    const int64_t now_ms = host_.turn.monotonic_now_ms();
-    restart_timeouts(host_, shard, queues_, task, by_branch ? now_ms : shard.bulk_applier().last_progress_ms(now_ms));
-  }
-  if (is_overdue(task)) {
-    return refuse_task(task, out,
-                       by_branch ? "TRYAGAIN a transaction or a long script has locked the key" : kBulkWriteError);
-  }
-  task.reservations = std::move(reservations);
-  return Outcome::kWait;
+  if (const int64_t now_ms = host_.turn.monotonic_now_ms(); !by_branch || shard.participant().table().works_in_slices())
+    timeouts_.note_progress(task, by_branch ? now_ms : shard.bulk_applier().last_progress_ms(now_ms));
+  const TaskOutcome outcome = wait_or_fail(
+      task, out, by_branch ? "TRYAGAIN a transaction or a long script has locked the key" : kBulkWriteError);
+  if (outcome == TaskOutcome::kWait) task.reservations = std::move(reservations);
+  return outcome;
 }
 
 // A commit and the next call for the same key often arrive together. The commands that have waited run in between.
@@ -320,22 +348,20 @@ void Executor::span(std::unique_ptr<Task> task) {
   if (task->remote && task->level() != Level::kStrong)
     return encode_notice(*task, Answer::Outcome::kSpans, host_.peers.to_peer(task->remote->node));
   const ClientShard key(*task);
-  const int64_t now_ms = host_.turn.monotonic_now_ms();
   make_spanning(*task, host_.sink);
   ++task->spanning.edit().conversions;
-  if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
   task->elapsed_ns = 0;
-  queues_.put_back(std::move(task), now_ms);
+  queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
   if (converted_request_waits()) pending_.hold_up_queue(key);
   queues_.retry_soon(key);
 }
 
 // A calling node gives up after the timeout.
-Outcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
-  if (task.remote && has_waited(task, task.consistency.timeout_ms))
+TaskOutcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
+  if (task.remote && timeouts_.left_ms(task) < 0)
     return refuse_task(task, out, "OVERLOADED earlier replies are still on their way to the client's node");
   reply_window().wait(task);
-  return Outcome::kWait;
+  return TaskOutcome::kWait;
 }
 
 void Executor::client_departed(uint64_t client) {
@@ -346,44 +372,45 @@ void Executor::client_departed(uint64_t client) {
   }
 }
 
-int64_t Executor::waited_ms(const Task& task) const {
-  return task.parked_since_ms == 0 ? 0 : host_.turn.monotonic_now_ms() - task.parked_since_ms;
-}
-
-bool Executor::has_waited(const Task& task, int64_t timeout_ms) const {
-  return waited_ms(task) > timeout_ms &&
-         host_.turn.monotonic_now_ms() > host_.turn.extended_deadline(task.parked_since_ms + timeout_ms, timeout_ms);
+void Executor::stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms) {
+  for (const auto& shard : shards_.observe()) {
+    queues_.for_each({client, shard->id()}, [&](Task& task) {
+      if (task.deadline.timeout_ms() <= timeout_ms && !task.forwarded && admission_.lacks_replica(task))
+        task.deadline.expire(host_.turn.monotonic_now_ms());
+    });
+    queues_.retry_soon({client, shard->id()});
+  }
 }
 
 void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {
-  const Outcome outcome = result.outcome;
-  if (outcome == Outcome::kDone) return replies_.complete(std::move(task), reply);
-  if (outcome == Outcome::kHeld) return pending_.hold(std::move(task), reply, std::move(result));
-  if (outcome == Outcome::kBlock) return blocking_.block(std::move(task), result);
-  if (outcome == Outcome::kSpan) return span(std::move(task));
-  if (outcome == Outcome::kMoved) return reroute(std::move(task));
-  const std::optional<unsigned> node = outcome == Outcome::kForward ? forwarder_.destination(*task) : std::nullopt;
+  const TaskOutcome outcome = result.outcome;
+  if (outcome == TaskOutcome::kDone) return replies_.complete(std::move(task), reply);
+  start_deadline(*task);
+  if (outcome == TaskOutcome::kReturned) return replies_.complete(std::move(task), {});
+  if (outcome == TaskOutcome::kHeld) return pending_.hold(std::move(task), reply, std::move(result));
+  if (outcome == TaskOutcome::kBlock) return blocking_.block(std::move(task), result);
+  if (outcome == TaskOutcome::kSpan) return span(std::move(task));
+  if (outcome == TaskOutcome::kMoved) return reroute(std::move(task));
+  const std::optional<unsigned> node = outcome == TaskOutcome::kForward ? forwarder_.destination(*task) : std::nullopt;
   if (node) return forwarder_.send(std::move(task), *node);
   enqueue(std::move(task), outcome);
 }
 
-void Executor::enqueue(std::unique_ptr<Task> task, Outcome why) {
+void Executor::enqueue(std::unique_ptr<Task> task, TaskOutcome why) {
   const ClientShard key(*task);
-  const bool first = !queues_.contains(key);
-  if (!first) prefetch(*task);
+  if (queues_.contains(key)) prefetch(*task);
   task->argument_bytes = forwarded_bytes(*task);
-  queues_.push(std::move(task), host_.turn.monotonic_now_ms());
-  if (first) wait(key, why);
+  if (queues_.push(std::move(task))) wait(key, why);
 }
 
-void Executor::wait(const ClientShard& key, Outcome why) {
-  if (why == Outcome::kWait || why == Outcome::kForward) {
+void Executor::wait(const ClientShard& key, TaskOutcome why) {
+  if (why == TaskOutcome::kWait || why == TaskOutcome::kForward) {
     // A single node has no timer that wakes queues, and the reply window resumes its own.
     LockGate& guard = shards_[key.shard].lock_gate();
     if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all() || follows_transfer_) queues_.sleep(key);
     return;
   }
-  if (why == Outcome::kAgain) return queues_.retry_soon(key);
+  if (why == TaskOutcome::kAgain) return queues_.retry_soon(key);
   Task& task = *queues_.runnable_front(key);
   queues_.begin_fetch(key);
   if (!lacks_earlier_writes(task)) return shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
@@ -406,10 +433,12 @@ void Executor::run_queue(const ClientShard& key) {
   while (Task* const task = queues_.runnable_front(key)) {
     scratch_.clear();
     CommandResult result = attempt(*task, scratch_);
-    const Outcome outcome = result.outcome;
-    const std::optional<unsigned> node = outcome == Outcome::kForward ? forwarder_.destination(*task) : std::nullopt;
-    const bool stays = outcome == Outcome::kWait || outcome == Outcome::kFetch || outcome == Outcome::kAgain;
-    if (stays || (outcome == Outcome::kForward && !node)) return wait(key, outcome);
+    const TaskOutcome outcome = result.outcome;
+    const std::optional<unsigned> node =
+        outcome == TaskOutcome::kForward ? forwarder_.destination(*task) : std::nullopt;
+    const bool stays =
+        outcome == TaskOutcome::kWait || outcome == TaskOutcome::kFetch || outcome == TaskOutcome::kAgain;
+    if (stays || (outcome == TaskOutcome::kForward && !node)) return wait(key, outcome);
     node ? forwarder_.send(queues_.pop(key), *node) : proceed(queues_.pop(key), std::move(result), scratch_.view());
   }
 }
@@ -611,9 +640,9 @@ bool Executor::turn(int64_t now_ms) {
   return more;
 }
 
-void Executor::check_deadlines(int64_t now_ms) {
-  pending_.check_deadlines(now_ms);
-  forwarder_.check_deadlines(now_ms);
+void Executor::check_deadlines() {
+  pending_.check_deadlines();
+  forwarder_.check_deadlines();
   sessions_.forget_closed(queues_);
   queues_.wake();
 }

@@ -44,6 +44,7 @@ class Executor {
   // Returns nullptr if this worker has no such shard.
   Shard* shard(ShardId id) { return shards_.find(id); }
   TimerQueue& timers() { return timers_; }
+  Timeouts& timeouts() { return timeouts_; }
   SessionTracker& sessions() { return sessions_; }
   FollowerReads& follower_reads() { return follower_reads_; }
   TransactionManager& transactions() { return *transactions_; }
@@ -93,6 +94,8 @@ class Executor {
   // A local client has closed its connection, at least for sending. Its blocking command ends, and its commands no
   // longer wait for a leader: the client may have timed out and sent them again. Not to be called from a ReplySink.
   void client_departed(uint64_t client);
+  // The client's tasks that wait for a leader or a replica fail now, unless they have a longer timeout.
+  void stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms);
 
   // --- blocking commands
   // These end the command of a local client, or another node's call, unless it has been served.
@@ -150,7 +153,7 @@ class Executor {
   // Last: slices of background work. Returns true if there is more to do soon.
   bool turn(int64_t now_ms);
   // About ten times a second, in a cluster.
-  void check_deadlines(int64_t now_ms);
+  void check_deadlines();
   // Answers the queued tasks of this node's clients with the error.
   void fail_waiting_tasks(std::string_view error);
   // After ShardSet::retire_groups(), in every iteration: whether this node leads nothing and owes no answer, or has
@@ -162,35 +165,37 @@ class Executor {
   size_t waiting_tasks() const { return queues_.tasks(); }
 
  private:
+  bool start_deadline(Task& task);
   CommandResult attempt(Task& task, resp::OutputBuffer& out);
+  std::optional<TaskOutcome> screen(Task& task, resp::OutputBuffer& out);
+  TaskOutcome delay(Task& task, Shard& shard, bool forwards, resp::OutputBuffer& out);
+  TaskOutcome wait_or_fail(Task& task, resp::OutputBuffer& out, std::string_view error);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
-  std::optional<Outcome> pass_gate(Task& task, resp::OutputBuffer& out);
-  std::optional<Outcome> read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out);
+  std::optional<TaskOutcome> pass_gate(Task& task, resp::OutputBuffer& out);
+  std::optional<TaskOutcome> read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out);
   Result<> on_read_index_message(unsigned node, Shard& shard, std::span<const std::string_view> words);
   void wake_follower_reads();
   void reroute(std::unique_ptr<Task> task);
   std::optional<cluster::TransferReport> report_on_transfer();
-  std::optional<Outcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
-  Outcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
+  std::optional<TaskOutcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
+  TaskOutcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
   bool lets_waiters_pass(Task& task, Shard& shard);
   void retry_locked_out();
   bool lacks_earlier_writes(const Task& task) const;
   void span(std::unique_ptr<Task> task);
-  Outcome throttle(Task& task, resp::OutputBuffer& out);
+  TaskOutcome throttle(Task& task, resp::OutputBuffer& out);
   void refuse_for_closed_shard(std::unique_ptr<Task> task);
-  void enqueue(std::unique_ptr<Task> task, Outcome why);
-  void wait(const ClientShard& key, Outcome why);
+  void enqueue(std::unique_ptr<Task> task, TaskOutcome why);
+  void wait(const ClientShard& key, TaskOutcome why);
   void prefetch(Task& task);
   void run_queue(const ClientShard& key);
-  int64_t waited_ms(const Task& task) const;
-  bool has_waited(const Task& task, int64_t timeout_ms) const;
-  bool is_overdue(const Task& task) const { return has_waited(task, task.patience_ms()); }
 
   const ExecutorHost host_;
   TimerQueue timers_;
   ShardSet shards_;
   SlotGate gate_;
   ClientQueues queues_;
+  Timeouts timeouts_{host_, shards_, queues_};
   BlockedTasks blocked_;
   TaskReplies replies_;
   PendingReplies pending_;

@@ -3,7 +3,6 @@
 #pragma once
 
 #include <algorithm>
-#include <atomic>
 #include <memory>
 #include <optional>
 #include <span>
@@ -52,21 +51,6 @@ class TurnContext {
     return monotonic_now_ms_;
   }
   void end() { begun_ = false; }
-
-  // `last_ms` says when some node was last in a long computation (cluster::LoopMonitor).
-  void watch_computations(const std::atomic<int64_t>& last_ms) { last_computation_ms_ = &last_ms; }
-  int64_t last_computation_ms() const {
-    return last_computation_ms_ != nullptr ? last_computation_ms_->load(std::memory_order_relaxed) : 0;
-  }
-  // Returns the deadline of a request. Its timeout starts again while a node computes, because the request may be that
-  // computation or wait behind it. Short timeouts do not: their clients may resend a command that is unanswered.
-  int64_t extended_deadline(int64_t deadline_ms, int64_t timeout_ms) const {
-    constexpr int64_t kLongestFixedTimeoutMs = 3000;
-    constexpr int64_t kLongestExtensionMs = 60'000;
-    const int64_t computed_ms = last_computation_ms();
-    if (computed_ms == 0 || timeout_ms <= kLongestFixedTimeoutMs) return deadline_ms;
-    return deadline_ms + std::clamp<int64_t>(computed_ms + timeout_ms - deadline_ms, 0, kLongestExtensionMs);
-  }
 
   // A call without a command. The shard that runs it sets its evaluation.
   Call make_call(resp::Writer& writer) {
@@ -119,7 +103,6 @@ class TurnContext {
   Router router_;
   ProtocolVersion protocol_version_ = kNewestProtocol;
   ScriptEngine* scripts_ = nullptr;
-  const std::atomic<int64_t>* last_computation_ms_ = nullptr;
   bool begun_ = false;
   int64_t now_ms_ = 0;
   int64_t monotonic_now_ms_ = 0;
@@ -155,6 +138,10 @@ class ReplySink {
   virtual void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) = 0;
   // Calls `done` on this worker with SessionTracker::unsettled_writes() of all workers.
   virtual void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) = 0;
+  // The leader of any worker's shard; empty if none is reachable.
+  virtual std::string_view leader_of(ShardId shard) const = 0;
+  // On a single node every shard has one.
+  virtual bool has_leader(ShardId shard) const = 0;
   // The run will commit. Its replies follow later.
   virtual void run_decided(const ReplyAddress& run) = 0;
   // The task has begun to wait for elements.

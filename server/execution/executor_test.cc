@@ -103,8 +103,8 @@ struct SilentNodes : Nodes {
 
 BOOST_AUTO_TEST_CASE(client_queues_put_a_task_back_at_its_place) {
   ClientQueues queues;
-  queues.push(task_at(1, 3), 1);
-  queues.push(task_at(2, 1), 1);
+  queues.push(task_at(1, 3));
+  queues.push(task_at(2, 1));
   queues.put_back(task_at(1, 1), 1);
   queues.put_back(task_at(1, 2), 1);
   BOOST_TEST((queues.bytes() == 40 && !queues.any_ready()));
@@ -120,7 +120,7 @@ BOOST_AUTO_TEST_CASE(client_queues_put_a_task_back_at_its_place) {
 BOOST_AUTO_TEST_CASE(client_queues_wait_for_both_rows_and_answers) {
   ClientQueues queues;
   const ClientShard key(1, 0);
-  queues.push(task_at(1, 1), 1);
+  queues.push(task_at(1, 1));
   queues.begin_fetch(key);
   BOOST_TEST(!queues.runnable_front(key));
   queues.expect_answer(key);
@@ -200,33 +200,6 @@ BOOST_FIXTURE_TEST_CASE(pending_replies_time_out_without_delaying_other_quorums,
   BOOST_TEST(call(leader, "EVENTUAL W ALL", "lpush a x").starts_with("-WRONGTYPE"));
   BOOST_TEST(all.empty());
   BOOST_TEST(await(all).starts_with("-NOREPLICAS 2 of 3"));
-}
-
-BOOST_FIXTURE_TEST_CASE(turn_context_extends_long_timeouts_while_a_node_computes, SilentNodes) {
-  static std::array<std::atomic<int64_t>, 2> computed_ms;  // each node has its own clock
-  const SimulatedNode* const nodes[] = {leader, follower};
-  const auto compute_for_seconds = [&](int seconds) {
-    while (seconds-- > 0) {
-      pass_ms(1000);
-      for (size_t i = 0; i < computed_ms.size(); ++i) {
-        cluster.interrupt(*nodes[i]).node().owner(0).host().turn().watch_computations(computed_ms[i]);
-        computed_ms[i] = monotonic_ms();
-      }
-    }
-  };
-  isolate(third);
-  const std::string& held = send(leader, "EVENTUAL W ALL", "incr a", 2);
-  const std::string& queued = send(follower, "EVENTUAL R ALL", "get a", 3);
-  const std::string& brief = send(leader, "EVENTUAL W ALL TIMEOUT 3000", "incr b", 4);
-  compute_for_seconds(8);
-  BOOST_TEST(brief.starts_with("-NOREPLICAS"));
-  BOOST_TEST(held + queued == "");
-  pass_ms(5500);
-  BOOST_TEST((held.starts_with("-NOREPLICAS") && queued.starts_with("-NOREPLICAS")), held << queued);
-
-  const std::string& starved = send(leader, "EVENTUAL W ALL", "incr a", 2);
-  compute_for_seconds(66);
-  BOOST_TEST(starved.starts_with("-NOREPLICAS"));
 }
 
 BOOST_FIXTURE_TEST_CASE(pending_replies_tell_unknown_outcomes_from_replaced_entries, SilentNodes) {

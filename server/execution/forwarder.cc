@@ -7,7 +7,6 @@
 #include "base/mutant.h"
 #include "server/acl/user.h"
 #include "server/execution/call_batches.h"
-#include "server/execution/timeout_restart.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/table/key_positions.h"
 
@@ -23,18 +22,8 @@ constexpr std::string_view kNoAnswerError =
 constexpr std::string_view kOvertakenError =
     "TRYAGAIN the reply was lost, and a later write of this connection may have taken effect";
 
-// How long the answer to a call may take.
-int64_t call_patience_ms(const Task& task) {
-  constexpr int64_t kFirstReadMs = 1000;
-  constexpr int64_t kQuorumGraceMs = 500;
-  const Consistency& consistency = task.consistency;
-  // The coordinator's own timeout error says more than ours would.
-  const bool uses_quorum = consistency.write.is_set() || consistency.read.is_set();
-  const int64_t patience_ms = consistency.timeout_ms + (uses_quorum ? kQuorumGraceMs : 0);
-  // A weak read is tried at another replica, once.
-  const bool may_retry = task.level() != Level::kStrong && !task.writes() && !task.forwarded;
-  return may_retry ? std::min(patience_ms, kFirstReadMs) : patience_ms;
-}
+// After this time, a weak read is tried at another replica, once.
+constexpr int64_t kFirstReadMs = 1000;
 
 // Returns the lowest protocol version that has all the task's commands. An older node would not answer the call.
 ProtocolVersion needed_protocol(const Task& task) {
@@ -89,18 +78,34 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     task->consistency.trace.sampled = supports(version, Capability::kTracing);
   }
   shard.share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
-  MessageBuffer& out = host_.peers.buffer_for(node);
-  if (!supports(version, Capability::kBatches) ||
-      !batch_call(id, *task, out, supports(version, Capability::kCallChains)))
-    encode_call(id, *task, now_ms, out.messages());
+  encode(id, *task, version, host_.peers.buffer_for(node));
   host_.sink.count_forwarded();
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
-  const int64_t patience_ms = call_patience_ms(*task);
-  task->forwarded = true;
-  if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
+  const bool may_retry = !std::exchange(task->forwarded, true) && task->level() != Level::kStrong && !task->writes();
   if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
   sessions_.call_sent(*task, node, id);
-  calls_.emplace(id, SentTask{std::move(task), node, now_ms + patience_ms, patience_ms});
+  calls_.emplace(id, SentTask{std::move(task), node, may_retry ? now_ms + kFirstReadMs : INT64_MAX});
+}
+
+// The call's timeout is the time that is left. Short waits are ignored, because a batch has one timeout for all calls.
+void Forwarder::encode(uint64_t id, Task& task, ProtocolVersion version, MessageBuffer& out) {
+  constexpr int64_t kShortWaitMs = 20;
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  const int64_t timeout_ms = task.consistency.timeout_ms;
+  task.deadline.give_grace(now_ms);
+  if (timeouts_.waited_ms(task) > kShortWaitMs)
+    task.consistency.timeout_ms = std::min(timeouts_.left_ms(task), timeout_ms);
+  if (!supports(version, Capability::kBatches) ||
+      !batch_call(id, task, out, supports(version, Capability::kCallChains)))
+    encode_call(id, task, now_ms, out.messages());
+  task.consistency.timeout_ms = timeout_ms;
+}
+
+// The other node's error for a missed quorum says more than ours would, so we wait for it a little longer.
+bool Forwarder::is_overdue(const SentTask& sent) const {
+  if (host_.turn.monotonic_now_ms() > sent.lost_at_ms) return true;
+  const bool uses_quorum = sent.task->consistency.write.is_set() || sent.task->consistency.read.is_set();
+  return !sent.blocked && timeouts_.left_ms(*sent.task) + (uses_quorum ? RequestDeadline::kGraceMs : 0) < 0;
 }
 
 void Forwarder::refuse(const Task& task) {
@@ -132,10 +137,8 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
   if (answer.outcome == Answer::Outcome::kDecided) return host_.sink.run_decided(sent->second.task->reply_to);
   if (answer.outcome == Answer::Outcome::kRunning) {
-    sent->second.deadline_ms += answer.more_ms;
-    int64_t& since_ms = sent->second.task->parked_since_ms;  // in case the task is sent back
-    since_ms = std::min(since_ms + answer.more_ms, host_.turn.monotonic_now_ms());
-    return restart_timeouts_behind(host_, shards_[sent->second.task->shard], queues_, *sent->second.task);
+    if (sent->second.lost_at_ms != INT64_MAX) sent->second.lost_at_ms += answer.more_ms;
+    return timeouts_.postpone(*sent->second.task, answer.more_ms);
   }
   std::unique_ptr<Task> task = take_call(sent);
   if (answer.outcome == Answer::Outcome::kSpans) {
@@ -175,7 +178,7 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   }
   if (!answer.more.empty()) task.awaited().resume_point = answer.more[0];
   sent.blocked = true;
-  sent.deadline_ms = INT64_MAX;
+  sent.lost_at_ms = INT64_MAX;
   blocked_calls_[ClientShard(task)] = id;
   host_.sink.task_blocked(task);
   if (task.blocking->unblock != Unblock::kNo) send_unblock(node, id, task.blocking->unblock);
@@ -237,9 +240,9 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   for (auto& [id, sent] : calls_) {
     if (!at_old_leader(sent)) continue;
     if (sent.blocked) {
-      sent.deadline_ms = now_ms + sent.task->consistency.timeout_ms;  // for the old leader to send it back
+      sent.lost_at_ms = now_ms + sent.task->consistency.timeout_ms;  // for the old leader to send it back
     } else if (!is_lost(sent) && !std::exchange(sent.handed_over, true)) {
-      if (!has_stepped_down(sent.node, shard)) sent.deadline_ms = std::min(sent.deadline_ms, now_ms + kLastAnswerMs);
+      if (!has_stepped_down(sent.node, shard)) sent.lost_at_ms = std::min(sent.lost_at_ms, now_ms + kLastAnswerMs);
       queues_.expect_answer(ClientShard(*sent.task));
     }
   }
@@ -249,9 +252,9 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   });
 }
 
-void Forwarder::check_deadlines(int64_t now_ms) {
-  fail_calls([this, now_ms](const SentTask& sent) {
-    if (!is_overdue(sent, now_ms)) return false;
+void Forwarder::check_deadlines() {
+  fail_calls([this](const SentTask& sent) {
+    if (!is_overdue(sent)) return false;
     silent_.insert(sent.node);
     return true;
   });
@@ -266,7 +269,7 @@ void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   std::sort(ids.begin(), ids.end());  // the clients' order
   for (const uint64_t id : ids) {
     const auto sent = calls_.find(id);
-    const bool is_late = is_overdue(sent->second, host_.turn.monotonic_now_ms());
+    const bool is_late = is_overdue(sent->second);
     std::unique_ptr<Task> task = take_call(sent);
     if (!task->is_repeatable()) {
       const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;

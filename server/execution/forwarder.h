@@ -29,12 +29,13 @@ class Forwarder {
  public:
   // `seed` differs at every start, so that no answer to an earlier process matches a call of this one.
   Forwarder(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
-            SessionTracker& sessions, uint64_t seed)
+            SessionTracker& sessions, Timeouts& timeouts, uint64_t seed)
       : host_(host),
         shards_(shards),
         queues_(queues),
         replies_(replies),
         sessions_(sessions),
+        timeouts_(timeouts),
         last_call_(seed >> (64 - kCallNumberBits + 1)) {}
 
   // Where to send a task after kForward; nullopt: no node can take it yet. Another node's task goes back to that node.
@@ -57,7 +58,7 @@ class Forwarder {
   void on_announcement(unsigned node, ShardId shard, bool serves);
   // `after_silence`: the previous leader has not been heard for a while. Unless it has stepped down, its calls fail.
   void on_new_leader(ShardId shard, bool after_silence);
-  void check_deadlines(int64_t now_ms);
+  void check_deadlines();
 
   // Ends the client's blocking command on another node. Returns false if it has none there.
   bool unblock(const ClientShard& key, Unblock how);
@@ -73,18 +74,16 @@ class Forwarder {
   struct SentTask {
     std::unique_ptr<Task> task;
     unsigned node;
-    int64_t deadline_ms;
-    int64_t patience_ms;
-    bool blocked = false;      // it waits there for elements
-    bool handed_over = false;  // that node no longer leads, but will report the outcome
+    int64_t lost_at_ms = INT64_MAX;  // from then on the node counts as lost, even before the task's deadline
+    bool blocked = false;            // it waits there for elements
+    bool handed_over = false;        // that node no longer leads, but will report the outcome
   };
 
   using Calls = absl::flat_hash_map<uint64_t, SentTask>;
 
   std::unique_ptr<Task> take_call(Calls::iterator sent);
-  bool is_overdue(const SentTask& sent, int64_t now_ms) const {
-    return now_ms > host_.turn.extended_deadline(sent.deadline_ms, sent.patience_ms);
-  }
+  bool is_overdue(const SentTask& sent) const;
+  void encode(uint64_t id, Task& task, ProtocolVersion version, MessageBuffer& out);
   bool has_stepped_down(unsigned node, ShardId shard) const;
   void on_blocked(const Answer& answer, unsigned node);
   void send_unblock(unsigned node, uint64_t id, Unblock how);
@@ -95,6 +94,7 @@ class Forwarder {
   ClientQueues& queues_;
   TaskReplies& replies_;
   SessionTracker& sessions_;
+  Timeouts& timeouts_;
   Calls calls_;
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
   absl::flat_hash_set<unsigned> stopping_;

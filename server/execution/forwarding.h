@@ -1,13 +1,15 @@
-// How a task travels to the node that leads its shard (of a LOCAL read: that holds it), and its outcome back, over the
+// How a task travels to the node that leads its shard (if weak: that has a replica), and its outcome back, over the
 // links between nodes (cluster/net/links.h). RESP arrays of bulk strings; numbers are decimal:
 //
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
+//                                                [import <id>]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
 //                                                [maxreply <bytes>] [notouch] [trace <traceparent>] [chain <id>]
 //                                                [caller <user> <permissions> <client info> | user <user>]
 //                                                [blocked <ms that it has waited for elements> [resume <point>]]
 //                                                [reach <flags>] [probe <ms that its command has waited>]
 //                                                [covered <n> (<first slot> <end>)ⁿ] (earlier <shard> <clock>)…
+//                                                (runid <first> <commands> <is MULTI> <client> <serial> <hash>)…
 //                                                then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
@@ -23,7 +25,7 @@
 //   answer 1 <id> spanned <positions> <weight> <seen> <reply> …    as done, of a transaction with locks
 //   answer 1 <id> running <ms>                                     long work; the answer may take so much longer
 //   answer 1 <id> decided                                          a run will commit; another answer will follow
-//   answer 1 <id> spans                                             a weak script has to be sent again as a transaction
+//   answer 1 <id> spans                                            a weak script has to be sent again as a transaction
 //   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
 //   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
 //   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
@@ -32,7 +34,7 @@
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
 // All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
 // `chain`, `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol
-// version 4. A run and its answer have the form of EXEC.
+// version 4, and `runid` Capability::kOpenRuns. A run and its answer have the form of EXEC.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

@@ -43,6 +43,8 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, Co
   if (transaction != nullptr ? transaction->aborted || transaction->refused : reply.starts_with('-')) wanted.write = {};
   if (task->remote && task->level() != Level::kStrong) task->remote->shown = shard.clocks().visible_at(task->level());
   Reply& held = add(shard, *task, wanted, reply, std::move(result));
+  if (!task->has_blocked()) held.deadline = task->deadline;
+  held.deadline.give_grace(host_.turn.monotonic_now_ms());
   held.task = std::move(task);
 }
 
@@ -52,11 +54,11 @@ void PendingReplies::hold_events(Shard& shard, CommandResult&& result) { add(sha
 void PendingReplies::publish_at_once(ShardId shard, CommandResult& result) {
   const bool raft = result.completion.kind == Completion::Kind::kRaft;
   if (holds_any(shard) && (raft ? by_shard_[shard]->unpublished > 0 : !by_shard_[shard]->for_sync.empty())) {
-    result.outcome = Outcome::kHeld;
+    result.outcome = TaskOutcome::kHeld;
     return;
   }
   published_at_once_ = publish(std::exchange(result.events, {}));
-  if (published_at_once_.delivered) result.outcome = Outcome::kHeld;
+  if (published_at_once_.delivered) result.outcome = TaskOutcome::kHeld;
 }
 
 void PendingReplies::hold_up_queue(const ClientShard& key) {
@@ -95,8 +97,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   reply.level = consistency.level;
   reply.write = consistency.write;
   reply.completion = completion;
-  reply.deadline_ms = host_.turn.monotonic_now_ms() + consistency.timeout_ms;
-  reply.timeout_ms = consistency.timeout_ms;
+  reply.deadline = {host_.turn.monotonic_now_ms(), consistency.timeout_ms};
   reply.bytes = bytes;
   const size_t held_bytes = bytes.size() + bytes_of(result.events);
   if (held_bytes >= ReplyWindow::kLargeReplyBytes)
@@ -196,7 +197,7 @@ void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally
 
 void PendingReplies::release_delivered(Shard& shard, std::deque<Reply>& queue) {
   while (!queue.empty()) {
-    const bool overdue = shard.clustered() && host_.turn.monotonic_now_ms() > queue.front().deadline_ms;
+    const bool overdue = shard.clustered() && host_.turn.monotonic_now_ms() > queue.front().deadline.end_ms();
     if (!*queue.front().publications.delivered && !overdue) return;
     Reply reply = std::move(queue.front());
     queue.pop_front();
@@ -212,7 +213,8 @@ void PendingReplies::release_queue(const Shard& shard, const Reply& reply) {
 void PendingReplies::send(Shard& shard, Reply& reply) {
   if (const Publications& publications = reply.publications; publications.delivered && !*publications.delivered) {
     // The command has taken effect, so its reply must reach a calling node in time.
-    reply.deadline_ms -= (reply.deadline_ms - host_.turn.monotonic_now_ms()) / 2;
+    const int64_t now_ms = host_.turn.monotonic_now_ms();
+    reply.deadline = {now_ms, (reply.deadline.end_ms() - now_ms) / 2};
     reply.window_hold = replies_.window().hold({reply.origin.reply_to.client, shard.id()}, reply.level,
                                                reply.bytes.size() + publications.bytes);
     return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
@@ -235,21 +237,21 @@ void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view messag
 
 // ---- deadlines
 
-void PendingReplies::check_deadlines(int64_t now_ms) {
+void PendingReplies::check_deadlines() {
   for (ShardId id = 0; id < by_shard_.size(); ++id) {
     ShardReplies* const held = by_shard_[id].get();
     if (held == nullptr) continue;
-    expire_uncommitted(shards_[id], held->for_commit, now_ms);
-    expire_uncommitted(shards_[id], held->for_read_index, now_ms);
-    for (QuorumQueue& queue : held->for_quorum) expire_unacknowledged(shards_[id], queue.replies, now_ms);
+    expire_uncommitted(shards_[id], held->for_commit);
+    expire_uncommitted(shards_[id], held->for_read_index);
+    for (QuorumQueue& queue : held->for_quorum) expire_unacknowledged(shards_[id], queue.replies);
   }
 }
 
 // A write's notifications stay in the queue, because its record may still commit.
-void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
+void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue) {
   std::vector<Reply> overdue;
   for (Reply& reply : queue) {
-    if (reply.only_events() || !is_overdue(reply, now_ms)) continue;
+    if (reply.only_events() || !is_overdue(shard, reply)) continue;
     Reply& taken = overdue.emplace_back(std::exchange(reply, Reply()));
     reply.completion = taken.completion;
     if (taken.completion.gate.wrote) reply.events.swap(taken.events);
@@ -264,10 +266,10 @@ void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue, 
   }
 }
 
-void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms) {
+void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queue) {
   std::vector<Reply> overdue;
   for (Reply& reply : queue) {
-    if (is_overdue(reply, now_ms)) overdue.push_back(std::exchange(reply, Reply()));
+    if (is_overdue(shard, reply)) overdue.push_back(std::exchange(reply, Reply()));
   }
   std::erase_if(queue,
                 std::mem_fn(&Reply::only_events));  // the emptied ones; this queue has no others without a client

@@ -11,15 +11,16 @@
 #include <string>
 #include <vector>
 
-#include "server/execution/client_queues.h"
 #include "server/execution/task_replies.h"
+#include "server/execution/timeouts.h"
 
 namespace capstan {
 
 class PendingReplies {
  public:
-  PendingReplies(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies)
-      : host_(host), shards_(shards), queues_(queues), replies_(replies) {}
+  PendingReplies(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
+                 const Timeouts& timeouts)
+      : host_(host), shards_(shards), queues_(queues), replies_(replies), timeouts_(timeouts) {}
 
   // These take the completion and the events from the result, whose outcome is kHeld.
   void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply,
@@ -36,7 +37,7 @@ class PendingReplies {
   // Sends the replies whose outcome is known.
   void release();
   // Answers overdue replies with errors.
-  void check_deadlines(int64_t now_ms);
+  void check_deadlines();
 
   // The client has a STRONG command on that shard that is evaluated but not complete.
   bool has_strong_command(const ClientShard& key) const;
@@ -60,9 +61,8 @@ class PendingReplies {
     bool holds_up_queue = false;
     Quorum write;
     Completion completion;
-    QuorumRound round = 0;  // 0: not begun
-    int64_t deadline_ms = 0;
-    int64_t timeout_ms = 0;
+    QuorumRound round = 0;     // 0: not begun
+    RequestDeadline deadline;  // taken over from the task, if there is one
     std::string bytes;
     ReplyWindow::Hold window_hold;
     std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
@@ -98,11 +98,11 @@ class PendingReplies {
   void release_completed(Shard& shard, std::deque<Reply>& queue);
   void end_strong_command(const Shard& shard, const Reply& reply);
   void release_acknowledged(Shard& shard, QuorumQueue& queue);
-  bool is_overdue(const Reply& reply, int64_t now_ms) const {
-    return now_ms > host_.turn.extended_deadline(reply.deadline_ms, reply.timeout_ms);
+  bool is_overdue(const Shard& shard, const Reply& reply) const {
+    return timeouts_.left_ms(reply.deadline, shard.id(), reply.level) < 0;
   }
-  void expire_uncommitted(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
-  void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue, int64_t now_ms);
+  void expire_uncommitted(Shard& shard, std::deque<Reply>& queue);
+  void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue);
   static QuorumStatus quorum_status(Shard& shard, const Reply& reply);
   void finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally);
   Publications publish(std::span<const Event> events);
@@ -115,6 +115,7 @@ class PendingReplies {
   const ShardSet& shards_;
   ClientQueues& queues_;
   TaskReplies& replies_;
+  const Timeouts& timeouts_;
   std::vector<std::unique_ptr<ShardReplies>> by_shard_;  // null until the shard holds its first reply
   Publications published_at_once_;                       // for the next reply that is held
 };

@@ -2,7 +2,7 @@
 // connection: held for a commit or a quorum, or in transit to another worker or node. While a count exceeds the window,
 // the commands that would add to it wait. Clients that have had no large reply lately resume first.
 //
-// Small replies are not counted, because a connection has at most 1024 outstanding. Belongs to the worker.
+// Small replies are not counted, because a connection has a limited number outstanding. Belongs to the worker.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>

@@ -53,8 +53,8 @@ class ShardActivity {
   // A timer may make a shard write to the journal too. The sync must then wake it, as after a use.
   void await_sync(ShardId id) { shards_[id].state = std::max(shards_[id].state, State::kUsedBefore); }
   // Ends the loop iteration of a shard that is awake. next_deadline() is called if it falls asleep.
-  template <typename Deadline>
-  void end_visit(ShardId id, lmdb_store::Position journal_end, Deadline next_deadline) {
+  template <typename RequestDeadline>
+  void end_visit(ShardId id, lmdb_store::Position journal_end, RequestDeadline next_deadline) {
     Activity& shard = shards_[id];
     if (shard.state != State::kDue) shard.journal_end = journal_end;
     shard.state = shard.state == State::kUsed ? State::kUsedBefore : State::kAsleep;

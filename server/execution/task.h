@@ -16,6 +16,7 @@
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
 #include "server/execution/lazy_part.h"
+#include "server/execution/request_deadline.h"
 #include "server/process/error_table.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/stats/task_trace.h"
@@ -47,6 +48,8 @@ struct RequestOrigin {
   bool no_touch = false;      // CLIENT NO-TOUCH: the request does not count as a use of its keys
   bool tracks_keys = false;   // CLIENT TRACKING: STRONG reads go to the leader, which invalidates their keys
   bool needs_leader = false;  // the dispatcher has decided against reading at this follower
+  bool was_queued = false;    // at its connection, where later requests may have passed it
+  int64_t lost_ms = 0;  // of its timeout, behind failed requests of its connection; 0 once it is in a RequestDeadline
 
   resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };
@@ -79,7 +82,7 @@ struct Transaction {
 // The commands of consecutive requests of one connection, as one transaction with locks (docs/model.md, "Runs").
 struct Run {
   enum class Ending : uint8_t {
-    kReturned,   // no effect: the connection sends the requests one by one, and ignores the reply
+    kReturned,   // no effect: the requests go back into their connection's queue
     kCommitted,  // the reply consists of the commands' replies, and then the error if a write quorum was missed
     kUncertain,  // it may have committed, and the reply is the error for its writes
   };
@@ -192,13 +195,11 @@ struct Task : RequestOrigin {
   // While it waits.
   std::unique_ptr<LockOwner> reservations;
   std::unique_ptr<CommandState> state;
-  int64_t parked_since_ms = 0;
+  RequestDeadline deadline;  // started by the first executor that gets the task
   size_t argument_bytes = 0;
   int64_t elapsed_ns = 0;
 
   Level level() const { return consistency.level; }
-  // How long the task may wait. Another node's call ends shortly before that node would give up and answer UNCERTAIN.
-  int64_t patience_ms() const { return consistency.timeout_ms - (remote ? consistency.timeout_ms / 5 : 0); }
   bool is_run() const { return std::holds_alternative<Run>(payload); }
   bool has_blocked() const { return blocking->since_ms != 0; }
   // Precondition: the command has returned Outcome::kBlock, here or on another node.

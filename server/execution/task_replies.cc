@@ -7,7 +7,7 @@
 
 namespace capstan {
 
-Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message) {
+TaskOutcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message) {
   if (Transaction* const transaction = task.as<Transaction>()) {
     transaction->refused = true;
     transaction->aborted = false;
@@ -15,7 +15,7 @@ Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view messag
   }
   if (Run* const run = task.as<Run>()) run->ending = failed_run_ending(task, classify_error(message));
   resp::Writer(out, task.protocol).error(message);
-  return Outcome::kDone;
+  return TaskOutcome::kDone;
 }
 
 void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out) {

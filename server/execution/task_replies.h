@@ -13,7 +13,7 @@ inline constexpr std::string_view kLeaderLostError =
     "UNCERTAIN the shard's leader was lost before the outcome was known: the command may have taken effect";
 
 // Writes an error as the task's whole reply, and returns kDone.
-Outcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message);
+TaskOutcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message);
 // The reply of a blocking command that was ended before it got anything; kNo: its time was up.
 void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out);
 inline constexpr std::string_view kUnblockedReply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK";

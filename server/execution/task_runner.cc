@@ -38,9 +38,9 @@ CommandResult TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicCo
   const Level level = consistency.level;
   CommandResult result =
       reads_disk_here ? shard.commands().run_at_once(call, level) : shard.commands().run(call, level);
-  if (result.outcome != Outcome::kDone) return result;
+  if (result.outcome != TaskOutcome::kDone) return result;
   if (consistency.write.is_set()) {
-    result.outcome = Outcome::kHeld;
+    result.outcome = TaskOutcome::kHeld;
   } else if (!result.events.empty()) {
     // A client that subscribes to its own notifications gets them before the reply.
     const std::string reply(out.view().substr(before));
@@ -56,9 +56,9 @@ CommandResult TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicCo
 CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
   shard.notices().set_caller(task.reply_to.client, task.level());
   CommandResult result = run_payload(task, shard, out);
-  const bool answers_peer = task.remote && task.level() != Level::kStrong && result.outcome == Outcome::kDone;
+  const bool answers_peer = task.remote && task.level() != Level::kStrong && result.outcome == TaskOutcome::kDone;
   if (answers_peer && shard.clocks().has_buffered_writes()) {
-    result.outcome = Outcome::kHeld;
+    result.outcome = TaskOutcome::kHeld;
     result.completion = {};
   }
   return result;
@@ -89,19 +89,19 @@ CommandResult TaskRunner::run_command(Task& task, Shard& shard, resp::OutputBuff
   const bool woken = task.has_blocked() && task.awaited().woken_by;
   CommandResult result = run_and_notify(shard, call, task.consistency, woken);
   task.elapsed_ns += watch.lap_ns();
-  if (result.outcome == Outcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
+  if (result.outcome == TaskOutcome::kHeld && task.state && task.state->holds_locks()) task.state.reset();
   if (result.replied()) host_.account(task, call, task.elapsed_ns, out.view().substr(before));
   return result;
 }
 
-Outcome TaskRunner::read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out) {
+TaskOutcome TaskRunner::read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out) {
   resp::Writer writer = task.reply_writer(out);
   Call call = host_.turn.make_call(task, writer);
   call.now_ms = now_ms;
   Stopwatch watch;
   const size_t before = out.size();
-  const Outcome outcome = shard.commands().read_at_follower(call);
-  if (outcome == Outcome::kDone) host_.account(task, call, watch.lap_ns(), out.view().substr(before));
+  const TaskOutcome outcome = shard.commands().read_at_follower(call);
+  if (outcome == TaskOutcome::kDone) host_.account(task, call, watch.lap_ns(), out.view().substr(before));
   return outcome;
 }
 
@@ -142,8 +142,8 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
 
 // A write with a quorum waits for it. Any other task that is done publishes its notifications now.
 void TaskRunner::hold_or_publish(const Task& task, CommandResult& result) {
-  if (result.outcome == Outcome::kDone && task.consistency.write.is_set()) result.outcome = Outcome::kHeld;
-  if (result.outcome == Outcome::kDone && !result.events.empty()) pending_.publish_at_once(task.shard, result);
+  if (result.outcome == TaskOutcome::kDone && task.consistency.write.is_set()) result.outcome = TaskOutcome::kHeld;
+  if (result.outcome == TaskOutcome::kDone && !result.events.empty()) pending_.publish_at_once(task.shard, result);
 }
 
 void TaskRunner::set_tracking_client(const TransactionHeader& header, Shard& shard) const {
@@ -201,7 +201,7 @@ void TaskRunner::count_holders(HoldersRequest& request, Shard& shard) {
 
 CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out) {
   resp::Writer writer(out, task.protocol);
-  CommandResult result(Outcome::kHeld);
+  CommandResult result(TaskOutcome::kHeld);
   const DatabaseMap map = *shard.quorums()->notice().databases();
   const Result<Dot> written = shard.quorums()->blind_writes()->write(host_.turn.now_ms(), [&](Evaluation& evaluation) {
     Result<> outcome;

@@ -27,7 +27,7 @@ class TaskRunner {
   // Precondition: the shard serves STRONG. Returns kDone or kHeld.
   CommandResult end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out);
   // See CommandRunner::read_at_follower().
-  Outcome read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out);
+  TaskOutcome read_at_follower(Task& task, Shard& shard, int64_t now_ms, resp::OutputBuffer& out);
   // Precondition: the shard takes blind writes, and the task has no other commands.
   CommandResult write_blindly(Task& task, Shard& shard, resp::OutputBuffer& out);
 

@@ -17,16 +17,16 @@ CommandResult run_traced(const ExecutorHost& host, TaskRunner& runner, Task& tas
   const uint64_t conflicts_before = shard.conflicts_read();
   trace.enter("evaluate");
   CommandResult result = runner.run(task, shard, out);
-  const Outcome outcome = result.outcome;
+  const TaskOutcome outcome = result.outcome;
   const bool wrote = result.record != nullptr;
   if (shard.conflicts_read() != conflicts_before || (wrote && task.spec != nullptr && task.spec->is(kResolvesSiblings)))
     trace.add_detail("conflict.resolve");
-  if (outcome == Outcome::kFetch) trace.enter("disk.read");
-  if (outcome == Outcome::kBlock) trace.enter("blocked");
-  const bool awaits_raft = outcome == Outcome::kHeld && result.completion.kind == Completion::Kind::kRaft;
+  if (outcome == TaskOutcome::kFetch) trace.enter("disk.read");
+  if (outcome == TaskOutcome::kBlock) trace.enter("blocked");
+  const bool awaits_raft = outcome == TaskOutcome::kHeld && result.completion.kind == Completion::Kind::kRaft;
   if (awaits_raft) {
     trace.enter(wrote ? "raft.commit" : "raft.read_index");
-  } else if (outcome == Outcome::kHeld) {
+  } else if (outcome == TaskOutcome::kHeld) {
     trace.enter(task.consistency.write.is_set() ? "quorum.write" : "journal.write");
   }
   if (wrote && (awaits_raft || host.turn.settings().append_fsync == Fsync::kAlways))

@@ -12,7 +12,7 @@
 // that cannot be written stops the node.
 //
 // In a cluster only the Raft leader evaluates STRONG commands, on applied and pending state, and a reply may have to
-// wait (Outcome::kHeld) until its record commits.
+// wait (TaskOutcome::kHeld) until its record commits.
 //
 // All methods are called on the owning worker's thread.
 #pragma once
@@ -143,7 +143,7 @@ class Shard {
   CommandResult transfer_step(std::string_view request, int64_t now_ms, resp::OutputBuffer& out);
 
   // --- rows
-  // After Outcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread, perhaps
+  // After TaskOutcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread, perhaps
   // before it returns.
   void fetch(std::function<void()> ready);
   // Starts to read the missing rows of a command that will run later.

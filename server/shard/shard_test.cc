@@ -86,7 +86,7 @@ struct World {
   // The reply to a command.
   std::string call(ShardId shard, std::initializer_list<std::string_view> words) {
     resp::OutputBuffer out;
-    BOOST_REQUIRE(run(shard, words, Level::kStrong, out).outcome == Outcome::kDone);
+    BOOST_REQUIRE(run(shard, words, Level::kStrong, out).outcome == TaskOutcome::kDone);
     return std::string(out.view());
   }
   CommandResult run(ShardId shard, std::initializer_list<std::string_view> words, Level level,
@@ -208,13 +208,13 @@ BOOST_AUTO_TEST_CASE(local_commands_see_nothing_of_what_is_pending_though_the_ke
   BOOST_REQUIRE(world.shards[0]->found(1, LogId{LogId::kAgreedBit | 1}, alone).ok());
   world.agree(0);
   resp::OutputBuffer out;
-  BOOST_TEST((world.run(0, {"SET", "k", "v"}, Level::kStrong, out).outcome == Outcome::kHeld));
+  BOOST_TEST((world.run(0, {"SET", "k", "v"}, Level::kStrong, out).outcome == TaskOutcome::kHeld));
   world.agree(0);
   world.stop_cleanly();
   world.start();
   world.agree(0);
-  BOOST_TEST((world.run(0, {"FLUSHDB"}, Level::kStrong, out).outcome == Outcome::kHeld));
-  BOOST_TEST((world.run(0, {"EXISTS", "k"}, Level::kLocal, out).outcome == Outcome::kFetch));
+  BOOST_TEST((world.run(0, {"FLUSHDB"}, Level::kStrong, out).outcome == TaskOutcome::kHeld));
+  BOOST_TEST((world.run(0, {"EXISTS", "k"}, Level::kLocal, out).outcome == TaskOutcome::kFetch));
 }
 
 BOOST_AUTO_TEST_CASE(the_flush_thread_frees_a_destroyed_shard) {
@@ -275,12 +275,12 @@ BOOST_AUTO_TEST_CASE(a_read_of_the_change_feed_waits_for_the_journals_sync) {
   const std::string present = to_bytes(backup::FeedCursor());
   const auto read = [&] { return world.run(0, {"changefeed", "read", "0", present, "0", "1"}, Level::kStrong, out); };
   const CommandResult held = read();
-  BOOST_REQUIRE(held.outcome == Outcome::kHeld);
+  BOOST_REQUIRE(held.outcome == TaskOutcome::kHeld);
   world.turn();
   BOOST_TEST((world.shards[0]->records().fate(held.completion) == ReplyFate::kOpen));
   BOOST_REQUIRE(world.journal->sync().ok());
   BOOST_TEST((world.shards[0]->records().fate(held.completion) == ReplyFate::kTrue));
-  BOOST_TEST((read().outcome == Outcome::kDone));
+  BOOST_TEST((read().outcome == TaskOutcome::kDone));
 }
 
 BOOST_AUTO_TEST_CASE(with_appendfsync_always_a_crash_of_the_system_takes_nothing_until_that_is_changed) {

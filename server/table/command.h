@@ -173,18 +173,15 @@ struct KeyOption {
 // Whether a command reaches the values of keys that it does not name. A user then needs that access to all keys.
 enum class AllKeys : uint8_t { kNo, kReads, kWrites };
 
+// How a command's function has ended. Only kDone comes with a reply. Shards and tasks have a TaskOutcome.
 enum class Outcome : uint8_t {
-  kDone,     // replied (exactly one reply was written)
-  kFetch,    // nothing replied, no effect: rows are missing (RowReader::missing); run again when they are in memory
-  kAgain,    // nothing replied yet: more work, in the next turn (Call::state keeps what is needed)
-  kLater,    // nothing replied: somebody else will (LaterReply)
-  kHeld,     // of a shard, not of commands: replied, but the reply may not leave yet (CommandResult)
-  kWait,     // not of commands: nothing replied; run again here when the replica has caught up, or a lock is released
-  kForward,  // not of commands: nothing replied; another node has to run it
-  kBlock,  // nothing replied, no effect: it waits for its keys (Call::state is an Awaited) and is run again when one of
-           // them gets elements
-  kSpan,   // of a script or EXEC: nothing replied, no effect; it has to run as a transaction with locks
-  kMoved,  // not of commands: nothing replied; the slots have moved, and the task has to be routed again
+  kDone,
+  kFetch,  // no effect: rows are missing (RowReader::missing); run it again when they are in memory
+  kAgain,  // more work follows in the next loop iteration, from Call::state
+  kWait,   // no effect: a key is locked
+  kBlock,  // no effect: run it again when one of its keys gets elements; Call::state is an Awaited
+  kSpan,   // no effect: the script has to run as a transaction with locks
+  kLater,  // only on a connection: a LaterReply will answer
 };
 
 // What a command that goes on over several turns keeps between them.

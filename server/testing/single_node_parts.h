@@ -52,8 +52,8 @@ struct SingleNodeParts {
   std::string run(std::vector<std::string_view> words, const RequestId* id = nullptr) {
     TestCall command(std::move(words));
     command.call.once = id;
-    const Outcome outcome = run(command).outcome;
-    CHECK(outcome == (command.out.empty() ? Outcome::kFetch : Outcome::kDone));
+    const TaskOutcome outcome = run(command).outcome;
+    CHECK(outcome == (command.out.empty() ? TaskOutcome::kFetch : TaskOutcome::kDone));
     return command.reply();
   }
   void write_journal() const { CHECK(state.journal->write().ok()); }

@@ -4,7 +4,7 @@ import contextlib
 import os
 
 from testbed.cluster import DEADLINE_S, fields
-from testbed.harness import wait_for
+from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.resharding import keys_in, slots_by_shard
 from testbed.resp import show
@@ -157,3 +157,14 @@ def test_a_shutdown_of_a_leader_is_only_a_pause(context):
         load.wait_for_growth(lambda: rounds, 2, "pipelines")
         assert cluster.leader.terminate() == 0
         load.wait_for_growth(lambda: rounds, 1, "pipelines")
+
+
+def test_a_pipeline_across_shards_stays_in_runs(context):
+    cluster = SlowCluster(context, {"shards": 4})
+    node = cluster.followers[0]
+    cluster.slow_down(200)
+    with node.connect() as client:
+        replies = client.pipeline([("INCR", "key%d" % number) for number in range(200)])
+    cluster.end_delays()
+    assert [reply.plain() for reply in replies] == [1] * 200
+    assert int(info(node, "transactions")["pipeline_run_requests"]) > 190

@@ -202,6 +202,15 @@ def test_a_push_for_a_waiting_blmove_stays_in_its_run(context):
         assert client.call("LRANGE", "{a}taken", 0, -1).plain() == [b"job"] and worker.read().value == b"job"
 
 
+def test_pushes_for_a_blmove_to_another_shard_stay_in_their_run(context):
+    node = nodes(context)[0]
+    with node.connect() as worker, node.connect() as client:
+        worker.send("BLMOVE", "{a}jobs", "{b}taken", "LEFT", "RIGHT", 0)
+        wait_for(lambda: info(node, "clients")["blocked_clients"] == "1", "it blocks")
+        in_runs(node, client, sets(20) + [("RPUSH", "{a}jobs", job) for job in ("first", "second")] + sets(20))
+        assert worker.read().value == b"first" and client.call("LRANGE", "{a}jobs", 0, -1).plain() == [b"second"]
+
+
 def test_a_request_that_returns_its_run_leaves_the_others_in_runs(context):
     node = nodes(context)[0]
     node.call("SET", "long", "x" * (5 << 20))

@@ -1,5 +1,5 @@
 // For the order `key`: finds the earlier requests of the other kind, STRONG or weak, that a request must follow
-// (EffectOrder::Step::follows_until). It knows keys by their hash, because a false match only costs a wait. It records
+// (RequestStep::follows_until). It knows keys by their hash, because a false match only costs a wait. It records
 // them only while the connection uses both kinds. Belongs to the connection.
 #pragma once
 
@@ -9,14 +9,14 @@
 #include <span>
 #include <vector>
 
-#include "server/execution/request_order.h"
+#include "server/client/pipeline/order_rule.h"
 #include "server/table/command.h"
 
 namespace capstan {
 
 class KeyOrder {
  public:
-  using Step = EffectOrder::Step;
+  using Step = RequestStep;
 
   // Starts to describe the request for `place`. The requests before `first_place` have been answered.
   void begin(const Step& step, uint64_t place, uint64_t first_place);

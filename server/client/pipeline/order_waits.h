@@ -6,15 +6,15 @@
 #include <cstdint>
 #include <utility>
 
-#include "server/execution/request_order.h"
+#include "server/client/pipeline/order_rule.h"
 
 namespace capstan {
 
 class OrderWaits {
  public:
   // Both return whether to call lap_ns().
-  bool add(const EffectOrder::Step& step) { return count(step, 1); }
-  bool remove(const EffectOrder::Step& step) { return count(step, -1); }
+  bool add(const RequestStep& step) { return count(step, 1); }
+  bool remove(const RequestStep& step) { return count(step, -1); }
 
   // Returns the time that was lost since the last call.
   int64_t lap_ns(int64_t now_ns, bool orders_by_key, bool has_queue) {
@@ -25,7 +25,7 @@ class OrderWaits {
   bool may_wait(bool has_queue) const { return since_ns_ != 0 || strong_ > 0 || has_queue; }
 
  private:
-  bool count(const EffectOrder::Step& step, int change) {
+  bool count(const RequestStep& step, int change) {
     if (step.is_strong()) strong_ += change;
     if (step.is_weak() && !step.is_plain_local_read()) weak_ += change;
     return weak_ > 0 || since_ns_ != 0;

@@ -1,127 +1,156 @@
-// Starts the requests of one connection in their order (request_order.h). A request that has to wait joins a queue, and
-// later ones pass it unless they must follow it. One that cannot be queued stops the connection's input. Queued STRONG
-// requests leave together as a run if that saves enough waits (docs/model.md, "Runs"). Belongs to the connection.
+// Decides when each request of a connection starts (order_rule.h). A request that has to wait is queued, and later ones
+// pass it unless they must wait too. Queued STRONG requests leave together as a run if that saves enough waits
+// (docs/model.md, "Runs"). A state machine without I/O or a clock: its Host sends what it starts.
 #pragma once
 
-#include <list>
+#include <absl/functional/function_ref.h>
+
 #include <optional>
 #include <set>
+#include <span>
+#include <vector>
 
-#include "server/client/pipeline/key_order.h"
-#include "server/client/pipeline/order_waits.h"
-#include "server/client/pipeline/pipeline_run.h"
+#include "server/client/pipeline/order_rule.h"
 #include "server/client/pipeline/run_policy.h"
-#include "server/client/pipeline/shard_outages.h"
-#include "server/client/session.h"
-#include "server/config/settings.h"
+#include "server/execution/task.h"
 
 namespace capstan {
 
+// Whether a request can be queued, and leave the queue as a part of a run.
+enum class Queueing : uint8_t { kNo, kAlone, kInRun };
+
 class Pipeline {
  public:
-  using Step = EffectOrder::Step;
-  enum class Verdict : uint8_t { kStart, kQueue, kStall };
-
-  explicit Pipeline(Session& session) : session_(session) {}
-
-  // CONSISTENCY ORDER. nullopt: as `pipeline-order` says.
-  void set_order(std::optional<PipelineOrder> order) { own_order_ = order; }
-  bool orders_by_key(const Settings& settings) const {
-    return own_order_.value_or(settings.pipeline_order) == PipelineOrder::kKey && settings.cluster;
-  }
-
-  // --- a new request
-  // Completes the step for the order `key`. An EXEC stands for the commands in the session's queue.
-  void describe_keys(Step& step, const CommandSpec& spec, std::span<const std::string_view> words,
-                     const Consistency* options = nullptr);
-  // False: the request may start without admit(), unless the session has the flag kQueueing.
-  bool may_wait(const Step& step) const { return must_wait(step) || !unsent_errors_.empty(); }
-  // After kQueue, pass the request to enqueue(). After kStall, the connection takes no input until it may ask again.
-  Verdict admit(const Step& step, absl::FunctionRef<Queueing()> queueing);
-  void enqueue(std::unique_ptr<Task> task, const Step& step);
-  ShardOutages& outages() { return outages_; }
-  // Answers a request with the error of an earlier one. Such a copy says nothing new about the shard.
-  void repeat_error(absl::FunctionRef<void()> answer);
-
-  // --- replies that come later
-  void expect_reply(const Step& step, uint64_t place);
-  // `held_bytes`: the input that has not been parsed.
-  void note_reply(const Step& step, uint64_t place, std::string_view reply, size_t held_bytes) {
-    if (waits_.remove(step)) count_waits();
-    if (reply.starts_with('-')) [[unlikely]]
-      note_error(step, place, reply, held_bytes);
-    if (!queue_.empty()) resume_later();
-  }
-  void note_all_replies_sent() {
-    earlier_.clear();
-    holds_input_ = false;
-  }
-  // The replies before `place` are about to be sent. Returns true if later writes wait for one of them.
-  bool note_sending(uint64_t place) { return !unsent_errors_.empty() && forget_errors_before(place); }
-  // The latest run will commit, so the next one may start.
-  void note_decision(uint64_t place);
-
-  // --- the queue
-  // Whether some requests may still have to be sent.
-  bool has_work() const { return !queue_.empty() || undecided_run_; }
-  // Starts what may start. Call it after each piece of input, and whenever the connection is resumed.
-  void advance() {
-    is_resuming_ = false;
-    if (!queue_.empty()) [[unlikely]]
-      start_requests();
-  }
-  // For a closing connection: queued requests, and those of a run that returns, get this error instead of running.
-  void refuse_queued(std::string_view error);
-
-  size_t memory_bytes() const { return keys_ ? keys_->memory_bytes() : 0; }
-  // Precondition: all requests have been answered.
-  void free_memory() {
-    if (keys_) keys_->free_memory();
-  }
-
- private:
-  using Queue = std::list<QueuedRequest>;
-  struct Plan {
-    size_t requests = 0;  // that fit into one run
-    bool pays = false;
-    bool will_grow = false;  // once a LOCAL read has been answered
+  // A command or MULTI block that has passed all checks, and has a place for its reply.
+  struct Request {
+    RequestStep step;
+    int64_t arrived_ms = 0;
+    int64_t lost_ms = 0;    // of its timeout, as of its last start or return
+    bool may_join = false;  // a run
+    // Only for the Host, while the request is queued.
+    SlotTable::Epoch table_epoch = 0;  // by which it was routed
+    std::unique_ptr<Task> task = nullptr;
   };
 
-  EffectOrder::Rules rules() const;
-  bool must_wait(const Step& step) const { return earlier_.is_active() && earlier_.must_wait(step, rules()); }
-  Verdict admit_in_order(const Step& step, absl::FunctionRef<Queueing()> queueing);
-  bool awaits_error(const Step& step, uint64_t place);
-  bool forget_errors_before(uint64_t place);
-  bool forms_runs() const;
-  bool waits_cost_commits() const;
-  void count_waits();
-  void note_error(const Step& step, uint64_t place, std::string_view reply, size_t held_bytes);
-  void resume_later();
-  void start_requests();
-  bool visit_requests();
-  bool is_postponed(QueuedRequest& request) const;
-  void start_alone(QueuedRequest request, const EffectOrder& earlier);
-  Plan plan_run() const;
-  bool start_run(size_t requests);
-  void end_run(PipelineRun& packed, Task& task, std::string_view replies, int64_t started_ms);
+  // refuse() and start() may answer requests before they return.
+  class Host {
+   public:
+    enum class Readiness : uint8_t { kReady, kPostponed, kRefused };
 
-  Session& session_;
-  std::optional<PipelineOrder> own_order_;
-  EffectOrder earlier_;             // covers all unanswered requests
-  std::unique_ptr<KeyOrder> keys_;  // from the first request in the order `key` on
-  ShardOutages outages_;
-  OrderWaits waits_;
-  Queue queue_;                            // by place
-  size_t queued_beside_runs_ = 0;          // at least those in the queue that no run can take
-  std::optional<uint64_t> undecided_run_;  // its place
+    virtual OrderRules rules() const = 0;
+    // It may route the request anew. kPostponed holds up the whole queue.
+    virtual Readiness prepare(Request& request) = 0;
+    // After kRefused, or else because the request has timed out.
+    virtual void refuse(Request request) = 0;
+    virtual void start(Request request) = 0;
+    // Has the errors of earlier writes sent. Returns false if this write need not wait for that.
+    virtual bool send_errors_before(const RequestStep& write) = 0;
+    virtual bool forms_runs() const = 0;
+    // Returns how many of the first requests can travel as one run.
+    virtual size_t count_fitting(std::span<Request* const> requests, size_t max_commands) const = 0;
+    virtual void start_run(std::vector<Request> requests) = 0;
+
+   protected:
+    ~Host() = default;
+  };
+
+  // After the last two, the connection takes no input until all requests are answered, or until the queue is empty and
+  // the errors are sent.
+  enum class Verdict : uint8_t { kStart, kQueue, kAwaitReplies, kAwaitQueue };
+  // A request has failed if the cause of its error lies outside it, as when its shard is silent or has no leader.
+  enum class Ending : uint8_t { kDone, kFailed, kShardFailed, kFailedAfterBlocking };
+
+  explicit Pipeline(Host& host) : host_(host) {}
+
+  // --- a new request
+  // False: the request may start without admit().
+  bool may_wait(const RequestStep& step) const {
+    return (queued_ | expects_run_ | unsent_errors_.size()) != 0 || must_wait(step);
+  }
+  Verdict admit(const RequestStep& step, absl::FunctionRef<Queueing()> queueing);
+  // For a request that is not answered at once. A second call for the same place does nothing.
+  void add(const RequestStep& step, uint64_t place, int64_t arrived_ms, int64_t now_ms);
+  // After kQueue and add(). The caller fills in `may_join` and the Host's fields.
+  Request& enqueue(uint64_t place);
+
+  // --- events
+  void note_reply(uint64_t place, Ending ending, int64_t now_ms);
+  // The replies before `place` are about to be sent. Returns true if later writes wait for one of them.
+  bool note_sending(uint64_t place);
+  // A run is named by the place of any of its requests. Once it is decided, the next one may start.
+  void note_decision(uint64_t run);
+  // Its requests are answered next.
+  void note_run_end(uint64_t run, int64_t took_ms);
+  void note_return(std::vector<Request> run, int64_t lost_ms);
+  // Starts what may start. Call it after new requests and after events.
+  void advance(int64_t now_ms);
+
+  // --- timeouts
+  // How much of its timeout a request has spent behind failed ones. Time behind those that succeed does not count.
+  int64_t lost_ms(int64_t arrived_ms) const {
+    return std::clamp<int64_t>(failed_at_ms_ - arrived_ms, 0, failed_for_ms_);
+  }
+  // The oldest request has failed after waiting so long.
+  void note_timeout(int64_t waited_ms, int64_t now_ms) {
+    failed_for_ms_ = waited_ms;
+    failed_at_ms_ = now_ms;
+  }
+
+  // Precondition: the request is unanswered.
+  const RequestStep& step(uint64_t place) const { return requests_[place - base_].step; }
+  // The connection takes no input while it has so many requests.
+  size_t max_requests() const { return 4 * run_size_.max_commands(); }
+  bool has_queue() const { return queued_ > 0; }
+  // Whether some requests may still have to be sent.
+  bool has_work() const { return has_queue() || undecided_run_; }
+  size_t memory_bytes() const { return requests_.capacity() * sizeof(Request); }
+  void free_memory() { requests_.shrink_to_fit(); }
+
+ private:
+  using Stage = RequestStep::Stage;
+  // One pass over the unanswered requests, in their order.
+  struct Visit {
+    OrderRules rules;
+    int64_t now_ms = 0;
+    EarlierSteps earlier = {};
+    bool may_plan = true;        // no request for runs is ahead, other than in a run
+    uint64_t planned_until = 0;  // no run pays that begins before this place
+    bool has_others_queued = false;
+  };
+  struct Plan {
+    std::vector<Request*> requests;
+    bool will_grow = false;  // once a LOCAL read has been answered, which is soon
+  };
+
+  uint64_t end_place() const { return base_ + requests_.size(); }
+  Request& at(uint64_t place) { return requests_[place - base_]; }
+  bool must_wait(const RequestStep& step) const { return !earlier_.empty() && earlier_.hold_up(step, host_.rules()); }
+  Verdict admit_in_order(const RequestStep& step, absl::FunctionRef<Queueing()> queueing);
+  bool awaits_error(const RequestStep& step, uint64_t place);
+  void count_lost_time(const Request& failed, Ending ending, int64_t now_ms);
+  int64_t lost_ms(const Request& request) const { return std::max(request.lost_ms, lost_ms(request.arrived_ms)); }
+  uint64_t failed_shards(const Request& request) const;
+  bool is_too_late(const Request& request) const;
+  bool visit_queued(Request& request, Visit& visit);
+  Request take(Request& request, Stage stage, int64_t now_ms);
+  Plan plan_run(OrderRules rules);
+  void start_run(const Plan& plan, int64_t now_ms);
+
+  Host& host_;
+  std::vector<Request> requests_;  // by place, from base_ on
+  uint64_t base_ = 0;
+  uint64_t oldest_ = 0;   // the first unanswered place
+  EarlierSteps earlier_;  // covers all unanswered requests, and perhaps some answered ones
+  size_t queued_ = 0;
+  bool has_others_queued_ = false;         // the queue may have requests that no run can take
+  std::optional<uint64_t> undecided_run_;  // its first place
   std::set<uint64_t> unsent_errors_;       // the places of failed STRONG writes
-  std::string refusal_;                    // from refuse_queued()
-  RunPolicy run_policy_;
-  unsigned expects_run_ = 0;  // after a run: for so many further requests
-  bool has_described_keys_ = false;
-  bool is_resuming_ = false;
-  bool holds_input_ = false;
-  bool repeats_error_ = false;
+  RunSize run_size_;
+  size_t expects_run_ = 0;       // after a run: for so many further requests
+  int64_t oldest_since_ms_ = 0;  // when the oldest request started, or became the oldest
+  int64_t failed_at_ms_ = 0;
+  int64_t failed_for_ms_ = 0;
+  uint64_t failed_shards_ = 0;  // during that time: a bit for each target, modulo 64
 };
 
 }  // namespace capstan

@@ -6,7 +6,7 @@
 #include "server/commands/data/common/scan_across_shards.h"
 #include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/coordinator.h"
-#include "server/execution/transactions/spanning_request.h"
+#include "server/execution/transactions/transaction_queue.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -42,14 +42,50 @@ bool merge_option(Option& merged, const Option& added, const Option& unset = {})
   return added == unset || merged == added;
 }
 
+// A request loses nothing by the options of others: if they cannot be met, the run returns, or only they get the error.
+bool merge_options(Consistency& merged, const Consistency& added) {
+  merged.session |= added.session;
+  return merge_option(merged.write, added.write) && merge_option(merged.read, added.read) &&
+         merge_option(merged.after, added.after) && merge_option(merged.max_age_ms, added.max_age_ms, int64_t{-1});
+}
+
+bool are_alike(const Task& first, const Task& other) {
+  return first.consistency.timeout_ms == other.consistency.timeout_ms && first.protocol == other.protocol &&
+         first.no_touch == other.no_touch && first.caller == other.caller && first.tracks_keys == other.tracks_keys;
+}
+
+bool has_all_leaders(const Pipeline::Request& request, ClientHost& host) {
+  if (request.step.target != RequestStep::kSeveralShards) return host.has_leader(request.step.target);
+  bool all = true;
+  request.task->for_each_command([&](const CommandSpec& spec, Database, Router::Words words) {
+    for_each_key(spec, words, [&](size_t i) { all &= host.has_leader(host.router().shard_of(words[i])); });
+    if (spec.scope == Scope::kEveryShard)
+      all &= std::ranges::all_of(host.slot_table().ranges(),
+                                 [&](const auto& each) { return host.has_leader(each.shard); });
+  });
+  return all;
+}
+
+// See RunHomes. `used` is one of the run's own shards.
+ShardId choose_home(ClientHost& host, ShardId used) {
+  ShardId home = host.has_leader(0) ? 0 : used;
+  if (home == 0 && host.run_homes().shares_home(host.turn().monotonic_now_ms())) return home;
+  for (const SlotTable::Range& range : host.slot_table().ranges()) {
+    if (host.settings().cluster && !host.redirector().leads(range.shard)) continue;
+    home = range.shard;
+    if (host.owner(range.shard) == host.index()) break;
+  }
+  return home;
+}
+
 }  // namespace
 
-void QueuedRequest::fail(ClientHost& host, std::string_view error) const {
-  if (auto* const block = task->as<Transaction>()) {
+void fail_request(ClientHost& host, Task& task, std::string_view error) {
+  if (auto* const block = task.as<Transaction>()) {
     block->refused = true;
     block->reply_ends.clear();
   }
-  finish_request(host, *task, error);
+  finish_request(host, task, error);
 }
 
 bool PipelineRun::takes(const Task& task, ClientHost& host) {
@@ -71,31 +107,39 @@ bool PipelineRun::takes(const Task& task, ClientHost& host) {
   return all;
 }
 
-bool PipelineRun::are_alike(const Task& first, const Task& other) {
-  return first.consistency.timeout_ms == other.consistency.timeout_ms && first.protocol == other.protocol &&
-         first.no_touch == other.no_touch && first.caller == other.caller && first.tracks_keys == other.tracks_keys;
-}
-
-// A request loses nothing by the options of others: if they cannot be met, the run returns, or only they get the error.
-bool PipelineRun::merge_options(Consistency& merged, const Consistency& added) {
-  merged.session |= added.session;
-  return merge_option(merged.write, added.write) && merge_option(merged.read, added.read) &&
-         merge_option(merged.after, added.after) && merge_option(merged.max_age_ms, added.max_age_ms, int64_t{-1});
+size_t PipelineRun::count_fitting(ClientHost& host, std::span<Pipeline::Request* const> requests, size_t max_commands) {
+  constexpr size_t kMaxBytes = size_t{1} << 20;
+  const Task* first_on_keys = nullptr;
+  Consistency options;
+  size_t commands = 0;
+  size_t weight = 0;
+  const auto fits = [&](const Pipeline::Request* request) {
+    const Task& task = *request->task;
+    commands += std::max<size_t>(task.commands().size(), 1);
+    weight += batch_weight(task, host.router());
+    if (commands > max_commands || weight > kMaxBytes || request->table_epoch != host.slot_table().epoch())
+      return false;
+    if (!request->step.uses_shards()) return true;
+    if (first_on_keys == nullptr) first_on_keys = &task;
+    return are_alike(*first_on_keys, task) && merge_options(options, task.consistency) &&
+           has_all_leaders(*request, host);
+  };
+  return static_cast<size_t>(std::ranges::find_if_not(requests, fits) - requests.begin());
 }
 
 // The coordinator publishes the messages, so this node only counts its subscribers.
-std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
+std::unique_ptr<Task> PipelineRun::pack(ClientHost& host) {
   Run all;
   all.commands.reserve(requests.size());
   const Task* last_on_keys = nullptr;
   Consistency options;
-  for (QueuedRequest& request : requests) {
+  for (const Pipeline::Request& request : requests) {
     const Task& task = *request.task;
     const auto first = static_cast<uint32_t>(all.commands.size());
     task.for_each_command([&all](const CommandSpec& spec, Database in, auto) { all.commands.push_back({&spec, in}); });
     if (request.step.is_publication()) {
       const Publication counted{.channel = task.words()[1], .sharded = task.spec->keys.first != 0, .count_only = true};
-      request.subscribers = host.pubsub().publish({&counted, 1}, PubSub::Reach::kNode);
+      subscribers.push_back(host.pubsub().publish({&counted, 1}, PubSub::Reach::kNode));
       continue;
     }
     last_on_keys = &task;
@@ -108,9 +152,10 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
   CHECK(last_on_keys != nullptr, "runs rule 1: publications alone need no run");
   const Task& last = *last_on_keys;
   options.timeout_ms = last.consistency.timeout_ms;
-  options.is_ordered_by_key = host.clients().find(last.reply_to.client)->pipeline.orders_by_key(host.settings());
-  auto run = std::make_unique<Task>(Task{last, home, std::move(options), nullptr, std::move(all)});
+  auto run =
+      std::make_unique<Task>(Task{last, choose_home(host, last.shard), std::move(options), nullptr, std::move(all)});
   run->confined = false;
+  run->lost_ms = std::min(requests[0].lost_ms, last.consistency.timeout_ms);
   run->max_reply_bytes = std::min(run->max_reply_bytes, kMaxBatchReplyBytes);
   run->spans = true;
   if (last.caller && run->invokes_script()) run->caller = last.caller;
@@ -119,7 +164,7 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host, ShardId home) {
 
 void PipelineRun::swap_arguments(Run& run) {
   auto next = run.commands.begin();
-  for (const QueuedRequest& request : requests) {
+  for (const Pipeline::Request& request : requests) {
     if (auto* const block = request.task->as<Transaction>()) {
       for (TransactionCommand& each : block->commands) std::swap(each.arguments, (next++)->arguments);
     } else {
@@ -131,11 +176,12 @@ void PipelineRun::swap_arguments(Run& run) {
 void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view replies) const {
   static const std::string not_applied = encode_error(kNotAppliedError);
   auto next_end = run.reply_ends.begin();
+  auto next_subscribers = subscribers.begin();
   size_t end = 0;
-  for (const QueuedRequest& request : requests) {
+  for (const Pipeline::Request& request : requests) {
     Task& task = *request.task;
     if (run.ending == Run::Ending::kUncertain) {
-      request.fail(host, request.step.has_effect || task.consistency.id ? replies : kLostReadReply);
+      fail_request(host, task, request.step.has_effect || task.consistency.id ? replies : kLostReadReply);
       continue;
     }
     const size_t begin = end;
@@ -148,12 +194,12 @@ void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view repl
     const std::string_view reply = replies.substr(begin, end - begin);
     const std::string_view missed_quorum = replies.substr(run.reply_ends.back());
     if (request.step.is_publication()) {
-      host.pubsub().reply_receivers(request.subscribers, task.reply_to);
+      host.pubsub().reply_receivers(*next_subscribers++, task.reply_to);
     } else if (!is_applied) {
-      request.fail(host, not_applied);
+      fail_request(host, task, not_applied);
     } else if (!missed_quorum.empty() && task.consistency.write.is_set() &&
                (task.as<Transaction>() != nullptr || !reply.starts_with('-'))) {
-      request.fail(host, missed_quorum);
+      fail_request(host, task, missed_quorum);
     } else {
       finish_request(host, task, reply);
     }

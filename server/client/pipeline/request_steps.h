@@ -13,7 +13,7 @@ namespace capstan {
 // Even a script that only reads must not overtake a write, because it may read any shard.
 inline constexpr uint32_t kEffectFlags = kWrite | kMayReplicate | kScripting;
 
-inline EffectOrder::Step shard_step(uint32_t flags, uint32_t target, const BasicConsistency& consistency) {
+inline RequestStep shard_step(uint32_t flags, uint32_t target, const BasicConsistency& consistency) {
   return {.target = target,
           .level = consistency.level,
           .has_effect = (flags & kEffectFlags) != 0,
@@ -24,10 +24,10 @@ inline EffectOrder::Step shard_step(uint32_t flags, uint32_t target, const Basic
 }
 
 // Commands that change or report the state of the server wait for all earlier ones. TIME and the like report none.
-inline EffectOrder::Step connection_step(const CommandSpec& spec, uint32_t flags, Level level) {
+inline RequestStep connection_step(const CommandSpec& spec, uint32_t flags, Level level) {
   const bool has_effect =
       (flags & (kEffectFlags | kPubsub | kAdmin)) != 0 || (spec.is(kServerState) && (spec.flags & kFast) == 0);
-  return {.target = (spec.flags & kPubsub) != 0 ? EffectOrder::kChannels : EffectOrder::kServer,
+  return {.target = (spec.flags & kPubsub) != 0 ? RequestStep::kChannels : RequestStep::kServer,
           .level = level,
           .has_effect = has_effect,
           .publishes = is_publication(spec),
@@ -56,16 +56,15 @@ inline bool lets_others_pass_exec(const Session& session) {
 }
 
 // `route` is nullptr if the request cannot be routed.
-inline EffectOrder::Step step_of(const Session& session, const CommandChecks::Request& request,
-                                 const Router::Route* route) {
+inline RequestStep step_of(const Session& session, const CommandChecks::Request& request, const Router::Route* route) {
   const CommandSpec& spec = *request.spec;
   const uint32_t flags = CommandChecks::flags_of(session, spec);
   const bool uses_shards =
       spec.scope != Scope::kConnection || (spec.is(kRunsTransaction | kWatchesKeys) &&
                                            ((flags & (kPubsub | kAdmin)) == 0 || lets_others_pass_exec(session)));
   const bool has_one_shard = route != nullptr && route->parts.empty() && !route->spans && !spec.is(kWatchesKeys);
-  EffectOrder::Step step =
-      uses_shards ? shard_step(flags, has_one_shard ? route->shard : EffectOrder::kSeveralShards, request.consistency)
+  RequestStep step =
+      uses_shards ? shard_step(flags, has_one_shard ? route->shard : RequestStep::kSeveralShards, request.consistency)
                   : connection_step(spec, flags, request.consistency.level);
   step.needs_recency |= !request.consistency.is_basic();
   step.spans = route != nullptr && route->spans;
@@ -74,8 +73,7 @@ inline EffectOrder::Step step_of(const Session& session, const CommandChecks::Re
 }
 
 // Precondition: the request can be routed. PipelineRun::takes() has the last word on kInRun.
-inline Queueing queueing_of(const Session& session, const CommandChecks::Request& request,
-                            const EffectOrder::Step& step) {
+inline Queueing queueing_of(const Session& session, const CommandChecks::Request& request, const RequestStep& step) {
   const CommandSpec& spec = *request.spec;
   if (session.connection.gateway() != nullptr) return Queueing::kNo;
   if (step.is_publication()) return Queueing::kInRun;

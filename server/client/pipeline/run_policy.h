@@ -1,51 +1,61 @@
-// How large a connection's next run may be. After a run has returned, the next one is half as large. That isolates a
-// request that cannot be part of a run, and the others still share their commits. If that does not help, the connection
-// forms no runs for a while (docs/model.md, "Runs", rule 8). A pure value.
+// How large runs are, and where they go (docs/model.md, "Runs", rules 6 and 8). Pure values.
 #pragma once
 
 #include <algorithm>
+#include <bit>
 #include <cstddef>
 #include <cstdint>
 
 namespace capstan {
 
-class RunPolicy {
+// After a run has returned, a connection's next one is half as large. That isolates a request that cannot be part of a
+// run, and the others still share their commits.
+class RunSize {
  public:
-  static constexpr size_t kMaxCommands = 256;
+  // A run takes up to three commits, and its locks cost other clients something.
+  static constexpr unsigned kLeastWaits = 4;
+  static constexpr int64_t kUsualCommands = 256;
 
-  // 0 during a pause.
-  size_t max_requests(int64_t now_ms) const { return now_ms < paused_until_ms_ ? 0 : max_requests_; }
+  size_t max_requests() const { return max_requests_; }
+  size_t max_commands() const { return max_commands_; }
 
-  void note_success() {
-    max_requests_ = std::min(2 * max_requests_, kMaxCommands);
-    pauses_ -= pauses_ > 0 ? 1 : 0;
-    was_slow_ = false;
+  // More requests arrive during a slow commit, so a run may have a command for each millisecond that the last one took.
+  void note_commit(int64_t took_ms) {
+    max_commands_ = static_cast<size_t>(std::clamp(took_ms, kUsualCommands, 4 * kUsualCommands));
+    max_requests_ = std::min(2 * max_requests_, max_commands_);
   }
-
-  // Returns whether the run's requests may join further runs. The pause grows to 31 times the time that was lost.
-  bool note_return(size_t requests, int64_t lost_ms, int64_t now_ms) {
-    constexpr int64_t kSlowMs = 100;
-    constexpr unsigned kMaxDoublings = 5;
-    constexpr int64_t kLongestPauseMs = 5000;
-    const bool is_slow_again = was_slow_ && lost_ms >= kSlowMs;
-    was_slow_ |= lost_ms >= kSlowMs;
+  // Returns whether the run's requests may join further runs.
+  bool note_return(size_t requests) {
+    constexpr size_t kFewRequests = 12;
     max_requests_ = std::max(requests / 2, kFewRequests);
-    if (requests > kFewRequests && !is_slow_again) return true;
-    pauses_ = std::min(pauses_ + 1, kMaxDoublings);
-    // One small run that returns between others is no reason for a pause.
-    if (pauses_ > 1 || is_slow_again)
-      paused_until_ms_ = now_ms + std::min((lost_ms + 1) * ((1 << pauses_) - 1), kLongestPauseMs);
-    if (is_slow_again) max_requests_ = kMaxCommands;
-    return false;
+    return requests > kFewRequests;
   }
 
  private:
-  static constexpr size_t kFewRequests = 12;
+  size_t max_requests_ = kUsualCommands;
+  size_t max_commands_ = kUsualCommands;
+};
 
-  size_t max_requests_ = kMaxCommands;
-  int64_t paused_until_ms_ = 0;
-  unsigned pauses_ = 0;
-  bool was_slow_ = false;  // since the last success
+// A nearby home shard spreads the coordination and saves a hop. But runs at different homes abort each other on a hot
+// key, while runs at one home wait and then merge. So after frequent conflicts, a worker uses shard 0 for a while.
+class RunHomes {
+ public:
+  bool shares_home(int64_t now_ms) const { return now_ms < shares_home_until_ms_; }
+
+  // A run has ended after it had lost so many attempts. One that has returned may have lost more at another node.
+  void note_run(unsigned conflicts, bool has_returned, int64_t now_ms) {
+    constexpr int kTooManyLosses = 4;
+    constexpr int64_t kSharedHomeMs = 10'000;
+    for (; conflicts > 0; --conflicts) lost_attempts_ = static_cast<uint16_t>(lost_attempts_ << 1 | 1);
+    lost_attempts_ = static_cast<uint16_t>(lost_attempts_ << 1);
+    if (std::popcount(lost_attempts_) < kTooManyLosses && !has_returned) return;
+    lost_attempts_ = 0;
+    shares_home_until_ms_ = now_ms + kSharedHomeMs;
+  }
+
+ private:
+  uint16_t lost_attempts_ = 0;  // one bit for each of the last 16
+  int64_t shares_home_until_ms_ = 0;
 };
 
 }  // namespace capstan

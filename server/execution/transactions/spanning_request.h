@@ -37,8 +37,7 @@ struct SpanningRequest {
   std::unique_ptr<Task> task;
   uint64_t table_epoch = 0;  // of the slot table by which it was admitted
   LockAge age;
-  int64_t arrived_ms = 0;  // these three are monotonic
-  int64_t deadline_ms = 0;
+  int64_t arrived_ms = 0;  // both are monotonic
   int64_t not_before_ms = 0;
   unsigned attempts = 0;
   unsigned sliced_attempts = 0;
@@ -63,11 +62,6 @@ struct SpanningRequest {
   unsigned torn_reads = 0;
   // Of the last attempt.
   Remembered result;
-
-  // It is negative after the deadline.
-  int64_t time_left_ms(TurnContext& turn) const {
-    return turn.extended_deadline(deadline_ms, task->patience_ms()) - turn.monotonic_now_ms();
-  }
 };
 
 }  // namespace capstan

@@ -2,8 +2,6 @@
 
 #include <algorithm>
 
-#include "server/execution/forwarding.h"
-#include "server/execution/timeout_restart.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/lock_gate.h"
@@ -153,21 +151,12 @@ void TransactionAttempt::extend_deadline() {
   if (more_ms <= 0 || step_ms < std::min(kLongestStepMs, limit_ms / 2)) return;
   request.extended_at_ms = now_ms;
   request.extension_ms += more_ms;
-  postpone_deadline(more_ms);
-}
-
-void TransactionAttempt::postpone_deadline(int64_t more_ms) {
-  if (more_ms <= 0) return;
-  SpanningRequest& request = *requests_[0];
-  request.deadline_ms += more_ms;
-  if (request.task->remote)
-    encode_running(*request.task, more_ms, services_.host.peers.to_peer(request.task->remote->node));
-  restart_timeouts_behind(services_.host, home_, services_.queues, *request.task);
+  services_.timeouts.postpone(*request.task, more_ms);
 }
 
 int64_t TransactionAttempt::least_time_left_ms() const {
   int64_t least_ms = INT64_MAX;
-  for (const auto& each : requests_) least_ms = std::min(least_ms, each->time_left_ms(services_.host.turn));
+  for (const auto& each : requests_) least_ms = std::min(least_ms, services_.timeouts.lock_time_left_ms(*each->task));
   return least_ms;
 }
 
@@ -176,7 +165,6 @@ int64_t TransactionAttempt::least_time_left_ms() const {
 void TransactionAttempt::on_reply(ShardId shard, BranchReply reply) {
   coordinator_.on_reply(shard, std::move(reply));
   if (coordinator_.take_progress() && coordinator_.header().may_pause()) note_progress();
-  advance();
 }
 
 // The timeout starts again whenever large work advances, unless that work is lost again and again.
@@ -185,7 +173,7 @@ void TransactionAttempt::note_progress() {
   SpanningRequest& request = *requests_[0];
   if (!std::exchange(was_sliced_, true)) ++request.sliced_attempts;
   if (request.sliced_attempts > kMaxSlicedAttempts) return;
-  postpone_deadline(services_.host.turn.monotonic_now_ms() + request.task->patience_ms() - request.deadline_ms);
+  services_.timeouts.note_progress(*request.task, services_.host.turn.monotonic_now_ms());
 }
 
 void TransactionAttempt::advance() {

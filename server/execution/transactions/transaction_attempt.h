@@ -5,8 +5,7 @@
 #include <memory>
 #include <vector>
 
-#include "server/execution/client_queues.h"
-#include "server/execution/shard_set.h"
+#include "server/execution/timeouts.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"
 #include "server/process/fiber.h"
@@ -19,7 +18,7 @@ class TransactionAttempt final : private ProgramHost {
   struct Services {
     const ExecutorHost& host;
     const ShardSet& shards;
-    ClientQueues& queues;
+    Timeouts& timeouts;
     BranchClient& client;
     // Makes the callback for a request's reply. It calls on_reply() if the attempt still exists.
     absl::FunctionRef<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for;
@@ -32,9 +31,8 @@ class TransactionAttempt final : private ProgramHost {
 
   // Runs the program until it has to wait, and sends the coordinator's requests.
   void advance();
-  // Calls advance().
+  // Call advance() after each of these two.
   void on_reply(ShardId shard, BranchReply reply);
-  // Call advance() afterwards.
   using ProgramHost::return_run;
   int64_t started_ms() const { return started_ms_; }
   // In the phase kPublishing: when to call advance(), on the monotonic clock.
@@ -66,7 +64,6 @@ class TransactionAttempt final : private ProgramHost {
   bool lock_databases();
   void commit(const Branch& home, std::string_view refusal);
   void note_progress();
-  void postpone_deadline(int64_t more_ms);
   int64_t least_time_left_ms() const;
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
   bool pause();

@@ -6,7 +6,6 @@
 
 #include "base/check.h"
 #include "server/execution/forwarding.h"
-#include "server/execution/timeout_restart.h"
 #include "server/execution/transaction_runner.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/shard_checks.h"
@@ -53,11 +52,12 @@ bool is_final_error(std::string_view error) {
 }  // namespace
 
 TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues,
-                                       TaskReplies& replies, SlotGate& gate, uint64_t seed)
+                                       TaskReplies& replies, Timeouts& timeouts, SlotGate& gate, uint64_t seed)
     : host_(host),
       shards_(shards),
       queues_(queues),
       replies_(replies),
+      timeouts_(timeouts),
       gate_(gate),
       process_(mix64(seed, host.turn.worker())),
       callback_for_([this](const TransactionId& id, ShardId shard) -> BranchClient::OnReply {
@@ -67,13 +67,14 @@ TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet&
 void TransactionManager::submit(std::unique_ptr<Task> task) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   if (!task->is_run()) queues_.expect_answer(ClientShard(*task));
-  if (task->parked_since_ms == 0) task->parked_since_ms = now_ms;
+  task->deadline.give_grace(now_ms);
   task->argument_bytes = forwarded_bytes(*task);
   task->freshness.read_ticket = {};
   auto request = std::make_unique<SpanningRequest>();
-  request->age = {host_.turn.now_ms() * 1000, ++arrivals_ << 16 | process_ % (1 << 16)};
+  // One push wakes many blocked commands, which lock the key in turn. For a while they let the next push go first.
+  const int64_t yields_ms = task->spanning->tentative ? std::min<int64_t>(task->deadline.timeout_ms() / 5, 1000) : 0;
+  request->age = {(host_.turn.now_ms() + yields_ms) * 1000, ++arrivals_ << 16 | process_ % (1 << 16)};
   request->arrived_ms = now_ms;
-  request->deadline_ms = task->parked_since_ms + task->patience_ms();
   request->table_epoch = host_.turn.router().table().epoch();
   request->task = std::move(task);
   describe_for_scheduling(*request, host_.turn.router());
@@ -108,25 +109,33 @@ void TransactionManager::check_periodically(int64_t now_ms) {
   next_check_ms_ = now_ms + kCheckIntervalMs;
   recovery_.check(now_ms);
   const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
-    return each.time_left_ms(host_.turn) < 0 ||
-           (each.task->is_run() && now_ms - each.arrived_ms > 2 * run_patience_ms());
+    return timeouts_.lock_time_left_ms(*each.task) < 0 ||
+           (each.task->is_run() && now_ms - each.arrived_ms > 2 * run_patience_ms(shards_.peek(each.task->shard)));
   };
   for (auto& request : queue_.take_if(is_overdue)) fail(std::move(request), kNoLocksError);
-  return_slow_runs(now_ms);
+  return_stuck_runs(now_ms);
 }
 
-// The patience follows the network's round trips and the load.
-int64_t TransactionManager::run_patience_ms() const {
+int64_t TransactionManager::run_patience_ms(const Shard& shard) const {
   constexpr int64_t kShortestMs = 100;
-  constexpr int64_t kLongestMs = 1000;
-  return std::min(kShortestMs + 4 * usual_run_ms_, kLongestMs);
+  const int64_t commit_ns =
+      shard.replica().exists() ? shard.journal().last_sync_ns() + shard.replica().raft().round_trip() : 0;
+  return kShortestMs + 4 * std::max(usual_run_ms_, commit_ns / consensus::kMillisecond);
 }
 
-// A run that waits for one shard must not keep its locks in the others.
-void TransactionManager::return_slow_runs(int64_t now_ms) {
+// A run that waits for a lost or busy leader must not keep its locks in the other shards. Slow commits are no reason to
+// return, because its requests would need more of them one by one.
+void TransactionManager::return_stuck_runs(int64_t now_ms) {
+  constexpr int64_t kRecentMs = 100;
+  const auto is_stuck = [&](ShardId shard) {
+    return !host_.sink.has_leader(shard) || timeouts_.has_computed(host_.sink.leader_of(shard), now_ms - kRecentMs);
+  };
   for (auto at = running_.begin(); at != running_.end();) {
     const auto& [number, running] = *at++;
-    if (!running.attempt->coordinator().header().is_run || now_ms - running.attempt->started_ms() <= run_patience_ms())
+    const Coordinator& coordinator = running.attempt->coordinator();
+    if (!coordinator.header().is_run ||
+        now_ms - running.attempt->started_ms() <= run_patience_ms(shards_.peek(coordinator.header().id.home)) ||
+        std::ranges::none_of(coordinator.awaited(), is_stuck))
       continue;
     for (const auto& request : running.attempt->requests()) request->may_batch = false;
     std::erase(yielded_, number);
@@ -195,8 +204,9 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
   }
   running_scripts_ += batch.requests[0]->has_scripts ? 1 : 0;
   Running& running = running_[batch.number];
+  running.phase_since_ms = host_.turn.monotonic_now_ms();
   running.attempt = std::make_unique<TransactionAttempt>(
-      TransactionAttempt::Services{host_, shards_, queues_, client_, callback_for_}, std::move(header),
+      TransactionAttempt::Services{host_, shards_, timeouts_, client_, callback_for_}, std::move(header),
       std::move(batch.requests));
   running.attempt->advance();
   follow(batch.number);
@@ -206,6 +216,8 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
 void TransactionManager::on_reply(const TransactionId& id, ShardId shard, BranchReply reply) {
   if (const auto running = running_.find(id.number); running != running_.end()) {
     running->second.attempt->on_reply(shard, std::move(reply));
+    note_run_progress(running->second);
+    running->second.attempt->advance();
     return follow(id.number);
   }
   if (reply.status <= BranchReply::Status::kPrepared) {
@@ -233,33 +245,41 @@ void TransactionManager::follow(uint64_t number) {
   if (coordinator.phase() != Coordinator::Phase::kDone) return;
   running_scripts_ -= attempt.requests()[0]->has_scripts ? 1 : 0;
   if (coordinator.header().is_run) {
-    usual_run_ms_ = (3 * usual_run_ms_ + host_.turn.monotonic_now_ms() - attempt.started_ms()) / 4;
+    if (coordinator.ending() == Coordinator::Ending::kCommitted)
+      usual_run_ms_ = (3 * usual_run_ms_ + host_.turn.monotonic_now_ms() - attempt.started_ms()) / 4;
     if (attempt.requests().size() == 1 && coordinator.ending() == Coordinator::Ending::kFailed)
       attempt.requests()[0]->may_batch = false;
     for (auto& request : attempt.requests()) conclude_run(std::move(request), coordinator);
   } else {
-    if (coordinator.met_bulk_write()) restart_deadlines(attempt.requests());
+    if (coordinator.met_bulk_write()) postpone_deadlines(attempt.requests(), INT64_MAX);
     for (auto& request : attempt.requests()) conclude(std::move(request), coordinator);
   }
   running_.erase(number);
   queue_.look_again();
 }
 
-// The requests that wait for the attempt's keys have waited for the bulk write as well.
-void TransactionManager::restart_deadlines(const Requests& attempted) {
+// A run takes three commits where each of its requests would take one, so only the current one counts for the timeout.
+void TransactionManager::note_run_progress(Running& running) {
+  const Coordinator& coordinator = running.attempt->coordinator();
+  if (!coordinator.header().is_run || coordinator.phase() == Coordinator::Phase::kDone) return;
+  if (std::exchange(running.phase, coordinator.phase()) == coordinator.phase() && coordinator.awaits_replies()) return;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  const auto restart = [&](SpanningRequest& request) {
-    Task& task = *request.task;
-    restart_timeouts(host_, shards_[task.shard], queues_, task, now_ms);
-    request.deadline_ms = std::max(request.deadline_ms, task.parked_since_ms + task.patience_ms());
-  };
+  const int64_t took_ms = now_ms - std::exchange(running.phase_since_ms, now_ms);
+  if (took_ms >= kCheckIntervalMs && !running.attempt->requests()[0]->task->deadline.is_short())
+    postpone_deadlines(running.attempt->requests(), took_ms);
+}
+
+// The requests that wait for the attempt's keys have waited for its work as well.
+void TransactionManager::postpone_deadlines(const Requests& attempted, int64_t more_ms) {
+  const auto postpone = [&](Task& task) { timeouts_.postpone(task, std::min(more_ms, timeouts_.waited_ms(task))); };
   absl::flat_hash_set<uint64_t> keys;
   for (const auto& request : attempted) {
-    restart(*request);
+    postpone(*request->task);
     for (const SpanningRequest::KeyUse& key : request->keys) keys.insert(key.hash);
   }
   for (const auto& request : queue_.waiting()) {
-    if (std::ranges::any_of(request->keys, [&](const auto& key) { return keys.contains(key.hash); })) restart(*request);
+    if (std::ranges::any_of(request->keys, [&](const auto& key) { return keys.contains(key.hash); }))
+      postpone(*request->task);
   }
 }
 
@@ -308,9 +328,13 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   if (request->leaves_transaction) {
     request->task->spans = false;
     request->task->state = ScriptEngine::restarting_state();
-    request->task->parked_since_ms = host_.turn.monotonic_now_ms();
+    timeouts_.note_progress(*request->task, host_.turn.monotonic_now_ms());
     return hand_back(std::move(request));
   }
+  // A conflict over locks has no message.
+  const bool is_unanswered = coordinator.error().find(' ') != std::string::npos && !coordinator.met_bulk_write();
+  if (ending == Ending::kRetry && is_unanswered && timeouts_.lock_time_left_ms(task) < 0)
+    return fail(std::move(request), "TRYAGAIN a shard of the transaction did not answer in time");
   // A read writes at most the removal of an expired key.
   if (ending == Ending::kRetry || (ending == Ending::kUncertain && !request->writes && !task.consistency.id))
     return retry(std::move(request));
@@ -324,11 +348,11 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
     error = kNoLocksError;
   } else if (final && task.consistency.id && request->error_to_remember.empty()) {
     request->error_to_remember = error;
-    request->deadline_ms = host_.turn.monotonic_now_ms() + task.consistency.timeout_ms / 2;
+    request->task->deadline.give_grace(host_.turn.monotonic_now_ms());
   } else {
     return fail(std::move(request), error);
   }
-  if (request->time_left_ms(host_.turn) < 0) return fail(std::move(request), error);
+  if (timeouts_.lock_time_left_ms(*request->task) < 0) return fail(std::move(request), error);
   queue_.add(std::move(request));
 }
 
@@ -336,7 +360,7 @@ void TransactionManager::retry(std::unique_ptr<SpanningRequest> request) {
   constexpr unsigned kMaxDoublings = 5;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   ++statistics_.retries;
-  if (request->time_left_ms(host_.turn) < 0) return fail(std::move(request), kNoLocksError);
+  if (timeouts_.lock_time_left_ms(*request->task) < 0) return fail(std::move(request), kNoLocksError);
   request->not_before_ms = now_ms + (int64_t{1} << std::min(request->attempts, kMaxDoublings));
   request->may_batch &= ++request->attempts < kAttemptsInBatches;
   queue_.add(std::move(request));

@@ -31,7 +31,7 @@ class TransactionManager {
 
   // The references outlive the object. `seed` differs at every start.
   TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
-                     SlotGate& gate, uint64_t seed);
+                     Timeouts& timeouts, SlotGate& gate, uint64_t seed);
 
   // Precondition: the task was admitted at STRONG. The client's later commands for its shard wait until it has ended,
   // unless it is a run, which its connection keeps in order.
@@ -49,8 +49,8 @@ class TransactionManager {
   // At shutdown, on the worker's thread. Requests get no reply.
   void stop();
 
-  // How long a run may wait to start, or take to prepare, before it returns to its connection.
-  int64_t run_patience_ms() const;
+  // How long a run may wait at the shard for anything but a commit, before it returns to its connection.
+  int64_t run_patience_ms(const Shard& shard) const;
   bool idle() const { return running_.empty() && queue_.waiting().empty(); }
   bool has_request(absl::FunctionRef<bool(const Task&)> matches) const;
   Statistics& statistics() { return statistics_; }
@@ -63,6 +63,8 @@ class TransactionManager {
   struct Running {
     std::unique_ptr<TransactionAttempt> attempt;
     bool uses_keys = true;  // in the queue
+    Coordinator::Phase phase = Coordinator::Phase::kExecuting;
+    int64_t phase_since_ms = 0;
   };
 
   void start(TransactionQueue::Batch batch);
@@ -70,11 +72,12 @@ class TransactionManager {
   TransactionHeader header_for(const TransactionQueue::Batch& batch) const;
   void on_reply(const TransactionId& id, ShardId shard, BranchReply reply);
   void follow(uint64_t number);
+  void note_run_progress(Running& running);
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
-  void restart_deadlines(const Requests& attempted);
+  void postpone_deadlines(const Requests& attempted, int64_t more_ms);
   void announce_decision(const Requests& runs);
-  void return_slow_runs(int64_t now_ms);
+  void return_stuck_runs(int64_t now_ms);
   void retry(std::unique_ptr<SpanningRequest> request);
   void reply(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void fail(std::unique_ptr<SpanningRequest> request, std::string_view error);
@@ -85,11 +88,12 @@ class TransactionManager {
   const ShardSet& shards_;
   ClientQueues& queues_;
   TaskReplies& replies_;
+  Timeouts& timeouts_;
   SlotGate& gate_;
   const uint64_t process_;
   BranchClient client_{host_};
   TransactionQueue queue_;
-  TransactionRecovery recovery_{host_.turn, shards_, client_};
+  TransactionRecovery recovery_{host_, shards_, timeouts_, client_};
   const std::function<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for_;
   std::map<uint64_t, Running> running_;  // by TransactionId::number
   std::vector<uint64_t> yielded_;
@@ -97,7 +101,7 @@ class TransactionManager {
   size_t running_scripts_ = 0;
   uint64_t arrivals_ = 0;
   int64_t next_check_ms_ = 0;
-  int64_t usual_run_ms_ = 0;  // a moving average of the attempts
+  int64_t usual_run_ms_ = 0;  // a moving average of the attempts that have committed
   Statistics statistics_;
 };
 

@@ -62,7 +62,10 @@ void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, cons
   if (branch == nullptr) return;
   branch->asks_home = false;
   // The home may have missed the timeout because it evaluates this very transaction.
-  const bool may_compute = reply.status == Status::kFailed && turn_.last_computation_ms() > branch->heard_ms;
+  const bool may_compute =
+      reply.status == Status::kFailed &&
+      (timeouts_.has_computed(host_.sink.leader_of(id.home), branch->heard_ms) ||
+       (host_.turn.settings().cluster && timeouts_.has_computed(host_.nodes().me, branch->heard_ms)));
   if (reply.status == Status::kOpen || may_compute) {
     branch->heard_ms = monotonic_ms();
   } else if (branch->state == Branch::State::kOpen) {

@@ -2,7 +2,7 @@
 // the home shard, and a home shard repeats the commit of a decision that is still stored. Belongs to the worker.
 #pragma once
 
-#include "server/execution/shard_set.h"
+#include "server/execution/timeouts.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/shard/transactions/branch_table.h"
 
@@ -11,8 +11,8 @@ namespace capstan {
 class TransactionRecovery {
  public:
   // The references outlive the object.
-  TransactionRecovery(const TurnContext& turn, const ShardSet& shards, BranchClient& client)
-      : turn_(turn), shards_(shards), client_(client) {}
+  TransactionRecovery(const ExecutorHost& host, const ShardSet& shards, const Timeouts& timeouts, BranchClient& client)
+      : host_(host), shards_(shards), timeouts_(timeouts), client_(client) {}
 
   // Call it several times a second. `now_ms` is monotonic.
   void check(int64_t now_ms);
@@ -24,8 +24,9 @@ class TransactionRecovery {
   void on_status(ShardId shard, const TransactionId& id, const BranchReply& reply);
   void repeat_commit(const TransactionId& id, const DecisionRow& row);
 
-  const TurnContext& turn_;
+  const ExecutorHost& host_;
   const ShardSet& shards_;
+  const Timeouts& timeouts_;
   BranchClient& client_;
 };
 

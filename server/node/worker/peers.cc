@@ -32,8 +32,8 @@ void excuse_silence(Worker& worker, absl::FunctionRef<bool(const std::string& no
   for (const auto& shard : worker.executor().shards()) shard->driver().excuse_silence(is_excused, boot_ns());
 }
 
-void wait_for_computing_peer(Node& node, cluster::LoopMonitor& loops, const std::string& name) {
-  loops.note_computation(monotonic_ms());
+void wait_for_computing_peer(Node& node, cluster::Computations& computations, const std::string& name) {
+  computations.note_report(name, monotonic_ms());
   node.worker(0).post_to_all([name](Worker& worker) {
     excuse_silence(worker, [&name](const std::string& member) { return member == name; });
   });
@@ -46,8 +46,12 @@ cluster::LoopMonitor make_loop_monitor(const Settings& settings) {
           kStallTimeoutsPerComputation * settings.stall_timeout_ms, settings.stall_timeout_ms};
 }
 
-cluster::LinksOptions reporting_computations(cluster::LinksOptions options, cluster::LoopMonitor& loops) {
-  options.computing = [&loops] { return loops.sample(monotonic_ms()); };
+cluster::LinksOptions reporting_computations(cluster::LinksOptions options, cluster::LoopMonitor& loops,
+                                             cluster::Computations& computations, const std::string& me) {
+  options.computing = [&loops, &computations, me] {
+    if (loops.sample(monotonic_ms())) computations.note_report(me, monotonic_ms());
+    return loops.computing();
+  };
   return options;
 }
 
@@ -94,17 +98,18 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
       reported_(node.settings()->io_threads),
       loops_(make_loop_monitor(*node.settings())),
       links_(node.environment().make_links(
-          nodes_, reporting_computations(std::move(options), loops_),
-          gate_.wrap({.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
-                      .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
-                      .message =
-                          [this](const std::string& name, std::span<const std::string_view> words) {
-                            on_message(states_.find(name).value(), words);
-                          },
-                      .report = [](const std::string& what) { log_info("cluster: " + what); },
-                      .guest = std::bind_front(&Peers::answer_guest, this),
-                      .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); },
-                      .computing = [this](const std::string& name) { wait_for_computing_peer(node_, loops_, name); }}),
+          nodes_, reporting_computations(std::move(options), loops_, computations_, nodes_.me),
+          gate_.wrap(
+              {.up = [this](const std::string& name) { on_up(states_.find(name).value()); },
+               .down = [this](const std::string& name) { on_down(states_.find(name).value()); },
+               .message =
+                   [this](const std::string& name, std::span<const std::string_view> words) {
+                     on_message(states_.find(name).value(), words);
+                   },
+               .report = [](const std::string& what) { log_info("cluster: " + what); },
+               .guest = std::bind_front(&Peers::answer_guest, this),
+               .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); },
+               .computing = [this](const std::string& name) { wait_for_computing_peer(node_, computations_, name); }}),
           current_platform().random_word())),
       membership_(std::make_unique<Membership>(node, nodes_, *links_, founding_.own())) {}
 
@@ -137,7 +142,7 @@ Result<> Peers::start() {
   compatibility_.refresh(*node_.settings());
   for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(i).lifecycle().set_protocol_version(compatibility_.version());
-    node_.worker(i).host().turn().watch_computations(loops_.last_computation_ms());
+    node_.worker(i).executor().timeouts().watch(computations_);
   }
   if (Result<> started = gate_.start(*links_, founding_.own(), only_copy); !started) return started;
   if (Result<> started = links_->start(node_.worker(0).base()); !started) return started;

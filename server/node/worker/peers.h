@@ -16,6 +16,7 @@
 #include "base/result.h"
 #include "cluster/map/nodes.h"
 #include "cluster/membership/founding.h"
+#include "cluster/net/computations.h"
 #include "cluster/net/links.h"
 #include "cluster/net/loop_monitor.h"
 #include "server/config/cluster_secret_files.h"
@@ -113,6 +114,7 @@ class Peers {
   std::vector<std::vector<uint64_t>> reported_;  // by worker and node: the synced position that was sent last
   unsigned admitted_workers_ = 0;
   cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
+  cluster::Computations computations_{loops_.long_ms()};
   const std::unique_ptr<cluster::PeerLinks> links_;
   GossipService gossip_{node_, *links_, links_->own_process()};
   const std::unique_ptr<Membership> membership_;

@@ -132,7 +132,7 @@ void Worker::tick() {
   }
   if (node_.peers() != nullptr) {
     host_.redirector().resume_waiting();
-    executor().check_deadlines(now);
+    executor().check_deadlines();
     mend_groups();
     for (const auto& shard : executor().shards()) {
       if (shard->replica().exists()) shard->control().set_repair_interval(settings().anti_entropy_interval_ms);

@@ -84,7 +84,7 @@ BOOST_FIXTURE_TEST_CASE(missing_rows_name_the_rows_to_fetch_and_nothing_changes,
   BOOST_TEST(restarted.parts.missing_rows.take().size() == 2u);
   BOOST_TEST(restarted.state.stats.records == 0u);
   TestCall del({"del", "a", "b"});
-  BOOST_TEST((CommandRunner(restarted.parts).run_at_once(del.call, Level::kStrong).outcome == Outcome::kDone));
+  BOOST_TEST((CommandRunner(restarted.parts).run_at_once(del.call, Level::kStrong).outcome == TaskOutcome::kDone));
   BOOST_TEST(del.reply() == ":1\r\n");
 }
 
@@ -96,7 +96,7 @@ BOOST_FIXTURE_TEST_CASE(runner_at_once_reads_cold_rows_after_the_import_check_to
   const RequestId id{"client", 1};
   TestCall get({"get", "a"});
   get.call.once = &id;
-  BOOST_TEST((CommandRunner(restarted.parts).run_at_once(get.call, Level::kStrong).outcome == Outcome::kDone));
+  BOOST_TEST((CommandRunner(restarted.parts).run_at_once(get.call, Level::kStrong).outcome == TaskOutcome::kDone));
   BOOST_TEST(get.reply() == "$1\r\n1\r\n");
 }
 

@@ -25,7 +25,7 @@ void reply_objection(Call& call, const Objection& objection) {
 // A reader of a single node's change feed must not get changes that a power failure can still take back.
 void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal) {
   if (journal.synced() >= journal.end()) return;
-  result.outcome = Outcome::kHeld;
+  result.outcome = TaskOutcome::kHeld;
   result.completion = {Completion::Kind::kSync, journal.end()};
 }
 
@@ -70,7 +70,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
     return reply_error(call, kUnknownDatabases);
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, level);
-  if (!parts_.missing_rows.empty()) return Outcome::kFetch;
+  if (!parts_.missing_rows.empty()) return TaskOutcome::kFetch;
   if ((spec.flags & (kScripting | kChangeFeed)) != 0 ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, level, true, &call, {call.once}})) [[unlikely]]
     return run_checked(call, level, true);
@@ -92,17 +92,17 @@ CommandResult CommandRunner::run_at_once(Call& call, Level level) {
 
 // The leader has to settle weak writes, remove what has expired or lost, and publish events. It also runs subcommands,
 // because only it has the idle time that RESTORE has set, which OBJECT reports.
-Outcome CommandRunner::read_at_follower(Call& call) {
+TaskOutcome CommandRunner::read_at_follower(Call& call) {
   const CommandSpec& spec = *call.spec;
   Evaluation& evaluation = parts_.evaluation;
   if (evaluation.notifier().wants(EventClass::kKeyMiss) || container_of(spec) != nullptr ||
       !enter_database(call, Level::kStrong) ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, Level::kStrong, true, &call})) {
-    return Outcome::kForward;
+    return TaskOutcome::kForward;
   }
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, Level::kStrong);
-  if (!parts_.missing_rows.empty()) return Outcome::kFetch;
+  if (!parts_.missing_rows.empty()) return TaskOutcome::kFetch;
   const size_t reply_start = call.reply().position();
   static const Clock kNoContext;
   evaluation.begin(true, call.now_ms,
@@ -114,7 +114,7 @@ Outcome CommandRunner::read_at_follower(Call& call) {
   if (outcome == Outcome::kDone && !needs_leader) [[likely]] {
     parts_.reads.count(call, true);
     ++parts_.shard.stats.follower_reads;
-    return outcome;
+    return TaskOutcome::kDone;
   }
   call.reply().out().truncate(reply_start);
   parts_.records.discard();
@@ -122,9 +122,9 @@ Outcome CommandRunner::read_at_follower(Call& call) {
   // Work in slices relies on locks that only the leader can hold against writes.
   const bool is_sliced = *call.state != nullptr;
   call.state->reset();
-  if (outcome != Outcome::kFetch || is_sliced || needs_leader) return Outcome::kForward;
+  if (outcome != Outcome::kFetch || is_sliced || needs_leader) return TaskOutcome::kForward;
   parts_.missing_rows.assign(std::move(evaluation.rows().missing()));
-  return Outcome::kFetch;
+  return TaskOutcome::kFetch;
 }
 
 [[gnu::noinline]] CommandResult CommandRunner::run_checked(Call& call, Level level, bool can_wait) {

@@ -28,7 +28,7 @@ class CommandRunner {
   CommandResult run_at_once(Call& call, Level level);
   // A STRONG read on a follower's applied state, at the time call.now_ms. Precondition: FollowerReads allows it.
   // Returns kDone, kFetch, or kForward if only the leader can answer.
-  Outcome read_at_follower(Call& call);
+  TaskOutcome read_at_follower(Call& call);
   // Runs a command of a transaction or script within the record that has begun.
   Outcome run_nested(Call& call);
 

@@ -82,7 +82,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
 }
 
 CommandResult RecordCommitter::finish(const OpenRecord& record) {
-  CommandResult result(Outcome::kDone);
+  CommandResult result(TaskOutcome::kDone);
   if (record.proposed) result.record = &evaluation_.effects().record();
   if (!evaluation_.events().empty()) [[unlikely]]
     result.events.swap(evaluation_.events());
@@ -107,7 +107,7 @@ bool RecordCommitter::commit_in_background(OpenRecord record) {
 }
 
 CommandResult RecordCommitter::confirm(Level level) {
-  CommandResult result(Outcome::kDone);
+  CommandResult result(TaskOutcome::kDone);
   if (shard_.member && level == Level::kStrong)
     await(result, strong_log_->completion(false, {.pending = true, .unsettled = !shard_.member->unsettled().empty()}));
   return result;
@@ -115,7 +115,7 @@ CommandResult RecordCommitter::confirm(Level level) {
 
 void RecordCommitter::await(CommandResult& result, const Completion& completion) const {
   result.completion = completion;
-  if (fate(completion) != ReplyFate::kTrue) result.outcome = Outcome::kHeld;
+  if (fate(completion) != ReplyFate::kTrue) result.outcome = TaskOutcome::kHeld;
 }
 
 ReplyFate RecordCommitter::fate(const Completion& completion) const {

@@ -40,7 +40,7 @@ struct OnlyVoter : WithoutReplica {
     BOOST_REQUIRE(disk.journals().journal().write().ok() && disk.journals().journal().sync().ok());
     shard->driver().journal_advanced(boot_ns());
   }
-  Outcome set(Level level) {
+  TaskOutcome set(Level level) {
     TestCall command({"set", "k", "v"});
     return shard->commands().run(command.call, level).outcome;
   }
@@ -65,7 +65,7 @@ BOOST_FIXTURE_TEST_CASE(a_strong_write_is_pending_until_the_driver_commits_it, O
   BOOST_TEST((replica.leader() == "n1" && replica.votes() && replica.leads_in(replica.raft().term())));
   BOOST_TEST(replica.applied_voters().value() == std::vector<std::string>{"n1"});
   const consensus::Index before = replica.applied_index();
-  BOOST_TEST((set(Level::kStrong) == Outcome::kHeld));
+  BOOST_TEST((set(Level::kStrong) == TaskOutcome::kHeld));
   BOOST_TEST(replica.has_pending_write(0, "k"));
   iterate();
   BOOST_TEST(!replica.has_pending_write(0, "k"));
@@ -74,7 +74,7 @@ BOOST_FIXTURE_TEST_CASE(a_strong_write_is_pending_until_the_driver_commits_it, O
 
 BOOST_FIXTURE_TEST_CASE(a_weak_write_is_visible_at_strong_once_it_has_settled, OnlyVoter) {
   const ReplicaClocks clocks = shard->clocks();
-  BOOST_TEST((set(Level::kLocal) == Outcome::kDone));
+  BOOST_TEST((set(Level::kLocal) == TaskOutcome::kDone));
   const Dot write = clocks.unsettled_own_write().value();
   BOOST_TEST((clocks.has_buffered_writes() && clocks.writes_held_only_here() == 1));
   BOOST_TEST((clocks.visible_at(Level::kLocal).covers(write) && !clocks.visible_at(Level::kStrong).covers(write)));

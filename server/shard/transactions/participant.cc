@@ -98,7 +98,7 @@ CommandResult Participant::handle(BranchRequest& request, const Environment& env
   const lmdb_store::Journal& journal = *parts_.shard.journal;
   const bool promises = step.reply.status != BranchStatus::kOpen && (step.reply.writes || request.is_idempotent());
   if (request.durable && promises && !parts_.shard.clustered && journal.synced() < journal.end()) {
-    step.result.outcome = Outcome::kHeld;
+    step.result.outcome = TaskOutcome::kHeld;
     step.result.completion = {Completion::Kind::kSync, journal.end()};
   }
   out.append(step.reply.encode());

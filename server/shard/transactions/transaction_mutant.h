@@ -39,6 +39,7 @@ enum class TransactionMutant : uint8_t {
   kCommitsBesideRefusal,
   kWritesPassErrors,
   kPassesConvertedRequests,
+  kTimeoutsAddUp,
 };
 
 }  // namespace capstan

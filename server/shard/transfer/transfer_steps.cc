@@ -293,7 +293,7 @@ CommandResult run_transfer_step(CommandParts& parts, BranchTable& branches, std:
   result.record = nullptr;  // it views the request
   const lmdb_store::Journal& journal = *parts.shard.journal;
   if (!parts.shard.clustered && journal.synced() < journal.end()) {
-    result.outcome = Outcome::kHeld;
+    result.outcome = TaskOutcome::kHeld;
     result.completion = {Completion::Kind::kSync, journal.end()};
   }
   out.append(reply.encode());

@@ -1,6 +1,6 @@
 // Mixing kinds of requests on one connection costs few round trips more than the slowest kind alone. The links have a
 // fixed delay and computing takes no simulated time, so the counts do not depend on the machine.
-// `--log_level=all` prints them.
+// Slow disks and outages cause no cliff either. `--log_level=all` prints them.
 
 #include <boost/test/unit_test.hpp>
 #include <map>
@@ -77,8 +77,8 @@ std::vector<Mix> mixes_of(const Mix& kinds) {
   return mixes;
 }
 
-SimulatedCluster::Options steady_cluster(uint32_t shards, PipelineOrder order) {
-  SimulatedCluster::Options options{.small_limits = false, .fixed_delay = kRoundTrip / 2};
+SimulatedCluster::Options steady_cluster(uint32_t shards, PipelineOrder order, bool slow_disks) {
+  SimulatedCluster::Options options{.small_limits = false, .slow_disks = slow_disks, .fixed_delay = kRoundTrip / 2};
   options.settings.shards = shards;
   options.settings.pipeline_order = order;
   // Each reading of the simulated clock uses up a part of the scripts' time slice, which these two limit.
@@ -86,10 +86,16 @@ SimulatedCluster::Options steady_cluster(uint32_t shards, PipelineOrder order) {
   return options;
 }
 
+struct Waits {
+  int64_t longest_ms = 0;
+  size_t errors = 0;
+};
+
 // Three nodes. The client's node follows shard 0, and the third node has a subscriber.
 class World : SimulationObserver {
  public:
-  World(uint32_t shards, PipelineOrder order) : cluster_(1, steady_cluster(shards, order), *this) {
+  World(uint32_t shards, PipelineOrder order, bool slow_disks = false)
+      : cluster_(1, steady_cluster(shards, order, slow_disks), *this) {
     for (ShardId shard = 0; shard < shards; ++shard)
       BOOST_REQUIRE(cluster_.step_until([&] { return cluster_.homes(shard)[0]->member(shard)->serves(); }));
     const SimulatedNode& third = *cluster_.homes(0)[2];
@@ -116,6 +122,48 @@ class World : SimulationObserver {
     }));
     cluster_.enter(follower).disconnect(client_);
     return static_cast<double>(cluster_.now() - start) / kRoundTrip;
+  }
+
+  // On a new connection, 100 requests a second, whether or not the earlier ones are answered.
+  Waits send_steadily(const Mix& mix, int64_t duration_ms, int64_t timeout_ms = -1) {
+    const SimulatedNode& follower = *cluster_.homes(0)[1];
+    Waits waits;
+    size_t unanswered = 0;
+    ++client_;
+    for (size_t sent = 0; sent < static_cast<size_t>(duration_ms / 10); ++sent, run_for(10)) {
+      SimulatedRequest request = request_of(*mix[sent % mix.size()], sent);
+      request.consistency.timeout_ms = timeout_ms;
+      ++unanswered;
+      cluster_.enter(follower).submit(std::move(request), [&, start = cluster_.now()](const SimulatedReply& reply) {
+        waits.longest_ms = std::max(waits.longest_ms, (cluster_.now() - start) / consensus::kMillisecond);
+        waits.errors += reply.failed() ? 1 : 0;
+        --unanswered;
+      });
+    }
+    CHECK(cluster_.step_until([&] { return unanswered == 0; }), name_of(mix));
+    cluster_.enter(follower).disconnect(client_);
+    return waits;
+  }
+
+  void run_for(int64_t ms) {
+    for (const consensus::Time end = cluster_.now() + ms * consensus::kMillisecond; cluster_.now() < end;)
+      cluster_.step();
+  }
+  void set_sync_time(int64_t ms) {
+    for (SimulatedNode& node : cluster_.nodes()) node.sync_time = ms * consensus::kMillisecond;
+  }
+  // Cuts the client's node off, or else stops shard 0 on all nodes.
+  void begin_outage(bool cuts_off) {
+    if (cuts_off) return cluster_.isolate(*cluster_.homes(0)[1]);
+    for (const SimulatedNode& node : cluster_.nodes()) cluster_.mute(node, 0, 3'600'000 * consensus::kMillisecond);
+  }
+  // Each waits for one job, and moves it to a list of its own in any shard.
+  void block_workers(const std::string& queue, int workers) {
+    for (int i = 0; i < workers; ++i) {
+      const CommandWords move{"blmove", queue, "taken:" + std::to_string(i), "right", "left", "0"};
+      cluster_.enter(*cluster_.homes(0)[2]).submit({++client_, {}, {move}}, [](const SimulatedReply&) {});
+    }
+    run_for(3000);
   }
 
   // Sends an EVENTUAL GET and a SET together, and returns when their replies arrive. `stalls`: the leader's are late.
@@ -176,6 +224,18 @@ void check_mixes(PipelineOrder order, bool (*is_included)(const Kind&)) {
   }
 }
 
+// SET alone, and a sample of the mixes that are quick in that order.
+std::vector<Mix> some_mixes(PipelineOrder order) {
+  Mix kinds;
+  for (const Kind& kind : kKinds) {
+    if (order == PipelineOrder::kKey || kind.level == Level::kStrong) kinds.push_back(&kind);
+  }
+  const std::vector<Mix> all = mixes_of(kinds);
+  std::vector<Mix> some{{&kSet}};
+  for (size_t i = 0; i < all.size() && !kSanitized; i += all.size() / 20) some.push_back(all[i]);
+  return some;
+}
+
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(any_mix_is_quick_in_the_order_key) {
@@ -198,6 +258,65 @@ BOOST_AUTO_TEST_CASE(a_write_and_a_change_of_level_cost_about_one_commit_in_the_
                  shards << " shards: " << pair << " for SET and " << kind.name << ", SET " << commit);
     }
   }
+}
+
+// A commit takes up to two syncs. A request may wait for one run, and then takes the three commits of its own.
+BOOST_AUTO_TEST_CASE(any_mix_keeps_up_on_slow_disks) {
+  constexpr int64_t kSyncMs = 200;
+  for (const PipelineOrder order : {PipelineOrder::kConnection, PipelineOrder::kKey}) {
+    World world(4, order, true);
+    world.set_sync_time(kSyncMs);
+    for (const Mix& mix : some_mixes(order)) {
+      const Waits waits = world.send_steadily(mix, 25 * kSyncMs);
+      BOOST_TEST((waits.errors == 0 && waits.longest_ms <= 14 * kSyncMs),
+                 name_of(mix) << ": " << waits.errors << " errors, waits of " << waits.longest_ms << " ms");
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(four_shards_bear_the_syncs_that_one_shard_bears) {
+  for (const int64_t sync_ms : kSanitized ? std::vector<int64_t>{50} : std::vector<int64_t>{50, 700, 2000}) {
+    for (const uint32_t shards : {1, 4}) {
+      World world(shards, PipelineOrder::kConnection, true);
+      world.set_sync_time(sync_ms);
+      const Waits waits = world.send_steadily({&kSet}, 60 * sync_ms);
+      BOOST_TEST((waits.errors == 0 && waits.longest_ms <= 14 * sync_ms),
+                 shards << " shards, syncs of " << sync_ms << " ms: " << waits.errors << " errors, waits of "
+                        << waits.longest_ms << " ms");
+    }
+  }
+}
+
+// For the first minute, the leaders stay in office but commit nothing.
+BOOST_AUTO_TEST_CASE(any_mix_is_answered_in_time_during_an_outage) {
+  constexpr int64_t kTimeoutMs = 2000;
+  for (const PipelineOrder order : {PipelineOrder::kConnection, PipelineOrder::kKey}) {
+    for (const bool cuts_off : {true, false}) {
+      World world(4, order);
+      world.begin_outage(cuts_off);
+      size_t errors = 0;
+      for (const Mix& mix : some_mixes(PipelineOrder::kKey)) {
+        const Waits waits = world.send_steadily(mix, kTimeoutMs + 500, kTimeoutMs);
+        errors += waits.errors;
+        BOOST_TEST(waits.longest_ms <= kTimeoutMs + 1300,
+                   "order " << static_cast<int>(order) << (cuts_off ? ", cut off, " : ", one shard, ") << name_of(mix)
+                            << ": " << waits.errors << " errors, waits of " << waits.longest_ms << " ms");
+      }
+      BOOST_TEST(errors > 0U);
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(blocked_workers_cost_their_producer_at_most_half_of_its_speed) {
+  const Kind push{"LPUSH", Level::kStrong, {{"lpush", "jobs", "1"}}};
+  const auto round_trips = [&push](int workers) {
+    World world(4, PipelineOrder::kConnection);
+    world.block_workers("jobs", workers);
+    return world.round_trips({&kSet, &push}, 5 * kRequests);
+  };
+  const double alone = round_trips(0);
+  const double beside_workers = round_trips(60);
+  BOOST_TEST(beside_workers <= 2 * alone, beside_workers << " round trips, and " << alone << " without workers");
 }
 
 BOOST_AUTO_TEST_CASE(replies_leave_together_unless_one_is_late) {
