@@ -11,6 +11,7 @@ namespace capstan {
 void ClientEviction::recount(Connection& connection) {
   size_t bytes = connection.memory_bytes();
   if (bytes < kSmallBytes || connection.dead() || connection.session.no_evict) bytes = 0;
+  if (bytes > largest_bytes_ || connection.counted_bytes == largest_bytes_) largest_bytes_ = bytes;
   const uint64_t change = bytes - std::exchange(connection.counted_bytes, bytes);
   if (change == 0) return;
   own_bytes_ += change;
@@ -20,8 +21,13 @@ void ClientEviction::recount(Connection& connection) {
 // Stalled clients go first, and among equals the largest.
 void ClientEviction::evict(bool only_stalled) {
   const ClientMemoryLimits& limits = host_.settings().client_memory;
-  const uint64_t limit = only_stalled ? limits.stalled_bytes : limits.hard_bytes;
-  const auto is_over = [&] { return own_bytes_ > limit / host_.workers() && host_.shared().client_memory() > limit; };
+  const auto exceeds = [this](uint64_t limit, uint64_t exempt_bytes) {
+    return own_bytes_ - exempt_bytes > limit / host_.workers() && host_.shared().client_memory() - exempt_bytes > limit;
+  };
+  const auto is_over = [&] {
+    return only_stalled ? exceeds(limits.stalled_bytes, 0)
+                        : exceeds(limits.hard_bytes, 0) || exceeds(limits.shared_bytes, largest_bytes_);
+  };
   if (!is_over()) return;
   std::vector<std::tuple<bool, size_t, uint64_t, Connection*>> candidates;
   host_.clients().for_each([&](Connection& connection) {
@@ -32,6 +38,7 @@ void ClientEviction::evict(bool only_stalled) {
   });
   std::ranges::sort(candidates, std::greater());
   for (const auto& [is_stalled, bytes, id, connection] : candidates) {
+    recount(*connection);  // it may be the largest now
     if (!is_over()) return;
     connection->evict();
     connection->drop_buffers();

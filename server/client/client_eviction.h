@@ -36,7 +36,8 @@ class ClientEviction {
   void evict(bool only_stalled);
 
   ClientHost& host_;
-  uint64_t own_bytes_ = 0;  // the sum of the connections' counted_bytes
+  uint64_t own_bytes_ = 0;      // the sum of the connections' counted_bytes
+  uint64_t largest_bytes_ = 0;  // at most that of the largest connection
 };
 
 }  // namespace capstan

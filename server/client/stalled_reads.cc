@@ -33,6 +33,7 @@ void StalledReads::resume_waiters() {
     }
     connection->session.set(kAwaitsReadIndex, false);
     connection->resume();
+    host_.clients().eviction().after_commands(*connection);
   }
   resuming_.clear();
 }

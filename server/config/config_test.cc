@@ -210,6 +210,7 @@ BOOST_AUTO_TEST_CASE(maxmemory_clients_sets_two_limits) {
   };
   BOOST_TEST(limits_are({}, 2 * kGibibyte, 2 * kGibibyte));
   BOOST_TEST(Configuration().settings(kGibibyte / 4)->client_memory.hard_bytes == 128u << 20);
+  BOOST_TEST(Configuration().settings(kGibibyte / 4)->client_memory.shared_bytes == 64u << 20);
   BOOST_TEST(limits_are({"--maxmemory-clients 0"}, UINT64_MAX, UINT64_MAX));
   BOOST_TEST(limits_are({"--maxmemory-clients 1k"}, 1000, 2 * kGibibyte));
   BOOST_TEST(limits_are({"--maxmemory-clients 3gb"}, 3 * kGibibyte, 3 * kGibibyte));

@@ -46,7 +46,8 @@ struct OutputLimit {
 // maxmemory-clients: bounds on the memory of all connections together.
 struct ClientMemoryLimits {
   uint64_t stalled_bytes = UINT64_MAX;  // above it, stalled clients are closed
-  uint64_t hard_bytes = UINT64_MAX;     // above it, active clients are closed too
+  uint64_t shared_bytes = UINT64_MAX;   // above it, not counting the largest client, active ones are closed too
+  uint64_t hard_bytes = UINT64_MAX;     // the same with the largest client
 };
 
 // Of one of the logs of COMMANDLOG.

@@ -13,7 +13,11 @@ from testbed.memory_limit import MemoryLimit
 from testbed.resp import encode
 from suites.clients.greedy_clients import statistic
 
-HEAVY = ["a_client_that_waits_or_reads_is_not_idle", "a_client_that_the_server_holds_up_is_not_stalled"]
+HEAVY = [
+    "a_client_that_waits_or_reads_is_not_idle",
+    "a_client_that_the_server_holds_up_is_not_stalled",
+    "stalled_clients_stay_within_a_quarter_of_a_container",
+]
 
 MB = 1 << 20
 VALUE = b"x" * (5 * MB)
@@ -145,3 +149,29 @@ def test_the_sum_is_bounded_by_default(context):
             assert statistic(server, "client_output_buffer_limit_disconnections") == 0
             server.call("CONFIG", "SET", "maxmemory-clients", 0)
             assert server.call("MGET", *["big"] * 8).plain() == [VALUE] * 8
+
+
+def test_stalled_clients_stay_within_a_quarter_of_a_container(context):
+    """The reads wait for a paused leader, so that all their replies are made at once."""
+    with contextlib.closing(MemoryLimit(256 * MB)) as limit:
+        if not limit.group:
+            raise Skip("needs a control group")
+        directives = {**CALM, "maxmemory-clients": "64mb", "io-threads": 2}
+        with context.cluster(3, directives, start=False, network="loopback") as cluster:
+            node = cluster.nodes[-1]
+            node.wrap = limit.wrap
+            leader = cluster.start().settle()
+            assert leader is not node
+            node.call("SET", "big", VALUE)
+            before = node.peak_rss_bytes()
+            for level in ("STRONG", "EVENTUAL R ALL"):
+                evicted = statistic(node, "evicted_clients")
+                with contextlib.ExitStack() as stack:
+                    clients = [slow_client(stack, node) for _ in range(100)]
+                    assert node.call("GET", "big").value == VALUE
+                    leader.pause()
+                    for client in clients:
+                        client.send_raw(encode("CONSISTENCY", *level.split(), "GET", "big") * 2)
+                    leader.resume()
+                    wait_for(lambda: statistic(node, "evicted_clients") >= evicted + 85, "most are closed", DEADLINE_S)
+            assert node.peak_rss_bytes() - before < 160 * MB
