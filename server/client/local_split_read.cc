@@ -29,7 +29,8 @@ bool read_across_own_shards(Session& session, const CommandSpec& spec, Router::W
     Call call = host.turn().make_call(spec, one_key, session.database, writer, nullptr);
     call.no_touch = session.no_touch;
     const TaskOutcome outcome = executor.run(*shards[i], call, strong, session.id).outcome;
-    if (outcome != TaskOutcome::kDone || part.view().starts_with('-') || out.size() - before + part.size() > max_bytes) {
+    if (outcome != TaskOutcome::kDone || part.view().starts_with('-') ||
+        out.size() - before + part.size() > max_bytes) {
       out.truncate(before);
       return false;
     }

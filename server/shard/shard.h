@@ -143,8 +143,8 @@ class Shard {
   CommandResult transfer_step(std::string_view request, int64_t now_ms, resp::OutputBuffer& out);
 
   // --- rows
-  // After TaskOutcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread, perhaps
-  // before it returns.
+  // After TaskOutcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread,
+  // perhaps before it returns.
   void fetch(std::function<void()> ready);
   // Starts to read the missing rows of a command that will run later.
   void prefetch(Call call, Level level);

@@ -7,12 +7,13 @@ from testbed.cluster import DEADLINE_S, fields
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.resharding import keys_in, slots_by_shard
-from testbed.resp import show
+from testbed.resp import encode, show
 from suites.consistency.cluster_restarts import shard_field
 from suites.storage.faults import give_fault
 from suites.storage.full_disks import small_disks
 
 HEAVY = [
+    "pipelines_of_two_nodes_on_the_same_keys_stay_in_runs",
     "the_first_slow_sync_causes_no_election",
     "a_leader_whose_worker_hangs_in_a_sync_is_replaced",
     "an_election_waits_for_a_slow_vote",
@@ -159,12 +160,17 @@ def test_a_shutdown_of_a_leader_is_only_a_pause(context):
         load.wait_for_growth(lambda: rounds, 1, "pipelines")
 
 
-def test_a_pipeline_across_shards_stays_in_runs(context):
-    cluster = SlowCluster(context, {"shards": 4})
-    node = cluster.followers[0]
+def test_pipelines_of_two_nodes_on_the_same_keys_stay_in_runs(context):
+    cluster = SlowCluster(context, {"shards": 4, "io-threads": 1})
+    keys = ["key{%s}" % tag for tag in "abcd"]
     cluster.slow_down(200)
-    with node.connect() as client:
-        replies = client.pipeline([("INCR", "key%d" % number) for number in range(200)])
+    cluster.leader.call("CONSISTENCY", "STRONG", "W", "ALL", "SET", "synced", 1)
+    with contextlib.ExitStack() as stack:
+        clients = [stack.enter_context(node.connect()) for node in cluster.followers]
+        for client in clients:
+            client.send_raw(b"".join(encode("INCR", key) for key in keys * 150))
+        assert not any(client.read().is_error for client in clients for _ in range(600))
     cluster.end_delays()
-    assert [reply.plain() for reply in replies] == [1] * 200
-    assert int(info(node, "transactions")["pipeline_run_requests"]) > 190
+    assert cluster.leader.call("MGET", *keys).plain() == [b"300"] * 4
+    for node in cluster.followers:
+        assert int(info(node, "transactions")["pipeline_run_requests"]) > 588

@@ -140,12 +140,13 @@ uint64_t Pipeline::failed_shards(const Request& request) const {
   return request.step.is_strong() && lost_ms(request.arrived_ms) > 0 ? failed_shards_ : 0;
 }
 
-// A shard that has just failed gets no grace. It would use that up, and leave none for the healthy shards.
+// The requests that have gathered for a failed shard all fail with it. Each would otherwise start with too little time,
+// use up the grace of the healthy shards, and make the next one late again.
 bool Pipeline::is_too_late(const Request& request) const {
   const RequestStep& step = request.step;
   const int64_t waited_ms = lost_ms(request);
   if (waited_ms == 0 || !step.uses_shards() || step.level == Level::kLocal) return false;
-  return (failed_shards(request) & shard_bit(step)) != 0 ? step.timeout_ms - waited_ms < RequestDeadline::kGraceMs
+  return (failed_shards(request) & shard_bit(step)) != 0 ? step.timeout_ms * 4 / 5 <= failed_for_ms_
                                                          : RequestDeadline::is_too_late(waited_ms, step.timeout_ms);
 }
 

@@ -66,10 +66,14 @@ bool has_all_leaders(const Pipeline::Request& request, ClientHost& host) {
   return all;
 }
 
-// See RunHomes. `used` is one of the run's own shards.
+// See RunHomes. On slow disks, a run keeps its locks longer than one from another home waits for them, so all share a
+// home. `used` is one of the run's own shards.
 ShardId choose_home(ClientHost& host, ShardId used) {
+  constexpr int64_t kSlowSyncNs = 20'000'000;
+  const auto& shards = host.executor().shards().observe();
+  const bool is_slow = host.settings().cluster && !shards.empty() && shards[0]->journal().last_sync_ns() >= kSlowSyncNs;
   ShardId home = host.has_leader(0) ? 0 : used;
-  if (home == 0 && host.run_homes().shares_home(host.turn().monotonic_now_ms())) return home;
+  if (home == 0 && (is_slow || host.run_homes().shares_home(host.turn().monotonic_now_ms()))) return home;
   for (const SlotTable::Range& range : host.slot_table().ranges()) {
     if (host.settings().cluster && !host.redirector().leads(range.shard)) continue;
     home = range.shard;

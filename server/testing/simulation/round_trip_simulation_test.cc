@@ -298,7 +298,10 @@ BOOST_AUTO_TEST_CASE(any_mix_is_answered_in_time_during_an_outage) {
       for (const Mix& mix : some_mixes(PipelineOrder::kKey)) {
         const Waits waits = world.send_steadily(mix, kTimeoutMs + 500, kTimeoutMs);
         errors += waits.errors;
-        BOOST_TEST(waits.longest_ms <= kTimeoutMs + 1300,
+        // Between failing requests, the others go alone. Their time does not count.
+        const auto successes = static_cast<int64_t>((kTimeoutMs + 500) / 10 - waits.errors);
+        BOOST_TEST(waits.longest_ms <=
+                       kTimeoutMs + 1300 + (cuts_off ? 0 : successes * 2 * kRoundTrip / consensus::kMillisecond),
                    "order " << static_cast<int>(order) << (cuts_off ? ", cut off, " : ", one shard, ") << name_of(mix)
                             << ": " << waits.errors << " errors, waits of " << waits.longest_ms << " ms");
       }

@@ -163,6 +163,16 @@ BOOST_FIXTURE_TEST_CASE(writes_that_cannot_commit_share_one_timeout_and_one_grac
   BOOST_TEST(await_replies() > 3 * kTimeoutMs);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_connection_recovers_from_a_timeout_although_commits_outlast_the_grace, World) {
+  for (size_t i = 0; i < 600; ++i, run_for(50)) {
+    for (SimulatedNode& each : cluster.nodes()) each.sync_time = (i < 110 ? 9000 : 700) * kMs;
+    send({"incr", key(i)}, {{.timeout_ms = 5000}});
+  }
+  await_replies();
+  BOOST_TEST(replies[0].bytes.starts_with("-UNCERTAIN"));
+  BOOST_TEST(count(":") >= 400U);
+}
+
 BOOST_FIXTURE_TEST_CASE(the_wait_for_a_leader_and_for_a_quorum_share_the_timeout, World) {
   stop_shard(0, 6000);
   send({"incr", key(0)}, {{.write = {Quorum::Kind::kAll}, .timeout_ms = 8000}});
