@@ -17,7 +17,19 @@ bool is_transaction(const RequestStep& step) {
   return step.stage == RequestStep::Stage::kInRun || step.spans || (step.scans && step.is_strong());
 }
 
-// In a run, a request does not follow others into its shard, so it can start only beside those that it may pass.
+// Checks the rules of runs for a STRONG request that starts alone, independently of must_wait_for().
+void check_strong_start(const EarlierSteps& earlier, const RequestStep& step, OrderRules rules) {
+  const auto writes_other_shard = [&step](const RequestStep& each) {
+    return each.is_strong() && each.has_effect &&
+           (each.target != step.target || each.target == RequestStep::kSeveralShards);
+  };
+  CHECK(!earlier.any(is_transaction), "runs rule 3: a single request waits for the replies of earlier runs");
+  CHECK(!earlier.any(writes_other_shard) || rules.order == PipelineOrder::kShard ||
+            is_mutant(TransactionMutant::kReadsPassWrites),
+        "runs rule 4: a STRONG request waits for earlier STRONG writes to other shards");
+}
+
+// A run travels through its coordinator, so no shard keeps its order with earlier single requests.
 bool holds_up_run(const RequestStep& earlier, const RequestStep& next, OrderRules rules) {
   return rules.order != PipelineOrder::kKey || earlier.is_strong() || must_wait_for(earlier, next, rules);
 }
@@ -119,8 +131,8 @@ void Pipeline::note_reply(uint64_t place, Ending ending, int64_t now_ms) {
   base_ = oldest_;
 }
 
-// A quick error is no timeout, or thousands of them would add up to one. Only the failure of a request that was late
-// already uses up the grace of those behind it.
+// Charges a failed request's wait to the requests behind it. Quick errors are ignored, or thousands of them would add
+// up to a timeout. The charge exceeds the timeout only if the failed request had started after its own deadline.
 void Pipeline::count_lost_time(const Request& failed, Ending ending, int64_t now_ms) {
   constexpr int64_t kQuickMs = 100;
   const int64_t timeout_ms = failed.step.timeout_ms;
@@ -227,6 +239,7 @@ bool Pipeline::visit_queued(Request& request, Visit& visit) {
     waits |= plan.will_grow;
   }
   if (waits) return true;
+  if (step.is_strong()) check_strong_start(visit.earlier, step, visit.rules);
   if (for_runs) expects_run_ = 0;
   host_.start(take(request, Stage::kStarted, visit.now_ms));
   return true;
