@@ -1,7 +1,9 @@
 """Saves data directories of a released server, for suites/upgrading/released_data.py to open with today's server.
 
 Each archive holds the nodes' directories and expected.json, which describes every key as the released server itself
-reads it after a restart. The backup archive holds a backup with archived changes instead of the directories.
+reads it after a restart. From 0.5 on, replies.json lists requests with a STRONG ID and their first replies.
+The backup archive holds a backup with archived changes instead of the directories. Only an encrypted backup has users.
+It does not compress, so it has an archive of its own with few keys.
 Run this once per release; never regenerate the archives of an earlier one.
 
 Recovery depends on whether the machine has rebooted since the data were written. To get archives that behave alike on
@@ -18,10 +20,10 @@ import subprocess
 import tempfile
 import types
 
-from testbed.backup_tools import LIBRARY, Tool, address, wait_archived
-from testbed.cluster import CALM, Cluster, NotNow, local, wait_until_right
+from testbed.backup_tools import LIBRARY, Tool, address, succeed, wait_archived
+from testbed.cluster import CALM, DEADLINE_S, Cluster, NotNow, local, wait_until_right
 from testbed.export_tools import exporting
-from testbed.harness import Server
+from testbed.harness import Server, info, wait_for
 from testbed.resharding import merge, split
 
 ARCHIVES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "released")
@@ -49,6 +51,8 @@ READS = {
 }
 SCRIPT = "return 'stored'"
 USER = ("released", "on", ">secret", "~strong:*", "+get")
+USER_WITH_SELECTOR = ("selective", "on", ">one", ">two", "%R~price:*", "+@read", "-keys", "(~log:* &news +set)")
+COMPACTING_PROTOCOL = 5
 
 
 def directives(shards):
@@ -120,6 +124,59 @@ def later_features():
     yield "FUNCTION", "LOAD", LIBRARY
 
 
+def json_compactions(prefix):
+    """At STRONG in a cluster, these commands leave compacted text and a cut array. A single node rewrites the text."""
+    member = {"deleted": "x" * 9000, "replaced": "y" * 100, "list": ["z" * 100, 1], "number": 1}
+    yield "JSON.SET", prefix + "json:compacted", "$", json.dumps({"a": member})
+    yield "JSON.SET", prefix + "json:compacted", "$.a.replaced", '"short"'
+    yield "JSON.ARRPOP", prefix + "json:compacted", "$.a.list", 0
+    yield "JSON.DEL", prefix + "json:compacted", "$.a.deleted"
+    yield "JSON.NUMINCRBY", prefix + "json:compacted", "$.a.number", 1
+    yield "JSON.SET", prefix + "json:cut", "$", json.dumps({"list": [n % 10 for n in range(LARGE)]})
+    yield "JSON.ARRTRIM", prefix + "json:cut", "$.list", 101, 105
+
+
+def identified_requests(prefix):
+    """Yields (RESP version, commands). The last command has a STRONG ID, and would answer otherwise if it ran again."""
+    def once(client, *command):
+        return ("CONSISTENCY", "STRONG", "ID", prefix + client, 7, *command)
+
+    first, second, queue, fields = (prefix + "once:" + name for name in ("{a}", "{b}", "list", "hash"))
+    yield 2, [once("nil", "GET", first)]
+    yield 2, [once("integer", "INCRBY", first, 5)]
+    yield 2, [once("error", "RENAME", second, second + "renamed")]
+    yield 2, [("MULTI",), ("INCR", first), ("INCR", second), once("transaction", "EXEC")]
+    yield 2, [once("script", "EVAL", "return redis.call('incr', KEYS[1])", 1, second)]
+    yield 2, [once("timeout", "BLPOP", queue, 0.01)]
+    yield 2, [once("push", "RPUSH", queue, "a", "b" * 5000, "c")]
+    yield 2, [once("array", "LPOP", queue, 2)]
+    yield 3, [once("map", "HGETALL", fields)]
+    yield 3, [once("field", "HSET", fields, "field", 1)]
+
+
+def last_reply(server, protocol, commands):
+    with server.connect(protocol) as client:
+        reply = client.pipeline(commands)[-1]
+    if reply.is_error and not reply.value.startswith(b"ERR"):
+        raise NotNow("%s: %s" % (commands[-1][:6], reply))
+    return reply.raw.decode()
+
+
+def remember_replies(server, prefix):
+    """Returns (RESP version, commands, first reply) for each of identified_requests()."""
+    return [(*request, last_reply(server, *request)) for request in identified_requests(prefix)]
+
+
+def expect_first_replies(server, remembered):
+    def repeat():
+        for protocol, commands, first in remembered:
+            reply = last_reply(server, protocol, commands)
+            assert reply == first, "%s answers %.200r instead of %.200r" % (commands[-1][:6], reply, first)
+        return []
+
+    wait_until_right(repeat, "%s answers the repeated requests" % server)
+
+
 def conflicts(prefix, side):
     """Commands for one side of a partition."""
     yield "SET", prefix + "string", side
@@ -179,6 +236,11 @@ def describe_key(ask, key):
     return [kind.decode(), ask("PEXPIRETIME", key), len(value), text]
 
 
+def describe_users(server):
+    """Leaves out the default flag sanitize-payload, which a restored user shows explicitly."""
+    return sorted(line.decode().replace(" sanitize-payload", "") for line in server.call("ACL", "LIST").plain())
+
+
 def differences(found, expected):
     keys = sorted(key for key in found.keys() | expected.keys() if found.get(key) != expected.get(key))
     return ["%s is %s, expected %s" % (key, found.get(key), expected.get(key)) for key in keys]
@@ -199,12 +261,24 @@ def write_conflicts(cluster, prefix):
     write(cluster.nodes[0], "LOCAL", conflicts(prefix, "the majority"))
 
 
+def write_compacted_json(nodes, prefix):
+    if len(nodes) > 1:
+        wait_for(lambda: all(int(info(node)["cluster_protocol_version"]) >= COMPACTING_PROTOCOL for node in nodes),
+                 "the nodes may compact JSON", DEADLINE_S)
+    write(nodes[0], "STRONG", json_compactions(prefix))
+
+
 def populate(system, nodes):
-    """A clean restart in the middle moves the first half into LMDB. The second half stays in the journal."""
+    """A clean restart in the middle moves the first half into LMDB. The second half stays in the journal.
+
+    Returns the remembered replies of both halves.
+    """
     write(nodes[0], "STRONG", creations("strong:"))
     write(nodes[-1], "LOCAL", creations("local:"))
     write(nodes[0], "STRONG", [("SET", "flushed", 1), ("FLUSHDB",), ("SET", "database", 1)], database=1)
     write(nodes[0], "STRONG", [*later_features(), ("ACL", "SETUSER", *USER)])
+    write_compacted_json(nodes, "early:")
+    remembered = remember_replies(nodes[0], "early:")
     if int(nodes[0].directives["shards"]) > 1:  # for the layout file and the second format of the map
         merge(nodes[0], 0, split(nodes[0], 0, others=nodes), nodes)
     if len(nodes) > 1:
@@ -216,11 +290,14 @@ def populate(system, nodes):
     system.start()
     write(nodes[0], "STRONG", [*changes("strong:", "released"), IDEMPOTENT_INCREMENT])
     write(nodes[0], "STRONG", creations("journal:"), database=15)
+    write_compacted_json(nodes, "late:")
+    remembered += remember_replies(nodes[0], "late:")
     wait_until_equal(nodes)
     if len(nodes) > 1:
         write_conflicts(system, "unsettled:")
     write(nodes[-1], "LOCAL", changes("local:", "released"))
     assert nodes[-1].call(*local("GET", "local:counter")).value == b"41"
+    return remembered
 
 
 def save(program, scenario, archive):
@@ -228,7 +305,8 @@ def save(program, scenario, archive):
     system = Cluster(program, count, directives(shards)) if count > 1 else Server(program, directives(shards))
     with contextlib.closing(system), tempfile.TemporaryDirectory() as staging:
         nodes = system.nodes if count > 1 else [system]
-        populate(system, nodes)
+        remembered = populate(system, nodes)
+        save_json(staging, "replies.json", remembered)
         for node in nodes:
             getattr(node, stop)()
         for number, node in enumerate(nodes, 1):
@@ -238,6 +316,7 @@ def save(program, scenario, archive):
         system.start()
         wait_until_equal(nodes)
         pack(staging, nodes[0], archive)
+        expect_first_replies(nodes[0], remembered)
 
 
 def save_backup(program, archive):
@@ -246,16 +325,32 @@ def save_backup(program, archive):
     with Cluster(program, 3, directives(3)) as cluster, tempfile.TemporaryDirectory() as staging:
         node, place = cluster.nodes[0], os.path.join(staging, "backup")
         write(node, "STRONG", [*creations("strong:"), *later_features()])
+        write_compacted_json(cluster.nodes, "early:")
         with Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1) as archiver:
             wait_archived(context, archiver, place)
             split(node, 0, others=cluster.nodes)
             write(node, "STRONG", changes("strong:", "released"))
+            write_compacted_json(cluster.nodes, "late:")
             write_conflicts(cluster, "siblings:")
             cluster.heal()
             wait_until_equal(cluster.nodes)
             wait_archived(context, archiver, place)
             assert archiver.stop()["ok"]
         pack(staging, node, archive)
+
+
+def save_encrypted_backup(program, archive):
+    """The archive also holds the key file, and the released server's ACL LIST in users.json."""
+    context = types.SimpleNamespace(program=program, require_capstan=lambda: None)
+    with Server(program, directives(1)) as server, tempfile.TemporaryDirectory() as staging:
+        place, key = os.path.join(staging, "backup"), os.path.join(staging, "key")
+        with open(key, "w", encoding="ascii") as file:
+            file.write(bytes(range(32)).hex() + "\n")
+        users = [("ACL", "SETUSER", *user) for user in (USER, USER_WITH_SELECTOR)]
+        write(server, "STRONG", [("SET", "strong:string", "value"), *users])
+        succeed(context, "backup", "--from", address(server), "--to", place, "--key-file", key)
+        save_json(staging, "users.json", describe_users(server))
+        pack(staging, server, archive)
 
 
 def exported_keys():
@@ -276,9 +371,13 @@ def save_export(program, snapshot):
         shutil.copy(os.path.join(target.directory, "dump.rdb"), snapshot)
 
 
+def save_json(staging, name, value):
+    with open(os.path.join(staging, name), "w", encoding="ascii") as file:
+        json.dump(value, file, sort_keys=True)
+
+
 def pack(staging, node, archive):
-    with open(os.path.join(staging, "expected.json"), "w", encoding="ascii") as file:
-        json.dump(describe(node, "LOCAL"), file, sort_keys=True)
+    save_json(staging, "expected.json", describe(node, "LOCAL"))
     owner = ["--owner=0", "--group=0", "--numeric-owner"]
     subprocess.run(["tar", "-I", "xz -9e", "--sparse", *owner, "-cf", archive, "-C", staging, "."], check=True)
 
@@ -294,6 +393,7 @@ def main():
         save(options.server, scenario, archive)
         print("%s: %d bytes" % (archive, os.path.getsize(archive)))
     save_backup(options.server, os.path.join(ARCHIVES, options.release, "backup.tar.xz"))
+    save_encrypted_backup(options.server, os.path.join(ARCHIVES, options.release, "encrypted_backup.tar.xz"))
     save_export(options.server, os.path.join(ARCHIVES, options.release, "export.rdb"))
 
 

@@ -1,6 +1,7 @@
 """The servers of the releases, built from git history into build/."""
 
 import os
+import re
 import shutil
 import subprocess
 
@@ -12,7 +13,14 @@ FIRST = "b7cfa69eb8cafaeca8acd35a2fda80e0d3fe3208"
 SECOND = "35fb93537c1e4e36755d7860563c59b085913653"
 THIRD = "45f0768b84920aef52faed7319d391695a03c004"
 FOURTH = "1a1cdbc5e9d4cb422a3868f9e64e2692b5bd8c99"
-PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4}
+FIFTH = "70f106d20e88b8339439434174f8c9ba036d4a42"
+PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4, FIFTH: 5}
+
+
+def newest_protocol():
+    """Returns the protocol version of this source tree, which may still be that of the last release."""
+    with open(os.path.join(ROOT, "base/protocol_version.h"), encoding="utf-8") as header:
+        return int(re.search(r"kNewestProtocol = (\d+);", header.read())[1])
 
 
 def run(*command, **options):

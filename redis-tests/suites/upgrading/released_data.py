@@ -13,8 +13,8 @@ from testbed.backup_tools import address, succeed
 from testbed.cluster import local, wait_until_right
 from testbed.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
 from testbed.released_data import (
-    ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, differences, directives,
-    exported_keys, write,
+    ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, describe_users, differences,
+    directives, expect_first_replies, exported_keys, write,
 )
 from testbed.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
 from testbed.resharding import merge, split
@@ -25,6 +25,7 @@ HEAVY = [
     "35fb935_three_nodes_killed",
     "45f0768_three_nodes_clean",
     "45f0768_three_nodes_killed",
+    "70f106d_three_nodes_clean",
     "b7cfa69_three_nodes_clean",
     "b7cfa69_three_nodes_killed",
 ]
@@ -38,6 +39,8 @@ def tests(context):
             yield "%s_%s" % (release, scenario), functools.partial(opens_and_takes_writes, release, scenario)
         if not FIRST.startswith(release):
             yield release + "_backup", functools.partial(backup_is_restored, release)
+        if os.path.exists(os.path.join(ARCHIVES, release, "encrypted_backup.tar.xz")):
+            yield release + "_backup_with_users", functools.partial(users_are_restored, release)
         if os.path.exists(os.path.join(ARCHIVES, release, "export.rdb")):
             yield release + "_export", functools.partial(export_is_finished, release)
         for scenario in SCENARIOS:
@@ -63,6 +66,12 @@ def unpack(release, scenario, nodes):
         return expected
 
 
+def saved_list(release, name, file):
+    """Returns the JSON list in a file of an archive, or an empty list if the release is too old to have that file."""
+    with tarfile.open(os.path.join(ARCHIVES, release, name + ".tar.xz")) as archive:
+        return json.load(archive.extractfile("./" + file)) if "./" + file in archive.getnames() else []
+
+
 def wait_until_holds(nodes, level, expected):
     for node in nodes:
         wait_until_right(lambda: differences(describe(node, level), expected), "%s holds all at %s" % (node, level))
@@ -81,6 +90,20 @@ def expect_stored_code(node):
     assert node.call("FCALL", "hello", 1, "key").value == b"hello"
 
 
+def edit_compacted_json(node, expected):
+    """Edits the documents of json_compactions(), if the release has them, and updates their descriptions."""
+    if "0/early:json:compacted" not in expected:
+        return
+    for prefix, level in (("early:", "LOCAL"), ("late:", "STRONG")):
+        compacted, cut = prefix + "json:compacted", prefix + "json:cut"
+        write(node, level, [("JSON.NUMINCRBY", compacted, "$.a.number", 1),
+                            ("JSON.ARRINSERT", compacted, "$.a.list", 0, 0),
+                            ("JSON.ARRPOP", cut, "$.list", 0), ("JSON.ARRAPPEND", cut, "$.list", 9)])
+        for key, text in ((compacted, b'{"a":{"replaced":"short","list":[0,1],"number":3}}'),
+                          (cut, b'{"list":[2,3,4,5,9]}')):
+            expected["0/" + key] = ["ReJSON-RL", -1, len(text), repr(text)]
+
+
 def backup_is_restored(release, context):
     context.require_capstan()
     target = context.cluster(2, {"shards": 2}).nodes[0]
@@ -92,6 +115,24 @@ def backup_is_restored(release, context):
     wait_until_holds([target], "LOCAL", expected)
     expect_siblings(target, ["siblings:"])
     expect_stored_code(target)
+    edit_compacted_json(target, expected)
+    wait_until_holds([target], "LOCAL", expected)
+
+
+def users_are_restored(release, context):
+    context.require_capstan()
+    target = context.server()
+    with tempfile.TemporaryDirectory() as staging:
+        expected = extract(release, "encrypted_backup", staging)
+        place, key = os.path.join(staging, "backup"), ("--key-file", os.path.join(staging, "key"))
+        succeed(context, "verify", place, *key)
+        succeed(context, "restore", "--from", place, "--to", address(target), "--replace", "--users", *key)
+    wait_until_holds([target], "STRONG", expected)
+    assert describe_users(target) == saved_list(release, "encrypted_backup", "users.json")
+    with target.connect() as client:
+        assert client.call("AUTH", USER[0], "secret").value == b"OK"
+        assert client.call("GET", "strong:string").value == b"value"
+        assert client.call("GET", "other").value.startswith(b"NOPERM")
 
 
 def export_is_finished(release, context):
@@ -145,6 +186,9 @@ def opens_and_takes_writes(release, scenario, context):
         assert nodes[-1].call("AUTH", USER[0], "secret").value == b"OK"
 
     assert nodes[-1].call(*IDEMPOTENT_INCREMENT).value == 5, "a repeated request ID was executed again"
+    remembered = saved_list(release, scenario, "replies.json")
+    expect_first_replies(nodes[-1], remembered)
+    edit_compacted_json(nodes[-1], expected)
     write(nodes[-1], "LOCAL", changes("strong:", "today"))
     write(nodes[0], "STRONG", changes("local:", "today"))
     expected.update(after_changes(context))
@@ -153,6 +197,7 @@ def opens_and_takes_writes(release, scenario, context):
     for node in nodes:
         node.kill()
     system.start()
+    expect_first_replies(nodes[0], remembered)
     wait_until_holds(nodes, "LOCAL", expected)
 
 
@@ -164,11 +209,14 @@ def splits_and_merges(release, scenario, context):
     expected = unpack(release, scenario, nodes)
     system.start()
     new = split(nodes[0], shards - 1, others=nodes)
+    remembered = saved_list(release, scenario, "replies.json")
+    expect_first_replies(nodes[-1], remembered)
     wait_until_holds(nodes, "LOCAL", expected)
     for node in nodes:
         node.kill()
     system.start()
     merge(nodes[0], new, shards - 1, nodes)
+    expect_first_replies(nodes[-1], remembered)
     wait_until_holds(nodes, "LOCAL", expected)
     if count > 1:
         expect_siblings(nodes[0])

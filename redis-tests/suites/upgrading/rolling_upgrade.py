@@ -13,8 +13,13 @@ from testbed.harness import info, wait_for
 from testbed.import_tools import with_trailer
 from testbed.load import Load
 from testbed.mixed_load import MixedLoad
-from testbed.released_data import changes, creations, describe, differences, wait_until_equal, write, write_conflicts
-from testbed.released_server import FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
+from testbed.released_data import (
+    changes, creations, describe, differences, expect_first_replies, json_compactions, remember_replies,
+    wait_until_equal, write, write_conflicts,
+)
+from testbed.released_server import (
+    FIFTH, FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, newest_protocol, released_server,
+)
 from testbed.resharding import split
 
 from suites.recovery.cluster_rebuild import lose_disk, votes
@@ -22,7 +27,7 @@ from suites.transactions.pipeline_runs import counted, keys, run_without_errors,
 from suites.types.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
-NEWEST_VERSION = 5
+NEWEST_VERSION = newest_protocol()
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
@@ -369,6 +374,29 @@ def test_runs_commit_and_return_between_mixed_versions(context):
         cluster.wait_until_serves()
 
 
+@needs_release(FIFTH)
+def test_remembered_replies_and_compacted_json_pass_between_versions(context):
+    cluster = released_cluster(context, FIFTH, 3)
+    remembered = []
+
+    def write_and_repeat(stage):
+        cluster.place_leaders()
+        for node in cluster.nodes:
+            prefix = "%s:%s:" % (stage, node.name)
+            write(node, "STRONG", json_compactions(prefix))
+            remembered.extend(remember_replies(node, prefix))
+        expected = describe(cluster.nodes[0], "STRONG")
+        for node in cluster.nodes:
+            expect_first_replies(node, remembered)
+            wait_until_right(lambda: differences(describe(node, "LOCAL"), expected), "%s has the same keys" % node)
+
+    for done, node in enumerate(cluster.nodes):
+        write_and_repeat(done)
+        upgrade(context, cluster, node)
+    wait_for_version(cluster)
+    write_and_repeat("upgraded")
+
+
 def a_node_is_rolled_back_and_upgraded_again(release, context):
     cluster = released_cluster(context, release, 2)
     first, second, third = cluster.nodes
@@ -410,7 +438,10 @@ def the_switch_waits_for_every_node_and_is_final(release, context):
     lose_disk(third)
     third.program = released_server(release)
     third.start()
-    assert third.call(*strong(3000, "GET", "after")).is_error, "the released server was accepted as a peer"
+    if PROTOCOL_VERSIONS[release] == NEWEST_VERSION:
+        assert cluster.insist(third, "GET", "after").value == b"the upgrade"
+    else:
+        assert third.call(*strong(3000, "GET", "after")).is_error, "the released server was accepted as a peer"
     assert [protocol_version(node) for node in (first, second)] == [NEWEST_VERSION] * 2
     upgrade(context, cluster, third)
     wait_for_version(cluster)
