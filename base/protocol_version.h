@@ -10,7 +10,7 @@ namespace capstan {
 using ProtocolVersion = uint32_t;
 
 inline constexpr ProtocolVersion kOldestProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kNewestProtocol = 5;
+inline constexpr ProtocolVersion kNewestProtocol = 6;
 
 // The value is the version that introduced the capability.
 enum class Capability : ProtocolVersion {
@@ -69,6 +69,9 @@ enum class Capability : ProtocolVersion {
   kJsonCompaction = 5,  // JSON text with kept fingerprints
   kOpenRuns = 5,        // runs with messages, IDs, scans and tracking clients
   kTrafficSamples = 5,  // nodes sample their requests for CAPSTAN TRAFFIC
+
+  kReceipts = 6,  // calls name their term, and Raft entries carry their replies
+  kTokens = 6,    // STRONG ONCE, and the deletion of IDs
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

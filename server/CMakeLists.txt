@@ -45,7 +45,7 @@ capstan_batch(${clients_target} client client/pipeline client/pubsub client/trac
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
-    execution/request_order.cc execution/session_tracker.cc
+    execution/lost_calls.cc execution/receipt_writer.cc execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
@@ -188,7 +188,8 @@ if(CAPSTAN_TESTS)
   capstan_batch(capstan-simulation testing/simulation/operations)
   target_compile_options(capstan-simulation PRIVATE $<$<CONFIG:Release>:-O1>)
   target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
-  capstan_tests(simulation testing/simulation/operations_simulation_test.cc
+  capstan_tests(simulation
+      BATCH testing/simulation/operations_simulation_test.cc testing/simulation/forwarding_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc
@@ -196,7 +197,7 @@ if(CAPSTAN_TESTS)
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
             testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
             testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
-            testing/simulation/forwarding_simulation_test.cc testing/simulation/max_age_simulation_test.cc
+            testing/simulation/max_age_simulation_test.cc
             testing/simulation/pipeline_prefix_simulation_test.cc testing/simulation/publishing_run_simulation_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)
   if(NOT CAPSTAN_SANITIZE)

@@ -119,6 +119,8 @@ void write_stats(InfoText& text, const InfoContext& context) {
     text.field("acl_access_denied_" + std::string(reason == "command" ? "cmd" : reason),
                context.node.client_state().denials().total(reason));
   }
+  text.field("request_ids", total(report, &ShardStats::request_ids));
+  text.field("request_id_bytes", total(report, &ShardStats::request_id_bytes));
   text.field("follower_reads", total(report, &ShardStats::follower_reads));
   text.field("forwarded_commands", total(report, &WorkerReport::forwarded_commands));
   text.real("pipeline_order_wait_seconds", static_cast<double>(total(report, &WorkerReport::order_wait_ns)) / 1e9, 6);

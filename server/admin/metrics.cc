@@ -114,6 +114,8 @@ constexpr InfoMetric kInfoMetrics[] = {
     {"evicted_clients", "connections_evicted_total", "Client connections closed because of maxmemory-clients."},
     {"total_net_input_bytes", "network_received_bytes_total", "Bytes from clients."},
     {"total_net_output_bytes", "network_sent_bytes_total", "Bytes to clients."},
+    {"request_ids", "request_ids", "Stored IDs and tokens of requests."},
+    {"request_id_bytes", "request_id_bytes", "Size of the stored IDs and their replies, from a sample."},
     {"follower_reads", "follower_reads_total", "STRONG reads that this node has answered as a follower."},
     {"forwarded_commands", "forwarded_commands_total", "Commands sent on to another node or worker."},
     {"expired_keys", "expired_keys_total", "Keys removed at the end of their TTL."},

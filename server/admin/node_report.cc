@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/hash.h"
+#include "server/admin/commands/request_ids.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/node.h"
@@ -37,6 +38,8 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
     report.unflushed_records += dot.number - std::min(dot.number, keyspace.meta().flushed()[dot.log]);
   report.conflicts_read = shard.conflicts_read();
   report.stats = shard.stats();
+  report.stats.request_ids = keyspace.slots().keys(kSessionDatabase);
+  report.stats.request_id_bytes = request_id_bytes(keyspace);
   report.feed = shard.feed_stats();
   report.flushing = keyspace.flusher().flushing();
   report.has_replica = shard.replica().exists();

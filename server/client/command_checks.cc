@@ -42,6 +42,24 @@ bool is_offered(const Session& session, const CommandSpec& spec) {
   return session.listener != ListenerKind::kSentinel || spec.is(kOnSentinelPort);
 }
 
+// Returns the error, or nothing. A token also fits MULTI and a queued command, and then is that of the transaction.
+std::string check_request_id(const Session& session, const CommandSpec& spec, RequestId& id) {
+  const bool is_queued = session.has(kInMulti) && (spec.flags & kNotQueued) == 0;
+  if (id.is_token()) {
+    if (!supports(session.host.turn().protocol_version(), Capability::kTokens))
+      return "ERR ONCE is not available until all nodes are upgraded to protocol version 6";
+    id.bind_token(session.user->name(), session.host.settings().once_ttl_ms);
+  } else if (is_queued) {
+    return "ERR in MULTI, ID belongs to EXEC";
+  }
+  const std::optional<Consistency>& named = session.queue_named_level;
+  if (named && named->id && named->id->client != id.client) return "ERR the transaction already has another token";
+  if (spec.scope != Scope::kConnection || spec.is(kRunsTransaction) || (spec.flags & kChangeFeed) != 0 || is_queued ||
+      (id.is_token() && spec.is(kBeginsTransaction)))
+    return {};
+  return "ERR " + id.option() + " is for commands that need a shard, and for EXEC";
+}
+
 }  // namespace
 
 CommandChecks::Next CommandChecks::validate(Connection& connection, Request& request) {
@@ -130,13 +148,10 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
     error = "ERR Replica can't interact with the keyspace";  // as Redis calls a connection that runs MONITOR
   } else if (session.has(kInMulti) && (spec.flags & kNoMulti) != 0) {
     error = "ERR Command not allowed inside a transaction";
-  } else if (request.consistency.id && session.has(kInMulti) && (spec.flags & kNotQueued) == 0) {
-    error = "ERR in MULTI, ID belongs to EXEC";
   } else if (!request.consistency.after.empty() && !decode_token(request.consistency.after)) {
     error = "ERR AFTER needs a token of CONSISTENCY TOKEN";
-  } else if (request.consistency.id && spec.scope == Scope::kConnection && !spec.is(kRunsTransaction) &&
-             (spec.flags & kChangeFeed) == 0) {
-    error = "ERR ID is for commands that need a shard, and for EXEC";
+  } else if (request.consistency.id) {
+    error = check_request_id(session, spec, *request.consistency.id);
   }
   if (error.empty()) return Next::kGoOn;
   reject(connection, error, &spec);

@@ -421,6 +421,7 @@ constexpr Directive kDirectives[] = {
                        [](S& s, V v) { s.min_replicas.replicas = number_of<uint32_t>(v); }),
                "min-slaves-to-write"),
     shown_as(own("notify-keyspace-events", "", parse_events, store_events), show_events),
+    integer("once-ttl", "600000", 1000, kMaxInt, [](S& s, V v) { s.once_ttl_ms = number_of<uint32_t>(v); }),
     integer("overload-timeout", "10000", 0, kMaxInt, [](S& s, V v) { s.overload_timeout_ms = number_of<int64_t>(v); }),
     with(text("pidfile", "", [](S& s, V v) { s.pid_file = v; }), kFixed),
     choice("pipeline-order", "connection", "connection key strong shard",

@@ -176,7 +176,8 @@ struct Settings {
   int64_t scrub_interval_ms = 86'400'000;
   uint64_t scrub_rate = 8 << 20;  // bytes per second
   int64_t max_clock_skew_ms = 500;
-  int64_t strong_timeout_ms = 5000;     // how long a STRONG command waits for a leader, and for its answer
+  int64_t strong_timeout_ms = 5000;  // how long a STRONG command waits for a leader, and for its answer
+  uint32_t once_ttl_ms = 600'000;
   int64_t overload_timeout_ms = 10000;  // after which a parked write is answered -OVERLOADED
   PipelineOrder pipeline_order = PipelineOrder::kConnection;
   uint32_t bulk_threshold = 8192;  // elements; 0: commands never work in slices

@@ -42,7 +42,7 @@ Outcome set_level(Call& call) {
   if (!parsed) return reply_error(call, parsed.error().message);
   if (1 + parsed->used != call.args.size()) return reply_syntax_error(call);
   Consistency& consistency = parsed->consistency;
-  if (consistency.id) return reply_error(call, "ERR ID belongs to one command");
+  if (consistency.id) return reply_error(call, "ERR " + consistency.id->option() + " belongs to one command");
   if (!consistency.after.empty() && !decode_token(consistency.after)) {
     return reply_error(call, "ERR AFTER needs a token of CONSISTENCY TOKEN");
   }
@@ -96,7 +96,8 @@ constexpr CommandSpec kCommands[] = {
      .syntax = "GET|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|KEY|STRONG|SHARD] [W <replicas:string>] "
                "[R <replicas:string>] "
                "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
-               "[ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT <id:integer>] "
+               "[ONCE <token:string>] [ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT "
+               "<id:integer>] "
                "[<command:string> …]"},
     {.name = "readonly",
      .arity = 1,

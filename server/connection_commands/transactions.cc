@@ -222,9 +222,14 @@ Outcome exec(Call& call) {
   const Result<Router::Route> route = route_transaction(session, session.effective);
   std::vector<TransactionCommand> queue = std::move(session.queue);
   session.leave_multi();
-  if (failed || !route) session.watched.clear();
+  const bool wastes_token = session.effective.id && session.effective.id->is_token() &&
+                            !records_all_publications(session, queue) &&
+                            std::ranges::any_of(queue, [](const auto& each) { return is_publication(*each.spec); });
+  if (failed || !route || wastes_token) session.watched.clear();
   if (failed) return reply_error(call, "EXECABORT Transaction discarded because of previous errors.");
   if (!route) return reply_error(call, route.error().message);
+  if (wastes_token)
+    return reply_error(call, "ERR with ONCE, a transaction that publishes must write, and must not subscribe");
   follow_selects(queue, session.database);
   for (size_t i = 0; i < queue.size(); ++i)
     session.host.note_command(session, queue[i].database, *queue[i].spec, queue[i].arguments.words(), i);

@@ -179,7 +179,7 @@ void KeyView::remove_outlived(const KeyRef& key) {
 void KeyView::remove_expired(const KeyRef& key) {
   if (key_.fields_expired) {
     writes_.expired.fields += element_count();
-  } else {
+  } else if (key.database != kSessionDatabase) {
     ++writes_.expired.keys;
   }
   changes_.remove(KeyRef(key.database, writes_.effects.keep(key.name)));

@@ -11,6 +11,8 @@ namespace {
 // A larger value is not worth copying once more.
 constexpr size_t kMaxItemBytes = 4096;
 constexpr size_t kMaxItemArguments = 256;
+constexpr uint8_t kBatchNoTouch = 1;
+constexpr uint8_t kBatchHasTickets = 2;
 
 // Encodes on the stack, because appending each field to a string costs three times as much. The limits above, and the
 // shortness of command names, bound what it is given.
@@ -36,7 +38,7 @@ class FieldWriter {  // NOLINT(cppcoreguidelines-pro-type-member-init): bytes_ i
 // Whether encode_call() would write an option that no batch has.
 bool needs_own_message(const Task& task) {
   return task.consistency.needs_task() || task.caller || task.spans || task.has_blocked() ||
-         task.blocking->probe_waited_ms || task.spanning->earlier_writes;
+         task.blocking->probe_waited_ms || task.spanning->earlier_writes || task.ticket.is_lost;
 }
 
 bool needs_batch_options(const Task& task) {
@@ -59,14 +61,19 @@ bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_o
       needs_own_message(task) || (has_options && !allows_options) || container_of(*task.spec) != nullptr) {
     return false;
   }
+  const CallTicket& ticket = task.ticket;
   FieldWriter fields;
   Encoder item = out.add_item(kCallsMessage, task.shard, [&](Encoder& head) {
     fields.u8(static_cast<uint8_t>(task.level()));
     fields.u8(static_cast<uint8_t>(task.protocol));
     fields.u8(task.database);
-    fields.u8(task.no_touch ? 1 : 0);
+    fields.u8((task.no_touch ? kBatchNoTouch : 0) | (ticket.number != 0 ? kBatchHasTickets : 0));
     fields.varint(static_cast<uint64_t>(task.consistency.timeout_ms));
     fields.varint(task.max_reply_bytes);
+    if (ticket.number != 0) {
+      fields.varint(ticket.term);
+      fields.u64(ticket.caller - task.reply_to.client);
+    }
     if (!has_options) return fields.move_to(head);
     fields.u8(task.confined || !task.invokes_script() ? 1 : 0);
     for (const Quorum& quorum : {task.consistency.write, task.consistency.read}) {
@@ -77,6 +84,7 @@ bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_o
   });
   fields.u64(id);
   fields.varint(task.reply_to.client);
+  if (ticket.number != 0) fields.varint(2 * ticket.number + (ticket.follows_calls ? 1 : 0));
   fields.bytes(task.spec->name);
   fields.varint(arguments->words().size());
   for (const std::string_view argument : arguments->words()) fields.bytes(argument);
@@ -98,9 +106,15 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
   const uint8_t level = head.u8();
   const uint8_t protocol = head.u8();
   origin_.database = head.u8();
-  origin_.no_touch = head.u8() != 0;
+  const uint8_t flags = head.u8();
+  origin_.no_touch = (flags & kBatchNoTouch) != 0;
   consistency_.timeout_ms = static_cast<int64_t>(head.varint());
   origin_.max_reply_bytes = std::min<uint64_t>(head.varint(), resp::Writer::kNoLimit);
+  if ((flags & kBatchHasTickets) != 0) {
+    ticket_.term = head.varint();
+    ticket_.caller = head.u64();
+    if (ticket_.term == 0 || level != static_cast<uint8_t>(Level::kStrong)) head.fail();
+  }
   has_options_ = head.remaining() > 0;
   origin_.confined = !has_options_ || head.u8() != 0;
   if (has_options_) {
@@ -120,6 +134,7 @@ std::unique_ptr<Task> CallBatchReader::next() {
   if (items_.remaining() == 0) return nullptr;
   origin_.reply_to.place = items_.u64();
   origin_.reply_to.client = items_.varint();
+  const uint64_t ticket = ticket_.term != 0 ? items_.varint() : 0;
   const std::string_view name = items_.bytes();
   const uint64_t count = items_.varint();
   if (count > kMaxItemArguments) items_.fail();
@@ -133,6 +148,8 @@ std::unique_ptr<Task> CallBatchReader::next() {
   static_cast<BasicConsistency&>(task->consistency) = consistency_;
   task->shard = shard_;
   task->spec = spec_;
+  task->ticket = {ticket_.caller + origin_.reply_to.client, ticket / 2, ticket_.term};
+  task->ticket.follows_calls = ticket % 2 != 0;
   task->payload.emplace<OwnedArguments>(arguments_);
   task->remote.emplace().batched = true;
   if (!has_options_) return task;

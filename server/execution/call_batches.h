@@ -12,6 +12,10 @@
 // varint number of W and of R. Its items end with varint chain, u8 whether a clock follows, and the clock `seen`. Their
 // answers have an empty head, and each item ends with its own clock.
 //
+// From Capability::kReceipts on, STRONG calls have tickets. 2 is then added to no-touch, and the reply limit is
+// followed by varint term and u64 caller minus client. An item's client is followed by varint 2 * number + follows
+// calls.
+//
 // A call of a batch may also get any `answer` message.
 #pragma once
 
@@ -45,6 +49,7 @@ class CallBatchReader {
   Decoder items_{{}};
   ShardId shard_ = 0;
   bool has_options_ = false;
+  CallTicket ticket_;  // the common part; without a term if the calls have none
   RequestOrigin origin_;
   BasicConsistency consistency_;
   absl::InlinedVector<std::string_view, 8> arguments_;

@@ -50,6 +50,7 @@ void ConsistencyRules::strengthen(Consistency& into, const Consistency& other) c
   into.timeout_ms = tighter(into.timeout_ms, other.timeout_ms);
   into.max_age_ms = tighter(into.max_age_ms, other.max_age_ms);
   into.session |= other.session;
+  if (!into.id) into.id = other.id;
   if (!into.trace.is_set()) into.trace = other.trace;
   into.after = merge_tokens(into.after, other.after);
 }

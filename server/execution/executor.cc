@@ -42,9 +42,10 @@ Executor::Executor(const ExecutorHost& host, uint64_t seed)
       admission_(host_, shards_, sessions_, forwarder_),
       follower_reads_(host_, shards_, sessions_, gate_, seed),
       read_grants_(host_, shards_, gate_),
-      runner_(host_, sessions_, pending_, gate_),
+      runner_(host_, sessions_, pending_, gate_, receipts_),
       blocking_(host_, shards_, blocked_, queues_, replies_, pending_, runner_),
-      transactions_(std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, timeouts_, gate_, seed)),
+      transactions_(
+          std::make_unique<TransactionManager>(host_, shards_, queues_, replies_, timeouts_, gate_, receipts_, seed)),
       transfer_reporter_(std::make_unique<TransferReporter>(host_, shards_, gate_)),
       transfer_driver_(std::make_unique<TransferDriver>(transactions_->client())) {}
 
@@ -75,9 +76,10 @@ std::unique_ptr<Shard> Executor::remove_shard(ShardId id) {
 // A shard that was merged away had ended all its transactions, as their home and as a participant.
 void Executor::refuse_for_closed_shard(std::unique_ptr<Task> task) {
   const bool was_deleted = gate_.layout().was_deleted(task->shard);
-  if (was_deleted && gate_.is_misrouted(*task)) return reroute(std::move(task));
+  if (was_deleted && !task->ticket.is_lost && gate_.is_misrouted(*task)) return reroute(std::move(task));
   resp::OutputBuffer error;
-  if (const BranchRequest* const request = task->branch_request(); request != nullptr && was_deleted) {
+  if (const BranchRequest* const request = task->branch_request();
+      request != nullptr && was_deleted && !task->ticket.is_lost) {
     const bool commits = request->kind == BranchRequest::Kind::kCommit;
     error.append(BranchReply{commits ? BranchReply::Status::kCommitted : BranchReply::Status::kAborted}.encode());
   } else {
@@ -201,6 +203,10 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
 
 // Returns nullopt unless the task's own history keeps it from running here.
 [[gnu::always_inline]] inline std::optional<TaskOutcome> Executor::screen(Task& task, resp::OutputBuffer& out) {
+  if (task.ticket.number != 0 && is_for_other_term(task, shards_.peek(task.shard))) return TaskOutcome::kForward;
+  if (task.ticket.is_lost) [[unlikely]] {
+    if (const std::optional<TaskOutcome> outcome = lost_calls_.resolve(task, out)) return outcome;
+  }
   if (lacks_earlier_writes(task)) [[unlikely]]
     return TaskOutcome::kFetch;
   if (task.blocking->unblock != Unblock::kNo && !task.remembers_unblock()) [[unlikely]] {
@@ -275,6 +281,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   task->freshness.read_ticket = {};
   task->reservations.reset();
   task->forwarded = false;
+  task->ticket.number = 0;
   host_.sink.reroute(std::move(task));
 }
 
@@ -383,6 +390,7 @@ void Executor::stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms) {
 }
 
 void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {
+  if (task->is_ticketed_call() && result.replied()) lost_calls_.before_answer(*task, reply, result);
   const TaskOutcome outcome = result.outcome;
   if (outcome == TaskOutcome::kDone) return replies_.complete(std::move(task), reply);
   start_deadline(*task);
@@ -524,6 +532,7 @@ Result<> Executor::on_read_index_message(unsigned node, Shard& shard, std::span<
 
 Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (words[0] == kWindowMessage) return replies_.on_window_message(node, shard, words);
+  if (words[0] == kAnsweredMessage) return forwarder_.on_answered(shard, words.subspan(3));
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
   if (words[0] == kReadIndexMessage) return on_read_index_message(node, shards_[shard], words);
   if (words[0] == kBarrierMessage) {
@@ -539,6 +548,7 @@ Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<co
 
 void Executor::on_peer_connected(unsigned node) {
   shards_.peer_connected(node);
+  lost_calls_.on_peer_connected();
   reply_window().acknowledged({node, true}, UINT64_MAX);
   queues_.wake();
 }
@@ -643,6 +653,7 @@ bool Executor::turn(int64_t now_ms) {
 void Executor::check_deadlines() {
   pending_.check_deadlines();
   forwarder_.check_deadlines();
+  lost_calls_.tick();
   sessions_.forget_closed(queues_);
   queues_.wake();
 }

@@ -16,6 +16,7 @@
 #include "server/execution/batch.h"
 #include "server/execution/blocking_queue.h"
 #include "server/execution/follower_reads.h"
+#include "server/execution/lost_calls.h"
 #include "server/execution/read_grants.h"
 #include "server/execution/shutdown_barrier.h"
 #include "server/execution/timer.h"
@@ -205,9 +206,11 @@ class Executor {
   Admission admission_;
   FollowerReads follower_reads_;
   ReadGrants read_grants_;
+  ReceiptWriter receipts_{host_};
   TaskRunner runner_;
   BlockingQueue blocking_;
   const std::unique_ptr<TransactionManager> transactions_;
+  LostCalls lost_calls_{host_, shards_, timeouts_, pending_, blocked_, receipts_, *transactions_};
   const std::unique_ptr<TransferReporter> transfer_reporter_;
   const std::unique_ptr<TransferDriver> transfer_driver_;
   bool follows_transfer_ = false;

@@ -167,14 +167,14 @@ BOOST_FIXTURE_TEST_CASE(shard_set_replaces_a_lost_disk_and_returns_to_the_prefer
   BOOST_TEST(shards(&preferred).mend_groups());
 }
 
-BOOST_FIXTURE_TEST_CASE(forwarder_repeats_reads_but_not_writes_when_the_leader_is_lost, Nodes) {
+BOOST_FIXTURE_TEST_CASE(forwarder_repeats_reads_and_writes_when_the_leader_is_lost, Nodes) {
   const std::string& write = send(follower, "STRONG", "incr a");
   const std::string& read = send(follower, "STRONG", "exists a ready");
   cluster.stall_one_way(*follower, *leader, 10 * consensus::kMillisecond);
   pass_ms(5);
   cluster.crash(*leader);
-  BOOST_TEST(await(write).starts_with("-UNCERTAIN"));
-  BOOST_TEST(await(read) == ":1\r\n");
+  BOOST_TEST(await(write) == ":1\r\n");
+  BOOST_TEST(await(read) == ":2\r\n");
 }
 
 BOOST_FIXTURE_TEST_CASE(forwarder_keeps_a_pipeline_in_order_during_a_handover, Nodes) {

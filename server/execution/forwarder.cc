@@ -19,9 +19,6 @@ constexpr std::string_view kReplicaLostError =
 constexpr std::string_view kNoAnswerError =
     "UNCERTAIN the node that runs the command has not answered in time: it may have taken effect";
 
-constexpr std::string_view kOvertakenError =
-    "TRYAGAIN the reply was lost, and a later write of this connection may have taken effect";
-
 // After this time, a weak read is tried at another replica, once.
 constexpr int64_t kFirstReadMs = 1000;
 
@@ -39,6 +36,7 @@ std::optional<unsigned> Forwarder::destination(Task& task) const {
   const bool strong = task.level() == Level::kStrong;
   // Calls to the previous leader come first; on_new_leader() decides on them at the end of the loop iteration.
   if (shards_.placement() == nullptr || (strong && shards_.leader_is_new(task.shard))) return std::nullopt;
+  if (task.ticket.is_lost && shards_.term_of(task.shard) < task.ticket.term) return std::nullopt;
   const std::optional<unsigned> node = strong ? shards_.leader_elsewhere(task.shard) : nearest_replica(task.shard);
   return node && sessions_.prepare_forwarding(task, *node) ? node : std::nullopt;
 }
@@ -78,13 +76,43 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
     task->consistency.trace.sampled = supports(version, Capability::kTracing);
   }
   shard.share_reads();  // OBJECT IDLETIME has to count the client's earlier reads
+  if (task->level() == Level::kStrong && supports(version, Capability::kReceipts)) issue_ticket(*task, shard);
+  sessions_.call_sent(*task, node, id);
   encode(id, *task, version, host_.peers.buffer_for(node));
   host_.sink.count_forwarded();
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
   const bool may_retry = !std::exchange(task->forwarded, true) && task->level() != Level::kStrong && !task->writes();
   if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
-  sessions_.call_sent(*task, node, id);
   calls_.emplace(id, SentTask{std::move(task), node, may_retry ? now_ms + kFirstReadMs : INT64_MAX});
+}
+
+void Forwarder::issue_ticket(Task& task, const Shard& shard) {
+  CallTicket& ticket = task.ticket;
+  ticket.caller = incarnation_ + task.reply_to.client;
+  if (ticket.number == 0) ticket.number = ++last_ticket_;
+  ticket.term = shards_.term_of(task.shard);
+  if (ticket.is_lost) return;
+  ticket.since = shard.replica().exists() ? shard.replica().applied_index() : 0;
+  ticket.since_term = ticket.term;
+}
+
+// A leader's report says nothing about a copy that another leader or link has had.
+void Forwarder::skip_answered(Task& task) const {
+  const auto answered = answered_.find(task.shard);
+  if (answered != answered_.end() && answered->second.term == task.ticket.term && !task.ticket.is_lost)
+    task.ticket.since = std::max(task.ticket.since, answered->second.index);
+}
+
+Result<> Forwarder::on_answered(ShardId shard, std::span<const std::string_view> words) {
+  WordReader in(words);
+  const Answered reported{in.number<consensus::Term>(), in.number<consensus::Index>()};
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed report of answered calls"};
+  Answered& known = answered_[shard];
+  if (known.term != reported.term) {
+    for (auto& [id, sent] : calls_) skip_answered(*sent.task);
+  }
+  if (known.term != reported.term || known.index < reported.index) known = reported;
+  return {};
 }
 
 // The call's timeout is the time that is left. Short waits are ignored, because a batch has one timeout for all calls.
@@ -122,8 +150,9 @@ bool Forwarder::has_broken_chain(const Task& task) const {
   return last != last_refused_.end() && last->second >= task.freshness.chain;
 }
 
-// A new process numbers its calls anew.
+// A new process numbers its calls anew. The reports on the new link must not count for calls on the old one.
 void Forwarder::on_new_link(unsigned node) {
+  lose_calls([node](const SentTask& sent) { return sent.node == node && sent.task->ticket.number != 0; });
   silent_.erase(node);
   stopping_.erase(node);
   absl::erase_if(stepped_down_, [node](const auto& each) { return each.first == node; });
@@ -136,6 +165,13 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   const auto sent = calls_.find(answer.id);
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
   if (answer.outcome == Answer::Outcome::kDecided) return host_.sink.run_decided(sent->second.task->reply_to);
+  if (answer.outcome == Answer::Outcome::kLost) return lose_call(sent);
+  if (answer.outcome == Answer::Outcome::kNotRun) {
+    CallTicket& ticket = sent->second.task->ticket;
+    ticket.is_lost = false;
+    ticket.since_term = ticket.term;
+    return;
+  }
   if (answer.outcome == Answer::Outcome::kRunning) {
     if (sent->second.lost_at_ms != INT64_MAX) sent->second.lost_at_ms += answer.more_ms;
     return timeouts_.postpone(*sent->second.task, answer.more_ms);
@@ -178,7 +214,7 @@ void Forwarder::on_blocked(const Answer& answer, unsigned node) {
   }
   if (!answer.more.empty()) task.awaited().resume_point = answer.more[0];
   sent.blocked = true;
-  sent.lost_at_ms = INT64_MAX;
+  sent.lost_at_ms = sent.handed_over ? host_.turn.monotonic_now_ms() + task.consistency.timeout_ms : INT64_MAX;
   blocked_calls_[ClientShard(task)] = id;
   host_.sink.task_blocked(task);
   if (task.blocking->unblock != Unblock::kNo) send_unblock(node, id, task.blocking->unblock);
@@ -211,7 +247,7 @@ void Forwarder::client_departed(uint64_t client) {
 }
 
 void Forwarder::on_peer_lost(unsigned node) {
-  fail_calls([node](const SentTask& sent) { return sent.node == node; });
+  lose_calls([node](const SentTask& sent) { return sent.node == node; });
 }
 
 void Forwarder::on_announcement(unsigned node, ShardId shard, bool serves) {
@@ -234,52 +270,58 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   const std::optional<unsigned> leader = host_.find_node(shards_.leader_of(shard));
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   const auto at_old_leader = [&](const SentTask& sent) {
-    return sent.task->shard == shard && sent.task->level() == Level::kStrong && sent.node != leader;
+    return sent.task->shard == shard && sent.task->level() == Level::kStrong &&
+           (sent.node != leader || (sent.task->ticket.number != 0 && sent.task->ticket.term != shards_.term_of(shard)));
   };
-  const auto is_lost = [&](const SentTask& sent) { return after_silence && !has_stepped_down(sent.node, shard); };
-  for (auto& [id, sent] : calls_) {
-    if (!at_old_leader(sent)) continue;
-    if (sent.blocked) {
-      sent.lost_at_ms = now_ms + sent.task->consistency.timeout_ms;  // for the old leader to send it back
-    } else if (!is_lost(sent) && !std::exchange(sent.handed_over, true)) {
-      if (!has_stepped_down(sent.node, shard)) sent.lost_at_ms = std::min(sent.lost_at_ms, now_ms + kLastAnswerMs);
-      queues_.expect_answer(ClientShard(*sent.task));
-    }
-  }
-  // A blocked pop may have taken an element, so it waits for the old leader's reply. A blocked read is safe to retry.
-  fail_calls([&](const SentTask& sent) {
-    return at_old_leader(sent) && is_lost(sent) && (!sent.blocked || sent.task->is_repeatable());
+  // Without a ticket, only the old leader can tell whether a blocked pop has taken an element.
+  const auto needs_old_leader = [](const SentTask& sent) {
+    return sent.blocked && sent.task->ticket.number == 0 && !sent.task->is_repeatable();
+  };
+  lose_calls([&](const SentTask& sent) {
+    return at_old_leader(sent) && after_silence && !has_stepped_down(sent.node, shard) && !needs_old_leader(sent);
   });
+  for (auto& [id, sent] : calls_) {
+    if (!at_old_leader(sent) || std::exchange(sent.handed_over, true)) continue;
+    const bool is_patient = has_stepped_down(sent.node, shard) || needs_old_leader(sent);
+    if (!is_patient || sent.blocked)
+      sent.lost_at_ms = now_ms + (is_patient ? sent.task->consistency.timeout_ms : kLastAnswerMs);
+    queues_.expect_answer(ClientShard(*sent.task));
+  }
 }
 
 void Forwarder::check_deadlines() {
-  fail_calls([this](const SentTask& sent) {
+  lose_calls([this](const SentTask& sent) {
     if (!is_overdue(sent)) return false;
     silent_.insert(sent.node);
     return true;
   });
 }
 
-// Writes may have taken effect. A read is tried again, unless it could then see a later write of its client.
-void Forwarder::fail_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
+void Forwarder::lose_calls(absl::FunctionRef<bool(const SentTask&)> lost) {
   std::vector<uint64_t> ids;
   for (const auto& [id, sent] : calls_) {
     if (lost(sent)) ids.push_back(id);
   }
   std::sort(ids.begin(), ids.end());  // the clients' order
-  for (const uint64_t id : ids) {
-    const auto sent = calls_.find(id);
-    const bool is_late = is_overdue(sent->second);
-    std::unique_ptr<Task> task = take_call(sent);
-    if (!task->is_repeatable()) {
-      const std::string_view error = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
-      replies_.fail(std::move(task), is_late ? kNoAnswerError : error);
-    } else if (sessions_.has_later_write(*task, id) && !is_mutant(ForwarderMutant::kRepeatsOvertakenReads)) {
-      replies_.fail(std::move(task), kOvertakenError);
-    } else {
-      queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+  for (const uint64_t id : ids) lose_call(calls_.find(id));
+}
+
+// A read is simply sent again, unless it could then see a later write of its client. Other calls need the log.
+void Forwarder::lose_call(Calls::iterator sent) {
+  const uint64_t id = sent->first;
+  const bool is_late = is_overdue(sent->second);
+  const bool has_time = sent->second.blocked || timeouts_.left_ms(*sent->second.task) >= 0;
+  std::unique_ptr<Task> task = take_call(sent);
+  const bool is_read = task->is_repeatable();
+  if (!is_read || (sessions_.has_later_write(*task, id) && !is_mutant(ForwarderMutant::kRepeatsOvertakenReads))) {
+    if (task->ticket.number == 0 || !has_time || !(is_read || task->gets_receipt())) {
+      const std::string_view lost = task->level() == Level::kStrong ? kLeaderLostError : kReplicaLostError;
+      return replies_.fail(std::move(task), is_read ? kOvertakenError : is_late ? kNoAnswerError : lost);
     }
+    skip_answered(*task);
+    task->ticket.is_lost = true;
   }
+  queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
 }
 
 bool Forwarder::has_calls(ShardId shard) const {

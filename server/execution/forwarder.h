@@ -1,6 +1,6 @@
 // Sends tasks to the node that can run them, and takes the answers (forwarding.h). A STRONG task goes to the leader; a
-// weak one goes to the nearest home replica if this node has no usable replica. A task is forwarded over one hop only,
-// and a write is never sent again once it may have been accepted. Belongs to the worker.
+// weak one goes to the nearest home replica if this node has no usable replica. A task is forwarded over one hop only.
+// A write that may have been accepted is sent again only with a ticket (LostCalls). Belongs to the worker.
 //
 // A client's weak writes go to one replica without waiting for each other, as a *chain*. A replica that has refused one
 // refuses the rest, so that they can be sent again in their order.
@@ -36,6 +36,7 @@ class Forwarder {
         replies_(replies),
         sessions_(sessions),
         timeouts_(timeouts),
+        incarnation_(mix64(seed, host.turn.worker())),
         last_call_(seed >> (64 - kCallNumberBits + 1)) {}
 
   // Where to send a task after kForward; nullopt: no node can take it yet. Another node's task goes back to that node.
@@ -49,6 +50,8 @@ class Forwarder {
   bool has_broken_chain(const Task& task) const;
 
   void on_answer(unsigned node, const Answer& answer);
+  // Takes the term and the index of kAnsweredMessage. kInvalid: malformed.
+  Result<> on_answered(ShardId shard, std::span<const std::string_view> words);
   // Call it before any message of the new link.
   void on_new_link(unsigned node);
   void on_peer_lost(unsigned node);
@@ -56,7 +59,8 @@ class Forwarder {
   void on_peer_stopping(unsigned node) { stopping_.insert(node); }
   // The node has announced that it serves the shard as its leader, or that it has stopped.
   void on_announcement(unsigned node, ShardId shard, bool serves);
-  // `after_silence`: the previous leader has not been heard for a while. Unless it has stepped down, its calls fail.
+  // `after_silence`: the previous leader has not been heard for a while. Unless it has stepped down, its calls are
+  // lost.
   void on_new_leader(ShardId shard, bool after_silence);
   void check_deadlines();
 
@@ -79,15 +83,23 @@ class Forwarder {
     bool handed_over = false;        // that node no longer leads, but will report the outcome
   };
 
+  struct Answered {
+    consensus::Term term = 0;
+    consensus::Index index = 0;
+  };
+
   using Calls = absl::flat_hash_map<uint64_t, SentTask>;
 
   std::unique_ptr<Task> take_call(Calls::iterator sent);
+  void issue_ticket(Task& task, const Shard& shard);
+  void skip_answered(Task& task) const;
   bool is_overdue(const SentTask& sent) const;
   void encode(uint64_t id, Task& task, ProtocolVersion version, MessageBuffer& out);
   bool has_stepped_down(unsigned node, ShardId shard) const;
   void on_blocked(const Answer& answer, unsigned node);
   void send_unblock(unsigned node, uint64_t id, Unblock how);
-  void fail_calls(absl::FunctionRef<bool(const SentTask&)> lost);
+  void lose_calls(absl::FunctionRef<bool(const SentTask&)> lost);
+  void lose_call(Calls::iterator sent);
 
   const ExecutorHost& host_;
   const ShardSet& shards_;
@@ -101,6 +113,9 @@ class Forwarder {
   absl::flat_hash_set<std::pair<unsigned, ShardId>> stepped_down_;
   absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
   absl::flat_hash_map<std::tuple<unsigned, unsigned, ShardId>, uint64_t> last_refused_;  // by node, worker and shard
+  absl::flat_hash_map<ShardId, Answered> answered_;
+  const uint64_t incarnation_;
+  uint64_t last_ticket_ = 0;
   uint64_t last_call_;
 };
 

@@ -45,8 +45,12 @@ constexpr std::string_view kEarlier = "earlier";
 constexpr std::string_view kCovered = "covered";
 constexpr std::string_view kRunIdentity = "runid";
 constexpr std::string_view kSpanned = "spanned";
+constexpr std::string_view kTicket = "ticket";
+constexpr std::string_view kLost = "lost";
+constexpr std::string_view kLoneReads = "reads";
 // In the order of Answer::Outcome.
-constexpr std::string_view kOutcomeWords[] = {kDone, kRefused, kBlocked, "running", "spans", "decided"};
+constexpr std::string_view kOutcomeWords[] = {kDone,   kRefused,  kBlocked, "running",
+                                              "spans", "decided", kLost,    "notrun"};
 
 enum ReachFlag : unsigned {
   kOtherShards = 1,
@@ -111,9 +115,47 @@ bool read_caller(WordReader& words, Task& task) {
   return user.ok();
 }
 
+void write_request_id(MessageWriter& message, const RequestId& id) {
+  write_fields(message, id.client, id.serial);
+  if (id.is_token()) message.number(id.ttl_ms);
+}
+
+RequestId read_request_id(WordReader& words) {
+  RequestId id{std::string(words.next()), words.number<uint64_t>()};
+  if (id.is_token()) id.ttl_ms = words.number<uint32_t>();
+  return id;
+}
+
+void write_ticket(MessageWriter& message, const Task& task) {
+  const CallTicket& ticket = task.ticket;
+  write_fields(message, kTicket, ticket.caller, ticket.number, ticket.term, ticket.follows_calls ? 1U : 0U);
+  if (ticket.is_lost) write_fields(message, kLost, ticket.since, ticket.since_term);
+  if (task.is_run()) write_fields(message, kLoneReads, task.as<Run>()->lone_reads);
+}
+
+bool read_ticket_option(WordReader& words, std::string_view kind, Task& task) {
+  CallTicket& ticket = task.ticket;
+  if (kind == kTicket && task.level() == Level::kStrong) {
+    ticket = {words.number<uint64_t>(), words.number<uint64_t>(), words.number<consensus::Term>()};
+    ticket.follows_calls = words.number<unsigned>() != 0;
+  } else if (kind == kLost && ticket.number != 0) {
+    ticket.is_lost = true;
+    ticket.since = words.number<consensus::Index>();
+    ticket.since_term = words.number<consensus::Term>();
+  } else if (kind == kLoneReads && task.is_run()) {
+    task.as<Run>()->lone_reads = words.next();
+  } else {
+    return false;
+  }
+  return words.ok();
+}
+
 // What is asked besides the command.
 void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
-  if (task.consistency.id) write_fields(message, kOnce, task.consistency.id->client, task.consistency.id->serial);
+  if (task.consistency.id) {
+    message.word(kOnce);
+    write_request_id(message, *task.consistency.id);
+  }
   if (task.consistency.importer != 0) write_fields(message, kImporterOption, task.consistency.importer);
   if (!task.consistency.after.empty()) write_fields(message, kAfter, task.consistency.after);
   if (task.consistency.max_age_ms >= 0)
@@ -143,8 +185,9 @@ void write_spanning_options(MessageWriter& message, const Task& task) {
                    (task.spans && task.tracks_keys ? kTracksKeys : 0U));
   }
   for (const Run::Identity& each : task.is_run() ? task.as<Run>()->identities : std::span<const Run::Identity>()) {
-    write_fields(message, kRunIdentity, each.first_command, each.commands, each.is_block ? 1U : 0U, each.id.client,
-                 each.id.serial, each.hash);
+    write_fields(message, kRunIdentity, each.first_command, each.commands, each.is_block ? 1U : 0U);
+    write_request_id(message, each.id);
+    message.number(each.hash);
   }
   if (task.blocking->probe_waited_ms)
     write_fields(message, kProbe, static_cast<uint64_t>(*task.blocking->probe_waited_ms));
@@ -166,10 +209,8 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     if ((flags & kEndsWithError) != 0) task.blocking.edit().unblock = Unblock::kWithError;
     task.tracks_keys = (flags & kTracksKeys) != 0;
   } else if (kind == kRunIdentity && task.is_run()) {
-    task.as<Run>()->identities.push_back({words.number<uint32_t>(),
-                                          words.number<uint32_t>(),
-                                          words.number<unsigned>() != 0,
-                                          {std::string(words.next()), words.number<uint64_t>()},
+    task.as<Run>()->identities.push_back({words.number<uint32_t>(), words.number<uint32_t>(),
+                                          words.number<unsigned>() != 0, read_request_id(words),
                                           words.number<uint64_t>()});
   } else if (kind == kProbe) {
     task.blocking.edit().probe_waited_ms =
@@ -183,7 +224,7 @@ bool read_spanning_option(WordReader& words, std::string_view kind, Task& task) 
     const auto shard = words.number<ShardId>();
     (*task.spanning->earlier_writes)[shard] = words.value<Clock>();
   } else {
-    return false;
+    return read_ticket_option(words, kind, task);
   }
   return words.ok();
 }
@@ -261,9 +302,7 @@ bool read_holders(WordReader& words, Task& task) {
 // The same. False: `kind` is no such thing.
 bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task& task) {
   if (kind == kOnce) {
-    task.consistency.id.emplace();
-    task.consistency.id->client = words.next();
-    task.consistency.id->serial = words.number<uint64_t>();
+    task.consistency.id = read_request_id(words);
   } else if (kind == kImporterOption) {
     task.consistency.importer = words.number<uint64_t>();
   } else if (kind == kAfter) {
@@ -341,6 +380,7 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
                static_cast<uint64_t>(task.consistency.timeout_ms));
   write_options(message, task, now_ms);
   write_spanning_options(message, task);
+  if (task.ticket.number != 0) write_ticket(message, task);
   if (task.caller) write_caller(message, *task.caller);
   if (const BranchRequest* const request = task.branch_request()) {
     message.word(kBranch);

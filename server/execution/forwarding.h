@@ -10,6 +10,8 @@
 //                                                [reach <flags>] [probe <ms that its command has waited>]
 //                                                [covered <n> (<first slot> <end>)ⁿ] (earlier <shard> <clock>)…
 //                                                (runid <first> <commands> <is MULTI> <client> <serial> <hash>)…
+//                                                [ticket <caller> <number> <term> <follows calls>
+//                                                [lost <since> <since term>] [reads <Run::lone_reads>]]
 //                                                then one of
 //                                                command <database> <name> <word>…
 //                                                exec <n> (<database> <key> <digest>)ⁿ (<database> <name> <m> <word>ᵐ)…
@@ -27,14 +29,17 @@
 //   answer 1 <id> decided                                          a run will commit; another answer will follow
 //   answer 1 <id> spans                                            a weak script has to be sent again as a transaction
 //   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
-//   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
-//   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
+//   answer 1 <id> lost                                             the leader was deposed; ask the next one
+//   answer 1 <id> notrun                                           a lost call had no effect; another answer will
+//   follow answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will
+//   follow unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
 //                                                                  (abandoned: from Capability::kAbandonedWaits on)
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
 // All that is about transactions needs Capability::kTransactions, and `notouch` Capability::kNewCommands. `user`,
 // `chain`, `covered` and the flags 8, 16 (its wait was unblocked with an error) and 32 (it is a run) need protocol
-// version 4, and `runid` Capability::kOpenRuns. A run and its answer have the form of EXEC.
+// version 4, and `runid` Capability::kOpenRuns. A run and its answer have the form of EXEC. `ticket`, and the
+// answers `lost` and `notrun`, need Capability::kReceipts. The serial of a token (once.h) is followed by its TTL in ms.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.
@@ -84,7 +89,7 @@ void encode_blocked(const Task& task, resp::OutputBuffer& out);
 void encode_unsupported(std::string_view id, std::string_view node, resp::OutputBuffer& out);
 
 struct Answer {
-  enum class Outcome : uint8_t { kDone, kRefused, kBlocked, kRunning, kSpans, kDecided };
+  enum class Outcome : uint8_t { kDone, kRefused, kBlocked, kRunning, kSpans, kDecided, kLost, kNotRun };
   uint64_t id = 0;
   Outcome outcome = Outcome::kDone;
   uint32_t more_ms = 0;  // of kRunning

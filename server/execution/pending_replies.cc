@@ -4,6 +4,7 @@
 #include <functional>
 #include <utility>
 
+#include "server/execution/forwarding.h"
 #include "server/process/error_table.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/quorums/shard_quorums.h"
@@ -61,17 +62,19 @@ void PendingReplies::publish_at_once(ShardId shard, CommandResult& result) {
   if (published_at_once_.delivered) result.outcome = TaskOutcome::kHeld;
 }
 
+void PendingReplies::for_each_reply(ShardId id, absl::FunctionRef<void(Reply&)> visit) const {
+  if (!holds_any(id)) return;
+  ShardReplies& held = *by_shard_[id];
+  for (auto* const queue : {&held.for_read_index, &held.for_commit, &held.for_sync, &held.for_delivery})
+    std::ranges::for_each(*queue, visit);
+  for (QuorumQueue& queue : held.for_quorum) std::ranges::for_each(queue.replies, visit);
+}
+
 void PendingReplies::hold_up_queue(const ClientShard& key) {
-  if (!holds_any(key.shard)) return;
-  const auto mark = [&](std::deque<Reply>& queue) {
-    for (Reply& reply : queue) {
-      if (reply.origin.reply_to.client == key.client && !std::exchange(reply.holds_up_queue, true))
-        queues_.expect_answer(key);
-    }
-  };
-  ShardReplies& held = *by_shard_[key.shard];
-  for (auto* const queue : {&held.for_read_index, &held.for_commit, &held.for_sync, &held.for_delivery}) mark(*queue);
-  for (QuorumQueue& queue : held.for_quorum) mark(queue.replies);
+  for_each_reply(key.shard, [&](Reply& reply) {
+    if (reply.origin.reply_to.client == key.client && !std::exchange(reply.holds_up_queue, true))
+      queues_.expect_answer(key);
+  });
 }
 
 PendingReplies::Publications PendingReplies::publish(std::span<const Event> events) {
@@ -88,12 +91,17 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   const Completion& completion = result.completion;
   const bool raft = completion.kind == Completion::Kind::kRaft;
   // All STRONG events share one queue, so a script that only publishes cannot overtake a write's notification.
-  const bool only_reads =
-      raft && result.events.empty() && completion.gate.point.index <= shard.replica().raft().commit();
+  const bool only_reads = raft && result.events.empty() && !completion.follows_commit &&
+                          completion.gate.point.index <= shard.replica().raft().commit();
   Reply& reply = (!raft ? held->for_sync : only_reads ? held->for_read_index : held->for_commit).emplace_back();
   if (raft && !result.events.empty()) ++held->unpublished;
   reply.origin = origin;
-  if (raft && origin.reply_to.client != 0) ++held->strong_commands[origin.reply_to.client];
+  if (raft && origin.reply_to.client != 0) {
+    StrongCommands& commands = held->strong_commands[origin.reply_to.client];
+    ++commands.all;
+    reply.awaits_commit = !only_reads;
+    commands.for_commit += only_reads ? 0 : 1;
+  }
   reply.level = consistency.level;
   reply.write = consistency.write;
   reply.completion = completion;
@@ -147,7 +155,7 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     if (reply.completion.kind == Completion::Kind::kRaft) end_strong_command(shard, reply);
     if (reply.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
     if (fate != ReplyFate::kTrue) {
-      give_up(shard, reply, reply.completion.gate.wrote && fate == ReplyFate::kUnknown ? kLeaderLostError : kTryAgain);
+      end_without_commit(shard, reply, fate);
     } else if (reply.write.is_set()) {
       if (reply.task && reply.task->trace) reply.task->trace->enter("quorum.write");
       if (reply.round == 0 && shard.clustered()) reply.round = shard.quorums()->begin_write();
@@ -162,7 +170,9 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
 void PendingReplies::end_strong_command(const Shard& shard, const Reply& reply) {
   auto& counts = by_shard_[shard.id()]->strong_commands;
   const auto count = counts.find(reply.origin.reply_to.client);
-  if (count != counts.end() && --count->second == 0) counts.erase(count);
+  if (count == counts.end()) return;
+  count->second.for_commit -= reply.awaits_commit ? 1 : 0;
+  if (--count->second.all == 0) counts.erase(count);
 }
 
 void PendingReplies::release_acknowledged(Shard& shard, QuorumQueue& queue) {
@@ -224,6 +234,19 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
   host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keys_in(reply.origin.database));
 }
 
+// A deposed leader leaves a call, or the end of a transaction, to the next leader.
+void PendingReplies::end_without_commit(Shard& shard, Reply& reply, ReplyFate fate) {
+  const ReplyGate& gate = reply.completion.gate;
+  const Task* const task = gate.term != 0 ? reply.task.get() : nullptr;
+  if (task != nullptr && task->is_ticketed_call()) {
+    release_queue(shard, reply);
+    return encode_notice(*task, Answer::Outcome::kLost, host_.peers.to_peer(task->remote->node));
+  }
+  if (task != nullptr && task->branch_request() != nullptr && task->is_repeatable())
+    return queues_.put_back(std::move(reply.task), host_.turn.monotonic_now_ms());
+  give_up(shard, reply, gate.wrote && fate == ReplyFate::kUnknown ? kLeaderLostError : kTryAgain);
+}
+
 void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view message) {
   release_queue(shard, reply);
   if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, encode_error(message), 0);
@@ -281,6 +304,16 @@ void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queu
 bool PendingReplies::has_strong_command(const ClientShard& key) const {
   const ShardReplies* const held = key.shard < by_shard_.size() ? by_shard_[key.shard].get() : nullptr;
   return held != nullptr && !held->strong_commands.empty() && held->strong_commands.contains(key.client);
+}
+
+bool PendingReplies::awaits_commit(const ClientShard& key) const {
+  return has_strong_command(key) && by_shard_[key.shard]->strong_commands[key.client].for_commit > 0;
+}
+
+void PendingReplies::for_each_task(ShardId id, absl::FunctionRef<void(const Task&)> visit) const {
+  for_each_reply(id, [visit](const Reply& reply) {
+    if (reply.task) visit(*reply.task);
+  });
 }
 
 bool PendingReplies::awaits_sync() const {

@@ -41,6 +41,9 @@ class PendingReplies {
 
   // The client has a STRONG command on that shard that is evaluated but not complete.
   bool has_strong_command(const ClientShard& key) const;
+  // One of those waits for a commit.
+  bool awaits_commit(const ClientShard& key) const;
+  void for_each_task(ShardId id, absl::FunctionRef<void(const Task&)> visit) const;
   bool awaits_sync() const;
   bool holds_any(ShardId id) const { return id < by_shard_.size() && by_shard_[id] && !by_shard_[id]->empty(); }
   bool empty() const;
@@ -59,6 +62,7 @@ class PendingReplies {
     RequestOrigin origin;
     Level level = Level::kStrong;
     bool holds_up_queue = false;
+    bool awaits_commit = false;
     Quorum write;
     Completion completion;
     QuorumRound round = 0;     // 0: not begun
@@ -77,14 +81,18 @@ class PendingReplies {
     Level level;
     std::deque<Reply> replies;
   };
+  struct StrongCommands {
+    uint32_t all = 0;
+    uint32_t for_commit = 0;
+  };
   struct ShardReplies {
     std::deque<Reply> for_read_index;
     std::deque<Reply> for_commit;
     std::deque<Reply> for_sync;
     std::list<QuorumQueue> for_quorum;
     std::deque<Reply> for_delivery;
-    absl::flat_hash_map<uint64_t, uint32_t> strong_commands;  // in the first two queues, by client
-    size_t unpublished = 0;                                   // replies with events in for_commit
+    absl::flat_hash_map<uint64_t, StrongCommands> strong_commands;  // in the first two queues, by client
+    size_t unpublished = 0;                                         // replies with events in for_commit
 
     bool empty() const {
       return for_read_index.empty() && for_commit.empty() && for_sync.empty() && for_quorum.empty() &&
@@ -92,6 +100,7 @@ class PendingReplies {
     }
   };
 
+  void for_each_reply(ShardId id, absl::FunctionRef<void(Reply&)> visit) const;
   Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes,
              CommandResult&& result);
   std::deque<Reply>& quorum_queue(ShardReplies& replies, const Quorum& write, Level level);
@@ -109,6 +118,7 @@ class PendingReplies {
   void release_delivered(Shard& shard, std::deque<Reply>& queue);
   void release_queue(const Shard& shard, const Reply& reply);
   void send(Shard& shard, Reply& reply);
+  void end_without_commit(Shard& shard, Reply& reply, ReplyFate fate);
   void give_up(Shard& shard, Reply& reply, std::string_view message);
 
   const ExecutorHost& host_;

@@ -121,9 +121,10 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
 }
 
 // A script may come back, to be sent again as a transaction.
-void SessionTracker::call_sent(const Task& task, unsigned node, uint64_t id) {
+void SessionTracker::call_sent(Task& task, unsigned node, uint64_t id) {
   if (task.is_internal()) return;
   Client& client = count_call(task, 1);
+  task.ticket.follows_calls = client.strong_calls > 1;
   if (task.was_weak) client.chain = 0;
   if (!task.writes()) return;
   client.last_write_call = id;

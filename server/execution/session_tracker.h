@@ -46,7 +46,8 @@ class SessionTracker {
   // All that this node's clients can have seen of the shard.
   Clock seen_by_clients(Shard& shard) const;
 
-  void call_sent(const Task& task, unsigned node, uint64_t id);
+  // Sets task.ticket.follows_calls.
+  void call_sent(Task& task, unsigned node, uint64_t id);
   void call_ended(const Task& task) {
     if (!task.is_internal()) count_call(task, -1);
   }

@@ -202,9 +202,15 @@ std::string_view ShardSet::current_leader(ShardId id) const {
   return known && (leads(id) || leader_elsewhere(id)) ? leader_of(id) : std::string_view();
 }
 
+consensus::Term ShardSet::term_of(ShardId id) const {
+  const ReplicaView replica = by_id_[id].shard->replica();
+  return replica.exists() && !held_elsewhere(id) ? replica.raft().term() : by_id_[id].announced_term;
+}
+
 bool ShardSet::leader_is_new(ShardId id) const {
   const ReplicaView replica = (*this)[id].replica();
-  return replica.exists() && replica.raft().leader() != by_id_[id].group.leader;
+  return replica.exists() &&
+         (replica.raft().leader() != by_id_[id].group.leader || replica.raft().term() != by_id_[id].group.term);
 }
 
 bool ShardSet::hear_leader(unsigned node, ShardId id, consensus::Term term) {
@@ -359,7 +365,7 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
                                                 shard.keyspace().meta().applied(), group.heard_at()});
   const bool new_term = view.term != before.term;
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
-  if (view.leader != consensus::kNoPeer && view.leader != before.leader) {
+  if (view.leader != consensus::kNoPeer && (view.leader != before.leader || new_term)) {
     const consensus::Time silence = group.election_timeout_min() / 2;
     listener.new_leader(shard.id(), now - silence > before.heard_at);
   }

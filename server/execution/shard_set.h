@@ -92,7 +92,9 @@ class ShardSet {
   void keep_leadership(ShardId id, int64_t until_ms) { by_id_[id].keep_until_ms = until_ms; }
   // Another node that leads the shard and is connected.
   std::optional<unsigned> leader_elsewhere(ShardId id) const;
-  // The shard has a new leader that journal_advanced() has not reported yet.
+  // The term of leader_of().
+  consensus::Term term_of(ShardId id) const;
+  // The shard has a new leader or term that journal_advanced() has not reported yet.
   bool leader_is_new(ShardId id) const;
   // Takes a leader's announcement. Returns false if it is outdated or this node has a replica.
   bool hear_leader(unsigned node, ShardId id, consensus::Term term);

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "cluster/map/slot_table.h"
+#include "consensus/types.h"
 #include "quorum/model/clock.h"
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
@@ -101,6 +102,8 @@ struct Run {
   Ending ending = Ending::kReturned;    // until it has committed or failed
   std::vector<size_t> reply_ends = {};  // with kCommitted: where each command's reply ends
   uint8_t conflicts = 0;                // attempts that it has lost at a home on this node
+  // A byte for each command: 1 if it is a read that its connection can repeat alone.
+  std::string lone_reads = {};
 };
 
 // WATCH's shard part: keys in, digests out (in the reply, 8 bytes each).
@@ -135,6 +138,14 @@ struct BlockingPart {
   std::optional<int64_t> probe_waited_ms;
 };
 
+// A transaction that was found in the log after its coordinator's answer was lost.
+struct DecidedTransaction {
+  TransactionId id;
+  Hlc commit_time;
+  std::vector<ShardId> shards;
+  Remembered result;
+};
+
 // The part of a task that runs, or may have to run, as a transaction with locks.
 struct SpanningPart {
   bool tentative = false;   // STRONG ID does not remember that this blocking command found nothing
@@ -145,6 +156,7 @@ struct SpanningPart {
   std::unique_ptr<std::vector<SlotRange>> covered_slots;
   // The log positions of the transaction's records, which the client's later commands have to see.
   std::vector<std::pair<ShardId, Dot>> positions;
+  std::unique_ptr<DecidedTransaction> decided;  // only its commits remain to be done
 };
 
 // How recent a replica must be to run a task. Plain reads and writes use this part, so it is not allocated separately.
@@ -166,6 +178,19 @@ struct RemotePart {
   bool batched = false;        // the call came in a batch, so its node can read the answer in one (call_batches.h)
   bool has_options = false;    // that batch had options
   std::optional<Clock> shown;  // the applied clock right after a weak write was evaluated
+};
+
+// Identifies a forwarded STRONG task in the Raft log, however often it is sent (docs/model.md, "Lost calls").
+struct CallTicket {
+  uint64_t caller = 0;       // names the connection and the start of its node
+  uint64_t number = 0;       // rises in the connection's order; 0: the task has no ticket
+  consensus::Term term = 0;  // of the only leader that may run this copy
+  // Its receipt can only be behind this index, and in this term or a later one.
+  consensus::Index since = 0;
+  consensus::Term since_term = 0;
+  uint64_t expected_hash = 0;  // for a repeated read: of its first reply; 0: any reply is right
+  bool follows_calls = false;  // its connection had other calls unanswered
+  bool is_lost = false;        // an earlier copy may have run
 };
 
 struct Task : RequestOrigin {
@@ -191,6 +216,7 @@ struct Task : RequestOrigin {
   LazyPart<SpanningPart> spanning;
   std::optional<RemotePart> remote;
   FreshnessPart freshness;
+  CallTicket ticket;
 
   // While it waits.
   std::unique_ptr<LockOwner> reservations;
@@ -200,6 +226,8 @@ struct Task : RequestOrigin {
   int64_t elapsed_ns = 0;
 
   Level level() const { return consistency.level; }
+  // The calling node can ask the log for the outcome.
+  bool is_ticketed_call() const { return remote && ticket.number != 0; }
   bool is_run() const { return std::holds_alternative<Run>(payload); }
   bool has_blocked() const { return blocking->since_ms != 0; }
   // Precondition: the command has returned Outcome::kBlock, here or on another node.
@@ -262,6 +290,10 @@ struct Task : RequestOrigin {
   // Whether it may be sent again when its outcome is unknown.
   bool is_repeatable() const {
     return branch_request() != nullptr ? branch_request()->is_idempotent() : is_internal() || !writes();
+  }
+  // Whether its record has a receipt if it is forwarded. A branch that is lost before its decision is just aborted.
+  bool gets_receipt() const {
+    return branch_request() != nullptr ? branch_request()->kind == BranchRequest::Kind::kDecide : !is_repeatable();
   }
   bool invokes_script() const {
     bool any = false;

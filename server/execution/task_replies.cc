@@ -3,11 +3,14 @@
 #include <utility>
 
 #include "server/execution/call_batches.h"
+#include "server/execution/receipts.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {
 
 TaskOutcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message) {
+  if (task.ticket.is_lost && !task.is_repeatable() && classify_error(message).effect == ErrorClass::Effect::kNone)
+    message = kLeaderLostError;
   if (Transaction* const transaction = task.as<Transaction>()) {
     transaction->refused = true;
     transaction->aborted = false;
@@ -33,7 +36,10 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight) {
+  if (const uint64_t hash = std::exchange(task->ticket.expected_hash, 0); hash != 0 && hash != hash_reply(reply))
+    return fail(std::move(task), kOvertakenError);
   if (!task->remote) {
+    task->ticket = {};
     if (task->on_done || !task->spanning->positions.empty()) return host_.sink.finish_task(std::move(task), reply);
     if (task->is_internal()) return host_.sink.finish_branch_request(std::move(task), reply);
     return host_.sink.deliver(task->reply_to, reply, weight);

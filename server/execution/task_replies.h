@@ -12,7 +12,10 @@ namespace capstan {
 inline constexpr std::string_view kLeaderLostError =
     "UNCERTAIN the shard's leader was lost before the outcome was known: the command may have taken effect";
 
-// Writes an error as the task's whole reply, and returns kDone.
+inline constexpr std::string_view kOvertakenError =
+    "TRYAGAIN the reply was lost, and a later write of this connection may have taken effect";
+
+// Writes an error as the task's whole reply, and returns kDone. A write that may have run before gets UNCERTAIN.
 TaskOutcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view message);
 // The reply of a blocking command that was ended before it got anything; kNo: its time was up.
 void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out);

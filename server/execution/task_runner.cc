@@ -55,7 +55,12 @@ CommandResult TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicCo
 // held, without any further condition.
 CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out) {
   shard.notices().set_caller(task.reply_to.client, task.level());
+  const auto receipts = [&] { return receipts_.for_record(task, out.view(), shard.records().evaluation()); };
+  const RecordCommitter::ReceiptSource source = receipts;
+  if (task.is_ticketed_call()) task.ticket.since = shard.replica().applied_index();
+  if (task.is_ticketed_call() || task.branch_request() != nullptr) shard.records().set_receipt_source(&source);
   CommandResult result = run_payload(task, shard, out);
+  shard.records().set_receipt_source(nullptr);
   const bool answers_peer = task.remote && task.level() != Level::kStrong && result.outcome == TaskOutcome::kDone;
   if (answers_peer && shard.clocks().has_buffered_writes()) {
     result.outcome = TaskOutcome::kHeld;
@@ -155,6 +160,7 @@ void TaskRunner::set_tracking_client(const TransactionHeader& header, Shard& sha
 }
 
 CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBuffer& out) {
+  if (task.is_ticketed_call()) task.ticket.since = shard.replica().applied_index();
   if (!task.remembers_unblock()) {
     write_unblocked(task.blocking->unblock, task.protocol, out);
     return shard.records().confirm(task.level());

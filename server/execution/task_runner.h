@@ -2,6 +2,7 @@
 // Belongs to the worker.
 #pragma once
 
+#include "server/execution/receipt_writer.h"
 #include "server/execution/session_tracker.h"
 #include "server/execution/transfer/slot_gate.h"
 
@@ -9,8 +10,9 @@ namespace capstan {
 
 class TaskRunner {
  public:
-  TaskRunner(const ExecutorHost& host, SessionTracker& sessions, PendingReplies& pending, const SlotGate& gate)
-      : host_(host), sessions_(sessions), pending_(pending), gate_(gate) {}
+  TaskRunner(const ExecutorHost& host, SessionTracker& sessions, PendingReplies& pending, const SlotGate& gate,
+             ReceiptWriter& receipts)
+      : host_(host), sessions_(sessions), pending_(pending), gate_(gate), receipts_(receipts) {}
 
   // The classes of notifications to publish (event.h); 0: none.
   uint32_t wanted_events() const { return wanted_events_; }
@@ -47,6 +49,7 @@ class TaskRunner {
   SessionTracker& sessions_;
   PendingReplies& pending_;
   const SlotGate& gate_;
+  ReceiptWriter& receipts_;
   uint32_t wanted_events_ = 0;
 };
 

@@ -60,7 +60,7 @@ void require_commands(Session& session, const BatchPlan& plan) {
 void add_read_backs(BatchPlan& plan, const Session& session, const Words& level, Exchange& exchange) {
   Words strong{"CONSISTENCY", "STRONG"};
   const auto timeout = std::ranges::find_if(level, [](const std::string& word) { return same_word(word, "timeout"); });
-  if (timeout != level.end()) strong.insert(strong.end(), timeout, timeout + 2);
+  if (level.end() - timeout >= 2) strong.insert(strong.end(), timeout, timeout + 2);
   const CommandSpec& read = command_by_full_name("kv.get");
   for (const KeyOperation& operation : plan.operations) {
     const std::string_view words[] = {read.name, operation.key};
@@ -134,6 +134,9 @@ Exchange post_batch(ApiCall& call) {
   }
   require_commands(call.session, plan);
   const Words level = take_level(call, keys);
+  // After a refused MULTI, the operations would run one by one.
+  if (!idempotency_key(call).empty() && !supports(host.turn().protocol_version(), Capability::kTokens))
+    throw Refusal("Idempotency-Key is not available until all nodes are upgraded to protocol version 6");
   Exchange exchange;
   for (const std::vector<size_t>& indexes : plan.transactions) {
     exchange.add({"MULTI"}, level);

@@ -113,9 +113,18 @@ Exchange portable_exchange(const ApiCall& call) {
 Exchange post_command(ApiCall& call) {
   const auto plan = std::make_shared<const CommandPlan>(take_command_plan(call));
   const Words level = take_level(call, with_keys_of(plan->conditions, with_keys_of(plan->commands)));
+  const bool has_token = !idempotency_key(call).empty();
+  // A repetition would check the conditions against the effects of the first attempt.
+  if (has_token && !plan->conditions.empty())
+    throw Refusal("a request with 'if' takes no Idempotency-Key; use a script");
 
   Exchange execution = portable_exchange(call);
-  for (const PostedCommand& command : plan->commands) command.add_to(execution, level);
+  for (const PostedCommand& command : plan->commands) {
+    Words own = level;
+    // Each command needs a token of its own. No header has a line break.
+    if (has_token && !plan->atomic && !plan->single) own.back() += '\n' + std::to_string(execution.command_count);
+    command.add_to(execution, own);
+  }
   if (plan->atomic) execution.add({"EXEC"}, level);
   execution.must_respond = true;
   execution.respond = [plan](Json& replies) {

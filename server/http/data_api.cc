@@ -107,17 +107,23 @@ ApiResult KeyOperation::take_result(Json& reply) {
   return result;
 }
 
+std::string_view idempotency_key(const ApiCall& call) {
+  return call.request.only_reads() ? "" : call.request.header("idempotency-key");
+}
+
 Words take_level(ApiCall& call, std::span<const std::string> keys) {
   const std::optional<std::string> name = call.parameters.take("consistency");
   const std::optional<Quorum> write = take_quorum(call.parameters, "w");
   const std::optional<Quorum> read = take_quorum(call.parameters, "r");
   const std::optional<int64_t> timeout_ms = call.parameters.take_milliseconds("timeout", "ms");
-  if (!name && !write && !read && !timeout_ms) return {};
+  const std::string_view token = idempotency_key(call);
+  if (!name && !write && !read && !timeout_ms && token.empty()) return {};
   Consistency consistency;
   if (name) {
     const std::optional<Level> level = parse_level(*name);
     if (!level) throw Refusal("'consistency' must be strong, eventual or local, not " + in_quotes(*name));
     consistency.level = *level;
+    if (!token.empty() && level != Level::kStrong) throw Refusal("Idempotency-Key needs the level strong");
   } else {
     std::vector<std::string_view> words{"mget"};
     words.insert(words.end(), keys.begin(), keys.end());
@@ -127,7 +133,10 @@ Words take_level(ApiCall& call, std::span<const std::string> keys) {
   consistency.write = write.value_or(consistency.write);
   consistency.read = read.value_or(consistency.read);
   consistency.timeout_ms = timeout_ms.value_or(consistency.timeout_ms);
-  return absl::StrSplit("CONSISTENCY " + consistency.to_string(), ' ');
+  if (!token.empty()) consistency.level = Level::kStrong;
+  Words words = absl::StrSplit("CONSISTENCY " + consistency.to_string(), ' ');
+  if (!token.empty()) words.insert(words.end(), {"ONCE", std::string(token)});
+  return words;
 }
 
 Exchange get_key(ApiCall& call) { return exchange_for(KeyOperation::Type::kGet, call); }

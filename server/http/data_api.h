@@ -27,6 +27,8 @@ struct KeyOperation {
 // Takes consistency, w, r and timeout, and returns them as a CONSISTENCY prefix; empty if none is given. Options
 // without a level amend the level that the directives give these keys.
 Words take_level(ApiCall& call, std::span<const std::string> keys);
+// Empty if there is none. Otherwise it is the last word of take_level().
+std::string_view idempotency_key(const ApiCall& call);
 
 Exchange get_key(ApiCall& call);
 Exchange put_key(ApiCall& call);

@@ -35,6 +35,7 @@ paths:
       operationId: putKey
       summary: Write a value
       parameters:
+        - $ref: "#/components/parameters/idempotencyKey"
         - name: ttl
           in: query
           description: Seconds, or a duration such as `500ms` or `2h`.
@@ -48,6 +49,8 @@ paths:
     delete:
       operationId: deleteKey
       summary: Delete a key of any type
+      parameters:
+        - $ref: "#/components/parameters/idempotencyKey"
       responses:
         "200":
           description: The key is deleted, so its value and version are null.
@@ -63,6 +66,7 @@ paths:
         - $ref: "#/components/parameters/w"
         - $ref: "#/components/parameters/r"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/idempotencyKey"
       requestBody:
         required: true
         content:
@@ -96,6 +100,7 @@ paths:
         - $ref: "#/components/parameters/w"
         - $ref: "#/components/parameters/r"
         - $ref: "#/components/parameters/timeout"
+        - $ref: "#/components/parameters/idempotencyKey"
       requestBody:
         required: true
         content:
@@ -161,6 +166,7 @@ paths:
       operationId: resolveSiblings
       summary: Replace the listed siblings with one value
       parameters:
+        - $ref: "#/components/parameters/idempotencyKey"
         - {name: context, in: query, required: true, description: From listSiblings., schema: {type: string}}
       requestBody: {$ref: "#/components/requestBodies/Value"}
       responses:
@@ -306,6 +312,11 @@ components:
       description: Replicas that acknowledge a write. A number, `quorum`, `all`, `local_quorum` or `each_quorum`.
       schema: {type: string, example: quorum}
     r: {name: r, in: query, description: "Replicas that a read includes, as for w.", schema: {type: string, example: "1"}}
+    idempotencyKey:
+      name: Idempotency-Key
+      in: header
+      description: The request runs at STRONG. Within `once-ttl`, a repetition by the same user gets the first result.
+      schema: {type: string}
     timeout:
       name: timeout
       in: query

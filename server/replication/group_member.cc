@@ -159,12 +159,13 @@ bool GroupMember::serves() const {
          replica_.applied() >= inherited_;
 }
 
-Result<> GroupMember::propose(const Record& record, Time now) {
+Result<> GroupMember::propose(const Record& record, Time now, std::string_view receipts) {
   CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
   if (replica_.applied() < inherited_) return Error{ErrorCode::kFull, "the leader serves only reads"};
   encoded_.clear();
   Encoder out(encoded_);
   encode_record(record, retired_writers_.shorten(record.context), out);
+  if (!receipts.empty()) out.raw(receipts);
   if (encoded_.size() > options_.record_bytes) {
     return Error{ErrorCode::kInvalid, "ERR the command changes more at once than replicas can be sent: " +
                                           std::to_string(options_.record_bytes) + " bytes"};

@@ -131,7 +131,8 @@ class GroupMember {
   void settle_all(consensus::Time now);
   // kFull: no room in the journal, or not the leader. kInvalid: larger than what a replica can be sent; the message is
   // for the client. Precondition: its number and context are the next ones.
-  Result<> propose(const Record& record, consensus::Time now);
+  // `receipts` follow the record in its entry (execution/receipts.h).
+  Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
   // May a reply leave that saw applied state, pending state (all of it), and perhaps the last record proposed, which is
   // its own? That is what fate() says, now and later, also when this replica does not lead any more. What it saw that
   // has not settled settles with the record, or with one that is proposed here.

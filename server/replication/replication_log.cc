@@ -14,7 +14,7 @@ SingleNodeLog::SingleNodeLog(ShardId shard, LogId id, lmdb_store::Journal& journ
       boot_(boot),
       tail_may_be_lost_(tail_may_be_lost) {}
 
-Result<> SingleNodeLog::commit(const Record& record) {
+Result<> SingleNodeLog::commit(const Record& record, std::string_view) {
   if (!identity_is_journaled()) [[unlikely]] {
     if (Result<> done = journal_identity(); !done) return done;
   }
@@ -49,7 +49,9 @@ Result<> SingleNodeLog::journal_identity() {
   return {};
 }
 
-Result<> RaftLog::commit(const Record& record) { return member_.propose(record, boot_ns()); }
+Result<> RaftLog::commit(const Record& record, std::string_view receipts) {
+  return member_.propose(record, boot_ns(), receipts);
+}
 
 // Only reads need the time.
 Completion RaftLog::completion(bool wrote, GroupMember::Saw saw) {

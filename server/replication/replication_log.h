@@ -22,6 +22,7 @@ struct Completion {
   Kind kind = Kind::kNothing;
   lmdb_store::Position position = 0;  // kSync: of the journal
   ReplyGate gate;                     // kRaft: a commit or a read index
+  bool follows_commit = false;        // kRaft: the reply must not pass those that wait for a commit
 };
 
 class ReplicationLog {
@@ -32,7 +33,8 @@ class ReplicationLog {
   virtual Dot next_dot(bool writes) = 0;
   virtual const Clock& next_context() = 0;
   // Errors: kFull if the journal has no room; kInvalid with a message for the client. Nothing was done then.
-  virtual Result<> commit(const Record& record) = 0;
+  // Only a Raft log is given `receipts`.
+  virtual Result<> commit(const Record& record, std::string_view receipts) = 0;
   // Of the command that was just evaluated. `wrote`: it committed a record.
   virtual Completion completion(bool wrote, GroupMember::Saw saw) = 0;
 };
@@ -47,7 +49,7 @@ class SingleNodeLog final : public ReplicationLog {
 
   Dot next_dot(bool) override { return next_; }
   const Clock& next_context() override { return keyspace_.meta().applied(); }
-  Result<> commit(const Record& record) override;
+  Result<> commit(const Record& record, std::string_view) override;
   Completion completion(bool, GroupMember::Saw) override { return {}; }
 
  private:
@@ -70,7 +72,7 @@ class RaftLog final : public ReplicationLog {
 
   Dot next_dot(bool) override { return {member_.log(), member_.next_number()}; }
   const Clock& next_context() override { return context_ = member_.next_context(); }
-  Result<> commit(const Record& record) override;
+  Result<> commit(const Record& record, std::string_view receipts) override;
   Completion completion(bool wrote, GroupMember::Saw saw) override;
 
  private:
@@ -87,7 +89,7 @@ class OwnWriterLog final : public ReplicationLog {
 
   Dot next_dot(bool writes) override { return writes ? member_.writers().next() : Dot{}; }
   const Clock& next_context() override { return keyspace_.meta().applied(); }
-  Result<> commit(const Record& record) override { return member_.write(record); }
+  Result<> commit(const Record& record, std::string_view) override { return member_.write(record); }
   Completion completion(bool wrote, GroupMember::Saw saw) override;
 
  private:

@@ -17,7 +17,7 @@ constexpr std::pair<std::string_view, Quorum::Kind> kQuorumNames[] = {
 
 Error invalid(std::string message) { return Error{ErrorCode::kInvalid, "ERR " + std::move(message)}; }
 
-enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId, kTrace, kImport };
+enum class Option { kNone, kWrite, kRead, kTimeout, kMaxAge, kAfter, kSession, kId, kOnce, kTrace, kImport };
 
 // How many values follow the option's word.
 struct OptionSpec {
@@ -30,7 +30,7 @@ constexpr OptionSpec kOptions[] = {
     {"TIMEOUT", Option::kTimeout, 1}, {"MAXAGE", Option::kMaxAge, 1},
     {"AFTER", Option::kAfter, 1},     {"SESSION", Option::kSession, 0},
     {"ID", Option::kId, 2},           {"TRACEPARENT", Option::kTrace, 1},
-    {"IMPORT", Option::kImport, 1},
+    {"IMPORT", Option::kImport, 1},   {"ONCE", Option::kOnce, 1},
 };
 
 const OptionSpec* find_option(std::string_view word) {
@@ -60,6 +60,8 @@ Result<> set_milliseconds(int64_t& target, const OptionSpec& spec, std::string_v
 }
 
 Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std::string_view> values) {
+  if (to.id && (spec.option == Option::kId || spec.option == Option::kOnce))
+    return invalid("ID and ONCE exclude each other");
   switch (spec.option) {
     case Option::kWrite:
       return set_quorum(to.write, spec, values[0]);
@@ -82,6 +84,9 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
       to.id = RequestId{std::string(values[0]), static_cast<uint64_t>(*serial)};
       return {};
     }
+    case Option::kOnce:
+      to.id = RequestId{std::string(values[0]), kTokenSerial};
+      return values[0].empty() ? invalid("ONCE needs a token that is not empty") : Result<>();
     case Option::kTrace:
       to.trace = TraceContext::parse(values[0]).value_or(TraceContext());
       return to.trace.is_set() ? Result<>() : invalid("TRACEPARENT needs a W3C traceparent");
@@ -96,7 +101,8 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
 
 // What only makes sense at some levels is refused, not ignored.
 Result<> check_options(const Consistency& consistency) {
-  if (consistency.id && consistency.level != Level::kStrong) return invalid("ID needs the level STRONG");
+  if (consistency.id && consistency.level != Level::kStrong)
+    return invalid(consistency.id->option() + " needs the level STRONG");
   if (consistency.importer != 0 && consistency.level != Level::kStrong) return invalid("IMPORT needs the level STRONG");
   return {};
 }
@@ -159,7 +165,7 @@ std::string Consistency::to_string() const {
   if (session) text += " SESSION";
   if (trace.is_set()) text += " TRACEPARENT " + trace.traceparent();
   if (importer != 0) text += " IMPORT " + std::to_string(importer);
-  if (id) text += " ID " + id->client + " " + std::to_string(id->serial);
+  if (id) text += id->is_token() ? " ONCE " + id->client : " ID " + id->client + " " + std::to_string(id->serial);
   return text;
 }
 
@@ -208,6 +214,7 @@ Result<> LevelPolicy::add(std::span<const std::string_view> words) {
   if (parsed.value().used != split.size())
     return invalid("unknown consistency option " + quoted_word(split[parsed.value().used]));
   const Consistency& consistency = parsed.value().consistency;
+  if (consistency.id && consistency.id->is_token()) return invalid("ONCE belongs to one command");
   if (consistency.id || !consistency.after.empty()) return invalid("ID and AFTER belong to one command");
   if (!has_pattern) {
     fallback_ = consistency;

@@ -10,6 +10,23 @@ constexpr uint8_t kVersion = 1;
 
 }  // namespace
 
+// The first byte keeps tokens apart from the names that applications use with ID.
+void RequestId::bind_token(std::string_view user, uint32_t its_ttl_ms) {
+  std::string name(1, '\0');
+  Encoder(name).bytes(user);
+  client.insert(0, name);
+  ttl_ms = its_ttl_ms;
+}
+
+std::string RequestId::encode_claim(uint64_t hash) const {
+  std::string bytes;
+  Encoder out(bytes);
+  out.u64(serial);
+  out.u64(hash);
+  if (is_token()) out.u32(ttl_ms);
+  return bytes;
+}
+
 uint64_t hash_command(std::span<const std::string_view> words, uint64_t before) {
   uint64_t hash = mix64(before, words.size());
   for (const std::string_view word : words) hash = hash64(word, hash);
@@ -17,11 +34,12 @@ uint64_t hash_command(std::span<const std::string_view> words, uint64_t before) 
 }
 
 std::string Remembered::encode() const {
-  const bool keep = reply.size() <= kMaxRememberedBytes;
+  const bool keep = kept && reply.size() <= kMaxRememberedBytes;
   std::string bytes;
   Encoder out(bytes);
   out.u8(kVersion);
   out.varint(serial);
+  if (serial == kTokenSerial) out.signed_varint(expire_at_ms);
   out.u64(command);
   out.u8(static_cast<uint8_t>(protocol));
   out.u8(keep);
@@ -38,6 +56,7 @@ std::optional<Remembered> Remembered::decode(std::string_view bytes) {
   if (in.u8() != kVersion) return std::nullopt;
   Remembered last;
   last.serial = in.varint();
+  if (last.serial == kTokenSerial) last.expire_at_ms = in.signed_varint();
   last.command = in.u64();
   const uint8_t protocol = in.u8();
   last.protocol = static_cast<resp::Protocol>(protocol);
@@ -63,6 +82,7 @@ std::optional<std::string> check_repetition(const Remembered& last, uint64_t ser
                                             resp::Protocol protocol) {
   if (serial > last.serial) return std::nullopt;
   if (serial < last.serial) return older_serial_error(serial, last.serial);
+  if (command != last.command && serial == kTokenSerial) return "ERR ONCE: this token was used for another command";
   if (command != last.command) return "ERR ID: the command of this serial was another one";
   if (!last.kept) return "ERR ID: this was executed, its reply was too long to be remembered";
   if (protocol != last.protocol) {

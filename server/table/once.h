@@ -5,6 +5,8 @@
 // Of a client a shard remembers the latest serial number. Its numbers rise, and it sends the next one to a shard when
 // the one before is answered, or given up for good: an older one is refused.
 //
+// CONSISTENCY STRONG ONCE <token> is an ID whose client is the user and the token. It has a fixed serial, and a TTL.
+//
 // Pure; any thread.
 #pragma once
 
@@ -20,9 +22,20 @@
 
 namespace capstan {
 
+// Above every serial that ID accepts.
+inline constexpr uint64_t kTokenSerial = uint64_t{1} << 63;
+
 struct RequestId {
   std::string client;
   uint64_t serial = 0;
+  uint32_t ttl_ms = 0;  // of a token
+
+  bool is_token() const { return serial == kTokenSerial; }
+  std::string option() const { return is_token() ? "ONCE" : "ID"; }
+  // Turns a token, as the client wrote it, into the name under which it is stored.
+  void bind_token(std::string_view user, uint32_t its_ttl_ms);
+  // The argument of kClaimId.
+  std::string encode_claim(uint64_t hash) const;
   bool operator==(const RequestId&) const = default;
 };
 
@@ -40,6 +53,7 @@ struct Remembered {
   bool aborted = false;                              // of EXEC: a watched key had changed
   std::vector<size_t> reply_ends;                    // of EXEC: of its commands' replies, each where it ends
   std::string reply;
+  int64_t expire_at_ms = 0;  // of a token
 
   // Of EXEC: the reply is one error that stands for the whole transaction.
   bool refused() const { return reply_ends.empty() && !reply.empty(); }

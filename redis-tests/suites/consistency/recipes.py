@@ -269,12 +269,12 @@ def test_cart_in_a_partition(context):
 
 def test_counters_in_a_failover(context):
     s = Scene(context)
-    counter, client = s.page.ExactCounter("till-1"), s.losing_replies(s.near, 0.2)
+    client = s.losing_replies(s.near, 0.2)
     with concurrent.futures.ThreadPoolExecutor() as pool:
-        assert [counter.add(client, "points", 1) for _ in range(10)] == list(range(1, 11))
+        assert [s.page.add(client, "points", 1) for _ in range(10)] == list(range(1, 11))
         s.cut_off_leader()  # so that only the leader has the next view
         s.page.count_view(s.old, "home")
-        adding = pool.submit(lambda: [counter.add(client, "points", 1) for _ in range(10)])
+        adding = pool.submit(lambda: [s.page.add(client, "points", 1) for _ in range(10)])
         s.leader.kill()
         s.page.count_view(s.far, "home")
         assert adding.result() == list(range(11, 21))
@@ -287,12 +287,12 @@ def test_counters_in_a_failover(context):
 def test_counters_in_a_partition(context):
     s = Scene(context)
     s.cut_off_leader()
-    s.gives_up(s.page.ExactCounter("till-1").add, "stock", 1)
+    s.gives_up(s.page.add, "stock", 1)
     for r, views in ((s.old, 3), (s.near, 4), (s.far, 5)):
         for _ in range(views):
             s.page.count_view(r, "home")
-    assert s.page.ExactCounter("till-1").add(s.near, "points", 10) == 10
-    assert s.page.ExactCounter("till-1").add(s.near, "points", 10) == 20  # the same name after a restart
+    assert s.page.add(s.near, "points", 20) == 20
+    assert s.page.book(s.near, "order-1", 5) == s.page.book(s.far, "order-1", 5) == [1, 5]
     assert s.page.local(s.old, "GET", "views:home") == "3"
     s.cluster.heal()
     s.everywhere(lambda r: s.page.local(r, "MGET", "views:home", "points"), ["12", "20"])

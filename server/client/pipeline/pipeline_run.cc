@@ -141,6 +141,9 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host) {
     const Task& task = *request.task;
     const auto first = static_cast<uint32_t>(all.commands.size());
     task.for_each_command([&all](const CommandSpec& spec, Database in, auto) { all.commands.push_back({&spec, in}); });
+    const bool is_lone_read = task.as<OwnedArguments>() != nullptr && !request.step.has_effect &&
+                              !task.consistency.id && task.spec->scope != Scope::kEveryShard;
+    all.lone_reads.resize(all.commands.size(), is_lone_read ? 1 : 0);
     if (request.step.is_publication()) {
       const Publication counted{.channel = task.words()[1], .sharded = task.spec->keys.first != 0, .count_only = true};
       subscribers.push_back(host.pubsub().publish({&counted, 1}, PubSub::Reach::kNode));
@@ -177,12 +180,12 @@ void PipelineRun::swap_arguments(Run& run) {
   }
 }
 
-void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view replies) const {
+void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view replies) {
   static const std::string not_applied = encode_error(kNotAppliedError);
   auto next_end = run.reply_ends.begin();
   auto next_subscribers = subscribers.begin();
   size_t end = 0;
-  for (const Pipeline::Request& request : requests) {
+  for (Pipeline::Request& request : requests) {
     Task& task = *request.task;
     if (run.ending == Run::Ending::kUncertain) {
       fail_request(host, task, request.step.has_effect || task.consistency.id ? replies : kLostReadReply);
@@ -199,6 +202,10 @@ void PipelineRun::answer(ClientHost& host, const Run& run, std::string_view repl
     const std::string_view missed_quorum = replies.substr(run.reply_ends.back());
     if (request.step.is_publication()) {
       host.pubsub().reply_receivers(*next_subscribers++, task.reply_to);
+    } else if (hash_in(reply) != 0) {  // the run's answer was lost, and its receipt lacks this reply
+      task.ticket.expected_hash = hash_in(reply);
+      if (!request.step.has_script) task.caller.reset();
+      host.submit_to_owner(std::move(request.task));
     } else if (!is_applied) {
       fail_request(host, task, not_applied);
     } else if (!missed_quorum.empty() && task.consistency.write.is_set() &&

@@ -32,7 +32,7 @@ struct PipelineRun {
   // Exchanges the arguments of the requests and of the run. Call it to move them back once the task has ended.
   void swap_arguments(Run& run);
   // Precondition: the arguments are back, and the run has not returned.
-  void answer(ClientHost& host, const Run& run, std::string_view replies) const;
+  void answer(ClientHost& host, const Run& run, std::string_view replies);
 
   std::vector<Pipeline::Request> requests;
   std::vector<PubSub::Published> subscribers = {};  // of each publication, on this node

@@ -25,8 +25,8 @@ bool has_write_call(const std::vector<BranchCall>& calls) {
 
 }  // namespace
 
-Coordinator::Coordinator(TransactionHeader header, bool has_write_quorum)
-    : header_(std::move(header)), has_write_quorum_(has_write_quorum) {
+Coordinator::Coordinator(TransactionHeader header, bool has_write_quorum, bool has_receipts)
+    : header_(std::move(header)), has_write_quorum_(has_write_quorum), has_receipts_(has_receipts) {
   shards_[header_.id.home].state = ShardPart::State::kOpen;
 }
 
@@ -67,8 +67,10 @@ Coordinator::Ticket Coordinator::add_call(ShardId shard, BranchCall call) {
 
 // A shard that is the only writer commits without preparing.
 bool Coordinator::needs_two_phases() const {
-  return std::ranges::count_if(
-             shards_, [](const auto& each) { return each.second.writes || has_write_call(each.second.unsent); }) > 1;
+  return std::ranges::count_if(shards_, [this](const auto& each) {
+           return (has_receipts_ && each.first == header_.id.home) || each.second.writes ||
+                  has_write_call(each.second.unsent);
+         }) > 1;
 }
 
 bool Coordinator::has_writer_besides_home() const {
@@ -134,12 +136,26 @@ void Coordinator::commit(bool home_writes) {
     const bool needs_home = decider_ || part.state == ShardPart::State::kPrepared || !events_.empty();
     if (part.writes) decider_ = needs_home ? header_.id.home : shard;
   }
+  if (has_receipts_ && (decider_ || !events_.empty())) decider_ = header_.id.home;
   for (auto& [shard, part] : shards_) {
     CHECK(!part.writes || decider_ == shard || decider_ == header_.id.home,
           "transactions rule 5: only the home decides for other writers");
     if (part.state != ShardPart::State::kOpen || shard == decider_) continue;
     const bool skips = !part.writes && is_mutant(TransactionMutant::kReadersDoNotConfirm);
     send(shard, skips ? BranchRequest::Kind::kAbort : BranchRequest::Kind::kPrepare);
+  }
+  advance();
+}
+
+void Coordinator::repeat_commits(const TransactionId& id, Hlc time, std::span<const ShardId> shards) {
+  send(header_.id.home, BranchRequest::Kind::kAbort);
+  phase_ = Phase::kCommitting;
+  decider_ = header_.id.home;
+  for (const ShardId shard : shards) {
+    shards_[shard].state = ShardPart::State::kPrepared;
+    BranchRequest& request = send(shard, BranchRequest::Kind::kCommit);
+    request.header.id = id;
+    request.commit_time = time;
   }
   advance();
 }
@@ -275,6 +291,13 @@ std::vector<ShardId> Coordinator::awaited() const {
     if (part.awaited) shards.push_back(shard);
   }
   return shards;
+}
+
+std::vector<ShardId> Coordinator::shards() const {
+  std::vector<ShardId> all;
+  all.reserve(shards_.size());
+  for (const auto& each : shards_) all.push_back(each.first);
+  return all;
 }
 
 bool Coordinator::lacks_confirmation(ShardId shard) const {

@@ -34,12 +34,16 @@ class Coordinator {
   };
 
   // Precondition: the home branch is open. `has_write_quorum`: every writer gets a kCommit, which waits for W.
-  Coordinator(TransactionHeader header, bool has_write_quorum);
+  // `has_receipts`: if anything is written or published, the home shard decides.
+  Coordinator(TransactionHeader header, bool has_write_quorum, bool has_receipts = false);
 
   const TransactionHeader& header() const { return header_; }
   Phase phase() const { return phase_; }
   // The shards whose replies it waits for.
   std::vector<ShardId> awaited() const;
+  std::vector<ShardId> shards() const;
+  // False if it needs no record. Known from the phase kPreparing on.
+  bool has_decider() const { return decider_.has_value(); }
   bool awaits_replies() const { return awaited_ != 0; }
 
   // --- in the phase kExecuting, while no reply is awaited
@@ -60,6 +64,8 @@ class Coordinator {
   void seal(bool home_needs_sealing);
   // `home_writes`: see has_writes(). The home branch may have been changed without calls.
   void commit(bool home_writes);
+  // Instead of all the above: sends the commits of another transaction, whose decision has committed.
+  void repeat_commits(const TransactionId& id, Hlc time, std::span<const ShardId> shards);
 
   // --- in the phase kPublishing
   // In the order of the commands. They view this object.
@@ -120,6 +126,7 @@ class Coordinator {
 
   TransactionHeader header_;
   const bool has_write_quorum_;
+  const bool has_receipts_;
   Phase phase_ = Phase::kExecuting;
   std::map<ShardId, ShardPart> shards_;
   size_t awaited_ = 0;

@@ -132,9 +132,7 @@ std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const Reque
 // after a later one, whichever shards are their homes.
 std::vector<Coordinator::Ticket> RequestProgram::claim_id(const SpanningRequest& request,
                                                           const RequestIdentity& identity) {
-  std::string numbers;
-  Encoder(numbers).u64(identity.id->serial);
-  Encoder(numbers).u64(identity.hash);
+  const std::string numbers = identity.id->encode_claim(identity.hash);
   const std::string_view words[] = {kClaimId.name, identity.id->client, numbers};
   std::vector<Coordinator::Ticket> claims;
   for (const ShardId shard : request.shards) {

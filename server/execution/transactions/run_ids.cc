@@ -34,9 +34,7 @@ void claim_ids(const Task& task, CommandPlanner& planner) {
       if (command.spec->scope != Scope::kConnection)
         for_each_key(*command.spec, words, [&](size_t i) { shards.insert(router.shard_of(words[i])); });
     }
-    std::string numbers;
-    Encoder(numbers).u64(request.id.serial);
-    Encoder(numbers).u64(request.hash);
+    const std::string numbers = request.id.encode_claim(request.hash);
     for (const ShardId shard : shards) add_id_call(planner, shard, task, request, kClaimNewId, numbers);
   }
 }

@@ -28,13 +28,18 @@ bool changes_data(const Branch& branch) {
   });
 }
 
+bool needs_receipt(const std::unique_ptr<SpanningRequest>& request) {
+  return request->task->is_ticketed_call() && request->writes;
+}
+
 }  // namespace
 
 TransactionAttempt::TransactionAttempt(const Services& services, TransactionHeader header, Requests requests)
     : services_(services),
       home_(services.shards[header.id.home]),
       requests_(std::move(requests)),
-      coordinator_(std::move(header), requests_[0]->task->consistency.write.is_set()),
+      coordinator_(std::move(header), requests_[0]->task->consistency.write.is_set(),
+                   std::ranges::any_of(requests_, needs_receipt) && !is_mutant(ReceiptMutant::kDecidesElsewhere)),
       started_ms_(services.host.turn.monotonic_now_ms()) {}
 
 TransactionAttempt::~TransactionAttempt() {
@@ -45,6 +50,10 @@ TransactionAttempt::~TransactionAttempt() {
 // ---- on the fiber
 
 void TransactionAttempt::run_program() {
+  if (const DecidedTransaction* const decided = requests_[0]->task->spanning->decided.get()) {
+    requests_[0]->result = decided->result;
+    return coordinator_.repeat_commits(decided->id, decided->commit_time, decided->shards);
+  }
   while (is_executing()) {
     RequestProgram program(*this, services_.host.turn, home_, coordinator_.header());
     const bool succeeded = program.run(requests_);
@@ -66,7 +75,9 @@ void TransactionAttempt::commit(const Branch& home, std::string_view refusal) {
   const bool home_writes = home.writes && has_writes(*home.writes);
   if (!refusal.empty() && (changes_data(home) || coordinator_.has_writer_besides_home())) return fail(refusal);
   coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() && home.needs_sealing());
-  if (!coordinator_.awaits_replies() || pause()) coordinator_.commit(home_writes);
+  if (coordinator_.awaits_replies() && !pause()) return;
+  for (const auto& request : requests_) request->task->ticket.since = home_.keyspace().meta().applied()[home_.log()];
+  coordinator_.commit(home_writes);
 }
 
 // The locks stay, so the next evaluation sees a state that existed unless it uses further keys. A request that goes on
@@ -220,10 +231,17 @@ void TransactionAttempt::send(Coordinator::Message message) {
   // No message may show a write that a power failure can still undo.
   request.durable |= std::ranges::count(request.participants, home_.id()) != 0 &&
                      services_.host.turn.settings().append_fsync == Fsync::kAlways;
+  if (request.kind == BranchRequest::Kind::kDecide && message.shard == home_.id()) {
+    for (const auto& each : requests_) {
+      if (needs_receipt(each))
+        services_.receipts.for_decision(*each->task, each->result, request.header.id, coordinator_.shards(),
+                                        request.receipts);
+    }
+  }
   const bool aborts = request.kind == BranchRequest::Kind::kAbort;
   Consistency consistency = consistency_for(request, aborts ? kAbortTimeoutMs : time_left_ms);
   std::optional<Clock> seen = request.number == 1 ? earlier_writes(message.shard) : std::nullopt;
-  BranchClient::OnReply callback = aborts ? nullptr : services_.callback_for(request.header.id, message.shard);
+  BranchClient::OnReply callback = aborts ? nullptr : services_.callback_for(coordinator_.header().id, message.shard);
   services_.client.send(message.shard, std::move(request), std::move(consistency), std::move(callback),
                         std::move(seen));
 }

@@ -5,6 +5,7 @@
 #include <memory>
 #include <vector>
 
+#include "server/execution/receipt_writer.h"
 #include "server/execution/timeouts.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"
@@ -20,6 +21,7 @@ class TransactionAttempt final : private ProgramHost {
     const ShardSet& shards;
     Timeouts& timeouts;
     BranchClient& client;
+    ReceiptWriter& receipts;
     // Makes the callback for a request's reply. It calls on_reply() if the attempt still exists.
     absl::FunctionRef<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for;
   };

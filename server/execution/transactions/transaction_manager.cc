@@ -52,13 +52,15 @@ bool is_final_error(std::string_view error) {
 }  // namespace
 
 TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues,
-                                       TaskReplies& replies, Timeouts& timeouts, SlotGate& gate, uint64_t seed)
+                                       TaskReplies& replies, Timeouts& timeouts, SlotGate& gate,
+                                       ReceiptWriter& receipts, uint64_t seed)
     : host_(host),
       shards_(shards),
       queues_(queues),
       replies_(replies),
       timeouts_(timeouts),
       gate_(gate),
+      receipts_(receipts),
       process_(mix64(seed, host.turn.worker())),
       callback_for_([this](const TransactionId& id, ShardId shard) -> BranchClient::OnReply {
         return [this, id, shard](BranchReply reply) { on_reply(id, shard, std::move(reply)); };
@@ -110,7 +112,8 @@ void TransactionManager::check_periodically(int64_t now_ms) {
   recovery_.check(now_ms);
   const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
     return timeouts_.lock_time_left_ms(*each.task) < 0 ||
-           (each.task->is_run() && now_ms - each.arrived_ms > 2 * run_patience_ms(shards_.peek(each.task->shard)));
+           (each.task->is_run() && !each.task->ticket.is_lost &&
+            now_ms - each.arrived_ms > 2 * run_patience_ms(shards_.peek(each.task->shard)));
   };
   for (auto& request : queue_.take_if(is_overdue)) fail(std::move(request), kNoLocksError);
   return_stuck_runs(now_ms);
@@ -182,10 +185,11 @@ TransactionHeader TransactionManager::header_for(const TransactionQueue::Batch& 
   return header;
 }
 
-// False if slots are moving or have moved since a request was admitted.
+// False if slots are moving or have moved since a request was admitted, or if its term has ended.
 bool TransactionManager::is_still_routed(const TransactionQueue::Batch& batch) {
   return std::ranges::all_of(batch.requests, [this](const auto& request) {
-    return request->table_epoch == host_.turn.router().table().epoch() && !gate_.hands_over(request->task->shard);
+    return request->table_epoch == host_.turn.router().table().epoch() && !gate_.hands_over(request->task->shard) &&
+           !is_for_other_term(*request->task, shards_.peek(request->task->shard));
   });
 }
 
@@ -206,7 +210,7 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
   Running& running = running_[batch.number];
   running.phase_since_ms = host_.turn.monotonic_now_ms();
   running.attempt = std::make_unique<TransactionAttempt>(
-      TransactionAttempt::Services{host_, shards_, timeouts_, client_, callback_for_}, std::move(header),
+      TransactionAttempt::Services{host_, shards_, timeouts_, client_, receipts_, callback_for_}, std::move(header),
       std::move(batch.requests));
   running.attempt->advance();
   follow(batch.number);
@@ -239,7 +243,8 @@ void TransactionManager::follow(uint64_t number) {
     auto& decisions = shards_[id.home].participant().table().decisions();
     if (const auto decision = decisions.find(id); decision != decisions.end()) decision->second.awaits_messages = false;
     queue_.release(number, attempt.requests());
-    if (coordinator.phase() == Coordinator::Phase::kCommitting) announce_decision(attempt.requests());
+    if (coordinator.phase() == Coordinator::Phase::kCommitting && coordinator.has_decider())
+      announce_decision(attempt.requests());
   }
   if (coordinator.may_forget_decision()) shards_[id.home].participant().table().forget(id);
   if (coordinator.phase() != Coordinator::Phase::kDone) return;
@@ -377,6 +382,7 @@ void TransactionManager::reply(std::unique_ptr<SpanningRequest> request, const C
   }
   if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();
   ++statistics_.commits;
+  if (task.is_ticketed_call()) receipts_.note_reply(task, bytes, coordinator.has_decider());
   const ClientShard key(task);
   replies_.complete(std::move(request->task), bytes);
   queues_.answer_came(key);
@@ -394,6 +400,7 @@ void TransactionManager::fail(std::unique_ptr<SpanningRequest> request, std::str
 void TransactionManager::hand_back(std::unique_ptr<SpanningRequest> request) {
   const ClientShard key(*request->task);
   const bool is_run = request->task->is_run();
+  if (request->task->spanning->decided) request->task->spanning.edit().decided.reset();
   queues_.put_back(std::move(request->task), host_.turn.monotonic_now_ms());
   is_run ? queues_.retry_soon(key) : queues_.answer_came(key);
 }

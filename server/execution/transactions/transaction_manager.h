@@ -31,7 +31,7 @@ class TransactionManager {
 
   // The references outlive the object. `seed` differs at every start.
   TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
-                     Timeouts& timeouts, SlotGate& gate, uint64_t seed);
+                     Timeouts& timeouts, SlotGate& gate, ReceiptWriter& receipts, uint64_t seed);
 
   // Precondition: the task was admitted at STRONG. The client's later commands for its shard wait until it has ended,
   // unless it is a run, which its connection keeps in order.
@@ -90,6 +90,7 @@ class TransactionManager {
   TaskReplies& replies_;
   Timeouts& timeouts_;
   SlotGate& gate_;
+  ReceiptWriter& receipts_;
   const uint64_t process_;
   BranchClient client_{host_};
   TransactionQueue queue_;

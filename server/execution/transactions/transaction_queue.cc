@@ -47,6 +47,7 @@ void describe_for_scheduling(SpanningRequest& request, const Router& router) {
   };
   const Consistency& consistency = task.consistency;
   request.writes = task.writes();
+  if (task.spanning->decided) return;  // it takes no locks
   request.weight = batch_weight(task, router);
   request.may_batch =
       !task.no_touch && !consistency.needs_task() && !consistency.write.is_set() && !consistency.read.is_set();

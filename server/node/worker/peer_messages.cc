@@ -185,6 +185,7 @@ constexpr MessageType kTypes[] = {
     {kWritersMessage, kWritersVersion, kByShard, take_for_replica, kFenced},
     {kQuorumMessage, kQuorumMessageVersion, kByShard, take_for_replica, kFenced},
     {kReadIndexMessage, "1", kByShard, take_for_replica, kFenced},
+    {kAnsweredMessage, "1", kByShard, take_for_replica, kFenced},
     {kWindowMessage, "1", kByShard, take_for_replica, kFenced},
     {kRebuildMessage, kRebuildVersion, kByShard, take_for_replica, kFenced},
     {kReadsMessage, "1", kByShard, take_for_replica, kFenced},

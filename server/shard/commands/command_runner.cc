@@ -58,6 +58,7 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
   parts_.reads.count(call);
   if (call.once != nullptr) [[unlikely]]
     remember_reply(call, reply_start);
+  record.ends_request = true;
   if (const Result<> proposed = parts_.records.propose(record); !proposed) [[unlikely]]
     reply_failed_proposal(call, record, reply_start, proposed.error());
   return parts_.records.finish(record);

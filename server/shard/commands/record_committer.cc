@@ -57,7 +57,8 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
     discard();
     return Error{ErrorCode::kInvalid, std::string(kCorruptError)};
   }
-  if (effects.empty()) return {};
+  const std::string_view receipts = receipt_source_ != nullptr && record.ends_request ? (*receipt_source_)() : "";
+  if (effects.empty() && receipts.empty()) return {};
   // On a standby, reads remove neither expired keys nor losing siblings.
   if (read_only() && !record.from_feed && !record.completes && changes_user_keys(effects.record())) [[unlikely]] {
     discard();
@@ -68,7 +69,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   if (!effects.record().clears.empty()) [[unlikely]]
     spoil_hidden_copy(shard_, effects);
   observers_.announce_proposal(effects.record(), record.by_write);
-  if (Result<> committed = record.log->commit(effects.record()); !committed) [[unlikely]] {
+  if (Result<> committed = record.log->commit(effects.record(), receipts); !committed) [[unlikely]] {
     evaluation_.events().clear();
     return committed;
   }

@@ -3,6 +3,8 @@
 // Belongs to the shard's worker.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <memory>
 #include <utility>
 #include <vector>
@@ -34,6 +36,7 @@ struct OpenRecord {
   bool from_feed = false;  // it may change the keys of a standby
   bool completes = false;  // a prepared branch or a committed bulk write, which nothing may refuse any more
   bool proposed = false;
+  bool ends_request = false;  // the request has replied, so the record carries its receipt
 };
 
 class RecordCommitter {
@@ -67,6 +70,11 @@ class RecordCommitter {
   std::unique_ptr<CommandState> begin_closing();
   // The applied role, which is the same on all replicas.
   bool is_primary() const { return !feed_.read_only(); }
+
+  // Returns the receipts for the record that ends a request. If there are any, even an empty record is proposed.
+  using ReceiptSource = absl::FunctionRef<std::string_view()>;
+  // nullptr: the requests that are evaluated from now on need no receipt.
+  void set_receipt_source(const ReceiptSource* source) { receipt_source_ = source; }
 
   // --- one record
   // Drops the effects and events of the previous evaluation.
@@ -105,6 +113,7 @@ class RecordCommitter {
   Evaluation& evaluation_;
   std::shared_ptr<ReplicationLog> strong_log_;
   std::shared_ptr<ReplicationLog> weak_log_;
+  const ReceiptSource* receipt_source_ = nullptr;
   std::vector<CommandResult> background_results_;
   mutable bool is_closing_ = false;
   const std::shared_ptr<const bool> closers_ = std::make_shared<bool>();  // shared with the states of begin_closing()

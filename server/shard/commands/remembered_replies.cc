@@ -14,11 +14,13 @@ bool has_state_refusal(const Remembered& result) {
   return begins_refusal(0) || std::ranges::any_of(result.reply_ends, begins_refusal);
 }
 
-// EVAL stores its script even if that fails.
+// EVAL stores its script even if that fails, and an expired token is removed.
 bool has_effect(Evaluation& evaluation) {
   const Record& record = evaluation.effects().record();
   return !evaluation.events().empty() || !record.clears.empty() ||
-         std::ranges::any_of(record.keys, [](const KeyEffect& key) { return key.database != kScriptDatabase; });
+         std::ranges::any_of(record.keys, [](const KeyEffect& key) {
+           return key.database != kScriptDatabase && key.database != kSessionDatabase;
+         });
 }
 
 }  // namespace
@@ -41,9 +43,12 @@ RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& reque
 void RememberedReplies::merge(std::string_view client, std::string_view encoded) {
   const KeyRef key(kSessionDatabase, client);
   const std::optional<Remembered> own = Remembered::decode(evaluation_.strings().get(key).value);
-  const std::optional<Remembered> other = Remembered::decode(encoded);
+  std::optional<Remembered> other = Remembered::decode(encoded);
   const auto rank = [](const Remembered& each) { return std::pair(each.serial, each.reply != kClaimedReply); };
-  if (other && (!own || rank(*own) < rank(*other))) evaluation_.strings().set(key, encoded);
+  if (!other || (own && rank(*own) >= rank(*other))) return;
+  // A run's reply gets its time from the claim that it replaces.
+  if (own) other->expire_at_ms = std::max(other->expire_at_ms, own->expire_at_ms);
+  store(client, *other);
 }
 
 void RememberedReplies::remember_unless_refused(const RequestIdentity& request, Remembered reply) {
@@ -54,8 +59,14 @@ void RememberedReplies::remember(const RequestIdentity& request, Remembered repl
   reply.serial = request.id->serial;
   reply.command = request.hash;
   reply.protocol = request.protocol;
-  const KeyRef key(kSessionDatabase, evaluation_.keep(request.id->client));
+  reply.expire_at_ms = evaluation_.now_ms() + request.id->ttl_ms;
+  store(request.id->client, reply);
+}
+
+void RememberedReplies::store(std::string_view client, const Remembered& reply) {
+  const KeyRef key(kSessionDatabase, evaluation_.keep(client));
   evaluation_.strings().set(key, evaluation_.keep(reply.encode()));
+  if (reply.serial == kTokenSerial) evaluation_.keys().set_expiry(key, reply.expire_at_ms);
 }
 
 }  // namespace capstan

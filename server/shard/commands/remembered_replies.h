@@ -51,10 +51,12 @@ class RememberedReplies {
   void remember(const RequestIdentity& request, Remembered reply);
   // Remembers no refusal that had no effect, so that a repetition runs. Precondition: no other shard keeps a write.
   void remember_unless_refused(const RequestIdentity& request, Remembered reply);
-  // Takes over what another shard remembers of a client, unless this one knows more. Both views outlive the record.
+  // Takes over what another shard remembers of a client, unless this one knows more.
   void merge(std::string_view client, std::string_view encoded);
 
  private:
+  void store(std::string_view client, const Remembered& reply);
+
   Evaluation& evaluation_;
 };
 

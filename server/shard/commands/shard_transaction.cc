@@ -46,6 +46,7 @@ Result<CommandResult> ShardTransaction::commit() {
     return CommandResult(Outcome::kWait);
   }
   evaluation().rows().read_at_once(false);
+  record_.ends_request = true;
   // As with a single command, only a single node answers reads whose record was refused.
   if (const Result<> proposed = parts_.records.propose(record_); !proposed && (record_.by_write || parts_.shard.member))
     return Error{ErrorCode::kFull, std::string(proposal_error_reply(proposed.error()))};

@@ -57,7 +57,7 @@ size_t ActiveExpiry::slice_keys() const {
 // A pending record or a transaction may remove the key already, or give it a new TTL. Expired fields are removed in
 // spite of pending records, because a hash that is written all the time would otherwise keep them.
 bool ActiveExpiry::is_busy(Database database, std::string_view name) {
-  if (!shard_.may_change(name)) return true;
+  if (database != kSessionDatabase && !shard_.may_change(name)) return true;
   if (records_.guard().is_in_transaction(KeyRef(database, name))) return skipped_locked_key_ = true;
   const PendingKey* const pending = ReplicaView(shard_).pending_key(database, name);
   if (pending == nullptr) return false;
@@ -151,7 +151,7 @@ bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& 
     evaluation.effects().remove(database, key.name);
     evaluation.notifier().notify(EventClass::kExpired, "expired", key);
     if (shard_.member) slice.bytes += catalog_.bytes_of(key);
-    ++evaluation.expired().keys;
+    if (database != kSessionDatabase) ++evaluation.expired().keys;
   }
   evaluation.lookups().take();
   if (!records_.commit_in_background(record)) return false;

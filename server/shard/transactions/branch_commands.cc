@@ -87,8 +87,9 @@ Outcome sample_for_guest(Call& call) {
 
 Outcome claim_id(Call& call) {
   Decoder numbers(call.args[2]);
-  const RequestId id{std::string(call.args[1]), numbers.u64()};
+  RequestId id{std::string(call.args[1]), numbers.u64()};
   const RequestIdentity identity{&id, numbers.u64(), call.writer->protocol()};
+  if (id.is_token()) id.ttl_ms = numbers.u32();
   RememberedReplies replies(call.eval());
   const RememberedReplies::Recall recall = replies.recall(identity);
   if (recall.kind == RememberedReplies::Recall::Kind::kNew) {

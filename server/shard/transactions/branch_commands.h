@@ -16,7 +16,7 @@ extern const CommandSpec kPeekKey;     // key: the same, but it decides no value
 extern const CommandSpec kTakeKey;     // key: as kCopyKey, for a key that is about to change
 extern const CommandSpec kSampleKey;   // key id: copy_key_sample(), for a key that is about to change
 // client numbers, in kSessionDatabase: records a STRONG ID in a shard other than its request's home. The numbers are
-// the serial and the request's hash, 8 bytes each. The result is empty, or the error with which this shard refuses the
+// RequestId::encode_claim(). The result is empty, or the error with which this shard refuses the
 // ID, or kRememberedPrefix and the encoded reply if this shard has it.
 extern const CommandSpec kClaimId;
 inline constexpr char kRememberedPrefix = '=';

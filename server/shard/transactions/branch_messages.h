@@ -106,6 +106,9 @@ struct BranchRequest {
   // On a single node the reply waits for the journal's sync.
   bool durable = false;
 
+  // Not sent. For the record of kDecide at the home shard (execution/receipts.h).
+  std::string receipts = {};
+
   // --- not sent: the participant's notes between attempts
   int64_t arrived_ms = 0;  // 0: there was no attempt yet
   bool has_yielded = false;

@@ -147,6 +147,7 @@ BranchRecords::Step BranchRecords::decide(Branch& branch, Hlc earliest, std::spa
   const DecisionRow row{std::max(earliest, own_time_), std::move(others)};
   const bool has_row = !row.participants.empty();
   if (has_row) put_decision(branch.id, row);
+  record.ends_request = true;
   const Result<> proposed = propose_writes(branch, record, row.committed_at);
   if (!proposed || (has_row && !record.proposed)) {
     table_.erase(branch);
@@ -166,6 +167,7 @@ BranchRecords::Step BranchRecords::prepare_and_decide(Branch& branch, Hlc earlie
   const DecisionRow row{std::max(earliest, built.hlc), {participants.begin(), participants.end()}};
   put_decision(branch.id, row);
   built.evaluated.emplace(EarlierEvaluation{std::exchange(built.hlc, row.committed_at)});
+  record.ends_request = true;
   const Result<> proposed = records_.propose(record);
   if (!record.proposed) return proposed ? Step{} : failed_step(proposal_error_reply(proposed.error()));
   add_decision(branch.id, row, true);

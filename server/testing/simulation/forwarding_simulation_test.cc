@@ -1,4 +1,5 @@
-// Forwarded commands whose answers are lost, in scripted situations of a simulated cluster.
+// Forwarded commands whose answers are lost, in scripted situations of a simulated cluster. Each rule of docs/model.md,
+// "Lost calls", has a situation that fails with its mutant.
 
 #include <boost/test/unit_test.hpp>
 #include <string>
@@ -13,47 +14,313 @@ BOOST_AUTO_TEST_SUITE(forwarding_simulation_test)
 
 namespace {
 
-// The list `q` has one element. The leader runs and commits a follower's pipeline, and crashes before its answers
-// arrive. Returns the replies.
-std::vector<std::string> replies_after_failover(const std::vector<CommandWords>& pipeline) {
-  SimulatedCluster::Options options{.small_limits = false, .link_delays = 0};
-  options.settings.follower_reads = false;
-  SimulationObserver observer;
-  SimulatedCluster cluster(1, options, observer);
-  BOOST_REQUIRE(cluster.step_until([&] { return cluster.any_leader() != nullptr; }));
-  SimulatedNode& leader = *cluster.any_leader();
-  const SimulatedNode& follower = cluster.nodes()[(leader.index + 1) % 3];
-  BOOST_REQUIRE(cluster.call(follower, {.commands = {{"rpush", "q", "job"}}}) == ":1\r\n");
+constexpr consensus::Time kMs = consensus::kMillisecond;
+constexpr consensus::Time kForGood = 60'000 * kMs;
 
-  const consensus::Index write = leader.member()->group().log().last() + 1;
-  cluster.stall_one_way(leader, follower, 60'000 * consensus::kMillisecond);
-  std::vector<std::string> replies;
-  for (const CommandWords& command : pipeline) {
-    cluster.enter(follower).submit({.commands = {command}},
-                                   [&replies](const SimulatedReply& reply) { replies.push_back(reply.bytes); });
+struct Setup {
+  unsigned nodes = 3;
+  uint32_t replicas = 3;
+  uint64_t log_bytes = 0;
+  ProtocolVersion protocol = kNewestProtocol;
+
+  SimulatedCluster::Options options() const {
+    SimulatedCluster::Options all{.nodes = nodes,
+                                  .replicas = replicas,
+                                  .log_bytes = log_bytes,
+                                  .small_limits = log_bytes != 0,
+                                  .link_delays = 0,
+                                  .first_protocol = protocol};
+    all.settings.shards = 2;
+    all.settings.follower_reads = false;
+    all.settings.stall_timeout_ms = 100;
+    return all;
   }
-  BOOST_REQUIRE(cluster.step_until([&] { return leader.member()->applied() >= write; }));
-  cluster.crash(leader);
-  BOOST_REQUIRE(cluster.step_until([&] { return replies.size() == pipeline.size(); }));
-  return replies;
+};
+
+// `leader` leads the shard of `a` and `c`, and `other` that of `b`. The client is at `caller`, which leads neither.
+struct World : SimulationObserver {
+  explicit World(const Setup& setup = {}) : cluster(1, setup.options(), *this) {
+    for (ShardId shard = 0; shard < 2; ++shard) await([&] { return cluster.homes(shard)[0]->member(shard)->serves(); });
+    BOOST_REQUIRE(&leader != &other);
+    run_for(300 * kMs);
+  }
+  ~World() override {
+    for (SimulatedNode& node : cluster.nodes()) cluster.crash(node);
+  }
+
+  // It has no replica of the first shard, if there is such a node.
+  SimulatedNode& choose_caller() {
+    const auto rank = [this](const auto& node) {
+      return std::pair(&node == &leader || &node == &other, node.is_home());
+    };
+    return *std::ranges::min_element(cluster.nodes(), {}, rank);
+  }
+  void await(absl::FunctionRef<bool()> condition) { BOOST_REQUIRE(cluster.step_until(condition)); }
+  void run_for(consensus::Time duration) {
+    await([this, end = cluster.now() + duration] { return cluster.now() >= end; });
+  }
+  // Sends a pipeline, and gives it time to commit.
+  void send(const std::vector<CommandWords>& pipeline) {
+    for (const CommandWords& words : pipeline) {
+      ++unanswered;
+      cluster.enter(caller).submit({.commands = {words}}, [this](const SimulatedReply& reply) {
+        --unanswered;
+        received += reply.bytes;
+      });
+    }
+    run_for(pause);
+  }
+  std::string replies() {
+    await([this] { return unanswered == 0; });
+    return std::exchange(received, {});
+  }
+  std::string ask(const CommandWords& words) { return cluster.call(other, {++clients, {}, {words}, true}); }
+  void hold_answers() { cluster.stall_one_way(leader, caller, kForGood); }
+  void break_link() {
+    cluster.cut(leader.index, caller.index);
+    run_for(2 * kMs);
+    cluster.heal();
+    cluster.stall(leader, caller, 0);
+  }
+  // The leader commits the pipeline, and crashes before its answers arrive.
+  std::string across_crash(const std::vector<CommandWords>& pipeline) {
+    hold_answers();
+    send(pipeline);
+    BOOST_REQUIRE(received.empty());
+    cluster.crash(leader);
+    return replies();
+  }
+  // Afterwards no replica has the entries from before.
+  void cut_logs() {
+    const consensus::Index last = leader.member()->applied();
+    const auto has_it = [last](const SimulatedNode* node) { return node->member()->group().log().base() <= last; };
+    while (std::ranges::any_of(cluster.homes(), has_it)) ask({"set", c, std::string(100'000, 'x')});
+    run_for(250 * kMs);
+  }
+
+  SimulatedCluster cluster;
+  const std::string a = cluster.keys(0).key("a");
+  const std::string b = cluster.keys(1).key("b");
+  const std::string c = cluster.keys(0).key("c");
+  SimulatedNode& leader = *cluster.homes(0)[0];
+  SimulatedNode& other = *cluster.homes(1)[0];
+  SimulatedNode& caller = choose_caller();
+  consensus::Time pause = 150 * kMs;
+  std::string received;
+  size_t unanswered = 0;
+  uint64_t clients = 2;
+};
+
+// The result of `play` begins with `right`, but not with the mutant.
+template <typename Mutant>
+void expect_rule(Mutant mutant, const std::string& right, absl::FunctionRef<std::string(World&)> play,
+                 const Setup& setup = {}) {
+  for (const Mutant each : {Mutant::kNone, mutant}) {
+    const ActiveMutant switched_on(each);
+    World world(setup);
+    const std::string result = play(world);
+    BOOST_TEST(result.starts_with(right) == (each == Mutant::kNone),
+               "mutant " << static_cast<int>(each) << ": " << result);
+  }
 }
+
+// After TRYAGAIN some clients would repeat the whole pipeline, and with it the write.
+constexpr const char* kLostRead =
+    "-UNCERTAIN a later write of this pipeline may take effect, although this command failed";
 
 }  // namespace
 
-BOOST_AUTO_TEST_CASE(a_read_is_not_repeated_after_a_later_write) {
-  const std::vector<CommandWords> pipeline{{"lrange", "q", "0", "-1"}, {"del", "q"}};
-  const std::vector<std::string> replies = replies_after_failover(pipeline);
-  // After TRYAGAIN some clients would repeat the whole pipeline, and with it the write.
-  BOOST_TEST(replies[0].starts_with("-UNCERTAIN a later write of this pipeline may take effect, although this command "
-                                    "failed"),
-             replies[0]);
-  BOOST_TEST(replies[1].starts_with("-UNCERTAIN"), replies[1]);
-  const ActiveMutant switched_on(ForwarderMutant::kRepeatsOvertakenReads);
-  BOOST_TEST(replies_after_failover(pipeline)[0] == "*0\r\n", "the mutant is not caught");
+BOOST_AUTO_TEST_CASE(a_committed_write_gets_its_reply_from_the_log) {
+  for (const unsigned nodes : {3U, 5U}) {
+    expect_rule(ReceiptMutant::kIgnoresReceipts, ":1\r\n:2\r\n$1\r\n2\r\n",
+                [](World& w) {
+                  return w.across_crash({{"incr", w.a}, {"incr", w.a}, {"get", w.a}});
+                },
+                {.nodes = nodes});
+  }
 }
 
-BOOST_AUTO_TEST_CASE(a_read_is_repeated_after_an_earlier_write) {
-  BOOST_TEST(replies_after_failover({{"rpush", "q", "next"}, {"llen", "q"}})[1] == ":2\r\n");
+BOOST_AUTO_TEST_CASE(a_call_survives_two_failovers_in_a_row) {
+  World w({.nodes = 7, .replicas = 5});
+  BOOST_REQUIRE(!w.caller.is_home());
+  w.hold_answers();
+  w.send({{"incr", w.a}});
+  w.cluster.stall(w.leader, w.caller, kForGood);
+  w.send({{"incr", w.a}});
+  w.cluster.crash(w.leader);
+  w.await([&] { return w.cluster.any_leader() != nullptr; });
+  SimulatedNode& second = *w.cluster.any_leader();
+  w.await([&] { return w.caller.process->executors()[0]->shards().leader_of(0) == second.name; });
+  w.cluster.stall_one_way(second, w.caller, kForGood);
+  w.run_for(w.pause);
+  BOOST_REQUIRE(w.received.empty() && w.cluster.call(second, {.commands = {{"get", w.a}}}) == "$1\r\n2\r\n");
+  w.cluster.crash(second);
+  BOOST_TEST(w.replies() == ":1\r\n:2\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(a_script_that_only_publishes_does_so_once) {
+  int messages = 0;
+  expect_rule(ReceiptMutant::kPublishesWithoutRecord, "1", [&messages](World& w) {
+    const std::string script = "redis.call('publish', 'news', 'x') return 7";
+    w.ask({"script", "load", script});
+    w.cluster.call(w.other, {.client = 2, .commands = {CommandWords{"subscribe", "news"}}});
+    messages = 0;
+    w.cluster.enter(w.other).listen(2, [&messages](const SimulatedReply&) { ++messages; });
+    BOOST_TEST(w.across_crash({{"eval", script, "1", w.a}}) == ":7\r\n");
+    w.run_for(w.pause);
+    return std::to_string(messages);
+  });
+}
+
+BOOST_AUTO_TEST_CASE(a_leader_that_is_elected_again_refuses_the_calls_of_its_earlier_term) {
+  expect_rule(ReceiptMutant::kIgnoresTerms, "$1\r\n1\r\n", [](World& w) {
+    w.cluster.stall(w.leader, w.caller, kForGood);
+    w.cluster.mute(w.leader, 0, kForGood);
+    w.send({{"incr", w.a}});
+    BOOST_TEST(w.replies() == ":1\r\n");
+    w.cluster.mute(w.leader, 0, 0);
+    w.run_for(w.pause);
+    w.await([&w] { return w.leader.member()->serves(); });
+    w.cluster.stall(w.leader, w.caller, 0);
+    w.run_for(w.pause);
+    return w.ask({"get", w.a});
+  });
+}
+
+BOOST_AUTO_TEST_CASE(after_a_broken_link_a_call_waits_for_its_earlier_copy) {
+  expect_rule(ReceiptMutant::kPassesEarlierCopies, "$1\r\n4\r\n", [](World& w) {
+    // The first write goes alone, and the others follow as a run.
+    w.pause = 0;
+    for (int i = 0; i < 4; ++i) w.send({{"incr", w.a}, {"incr", w.b}});
+    w.await([&w] {
+      bool has_run = false;
+      w.leader.process->for_each_attempt([&has_run](const TransactionAttempt&) { has_run = true; });
+      return has_run;
+    });
+    w.cluster.stall(w.leader, w.other, 30 * kMs);
+    w.break_link();
+    w.replies();
+    return w.ask({"get", w.b});
+  });
+}
+
+BOOST_AUTO_TEST_CASE(a_receipt_counts_once_it_has_committed) {
+  expect_rule(ReceiptMutant::kTrustsUncommittedReceipts, "$1\r\n1\r\n",
+              [](World& w) {
+                w.pause = 5 * kMs;
+                w.cluster.mute(w.leader, 0, kForGood);
+                w.send({{"incr", w.a}});
+                w.break_link();
+                w.run_for(50 * kMs);
+                w.cluster.crash(w.leader);
+                BOOST_TEST(w.replies() == ":1\r\n");
+                return w.ask({"get", w.a});
+              },
+              {.nodes = 5});
+}
+
+BOOST_AUTO_TEST_CASE(a_write_carries_the_replies_of_earlier_calls_without_a_record) {
+  const auto play = [](World& w) { return w.across_crash({{"llen", w.a}, {"lpop", w.a}, {"rpush", w.a, "x"}}); };
+  expect_rule(ReceiptMutant::kOmitsEarlierReplies, ":0\r\n$-1\r\n:1\r\n", play);
+  expect_rule(ForwarderMutant::kRepeatsOvertakenReads, ":0\r\n$-1\r\n:1\r\n", play);
+}
+
+BOOST_AUTO_TEST_CASE(a_large_read_is_repeated_only_if_its_reply_is_the_same) {
+  const std::string value(100, 'x');
+  expect_rule(ReceiptMutant::kIgnoresHashes, "$100\r\n" + value + "\r\n" + kLostRead, [&value](World& w) {
+    w.ask({"mset", w.a, value, w.c, value});
+    return w.across_crash({{"get", w.c}, {"get", w.a}, {"del", w.a}});
+  });
+}
+
+// If both clients missed the other's write, no order of the four commands would explain that.
+BOOST_AUTO_TEST_CASE(a_read_is_not_answered_before_an_earlier_write_that_may_run_again) {
+  expect_rule(ReceiptMutant::kAnswersOutOfOrder, ":1\r\n:1\r\n",
+              [](World& w) {
+                w.pause = 10 * kMs;
+                w.cluster.mute(w.leader, 0, kForGood);
+                w.send({{"incr", w.a}, {"exists", w.c}});
+                w.cluster.isolate(w.caller);
+                w.cluster.crash(w.leader);
+                BOOST_REQUIRE(w.ask({"incr", w.c}) == ":1\r\n" && w.ask({"exists", w.a}) == ":0\r\n");
+                w.cluster.heal();
+                return w.replies();
+              },
+              {.nodes = 5});
+}
+
+BOOST_AUTO_TEST_CASE(a_transaction_has_its_receipt_at_its_home_although_only_another_shard_writes) {
+  expect_rule(ReceiptMutant::kDecidesElsewhere, ":1\r\n", [](World& w) {
+    const std::string script = "return redis.call('incr', KEYS[2])";
+    w.ask({"script", "load", script});
+    return w.across_crash({{"eval", script, "2", w.a, w.b}});
+  });
+}
+
+BOOST_AUTO_TEST_CASE(a_recovered_transaction_replies_when_all_its_shards_have_committed) {
+  expect_rule(ReceiptMutant::kSkipsCommits, "+OK\r\n:2\r\n", [](World& w) {
+    w.pause = 0;
+    const consensus::Index decision = w.leader.member()->next_number();
+    w.send({{"mset", w.a, "1", w.b, "1"}, {"consistency", "local", "incr", w.b}});
+    w.await([&] { return w.leader.member()->next_number() > decision; });
+    w.cluster.stall(w.leader, w.other, kForGood);
+    w.await([&] { return w.leader.member()->applied() >= decision; });
+    w.cluster.mute(w.caller, 1, 1000 * kMs);
+    w.cluster.crash(w.leader);
+    return w.replies();
+  });
+}
+
+BOOST_AUTO_TEST_CASE(the_outcome_is_uncertain_if_the_log_does_not_reach_back) {
+  expect_rule(ReceiptMutant::kGuessesBeyondLog, "-UNCERTAIN",
+              [](World& w) {
+                w.hold_answers();
+                w.send({{"incr", w.a}});
+                w.cut_logs();
+                return w.across_crash({});
+              },
+              {.log_bytes = 1 << 20});
+}
+
+BOOST_AUTO_TEST_CASE(a_blocked_pop_may_wait_longer_than_the_log_reaches_back) {
+  expect_rule(ReceiptMutant::kReportsNothing, "$3\r\njob",
+              [](World& w) {
+                w.send({{"blmove", w.a, w.a, "left", "left", "0"}});
+                w.cut_logs();
+                w.cluster.crash(w.leader);
+                w.ask({"rpush", w.a, "job"});
+                return w.replies();
+              },
+              {.log_bytes = 1 << 20});
+}
+
+BOOST_AUTO_TEST_CASE(a_write_that_waits_for_its_quorum_is_not_reported_as_answered) {
+  expect_rule(ReceiptMutant::kReportsHeldCalls, ":1\r\n", [](World& w) {
+    w.cluster.stall(w.leader, w.other, 600 * kMs);
+    w.send({{"consistency", "strong", "w", "all", "incr", w.a}});
+    w.run_for(250 * kMs);
+    BOOST_REQUIRE(w.received.empty());
+    w.break_link();
+    return w.replies();
+  });
+}
+
+BOOST_FIXTURE_TEST_CASE(a_write_with_a_very_large_reply_says_that_it_was_executed, World) {
+  ask({"rpush", a, std::string(100'000, 'x'), "next"});
+  BOOST_TEST(across_crash({{"lpop", a}, {"llen", a}}) == std::string(kOmittedReply) + ":1\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(a_lost_write_is_uncertain_while_there_is_no_majority, World) {
+  cluster.crash(other);
+  BOOST_TEST(across_crash({{"incr", a}}).starts_with("-UNCERTAIN"));
+}
+
+BOOST_AUTO_TEST_CASE(before_all_nodes_have_receipts_a_lost_write_is_uncertain) {
+  World w({.protocol = first_version(Capability::kReceipts) - 1});
+  const std::vector<std::string> replies = split_replies(w.across_crash({{"get", w.a}, {"incr", w.a}, {"get", w.a}}));
+  BOOST_TEST(replies.at(0).starts_with(kLostRead), replies[0]);
+  BOOST_TEST(replies.at(1).starts_with("-UNCERTAIN the shard's leader was lost"), replies[1]);
+  BOOST_TEST(replies.at(2) == "$1\r\n1\r\n");
 }
 
 BOOST_AUTO_TEST_SUITE_END()

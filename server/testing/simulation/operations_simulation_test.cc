@@ -42,9 +42,9 @@ bool is_request(const CommandSpec& spec) {
 }
 
 // Returns the first violation.
-std::string play(const OperationsTable::Entry& action, uint64_t seed, Findings& findings) {
+std::string play(const OperationsTable::Entry& action, uint64_t seed, Findings& findings, bool loses_leaders = false) {
   BOOST_TEST_CHECKPOINT(action.name << " with seed " << seed);  // for a CHECK that fails
-  OperationsSimulator(seed, operations(), action, findings).run();
+  OperationsSimulator(seed, operations(), action, findings, loses_leaders).run();
   return std::exchange(findings.violation, {});
 }
 
@@ -95,6 +95,19 @@ BOOST_AUTO_TEST_CASE(new_seeds_keep_every_write) {
       }
     }
   }
+}
+
+BOOST_AUTO_TEST_CASE(lost_leaders_give_no_error_at_a_surviving_node) {
+  const char* const asked = std::getenv("CAPSTAN_ACTION");
+  with_new_seeds({.sanitized = 1, .usual = OperationsSimulator::kTopologies}, [asked](uint64_t seed) {
+    for (const OperationsTable::Entry& action : operations().actions) {
+      const bool is_chosen = asked != nullptr ? action.name == asked : !kSanitized || action.name == "split-and-merge";
+      if (!action.has("unnoticed") || !is_chosen) continue;
+      Findings findings;
+      const std::string violation = play(action, seed, findings, true);
+      BOOST_TEST(violation.empty(), action.name << " with seed " << seed << ": " << violation);
+    }
+  });
 }
 
 // Runs CAPSTAN_SEED, or one action twice. CAPSTAN_STORY prints the events.

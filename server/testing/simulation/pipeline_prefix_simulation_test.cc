@@ -18,8 +18,8 @@ constexpr consensus::Time kMs = consensus::kMillisecond;
 constexpr const char* kIncrementScript = "return redis.call('incr', ARGV[1])";
 constexpr const char* kPublishScript = "return redis.call('publish', 'news', 'x')";
 
-SimulatedCluster::Options two_shards_with_leases() {
-  SimulatedCluster::Options options{.small_limits = false, .link_delays = 0};
+SimulatedCluster::Options two_shards_with_leases(ProtocolVersion protocol) {
+  SimulatedCluster::Options options{.small_limits = false, .link_delays = 0, .first_protocol = protocol};
   options.settings.shards = 2;
   options.settings.lease_reads = true;
   return options;
@@ -27,7 +27,7 @@ SimulatedCluster::Options two_shards_with_leases() {
 
 // Three nodes. `leader` leads the shard of key `a`, and `other` that of key `b`.
 struct World : SimulationObserver {
-  World() {
+  explicit World(ProtocolVersion protocol = kNewestProtocol) : cluster(1, two_shards_with_leases(protocol), *this) {
     for (ShardId shard = 0; shard < 2; ++shard)
       BOOST_REQUIRE(cluster.step_until([&] { return cluster.homes(shard)[0]->member(shard)->serves(); }));
     BOOST_REQUIRE(&leader != &other);
@@ -53,7 +53,7 @@ struct World : SimulationObserver {
   }
   CommandWords script_that_writes_b() const { return {"eval", kIncrementScript, "1", a, b}; }
 
-  SimulatedCluster cluster{1, two_shards_with_leases(), *this};
+  SimulatedCluster cluster;
   const std::string a = cluster.keys(0).key("a");
   const std::string b = cluster.keys(1).key("b");
   SimulatedNode& leader = *cluster.homes(0)[0];
@@ -72,7 +72,8 @@ void expect_rule(absl::FunctionRef<bool()> holds, Mutant mutant) {
 
 // The leader loses its followers while its lease lasts, and then crashes.
 bool script_follows_uncommitted_write(bool is_forwarded) {
-  World world;
+  // With a receipt, a forwarded script is decided in the log of the earlier write anyway.
+  World world(is_forwarded ? first_version(Capability::kReceipts) - 1 : kNewestProtocol);
   const SimulatedNode& entry = is_forwarded ? world.third : world.leader;
   world.cluster.mute(world.leader, 0, 200 * kMs);
   world.send(entry, {"set", world.a, "1"});
@@ -115,12 +116,10 @@ bool forwarded_write_follows_undecided_one() {
   return !world.exists(later);
 }
 
-// A write to `a` fails, because its leader crashes or because its shard has none. The write to `b` behind it succeeds.
+// A write to `a` fails, because its shard has no leader, or none after a crash. The write to `b` behind it succeeds.
 bool error_leaves_before_later_write(bool leader_crashes) {
   World world;
-  for (const SimulatedNode& node : world.cluster.nodes()) {
-    if (!leader_crashes || &node == &world.leader) world.cluster.mute(node, 0, 60'000 * kMs);
-  }
+  for (const SimulatedNode& node : world.cluster.nodes()) world.cluster.mute(node, 0, 60'000 * kMs);
   if (!leader_crashes) world.run_for(1000 * kMs);
   world.send(world.third, {"set", world.a, "1"}, {{.timeout_ms = 500}});
   world.send(world.third, {"set", world.b, "1"});

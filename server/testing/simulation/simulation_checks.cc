@@ -91,11 +91,12 @@ std::string check_times(const std::vector<const Operation*>& order) {
 std::string check_history(const SimulationHistory& history, const Witness& replica) {
   std::vector<const Operation*> order;
   for (const Operation& operation : history.operations) {
-    const auto there = operation.wrote ? history.committed.find(operation.position) : history.committed.end();
-    const bool happened = there != history.committed.end() && there->second == operation.entry;
+    const bool happened = history.has_committed(operation);
+    if (std::ranges::any_of(operation.replaced, [&](const auto& each) { return history.has_committed(each); }))
+      return "a command ran again after it had happened: " + show(operation);
     if (operation.fate == Operation::Fate::kApplied && operation.wrote && !happened) {
       return "an acknowledged command is not in the log: " + show(operation) + " at " +
-             std::to_string(operation.position) + (there == history.committed.end() ? ", nothing is known there" : "");
+             std::to_string(operation.position);
     }
     if (operation.fate == Operation::Fate::kRefused && happened)
       return "a refused command happened: " + show(operation);
@@ -170,9 +171,7 @@ std::string check_pool(const SimulationHistory& history, const Witness& replica)
   replica.keyspace.reader().state_of(0, replica.pool, left);
   for (const ElementState& element : left.elements()) ++found[element.id];
   for (const Operation& operation : history.operations) {
-    const auto there = operation.wrote ? history.committed.find(operation.position) : history.committed.end();
-    const bool happened = there != history.committed.end() && there->second == operation.entry;
-    if (operation.commands[0][1] != replica.pool || !happened) continue;
+    if (operation.commands[0][1] != replica.pool || !history.has_committed(operation)) continue;
     if (operation.commands[0][0] == "sadd") {
       added.insert(operation.commands[0][2]);
       continue;

@@ -13,7 +13,7 @@
 namespace capstan {
 
 struct SimulationHistory {
-  // One evaluation of an operation. Reads may have several.
+  // One evaluation of an operation. It may have several.
   struct Attempt {
     std::vector<std::string> replies;
     bool wrote = false;
@@ -31,6 +31,7 @@ struct SimulationHistory {
     Fate fate = Fate::kUnderWay;
     bool blocked = false;
     std::map<unsigned, Attempt> attempts;  // the latest on each node
+    std::vector<Attempt> replaced;         // its other proposals; none may commit
   };
   struct WeakRecord {
     uint64_t timestamp;
@@ -50,6 +51,13 @@ struct SimulationHistory {
   // By node: the records that it must serve after a restart, without any other node.
   std::map<unsigned, Clock> served;
   Clock settled;
+
+  // Receipts may follow the record in its entry.
+  bool has_committed(const Attempt& attempt) const {
+    const auto there = attempt.wrote ? committed.find(attempt.position) : committed.end();
+    return there != committed.end() && there->second.term == attempt.entry.term &&
+           there->second.record.starts_with(attempt.entry.record);
+  }
 };
 
 }  // namespace capstan

@@ -74,7 +74,9 @@ void StrongWorkload::evaluated(const SimulatedNode& node, Shard& shard, uint64_t
   // A read may be repeated even if it has written the resolution of a conflict.
   const auto writes = [](const CommandWords& words) { return has_flag(words, kWrite); };
   if (!attempt.wrote || std::none_of(commands.begin(), commands.end(), writes)) return;
-  if (operation->wrote) return fail(requests_[client - 1], "is proposed twice");
+  // A deposed leader may get its copy after the next leader.
+  if (attempt.entry.term < operation->entry.term) return operation->replaced.push_back(attempt);
+  if (operation->wrote) operation->replaced.push_back(*operation);
   static_cast<SimulationHistory::Attempt&>(*operation) = attempt;
 }
 
@@ -128,10 +130,11 @@ void StrongWorkload::part_answered(const Request& request, ShardId shard, const 
     ++(reply.uncertain() ? coverage.unknown : coverage.refused);
     return;
   }
-  const SimulationHistory::Attempt& attempt = operation->attempts[reply.node];
+  const SimulationHistory::Attempt attempt =
+      monitors_[shard].history().has_committed(*operation) ? *operation : operation->attempts[reply.node];
   if (reply.bytes != std::accumulate(attempt.replies.begin(), attempt.replies.end(), std::string()))
     return fail(request, "gets a reply that shard " + std::to_string(shard) + " did not give: " + reply.bytes);
-  if (operation->wrote && !attempt.wrote) return fail(request, "is not told about the attempt that wrote");
+  if (operation->wrote && !attempt.wrote) operation->replaced.push_back(*operation);
   static_cast<SimulationHistory::Attempt&>(*operation) = attempt;
   operation->fate = Operation::Fate::kApplied;
   ++coverage.applied;

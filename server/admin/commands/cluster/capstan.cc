@@ -11,6 +11,7 @@
 #include "server/admin/commands/cluster/transaction_list.h"
 #include "server/admin/commands/info.h"
 #include "server/admin/commands/key_sizes.h"
+#include "server/admin/commands/request_ids.h"
 #include "server/backup/feed_commands.h"
 #include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
@@ -91,6 +92,8 @@ Outcome help(Call& call) {
           "    The cluster-wide settings: levels, conflict policies, quorums, placement and splits.",
           "DEMOTE [FENCE]",
           "    Makes the cluster a read-only standby, whose data a link may replace. FENCE keeps links away too.",
+          "FORGETIDS <seconds>",
+          "    Deletes request IDs and tokens of at least that age. Repeat it until it replies 0.",
           "HEALTH [LOCAL]",
           "    The problems of all nodes, or those that this one finds, each with a remedy.",
           "HEALTH SETUP",
@@ -234,6 +237,18 @@ constexpr CommandSpec kSubcommands[] = {
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Lists the subcommands"},
+    {.name = "forgetids",
+     .arity = 3,
+     .flags = kWrite | kAdmin | kNoscript | kNoMulti,
+     .scope = Scope::kEveryShard,
+     .run = capstan_forgetids,
+     .group = "server",
+     .since = "capstan",
+     .complexity = "O(N) for N stored IDs",
+     .summary = "Deletes old request IDs, about 10,000 per shard and call",
+     .syntax = "<seconds:integer>",
+     .join = Join::kSum,
+     .protocol = first_version(Capability::kTokens)},
     {.name = "hints",
      .arity = 2,
      .flags = kStale,

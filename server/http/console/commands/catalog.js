@@ -3,7 +3,9 @@ import { call } from "../common/api.js";
 import { escaped } from "../common/bytes.js";
 
 // The options of a CONSISTENCY prefix, and how many arguments follow each.
-const PREFIX_OPTIONS = { W: 1, R: 1, TIMEOUT: 1, MAXAGE: 1, AFTER: 1, SESSION: 0, ID: 2, TRACEPARENT: 1, IMPORT: 1 };
+const PREFIX_OPTIONS = {
+  W: 1, R: 1, TIMEOUT: 1, MAXAGE: 1, AFTER: 1, SESSION: 0, ONCE: 1, ID: 2, TRACEPARENT: 1, IMPORT: 1,
+};
 
 const docs = new Map(); // by "GET" or "CLIENT LIST"
 

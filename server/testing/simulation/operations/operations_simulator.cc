@@ -12,32 +12,40 @@
 namespace capstan {
 namespace {
 
-SimulatedCluster::Options operations_options(uint64_t seed, const OperationsTable::Entry& action) {
+SimulatedCluster::Options operations_options(uint64_t seed, const OperationsTable::Entry& action, bool loses_leaders) {
   struct Topology {
     unsigned nodes;
     uint32_t replicas;
     uint32_t shards;
   };
   constexpr Topology kAll[OperationsSimulator::kTopologies] = {{1, 0, 3}, {4, 3, 1}, {4, 3, 2}, {4, 3, 4}};
-  const Topology& topology = kAll[seed % std::size(kAll) + (action.has("cluster") && seed % std::size(kAll) == 0)];
+  const Topology& topology =
+      kAll[seed % std::size(kAll) + ((loses_leaders || action.has("cluster")) && seed % std::size(kAll) == 0)];
   SimulatedCluster::Options options{
       .nodes = topology.nodes, .replicas = topology.replicas, .small_limits = false, .link_delays = 0.005};
   options.settings.shards = topology.shards;
   options.settings.io_threads = static_cast<unsigned>(Random(seed).between(1, 2));
   options.directives = {{"bulk-threshold", "8"}};
   if (action.name == "upgrade") options.first_protocol = kNewestProtocol - 1;
+  if (!loses_leaders) return options;
+  // A request may meet several faults in a row.
+  options.directives.insert(options.directives.end(), {{"strong-timeout", "30000"}, {"stall-timeout", "200"}});
+  options.slow_disks = seed % 3 == 0;
   return options;
 }
 
 }  // namespace
 
 OperationsSimulator::OperationsSimulator(uint64_t seed, const OperationsTable& table,
-                                         const OperationsTable::Entry& action, Findings& findings)
+                                         const OperationsTable::Entry& action, Findings& findings, bool loses_leaders)
     : random_(seed),
       action_(action),
       findings_(findings),
-      cluster_(random_.next(), operations_options(seed, action), *this),
-      workload_(random_.next(), table, cluster_, findings) {}
+      loses_leaders_(loses_leaders),
+      cluster_(random_.next(), operations_options(seed, action, loses_leaders), *this),
+      workload_(random_.next(), table, cluster_, findings),
+      survivor_(cluster_.nodes()[mix64(seed, 1) % cluster_.nodes().size()]),
+      exact_workload_(seed, cluster_, survivor_, findings) {}
 
 // Unanswered requests refer to the workload.
 OperationsSimulator::~OperationsSimulator() {
@@ -68,11 +76,43 @@ void OperationsSimulator::crash_sometimes() {
   }
 }
 
+// One node fails at a time, and the next fault may begin at once. A leader at the surviving node hands over.
+void OperationsSimulator::lose_leaders() {
+  using consensus::kMillisecond;
+  if (cluster_.now() < fault_ends_) return;
+  cluster_.heal();
+  if (crashed_ != nullptr) cluster_.start(*std::exchange(crashed_, nullptr));
+  const ShardId shard = cluster_.any_shard(random_);
+  SimulatedNode* const leader = sends_ && random_.chance(0.004) ? cluster_.any_leader(shard) : nullptr;
+  if (leader == nullptr) return;
+  if (leader == &survivor_) {
+    const CommandWords transfer{"CAPSTAN", "TRANSFER", std::to_string(shard), cluster_.any_node(random_).name};
+    return cluster_.enter(survivor_).submit({++last_client_, {}, {transfer}, true}, [](const SimulatedReply&) {});
+  }
+  ++lost_leaders_;
+  const consensus::Time duration = random_.between(1, 700) * kMillisecond;
+  fault_ends_ = cluster_.now() + duration;
+  // A start flushes, so after a second one the log may not reach back to the calls that were open at the first.
+  const int64_t kind = random_.between(cluster_.now() < next_crash_[leader->index] ? 2 : 0, 4);
+  if (kind <= 1) next_crash_[leader->index] = fault_ends_ + 2000 * kMillisecond;
+  log_info("fault " + std::to_string(kind) + " at " + leader->name + ' ' + cluster_.describe());
+  if (kind <= 1) cluster_.crash(*(crashed_ = leader));
+  if (kind == 1) leader->disk->lose_power();
+  if (kind == 2) cluster_.isolate(*leader);
+  if (kind == 3) cluster_.cut(leader->index, survivor_.index);
+  for (SimulatedNode& node : cluster_.nodes()) {
+    if (kind == 4) cluster_.stall(*leader, node, duration);  // frozen
+    if (cluster_.options().slow_disks) node.sync_time = random_.between(0, 40) * kMillisecond;
+  }
+  for (const auto& each : cluster_.map()->shards) cluster_.mute(*leader, each.first, kind == 4 ? duration : 0);
+}
+
 void OperationsSimulator::run_until(absl::FunctionRef<bool()> condition, const std::string& what) {
   const bool holds = cluster_.step_until([&] {
     cluster_.follow_membership();
     if (crashes_) crash_sometimes();
-    workload_.step(sends_);
+    if (loses_leaders_) lose_leaders();
+    loses_leaders_ ? exact_workload_.step(sends_) : workload_.step(sends_);
     return condition();
   });
   CHECK(holds, action_.name + ": " + what + " does not end " + cluster_.describe());
@@ -96,6 +136,7 @@ std::string OperationsSimulator::call(const SimulatedNode& node, const CommandWo
 // `node` nullptr: any node.
 std::string OperationsSimulator::insist(const SimulatedNode* node, const CommandWords& command) {
   constexpr int kMaxAttempts = 100;
+  if (loses_leaders_ && node == nullptr) node = &survivor_;
   for (int attempts = 1;; ++attempts, run_for(20)) {
     std::string reply = call(node != nullptr ? *node : cluster_.any_node(random_), command);
     if (!reply.starts_with('-')) return reply;
@@ -125,7 +166,7 @@ void OperationsSimulator::play(const CommandWords& line) {
   const std::string& keyword = line[0];
   CommandWords rest(line.begin() + 1, line.end());
   std::ranges::replace(rest, std::string("$id"), "operator-" + std::to_string(last_client_));
-  if (keyword == "covers" || keyword == "cluster" || keyword == "crashes") return;
+  if (keyword == "covers" || keyword == "cluster" || keyword == "crashes" || keyword == "unnoticed") return;
   if (keyword == "erases") return workload_.allow_losses();
   run_for(random_.between(10, 40));
   if (keyword == "any") {
@@ -150,15 +191,23 @@ void OperationsSimulator::run() {
   constexpr uint64_t kWritesPerRound = 50;
   insist(nullptr, {"ACL", "SETUSER", "app", "on", "nopass", "allkeys", "allchannels", "+@all"});
   insist(nullptr, {"FLUSHALL"});  // all shards have leaders
+  if (action_.name == "split-and-merge") exact_workload_.stop_watching();
   sends_ = true;
-  for (size_t steps = 0; steps < kLeastSteps && findings_.violation.empty(); steps += action_.lines.size()) {
+  constexpr unsigned kLeastLostLeaders = 5;
+  for (size_t steps = 0;
+       (loses_leaders_ ? lost_leaders_ < kLeastLostLeaders : steps < kLeastSteps) && findings_.violation.empty();
+       steps += action_.lines.size()) {
     for (const CommandWords& line : action_.lines) play(line);
-    run_until([&, enough = workload_.acknowledged() + kWritesPerRound] { return workload_.acknowledged() >= enough; },
+    run_until([&, enough = acknowledged() + kWritesPerRound] { return acknowledged() >= enough; },
               "the pause of writes");
   }
   sends_ = false;
-  run_until([this] { return (workload_.is_idle() && crashed_ == nullptr) || !findings_.violation.empty(); },
-            "a request");
+  run_until(
+      [this] {
+        return (workload_.is_idle() && exact_workload_.is_idle() && crashed_ == nullptr) ||
+               !findings_.violation.empty();
+      },
+      "a request");
   if (!findings_.violation.empty()) return;
   run_for(cluster_.options().replicas == 0 ? 0 : 1000);  // weak writes settle
   std::string remains;
@@ -200,13 +249,13 @@ void OperationsSimulator::await_moves() {
 }
 
 void OperationsSimulator::split() {
-  const SlotRange slots = cluster_.nodes()[0].process->node().worker(0).slot_table().slots_of(0);
+  const SlotRange slots = survivor_.process->node().worker(0).slot_table().slots_of(0);
   insist(nullptr, {"CAPSTAN", "SPLIT", "0", "AT", std::to_string(slots.first + slots.size() / 2)});
   await_moves();
 }
 
 void OperationsSimulator::merge() {
-  const ShardId second = cluster_.nodes()[0].process->node().worker(0).slot_table().ranges()[1].shard;
+  const ShardId second = survivor_.process->node().worker(0).slot_table().ranges()[1].shard;
   insist(nullptr, {"CAPSTAN", "MERGE", "0", std::to_string(second)});
   await_moves();
 }

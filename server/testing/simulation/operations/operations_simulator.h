@@ -1,7 +1,10 @@
 // Plays one action of the OperationsTable a few times, while a ShapeWorkload runs. A seed repeats its run, and chooses
 // between a single node, and clusters with one shard and with several.
+//
+// With `loses_leaders`, an ExactWorkload runs at one node instead, while the leaders on the others are lost in turn.
 #pragma once
 
+#include "server/testing/simulation/operations/exact_workload.h"
 #include "server/testing/simulation/operations/shape_workload.h"
 
 namespace capstan {
@@ -12,7 +15,7 @@ class OperationsSimulator final : private SimulationObserver {
 
   // The run is added to `findings`. The references outlive the simulator.
   OperationsSimulator(uint64_t seed, const OperationsTable& table, const OperationsTable::Entry& action,
-                      Findings& findings);
+                      Findings& findings, bool loses_leaders = false);
   ~OperationsSimulator() override;
 
   void run();
@@ -21,6 +24,8 @@ class OperationsSimulator final : private SimulationObserver {
   void joined(const SimulatedNode& node, Shard& shard, const Record& record) override;
 
   void crash_sometimes();
+  void lose_leaders();
+  uint64_t acknowledged() const { return workload_.acknowledged() + exact_workload_.answered(); }
   void run_until(absl::FunctionRef<bool()> condition, const std::string& what);
   void run_for(int64_t milliseconds);
   std::string call(const SimulatedNode& node, const CommandWords& command);
@@ -43,11 +48,17 @@ class OperationsSimulator final : private SimulationObserver {
   Random random_;
   const OperationsTable::Entry& action_;
   Findings& findings_;
+  const bool loses_leaders_;
   SimulatedCluster cluster_;
   ShapeWorkload workload_;
+  const SimulatedNode& survivor_;
+  ExactWorkload exact_workload_;
+  consensus::Time fault_ends_ = 0;
+  std::map<unsigned, consensus::Time> next_crash_;  // by node
+  unsigned lost_leaders_ = 0;
   uint64_t last_client_ = 0;
   bool sends_ = false;
-  const bool crashes_ = action_.has("crashes") && random_.chance(0.5);
+  const bool crashes_ = !loses_leaders_ && action_.has("crashes") && random_.chance(0.5);
   SimulatedNode* crashed_ = nullptr;
 };
 

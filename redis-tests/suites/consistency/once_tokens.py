@@ -1,0 +1,101 @@
+"""CONSISTENCY STRONG ONCE, Idempotency-Key, and the counting and deletion of stored IDs."""
+
+from testbed.harness import info, wait_for
+from testbed.http_client import http_cluster, http_server
+from testbed.resharding import merge, split
+
+
+def once(token, *command):
+    return ("CONSISTENCY", "STRONG", "ONCE", token, *command)
+
+
+def stat(server, name):
+    with server.connect() as client:
+        return int(info(client, "stats")[name])
+
+
+def replies(server, commands):
+    with server.connect() as client:
+        return [reply.raw for reply in client.pipeline(commands)]
+
+
+def test_many_tokens_are_repeated_in_any_order_after_a_failover(context):
+    cluster = http_cluster(context, directives={"shards": 4})
+    first, second, third = cluster.nodes
+    commands = [once(b"\0 {%d" % i, "INCR", f"n{i % 10}") for i in range(200)]
+    commands += [once("across", "MSETNX", "a", 1, "b", 2), once("x" * 100_000, "GETDEL", "a")]
+    answered = replies(first, commands)
+    assert answered == [b":%d\r\n" % (i // 10 + 1) for i in range(200)] + [b":1\r\n", b"$1\r\n1\r\n"]
+    first.kill()
+    assert replies(second, commands[::-1]) == answered[::-1]
+    assert third.call("MGET", "n0", "a").plain() == [b"20", None]
+
+
+def test_a_token_belongs_to_one_user_and_one_command(context):
+    server, _ = http_server(context)
+    server.call("ACL", "SETUSER", "app", "on", "nopass", "~*", "+@all")
+    count = once("t", "INCR", "n")
+    assert replies(server, [count, ("AUTH", "app", "x"), count, count]) == [b":1\r\n", b"+OK\r\n", b":2\r\n", b":2\r\n"]
+    assert server.call("CONSISTENCY", "STRONG", "ID", "t", 1, "INCR", "n").value == 3
+    for refused, words in ((once("t", "DECR", "n"), b"another command"), (once("", "INCR", "n"), b"not empty"),
+                           (once("u", "ID", "c", 1, "INCR", "n"), b"exclude"), (once("u"), b"one command"),
+                           (once("u", "PUBLISH", "c", "m"), b"need a shard"),
+                           (("CONSISTENCY", "LOCAL", "ONCE", "u", "INCR", "n"), b"ONCE needs the level STRONG")):
+        assert words in server.call(*refused).value, refused
+    assert server.call("GET", "n").value == b"3"
+
+
+def test_a_token_anywhere_in_a_transaction_covers_all_of_it(context):
+    server, _ = http_server(context, {"shards": 4})
+    block = [("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",)]
+    for at in range(len(block)):
+        commands = block[:at] + [once(at, *block[at])] + block[at + 1:]
+        assert replies(server, commands * 2)[3::4] == [b"*2\r\n:%d\r\n:%d\r\n" % (at + 1, at + 1)] * 2
+    two = replies(server, [("MULTI",), once("x", "INCR", "a"), once("y", "INCR", "b"), ("EXEC",)] + block)
+    assert b"another token" in two[2] and two[3].startswith(b"-EXECABORT") and two[7] == b"*2\r\n:5\r\n:5\r\n"
+    assert b"must write" in replies(server, [("MULTI",), once("z", "PUBLISH", "c", "m"), ("EXEC",)])[2]
+
+
+def test_tokens_expire_also_after_a_split_and_a_restart(context):
+    server, _ = http_server(context, {"shards": 2, "appendfsync": "always"})
+    assert server.call(*once("kept", "INCR", "kept")).value == 1
+    server.call("CONFIG", "SET", "once-ttl", 2000)
+    commands = [once(i, "INCR", f"n{i}") for i in range(100)] + [once("across", "DEL", "a", "b")]
+    replies(server, commands)
+    merge(server, 0, 1)
+    split(server, 0)
+    server.kill()
+    server.start()
+    wait_for(lambda: stat(server, "request_ids") == 2, "only the first token is left, in both shards")
+    assert stat(server, "expired_keys") == 0
+    assert replies(server, commands[:100]) == [b":2\r\n"] * 100
+    assert server.call(*once("kept", "INCR", "kept")).value == 1
+
+
+def test_ids_are_counted_and_old_ones_deleted(context):
+    server, api = http_server(context, {"shards": 2})
+    commands = [("CONSISTENCY", "STRONG", "ID", f"{i:036}", 1, "INCR", "n") for i in range(15_000)]
+    replies(server, commands)
+    assert stat(server, "request_ids") == api.metric("request_ids") == len(commands)
+    assert 50 < stat(server, "request_id_bytes") / len(commands) < 70
+    server.call("SAVE")
+    assert server.call("CAPSTAN", "FORGETIDS", 3600).value == 0 and server.call("CAPSTAN", "FORGETIDS", -1).is_error
+    assert sum(iter(lambda: server.call("CAPSTAN", "FORGETIDS", 0).value, 0)) == len(commands)
+    assert stat(server, "request_ids") == api.metric("request_id_bytes") == 0
+    assert server.call(*commands[0]).value == len(commands) + 1
+
+
+def test_http_takes_an_idempotency_key(context):
+    server, api = http_server(context, {"shards": 4})
+    count = ["INCR", "n"]
+    requests = [("PUT /kv/k?if-version=none", {"value": "v"}), ("DELETE /kv/k", None),
+                ("POST /batch", {"operations": [{"type": "PUT", "key": "k", "value": "w"}]}),
+                ("POST /command", {"command": count}), ("POST /command", {"commands": [count, count]}),
+                ("POST /command", {"commands": [count, count], "atomic": True})]
+    for number, (line, body) in enumerate(requests):
+        key = {"Idempotency-Key": f"key {number}"}
+        assert api.expect(200, line, body, key) == api.expect(200, line, body, key)
+    for options in ({"consistency": "local"}, {"if": [{"command": ["GET", "n"], "result": "5"}]}):
+        error = api.expect(400, "POST /command", {"command": count, **options}, {"Idempotency-Key": "other"})
+        assert "Idempotency-Key" in error["error"]
+    assert server.call("GET", "n").value == b"5"

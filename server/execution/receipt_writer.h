@@ -1,0 +1,46 @@
+// Makes the receipts for the calls that this node runs as a leader. The receipt of a call without a record is kept
+// until the connection's next record can carry it. Belongs to the worker.
+#pragma once
+
+#include "server/execution/executor_host.h"
+#include "server/execution/receipts.h"
+
+namespace capstan {
+
+class Shard;
+
+// A call runs only in the term for which it was sent. Its node may have repeated it at a later leader.
+bool is_for_other_term(const Task& task, const Shard& shard);
+
+class ReceiptWriter {
+ public:
+  explicit ReceiptWriter(const ExecutorHost& host) : host_(host) {}
+
+  // Returns the receipts for the record of a task that has just been evaluated, or nothing if it needs no record. They
+  // are valid until the next call.
+  std::string_view for_record(const Task& task, std::string_view reply, Evaluation& evaluation);
+  // Appends those for the decision of a transaction with locks.
+  void for_decision(const Task& task, const Remembered& result, const TransactionId& id, std::vector<ShardId> shards,
+                    std::string& out);
+  // Call it for every reply to a call with a ticket, in the connection's order. `has_record`: one was proposed.
+  void note_reply(const Task& task, std::string_view reply, bool has_record);
+  // Call it now and then.
+  void forget_idle_callers();
+
+ private:
+  // The oldest are dropped, because the leader does not know which answers have arrived.
+  struct Unlogged {
+    std::string older;
+    std::string newer;
+    consensus::Term term = 0;
+    int64_t keep_until_ms = 0;
+  };
+
+  void append_unlogged(const Task& task, std::string& out) const;
+
+  const ExecutorHost& host_;
+  absl::flat_hash_map<ClientShard, Unlogged> unlogged_;
+  std::string encoded_;
+};
+
+}  // namespace capstan
