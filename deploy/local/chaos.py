@@ -1,6 +1,7 @@
 #!/usr/bin/env python3
 """Injects faults into a temporary cluster under load, then prints availability per level and the checker's verdict."""
 import argparse
+import collections
 import contextlib
 import math
 import os
@@ -11,10 +12,11 @@ import time
 from collections.abc import Callable, Iterator
 
 from testbed import directories, growth
-from testbed.cluster import Cluster, Node, local
+from testbed.cluster import Cluster, Node, error_word, local
 from testbed.harness import wait_for
 from testbed.load import Load
-from testbed.resp import Closed
+from testbed.resp import Closed, Connection
+from testbed.survivors import Outages
 from suites.consistency import cluster_histories as histories
 from suites.recovery.cluster_rebuild import lose_disk, votes
 import soak
@@ -23,6 +25,7 @@ from temporary_cluster import temporary_cluster
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 TIMEOUT_MS = 500
 FAULT_S = 2.0
+REPLY_TIMEOUT_S = 10  # twice the default strong-timeout
 DEADLINE_S = 60
 Fault = Callable[[Cluster, random.Random], object]
 
@@ -108,17 +111,39 @@ class Probe:
         return len(added) / len(members)
 
 
+class Caller:
+    """Writes and reads through one node with the default timeout. It records every attempt, and repeats none."""
+
+    def __init__(self, node: Node, level: str) -> None:
+        self.node, self.level, self.key = node, level, f"{level}:{node}"
+        self.connection: Connection | None = None
+        self.requests: list[tuple[float, float, str]] = []  # start, end, and the error or ""
+
+    def write_and_read(self) -> None:
+        for command in ("INCR", "GET"):
+            began = time.monotonic()
+            try:
+                self.connection = self.connection or self.node.connect(timeout=REPLY_TIMEOUT_S)
+                error = error_word(self.connection.call("CONSISTENCY", self.level, command, self.key))
+            except (OSError, Closed):
+                self.connection, error = None, "without a reply"
+            self.requests.append((began, time.monotonic(), error))
+
+
 @contextlib.contextmanager
-def probing(cluster: Cluster, pipeline: int) -> Iterator[list[Probe]]:
+def probing(cluster: Cluster, pipeline: int) -> Iterator[tuple[list[Probe], list[Caller]]]:
     load = Load()
     probes = [Probe(node, level, pipeline) for node in cluster.nodes for level in LEVELS]
     for probe in probes:
         load.repeat(probe.sample, pause_s=0.05)
+    callers = [Caller(node, level) for node in cluster.nodes for level in LEVELS]
+    for caller in callers:
+        load.repeat(caller.write_and_read, pause_s=0.01)
     with load:
-        yield probes
+        yield probes, callers
 
 
-def inject_faults(cluster: Cluster, options: argparse.Namespace) -> histories.HistoryLoad:
+def inject_faults(cluster: Cluster, options: argparse.Namespace, outages: Outages) -> histories.HistoryLoad:
     """Runs one fault per round, beside the STRONG clients whose history is checked."""
     choose = random.Random(options.seed)
     scenario = SCENARIOS[options.scenario]
@@ -130,12 +155,15 @@ def inject_faults(cluster: Cluster, options: argparse.Namespace) -> histories.Hi
             fault = faults.pop()
             load.wait_for_more("before the fault")
             load.allow_all()
-            print(f"round {load.round}: {fault.__name__.replace('_', ' ')}: {fault(cluster, choose)}", flush=True)
+            with outages.injecting():
+                target = fault(cluster, choose)
+            print(f"round {load.round}: {fault.__name__.replace('_', ' ')}: {target}", flush=True)
             load.wait_for_more("during the fault")
             time.sleep(FAULT_S)
             cluster.mend()
             wait_for(lambda: all(votes(node) for node in cluster.nodes), "all nodes vote", DEADLINE_S)
             cluster.wait_until_serves()
+            outages.end()
     return load
 
 
@@ -167,13 +195,28 @@ def report_levels(cluster: Cluster, probes: list[Probe]) -> set[str]:
     return losers
 
 
+def report_survivors(callers: list[Caller], outages: Outages) -> None:
+    print(f"\nrequests at surviving nodes\n{'level':<10}{'succeeded':>12}{'requests':>10}{'slowest':>10}  failed")
+    for level in LEVELS:
+        requests = [(ended - began, error) for caller in callers if caller.level == level
+                    for began, ended, error in caller.requests if outages.survived(caller.node, began, ended)]
+        errors = collections.Counter(error for _, error in requests if error)
+        # The share is rounded down, so that 100 % means no failure.
+        share = f"{10000 * (len(requests) - errors.total()) // len(requests) / 100:.2f}%" if requests else "-"
+        slowest = max((seconds for seconds, _ in requests), default=0)
+        failed = ", ".join(f"{count} {error}" for error, count in errors.most_common()) or "0"
+        print(f"{level:<10}{share:>12}{len(requests):>10}{slowest:>8.2f} s  {failed}")
+
+
 def run(options: argparse.Namespace) -> None:
     print(f"{options.scenario}: {options.nodes} nodes, {options.rounds} rounds, seed {options.seed}", flush=True)
     with temporary_cluster(os.path.abspath(options.server), options.nodes) as cluster:
         cluster.wait_until_serves()
-        with probing(cluster, 50 if options.scenario == "load-with-failures" else 1) as probes:
-            load = inject_faults(cluster, options)
+        outages = Outages(cluster)
+        with probing(cluster, 50 if options.scenario == "load-with-failures" else 1) as (probes, callers):
+            load = inject_faults(cluster, options, outages)
         losers = report_levels(cluster, probes)
+        report_survivors(callers, outages)
         history = load.history() + histories.last_reads(cluster, options.rounds)
     if options.scenario == "disk-faults":
         losers.discard("LOCAL")  # it promises only one copy

@@ -4,6 +4,9 @@ import json
 import os
 import pathlib
 import re
+import time
+
+from testbed.survivors import Outages
 
 from suites.start.demo import expect_nothing_left
 from suites.start.soak_verdict import run_of
@@ -15,12 +18,41 @@ def run_scenario(context, scenario, rounds):
     tree = context.tree()
     said = tree.succeeds("chaos", scenario, "--rounds", str(rounds), "--seed", str(context.seed))
     assert re.findall(r"^(\w+) +[\d.]+% +\d+ +[1-9]\d* ", said, re.M) == ["STRONG", "EVENTUAL", "LOCAL"], said
+    survivors = re.findall(r"^(\w+) +([\d.]+)% +([1-9]\d*) +[\d.]+ s  (.+)", said, re.M)
+    assert [row[0] for row in survivors] == ["STRONG", "EVENTUAL", "LOCAL"], said
+    for level, share, requests, errors in survivors:
+        failed = sum(map(int, re.findall(r"\d+", errors)))
+        assert abs(100 * (1 - failed / int(requests)) - float(share)) < 0.011, said
+        # Behind proxies, a link that is cut in one direction stays open, so its requests may time out.
+        assert level != "STRONG" or not failed or re.search("cut one way|deafen leader", said), said
     assert "round %d: " % rounds in said and "verdict: PASS" in said, said
     expect_nothing_left(tree)
 
 
 def test_one_failure(context):
     run_scenario(context, "random-failures", 1)
+
+
+def test_which_nodes_survive(context):
+    cluster = context.cluster()
+    one, two, three = cluster.nodes
+    outages = Outages(cluster)
+    for fault, survivors in ((lambda: cluster.bridge(one), [one, two, three]),
+                             (lambda: (cluster.one_way(two, one), cluster.one_way(three, one)), [two, three]),
+                             (lambda: cluster.isolate(three), [one, two]),
+                             (one.crash, [two, three]),
+                             (two.pause, [one, three]),
+                             (three.kill, [])):  # n2 is still frozen
+        before = time.monotonic()
+        with outages.injecting():
+            fault()
+        during = time.monotonic()
+        cluster.heal()
+        outages.end()
+        after = time.monotonic()
+        for request in ((before, during), (during, after), (before, after)):
+            assert [node for node in cluster.nodes if outages.survived(node, *request)] == survivors
+        assert outages.survived(one, before, before) and outages.survived(one, after, after)
 
 
 def test_every_scenario(context):
