@@ -589,13 +589,9 @@ def test_watch_over_a_change_of_leader(context):
             if changed:
                 cluster.insist(other, "SET", "k", "changed")
             leader.kill()
-            cluster.wait_for_leader()
-            cluster.wait_until_serves(follower)
             reply = client.pipeline([["MULTI"], ["SET", "k", "mine"], ["EXEC"]])[-1]
-        if changed:
-            assert reply.is_error or reply.value is None, show(reply)
-            assert not reply.is_error or outcome(reply) != APPLIED
-            assert cluster.insist(other, "GET", "k").value == b"changed"
+        assert reply.plain() == (None if changed else [b"OK"]), show(reply)
+        assert cluster.insist(other, "GET", "k").value == (b"changed" if changed else b"mine")
         cluster.mend()
 
 
