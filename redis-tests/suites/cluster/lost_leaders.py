@@ -1,8 +1,9 @@
 """For clients whose own node survives, a lost leader is only a pause: they get no error, and nothing runs twice.
 
-Each test injects every kind of fault once, or four times with --deep. Requests have the default timeout.
+Each case of tests() injects every kind of fault once, or four times with --deep. Requests have the default timeout.
 """
 
+import collections
 import contextlib
 import functools
 import os
@@ -20,7 +21,8 @@ from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.cluster_gossip import view, wait_until_linked
 from suites.cluster.cluster_relay import cut_link
 
-HEAVY = ["pool_without_a_replica_on_one_shard", "ioredis_on_one_shard", "job_queues_on_four_shards"]
+HEAVY = ["pipelined_transactions_publish_once_on_four_shards",
+         "pool_without_a_replica_on_one_shard", "ioredis_on_one_shard", "job_queues_on_four_shards"]
 WITHOUT_DEEP = ["pool_on_four_shards", *HEAVY]
 
 
@@ -196,3 +198,41 @@ def tests(_context):
                                      ("job_queues", job_queues, 3)):
         for name, shards in ((case + "_on_one_shard", 1), (case + "_on_four_shards", 4)):
             yield name, functools.partial(lose_leaders, name, add_clients, nodes, shards)
+
+
+def expect_each_message_once(context, shards, depth):
+    """Celery stores a result with such a transaction, and its caller waits only for the message."""
+    cluster, survivor, candidates = start_cluster(context, 3, shards)
+    published = []
+    with survivor.connect() as subscriber, survivor.connect() as publisher:
+        def publish():
+            keys = [b"%d" % (len(published) + number) for number in range(depth)]
+            commands = [command for key in keys
+                        for command in (("MULTI",), ("SET", key, 1), ("PUBLISH", "results", key), ("EXEC",))]
+            for reply in publisher.pipeline(commands):
+                assert not reply.is_error, reply
+            published.extend(keys)
+
+        subscriber.call("SUBSCRIBE", "results")
+        with Load().repeat(publish) as load:
+            for number in range(20 if context.deep else 6):
+                find_leader = functools.partial(leader_among, candidates[number % shards], number % shards, survivor)
+                leader = wait_for(find_leader, "another node leads", DEADLINE_S, 0.05)
+                load.wait_for_growth(lambda: [len(published)], 20, "transactions")
+                leader.kill()
+                load.wait_for_growth(lambda: [len(published)], 20, "transactions")
+                repair(cluster, leader, survivor)
+        publisher.call("PUBLISH", "results", "end")
+        received = list(iter(lambda: subscriber.read().plain()[2], b"end"))
+    counts = collections.Counter(received)
+    wrong = {key: counts[key] for key in published if counts[key] != 1}
+    assert not wrong, f"messages and their numbers of deliveries: {wrong}"
+    assert received == published, f"out of order: {[pair for pair in zip(received, published) if len(set(pair)) > 1]}"
+
+
+def test_transactions_publish_once(context):
+    expect_each_message_once(context, shards=1, depth=1)
+
+
+def test_pipelined_transactions_publish_once_on_four_shards(context):
+    expect_each_message_once(context, shards=4, depth=8)
