@@ -11,6 +11,12 @@
 
 namespace capstan {
 
+// Names a message that two leaders may publish (docs/model.md, "Lost calls").
+struct MessageId {
+  uint64_t stream = 0;    // 0: it is published only once
+  uint64_t position = 0;  // rises within the stream. An event takes two, one for each of its channels.
+};
+
 // As bits, so that a setting can name several.
 enum class EventClass : uint32_t {
   kGeneric = 1,     // g: del, expire, rename_from, …
@@ -69,6 +75,7 @@ struct Event {
   std::string_view name;  // "lpush"; a literal
   std::string key;
   std::string message;
+  MessageId id = {};
 };
 
 }  // namespace capstan

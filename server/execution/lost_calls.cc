@@ -25,7 +25,7 @@ std::optional<TaskOutcome> LostCalls::resolve(Task& task, resp::OutputBuffer& ou
   if (found.receipt) {
     if (found.index > replica.applied_index() && !is_mutant(ReceiptMutant::kTrustsUncommittedReceipts))
       return TaskOutcome::kWait;
-    return take_receipt(task, *found.receipt, {shard.log(), found.index}, found.time, out);
+    return take_receipt(task, *found.receipt, found, out);
   }
   task.ticket.is_lost = !found.is_complete && !is_mutant(ReceiptMutant::kGuessesBeyondLog);
   if (task.ticket.is_lost && !std::exchange(index.has_warned, true)) {
@@ -47,12 +47,12 @@ bool LostCalls::has_running_copy(const Task& task) {
   });
 }
 
-std::optional<TaskOutcome> LostCalls::take_receipt(Task& task, const Receipt& receipt, const Dot& entry, Hlc time,
+// The former leader may not have published the events. Subscribers that have them drop the second copy.
+std::optional<TaskOutcome> LostCalls::take_receipt(Task& task, const Receipt& receipt, ReceiptIndex::Finding& found,
                                                    resp::OutputBuffer& out) {
-  if (task.branch_request() != nullptr) {
-    out.append(BranchReply{BranchReply::Status::kCommitted, true, time, entry}.encode());
-    return TaskOutcome::kDone;
-  }
+  if (is_mutant(ReceiptMutant::kDropsMessages)) found.events.clear();
+  if (is_mutant(ReceiptMutant::kRepeatsMessages))
+    std::ranges::for_each(found.events, [](Event& event) { event.id = {}; });
   if (const uint64_t hash = task.is_run() ? 0 : hash_in(receipt.reply); hash != 0) {
     task.ticket.expected_hash = is_mutant(ReceiptMutant::kIgnoresHashes) ? 0 : hash;
     task.ticket.is_lost = false;
@@ -62,13 +62,19 @@ std::optional<TaskOutcome> LostCalls::take_receipt(Task& task, const Receipt& re
   if (!receipt.shards.empty()) {
     task.spans = true;
     task.spanning.edit().decided = std::make_unique<DecidedTransaction>(
-        DecidedTransaction{receipt.transaction, time, receipt.shards, std::move(result)});
+        DecidedTransaction{receipt.transaction, found.time, receipt.shards, std::move(result)});
     if (is_mutant(ReceiptMutant::kSkipsCommits)) task.spanning->decided->shards.clear();
+    host_.sink.publish_events(found.events);
     return TaskOutcome::kSpan;
   }
   if (Transaction* const transaction = task.as<Transaction>()) take_result(*transaction, result);
+  if (task.branch_request() != nullptr) {
+    const Dot position{shards_.peek(task.shard).log(), found.index};
+    result.reply = BranchReply{BranchReply::Status::kCommitted, true, found.time, position}.encode();
+  }
   out.append(result.reply);
-  return task.consistency.write.is_set() ? TaskOutcome::kHeld : TaskOutcome::kDone;
+  return pending_.publish_again(found.events) || task.consistency.write.is_set() ? TaskOutcome::kHeld
+                                                                                 : TaskOutcome::kDone;
 }
 
 // A call without a record is answered after its connection's earlier ones. Otherwise an earlier one could be lost, and

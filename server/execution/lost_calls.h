@@ -18,7 +18,7 @@ inline constexpr std::string_view kAnsweredMessage = "answered";
 
 class LostCalls {
  public:
-  LostCalls(const ExecutorHost& host, const ShardSet& shards, const Timeouts& timeouts, const PendingReplies& pending,
+  LostCalls(const ExecutorHost& host, const ShardSet& shards, const Timeouts& timeouts, PendingReplies& pending,
             BlockedTasks& blocked, ReceiptWriter& receipts, const TransactionManager& transactions)
       : host_(host),
         shards_(shards),
@@ -44,14 +44,14 @@ class LostCalls {
   };
 
   bool has_running_copy(const Task& task);
-  std::optional<TaskOutcome> take_receipt(Task& task, const Receipt& receipt, const Dot& entry, Hlc time,
+  std::optional<TaskOutcome> take_receipt(Task& task, const Receipt& receipt, ReceiptIndex::Finding& found,
                                           resp::OutputBuffer& out);
   void report_answered(const Shard& shard);
 
   const ExecutorHost& host_;
   const ShardSet& shards_;
   const Timeouts& timeouts_;
-  const PendingReplies& pending_;
+  PendingReplies& pending_;
   BlockedTasks& blocked_;
   ReceiptWriter& receipts_;
   const TransactionManager& transactions_;

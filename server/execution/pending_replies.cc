@@ -62,6 +62,11 @@ void PendingReplies::publish_at_once(ShardId shard, CommandResult& result) {
   if (published_at_once_.delivered) result.outcome = TaskOutcome::kHeld;
 }
 
+bool PendingReplies::publish_again(std::span<const Event> events) {
+  published_at_once_ = publish(events);
+  return published_at_once_.delivered != nullptr;
+}
+
 void PendingReplies::for_each_reply(ShardId id, absl::FunctionRef<void(Reply&)> visit) const {
   if (!holds_any(id)) return;
   ShardReplies& held = *by_shard_[id];

@@ -31,6 +31,8 @@ class PendingReplies {
   // Publishes the events of a complete command. The outcome becomes kHeld if its reply must wait for their delivery
   // or for earlier events; the caller then holds that reply before any other.
   void publish_at_once(ShardId shard, CommandResult& result);
+  // The same for events that were found in the log. Returns true if the reply must wait.
+  bool publish_again(std::span<const Event> events);
   // The client's queue for that shard waits until the replies that are now held for it have left.
   void hold_up_queue(const ClientShard& key);
 

@@ -63,12 +63,18 @@ void ReceiptWriter::append_unlogged(const Task& task, std::string& out) const {
 }
 
 std::string_view ReceiptWriter::for_record(const Task& task, std::string_view reply, Evaluation& evaluation) {
-  if (!task.is_ticketed_call()) return task.branch_request()->receipts;
+  if (!task.is_ticketed_call()) {
+    encoded_ = task.branch_request()->receipts;
+    if (!encoded_.empty()) log_events(evaluation.events(), task.branch_request()->header.id, encoded_);
+    return encoded_;
+  }
   if ((evaluation.effects().empty() && !publishes_messages(evaluation)) || !task.gets_receipt()) return {};
   encoded_.clear();
   append_unlogged(task, encoded_);
   Encoder out(encoded_);
   receipt_of(task, reply).encode(out);
+  if (!evaluation.events().empty())
+    log_events(evaluation.events(), mix64(task.ticket.caller, task.shard), task.ticket.number, encoded_);
   return encoded_;
 }
 

@@ -25,7 +25,44 @@ void decode_numbers(Decoder& in, std::vector<Number>& numbers) {
   for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) numbers.push_back(static_cast<Number>(in.varint()));
 }
 
+// They are stored like a receipt without a number.
+constexpr uint64_t kEventsNumber = 0;
+constexpr size_t kMaxLoggedEventBytes = 1 << 20;
+
+// An event takes more than two bytes, so its position stays below that of the next number.
+void give_ids(std::span<Event> events, uint64_t stream, uint64_t number) {
+  uint64_t position = number * kMaxLoggedEventBytes;
+  for (Event& event : events) event.id = {stream, std::exchange(position, position + 2)};
+}
+
+std::vector<Event> events_in(const Receipt& stored) {
+  Decoder in(stored.reply);
+  const uint64_t number = in.varint();
+  std::vector<Event> events;
+  CHECK(decode_events(in.rest(), events), "the events of an entry can be read");
+  give_ids(events, stored.caller, number);
+  return events;
+}
+
 }  // namespace
+
+void log_events(std::span<Event> events, uint64_t stream, uint64_t number, std::string& receipts) {
+  if (events.empty()) return;
+  std::string bytes;
+  Encoder encoded(bytes);
+  encoded.varint(number);
+  for (size_t i = 0; i < events.size(); ++i) {
+    if (bytes.size() + events[i].key.size() + events[i].message.size() > kMaxLoggedEventBytes) return;
+    encode_events(events.subspan(i, 1), encoded);
+  }
+  give_ids(events, stream, number);
+  Encoder out(receipts);
+  Receipt{stream, kEventsNumber, bytes}.encode(out);
+}
+
+void log_events(std::span<Event> events, const TransactionId& transaction, std::string& receipts) {
+  log_events(events, mix64(transaction.process, transaction.number), 1, receipts);
+}
 
 uint64_t hash_reply(std::string_view reply) { return std::max<uint64_t>(hash64(reply), 1); }
 
@@ -87,6 +124,7 @@ ReceiptIndex::Finding ReceiptIndex::find(const consensus::Log& log, LogId id, co
   }
   if (found.index < log.first()) return found;
   for (Receipt& each : read_entry(log, id, found.index)) {
+    if (each.number == kEventsNumber) found.events = events_in(each);
     if (each.caller == ticket.caller && each.number == ticket.number) found.receipt = std::move(each);
   }
   found.time = record_.hlc;

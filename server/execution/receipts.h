@@ -28,6 +28,8 @@ enum class ReceiptMutant : uint8_t {
   kGuessesBeyondLog,
   kReportsHeldCalls,
   kReportsNothing,
+  kDropsMessages,
+  kRepeatsMessages,
 };
 
 // A receipt has this in place of a write's large reply.
@@ -53,13 +55,19 @@ struct Receipt {
   static Receipt decode(Decoder& in);
 };
 
+// Gives the events their ids, and appends them to the receipts of their entry. It does neither if they are very large.
+// `number` rises with each use of the stream, from 1 on.
+void log_events(std::span<Event> events, uint64_t stream, uint64_t number, std::string& receipts);
+void log_events(std::span<Event> events, const TransactionId& transaction, std::string& receipts);
+
 // Finds receipts in a leader's log. It reads each entry once, and is valid for one term.
 class ReceiptIndex {
  public:
   struct Finding {
     std::optional<Receipt> receipt;  // it views the log
-    consensus::Index index = 0;      // these two are of the receipt's entry
+    consensus::Index index = 0;      // these three are of the receipt's entry
     Hlc time;
+    std::vector<Event> events = {};
     bool is_overtaken = false;  // a later call of the connection has a receipt
     bool is_complete = false;   // the log still has every entry that could hold the receipt
   };

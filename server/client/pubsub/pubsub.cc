@@ -71,13 +71,14 @@ class EventPublications {
   void add(const Event& event) {
     const bool sharded = event.event_class == EventClass::kShardMessage;
     if (sharded || event.event_class == EventClass::kMessage)
-      return all_.push_back({event.key, event.message, sharded});
+      return push({event.key, event.message, sharded}, event.id);
     add_notification(event, kKeyspaceChannels);
     add_notification(event, kKeyeventChannels);
   }
   std::span<const Publication> all() const { return all_; }
 
  private:
+  void push(const Publication& publication, MessageId id) { all_.emplace_back(publication).id = id; }
   void add_notification(const Event& event, uint32_t channel_flag) {
     const uint32_t needed = channel_flag | static_cast<uint32_t>(event.event_class);
     const bool everywhere = (own_flags_ & needed) == needed;
@@ -87,9 +88,10 @@ class EventPublications {
     std::string& channel = channels_.emplace_back(by_key ? "__keyspace@" : "__keyevent@");
     channel.append(std::to_string(event.database)).append("__:").append(by_key ? key : event.name);
     const std::string_view message = by_key ? event.name : key;
-    if (everywhere) return all_.push_back({channel, message});
+    const MessageId id{event.id.stream, event.id.position + (by_key ? 0 : 1)};
+    if (everywhere) return push({channel, message}, id);
     for (const auto& [node, flags] : peer_flags_) {
-      if ((flags & needed) == needed) all_.push_back({channel, message, false, node});
+      if ((flags & needed) == needed) push({channel, message, false, node}, id);
     }
   }
 
@@ -265,7 +267,7 @@ bool PubSub::others_subscribe() const { return host_.shared().subscribed_workers
 size_t PubSub::publish_here(std::span<const Publication> publications) {
   size_t messages = 0;
   for (const Publication& publication : publications) {
-    if (publication.only_node) continue;
+    if (publication.only_node || subscriptions_.empty() || !duplicates_.passes(publication.id)) continue;
     std::optional<EncodedMessage> encoded;
     const auto give = [&](Subscriber& subscriber, const Topic* pattern) {
       Connection& connection = *subscriber.connection;

@@ -12,6 +12,7 @@
 #include <vector>
 
 #include "server/client/pubsub/delivery.h"
+#include "server/client/pubsub/duplicate_filter.h"
 #include "server/client/pubsub/subscriptions.h"
 #include "server/client/session.h"
 #include "server/eval/event.h"
@@ -98,6 +99,7 @@ class PubSub {
 
   ClientHost& host_;
   Subscriptions subscriptions_;
+  DuplicateFilter duplicates_;
   std::vector<TopicChange> changes_;          // not announced yet
   std::map<unsigned, uint32_t> peer_events_;  // by node
   std::vector<Backlog> backlogs_;             // by worker

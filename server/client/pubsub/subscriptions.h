@@ -15,6 +15,7 @@
 #include <vector>
 
 #include "resp/glob.h"
+#include "server/eval/event.h"
 
 namespace capstan {
 
@@ -38,6 +39,7 @@ struct Publication {
   bool sentinel_event = false;
   bool for_tls = false;     // a sentinel event names ports, so it goes either to TLS clients or to the others
   bool count_only = false;  // its receivers are counted, and get nothing
+  MessageId id = {};
 };
 
 // What somebody listens to: it is there as long as it has a subscriber.

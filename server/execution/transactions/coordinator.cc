@@ -184,7 +184,6 @@ void Coordinator::decide() {
 void Coordinator::after_decision() { events_.empty() ? send_commits() : void(phase_ = Phase::kPublishing); }
 
 std::vector<Event> Coordinator::events() {
-  CHECK(phase_ == Phase::kPublishing, "runs rule 9: messages leave after the decision");
   std::ranges::stable_sort(events_, {}, [](const auto& each) { return each.first; });
   std::vector<Event> all;
   for (const auto& each : events_) decode_events(each.second, all);
@@ -192,6 +191,7 @@ std::vector<Event> Coordinator::events() {
 }
 
 void Coordinator::on_published() {
+  CHECK(phase_ == Phase::kPublishing, "runs rule 9: messages leave after the decision");
   send_commits();
   advance();
 }

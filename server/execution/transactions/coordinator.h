@@ -67,7 +67,7 @@ class Coordinator {
   // Instead of all the above: sends the commits of another transaction, whose decision has committed.
   void repeat_commits(const TransactionId& id, Hlc time, std::span<const ShardId> shards);
 
-  // --- in the phase kPublishing
+  // --- from the phase kDeciding on
   // In the order of the commands. They view this object.
   std::vector<Event> events();
   void on_published();

@@ -200,7 +200,8 @@ void TransactionAttempt::publish() {
   const int64_t now_ms = services_.host.turn.monotonic_now_ms();
   if (!delivered_) {
     delivery_deadline_ms_ = now_ms + least_time_left_ms() / 2;
-    delivered_ = services_.host.sink.publish_events(coordinator_.events());
+    delivered_ =
+        services_.host.sink.publish_events(logged_events_.empty() ? coordinator_.events() : std::move(logged_events_));
   }
   const bool awaits = delivered_ && !*delivered_ && (now_ms < delivery_deadline_ms_ || !home_.clustered());
   if (!awaits || is_mutant(TransactionMutant::kCommitsBeforeMessages)) coordinator_.on_published();
@@ -237,6 +238,8 @@ void TransactionAttempt::send(Coordinator::Message message) {
         services_.receipts.for_decision(*each->task, each->result, request.header.id, coordinator_.shards(),
                                         request.receipts);
     }
+    if (!request.receipts.empty()) logged_events_ = coordinator_.events();
+    log_events(logged_events_, request.header.id, request.receipts);
   }
   const bool aborts = request.kind == BranchRequest::Kind::kAbort;
   Consistency consistency = consistency_for(request, aborts ? kAbortTimeoutMs : time_left_ms);

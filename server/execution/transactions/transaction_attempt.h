@@ -80,6 +80,7 @@ class TransactionAttempt final : private ProgramHost {
   Shard& home_;
   Requests requests_;
   Coordinator coordinator_;
+  std::vector<Event> logged_events_;  // of a run with receipts
   std::unique_ptr<OpenBranch> open_home_;
   int64_t started_ms_;                     // monotonic; when the timestamp was taken
   std::shared_ptr<const bool> delivered_;  // the run's events

@@ -18,7 +18,11 @@ std::string_view kind_word(TopicKind kind) { return std::string_view("012").subs
 // These return the size of the message.
 size_t write_publication(resp::OutputBuffer& out, const Publication& publication) {
   const size_t before = out.size();
-  send_fields(&out, kPublishMessage, "1", publication.sharded ? 1 : 0, publication.channel, publication.message);
+  {
+    MessageWriter message(out);
+    write_fields(message, kPublishMessage, "1", publication.sharded ? 1 : 0, publication.channel, publication.message);
+    if (publication.id.stream != 0) write_fields(message, publication.id.stream, publication.id.position);
+  }
   return out.size() - before;
 }
 
@@ -224,7 +228,11 @@ Result<> PublicationRelay::receive(unsigned node, std::span<const std::string_vi
   }
   if (words.size() < 5 || (words[2] != "0" && words[2] != "1"))
     return Error{ErrorCode::kInvalid, "a malformed publication"};
-  const Publication publication{words[3], words[4], words[2] == "1"};
+  Publication publication{words[3], words[4], words[2] == "1"};
+  if (WordReader id(words.subspan(5)); id.more()) {
+    const MessageId given{id.number<uint64_t>(), id.number<uint64_t>()};
+    if (id.ok()) publication.id = given;
+  }
   host_.pubsub().publish({&publication, 1}, PubSub::Reach::kNode);
   return {};
 }

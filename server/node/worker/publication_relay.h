@@ -1,7 +1,7 @@
 // Publish/subscribe between nodes. Each node tells the others its topics, and is sent only the publications that match.
 // A sender that could not deliver a publication reports the topic, and the receiver disconnects its subscribers.
 //
-//   publish 1 <sharded: 0 or 1> <channel> <message>
+//   publish 1 <sharded: 0 or 1> <channel> <message> [<stream> <position>]     a MessageId, from protocol version 6 on
 //   pubsub 1 begin                                      first on a link: an `add` for each topic follows,
 //   pubsub 1 end                                        and then this; until then the node is sent everything
 //   pubsub 1 add|remove <kind> <name>

@@ -105,15 +105,19 @@ TransactionHeader decode_header(Decoder& in) {
 
 }  // namespace
 
-std::string take_events(std::vector<Event>& events) {
-  std::string bytes;
-  Encoder out(bytes);
+void encode_events(std::span<const Event> events, Encoder& out) {
   for (const Event& event : events) {
     out.varint(static_cast<uint32_t>(event.event_class));
     out.u8(event.database);
     for (const std::string_view text : {event.name, std::string_view(event.key), std::string_view(event.message)})
       out.bytes(text);
   }
+}
+
+std::string take_events(std::vector<Event>& events) {
+  std::string bytes;
+  Encoder out(bytes);
+  encode_events(events, out);
   events.clear();
   return bytes;
 }

@@ -49,6 +49,7 @@ struct CallResult {
   std::string events = {};                // with TransactionHeader::returns_events; see take_events()
 };
 
+void encode_events(std::span<const Event> events, Encoder& out);
 // Encodes the events, and removes them.
 std::string take_events(std::vector<Event>& events);
 // Returns false if the bytes are malformed. The events' names view them.

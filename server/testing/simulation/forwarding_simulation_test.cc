@@ -108,6 +108,7 @@ struct World : SimulationObserver {
   consensus::Time pause = 150 * kMs;
   std::string received;
   size_t unanswered = 0;
+  int messages = 0;
   uint64_t clients = 2;
 };
 
@@ -159,17 +160,19 @@ BOOST_AUTO_TEST_CASE(a_call_survives_two_failovers_in_a_row) {
 }
 
 BOOST_AUTO_TEST_CASE(a_script_that_only_publishes_does_so_once) {
-  int messages = 0;
-  expect_rule(ReceiptMutant::kPublishesWithoutRecord, "1", [&messages](World& w) {
+  const auto play = [](World& w, bool reaches_subscriber) {
     const std::string script = "redis.call('publish', 'news', 'x') return 7";
     w.ask({"script", "load", script});
-    w.cluster.call(w.other, {.client = 2, .commands = {CommandWords{"subscribe", "news"}}});
-    messages = 0;
-    w.cluster.enter(w.other).listen(2, [&messages](const SimulatedReply&) { ++messages; });
+    const SimulatedNode& node = reaches_subscriber ? w.other : w.caller;
+    w.cluster.call(node, {.client = 2, .commands = {CommandWords{"subscribe", "news"}}});
+    w.cluster.enter(node).listen(2, [&w](const SimulatedReply& message) { w.messages += message.failed() ? 0 : 1; });
     BOOST_TEST(w.across_crash({{"eval", script, "1", w.a}}) == ":7\r\n");
     w.run_for(w.pause);
-    return std::to_string(messages);
-  });
+    return std::to_string(w.messages);
+  };
+  expect_rule(ReceiptMutant::kPublishesWithoutRecord, "1", [&](World& w) { return play(w, true); });
+  expect_rule(ReceiptMutant::kRepeatsMessages, "1", [&](World& w) { return play(w, true); });
+  expect_rule(ReceiptMutant::kDropsMessages, "1", [&](World& w) { return play(w, false); });
 }
 
 BOOST_AUTO_TEST_CASE(a_leader_that_is_elected_again_refuses_the_calls_of_its_earlier_term) {

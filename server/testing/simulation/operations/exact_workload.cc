@@ -13,6 +13,7 @@ std::string bulk_reply(const std::string& text) { return '$' + std::to_string(te
 
 void ExactWorkload::step(bool sends) {
   constexpr int kDepth = 16;
+  if (sends && !is_connected_) subscribe();
   Client& consumer = clients_[0];
   if (sends && consumer.unanswered == 0)
     expect(consumer, {{"BLMOVE", "{0}jobs", random_.chance(0.5) ? "{0}done" : "{2}done", "LEFT", "LEFT", "0"}},
@@ -26,6 +27,32 @@ void ExactWorkload::step(bool sends) {
 
 bool ExactWorkload::is_idle() const {
   return std::ranges::all_of(clients_, [](const Client& client) { return client.unanswered == 0; });
+}
+
+void ExactWorkload::subscribe() {
+  const uint64_t client = 3'000'000 + ++channel_;
+  is_connected_ = true;
+  cluster_.enter(node_).submit({.client = client, .commands = {{"SUBSCRIBE", std::to_string(channel_)}}},
+                               [this](const SimulatedReply& reply) { is_subscribed_ = !reply.failed(); });
+  node_.process->listen(client, [this](const SimulatedReply& message) {
+    if (message.connection_lost) {
+      is_connected_ = is_subscribed_ = false;
+      return awaited_messages_.clear();
+    }
+    findings_.expect(awaited_messages_.erase(array_elements(message.bytes).at(2)) == 1, "a message comes once",
+                     message.bytes);
+  });
+}
+
+void ExactWorkload::publish(Client& client, const std::string& key) {
+  if (!is_subscribed_) return;
+  const std::string message = *awaited_messages_.insert(key + ' ' + client.count(key, 1)).first;
+  const std::string script = "redis.call('publish', ARGV[1], ARGV[2]) return redis.call('incr', KEYS[1])";
+  expect(client, {{"EVAL", script, "1", key, std::to_string(channel_), message}}, client.counted(key, 0));
+}
+
+void ExactWorkload::check_messages() {
+  for (const std::string& message : awaited_messages_) findings_.expect(false, "a message arrives", message);
 }
 
 void ExactWorkload::hand_over_element() {
@@ -42,7 +69,7 @@ void ExactWorkload::send_request(Client& client) {
     return client.counts[key] == 0 ? "$-1\r\n" : bulk_reply(client.count(key, 0));
   };
   const std::string large(200, 'x');
-  switch (random_.below(10)) {
+  switch (random_.below(11)) {
     case 0:
       return expect(client, {{"GET", a}}, value_of(a));
     case 1:
@@ -65,6 +92,8 @@ void ExactWorkload::send_request(Client& client) {
       if (random_.chance(0.1)) expect(client, {once}, client.counted(a, 0));
       return;
     }
+    case 8:
+      return publish(client, a);
     default:
       return expect(client, {{"INCR", a}}, client.counted(a, 1));
   }

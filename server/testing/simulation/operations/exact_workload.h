@@ -18,6 +18,8 @@ class ExactWorkload {
   // Keys that move to another shard count as changed.
   void stop_watching() { watches_ = false; }
   bool is_idle() const;
+  // Precondition: is_idle().
+  void check_messages();
   uint64_t answered() const { return answered_; }
 
  private:
@@ -31,6 +33,8 @@ class ExactWorkload {
 
   void send_request(Client& client);
   void send_queue_request(Client& client, const std::string& a, const std::string& b);
+  void subscribe();
+  void publish(Client& client, const std::string& key);
   void hand_over_element();
   void expect(Client& client, std::vector<CommandWords> commands, std::string reply);
 
@@ -41,6 +45,11 @@ class ExactWorkload {
   std::array<Client, 8> clients_;  // the first one waits for elements from the second
   uint64_t answered_ = 0;
   bool watches_ = true;
+  // A subscriber that may have missed a message is closed, and the next one has another channel.
+  uint64_t channel_ = 0;
+  bool is_connected_ = false;
+  bool is_subscribed_ = false;
+  std::set<std::string> awaited_messages_;
   uint64_t tokens_ = 0;
 };
 

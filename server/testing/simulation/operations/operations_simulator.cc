@@ -213,6 +213,7 @@ void OperationsSimulator::run() {
   std::string remains;
   const bool is_clean = cluster_.step_until([&] { return (remains = find_transaction_remains(cluster_)).empty(); });
   findings_.expect(is_clean, "transactions leave nothing behind", remains);
+  exact_workload_.check_messages();
   workload_.check(cluster_.nodes()[0], action_.name == "swap" ? 2 : 1);
 }
 
