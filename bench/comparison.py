@@ -18,6 +18,7 @@ from testbed.harness import wait_for
 CLIENTS, VALUE_BYTES = 50, 64
 IDLE_SAMPLE_S, IDLE_CORES, IDLE_DEADLINE_S = 0.1, 0.2, 120
 BACKLOG_PER_SECOND = 250_000
+SUSTAINED_FACTOR = 20
 YCSB_READ_PERCENT = {"YCSB A": 50, "YCSB B": 95, "YCSB C": 100}
 
 Figures = dict[str, float]
@@ -34,6 +35,8 @@ class Load:
     reset: tuple[str, ...] = ()
     fill: str = ""
     key_prefix: str = ""  # instead of capstan-bench's; with a digit, <key> is a number
+    # Each turn lasts SUSTAINED_FACTOR times as long, and until all replicas have applied the writes.
+    sustained: bool = False
 
     def arguments(self) -> list[object]:
         percent = YCSB_READ_PERCENT.get(self.workload)
@@ -60,8 +63,9 @@ class Side:
             for directive in self.directives.items():
                 member.command("CONFIG", "SET", *directive)
         front = self.group.front
+        seconds = options.seconds * (SUSTAINED_FACTOR if load.sustained else 1)
         # A consuming load has as many requests as its queue has elements, so each of them finds one.
-        extent = ["--requests", BACKLOG_PER_SECOND * options.seconds] if load.fill else ["--seconds", options.seconds]
+        extent = ["--requests", BACKLOG_PER_SECOND * seconds] if load.fill else ["--seconds", seconds]
         common = ["--keys", load.keys or options.keys, "--value-size", VALUE_BYTES, *extent]
         if load.fill:
             for command in load.reset:
@@ -71,11 +75,22 @@ class Side:
         cpu_before = self.group.cpu_s()
         figures = servers.generate(front, *load.arguments(), *common,
                                    *(["--wait-replicas", self.wait] if self.wait else []))
+        if load.sustained:
+            figures["per_second"] *= seconds / (seconds + self.replication_lag_s())
         self.wait_until_idle()
         cpu_s = self.group.cpu_s() - cpu_before
         if load.fill and front.command(*load.request.split()):
             raise RuntimeError(f"{self.group.label}: {load.workload} has left elements, so some requests took none")
         return {**figures, "cpu_us": cpu_s / figures["operations"] * 1e6}
+
+    def replication_lag_s(self) -> float:
+        """Returns how long one more write takes to reach all replicas, which apply a node's writes in order."""
+        started = time.monotonic()
+        self.group.front.command("SET", f"marker:{started}", 1)
+        level = ("CONSISTENCY", "LOCAL") if "consistency" in self.directives else ()
+        wait_for(lambda: all(member.command(*level, "EXISTS", f"marker:{started}") for member in self.group.members),
+                 f"the replicas of {self.group.label} catch up", IDLE_DEADLINE_S)
+        return time.monotonic() - started
 
     def wait_until_idle(self) -> None:
         wait_for(self.is_idle, f"{self.group.label} finishes its background work", IDLE_DEADLINE_S)
@@ -122,6 +137,8 @@ class Report:
     def measure(self, load: Load, sides: Sequence[Side]) -> list[Figures]:
         """Returns the medians of each side. The side that begins changes from round to round."""
         runs: list[list[Figures]] = [[] for _ in sides]
+        for side in sides if load.sustained else ():
+            side.measure(load, self.options)  # fills the journal, whose segments are reused from then on
         for first in range(self.options.rounds):
             for turn in range(first, first + len(sides)):
                 runs[turn % len(sides)].append(sides[turn % len(sides)].measure(load, self.options))

@@ -6,7 +6,8 @@ redis-benchmark, HSET, SADD and ZADD write random elements of one key, and LPUSH
 and XREADGROUP consume a queue that is filled before each turn, with 250,000 elements for each of --seconds. The row
 "limit" compares GET with a server that makes only the socket calls. The other rows compare three nodes with a master
 and two replicas, and "shards" compares 16 shards with one. `./capstan bench sustained` measures the target for
-sustained writes.
+sustained writes. "follower-set" and "local" get a turn to warm up, and each of their turns lasts 20 times --seconds and
+until all replicas have applied the writes.
 
 Writes targets.md and targets.json into --out.
 """
@@ -101,11 +102,11 @@ def three_nodes(report: Report) -> None:
     asynchronous, synced = comparison.peers_with(others), comparison.peers_with(others, "always", wait=1)
     rows = {"follower-get": Row(Load("GET", 16), follower, asynchronous, 1.0),
             "follower-get-p1": Row(Load("GET", 1), follower, asynchronous, 1.0),
-            "follower-set": Row(Load("SET", 16), follower, asynchronous, 0.8),
+            "follower-set": Row(Load("SET", 16, sustained=True), follower, asynchronous, 0.7),
             "strong": Row(Load("SET", 1), strong, synced, 2.5),
             "strong-p99": Row(Load("SET", 1, clients=1), strong, synced, p99_target=1.0),
             "eventual": Row(Load("SET", 1), eventual, comparison.peers_with(others, wait=1), 1.6),
-            "local": Row(Load("SET", 16), local, asynchronous, 1.5)}
+            "local": Row(Load("SET", 16, sustained=True), local, asynchronous, 1.5)}
     for name, row in rows.items():
         if name in report.options.rows:
             report.compare("Three nodes", row)

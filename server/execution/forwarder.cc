@@ -91,6 +91,7 @@ void Forwarder::issue_ticket(Task& task, const Shard& shard) {
   ticket.caller = incarnation_ + task.reply_to.client;
   if (ticket.number == 0) ticket.number = ++last_ticket_;
   ticket.term = shards_.term_of(task.shard);
+  ticket.is_lost |= ticket.expected_hash != 0 && task.writes();  // the leader must know that it may have no effect
   if (ticket.is_lost) return;
   ticket.since = shard.replica().exists() ? shard.replica().applied_index() : 0;
   ticket.since_term = ticket.term;

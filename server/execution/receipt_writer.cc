@@ -12,7 +12,7 @@ namespace {
 constexpr size_t kMaxWriteReplyBytes = 64 << 10;
 constexpr size_t kMaxIdleWriteReplyBytes = 4 << 10;
 constexpr size_t kMaxReadReplyBytes = 64;
-constexpr size_t kMaxUnloggedBytes = 128 << 10;
+constexpr size_t kMaxUnloggedBytes = 256 << 10;
 
 Receipt receipt_of(const Task& task, std::string_view reply) {
   Receipt receipt{task.ticket.caller, task.ticket.number, reply};
@@ -63,6 +63,14 @@ void ReceiptWriter::append_unlogged(const Task& task, std::string& out) const {
 }
 
 std::string_view ReceiptWriter::for_record(const Task& task, std::string_view reply, Evaluation& evaluation) {
+  // The call had no effect, and runs again only for its reply.
+  if (task.ticket.expected_hash != 0) {
+    if (task.writes() && !is_mutant(ReceiptMutant::kKeepsRepeatedEffects)) {
+      evaluation.effects().reset();
+      evaluation.events().clear();
+    }
+    return {};
+  }
   if (!task.is_ticketed_call()) {
     encoded_ = task.branch_request()->receipts;
     if (!encoded_.empty()) log_events(evaluation.events(), task.branch_request()->header.id, encoded_);
@@ -106,9 +114,10 @@ void ReceiptWriter::note_reply(const Task& task, std::string_view reply, bool ha
   constexpr int64_t kKeepMs = 10'000;
   unlogged.keep_until_ms = host_.turn.monotonic_now_ms() + kKeepMs;
   Encoder out(unlogged.newer);
-  if (reply.size() <= (writes ? kMaxIdleWriteReplyBytes : kMaxReadReplyBytes)) {
+  const bool has_room = unlogged.newer.size() < kMaxUnloggedBytes / 8;
+  if (reply.size() <= (writes && has_room ? kMaxIdleWriteReplyBytes : kMaxReadReplyBytes)) {
     receipt_of(task, reply).encode(out);
-  } else if (!writes) {
+  } else {
     Receipt{ticket.caller, ticket.number, hashed_reply(reply)}.encode(out);
   }
 }

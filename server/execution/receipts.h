@@ -22,6 +22,7 @@ enum class ReceiptMutant : uint8_t {
   kTrustsUncommittedReceipts,
   kOmitsEarlierReplies,
   kIgnoresHashes,
+  kKeepsRepeatedEffects,
   kAnswersOutOfOrder,
   kDecidesElsewhere,
   kSkipsCommits,
@@ -36,7 +37,7 @@ enum class ReceiptMutant : uint8_t {
 inline constexpr std::string_view kOmittedReply =
     "-ERR the command was executed, but its large reply was lost in a failover\r\n";
 
-// A receipt has only the hash of a read's large reply. The hash is never 0.
+// A receipt has only the hash of a large reply without an effect. The hash is never 0.
 uint64_t hash_reply(std::string_view reply);
 std::string hashed_reply(std::string_view reply);
 // Returns 0 unless `reply` comes from hashed_reply().

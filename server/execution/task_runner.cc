@@ -58,7 +58,8 @@ CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out)
   const auto receipts = [&] { return receipts_.for_record(task, out.view(), shard.records().evaluation()); };
   const RecordCommitter::ReceiptSource source = receipts;
   if (task.is_ticketed_call()) task.ticket.since = shard.replica().applied_index();
-  if (task.is_ticketed_call() || task.branch_request() != nullptr) shard.records().set_receipt_source(&source);
+  if (task.is_ticketed_call() || task.ticket.expected_hash != 0 || task.branch_request() != nullptr)
+    shard.records().set_receipt_source(&source);
   CommandResult result = run_payload(task, shard, out);
   shard.records().set_receipt_source(nullptr);
   const bool answers_peer = task.remote && task.level() != Level::kStrong && result.outcome == TaskOutcome::kDone;

@@ -32,10 +32,12 @@ bool has_changed_much(Call& call) {
 RequestIdentity request_identity(const Task& task) {
   if (!task.consistency.id) return {};
   const Transaction* const transaction = task.as<Transaction>();
-  if (transaction == nullptr) return {&*task.consistency.id, hash_command(task.words()), task.protocol};
+  const RequestId& id = *task.consistency.id;
+  if (transaction == nullptr) return {&id, hash_command(task.words(), hash_seed(id, task.database)), task.protocol};
   uint64_t hash = hash_command(std::span(&task.spec->name, 1));
-  for (const TransactionCommand& command : transaction->commands) hash = hash_command(command.arguments.words(), hash);
-  return {&*task.consistency.id, hash, task.protocol};
+  for (const TransactionCommand& command : transaction->commands)
+    hash = hash_command(command.arguments.words(), hash + hash_seed(id, command.database));
+  return {&id, hash, task.protocol};
 }
 
 void take_result(Transaction& transaction, const Remembered& result) {

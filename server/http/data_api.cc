@@ -108,7 +108,9 @@ ApiResult KeyOperation::take_result(Json& reply) {
 }
 
 std::string_view idempotency_key(const ApiCall& call) {
-  return call.request.only_reads() ? "" : call.request.header("idempotency-key");
+  const std::string_view key = call.request.only_reads() ? std::string_view() : call.request.header("idempotency-key");
+  if (key.empty() && key.data() != nullptr) throw Refusal("Idempotency-Key must not be empty");
+  return key;
 }
 
 Words take_level(ApiCall& call, std::span<const std::string> keys) {

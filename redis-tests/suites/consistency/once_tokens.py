@@ -43,6 +43,15 @@ def test_a_token_belongs_to_one_user_and_one_command(context):
                            (("CONSISTENCY", "LOCAL", "ONCE", "u", "INCR", "n"), b"ONCE needs the level STRONG")):
         assert words in server.call(*refused).value, refused
     assert server.call("GET", "n").value == b"3"
+    assert b"another command" in replies(server, [("SELECT", 1), count])[1]
+
+
+def test_a_token_is_free_after_noscript(context):
+    server, _ = http_server(context, {"shards": 4})
+    for keys in (["a"], ["b", "c"]):
+        assert server.call(*once(keys[0], "EVALSHA", "0" * 40, len(keys), *keys)).value.startswith(b"NOSCRIPT")
+        script = once(keys[0], "EVAL", "return redis.call('incr', KEYS[1])", len(keys), *keys)
+        assert replies(server, [script] * 2) == [b":1\r\n"] * 2
 
 
 def test_a_token_anywhere_in_a_transaction_covers_all_of_it(context):
@@ -98,4 +107,5 @@ def test_http_takes_an_idempotency_key(context):
     for options in ({"consistency": "local"}, {"if": [{"command": ["GET", "n"], "result": "5"}]}):
         error = api.expect(400, "POST /command", {"command": count, **options}, {"Idempotency-Key": "other"})
         assert "Idempotency-Key" in error["error"]
+    api.expect(400, "POST /command", {"command": count}, {"Idempotency-Key": ""})
     assert server.call("GET", "n").value == b"5"

@@ -81,6 +81,10 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
     take_replies(request);
   }
   if (identity.id == nullptr || (task.spanning->tentative && is_nothing_found(request.result.reply))) return true;
+  if (const std::string_view reply = request.result.reply; lacks_script(identity, request.result)) {
+    host_.fail(reply.substr(1, reply.size() - 3));  // the claims must not stay either
+    return false;
+  }
   if ((task.flags() & kBlocking) != 0 && is_nothing_found(request.result.reply)) {
     resp::OutputBuffer ending;
     write_unblocked(task.blocking->unblock, task.protocol, ending);

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/execution/task_replies.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/lock_gate.h"
@@ -74,9 +75,14 @@ void TransactionAttempt::run_program() {
 void TransactionAttempt::commit(const Branch& home, std::string_view refusal) {
   const bool home_writes = home.writes && has_writes(*home.writes);
   if (!refusal.empty() && (changes_data(home) || coordinator_.has_writer_besides_home())) return fail(refusal);
+  const auto had_no_effect = [](const auto& each) { return each->writes && each->task->ticket.expected_hash != 0; };
+  if ((home_writes || coordinator_.has_writer_besides_home()) && std::ranges::any_of(requests_, had_no_effect))
+    return fail(kOvertakenError);
   coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() && home.needs_sealing());
   if (coordinator_.awaits_replies() && !pause()) return;
-  for (const auto& request : requests_) request->task->ticket.since = home_.keyspace().meta().applied()[home_.log()];
+  for (const auto& request : requests_) {
+    if (request->task->is_ticketed_call()) request->task->ticket.since = home_.keyspace().meta().applied()[home_.log()];
+  }
   coordinator_.commit(home_writes);
 }
 

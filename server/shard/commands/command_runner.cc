@@ -15,7 +15,7 @@ constexpr std::string_view kUnknownDatabases =
 
 RequestIdentity identity_of(const Call& call) {
   if (call.once == nullptr) return {};
-  return {call.once, hash_command(call.args), call.writer->protocol()};
+  return {call.once, hash_command(call.args, hash_seed(*call.once, call.selected_database())), call.writer->protocol()};
 }
 
 void reply_objection(Call& call, const Objection& objection) {

@@ -52,7 +52,8 @@ void RememberedReplies::merge(std::string_view client, std::string_view encoded)
 }
 
 void RememberedReplies::remember_unless_refused(const RequestIdentity& request, Remembered reply) {
-  if (!has_state_refusal(reply) || has_effect(evaluation_)) remember(request, std::move(reply));
+  if ((!has_state_refusal(reply) && !lacks_script(request, reply)) || has_effect(evaluation_))
+    remember(request, std::move(reply));
 }
 
 void RememberedReplies::remember(const RequestIdentity& request, Remembered reply) {

@@ -24,6 +24,15 @@ inline bool is_state_refusal(std::string_view reply) {
   return reply.starts_with("-READONLY ") || reply.starts_with("-LOADING ") || reply.starts_with("-NOREPLICAS ");
 }
 
+// What a request's hash starts from. The hash of an ID leaves the database out, as in the stored ones.
+inline uint64_t hash_seed(const RequestId& id, Database database) { return id.is_token() ? database : 0; }
+
+// Libraries send the script after this error, with the same token.
+inline bool lacks_script(const RequestIdentity& request, const Remembered& result) {
+  return request.id->is_token() && result.reply_ends.empty() &&
+         result.reply.starts_with("-NOSCRIPT No matching script");
+}
+
 class RememberedReplies {
  public:
   struct Recall {

@@ -236,6 +236,25 @@ BOOST_AUTO_TEST_CASE(a_large_read_is_repeated_only_if_its_reply_is_the_same) {
   });
 }
 
+BOOST_AUTO_TEST_CASE(a_write_without_an_effect_gets_none_when_it_is_repeated_for_its_large_reply) {
+  const std::string value(5000, 'x');
+  const std::string script = "redis.call('lpop', ARGV[1]) return redis.call('get', KEYS[1])";
+  expect_rule(ReceiptMutant::kKeepsRepeatedEffects, ":1\r\n", [&](World& w) {
+    w.ask({"script", "load", script});
+    w.ask({"set", w.a, value});
+    BOOST_TEST(w.across_crash({{"eval", script, "1", w.a, w.c}, {"rpush", w.c, "x"}}) ==
+               "$5000\r\n" + value + "\r\n:1\r\n");
+    return w.ask({"llen", w.c});
+  });
+}
+
+BOOST_FIXTURE_TEST_CASE(a_deep_pipeline_of_writes_without_an_effect_is_recovered, World) {
+  ask({"set", a, std::string(3000, 'x')});
+  std::vector<CommandWords> pipeline(300, {"getex", a});
+  pipeline.push_back({"incr", c});
+  BOOST_TEST(across_crash(pipeline).find('-') == std::string::npos);
+}
+
 // If both clients missed the other's write, no order of the four commands would explain that.
 BOOST_AUTO_TEST_CASE(a_read_is_not_answered_before_an_earlier_write_that_may_run_again) {
   expect_rule(ReceiptMutant::kAnswersOutOfOrder, ":1\r\n:1\r\n",
