@@ -1,6 +1,6 @@
 """For clients whose own node survives, a lost leader is only a pause: they get no error, and nothing runs twice.
 
-Each case of tests() injects every kind of fault once, or four times with --deep. Requests have the default timeout.
+Each case of tests() injects every kind of fault once, or five times with --deep. Requests have the default timeout.
 """
 
 import collections
@@ -169,7 +169,7 @@ def lose_leaders(name, add_clients, nodes, shards, context):
         context.require_deep()
     cluster, survivor, candidates = start_cluster(context, nodes, shards)
     kinds = [kill, freeze, cut_off, power_off, cut_link] + [reset_link] * (cluster.network.kind == Namespaces.kind)
-    faults = [fault for _ in range(4 if context.deep else 1) for fault in context.random.sample(kinds, len(kinds))]
+    faults = [fault for _ in range(5 if context.deep else 1) for fault in context.random.sample(kinds, len(kinds))]
     with contextlib.ExitStack() as cleanup:
         clients = Clients(survivor, cleanup)
         add_clients(clients)
