@@ -5,7 +5,7 @@
 #include <algorithm>
 
 #include "base/hash.h"
-#include "server/admin/commands/request_ids.h"
+#include "server/admin/request_ids.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/node.h"

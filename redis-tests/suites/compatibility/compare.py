@@ -55,6 +55,7 @@ COVERED_ELSEWHERE = {
     "capstan|split": "resharding",
     "capstan|merge": "resharding",
     "capstan|cancel": "resharding",
+    "capstan|forgetids": "once_tokens",
     "capstan|hints": "cluster_hints",
     "capstan|repair": "cluster_repair",
     "capstan|scrub": "damage",

@@ -1,4 +1,4 @@
-#include "server/admin/commands/request_ids.h"
+#include "server/admin/request_ids.h"
 
 #include "server/commands/data/common/arguments.h"
 
