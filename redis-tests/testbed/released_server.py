@@ -1,7 +1,6 @@
 """The servers of the releases, built from git history into build/."""
 
 import os
-import re
 import shutil
 import subprocess
 
@@ -15,12 +14,6 @@ THIRD = "45f0768b84920aef52faed7319d391695a03c004"
 FOURTH = "1a1cdbc5e9d4cb422a3868f9e64e2692b5bd8c99"
 FIFTH = "70f106d20e88b8339439434174f8c9ba036d4a42"
 PROTOCOL_VERSIONS = {FIRST: 1, SECOND: 2, THIRD: 3, FOURTH: 4, FIFTH: 5}
-
-
-def newest_protocol():
-    """Returns the protocol version of this source tree, which may still be that of the last release."""
-    with open(os.path.join(ROOT, "base/protocol_version.h"), encoding="utf-8") as header:
-        return int(re.search(r"kNewestProtocol = (\d+);", header.read())[1])
 
 
 def run(*command, **options):

@@ -18,7 +18,7 @@ from testbed.released_data import (
     wait_until_equal, write, write_conflicts,
 )
 from testbed.released_server import (
-    FIFTH, FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, newest_protocol, released_server,
+    FIFTH, FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server,
 )
 from testbed.resharding import split
 
@@ -27,7 +27,7 @@ from suites.transactions.pipeline_runs import counted, keys, run_without_errors,
 from suites.types.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
-NEWEST_VERSION = newest_protocol()
+NEWEST_VERSION = 6
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
