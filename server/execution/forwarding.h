@@ -30,9 +30,9 @@
 //   answer 1 <id> spans                                            a weak script has to be sent again as a transaction
 //   answer 1 <id> refused                                          does not lead or lacks the slots; not accepted
 //   answer 1 <id> lost                                             the leader was deposed; ask the next one
-//   answer 1 <id> notrun                                           a lost call had no effect; another answer will
-//   follow answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will
-//   follow unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
+//   answer 1 <id> notrun                                           a lost call had no effect; another answer follows
+//   answer 1 <id> blocked [<resume point>]                         waits for elements; another answer will follow
+//   unblock 1 <id> timeout|error|abandoned                         ends that, unless it has been served
 //                                                                  (abandoned: from Capability::kAbandonedWaits on)
 //
 // The flags of `reach` are 1: it may use other shards; 2: Task::spans; 4: it is tentative; 8: the client tracks keys.
