@@ -405,7 +405,9 @@ bool GroupMember::holds_context_of(std::string_view record) {
 }
 
 Result<> GroupMember::write(const Record& record) {
+  const uint64_t unflushed = services_.keyspace.unflushed_bytes();
   Result<> done = writers_.write(record);
+  dirty_reserve_.note_write(unflushed);
   rejoin_pending();
   return done;
 }

@@ -30,6 +30,7 @@
 #include "quorum/model/retired_writers.h"
 #include "quorum/writers/settler.h"
 #include "server/eval/pending.h"
+#include "server/replication/dirty_reserve.h"
 #include "server/replication/message_limits.h"
 #include "server/replication/raft/raft_journal.h"
 #include "server/replication/raft/replica.h"
@@ -232,6 +233,7 @@ class GroupMember {
   }
   // More is in the log than it may keep, and cannot be cut.
   bool overloaded() const { return group().log().bytes() > kMostLogs * options_.log_bytes; }
+  DirtyReserve& dirty_reserve() { return dirty_reserve_; }
   void set_log_bytes(uint64_t bytes) { writers_.set_log_bytes(options_.log_bytes = bytes); }
   // What belongs to the keyspace's state as it is now.
   std::string stored_state() const;
@@ -270,6 +272,7 @@ class GroupMember {
   ProtocolVersion protocol_version_ = kNewestProtocol;
   RetiredWriters retired_writers_;
   WriterLogs writers_;
+  DirtyReserve dirty_reserve_{services_.keyspace};
   Settler settler_;
   PendingKeys pending_;
   consensus::Index prefetched_ = 0;

@@ -163,6 +163,7 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     shard_.journal->drop_spares();
   } else {
     shard_.stats.flushed_rows += ended->rows_written();
+    if (shard_.member) shard_.member->dirty_reserve().note_flush(ended->bytes);
     if (!ended->last) return;
     ++shard_.stats.flushes;
     shard_.stats.last_flush_ms = now_ms;

@@ -273,8 +273,11 @@ bool Shard::must_be_polled() const {
 }
 
 bool Shard::overloaded() const {
-  return impl_->journal->starved() || (impl_->member && impl_->member->overloaded()) || impl_->evictor.holds_writes() ||
-         impl_->expiry.holds_writes() || impl_->flushes.holds_writes() || impl_->keyspace->is_dirty_memory_full();
+  const auto& member = impl_->member;
+  const auto has_reserve = [&member] { return member && !member->serves() && member->dirty_reserve().has_room(); };
+  return impl_->journal->starved() || (member && member->overloaded()) || impl_->evictor.holds_writes() ||
+         impl_->expiry.holds_writes() || impl_->flushes.holds_writes() ||
+         (impl_->keyspace->is_dirty_memory_full() && !has_reserve());
 }
 
 // In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.

@@ -3,16 +3,17 @@
 import contextlib
 import os
 
-from testbed.cluster import DEADLINE_S, fields
+from testbed.cluster import DEADLINE_S, fields, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.resharding import keys_in, slots_by_shard
 from testbed.resp import encode, show
 from suites.consistency.cluster_restarts import shard_field
-from suites.storage.faults import give_fault
+from suites.storage.faults import give_fault, touch
 from suites.storage.full_disks import small_disks
 
 HEAVY = [
+    "replicated_writes_leave_dirty_memory_to_a_followers_clients",
     "pipelines_of_two_nodes_on_the_same_keys_stay_in_runs",
     "the_first_slow_sync_causes_no_election",
     "a_leader_whose_worker_hangs_in_a_sync_is_replaced",
@@ -174,3 +175,24 @@ def test_pipelines_of_two_nodes_on_the_same_keys_stay_in_runs(context):
     assert cluster.leader.call("MGET", *keys).plain() == [b"300"] * 4
     for node in cluster.followers:
         assert int(info(node, "transactions")["pipeline_run_requests"]) > 588
+
+
+def test_replicated_writes_leave_dirty_memory_to_a_followers_clients(context):
+    directives = {**PATIENT, "dirty-memory": "8mb", "overload-timeout": 100}
+    cluster = context.cluster(3, directives, start=False, network="loopback")
+    triggers = {node: give_fault(context, node, "FSYNC_WAITS_WHILE") for node in cluster.nodes}
+    leader = cluster.start().settle()
+    follower = cluster.others(leader)[0]
+    value = b"x" * 250_000
+    for turn in range(2):  # flushes give the reserve back
+        touch(triggers[follower])
+        for number in range(80):
+            cluster.insist(leader, "SET", f"strong:{turn}:{number}", value)
+        wait_for(lambda: follower.call(*local("EXISTS", f"strong:{turn}:79")).value == 1, "the follower applies them")
+        for taken in range(30):
+            reply = follower.call(*local("SET", f"weak:{turn}:{taken}", value))
+            if reply.is_error:
+                break
+        assert reply.value.startswith(b"OVERLOADED") and 12 <= taken <= 18, (taken, show(reply))
+        os.remove(triggers[follower])
+        assert follower.call("SAVE").value == b"OK"

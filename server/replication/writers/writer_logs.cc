@@ -129,11 +129,16 @@ void WriterLogs::join() {
     if (services_.keyspace.meta().has_newer_rows()) return;
   }
   const bool all = phase_ == Phase::kStarting;
-  const uint64_t slice = paused_until_ && more_to_join_ ? 0 : slice_bytes_;
+  const uint64_t slice = more_to_join_ && backlog_waits() ? 0 : slice_bytes_;
   const uint64_t budget = all ? UINT64_MAX : slice + std::exchange(received_bytes_, 0);
   more_to_join_ = !logs_.join_up_to(held(), budget, services_.keyspace, services_.retired, services_.joined);
   if (more_to_join_) fetched_bytes_ += slice;
   if (!more_to_join_) phase_ = Phase::kServing;
+}
+
+// A backlog waits for flushes as clients do, except after a start or a rebuild, when clients wait for the backlog.
+bool WriterLogs::backlog_waits() const {
+  return paused_until_ || (phase_ == Phase::kServing && services_.keyspace.is_dirty_memory_full());
 }
 
 void WriterLogs::join_context(const Clock& context) {
@@ -251,7 +256,7 @@ void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& nee
   if (looks) exchange_.set_others(services_.others());
   // On a full disk it asks for no records, which would be sent again and again.
   const bool full = services_.journal.full() && !reserve_writers_entry(services_.journal, slice_bytes_);
-  // Fetching a backlog waits for flushes, as clients do. join() does not wait with records that are already here.
+  // Fetching a backlog waits for flushes, as clients do.
   exchange_.set_paused(paused_until_.has_value() || full || services_.keyspace.is_dirty_memory_full());
   exchange_.flush(leader, now / consensus::kMillisecond);
   if (const uint64_t window = options_.log_bytes / 4; backlog_bytes_ > window) logs_.evict(settled_, window);

@@ -101,7 +101,7 @@ class WriterLogs final : private HeldRecords {
   void note_awaited(const Clock& clock) { logs_.note_awaited(clock); }
   // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
-  bool has_more_to_join() const { return more_to_join_ && !paused_until_ && !services_.keyspace.meta().rebuilding(); }
+  bool has_more_to_join() const { return more_to_join_ && !backlog_waits() && !services_.keyspace.meta().rebuilding(); }
   // Joins all that the context covers.
   void join_context(const Clock& context);
   // Once per turn. A leader stops taking in a backlog until the part that it has applied is settled, so that a STRONG
@@ -155,6 +155,7 @@ class WriterLogs final : private HeldRecords {
   Result<> journal_identity();
   void deny_void_ends();
   void note_settled();
+  bool backlog_waits() const;
   void forget_retired();
   void look(const std::optional<Clock>& needed);
   void forget_old(const std::optional<Clock>& needed);

@@ -290,6 +290,42 @@ BOOST_AUTO_TEST_CASE(a_start_understands_half_of_what_came_with_a_rebuild) {
   BOOST_TEST(node.held()[writer] == 0u);
 }
 
+// A node that restarted during a cut has two logs. The second can arrive whole while it waits for the first.
+BOOST_AUTO_TEST_CASE(a_backlog_that_waited_for_its_cause_also_waits_for_flushes) {
+  Node node;
+  node.keyspace->memory().set_limits(1 << 20, 1 << 17);
+  const auto receive = [&node](const Dot& dot, const Clock& context) {
+    const std::string log = std::to_string(dot.log.value);
+    const std::string number = std::to_string(dot.number);
+    const std::string value(200, 'x');
+    Record record;
+    record.dot = dot;
+    record.context = context;
+    record.keys.push_back({.database = 0, .key = number, .elements = {{.value = value}}});
+    std::string bytes;
+    Encoder out(bytes);
+    encode_record(record, out);
+    const std::vector<std::string_view> words{
+        kWritersMessage, kWritersVersion, "3", "records", "0", log, number, bytes};
+    BOOST_REQUIRE(node.logs->receive("other", words, false).value());
+    node.logs->join();
+  };
+  const Dot cause{LogId{5}, 1};
+  const Dot last{LogId{6}, 4000};
+  for (uint64_t number = 1; number <= last.number; ++number) receive({last.log, number}, Clock{cause});
+  receive(cause, {});
+
+  for (int flushes = 0; !node.keyspace->meta().applied().covers(last); ++flushes) {
+    BOOST_REQUIRE_LT(flushes, 100);
+    while (node.logs->has_more_to_join()) node.logs->join();
+    const uint64_t unflushed = node.keyspace->unflushed_bytes();
+    node.logs->join();
+    BOOST_TEST(node.keyspace->unflushed_bytes() == unflushed);
+    BOOST_TEST(unflushed < 3 * node.keyspace->memory().dirty_limit());
+    node.flush_and_release();
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan
