@@ -71,11 +71,10 @@ std::string further_flags() {
 int fail(const std::string& message) {
   std::fprintf(stderr, "capstan-server: %s\n", message.c_str());
   if (message.ends_with(std::strerror(EACCES)) && message.find('/') != std::string::npos) {
-    std::fprintf(
-        stderr,
-        "The server runs as user %u and group %u. Give them its files (chown -R %u:%u FOLDER; for a container, "
-        "on the host), or run it as their owner.\n",
-        geteuid(), getegid(), geteuid(), getegid());
+    std::fprintf(stderr,
+                 "The server runs as user %u and group %u. Run it as the owner of that folder, or change the owner "
+                 "with chown -R %u:%u FOLDER. In a container, mount a folder of the host that has this owner.\n",
+                 geteuid(), getegid(), geteuid(), getegid());
   }
   return EXIT_FAILURE;
 }
@@ -110,7 +109,7 @@ Result<> check_listeners(const Settings& settings) {
 // With tiny keys, the eviction index takes up to half of maxmemory, and unflushed rows need about dirty-memory beyond
 // the cache. A cluster has Raft logs and writers' logs.
 std::optional<std::string> memory_warning(const Settings& settings) {
-  constexpr uint64_t kBufferBytes = 24 << 20;
+  constexpr uint64_t kBufferBytes = 32 << 20;
   const uint64_t index = settings.eviction.evicts() ? settings.eviction.max_bytes / 2 : 0;
   const uint64_t rest =
       kBufferBytes + settings.dirty_memory + (settings.cluster ? 2 * retained_log_bytes(settings) : 0);
