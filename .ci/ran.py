@@ -3,10 +3,12 @@
 
 usage: ran.py tests.xml
 
-Every x_test.cc anywhere under folder/ must have been run as the test folder/x_test, or be disabled there (CMakeLists.txt
-says why). Lists the slowest tests, and ends with "N skipped, N passed, N failed".
+Every x_test.cc anywhere under folder/ must be known to CTest as folder/x_test, in the build folder that holds
+tests.xml. Lists the slowest tests, and ends with "N skipped, N passed, N failed".
 """
+import json
 import pathlib
+import subprocess
 import sys
 import xml.etree.ElementTree as ElementTree
 
@@ -18,6 +20,11 @@ ROOT = pathlib.Path(__file__).resolve().parent.parent
 def test_files():
     paths = [pathlib.Path(name) for name in project_files(ROOT) if name.endswith("_test.cc")]
     return {f"{path.parts[0]}/{path.stem}" for path in paths}
+
+
+def known_tests(build):
+    listing = subprocess.run(["ctest", "--show-only=json-v1"], cwd=build, check=True, capture_output=True).stdout
+    return {test["name"] for test in json.loads(listing)["tests"]}
 
 
 def main():
@@ -32,7 +39,7 @@ def main():
     for seconds, name in sorted(durations, reverse=True)[:10]:
         print(f"{seconds:5.0f} s  {name}")
     failures = [f"{name}: failed" for name, status in outcome.items() if status not in ("run", "disabled")]
-    failures += [f"{name}: not run by CTest" for name in sorted(test_files() - outcome.keys())]
+    failures += [f"{name}: not known to CTest" for name in sorted(test_files() - known_tests(path.parent))]
     for line in failures:
         print(line)
     skipped, passed = (list(outcome.values()).count(status) for status in ("disabled", "run"))

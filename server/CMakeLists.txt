@@ -44,7 +44,7 @@ capstan_batch(capstan-server execution execution/transactions execution/transfer
 capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking node/worker connection_commands)
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
-capstan_batch(capstan-server replication/transfer)
+capstan_batch(capstan-server replication replication/raft replication/transfer replication/writers backup)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
     execution/lost_calls.cc execution/receipt_writer.cc execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
@@ -55,17 +55,12 @@ capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipel
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(capstan-server eval)
 capstan_batch(capstan-server table acl stats traffic)
-capstan_batch(${commands_target} scripting)
-capstan_batch(${commands_target} scripting/lua)
-capstan_batch(capstan-server replication replication/raft replication/writers backup)
-capstan_batch(capstan-server commands/data/common)
-capstan_batch(capstan-server commands/data/strings)
-capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo)
-capstan_batch(${commands_target} commands/data/json)
+capstan_batch(${commands_target} scripting scripting/lua)
+capstan_batch(capstan-server commands/data/common commands/data/strings)
+capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
 capstan_batch(${commands_target} commands/data/sorted_sets)
-capstan_batch(${commands_target} commands/data/streams)
-capstan_batch(${commands_target} commands/data/keys)
+capstan_batch(${commands_target} commands/data/streams commands/data/keys)
 target_link_libraries(capstan-server PUBLIC capstan-errors capstan-feed-format capstan-rdb capstan-json
     PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA)
 target_link_libraries(${commands_target} PRIVATE PkgConfig::LUA)

@@ -40,7 +40,7 @@ def sample_tree(context, heavy=("generated", "long")):
     for build in ("release", "asan"):
         (root / "build" / build).mkdir(exist_ok=True)
         (root / "build" / build / ".ninja_log").touch()
-    here.program("ctest", 'echo "$2" >>events')
+    here.program("ctest", 'echo "$2:$4" >>events')
     return here
 
 
@@ -55,7 +55,7 @@ def run_ci(here):
 def test_plain_test_leaves_out_the_heavy_tests(context):
     here = sample_tree(context)
     assert here.succeeds("test").endswith("\n0 skipped, 21 passed, 0 failed\n")
-    assert events(here) == ["short", "build/release"]
+    assert events(here) == ["short", "build/release:quick"]
 
 
 def test_a_pattern_selects_heavy_tests_too(context):
@@ -67,22 +67,22 @@ def test_a_pattern_selects_heavy_tests_too(context):
 def test_ci_runs_every_test_once(context):
     here = sample_tree(context)
     done = run_ci(here)
-    assert done.returncode == 0 and done.stdout.endswith("\n33 passed, 0 failed\n"), done
-    assert events(here) == ["short", "build/release", "generated", "long"]
+    assert done.returncode == 0 and done.stdout.endswith("\n43 passed, 0 failed\n"), done
+    assert events(here) == ["short", "build/release:quick", "generated", "long", "build/release:heavy"]
     assert "\nthe quick tests took " in done.stdout.partition("== times")[2], done
 
 
 def test_sanitize_runs_the_unit_tests_of_its_own_build(context):
     here = sample_tree(context)
     here.succeeds("sanitize", "address")
-    assert events(here) == ["build/asan"]
+    assert events(here) == ["build/asan:."]
 
 
 def test_a_build_that_fails_in_the_background_fails_ci(context):
     here = sample_tree(context)
     here.program("cmake", 'case "$*" in *"--target all") exit 1;; esac')
     done = run_ci(here)
-    assert done.returncode == 1 and done.stdout.endswith("\n23 passed, 1 failed\n"), done
+    assert done.returncode == 1 and done.stdout.endswith("\n33 passed, 1 failed\n"), done
 
 
 def test_a_wrong_list_of_heavy_tests_is_refused(context):
