@@ -2,6 +2,8 @@
  * docs/model.md. `./capstan test formal_model` checks the model. To read a counterexample, copy this file and run:
  *
  *   spin -DOFF=FixWinner -run -DNOREDUCE one_key.pml && spin -DOFF=FixWinner -t one_key.pml
+ *
+ * The trace prints versions, values and contexts as bit sets of dots: 10 means the dots 1 and 3 (see "Records").
  */
 
 #ifndef WEAK

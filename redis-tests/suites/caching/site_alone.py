@@ -73,7 +73,8 @@ def converge(cluster, near, far, limit, pause_s):
                            "the excess is evicted")
     for node in cluster.nodes:
         wait_for(lambda: node.call("GET", "visits").value == b"%d" % (near.visits + far.visits), "no visit is lost", 60)
-        wait_for(lambda: limit // 2 < field(node, "maxmemory_used") <= limit, "the cache is full again", 60)
+        # The leader evicts by its own figure, and a collection's allocation may be slightly larger at a follower.
+        wait_for(lambda: limit // 2 < field(node, "maxmemory_used") <= limit + 256, "the cache is full again", 60)
     return merged, fitted
 
 
