@@ -10,7 +10,7 @@ from testbed.client_ports import REDIRECT, call, cluster_with_ports, settle
 from testbed.harness import wait_for
 from suites.backup.backup import archive, back_up, files, restore
 
-HEAVY = ["an_archived_restore"]
+HEAVY = ["an_archived_restore", "a_flush_node_by_node_and_one_that_waits_for_a_leader"]
 
 
 def milliseconds(text):

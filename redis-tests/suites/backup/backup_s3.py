@@ -16,7 +16,7 @@ from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attemp
 from testbed.harness import Skip, free_port, wait_for
 from testbed.s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 
-HEAVY = ["lost_replies", "the_archiver_and_a_restore_outlast_outages"]
+HEAVY = ["lost_replies", "the_archiver_and_a_restore_outlast_outages", "parts_have_one_size"]
 
 PLACE = "s3://bucket/night & day/ü"
 

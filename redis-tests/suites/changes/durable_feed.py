@@ -13,6 +13,7 @@ HEAVY = [
     "the_whole_cluster_crashes_under_writes_at_all_levels",
     "another_replica_has_what_a_rebuilt_leader_lacks",
     "the_age_limit_ends_the_logging",
+    "a_single_node_stops_and_crashes_while_nobody_reads",
 ]
 
 # Flushes are frequent, so that starts meet rows that are newer than the stored clock.

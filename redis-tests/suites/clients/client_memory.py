@@ -17,6 +17,7 @@ HEAVY = [
     "a_client_that_waits_or_reads_is_not_idle",
     "a_client_that_the_server_holds_up_is_not_stalled",
     "stalled_clients_stay_within_a_quarter_of_a_container",
+    "only_stalled_clients_are_closed_at_a_low_limit",
 ]
 
 MB = 1 << 20

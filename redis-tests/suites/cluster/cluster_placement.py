@@ -15,6 +15,7 @@ HEAVY = [
     "leaders_come_back",
     "a_lost_disk_gets_back_what_it_held_and_nothing_else",
     "the_founding_decides_not_a_nodes_configuration",
+    "transactions_through_every_node",
 ]
 
 NODES = 5

@@ -22,6 +22,8 @@ HEAVY = [
     "a_replica_that_was_down_for_long",
     "a_large_value_on_a_slow_network",
     "nodes_without_a_replica",
+    "the_leader_is_cut_off",
+    "a_client_sees_its_own_writes",
 ]
 
 LEVELS = ("LOCAL", "STRONG")

@@ -42,6 +42,10 @@ HEAVY = [
     "nodes_that_disagree",
     "hints_and_a_split_wait_for_a_node",
     "leave_says_that_no_further_node_may_fail",
+    "a_frozen_node_is_not_healthy",
+    "a_killed_restore",
+    "limits_of_one_node",
+    "certificates",
 ]
 
 QUIET = {"loglevel": "warning", "health-min-free-disk": 0, "health-max-lag": 1}

@@ -22,6 +22,8 @@ HEAVY = [
     "repeated_copy",
     "long_bitmaps_survive_crashes_and_backups",
     "long_transactions_take_linear_time",
+    "repeated_dbsize",
+    "repeated_writes_after_flushdb",
 ]
 
 SET_BITS = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"

@@ -22,6 +22,9 @@ HEAVY = [
     "older_data_get_no_logins_and_keep_their_scope",
     "a_password_ends_the_logins_of_a_cluster",
     "a_pattern_selects_tests",
+    "the_order_of_new_and_running_nodes",
+    "a_cluster_keeps_its_chosen_ports",
+    "a_leader_is_killed",
 ]
 
 KEYS = ["key:%d" % number for number in range(20)]  # of all shards

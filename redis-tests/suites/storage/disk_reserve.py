@@ -28,6 +28,10 @@ HEAVY = [
     "a_full_follower_deletes_the_copy_of_a_cancelled_split",
     "a_restore_that_does_not_fit_ends_and_a_smaller_one_works",
     "a_leader_with_a_slow_disk_hands_over",
+    "a_cluster_whose_disks_all_fill",
+    "scattered_deletions_fit_into_the_reserve",
+    "no_path_adds_data",
+    "a_hung_sync_of_a_data_file",
 ]
 
 SMALL_SEGMENTS = False

@@ -22,6 +22,7 @@ HEAVY = [
     "splits_merges_and_a_lost_disk",
     "a_backup_and_a_split_keep_concurrent_writes",
     "documents_that_outgrew_one_command_can_be_restored_and_imported",
+    "commands_on_keys",
 ]
 
 FAR_MS = 4_102_444_800_000
