@@ -1,9 +1,9 @@
 // Records: the net effect of one command, transaction or script (model, "Words"). The only thing that changes state, in
-// memory, in the journal, in LMDB and (later) on the wire.
+// memory, in the journal, in LMDB and on the wire.
 //
 // A Record in memory does not own its bytes: keys, ids and values are views into the client's buffer, a scratch arena
-// or the journal's buffer, whichever it was made from, and are valid only while that is. Who must keep a record keeps
-// its encoding (encode_record) and decodes it again.
+// or the journal's buffer, whichever it was made from, and are valid only while that is. To keep a record, store its
+// encoding (encode_record) and decode it again.
 #pragma once
 
 #include <absl/container/inlined_vector.h>

@@ -13,8 +13,8 @@
 namespace capstan {
 
 // Types of journal entries (FORMAT.md, "Journal entries"); raft_journal.h has the others.
-inline constexpr uint8_t kIdentityEntry = 1;  // log R's identity from here on, and what a crash of the system may take
-inline constexpr uint8_t kRecordEntry = 2;    // a record of log R
+inline constexpr uint8_t kIdentityEntry = 1;  // the STRONG log's identity, and what a power failure may lose
+inline constexpr uint8_t kRecordEntry = 2;    // a record of the STRONG log
 
 // The condition that a reply waits for. RecordCommitter::fate() tells whether it is met.
 struct Completion {
