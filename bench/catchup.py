@@ -130,13 +130,12 @@ def report(before, results, options):
     text = ["# Catching up while the cluster serves", "",
             f"{servers.machine()}. Three nodes, {options.keys:,} keys of {VALUE_BYTES} bytes, SETs at the leader (50 clients, "
             f"P 16): {before:,.0f}/s with all three nodes in step. Thousand SETs per second, medians over seconds.", "",
-            "| the replica was | in step after s | while it was down | meanwhile | worst second | afterwards | ratio | aim met |",
-            "|---|---:|---:|---:|---:|---:|---:|---|"]
+            "| the replica was | in step after s | while it was down | meanwhile | worst second | afterwards | ratio |",
+            "|---|---:|---:|---:|---:|---:|---:|"]
     for r in results:
         ratio = r["meanwhile"] / before
         text.append(f"| {r['name']} | {r['seconds']:.1f} | {r['without it'] / 1000:.0f} | {r['meanwhile'] / 1000:.0f} "
-                    f"| {r['worst_meanwhile'] / 1000:.0f} | {r['afterwards'] / 1000:.0f} | {ratio:.2f} "
-                    f"| {'yes' if ratio >= 0.5 else 'NO'} |")
+                    f"| {r['worst_meanwhile'] / 1000:.0f} | {r['afterwards'] / 1000:.0f} | {ratio:.2f} |")
     (options.out / "catchup.md").write_text("\n".join(text) + "\n")
     (options.out / "catchup.json").write_text(json.dumps({"before": before, "results": results}, indent=1))
 

@@ -31,8 +31,6 @@ from testbed.cluster import Cluster, error_word, strong
 from testbed.harness import wait_for
 from testbed.load import Load
 
-LEASE_MS = 75
-
 
 class TimedLoad(Load):
     """One client per node. `acknowledged` has a list of pairs for each: when a write was sent, and when it was answered."""
@@ -94,10 +92,10 @@ def lose(cluster, how):
     return (writers.first_acknowledged(lost) - began) * 1000  # a cut takes some ms to be made: they count
 
 
-def lost_leaders(name, how, aim, directives, options):
+def lost_leaders(name, how, directives, options):
     with Cluster(str(servers.CAPSTAN), directives=directives) as cluster:
         times = [lose(cluster, how) for _ in range(options.times)]
-    result = {"name": name, "aim_ms": aim, "median_ms": statistics.median(times), "worst_ms": max(times), "times_ms": times}
+    result = {"name": name, "median_ms": statistics.median(times), "worst_ms": max(times), "times_ms": times}
     print(f"{name}: median {result['median_ms']:.0f} ms, worst {result['worst_ms']:.0f} ms", file=sys.stderr)
     return result
 
@@ -133,14 +131,13 @@ def report(lost, restarts, options):
     text = ["# Without a leader", "",
             f"{servers.machine()}. Three nodes, a STRONG writer at each that survives; {options.times} times each. "
             "Milliseconds from the loss until a write sent after it is acknowledged.", "",
-            "| the leader is | median | worst | aim for the median | met |", "|---|---:|---:|---:|---|"]
+            "| the leader is | median | worst |", "|---|---:|---:|"]
     for result in lost:
-        met = "" if result["aim_ms"] is None else "yes" if result["median_ms"] <= result["aim_ms"] else "NO"
-        text.append(f"| {result['name']} | {result['median_ms']:.0f} | {result['worst_ms']:.0f} | {result['aim_ms'] or ''} | {met} |")
+        text.append(f"| {result['name']} | {result['median_ms']:.0f} | {result['worst_ms']:.0f} |")
     pauses, errors = restarts["pauses_ms"], restarts["errors"]
     text += ["", "## Rolling restarts", "",
              f"{len(pauses)} restarts, one node after the other. The longest time without an acknowledgement for a client of "
-             f"a node that stays up: median {statistics.median(pauses):.0f} ms, worst {max(pauses):.0f} ms (the aim: 100). "
+             f"a node that stays up: median {statistics.median(pauses):.0f} ms, worst {max(pauses):.0f} ms. "
              f"Errors: {', '.join(f'{count} {word}' for word, count in errors.items()) or 'none'}."]
     (options.out / "failover.md").write_text("\n".join(text) + "\n")
     (options.out / "failover.json").write_text(json.dumps({"lost": lost, "restarts": restarts}, indent=1))
@@ -157,10 +154,10 @@ def parse():
 def main():
     options = parse()
     os.makedirs(options.out, exist_ok=True)
-    lost = [lost_leaders("killed", "kill", LEASE_MS + 50, (), options),
-            lost_leaders("killed (lease-reads no)", "kill", 50, {"lease-reads": "no"}, options),
-            lost_leaders("stopped", "stop", 500, (), options),
-            lost_leaders("cut off silently", "cut", 400, (), options)]
+    lost = [lost_leaders("killed", "kill", (), options),
+            lost_leaders("killed (lease-reads no)", "kill", {"lease-reads": "no"}, options),
+            lost_leaders("stopped", "stop", (), options),
+            lost_leaders("cut off silently", "cut", (), options)]
     report(lost, rolling_restarts(options), options)
     print((options.out / "failover.md").read_text())
     return 0

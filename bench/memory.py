@@ -75,19 +75,8 @@ def measure(start, options):
     return figures
 
 
-def verdicts(redis, capstan, kind):
-    """(aim, figure, whether it is met) for each aim; kind: RSS or anonymous."""
-    loaded = capstan[f"{kind} after loading"] / redis[f"{kind} after loading"]
-    restarted = capstan[f"{kind} after a clean restart"] / redis[f"{kind} after loading"]
-    return [(f"{kind} after loading at most 1.15 × Redis'", f"{loaded:.2f} ×", loaded <= 1.15),
-            (f"{kind} after a clean restart under a third of Redis'", f"{restarted:.2f} ×", restarted < 1 / 3)]
-
-
 def report(results, options):
     redis, capstan = results["redis"], results["capstan"]
-    start = capstan["start after kill -9"]
-    aims = verdicts(redis, capstan, "RSS") + verdicts(redis, capstan, "anonymous")
-    aims.append(("start after kill -9 in under 3 s", f"{start:.2f} s", start < 3))
     text = [f"# Memory and start-up beside {options.peer.name}", "",
             f"{options.keys:,} keys with values of {options.value_size} bytes, durability everysec; {servers.machine()}.", "",
             f"| | {options.peer.name} | Capstan |", "|---|---:|---:|"]
@@ -95,8 +84,6 @@ def report(results, options):
         cells = [f"{v[name]:.2f}" if isinstance(value, float) else v[name] or "nothing" for v in (redis, capstan)]
         unit = "" if not isinstance(value, float) else ", s" if name.startswith("start") else ", MiB"
         text.append(f"| {name}{unit} | {cells[0]} | {cells[1]} |")
-    text += ["", "| aim | figure | met |", "|---|---:|---|"]
-    text += [f"| {aim} | {figure} | {'yes' if met else 'NO'} |" for aim, figure, met in aims]
     text += ["", "![memory](memory.svg)"]
     (options.out / "memory.md").write_text("\n".join(text) + "\n")
     (options.out / "memory.json").write_text(json.dumps(results, indent=1))

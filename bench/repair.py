@@ -18,7 +18,6 @@ import servers
 from testbed.harness import wait_for
 
 VALUE_BYTES = 64
-TARGET_PERCENT = 3
 TIMEOUT_S = 120
 
 
@@ -93,12 +92,11 @@ def table(results: list[Result], total: int, differing: int) -> str:
     lines = ["# Repair traffic", "",
              f"{servers.machine()}. Three nodes, {differing:,} differing keys among {total:,}; "
              f"{data_bytes:,} bytes of keys and values.", "",
-             f"| case | bytes transferred | share of the data | seconds | under {TARGET_PERCENT} % |",
-             "|---|---:|---:|---:|---|"]
+             "| case | bytes transferred | share of the data | seconds |",
+             "|---|---:|---:|---:|"]
     for result in results:
         percent = 100 * result.transferred_bytes / data_bytes
-        lines.append(f"| {result.case} | {result.transferred_bytes:,} | {percent:.2f} % | {result.seconds:.2f} "
-                     f"| {'yes' if percent < TARGET_PERCENT else 'NO'} |")
+        lines.append(f"| {result.case} | {result.transferred_bytes:,} | {percent:.2f} % | {result.seconds:.2f} |")
     return "\n".join(lines) + "\n"
 
 

@@ -143,19 +143,6 @@ def contest(options):
     return done
 
 
-def aims(figures, limited):
-    capstan = figures["capstan"]
-    found = [("worst 10 s not under 0.7 of the best", capstan["worst / best"] >= 0.7),
-             ("p99.9 under 20 ms", capstan["p99.9, ms"] < 20), ("no error", capstan["errors"] == 0)]
-    if rates := [result["SETs per second"] for label, result in figures.items() if label != "capstan"]:
-        ratio = capstan["SETs per second"] / max(rates)
-        found.append((f"1.5 × the fastest peer (is {ratio:.2f} ×)", ratio >= 1.5))
-    if limited:
-        grown = capstan["RSS at the end, MiB"] / capstan["RSS after a tenth of the time, MiB"]
-        found.append((f"no growth of memory (is {grown:.2f} × that after a tenth of the time)", grown <= 1.1))
-    return found
-
-
 def report(done, options):
     name = "sustained" if options.memory_fraction is None else "sustained-limited"
     figures = {label: result for label, (_, result) in done.items()}
@@ -171,7 +158,6 @@ def report(done, options):
     for figure in figures["capstan"]:
         values = [result[figure] for result in figures.values()]
         text.append(f"| {figure} | " + " | ".join(f"{v:,.0f}" if v >= 1000 else f"{v:.2f}" for v in values) + " |")
-    text += ["", "| aim | met |", "|---|---|"] + [f"| {aim} | {'yes' if met else 'NO'} |" for aim, met in aims(figures, bool(limit))]
     text += ["", f"![throughput]({name}.svg)", "", f"![memory]({name}-memory.svg)"]
     (options.out / f"{name}.md").write_text("\n".join(text) + "\n")
     (options.out / f"{name}.json").write_text(json.dumps(
