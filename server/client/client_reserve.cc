@@ -6,6 +6,20 @@
 #include "server/config/descriptor_limit.h"
 
 namespace capstan {
+namespace {
+
+// Tools and probes send these as they connect. node-redis and ioredis keep the application's commands queued only until
+// their handshake succeeds, so theirs must not. node-redis names itself. ioredis waits while INFO reports `loading:1`
+// (admin/commands/info.cc), but goes on after NOPERM.
+bool is_allowed_greeting(const Session& session, std::string_view name, const CommandSpec& spec,
+                         std::span<const std::string_view> words) {
+  constexpr std::string_view kGreetings[] = {"auth", "client", "command", "hello", "quit", "select"};
+  if (spec.is(kNamesLibrary)) return !words[3].starts_with("node-redis");
+  if (name == "info") return session.has(kStranger) || AccessControl::allows(session, spec, words);
+  return std::ranges::count(kGreetings, name) > 0;
+}
+
+}  // namespace
 
 void ClientReserve::add(Connection& connection) {
   if (take_ordinary_place(connection)) return;
@@ -34,8 +48,6 @@ bool ClientReserve::take_ordinary_place(Connection& connection) {
 }
 
 bool ClientReserve::admits(Connection& connection, const CommandSpec& spec, std::span<const std::string_view> words) {
-  // Clients and tools send these as they connect.
-  constexpr std::string_view kGreetings[] = {"auth", "client", "command", "hello", "info", "quit", "select"};
   if (take_ordinary_place(connection)) return true;
   const std::string full_name = command_full_name(spec);
   const std::string name = full_name.substr(0, full_name.find('|'));
@@ -43,7 +55,7 @@ bool ClientReserve::admits(Connection& connection, const CommandSpec& spec, std:
   Guest& guest = *std::ranges::find(guests_, &connection, &Guest::connection);
   guest.is_administrator |=
       administers && !connection.session.has(kStranger) && AccessControl::allows(connection.session, spec, words);
-  if (guest.is_administrator || administers || std::ranges::count(kGreetings, name) > 0) return true;
+  if (guest.is_administrator || administers || is_allowed_greeting(connection.session, name, spec, words)) return true;
   host_.stats().counters().connections_rejected.add();
   connection.close_after_output();
   return false;
@@ -58,10 +70,13 @@ void ClientReserve::tick() {
   }
 }
 
-// The error must not pass for the reply of a command that has run.
+// The error must not pass for the reply of a command that has run. Between two INFOs, ioredis would throw it as an
+// uncaught exception.
 void ClientReserve::refuse(Connection& connection) {
   if (!connection.session.has(kClosing)) host_.stats().counters().connections_rejected.add();
-  if (connection.gateway() == nullptr && connection.outstanding() == 0 && !connection.has_output()) {
+  const CommandSpec* const last = connection.session.last_command;
+  const bool may_be_polling = last != nullptr && last->name == "info";
+  if (!may_be_polling && connection.gateway() == nullptr && connection.outstanding() == 0 && !connection.has_output()) {
     connection.push('-' + std::string(kTooManyClientsError) + "\r\n");
     connection.send();
   }

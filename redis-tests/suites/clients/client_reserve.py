@@ -1,11 +1,15 @@
 """Probes, metrics and administrators get in when maxclients is reached."""
 
 import contextlib
+import subprocess
 
+from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.admin_tool import report
 from suites.consistency.login_levels import run, send
 from testbed.harness import info, wait_for
 from testbed.http_client import Api, http_cluster, http_server
+
+HEAVY = ["node_redis_and_ioredis_wait_for_a_place"]
 
 REFUSAL = b"-ERR max number of clients reached\r\n"
 PLACES = 16  # of each worker
@@ -36,6 +40,23 @@ def test_applications_are_refused(context):
             client.send_raw(b"AUTH app secret\r\nSELECT 1\r\nCONFIG GET port\r\nSET k v\r\nSET k v\r\n")
             assert client.is_closed() and client.buffer.endswith(REFUSAL), client.buffer
         assert run(holder, "SELECT 1; DBSIZE") == 0
+
+
+def test_node_redis_and_ioredis_wait_for_a_place(context):
+    install_node_packages()
+    server, _ = http_server(context, {"io-threads": 1})
+    urls = [f"redis://{login}{server.host}:{server.port}" for login in ("", "app:secret@", "limited:secret@")]
+    with full(server) as holder:
+        run(holder, "ACL SETUSER app on >secret ~* +@all; ACL SETUSER limited on >secret ~* +incr")
+        command = ["timeout", "60", "node", "waiting_clients.mjs", *urls]
+        with subprocess.Popen(command, cwd=NODE, stdout=subprocess.PIPE) as clients:
+            assert clients.stdout.readline() == b"waiting\n"
+            with contextlib.ExitStack() as stack:
+                for _ in range(PLACES):  # these probes displace the waiting clients
+                    assert b"\nloading:0" in stack.enter_context(server.connect()).call("INFO").value
+            assert run(holder, "GET served") is None
+            assert not server.call("CONFIG", "SET", "maxclients", 100).is_error
+        assert clients.returncode == 0 and run(holder, "GET served") == b"9"
 
 
 def test_an_administrator_ends_a_leak(context):

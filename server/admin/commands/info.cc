@@ -1,6 +1,8 @@
 // INFO: asks every worker for its figures, then writes the sections that were asked for.
 #include "server/admin/commands/info.h"
 
+#include <absl/strings/str_replace.h>
+
 #include <algorithm>
 #include <memory>
 #include <set>
@@ -79,13 +81,17 @@ std::function<void(ReportedRole)> report_sender(const Session& session, const Re
 
 Outcome info(Call& call) {
   const auto choose = call.session->listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
-  auto send = report_sender(*call.session, [sections = choose(call.args.subspan(1))](const InfoContext& context) {
+  // Beyond maxclients, ioredis has to wait for a place. Its ready check has this spelling, and repeats while `loading`
+  // is 1.
+  const bool must_wait = call.session->has(kInReserve) && call.args.size() == 1 && call.args[0] == "info";
+  const std::vector<const InfoSection*> sections = choose(call.args.subspan(1));
+  auto send = report_sender(*call.session, [sections, must_wait](const InfoContext& context) {
     InfoText text;
     for (const InfoSection* const section : sections) {
       text.title(section->title);
       section->write(text, context);
     }
-    return text.text();
+    return must_wait ? absl::StrReplaceAll(text.text(), {{"\nloading:0", "\nloading:1"}}) : text.text();
   });
   const bool only_replication = call.args.size() == 2 && same_word(call.args[1], "replication");
   only_replication ? choose_reported_role(*call.session, std::move(send)) : send(reported_role(*call.session));
