@@ -209,7 +209,10 @@ Result<> Configuration::take_flag(std::string_view flag, std::span<const std::st
   std::optional<std::vector<std::string>> words = split_words(flag);
   if (!words) return wrong("unbalanced quotes");
   words->insert(words->end(), values.begin(), values.end());
-  const std::vector<std::string_view> views = views_of(*words);
+  std::vector<std::string_view> views = views_of(*words);
+  const Directive* const directive = find_directive(views[0].substr(2));
+  // The shell has removed the quotes.
+  if (directive != nullptr && directive->has(kByPattern)) escape_semicolon_patterns(std::span(views).subspan(1));
   return take(views[0].substr(2), std::span(views).subspan(1));
 }
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/text_file.h"
+#include "server/config/directives.h"
 #include "server/config/value_text.h"
 
 namespace capstan {
@@ -32,7 +33,10 @@ Result<std::vector<std::string>> config_words(std::string_view line) {
   const std::string name(line.substr(0, name_bytes));
   line.remove_prefix(name_bytes);
   if (!line.starts_with(' ') && !line.starts_with('\t')) skip_spaces(line);
-  std::optional<std::vector<std::string>> words = split_words(name + " " + std::string(line));
+  const std::string text = name + " " + std::string(line);
+  const Directive* const directive = find_directive(name);
+  std::optional<std::vector<std::string>> words =
+      directive != nullptr && directive->has(kByPattern) ? split_pattern_rules(text, 1) : split_words(text);
   // The arguments may be a password, so the error leaves them out.
   if (!words) return Error{ErrorCode::kInvalid, quote_word(without_value(name.substr(0, 64))) + ": unbalanced quotes"};
   return std::move(*words);

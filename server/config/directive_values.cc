@@ -191,7 +191,8 @@ Result<std::string> parse_value(const Directive& directive, Words words, const s
   std::vector<std::string> inner;
   std::vector<std::string_view> views;
   if (directive.has(kListed) && words.size() == 1) {
-    std::optional<std::vector<std::string>> split = split_words(words[0]);
+    std::optional<std::vector<std::string>> split =
+        directive.has(kByPattern) ? split_pattern_rules(words[0]) : split_words(words[0]);
     if (!split) return wrong("unbalanced quotes");
     inner = std::move(*split);
     views = views_of(inner);

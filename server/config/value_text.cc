@@ -2,9 +2,12 @@
 
 #include <charconv>
 #include <cstdio>
+#include <functional>
 
+#include "quorum/model/resolve.h"
 #include "resp/inline.h"
 #include "server/process/text.h"
+#include "server/table/level.h"
 
 namespace capstan {
 namespace {
@@ -94,6 +97,23 @@ std::optional<std::vector<std::string>> split_words(std::string_view line) {
   std::vector<std::string_view> views;
   std::string unescaped;
   if (!resp::split_inline(line, views, unescaped)) return std::nullopt;
+  return std::vector<std::string>(views.begin(), views.end());
+}
+
+void escape_semicolon_patterns(std::span<std::string_view> words, std::string_view line) {
+  for (size_t i = 0; i + 1 < words.size(); ++i) {
+    if (words[i] != ";" || (i > 0 && words[i - 1] != ";")) continue;
+    const char* const at = words[i].data();
+    const bool is_quoted = std::less()(at, line.data()) || !std::less()(at, line.data() + line.size());
+    if (is_quoted && (parse_level(words[i + 1]) || parse_policy(words[i + 1]))) words[i] = "[;]";
+  }
+}
+
+std::optional<std::vector<std::string>> split_pattern_rules(std::string_view line, size_t first) {
+  std::vector<std::string_view> views;
+  std::string unescaped;
+  if (!resp::split_inline(line, views, unescaped)) return std::nullopt;
+  escape_semicolon_patterns(std::span(views).subspan(first), line);
   return std::vector<std::string>(views.begin(), views.end());
 }
 

@@ -20,6 +20,12 @@ std::string join_words(std::span<const std::string_view> words);
 // Splits a line into words as inline commands are split. nullopt: a quote is not closed, or text follows one.
 std::optional<std::vector<std::string>> split_words(std::string_view line);
 
+// In a list of rules by key pattern, a quoted ";" at the start of a rule and before a level or policy is a pattern.
+// Replaces it with the equivalent "[;]". Words that point into `line` count as unquoted.
+void escape_semicolon_patterns(std::span<std::string_view> words, std::string_view line = {});
+// As split_words(), for such a list. It begins at the word with the index `first`.
+std::optional<std::vector<std::string>> split_pattern_rules(std::string_view line, size_t first = 0);
+
 std::vector<std::string_view> views_of(std::span<const std::string> words);
 
 }  // namespace capstan

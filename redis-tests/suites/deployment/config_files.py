@@ -132,3 +132,14 @@ def test_errors_in_named_files_and_ports_are_reported_with_the_others(context):
 def test_the_default_user_as_valkey_rewrites_it(context):
     server, _ = unstarted(context, b"user default on nopass sanitize-payload ~* &* alldbs +@all\n")
     assert server.start().call("SET", "k", 1).value == b"OK"
+
+
+def test_a_quoted_semicolon_is_a_pattern(context):
+    server, _ = unstarted(context, b'requirepass x\nconsistency ; eventual\nconsistency ";" local\n')
+    server.directives["resolve"] = [";", "max"]
+    assert values(server.start(), "x", "consistency", "resolve") == ["strong ; eventual ; [;] local", "[;] max"]
+    for given, stored in (('";" local', "[;] local"), ("a strong ; ';' local", "a strong ; [;] local"),
+                          ("; local ;", "local"), ('a strong ";" local', "a strong ; local")):
+        with server.connect() as client:
+            client.pipeline([["AUTH", "x"], ["CONFIG", "SET", "consistency", given]])
+        assert values(server, "x", "consistency") == [stored]
