@@ -238,8 +238,10 @@ Result<> rebalance(ClusterMap& map, const IsUp& is_up) {
 }
 
 Result<> set_settings(ClusterMap& map, const std::map<std::string, std::string>& values, const IsUp& is_up) {
+  constexpr size_t kMaxValueBytes = 64 << 10;
   bool places = false;
   for (const auto& [name, value] : values) {
+    if (value.size() > kMaxValueBytes) return Error{ErrorCode::kInvalid, "a value may have at most 64 KiB"};
     map.settings[name] = {value, map.epoch};
     places |= PlacementPolicy::has_setting(name);
   }

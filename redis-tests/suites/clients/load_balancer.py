@@ -85,6 +85,13 @@ def test_shared_settings_and_a_nodes_own(context):
         assert nodes[0].call("CAPSTAN", "CONFIG", "SET", *pair.split()).is_error, pair
 
 
+def test_the_size_of_a_shared_value_is_limited(context):
+    for command in (["CONFIG"], ["CAPSTAN", "CONFIG"]):
+        reply = shared["nodes"][0].call(*command, "SET", "consistency", "k" * (64 << 10) + " local")
+        assert reply.value == b"ERR a value may have at most 64 KiB"
+    assert settings(shared["nodes"], "consistency") == ["strong"] * 3
+
+
 def test_a_setting_with_several_parts_keeps_the_others(context):
     nodes, name = shared["nodes"], "client-output-buffer-limit"
     value = do(nodes[0], f"CONFIG SET {name} 'pubsub 7777777 0 0'; CONFIG SET {name} 'normal 8888888 0 0';"

@@ -130,7 +130,6 @@ Outcome get_cluster_settings(Call& call) {
 }
 
 Outcome set_cluster_settings(Call& call) {
-  constexpr size_t kMaxValueBytes = 64 << 10;
   std::map<std::string, std::string> values;
   for (size_t at = 3; at < call.args.size(); at += 2) {
     const std::string name = lower(call.args[at].substr(0, 80));
@@ -138,7 +137,6 @@ Outcome set_cluster_settings(Call& call) {
     if (directive == nullptr && !cluster::PlacementPolicy::has_setting(name))
       return reply_error(
           call, "ERR '" + without_value(name) + "' is not a cluster-wide setting; use CONFIG SET on each node");
-    if (call.args[at + 1].size() > kMaxValueBytes) return reply_error(call, "ERR a value may have at most 64 KiB");
     const auto [entry, is_new] = values.emplace(directive != nullptr ? directive->name : name, call.args[at + 1]);
     if (!is_new) return reply_error(call, "ERR '" + name + "' is given twice");
     if (directive == nullptr) continue;
