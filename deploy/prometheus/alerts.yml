@@ -57,7 +57,7 @@ groups:
         expr: kvstore_problem{problem="quorum-impossible"} == 1
         for: 1m
         annotations:
-          summary: "{{ $labels.instance }} has a default EVENTUAL quorum that it cannot reach."
+          summary: "{{ $labels.instance }} has a configured quorum that it cannot reach."
 
       - alert: CapstanOverloaded
         expr: kvstore_problem{problem="overloaded"} == 1
@@ -201,6 +201,12 @@ groups:
         for: 5m
         annotations:
           summary: "{{ $labels.instance }} uses over 90 % of maxclients."
+
+      - alert: CapstanManyScripts
+        expr: kvstore_problem{problem="many-scripts"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} stores over 10,000 scripts."
 
       - alert: CapstanCertificateExpiring
         expr: kvstore_problem{problem="certificate-expiring"} == 1

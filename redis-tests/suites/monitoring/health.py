@@ -32,6 +32,7 @@ from suites.storage.full_disks import SMALL, fill as fill_disk, free, small_disk
 from suites.upgrading.released_data import unpack
 
 HEAVY = [
+    "scripts_that_pile_up",
     "losing_both_peers",
     "a_node_with_another_secret",
     "a_node_with_a_foreign_certificate",
@@ -320,6 +321,31 @@ def test_certificates(context):
     expect_end(server, "certificate-expiring")
     configure(server, "health-min-certificate-days", 40)
     assert "CN=issuer" in problems(server)["certificate-expiring"]["message"]
+
+
+def test_impossible_quorums_of_logins_and_rules(context):
+    cluster = context.cluster(3, QUIET)
+    wait_until_upgraded(cluster)
+    for node, most in ((cluster.nodes[0], 3), (context.server(QUIET), 1)):
+        for text, *command, value in (("login app", "ACL", "SETUSER", "app", "on", "consistency=eventual,w=%d"),
+                                      ("consistency rule", "CONFIG", "SET", "consistency", "k* eventual r=%d"),
+                                      ("default level", "CONFIG", "SET", "consistency", "strong w=%d")):
+            assert not node.call(*command, value % (most + 1)).is_error
+            assert text in problems(node, "LOCAL")["quorum-impossible"]["message"]
+            assert not node.call(*command, value % most).is_error
+            assert "quorum-impossible" not in problems(node, "LOCAL")
+        assert node.call("CONSISTENCY", "EVENTUAL", "R", most + 1, "GET", "k").is_error
+        assert node.call("CONSISTENCY", "STRONG", "W", most + 1, "SET", "k", 1).is_error
+
+
+def test_scripts_that_pile_up(context):
+    context.require_capstan()
+    server = context.server(QUIET)
+    with server.connect() as client:
+        client.pipeline([["EVAL", f"return {number}", 0] for number in range(10_001)])
+    expect_problem(context, server, "many-scripts", "scripts are stored")
+    server.call("SCRIPT", "FLUSH")
+    expect_end(server, "many-scripts")
 
 
 def test_nodes_that_disagree(context):

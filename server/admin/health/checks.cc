@@ -136,17 +136,44 @@ void find_too_few_replicas(const Facts& facts, Findings& findings) {
   }
 }
 
-// With `sloppy yes`, hints on other nodes count towards W.
-void find_impossible_quorums(const Facts& facts, Findings& findings) {
-  const Settings& settings = *facts.settings;
+// With `sloppy yes`, hints on other nodes count towards the W of a weak write.
+bool exceeds_replicas(const Facts& facts, const BasicConsistency& level, size_t replicas) {
   const auto exceeds = [](const Quorum& quorum, size_t most) {
     return quorum.kind == Quorum::Kind::kNumber && quorum.number > most;
   };
-  if (!facts.map) return;
-  for (const auto& [id, shard] : facts.map->shards) {
-    if (exceeds(settings.eventual_read_quorum, shard.replicas.size()) ||
-        exceeds(settings.eventual_write_quorum, settings.sloppy ? facts.map->nodes.size() : shard.replicas.size()))
-      report_own(facts, findings, "has a default EVENTUAL quorum above the replicas of {shards}", id);
+  const bool counts_hints = facts.map && facts.settings->sloppy && level.level != Level::kStrong;
+  return exceeds(level.read, replicas) || exceeds(level.write, counts_hints ? facts.map->nodes.size() : replicas);
+}
+
+// Names the first setting whose quorum needs more replicas, or returns nothing.
+std::string impossible_quorum(const Facts& facts, size_t replicas) {
+  const Settings& settings = *facts.settings;
+  BasicConsistency defaults{Level::kEventual};
+  defaults.write = settings.eventual_write_quorum;
+  defaults.read = settings.eventual_read_quorum;
+  if (facts.map && exceeds_replicas(facts, defaults, replicas)) return "a default EVENTUAL quorum";
+  if (exceeds_replicas(facts, settings.levels.fallback(), replicas)) return "a default level with a quorum";
+  for (const LevelPolicy::Rule& rule : settings.levels.patterns()) {
+    if (exceeds_replicas(facts, rule.consistency, replicas)) return "a consistency rule with a quorum";
+  }
+  for (const auto& [user, level] : facts.login_levels) {
+    if (exceeds_replicas(facts, level, replicas)) return "the login " + absl::CHexEscape(user) + " with a quorum";
+  }
+  return {};
+}
+
+void find_impossible_quorums(const Facts& facts, Findings& findings) {
+  std::map<size_t, std::vector<ShardId>> by_replicas;
+  if (facts.map) {
+    for (const auto& [id, shard] : facts.map->shards) by_replicas[shard.replicas.size()].push_back(id);
+  } else if (!facts.settings->cluster) {
+    for (const ReplicaFacts& replica : facts.replicas) by_replicas[1].push_back(replica.shard);
+  }
+  for (const auto& [replicas, shards] : by_replicas) {
+    const std::string setting = impossible_quorum(facts, replicas);
+    if (setting.empty()) continue;
+    for (const ShardId id : shards)
+      report_own(facts, findings, "has " + setting + " above the replicas of {shards}", id);
   }
 }
 
@@ -371,6 +398,15 @@ void find_many_connections(const Facts& facts, Findings& findings) {
     report_own(facts, findings, StrCat("uses ", facts.clients, " of ", limit, " connections"));
 }
 
+// Every shard stores every script.
+void find_many_scripts(const Facts& facts, Findings& findings) {
+  constexpr uint64_t kManyScripts = 10'000;
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.scripts > kManyScripts)
+      report_replicated(replica, findings, "", StrCat("over ", kManyScripts, " scripts are stored"));
+  }
+}
+
 void find_overload(const Facts& facts, Findings& findings) {
   if (on_any_worker(facts, &WorkerFacts::is_overloaded)) report_own(facts, findings, "answers writes with OVERLOADED");
 }
@@ -442,7 +478,7 @@ constexpr Check kChecks[] = {
      "Delete keys, raise maxmemory, or choose an allkeys policy."},
     {"too-few-replicas", kCritical, find_too_few_replicas, "Bring back the replicas, or lower min-replicas-to-write."},
     {"quorum-impossible", kCritical, find_impossible_quorums,
-     "Lower eventual-read-quorum or eventual-write-quorum, or add replicas."},
+     "Add replicas, or lower the quorum: see ACL LIST and CONFIG GET consistency eventual-*-quorum."},
     {"overloaded", kCritical, find_overload,
      "Write more slowly, use a faster disk, or reconnect the node to its peers."},
     {"transaction-in-doubt", kCritical, find_doubtful_transactions,
@@ -484,6 +520,8 @@ constexpr Check kChecks[] = {
     {"disk-slow", kWarning, find_slow_disk, "Check the device and its other users, or replace the node."},
     {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
     {"connections-near-limit", kWarning, find_many_connections, "Raise maxclients, or close idle connections."},
+    {"many-scripts", kWarning, find_many_scripts,
+     "Pass varying values to EVAL as arguments, not in the script's text. Then run SCRIPT FLUSH."},
     {"certificate-expiring", kWarning, find_certificates<false>, kCertificateRemedy},
 };
 

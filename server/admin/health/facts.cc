@@ -40,7 +40,7 @@ WorkerFacts worker_facts(Worker& worker) {
     facts.lacks_files |= is_deleted(worker, "shards/" + std::to_string(shard->id()) + "/data.mdb");
     facts.replicas.push_back({shard->id(), leads, shard->stats(), shard->feed_stats(), shard->feed_control(),
                               backup::applied_imports(shard->keyspace(), wall_ms()), shard->is_out_of_memory(),
-                              shard->lacks_min_replicas()});
+                              shard->lacks_min_replicas(), shard->keyspace().slots().keys(kScriptDatabase)});
   }
   return facts;
 }
@@ -91,6 +91,7 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
   }
   for (const auto& [name, user] : worker.host().access().users()) {
     const bool is_open = user->enabled() && user->nopass();
+    if (user->enabled() && user->level() != nullptr) facts.login_levels.emplace(name, *user->level());
     facts.is_any_user_open |= is_open;
     facts.is_default_user_open |= is_open && name == acl::kDefaultUser;
   }

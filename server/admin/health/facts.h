@@ -24,6 +24,7 @@ struct ReplicaFacts {
   std::vector<rdb::UnfinishedImport> imports;
   bool is_out_of_memory = false;
   bool lacks_min_replicas = false;
+  uint64_t scripts = 0;
 };
 
 struct WorkerFacts {
@@ -56,6 +57,7 @@ struct Facts {
   std::optional<cluster::SlotTransfer> transfer;
   bool is_default_user_open = false;  // it is enabled, and needs no password
   bool is_any_user_open = false;
+  std::map<std::string, BasicConsistency> login_levels;  // by enabled user
 
   // --- in a cluster
   cluster::MapSnapshot map;                     // nullptr before the bootstrap
