@@ -87,6 +87,12 @@ def test_a_failover_of_the_source_fails_the_cut_over(context):
     assert run_import(context, target, "--from", address(replica), "--replace")["imported"] == 1
 
 
+def test_an_unsynced_append_only_file_is_not_durable(context):
+    target = context.reference_server({"appendonly": "yes", "appendfsync": "no"})
+    report = run_export(context, context.server(), target)
+    assert report["ok"] and not report["durable"] and "appendfsync no" in report["warnings"][0]
+
+
 def test_the_result_survives_a_crash(context):
     source = context.server()
     run_all(source, sessions(3))

@@ -34,7 +34,11 @@ Durability await_append_only_file(ServerConnection& server) {
            (monotonic_ms() >= synced_ms && info["aof_pending_bio_fsync"] != "1" && has_no_child(info));
   });
   if (last["aof_last_write_status"] != "ok") throw std::runtime_error("the target cannot write its append-only file");
-  return {true};
+  const std::optional<Json> policy = server.try_call({"CONFIG", "GET", "appendfsync"});
+  if (!policy || policy->size() != 2)
+    return {true, "the export cannot read the target's appendfsync, and assumes everysec or always"};
+  if (policy->at(1) != "no") return {true};
+  return {false, "the target has appendfsync no, so a power failure may lose exported data. Run sync on its machine"};
 }
 
 // A snapshot that is running began too early. Returns false if the user may not start another.
