@@ -2,6 +2,7 @@
 
 #include "server/acl/users.h"
 #include "server/client/client_host.h"
+#include "server/client/login_error.h"
 
 namespace capstan {
 namespace {
@@ -119,7 +120,7 @@ bool AccessControl::authenticate(Call& call, std::string_view name, std::string_
   const acl::Denial denial{acl::Denial::Reason::kAuthentication, call.spec, call.args[0]};
   log(denial, acl_context_of(session), name, session.connection.describe());
   host_.shared().audit().failed_login({std::string(name), AuditLog::actor_of(session).address});
-  reply_error(call, denial.client_error());
+  reply_error(call, login_error(host_, denial.client_error()));
   return false;
 }
 

@@ -5,6 +5,7 @@
 #include "server/acl/user.h"
 #include "server/admin/commands/cluster/presentation.h"
 #include "server/client/client_name.h"
+#include "server/client/login_error.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
@@ -55,9 +56,9 @@ Outcome auth(Call& call) {
   const bool with_user = call.args.size() == 3;
   AccessControl& access = call.session->host.access();
   if (!with_user && access.default_user(*call.session).nopass()) {
-    return reply_error(call,
-                       "ERR AUTH <password> called without any password configured for the default user. Are you "
-                       "sure your configuration is correct?");
+    return reply_error(call, login_error(call.session->host,
+                                         "ERR AUTH <password> called without any password configured for the default "
+                                         "user. Are you sure your configuration is correct?"));
   }
   if (access.authenticate(call, with_user ? call.args[1] : acl::kDefaultUser, call.args.back())) call.reply().ok();
   return Outcome::kDone;

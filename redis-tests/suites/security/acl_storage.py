@@ -5,6 +5,7 @@ import hashlib
 import os
 import pathlib
 import random
+import re
 import shutil
 import subprocess
 
@@ -13,6 +14,7 @@ import redis
 
 from testbed.acl_users import accepts, login, ok
 from testbed.cluster import DEADLINE_S
+from testbed.entry_tree import ROOT
 from testbed.harness import ServerFailed, free_port, wait_for
 from testbed.resp import Closed, Connection
 
@@ -40,6 +42,21 @@ def test_user_lines_and_config_rewrite(context):
     path.write_text(path.read_text().replace("user new", "user edited"))
     server.crash()
     assert accepts(server, "edited") and server.call("ACL", "USERS").plain() == [b"default", b"edited"]
+
+
+def test_redis_takes_the_users_as_the_manual_says(context):
+    context.require_capstan()
+    server = context.server()
+    ok(server, "ACL SETUSER app on >secret ~* +@all -kv.delete -rdb.scan -resolve -siblings consistency=eventual,w=1")
+    ok(server, "ACL SETUSER tool on >secret +capstan|nodes +consistency +version +waitsettled (+info +changefeed)")
+    path = pathlib.Path(server.root, "users.acl")
+    path.write_bytes(b"\n".join(server.call("ACL", "LIST").plain()))
+    (command,) = re.findall(r"^sed .* users.acl$", pathlib.Path(ROOT, "docs/security.md").read_text(), re.MULTILINE)
+    subprocess.run(command, shell=True, cwd=server.root, check=True)
+    target = context.reference_server({"aclfile": path})
+    with login(target, "app") as app, login(target, "tool") as tool:
+        ok(app, "SET k v")
+        assert tool.call("GET", "k").is_error and not tool.call("INFO").is_error
 
 
 def test_rewrite_does_not_bring_back_users_of_other_sources(context):
@@ -212,6 +229,8 @@ def test_isolated_and_emptied_nodes_stay_closed(context):
     with n3.start().connect() as early:
         early.send_raw(b"PING\r\nSET unchecked 1\r\nACL SETUSER unchecked on >secret\r\n")
         assert early.read().value == b"PONG"
+        for line in ("AUTH admin secret", "HELLO 3 AUTH admin secret", "AUTH secret"):
+            assert n3.call(*line.split()).raw.startswith(b"-LOADING"), line
         n1.start()
         n2.start()
         assert early.is_closed(DEADLINE_S)
@@ -219,7 +238,7 @@ def test_isolated_and_emptied_nodes_stay_closed(context):
     with login(n3, "admin") as client:
         wait_for(lambda: not client.call("ACL", "SETUSER", "late").is_error, "users can change", DEADLINE_S)
         wait_for(lambda: client.call("EXISTS", "unchecked").value == 0, "the write was dropped", DEADLINE_S)
-    assert not accepts(n3, "unchecked")
+    assert n3.call("AUTH", "unchecked", "secret").raw.startswith(b"-WRONGPASS")
 
 
 def test_a_deleted_user_cannot_return_through_a_node_that_was_down(context):
