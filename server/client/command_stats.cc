@@ -1,6 +1,7 @@
 #include "server/client/command_stats.h"
 
 #include "base/clock.h"
+#include "server/process/error_table.h"
 
 namespace capstan {
 namespace {
@@ -29,7 +30,7 @@ void CommandStats::set_size_thresholds(int64_t request, int64_t reply) {
 void CommandStats::count_error(std::string_view reply) {
   counters_.error_replies.add();
   const std::string_view code = reply.substr(1, std::min(reply.find_first_of(" \r"), reply.size()) - 1);
-  if (code == "OVERLOADED") last_overload_ms_ = monotonic_ms();
+  if (classify_reply(reply).reason == ErrorClass::Reason::kOverload) last_overload_ms_ = monotonic_ms();
   const auto known = errors_.find(code);
   if (known != errors_.end()) {
     ++known->second;

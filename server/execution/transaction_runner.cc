@@ -86,11 +86,12 @@ CommandResult TransactionRunner::run() {
 }
 
 // Nothing took effect. With an ID the error is remembered, so that a late copy of the request does not run either.
-// A full disk is the exception: the client repeats the request when there is space.
+// A refusal, such as that of a full disk, is the exception: the client repeats the request later.
 CommandResult TransactionRunner::fail(const std::string& error) {
   const auto refuse = [&] { refuse_task(task_, out_, error); };
   discard_replies();
-  if (task_.consistency.id && error != kDiskFullError && shard_transaction_.begin(host_.turn.now_ms(), true)) {
+  if (task_.consistency.id && !is_refusal_reply(encode_error(error)) &&
+      shard_transaction_.begin(host_.turn.now_ms(), true)) {
     run_checked(0, refuse);
     if (Result<CommandResult> result = shard_transaction_.commit(); result && result->replied())
       return std::move(*result);
@@ -154,10 +155,9 @@ void TransactionRunner::run_checked(uint32_t flags, absl::FunctionRef<void()> ev
       return out_.append(objection->first_reply->reply);
     }
     refuse_task(task_, out_, objection->error);
-    if (!objection->is_result) return;
-  } else {
-    evaluate();
+    return;
   }
+  evaluate();
   // Earlier releases cannot read a remembered refusal.
   if (request.id == nullptr ||
       (transaction_.refused && !supports(shard_.protocol_version(), Capability::kRememberedRefusals)))

@@ -90,7 +90,7 @@ Words KeyOperation::command() const {
 std::optional<ApiResult> KeyOperation::failure(const Json& reply) const {
   if (is_error(reply)) {
     ApiResult error = api_error(reply);
-    if (error.body["code"] == "CONFLICT")
+    if (classify_error(error_text(reply)).reason == ErrorClass::Reason::kConflict)
       error.body["error"] = "concurrent values: list and resolve them at /siblings/{key}";
     return error;
   }

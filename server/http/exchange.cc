@@ -44,15 +44,15 @@ ApiResult api_error(int status, std::string_view code, std::string_view message,
 
 ApiResult api_error(const Json& reply) {
   std::string_view text = error_text(reply);
-  if (text.starts_with(kExecAbortPrefix) && text.substr(kExecAbortPrefix.size()).starts_with("NOREPLICAS"))
-    text.remove_prefix(kExecAbortPrefix.size());
+  if (classify_error(without_exec_abort(text)).is_unavailability()) text = without_exec_abort(text);
   const std::string_view code = text.substr(0, text.find(' '));
   const std::string_view message = text.substr(std::min(code.size() + 1, text.size()));
   const ErrorClass& error = classify_error(text);
   const int status = error.http_status;
   const Json applied =
       error.effect == ErrorClass::Effect::kUnknown ? Json() : Json(error.effect == ErrorClass::Effect::kApplied);
-  return api_error(status, status == 400 ? "BAD_REQUEST" : status == 413 ? "TOO_LARGE" : code, message, applied);
+  const bool is_bad_request = status == 400 && error.reason != ErrorClass::Reason::kMissingScript;
+  return api_error(status, is_bad_request ? "BAD_REQUEST" : status == 413 ? "TOO_LARGE" : code, message, applied);
 }
 
 void set_key(Json& object, std::string key) { set_bytes(object, "key", "key_encoding", std::move(key)); }

@@ -67,8 +67,8 @@ const char* stateless_alternative(const CommandSpec& spec, WordViews words) {
 
 ApiResult command_error(const Json& reply) {
   std::string_view text = error_text(reply);
-  const std::string_view cause = text.starts_with(kExecAbortPrefix) ? text.substr(kExecAbortPrefix.size()) : "";
-  if (classify_error(cause).is_temporary_refusal() || cause.starts_with("NOPERM ")) text = cause;
+  const ErrorClass& cause = classify_error(without_exec_abort(text));
+  if (cause.is_temporary_refusal() || cause.reason == ErrorClass::Reason::kPermission) text = without_exec_abort(text);
   ApiResult error = api_error(error_reply(text));
   if (error.status == 503 && !classify_error(text).is_temporary_refusal()) error.status = 400;
   return error;
@@ -114,12 +114,12 @@ void PostedCommand::add_to(Exchange& exchange, const Words& level) const {
 
 // A script keeps the writes before its error, and chooses the error's text. Other commands may fail in one place, after
 // they have changed another shard, node or server.
-bool PostedCommand::may_have_written(const ApiResult& error) const {
+bool PostedCommand::may_have_written(const Json& reply, int status) const {
   if (!permitted_ || (spec_->flags & kReadonly) != 0) return false;
-  const Json& code = error.body.at("code");
-  if (spec_->is(kInvokesScript)) return code != "NOSCRIPT";
+  if (spec_->is(kInvokesScript))
+    return !spec_->is(kNamesScript) || classify_error(error_text(reply)).reason != ErrorClass::Reason::kMissingScript;
   if (spec_->keys.listed != 0) return true;  // MIGRATE
-  return error.status == 503 && (uses_several_shards_ || (spec_->flags & kAdmin) != 0);
+  return status == 503 && (uses_several_shards_ || (spec_->flags & kAdmin) != 0);
 }
 
 ApiResult PostedCommand::take_result(Json& reply) const {
@@ -131,7 +131,7 @@ ApiResult PostedCommand::take_result(Json& reply) const {
   result = command_error(reply);
   const bool applied = result.body.at("applied") == true;
   // A missed quorum describes only one of the shards.
-  if (applied ? result.status == 504 && uses_several_shards_ : may_have_written(result)) {
+  if (applied ? result.status == 504 && uses_several_shards_ : may_have_written(reply, result.status)) {
     result.body["applied"] = nullptr;
     if (result.status == 503) result.status = 504;
   }

@@ -22,7 +22,7 @@ class PostedCommand {
   ApiResult take_result(Json& reply) const;
 
  private:
-  bool may_have_written(const ApiResult& error) const;
+  bool may_have_written(const Json& reply, int status) const;
 
   Words words_;
   Words keys_;

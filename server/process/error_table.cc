@@ -7,30 +7,33 @@ namespace capstan {
 std::span<const ErrorClass> error_table() {
   using Cause = ErrorClass::Cause;
   using Effect = ErrorClass::Effect;
+  using Reason = ErrorClass::Reason;
   static constexpr ErrorClass kErrors[] = {
       {"TRYAGAIN", 503, Cause::kInterrupted, RetryGuard::kUnavailable},
       {"UNCERTAIN", 504, Cause::kInterrupted, RetryGuard::kNone, Effect::kUnknown},
       {"CLUSTERDOWN", 503, Cause::kShardDown, RetryGuard::kUnavailable},
-      {"NOREPLICAS Not enough good replicas", 503, Cause::kReplicas, RetryGuard::kAll},
-      {"NOREPLICAS", 504, Cause::kQuorum, RetryGuard::kAll, Effect::kApplied, " replicas acknowledged"},
+      {"NOREPLICAS Not enough good replicas", 503, Cause::kReplicas, RetryGuard::kAll, Effect::kNone,
+       Reason::kClosedShard},
+      {"NOREPLICAS", 504, Cause::kQuorum, RetryGuard::kAll, Effect::kApplied, Reason::kOther, " replicas acknowledged"},
       {"NOREPLICAS", 503, Cause::kQuorum, RetryGuard::kAll},
       {"STALE", 503, Cause::kReplicas},
-      {"LOADING", 503, Cause::kLoading, RetryGuard::kRefusals},
-      {"READONLY", 503, Cause::kServerState, RetryGuard::kRefusals},
-      {"OVERLOADED", 503, Cause::kServerState},
-      {"MISCONF", 503, Cause::kServerState},
+      {"LOADING", 503, Cause::kLoading, RetryGuard::kRefusals, Effect::kNone, Reason::kClosedShard},
+      {"READONLY", 503, Cause::kServerState, RetryGuard::kRefusals, Effect::kNone, Reason::kClosedShard},
+      {"OVERLOADED", 503, Cause::kServerState, RetryGuard::kNone, Effect::kNone, Reason::kOverload},
+      {"MISCONF", 503, Cause::kServerState, RetryGuard::kNone, Effect::kNone, Reason::kFullDisk},
       {"CORRUPT", 503, Cause::kServerState},
       {"OOM", 503, Cause::kMemory},
       {"BUSY", 503, Cause::kServerState},
       {"ERR the command was executed,", 413, Cause::kRequest, RetryGuard::kNone, Effect::kApplied},
       {"ERR ID: this was executed,", 400, Cause::kRequest, RetryGuard::kNone, Effect::kApplied},
-      {"ERR", 400},
+      {.first_words = "ERR", .http_status = 400, .reason = Reason::kInvalid},
+      {.first_words = "NOSCRIPT", .http_status = 400, .reason = Reason::kMissingScript},
       {"EXECABORT", 400},
       {"NOAUTH", 401},
       {"WRONGPASS", 401},
       {"DENIED", 403},
-      {"NOPERM", 403},
-      {"CONFLICT", 409},
+      {.first_words = "NOPERM", .http_status = 403, .reason = Reason::kPermission},
+      {.first_words = "CONFLICT", .http_status = 409, .reason = Reason::kConflict},
       {"WRONGTYPE", 409},
       {"MISMATCH", 412},
   };
@@ -44,6 +47,16 @@ const ErrorClass& classify_error(std::string_view message) {
     if ((rest.empty() || rest[0] == ' ') && rest.find(row.marker) != std::string_view::npos) return row;
   }
   return kUnlistedError;
+}
+
+std::string_view without_exec_abort(std::string_view message) {
+  return message.starts_with(kExecAbortPrefix) ? message.substr(kExecAbortPrefix.size()) : message;
+}
+
+bool is_refusal_reply(std::string_view replies) {
+  if (!replies.starts_with('-')) return false;
+  const ErrorClass& error = classify_error(without_exec_abort(replies.substr(1, replies.find('\r') - 1)));
+  return error.is_temporary_refusal() || error.reason == ErrorClass::Reason::kMissingScript;
 }
 
 std::string encode_error(std::string_view message) {

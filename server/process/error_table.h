@@ -34,12 +34,24 @@ struct ErrorClass {
     kInterrupted,  // by a change of leader or a lock: an immediate repetition may succeed
   };
   enum class Effect : uint8_t { kNone, kApplied, kUnknown };
+  // Names the errors that some code treats differently from others with the same cause.
+  enum class Reason : uint8_t {
+    kOther,
+    kInvalid,
+    kPermission,
+    kConflict,
+    kMissingScript,
+    kClosedShard,  // it is a standby, is being loaded, or has too few replicas for a write
+    kFullDisk,
+    kOverload,
+  };
 
   std::string_view first_words;  // the code, and more if the code has several meanings
   int http_status = 503;         // proxies and clients retry a 503, so it is only for errors without an effect
   Cause cause = Cause::kRequest;
   RetryGuard retried_from = RetryGuard::kNone;  // kNone: no client retries the error by itself
   Effect effect = Effect::kNone;
+  Reason reason = Reason::kOther;
   std::string_view marker = {};  // further text that the error must contain
 
   bool is_retried(RetryGuard guard) const { return retried_from != RetryGuard::kNone && guard >= retried_from; }
@@ -56,6 +68,11 @@ const ErrorClass& classify_error(std::string_view message);
 inline const ErrorClass& classify_reply(std::string_view reply) {
   return reply.starts_with('-') ? classify_error(reply.substr(1)) : kUnlistedError;
 }
+// Returns the error that has discarded a transaction, or any other message as it is.
+std::string_view without_exec_abort(std::string_view message);
+// Whether the first of these replies refuses a request that may succeed later. A script can return any error after a
+// write, so this alone does not prove that there was no effect.
+bool is_refusal_reply(std::string_view replies);
 
 // Returns the message as a reply, which is the same in RESP2 and RESP3.
 std::string encode_error(std::string_view message);

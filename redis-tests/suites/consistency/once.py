@@ -259,24 +259,13 @@ def test_an_abandoned_request_takes_no_element(context):
 
 def test_a_refused_transaction_stays_refused(context):
     context.require_capstan()
-    server = context.server({"script-time-limit": 100, "maxmemory-policy": "volatile-lru"})
+    server = context.server({"script-time-limit": 100})
     with server.connect() as client:
         spin = ["EVAL", "while redis.call('EXISTS', KEYS[1]) == 0 do end", 1, "stop"]
         first = exec_once(client, "slow", 1, ["INCR", "n"], spin)
         expect_error(first, b"EXECABORT")
         client.call("SET", "stop", 1)
         expect(exec_once(client, "slow", 1, ["INCR", "n"], spin), first.raw)
-
-        client.call("MULTI")
-        client.call("INCR", "n")
-        with server.connect() as other:
-            other.call("CONFIG", "SET", "maxmemory", 1)
-            wait_for(lambda: other.call("SET", "probe", 1).is_error, "memory is short")
-            first = once(client, "full", 1, "EXEC")
-            expect_error(first, b"OOM")
-            other.call("CONFIG", "SET", "maxmemory", 0)
-            wait_for(lambda: not other.call("SET", "probe", 1).is_error, "there is memory again")
-        expect(exec_once(client, "full", 1, ["INCR", "n"]), first.raw)
         assert client.call("GET", "n").is_null
 
 

@@ -54,6 +54,47 @@ def test_a_token_is_free_after_noscript(context):
         assert replies(server, [script] * 2) == [b":1\r\n"] * 2
 
 
+def test_no_refusal_without_an_effect_is_remembered(context):
+    server, api = http_server(context, {"shards": 4, "maxmemory-policy": "volatile-lru"})
+    script = "redis.call('get', KEYS[#KEYS]) return redis.call('incr', KEYS[1])"
+    shapes = [("INCR", "a"), ("MSET", "b", 1, "c", 1), ("EVAL", script, 1, "a"), ("EVAL", script, 2, "b", "c"),
+              ("EVAL", "#!lua\n" + script, 2, "c", "b")]
+    requests = []
+    for n, shape in enumerate(shapes):
+        requests += [[once(n, *shape)], [("CONSISTENCY", "STRONG", "ID", n, 1, *shape)],
+                     [("MULTI",), shape, once(f"block {n}", "EXEC")]]
+    requests.append([once(f"run {n}", "EVAL", script, 1, f"n{n}") for n in range(40)])
+    posts = [("POST /command", {name: value}, {"Idempotency-Key": name})
+             for name, value in (("command", shapes[0]), ("commands", shapes))]
+
+    def limit_memory(limit):
+        server.call("CONFIG", "SET", "maxmemory", limit)
+        wait_for(lambda: all(server.call("SET", key, 1).is_error == bool(limit) for key in "abcd"), "the limit holds")
+
+    def send_all():
+        return [str(replies(server, each)) for each in requests] + [str(api.send(*each).body) for each in posts]
+
+    limit_memory(1)
+    refused = send_all()
+    assert all("OOM" in reply for reply in refused), refused
+    limit_memory(0)
+    first = send_all()
+    assert not any("OOM" in reply or "ERR" in reply for reply in first), first
+    assert send_all() == first
+
+
+def test_a_script_that_writes_is_remembered_whatever_it_returns(context):
+    server, api = http_server(context, {"shards": 4})
+    script = "redis.call('incr', KEYS[1]) return redis.error_reply(ARGV[1])"
+    errors = ["NOSCRIPT No matching script. Please use EVAL.", "OOM no", "READONLY no", "LOADING no", "MISCONF no"]
+    for count, error in enumerate(errors, 1):
+        for keys in (["a"], ["b", "c"], ["c", "b"]):
+            command = once(error + keys[0], "EVAL", script, len(keys), *keys, error)
+            assert [server.call(*command).value.decode() for _ in range(2)] == [error] * 2
+        assert server.call("MGET", "a", "b", "c").plain() == [b"%d" % count] * 3, error
+    assert api.expect(400, "POST /command", {"command": ["EVAL", script, 1, "a", errors[0]]})["applied"] is None
+
+
 def test_a_token_anywhere_in_a_transaction_covers_all_of_it(context):
     server, _ = http_server(context, {"shards": 4})
     block = [("MULTI",), ("INCR", "a"), ("INCR", "b"), ("EXEC",)]

@@ -54,6 +54,11 @@ bool RequestProgram::run(std::span<const std::unique_ptr<SpanningRequest>> reque
 }
 
 bool RequestProgram::remember_ids(std::span<const std::unique_ptr<SpanningRequest>> runs) {
+  // Only a request that runs alone knows whether it had an effect besides its refusal.
+  if (std::ranges::any_of(replies_, is_refusal_reply)) {
+    host_.return_run();
+    return false;
+  }
   size_t first_reply = 0;
   for (const auto& run : runs) {
     remember_replies(*run->task, replies_, first_reply, planner_);
@@ -81,8 +86,11 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
     take_replies(request);
   }
   if (identity.id == nullptr || (task.spanning->tentative && is_nothing_found(request.result.reply))) return true;
-  if (const std::string_view reply = request.result.reply; lacks_script(identity, request.result)) {
-    host_.fail(reply.substr(1, reply.size() - 3));  // the claims must not stay either
+  if (!may_have_effect_ && has_refusal(request.result)) {
+    // MULTI needs the reply of each command, so it commits its claims. They let a repetition run.
+    if (!request.result.refused()) return true;
+    const std::string_view reply = request.result.reply;
+    host_.fail(reply.substr(1, reply.size() - 3));  // drops the claims, because EVAL may follow EVALSHA
     return false;
   }
   if ((task.flags() & kBlocking) != 0 && is_nothing_found(request.result.reply)) {
@@ -92,12 +100,7 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
   }
   OpenBranch* const home = host_.enter_home();
   if (home == nullptr) return false;
-  RememberedReplies replies(home->evaluation());
-  if (refusal_.empty()) {
-    replies.remember(identity, request.result);
-  } else {  // no other shard keeps a write: see TransactionAttempt::commit()
-    replies.remember_unless_refused(identity, request.result);
-  }
+  RememberedReplies(home->evaluation()).remember(identity, request.result);
   return true;
 }
 
@@ -233,7 +236,7 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
   }
   task.for_each_command([&](const CommandSpec& spec, Database, auto) {
     // A script may return any error, so its calls count instead. Those of a run's script may have run in a branch.
-    if (header_.is_run || !spec.is(kInvokesScript)) note_reply(replies_.front());
+    if (header_.is_run || !spec.is(kInvokesScript)) note_reply(spec, replies_.front());
     const bool fits = result.reply.size() + replies_.front().size() <= task.max_reply_bytes;
     result.reply += fits ? std::string_view(replies_.front()) : kReplyOverLimit;
     all_fit &= fits && replies_.front() != kReplyOverLimit;
@@ -243,8 +246,10 @@ bool RequestProgram::take_replies(SpanningRequest& request) {
   return all_fit;
 }
 
-void RequestProgram::note_reply(std::string_view reply) {
-  if (is_state_refusal(reply) && !is_mutant(TransactionMutant::kCommitsBesideRefusal))
+void RequestProgram::note_reply(const CommandSpec& spec, std::string_view reply) {
+  may_have_effect_ |= ((spec.flags & kWrite) != 0 || is_publication(spec)) && !is_refusal_reply(reply);
+  if (classify_reply(reply).reason == ErrorClass::Reason::kClosedShard &&
+      !is_mutant(TransactionMutant::kCommitsBesideRefusal))
     refusal_ = reply.substr(1, reply.size() - 3);
 }
 
@@ -266,7 +271,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   const auto run_command = [&](Call& inner) {
     const size_t reply_start = inner.reply().position();
     const Outcome outcome = call_from_script(script, inner, command.position);
-    if (outcome == Outcome::kDone) note_reply(inner.reply().out().view().substr(reply_start));
+    if (outcome == Outcome::kDone) note_reply(*inner.spec, inner.reply().out().view().substr(reply_start));
     return outcome;
   };
   const auto pause = [&] { return script.while_paused([this] { return host_.yield(); }); };
@@ -278,7 +283,8 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
   // An earlier EVAL may have stored the script only in the shard of its keys so far.
   OpenBranch* const after = host_.enter_home();
   if (after != nullptr && header_.is_run &&
-      (reply.starts_with("-NOSCRIPT ") || !RunLimits::admits(after->evaluation().events())))
+      (classify_reply(reply).reason == ErrorClass::Reason::kMissingScript ||
+       !RunLimits::admits(after->evaluation().events())))
     host_.return_run();
   return host_.enter_home() != nullptr;
 }

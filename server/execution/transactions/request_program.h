@@ -65,7 +65,7 @@ class RequestProgram {
   void collect_events(uint32_t position);
   bool remember_ids(std::span<const std::unique_ptr<SpanningRequest>> runs);
   bool take_replies(SpanningRequest& request);
-  void note_reply(std::string_view reply);
+  void note_reply(const CommandSpec& spec, std::string_view reply);
 
   ProgramHost& host_;
   TurnContext& turn_;
@@ -79,6 +79,7 @@ class RequestProgram {
   std::deque<std::string> replies_;       // of the commands that were started, in order
   SpanningRequest* converted_ = nullptr;  // the request, if this is its first conversion to a transaction
   bool has_written_ = false;
+  bool may_have_effect_ = false;  // a command that writes or publishes was not refused
   std::string refusal_;
 };
 

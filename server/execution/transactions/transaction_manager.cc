@@ -44,11 +44,6 @@ void mark_unconfirmed_writes(SpanningRequest& run, const Coordinator& coordinato
   });
 }
 
-// Such an error is the request's result. After any other, a client with an ID sends the request again.
-bool is_final_error(std::string_view error) {
-  return classify_error(error).cause == ErrorClass::Cause::kMemory || error.starts_with("ERR ");
-}
-
 }  // namespace
 
 TransactionManager::TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues,
@@ -343,8 +338,10 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   // A read writes at most the removal of an expired key.
   if (ending == Ending::kRetry || (ending == Ending::kUncertain && !request->writes && !task.consistency.id))
     return retry(std::move(request));
-  const bool final = ending == Ending::kFailed && is_final_error(coordinator.error());
-  const bool discarded = final || coordinator.error() == kNoReplicasError;
+  // A final error is the request's result. After any other, a client with an ID sends the request again.
+  const ErrorClass& kind = classify_error(coordinator.error());
+  const bool final = ending == Ending::kFailed && kind.reason == ErrorClass::Reason::kInvalid;
+  const bool discarded = final || kind.cause == ErrorClass::Cause::kMemory || coordinator.error() == kNoReplicasError;
   std::string error(discarded && task.as<Transaction>() != nullptr ? kExecAbortPrefix : "");
   error += coordinator.error();
   // The cause may lie with another request of the batch.

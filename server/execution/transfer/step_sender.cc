@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "server/process/error_table.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -28,7 +29,7 @@ void StepSender::receive(std::string_view bytes, OnReply& on_reply) {
   constexpr int64_t kLogIntervalMs = 1000;
   const int64_t now_ms = monotonic_ms();
   awaited_ = 0;
-  found_full_disk_ = bytes.starts_with("-MISCONF");
+  found_full_disk_ = classify_reply(bytes).reason == ErrorClass::Reason::kFullDisk;
   busy_ms_ += now_ms - sent_ms_;
   std::optional<TransferReply> reply = TransferReply::decode(bytes);
   const std::string problem = reply ? reply->obstacle : std::string(bytes.substr(1, bytes.find('\r') - 1));

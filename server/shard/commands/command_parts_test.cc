@@ -220,7 +220,7 @@ BOOST_FIXTURE_TEST_CASE(checks_answer_a_repetition_before_they_look_at_memory, S
   BOOST_TEST(objection(kAtCommand, {"incr", "a"}, &before) == "repeat :1\r\n");
   BOOST_TEST(objection(kAtCommand, {"del", "a"}) == "none");
   BOOST_TEST(shard.run({"incr", "a"}, &after).starts_with("-OOM"));
-  BOOST_TEST(objection(kAtCommand, {"incr", "a"}, &after).starts_with("repeat -OOM"));
+  BOOST_TEST(objection(kAtCommand, {"incr", "a"}, &after).starts_with("OOM"));
   ShardTransaction transaction(parts, Level::kStrong);
   BOOST_REQUIRE(transaction.begin(kNow, true).ok());
   BOOST_TEST(transaction.check(kDenyOom, {}).value().error.starts_with(kExecAbortPrefix));

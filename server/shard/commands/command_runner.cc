@@ -140,10 +140,9 @@ TaskOutcome CommandRunner::read_at_follower(Call& call) {
   if (const std::optional<Objection> objection = parts_.checks.check(kAtCommand, request)) {
     if (objection->outcome != Outcome::kDone) return suspend(call, level, objection->outcome);
     reply_objection(call, *objection);
-    if (!objection->is_result) return parts_.records.finish(record);
-  } else if (const Outcome outcome = evaluate(call, record); outcome != Outcome::kDone) {
-    return suspend(call, level, outcome);
+    return parts_.records.finish(record);
   }
+  if (const Outcome outcome = evaluate(call, record); outcome != Outcome::kDone) return suspend(call, level, outcome);
   CommandResult result = conclude(call, record, reply_start, can_wait);
   if (record.from_feed && !record.by_write && !parts_.shard.member) hold_until_synced(result, *parts_.shard.journal);
   return result;

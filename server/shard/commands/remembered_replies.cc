@@ -4,26 +4,28 @@
 #include <utility>
 
 #include "base/check.h"
+#include "server/process/error_table.h"
 #include "server/table/run_command.h"
 
 namespace capstan {
 namespace {
 
-bool has_state_refusal(const Remembered& result) {
-  const auto begins_refusal = [&](size_t at) { return is_state_refusal(std::string_view(result.reply).substr(at)); };
-  return begins_refusal(0) || std::ranges::any_of(result.reply_ends, begins_refusal);
-}
-
 // EVAL stores its script even if that fails, and an expired token is removed.
 bool has_effect(Evaluation& evaluation) {
   const Record& record = evaluation.effects().record();
-  return !evaluation.events().empty() || !record.clears.empty() ||
+  const auto is_message = [](const Event& event) { return event.event_class >= EventClass::kMessage; };
+  return std::ranges::any_of(evaluation.events(), is_message) || !record.clears.empty() ||
          std::ranges::any_of(record.keys, [](const KeyEffect& key) {
            return key.database != kScriptDatabase && key.database != kSessionDatabase;
          });
 }
 
 }  // namespace
+
+bool has_refusal(const Remembered& result) {
+  const auto begins_refusal = [&](size_t at) { return is_refusal_reply(std::string_view(result.reply).substr(at)); };
+  return begins_refusal(0) || std::ranges::any_of(result.reply_ends, begins_refusal);
+}
 
 RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& request) try {
   const StringRead stored = evaluation_.strings().get(KeyRef(kSessionDatabase, request.id->client));
@@ -52,8 +54,7 @@ void RememberedReplies::merge(std::string_view client, std::string_view encoded)
 }
 
 void RememberedReplies::remember_unless_refused(const RequestIdentity& request, Remembered reply) {
-  if ((!has_state_refusal(reply) && !lacks_script(request, reply)) || has_effect(evaluation_))
-    remember(request, std::move(reply));
+  if (!has_refusal(reply) || has_effect(evaluation_)) remember(request, std::move(reply));
 }
 
 void RememberedReplies::remember(const RequestIdentity& request, Remembered reply) {

@@ -19,19 +19,11 @@ struct RequestIdentity {
 // A transaction's reply is stored at its home shard. The other shards of its keys remember this instead.
 inline constexpr std::string_view kClaimedReply = "-ERR another shard has the reply to the request with this ID\r\n";
 
-// Whether a shard has refused a command because it is a standby, is being loaded, or has too few replicas.
-inline bool is_state_refusal(std::string_view reply) {
-  return reply.starts_with("-READONLY ") || reply.starts_with("-LOADING ") || reply.starts_with("-NOREPLICAS ");
-}
+// Whether the request, or one command of its transaction, was answered with a refusal. See is_refusal_reply().
+bool has_refusal(const Remembered& result);
 
 // What a request's hash starts from. The hash of an ID leaves the database out, as in the stored ones.
 inline uint64_t hash_seed(const RequestId& id, Database database) { return id.is_token() ? database : 0; }
-
-// Libraries send the script after this error, with the same token.
-inline bool lacks_script(const RequestIdentity& request, const Remembered& result) {
-  return request.id->is_token() && result.reply_ends.empty() &&
-         result.reply.starts_with("-NOSCRIPT No matching script");
-}
 
 class RememberedReplies {
  public:
@@ -58,7 +50,7 @@ class RememberedReplies {
   Recall recall(const RequestIdentity& request);
   // Fills in the serial, the hash and the protocol of `reply`.
   void remember(const RequestIdentity& request, Remembered reply);
-  // Remembers no refusal that had no effect, so that a repetition runs. Precondition: no other shard keeps a write.
+  // Remembers no refusal that had no effect, so that a repetition runs. Precondition: the request uses one shard.
   void remember_unless_refused(const RequestIdentity& request, Remembered reply);
   // Takes over what another shard remembers of a client, unless this one knows more.
   void merge(std::string_view client, std::string_view encoded);

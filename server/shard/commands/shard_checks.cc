@@ -96,7 +96,7 @@ std::optional<Objection> OutOfMemory::object(const Context&, const CheckedReques
   if (request.branch) return refuse_with(request.branch->denies_oom ? kOutOfMemoryError : "");
   if (!request.has(kDenyOom)) return std::nullopt;
   std::string error(request.call == nullptr ? kExecAbortPrefix : "");
-  return Objection{.error = error.append(kOutOfMemoryError), .is_result = true};
+  return refuse_with(error.append(kOutOfMemoryError));
 }
 
 std::optional<Objection> TooFewReplicas::object(const Context&, const CheckedRequest& request) {

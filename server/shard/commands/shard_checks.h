@@ -49,8 +49,6 @@ struct Objection {
   Outcome outcome = Outcome::kDone;
   std::string error = {};
   std::optional<Remembered> first_reply = {};
-  // STRONG ID remembers the error as the request's result.
-  bool is_result = false;
 };
 
 // Each check names its points, and has two functions. active() is a cheap test that is false in normal operation. Only

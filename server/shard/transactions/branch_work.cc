@@ -7,6 +7,7 @@
 
 #include "base/check.h"
 #include "server/eval/bulk_writer.h"
+#include "server/process/error_table.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -112,9 +113,10 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
   const Outcome outcome = is_request ? run_request_of_run(open, call, sent, parts_.shard.id)
                                      : run_in_branch(open, call, sent, parts_.shard.id);
   if (open.evaluation().damage() == Damage::kInWrite) return fail(kCorruptError);
-  // An earlier EVAL of the run may have stored the script in another shard.
   const bool is_repeated_id = sent.spec == &kClaimNewId && out_.view().starts_with('-');
-  if (outcome == Outcome::kWait || is_repeated_id || (is_request && out_.view().starts_with("-NOSCRIPT ")))
+  // An earlier EVAL of the run may have stored the script in another shard.
+  const bool lacks_script = is_request && classify_reply(out_.view()).reason == ErrorClass::Reason::kMissingScript;
+  if (outcome == Outcome::kWait || is_repeated_id || lacks_script)
     return header_.is_run ? fail(BranchReply{BranchReply::Status::kReturned}) : fail();
   if (outcome == Outcome::kFetch) out_.clear();
   if (outcome != Outcome::kAgain) {

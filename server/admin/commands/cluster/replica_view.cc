@@ -3,6 +3,7 @@
 #include "resp/reply.h"
 #include "server/client/client_host.h"
 #include "server/client/shard_calls.h"
+#include "server/process/error_table.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -31,7 +32,7 @@ void write_replica_view(resp::Writer& writer, std::string_view node, bool failed
     value.is_error() ? writer.null() : writer.raw(value.bytes);
   };
   const resp::Reply first = next_view_reply(replies);
-  failed |= first.is_error() && !first.text.starts_with("CONFLICT");
+  failed |= first.is_error() && classify_error(first.text).reason != ErrorClass::Reason::kConflict;
   writer.map(7);
   writer.bulk("node");
   writer.bulk(node);

@@ -148,8 +148,8 @@ void ShapeWorkload::note_reply(Request& request, const std::string& reply) {
     request.result = error.empty() && !found_nothing ? Result::kApplied : Result::kRefused;
     acknowledged_ += request.result == Result::kApplied ? 1 : 0;
   }
-  // An ID remembers OOM. The repetition of a WATCH would be another request.
-  if (request.has_id() && kind.cause > ErrorClass::Cause::kMemory && request.shape->name != "watch")
+  // The repetition of a WATCH would be another request.
+  if (request.has_id() && kind.cause != ErrorClass::Cause::kRequest && request.shape->name != "watch")
     repeated_.push_back(&request);
 }
 
