@@ -134,9 +134,6 @@ Exchange post_batch(ApiCall& call) {
   }
   require_commands(call.session, plan);
   const Words level = take_level(call, keys);
-  // After a refused MULTI, the operations would run one by one.
-  if (!idempotency_key(call).empty() && !supports(host.turn().protocol_version(), Capability::kTokens))
-    throw Refusal("Idempotency-Key is not available until all nodes are upgraded to protocol version 6");
   Exchange exchange;
   for (const std::vector<size_t>& indexes : plan.transactions) {
     exchange.add({"MULTI"}, level);

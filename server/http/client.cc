@@ -3,6 +3,7 @@
 #include <absl/strings/escaping.h>
 
 #include "server/http/browser_guard.h"
+#include "server/http/idempotency.h"
 #include "server/process/log.h"
 #include "server/process/text.h"
 #include "server/table/reply_limit.h"
@@ -112,6 +113,8 @@ void Client::begin_trace() {
 
 void Client::run(Exchange exchange) {
   exchange_ = std::move(exchange);
+  if (exchange_.header.name != nullptr) header_ = exchange_.header;
+  if (!exchange_.claim.shards.empty()) return claim_key();
   decoded_bytes_ = 0;
   if (span_) host_.set_flag(kTraceNext, true);
   if (exchange_.may_block) {
@@ -120,6 +123,16 @@ void Client::run(Exchange exchange) {
     });
   }
   exchange_.command_count == 0 ? finish_exchange() : connection_->process(exchange_.commands.view());
+}
+
+void Client::claim_key() {
+  ShardCalls& calls = claims_.emplace(host_, connection_->session.id);
+  size_t index = 0;
+  for (const ShardId shard : exchange_.claim.shards) {
+    calls.send(claim_task(calls, connection_->session, exchange_.claim, shard),
+               [this, at = index++](Task&, std::string_view reply) { replies_[at] = decode_reply(reply); });
+  }
+  calls.when_answered([this] { finish_exchange(); });
 }
 
 void Client::on_replies(std::string_view bytes) {
@@ -164,7 +177,8 @@ void Client::finish_exchange() try {
   respond(api_error(500, "INTERNAL", "a command gave an unexpected reply", nullptr).response());
 }
 
-void Client::respond(const Response& response) {
+void Client::respond(Response response) {
+  if (header_.name != nullptr) response.header = std::exchange(header_, {});
   if (const std::unique_ptr<Span> span = std::move(span_)) {
     span->set("http.response.status_code", std::to_string(response.status));
     if (response.status >= 500) span->fail(std::to_string(response.status));

@@ -3,6 +3,7 @@
 #pragma once
 
 #include "resp/reply.h"
+#include "server/client/shard_calls.h"
 #include "server/http/hangup_watch.h"
 #include "server/http/routes.h"
 #include "server/http/transport.h"
@@ -30,11 +31,12 @@ class Client final : public Gateway {
   Exchange endpoint_exchange();
   void begin_trace();
   void run(Exchange exchange);
+  void claim_key();
   // Returns the number of bytes that were complete replies.
   size_t take_replies(std::string_view bytes);
   Json decode_within_limit(std::string_view reply);
   void finish_exchange();
-  void respond(const Response& response);
+  void respond(Response response);
   void reset_session();
 
   ClientHost& host_;
@@ -48,6 +50,8 @@ class Client final : public Gateway {
   Request request_;
   const Route* route_ = nullptr;
   Exchange exchange_;
+  Header header_;
+  std::optional<ShardCalls> claims_;
   resp::ReplyParser reply_parser_;
   resp::OutputBuffer reply_bytes_;
   size_t decoded_bytes_ = 0;

@@ -18,6 +18,9 @@ struct CommandPlan {
   std::vector<Json> expected;  // of each condition
   bool single = false;         // the request has 'command'
   bool atomic = false;
+  RequestLevel level;
+  size_t max_reply_bytes = 0;
+  std::map<size_t, Json> unsent;  // the errors of the commands whose shard did not answer the claim of the key
 };
 
 // Adds the item's position to a refusal.
@@ -59,6 +62,7 @@ CommandPlan take_command_plan(ApiCall& call) {
   take_conditions(call, plan);
   plan.atomic = call.parameters.take_boolean("atomic").value_or(!plan.conditions.empty());
   if (!plan.atomic && !plan.conditions.empty()) throw Refusal("a request with 'if' is always atomic");
+  plan.max_reply_bytes = std::max<size_t>(kMinReplyLimitBytes, call.session.host.settings().http_max_body_bytes);
   return plan;
 }
 
@@ -67,11 +71,20 @@ Words with_keys_of(const std::vector<PostedCommand>& commands, Words words = {})
   return words;
 }
 
+// For an error that came before the commands were sent.
+ApiResult preparation_error(const Json& reply) {
+  ApiResult failure = command_error(reply);
+  failure.body["applied"] = false;
+  if (failure.status == 504) failure.status = 503;
+  return failure;
+}
+
 ApiResult command_results(const CommandPlan& plan, Json& replies) {
   if (plan.single) return plan.commands[0].take_result(replies.at(0));
   ApiResult whole;
-  for (size_t i = 0; i < plan.commands.size(); ++i) {
-    ApiResult result = plan.commands[i].take_result(replies.at(i));
+  for (size_t i = 0, sent = 0; i < plan.commands.size(); ++i) {
+    ApiResult result = plan.unsent.contains(i) ? preparation_error(plan.unsent.at(i))
+                                               : plan.commands[i].take_result(replies.at(sent++));
     result.body["status"] = result.status;
     whole.body["results"].push_back(std::move(result.body));
   }
@@ -88,12 +101,8 @@ ApiResult transaction_results(const CommandPlan& plan, Json& replies) {
 
 // With conditions, the replies end with theirs and MULTI's.
 std::optional<ApiResult> preparation_failure(const CommandPlan& plan, const Json& replies) {
-  if (const auto error = std::find_if(replies.begin(), replies.end(), is_error); error != replies.end()) {
-    ApiResult failure = command_error(*error);
-    failure.body["applied"] = false;
-    if (failure.status == 504) failure.status = 503;
-    return failure;
-  }
+  if (const auto error = std::find_if(replies.begin(), replies.end(), is_error); error != replies.end())
+    return preparation_error(*error);
   for (size_t i = 0; i < plan.expected.size(); ++i) {
     if (replies.at(replies.size() - 1 - plan.expected.size() + i) != plan.expected[i])
       return api_error(412, "MISMATCH", "if[" + std::to_string(i) + "] has another result");
@@ -101,39 +110,79 @@ std::optional<ApiResult> preparation_failure(const CommandPlan& plan, const Json
   return std::nullopt;
 }
 
-Exchange portable_exchange(const ApiCall& call) {
-  Exchange exchange;
-  exchange.form = ReplyForm::kPortable;
-  exchange.max_reply_bytes = std::max<size_t>(kMinReplyLimitBytes, call.session.host.settings().http_max_body_bytes);
-  return exchange;
+Exchange portable_exchange(const CommandPlan& plan) {
+  return {.form = ReplyForm::kPortable, .max_reply_bytes = plan.max_reply_bytes};
+}
+
+KeyCoverage key_coverage(const CommandPlan& plan) {
+  const auto any = [&](auto test) { return std::ranges::any_of(plan.commands, test); };
+  // A repetition would check the conditions against the effects of the first attempt.
+  if (plan.level.key.empty() || !plan.conditions.empty() || !any(&PostedCommand::takes_token))
+    return KeyCoverage::kNone;
+  if (!plan.atomic) return any(std::not_fn(&PostedCommand::takes_token)) ? KeyCoverage::kPart : KeyCoverage::kWhole;
+  const auto needs_shard = [](const PostedCommand& each) { return each.spec().scope != Scope::kConnection; };
+  const auto writes = [&](const PostedCommand& each) { return needs_shard(each) && (each.spec().flags & kWrite) != 0; };
+  const auto publishes = [](const PostedCommand& each) { return is_publication(each.spec()); };
+  if (any(&PostedCommand::has_own_id) || (any(publishes) && !any(writes)))
+    return KeyCoverage::kNone;  // as EXEC demands
+  const auto runs_again = [&](const PostedCommand& each) { return !needs_shard(each) && !publishes(each); };
+  return any(runs_again) ? KeyCoverage::kPart : KeyCoverage::kWhole;
+}
+
+Exchange execution_of(const std::shared_ptr<CommandPlan>& plan) {
+  Exchange execution = portable_exchange(*plan);
+  for (size_t i = 0; i < plan->commands.size(); ++i) {
+    std::string token = !plan->atomic && plan->commands[i].takes_token() ? plan->level.key : "";
+    // Each command needs a token of its own. No header has a line break.
+    if (!token.empty() && !plan->single) token += '\n' + std::to_string(i);
+    if (!plan->unsent.contains(i)) plan->commands[i].add_to(execution, plan->level, token);
+  }
+  if (plan->atomic) execution.add({"EXEC"}, plan->level.prefix(plan->level.key));
+  execution.must_respond = true;
+  execution.respond = [plan](Json& replies) {
+    return (plan->atomic ? transaction_results(*plan, replies) : command_results(*plan, replies)).response();
+  };
+  return execution;
+}
+
+// An unavailable shard fails only its own commands, and they do not wait for it a second time.
+Exchange after_claiming_key(const std::shared_ptr<CommandPlan>& plan, Exchange execution) {
+  Exchange claiming{.claim = {.key = plan->level.key, .timeout_ms = plan->level.consistency.timeout_ms}};
+  for (const PostedCommand& command : plan->commands) {
+    claiming.claim.digest = command.digest(claiming.claim.digest);
+    if (command.takes_token() && command.is_permitted())
+      claiming.claim.shards.insert(command.shards().begin(), command.shards().end());
+  }
+  claiming.proceed = [plan, shards = claiming.claim.shards, next = std::move(execution)](const Json& replies) mutable {
+    size_t index = 0;
+    for (const ShardId shard : shards) {
+      const Json& reply = replies.at(index++);
+      if (!is_error(reply)) continue;
+      const ErrorClass& error = classify_error(error_text(reply));
+      if (error.cause == ErrorClass::Cause::kRequest) return Exchange::answering(preparation_error(reply).response());
+      for (size_t i = 0; i < plan->commands.size() && error.is_unavailability(); ++i) {
+        if (plan->commands[i].takes_token() && plan->commands[i].shards().contains(shard)) plan->unsent[i] = reply;
+      }
+    }
+    return plan->unsent.empty() ? std::move(next) : execution_of(plan);
+  };
+  return claiming;
 }
 
 }  // namespace
 
 Exchange post_command(ApiCall& call) {
-  const auto plan = std::make_shared<const CommandPlan>(take_command_plan(call));
-  const Words level = take_level(call, with_keys_of(plan->conditions, with_keys_of(plan->commands)));
-  const bool has_token = !idempotency_key(call).empty();
-  // A repetition would check the conditions against the effects of the first attempt.
-  if (has_token && !plan->conditions.empty())
-    throw Refusal("a request with 'if' takes no Idempotency-Key; use a script");
+  const auto plan = std::make_shared<CommandPlan>(take_command_plan(call));
+  RequestLevel& level = plan->level;
+  level = take_request_level(call, with_keys_of(plan->conditions, with_keys_of(plan->commands)));
+  call.coverage = key_coverage(*plan);
+  if (call.coverage == KeyCoverage::kNone) level.key.clear();
+  Exchange execution = execution_of(plan);
+  if (!level.key.empty() && !plan->atomic && !plan->single) execution = after_claiming_key(plan, std::move(execution));
 
-  Exchange execution = portable_exchange(call);
-  for (const PostedCommand& command : plan->commands) {
-    Words own = level;
-    // Each command needs a token of its own. No header has a line break.
-    if (has_token && !plan->atomic && !plan->single) own.back() += '\n' + std::to_string(execution.command_count);
-    command.add_to(execution, own);
-  }
-  if (plan->atomic) execution.add({"EXEC"}, level);
-  execution.must_respond = true;
-  execution.respond = [plan](Json& replies) {
-    return (plan->atomic ? transaction_results(*plan, replies) : command_results(*plan, replies)).response();
-  };
-
-  Exchange preparation = portable_exchange(call);
+  Exchange preparation = portable_exchange(*plan);
   if (const std::string db = call.parameters.take("db").value_or("0"); db != "0") preparation.add({"SELECT", db});
-  if (!plan->conditions.empty()) preparation.add(with_keys_of(plan->conditions, {"WATCH"}), level);
+  if (!plan->conditions.empty()) preparation.add(with_keys_of(plan->conditions, {"WATCH"}), level.prefix());
   for (const PostedCommand& condition : plan->conditions) condition.add_to(preparation, level);
   if (plan->atomic) preparation.add({"MULTI"});
   if (preparation.command_count == 0) return execution;

@@ -3,6 +3,7 @@
 #include <absl/strings/str_split.h>
 
 #include "server/client/client_host.h"
+#include "server/http/idempotency.h"
 
 namespace capstan::http {
 namespace {
@@ -114,25 +115,29 @@ ApiResult KeyOperation::take_result(Json& reply) {
   return result;
 }
 
-std::string_view idempotency_key(const ApiCall& call) {
-  const std::string_view key = call.request.only_reads() ? std::string_view() : call.request.header("idempotency-key");
-  if (key.empty() && key.data() != nullptr) throw Refusal("Idempotency-Key must not be empty");
-  return key;
+Words RequestLevel::prefix(std::string_view token) const {
+  if (token.empty() && !is_given) return {};
+  Consistency named = consistency;
+  if (!token.empty()) named.level = Level::kStrong;
+  Words words = absl::StrSplit("CONSISTENCY " + named.to_string(), ' ');
+  if (!token.empty()) words.insert(words.end(), {"ONCE", std::string(token)});
+  return words;
 }
 
-Words take_level(ApiCall& call, std::span<const std::string> keys) {
+RequestLevel take_request_level(ApiCall& call, std::span<const std::string> keys) {
   const std::optional<std::string> name = call.parameters.take("consistency");
   const std::optional<Quorum> write = take_quorum(call.parameters, "w");
   const std::optional<Quorum> read = take_quorum(call.parameters, "r");
   const std::optional<int64_t> timeout_ms = call.parameters.take_milliseconds("timeout", "ms");
-  const std::string_view token = idempotency_key(call);
-  if (!name && !write && !read && !timeout_ms && token.empty()) return {};
+  std::string key(usable_idempotency_key(call));
+  const bool is_given = name || write || read || timeout_ms;
+  if (!is_given && key.empty()) return {};
   Consistency consistency;
   if (name) {
     const std::optional<Level> level = parse_level(*name);
     if (!level) throw Refusal("'consistency' must be strong, eventual or local, not " + in_quotes(*name));
     consistency.level = *level;
-    if (!token.empty() && level != Level::kStrong) throw Refusal("Idempotency-Key needs the level strong");
+    if (level != Level::kStrong) key.clear();
   } else {
     std::vector<std::string_view> words{"mget"};
     words.insert(words.end(), keys.begin(), keys.end());
@@ -142,10 +147,13 @@ Words take_level(ApiCall& call, std::span<const std::string> keys) {
   consistency.write = write.value_or(consistency.write);
   consistency.read = read.value_or(consistency.read);
   consistency.timeout_ms = timeout_ms.value_or(consistency.timeout_ms);
-  if (!token.empty()) consistency.level = Level::kStrong;
-  Words words = absl::StrSplit("CONSISTENCY " + consistency.to_string(), ' ');
-  if (!token.empty()) words.insert(words.end(), {"ONCE", std::string(token)});
-  return words;
+  return {std::move(consistency), is_given, std::move(key)};
+}
+
+Words take_level(ApiCall& call, std::span<const std::string> keys) {
+  const RequestLevel level = take_request_level(call, keys);
+  if (!level.key.empty()) call.coverage = KeyCoverage::kWhole;
+  return level.prefix(level.key);
 }
 
 Exchange get_key(ApiCall& call) { return exchange_for(KeyOperation::Type::kGet, call); }

@@ -24,11 +24,19 @@ struct KeyOperation {
   std::optional<int64_t> ttl_ms;
 };
 
-// Takes consistency, w, r and timeout, and returns them as a CONSISTENCY prefix; empty if none is given. Options
-// without a level amend the level that the directives give these keys.
+struct RequestLevel {
+  // Returns the CONSISTENCY prefix for a command with this ONCE token, or without one. It may be empty.
+  Words prefix(std::string_view token = {}) const;
+
+  Consistency consistency;
+  bool is_given = false;  // by a parameter
+  std::string key;        // the Idempotency-Key; empty if it cannot be used
+};
+
+// Takes consistency, w, r and timeout. Options without a level amend the level that the directives give these keys.
+RequestLevel take_request_level(ApiCall& call, std::span<const std::string> keys);
+// The same as a prefix, for a request that is one command or transaction on keys.
 Words take_level(ApiCall& call, std::span<const std::string> keys);
-// Empty if there is none. Otherwise it is the last word of take_level().
-std::string_view idempotency_key(const ApiCall& call);
 
 Exchange get_key(ApiCall& call);
 Exchange put_key(ApiCall& call);

@@ -4,8 +4,10 @@
 
 #include <absl/functional/any_invocable.h>
 
+#include <set>
 #include <span>
 
+#include "base/ids.h"
 #include "resp/output_buffer.h"
 #include "server/http/message.h"
 #include "server/http/reply_json.h"
@@ -13,6 +15,14 @@
 namespace capstan::http {
 
 using Words = std::vector<std::string>;
+
+// See idempotency.h.
+struct KeyClaim {
+  std::string key;
+  uint64_t digest = 0;
+  int64_t timeout_ms = -1;
+  std::set<ShardId> shards;
+};
 
 struct Exchange {
   // Without commands.
@@ -22,6 +32,8 @@ struct Exchange {
 
   resp::OutputBuffer commands;
   size_t command_count = 0;
+  KeyClaim claim;  // in place of commands: each shard gives one reply, in their order
+  Header header;   // for the response, if this is an endpoint's first exchange
   // Gets an array with the reply of each command, and may move from it.
   absl::AnyInvocable<Response(Json& replies)> respond;
   // In place of `respond`: returns the request's next exchange, or throws a Refusal.

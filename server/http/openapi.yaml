@@ -319,7 +319,9 @@ components:
     idempotencyKey:
       name: Idempotency-Key
       in: header
-      description: The request runs at STRONG. Within `once-ttl`, a repetition by the same user gets the first result.
+      description: >-
+        The request runs at STRONG. Within `once-ttl`, a repetition by the same user gets the first result.
+        Otherwise the response has the header `Capstan-Idempotency`, with the value `ignored` or `partial`.
       schema: {type: string}
     timeout:
       name: timeout

@@ -84,23 +84,44 @@ PostedCommand::PostedCommand(Json arguments, const Session& session) {
     throw Refusal(400, "NEEDS_CONNECTION",
                   in_quotes(command_full_name(*spec_)) + " needs a connection of its own; use " + alternative);
   }
+  name_at_ = all.size() - words.size();
   if ((spec_->flags & kTrailingLevel) != 0)
     words = words.first(find_trailing_consistency(words, words_needed(*spec_)).value_or(words.size()));
+  if (words.size() != all.size()) {
+    options_at_ = (name_at_ != 0 ? 0 : words.size()) + 2;
+    if (const auto own = parse_consistency(WordViews(all).subspan(options_at_ - 1))) own_level_ = own->consistency;
+  }
   if (!arity_fits(*spec_, words.size()))
     throw Refusal("wrong number of arguments for " + in_quotes(command_full_name(*spec_)) + " command");
   if (spec_->scope != Scope::kConnection)
     for_each_key(*spec_, words, [&](size_t key) { keys_.emplace_back(words[key]); });
   permitted_ = AccessControl::allows(session, *spec_, words);
   const Router& router = session.host.router();
-  uses_several_shards_ =
-      spec_->scope == Scope::kEveryShard ? router.table().size() > 1 : router.group_by_shard(keys_).size() > 1;
+  for (const std::string& key : keys_) shards_.insert(router.shard_of(key));
+  if (spec_->scope == Scope::kEveryShard)
+    for (const ShardId shard : router.table().ids()) shards_.insert(shard);
+  if (shards_.empty()) shards_.insert(0);
+}
+
+// Follows check_request_id() of CommandChecks.
+bool PostedCommand::takes_token() const {
+  return (spec_->scope != Scope::kConnection || (spec_->flags & kChangeFeed) != 0) &&
+         own_level_.level == Level::kStrong && !has_own_id();
+}
+
+// Leaves out a script, because EVAL may follow NOSCRIPT. The command's own token still tells scripts apart.
+uint64_t PostedCommand::digest(uint64_t before) const {
+  const std::vector<std::string_view> all(words_.begin(), words_.end());
+  const WordViews words = WordViews(all).first(name_at_ == 0 && options_at_ != 0 ? options_at_ - 2 : all.size());
+  return hash_command(words.subspan(name_at_ + (spec_->is(kInvokesScript) ? 2 : 0)), before);
 }
 
 bool PostedCommand::only_reads_keys() const {
   return !keys_.empty() && (spec_->flags & (kReadonly | kBlocking | kScripting)) == kReadonly;
 }
 
-void PostedCommand::add_to(Exchange& exchange, const Words& level) const {
+void PostedCommand::add_to(Exchange& exchange, const RequestLevel& request, std::string_view token) const {
+  const Words level = request.prefix(options_at_ == 0 ? token : "");
   std::vector<std::string_view> all(level.begin(), level.end());
   all.insert(all.end(), words_.begin(), words_.end());
   // The second test is for a command that was renamed to one of the prefix's options.
@@ -108,7 +129,13 @@ void PostedCommand::add_to(Exchange& exchange, const Words& level) const {
   if (!level.empty() && without_level_prefix(own).size() != own.size()) throw Refusal("CONSISTENCY is given twice");
   if (!level.empty() && without_level_prefix(all).size() != own.size())
     throw Refusal("rename-command keeps this command from taking a consistency level");
-  exchange.add(words_, level);
+  if (options_at_ == 0 || token.empty()) {
+    exchange.add(words_, level);
+  } else {
+    Words words = words_;
+    words.insert(words.begin() + static_cast<ptrdiff_t>(options_at_), {"ONCE", std::string(token)});
+    exchange.add(words, level);
+  }
   exchange.may_block |= (spec_->flags & kBlocking) != 0;
 }
 
@@ -119,7 +146,7 @@ bool PostedCommand::may_have_written(const Json& reply, int status) const {
   if (spec_->is(kInvokesScript))
     return !spec_->is(kNamesScript) || classify_error(error_text(reply)).reason != ErrorClass::Reason::kMissingScript;
   if (spec_->keys.listed != 0) return true;  // MIGRATE
-  return status == 503 && (uses_several_shards_ || (spec_->flags & kAdmin) != 0);
+  return status == 503 && (shards_.size() > 1 || (spec_->flags & kAdmin) != 0);
 }
 
 ApiResult PostedCommand::take_result(Json& reply) const {
@@ -131,7 +158,7 @@ ApiResult PostedCommand::take_result(Json& reply) const {
   result = command_error(reply);
   const bool applied = result.body.at("applied") == true;
   // A missed quorum describes only one of the shards.
-  if (applied ? result.status == 504 && uses_several_shards_ : may_have_written(reply, result.status)) {
+  if (applied ? result.status == 504 && shards_.size() > 1 : may_have_written(reply, result.status)) {
     result.body["applied"] = nullptr;
     if (result.status == 503) result.status = 504;
   }

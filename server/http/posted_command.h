@@ -2,7 +2,7 @@
 #pragma once
 
 #include "server/client/session.h"
-#include "server/http/exchange.h"
+#include "server/http/data_api.h"
 
 namespace capstan::http {
 
@@ -15,9 +15,16 @@ class PostedCommand {
   PostedCommand(Json arguments, const Session& session);
 
   const Words& keys() const { return keys_; }
+  const CommandSpec& spec() const { return *spec_; }
+  const std::set<ShardId>& shards() const { return shards_; }
   bool only_reads_keys() const;
-  // `level`: a CONSISTENCY prefix, or nothing. Throws a Refusal if the command cannot take it.
-  void add_to(Exchange& exchange, const Words& level) const;
+  bool has_own_id() const { return own_level_.id.has_value(); }
+  bool is_permitted() const { return permitted_; }
+  bool takes_token() const;
+  // Continues the hash of the earlier commands.
+  uint64_t digest(uint64_t before) const;
+  // Throws a Refusal if the command cannot take the level.
+  void add_to(Exchange& exchange, const RequestLevel& request, std::string_view token = {}) const;
   // Moves from the reply.
   ApiResult take_result(Json& reply) const;
 
@@ -28,7 +35,10 @@ class PostedCommand {
   Words keys_;
   const CommandSpec* spec_ = nullptr;  // behind any prefix
   bool permitted_ = true;
-  bool uses_several_shards_ = false;
+  std::set<ShardId> shards_;
+  size_t name_at_ = 0;
+  size_t options_at_ = 0;  // of the command's own CONSISTENCY; 0 if it has none
+  Consistency own_level_;
 };
 
 }  // namespace capstan::http

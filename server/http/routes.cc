@@ -5,6 +5,7 @@
 #include "server/http/cluster_api.h"
 #include "server/http/command_api.h"
 #include "server/http/data_api.h"
+#include "server/http/idempotency.h"
 
 namespace capstan::http {
 namespace {
@@ -83,6 +84,7 @@ Exchange call_endpoint(const Route& route, const Request& request, Session& sess
   }
   Exchange exchange = route.endpoint(call);
   call.parameters.finish();
+  exchange.header = idempotency_header(request, call.coverage);
   return exchange;
 }
 

@@ -6,10 +6,14 @@
 
 namespace capstan::http {
 
+// How much of a request its Idempotency-Key keeps from running twice.
+enum class KeyCoverage : uint8_t { kNone, kPart, kWhole };
+
 struct ApiCall {
   const Request& request;
   Session& session;
   Parameters parameters;  // from the query, and the key from the path
+  KeyCoverage coverage = KeyCoverage::kNone;
 };
 
 struct Route {

@@ -1,7 +1,9 @@
 """CONSISTENCY STRONG ONCE, Idempotency-Key, and the counting and deletion of stored IDs."""
 
+import itertools
+
 from testbed.harness import info, wait_for
-from testbed.http_client import http_cluster, http_server
+from testbed.http_client import Api, http_cluster, http_server
 from testbed.resharding import merge, split
 
 
@@ -145,8 +147,75 @@ def test_http_takes_an_idempotency_key(context):
     for number, (line, body) in enumerate(requests):
         key = {"Idempotency-Key": f"key {number}"}
         assert api.expect(200, line, body, key) == api.expect(200, line, body, key)
-    for options in ({"consistency": "local"}, {"if": [{"command": ["GET", "n"], "result": "5"}]}):
-        error = api.expect(400, "POST /command", {"command": count, **options}, {"Idempotency-Key": "other"})
-        assert "Idempotency-Key" in error["error"]
-    api.expect(400, "POST /command", {"command": count}, {"Idempotency-Key": ""})
     assert server.call("GET", "n").value == b"5"
+
+
+def post(api, key, body):
+    return api.send("POST /command", body, {"Idempotency-Key": str(key)})
+
+
+def statuses(response):
+    return [each["status"] for each in response.body.get("results", [])] or [response.status]
+
+
+def test_a_request_that_cannot_use_its_key_runs_and_says_so(context):
+    server, api = http_server(context, {"shards": 4})
+    count, publish, strong = ["INCR", "n"], ["PUBLISH", "c", "m"], ["CONSISTENCY", "STRONG"]
+    weak = ["CONSISTENCY", "LOCAL", *count]
+    cases = [  # the body, the header, and the counter after two attempts
+        ({"command": count, "consistency": "local"}, "ignored", 2),
+        ({"commands": [count], "consistency": "eventual"}, "ignored", 2),
+        ({"command": count, "if": [{"command": ["EXISTS", "x"], "result": 0}]}, "ignored", 2),
+        ({"command": weak}, "ignored", 2),
+        ({"command": ["SET", "n", 7, "CONSISTENCY", "LOCAL"]}, "ignored", 7),
+        ({"command": publish}, "ignored", 0),
+        ({"command": [*strong, "ID", "me", 1, *count]}, "ignored", 1),
+        ({"command": [*strong, "TIMEOUT", 9000, *count]}, None, 1),
+        ({"commands": [["SET", "n", 7, *strong], count]}, None, 8),
+        ({"commands": [count, ["DBSIZE"], ["SCAN", 0], ["SCRIPT", "LOAD", "return"], ["EVAL", "return", 0]]}, None, 1),
+        ({"commands": [publish, count, ["PING"], weak], "db": 0}, "partial", 3),
+        ({"commands": [count, publish, weak], "atomic": True}, None, 2),
+        ({"commands": [count, ["PING"]], "atomic": True, "timeout": 9000}, "partial", 1),
+        ({"commands": [["GET", "n"], publish], "atomic": True}, "ignored", 0),
+        ({"commands": [count, once("own", *count)], "atomic": True}, "ignored", 2),
+    ]
+    for key, (body, header, total) in [*enumerate(cases), ("", ({"command": count}, "ignored", 2))]:
+        server.call("SET", "n", 0)
+        for response in (post(api, key, body), post(api, key, body)):
+            assert set(statuses(response)) == {200}, (body, response.body)
+            assert response.headers["Capstan-Idempotency"] == header, body
+        assert int(server.call("GET", "n").value) == total, body
+    for line, body in (("PUT /kv/k", {"value": "v"}), ("POST /batch", {"operations": [{"type": "GET", "key": "k"}]})):
+        for headers, header in (({"Idempotency-Key": "k"}, "ignored"), ({}, None)):
+            response = api.send(line + "?consistency=local", body, headers)
+            assert (response.status, response.headers["Capstan-Idempotency"]) == (200, header)
+
+
+def test_a_known_key_refuses_another_body(context):
+    server, api = http_server(context, {"shards": 4})
+    a, b = ["INCR", "a"], ["INCR", "b"]
+    bodies = [{"command": a}, {"commands": [a]}, {"commands": [a, a]}, {"commands": [a, b]}, {"commands": [b, a]},
+              {"commands": [a, b], "atomic": True}, {"commands": [a], "db": 1}]
+    for key, (body, other) in enumerate(itertools.permutations(bodies, 2)):
+        first, counters = post(api, key, body), server.call("MGET", "a", "b").plain()
+        refused = post(api, key, other)
+        assert refused.status == 400 and "another command" in refused.body["error"], (body, other, refused.body)
+        assert post(api, key, body).body == first.body and server.call("MGET", "a", "b").plain() == counters
+
+
+def test_a_pipeline_is_repeated_after_noscript_and_a_merge(context):
+    server, api = http_server(context, {"shards": 2})
+    counts = [["INCR", "a"], ["INCR", "b"]]
+    assert statuses(post(api, "k", {"commands": [*counts, ["EVALSHA", "0" * 40, 0]]})) == [200, 200, 400]
+    merge(server, 0, 1)
+    results = post(api, "k", {"commands": [*counts, ["EVAL", "return 1", 0]]}).body["results"]
+    assert [each["result"] for each in results] == [1, 1, 1]
+    assert post(api, "k", {"commands": counts * 2}).status == 400
+
+
+def test_an_outage_fails_only_the_commands_that_need_the_key(context):
+    first, *others = http_cluster(context).nodes
+    for node in others:
+        node.kill()
+    body = {"commands": [["INCR", "a"], ["PING"], ["INCR", "a"]], "timeout": 100}
+    assert statuses(post(Api(first), "k", body)) == [503, 200, 503]
