@@ -44,3 +44,11 @@ def offline(home: pathlib.Path) -> Iterator[list[str]]:
     with contextlib.closing(namespace):
         namespace.ip("link set lo up")
         yield [*namespace.enter(), "env", "-i", "PATH=" + os.environ["PATH"], f"HOME={home}"]
+
+
+def skewed_clock(context: Any, milliseconds: int) -> dict[str, str]:
+    """Returns the environment for a server whose wall clock is ahead by that much."""
+    library = os.path.abspath(os.path.join(context.build, "bin", "libredis-tests-clock-skew.so"))
+    if not os.path.exists(library):
+        raise Skip("not built: " + library)
+    return {"LD_PRELOAD": library, "CLOCK_SKEW_MS": str(milliseconds)}

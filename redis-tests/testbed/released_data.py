@@ -2,6 +2,7 @@
 
 Each archive holds the nodes' directories and expected.json, which describes every key as the released server itself
 reads it after a restart. From 0.5 on, replies.json lists requests with a STRONG ID and their first replies.
+From 0.6 on, tokens.json has the time of writing, and such a list for ONCE tokens.
 The backup archive holds a backup with archived changes instead of the directories. Only an encrypted backup has users.
 It does not compress, so it has an archive of its own with few keys.
 Run this once per release; never regenerate the archives of an earlier one.
@@ -18,6 +19,7 @@ import os
 import shutil
 import subprocess
 import tempfile
+import time
 import types
 
 from testbed.backup_tools import LIBRARY, Tool, address, succeed, wait_archived
@@ -52,7 +54,7 @@ READS = {
 SCRIPT = "return 'stored'"
 USER = ("released", "on", ">secret", "~strong:*", "+get")
 USER_WITH_SELECTOR = ("selective", "on", ">one", ">two", "%R~price:*", "+@read", "-keys", "(~log:* &news +set)")
-COMPACTING_PROTOCOL = 5
+TOKEN_PROTOCOL = 6
 
 
 def directives(shards):
@@ -136,10 +138,11 @@ def json_compactions(prefix):
     yield "JSON.ARRTRIM", prefix + "json:cut", "$.list", 101, 105
 
 
-def identified_requests(prefix):
-    """Yields (RESP version, commands). The last command has a STRONG ID, and would answer otherwise if it ran again."""
+def identified_requests(prefix, tokens):
+    """Yields (RESP version, commands). The last command has an ID or token, and would answer otherwise if run again."""
     def once(client, *command):
-        return ("CONSISTENCY", "STRONG", "ID", prefix + client, 7, *command)
+        option = ("ONCE", prefix + client) if tokens else ("ID", prefix + client, 7)
+        return ("CONSISTENCY", "STRONG", *option, *command)
 
     first, second, queue, fields = (prefix + "once:" + name for name in ("{a}", "{b}", "list", "hash"))
     yield 2, [once("nil", "GET", first)]
@@ -162,9 +165,9 @@ def last_reply(server, protocol, commands):
     return reply.raw.decode()
 
 
-def remember_replies(server, prefix):
+def remember_replies(server, prefix, tokens=False):
     """Returns (RESP version, commands, first reply) for each of identified_requests()."""
-    return [(*request, last_reply(server, *request)) for request in identified_requests(prefix)]
+    return [(*request, last_reply(server, *request)) for request in identified_requests(prefix, tokens)]
 
 
 def expect_first_replies(server, remembered):
@@ -263,15 +266,15 @@ def write_conflicts(cluster, prefix):
 
 def write_compacted_json(nodes, prefix):
     if len(nodes) > 1:
-        wait_for(lambda: all(int(info(node)["cluster_protocol_version"]) >= COMPACTING_PROTOCOL for node in nodes),
-                 "the nodes may compact JSON", DEADLINE_S)
+        wait_for(lambda: all(int(info(node)["cluster_protocol_version"]) >= TOKEN_PROTOCOL for node in nodes),
+                 "the nodes may compact JSON and take tokens", DEADLINE_S)
     write(nodes[0], "STRONG", json_compactions(prefix))
 
 
 def populate(system, nodes):
     """A clean restart in the middle moves the first half into LMDB. The second half stays in the journal.
 
-    Returns the remembered replies of both halves.
+    Returns the remembered replies of both halves: those of IDs, and those of tokens.
     """
     write(nodes[0], "STRONG", creations("strong:"))
     write(nodes[-1], "LOCAL", creations("local:"))
@@ -279,6 +282,7 @@ def populate(system, nodes):
     write(nodes[0], "STRONG", [*later_features(), ("ACL", "SETUSER", *USER)])
     write_compacted_json(nodes, "early:")
     remembered = remember_replies(nodes[0], "early:")
+    tokens = remember_replies(nodes[0], "early:token:", tokens=True)
     if int(nodes[0].directives["shards"]) > 1:  # for the layout file and the second format of the map
         merge(nodes[0], 0, split(nodes[0], 0, others=nodes), nodes)
     if len(nodes) > 1:
@@ -292,12 +296,13 @@ def populate(system, nodes):
     write(nodes[0], "STRONG", creations("journal:"), database=15)
     write_compacted_json(nodes, "late:")
     remembered += remember_replies(nodes[0], "late:")
+    tokens += remember_replies(nodes[0], "late:token:", tokens=True)
     wait_until_equal(nodes)
     if len(nodes) > 1:
         write_conflicts(system, "unsettled:")
     write(nodes[-1], "LOCAL", changes("local:", "released"))
     assert nodes[-1].call(*local("GET", "local:counter")).value == b"41"
-    return remembered
+    return remembered, tokens
 
 
 def save(program, scenario, archive):
@@ -305,8 +310,9 @@ def save(program, scenario, archive):
     system = Cluster(program, count, directives(shards)) if count > 1 else Server(program, directives(shards))
     with contextlib.closing(system), tempfile.TemporaryDirectory() as staging:
         nodes = system.nodes if count > 1 else [system]
-        remembered = populate(system, nodes)
+        remembered, tokens = populate(system, nodes)
         save_json(staging, "replies.json", remembered)
+        save_json(staging, "tokens.json", [time.time(), tokens])
         for node in nodes:
             getattr(node, stop)()
         for number, node in enumerate(nodes, 1):
@@ -316,7 +322,7 @@ def save(program, scenario, archive):
         system.start()
         wait_until_equal(nodes)
         pack(staging, nodes[0], archive)
-        expect_first_replies(nodes[0], remembered)
+        expect_first_replies(nodes[0], remembered + tokens)
 
 
 def save_backup(program, archive):
@@ -326,11 +332,13 @@ def save_backup(program, archive):
         node, place = cluster.nodes[0], os.path.join(staging, "backup")
         write(node, "STRONG", [*creations("strong:"), *later_features()])
         write_compacted_json(cluster.nodes, "early:")
+        os.mkdir(place)  # it may be listed before the archiver has started
         with Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1) as archiver:
             wait_archived(context, archiver, place)
             split(node, 0, others=cluster.nodes)
             write(node, "STRONG", changes("strong:", "released"))
             write_compacted_json(cluster.nodes, "late:")
+            remember_replies(node, "token:", tokens=True)
             write_conflicts(cluster, "siblings:")
             cluster.heal()
             wait_until_equal(cluster.nodes)

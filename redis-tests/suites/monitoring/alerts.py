@@ -11,9 +11,10 @@ import yaml
 from testbed.backup_tools import address, attempt, figure, succeed
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.programs import skewed_clock
 from testbed.resharding import merge, split
 from suites.backup.backup import archive, back_up, restore
-from suites.monitoring.health import QUIET, configure, expect_end, expect_problem, problems, skewed_clock
+from suites.monitoring.health import QUIET, configure, expect_end, expect_problem, problems
 from suites.monitoring.monitoring import DEPLOY, promtool
 
 HEAVY = ["planned_restarts_are_no_unplanned_elections", "the_time_of_a_backup_belongs_to_its_cluster"]

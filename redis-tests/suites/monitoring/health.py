@@ -16,6 +16,7 @@ from testbed.harness import Skip, free_port, info, wait_for
 from testbed.http_client import Api, http_cluster, http_server
 from testbed.link_relay import Relay, after
 from testbed.memory_limit import MemoryLimit
+from testbed.programs import skewed_clock
 from testbed.released_data import directives
 from testbed.surveys import survey
 from suites.backup.backup import archive, back_up, restore
@@ -90,13 +91,6 @@ def expect_end(node, *names):
 
 def configure(node, *pairs):
     assert node.call("CONFIG", "SET", *pairs).value == b"OK"
-
-
-def skewed_clock(context, milliseconds):
-    library = os.path.abspath(os.path.join(context.build, "bin", "libredis-tests-clock-skew.so"))
-    if not os.path.exists(library):
-        raise Skip("not built: " + library)
-    return {"LD_PRELOAD": library, "CLOCK_SKEW_MS": str(milliseconds)}
 
 
 def test_every_problem_is_documented_and_tested(context):

@@ -7,11 +7,13 @@ import os
 import shutil
 import tarfile
 import tempfile
+import time
 import types
 
 from testbed.backup_tools import address, succeed
 from testbed.cluster import local, wait_until_right
 from testbed.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
+from testbed.programs import skewed_clock
 from testbed.released_data import (
     ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, describe_users, differences,
     directives, expect_first_replies, exported_keys, write,
@@ -26,8 +28,10 @@ HEAVY = [
     "45f0768_three_nodes_clean",
     "45f0768_three_nodes_killed",
     "70f106d_three_nodes_clean",
+    "70f106d_three_nodes_killed",
     "b7cfa69_three_nodes_clean",
     "b7cfa69_three_nodes_killed",
+    "c0f5534_three_nodes_clean",
 ]
 
 PREFIXES = ("strong:", "local:")
@@ -170,12 +174,21 @@ def after_changes(context):
     return describe(redis)
 
 
+def unexpired_tokens(context, release, scenario, nodes):
+    """Returns the saved requests with tokens. These expire, so the nodes' clocks go back to just after their time."""
+    written_s, requests = saved_list(release, scenario, "tokens.json") or (0, [])
+    for node in nodes if requests else []:
+        node.environment = skewed_clock(context, int(1000 * (written_s + 10 - time.time())))
+    return requests
+
+
 def opens_and_takes_writes(release, scenario, context):
     context.require_capstan()
     count, shards, _ = SCENARIOS[scenario]
     system = (context.cluster if count > 1 else context.server)(directives=directives(shards), start=False)
     nodes = system.nodes if count > 1 else [system]
     expected = unpack(release, scenario, nodes)
+    tokens = unexpired_tokens(context, release, scenario, nodes)
     system.start()
     wait_until_holds(nodes, "LOCAL", expected)
     if count > 1:
@@ -186,7 +199,7 @@ def opens_and_takes_writes(release, scenario, context):
         assert nodes[-1].call("AUTH", USER[0], "secret").value == b"OK"
 
     assert nodes[-1].call(*IDEMPOTENT_INCREMENT).value == 5, "a repeated request ID was executed again"
-    remembered = saved_list(release, scenario, "replies.json")
+    remembered = saved_list(release, scenario, "replies.json") + tokens
     expect_first_replies(nodes[-1], remembered)
     edit_compacted_json(nodes[-1], expected)
     write(nodes[-1], "LOCAL", changes("strong:", "today"))
