@@ -1,0 +1,41 @@
+"""Runs the previous release's quick black-box tests against today's programs. Further options go to its pytest."""
+
+import argparse
+import os
+import subprocess
+import sys
+
+from testbed.entry_tree import ROOT
+from testbed.released_server import PROTOCOL_VERSIONS, has_commit, run
+
+PREVIOUS = list(PROTOCOL_VERSIONS)[-1]
+# These folders of suites test the release's own scripts, manual, manifests and testbed.
+ABOUT_THE_TREE = ("deployment", "development", "start")
+# The tests that fail on purpose, with the reason why no program breaks. A new release empties this list.
+INTENDED_DIFFERENCES = {
+    "once/a_refused_transaction_stays_refused": "a repetition after OOM now runs, like that after any other refusal",
+    "once_tokens/http_takes_an_idempotency_key": "a request that cannot use its key runs as in 0.5, instead of failing",
+}
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__, allow_abbrev=False)
+    parser.add_argument("--build", type=os.path.abspath, default=os.path.join(ROOT, "build/release"))
+    options, others = parser.parse_known_args()
+    if not has_commit(PREVIOUS):
+        sys.exit("this clone lacks commit %s; fetch the full history" % PREVIOUS[:7])
+    tree = os.path.join(ROOT, "build", "tests-of-" + PREVIOUS[:7])
+    os.makedirs(tree, exist_ok=True)
+    run("tar", "-x", cwd=tree, input=run("git", "archive", PREVIOUS, cwd=ROOT))
+    command = [sys.executable, "-m", "pytest", "redis-tests", "-m", "not heavy", "--build=" + options.build,
+               "--server=" + os.path.join(options.build, "bin/capstan-server")]
+    command += ["--ignore=redis-tests/suites/" + folder for folder in ABOUT_THE_TREE]
+    for name, reason in INTENDED_DIFFERENCES.items():
+        print("left out %s: %s" % (name, reason), flush=True)
+        command.append("--skip=" + name)
+    environment = {**os.environ, "PYTHONPATH": os.path.join(tree, "redis-tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    return subprocess.call(command + others, cwd=tree, env=environment)
+
+
+if __name__ == "__main__":
+    sys.exit(main())
