@@ -133,7 +133,9 @@ void Driver::run(int64_t start_ns) {
   for (Client& client : clients_) fill_window(client);
   std::array<epoll_event, 128> events;
   while (busy_ > 0) {
-    int ready = epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()), kPatience_ms);
+    const bool is_paced = options_.interval_ns > 0;
+    if (is_paced) send_on_schedule();
+    int ready = epoll_wait(epoll_fd_, events.data(), static_cast<int>(events.size()), is_paced ? 0 : kPatience_ms);
     if (ready < 0 && errno == EINTR) continue;
     CHECK(ready >= 0);
     if (ready == 0) {
@@ -150,20 +152,47 @@ void Driver::run(int64_t start_ns) {
   }
 }
 
+int64_t Driver::due_ns(const Client& client, uint64_t request) const {
+  const int64_t offset_ns = options_.interval_ns / options_.clients * (&client - clients_.data());
+  return start_ns_ + offset_ns + static_cast<int64_t>(request) * options_.interval_ns;
+}
+
+void Driver::send_on_schedule() {
+  const int64_t deadline_ns = monotonic_ns() + int64_t{kPatience_ms} * 1'000'000;
+  for (int64_t now_ns = monotonic_ns(); now_ns < deadline_ns; now_ns = monotonic_ns()) {
+    int64_t wake_ns = deadline_ns;
+    for (Client& client : clients_) {
+      if (!client.busy || client.pending.size() >= options_.pipeline) continue;
+      const bool is_over = budget_.is_over();
+      if (is_over || due_ns(client, client.sent) <= now_ns) fill_window(client);
+      if (!is_over) wake_ns = std::min(wake_ns, due_ns(client, client.sent));
+    }
+    const int64_t left_ns = std::max<int64_t>(wake_ns - monotonic_ns(), 0);
+    const timespec left{.tv_sec = left_ns / 1'000'000'000, .tv_nsec = left_ns % 1'000'000'000};
+    pollfd sockets{.fd = epoll_fd_, .events = POLLIN, .revents = 0};
+    if (busy_ == 0 || ppoll(&sockets, 1, &left, nullptr) > 0) return;
+  }
+}
+
 void Driver::fill_window(Client& client) {
   const bool waits = options_.wait_replicas > 0;
   if (client.pending.size() >= (waits ? 1 : options_.pipeline)) return;
-  const Budget::Share share = budget_.take(options_.pipeline - static_cast<uint32_t>(client.pending.size()));
-  if (share.count == 0) return set_busy(client, !client.pending.empty());
+  const bool is_paced = options_.interval_ns > 0;
+  const int64_t now_ns = monotonic_ns();
+  const uint32_t room = options_.pipeline - static_cast<uint32_t>(client.pending.size());
+  uint32_t wanted = is_paced ? 0 : room;
+  while (wanted < room && due_ns(client, client.sent + wanted) <= now_ns) ++wanted;
+  const Budget::Share share = budget_.take(wanted);
+  if (share.count == 0) return set_busy(client, !client.pending.empty() || !budget_.is_over());
   set_busy(client, true);
   if (client.written >= client.out.size() / 2) client.out.erase(0, std::exchange(client.written, 0));
   const uint64_t first_caller = static_cast<uint64_t>(&client - clients_.data()) * options_.pipeline;
-  const int64_t now_ns = monotonic_ns();
   for (uint32_t i = 0; i < share.count; ++i, ++client.sent) {
     // Replies come in order, so the previous request of this caller has been answered.
     const uint64_t caller = first_caller + client.sent % options_.pipeline;
     const CommandWriter::Shape shape = writer_.append({share.first + i, client.sent, caller}, client.out);
-    client.pending.push_back({.sent_ns = now_ns, .replies = shape.replies, .has_exec = shape.has_exec});
+    const int64_t sent_ns = is_paced ? due_ns(client, client.sent) : now_ns;
+    client.pending.push_back({.sent_ns = sent_ns, .replies = shape.replies, .has_exec = shape.has_exec});
   }
   if (waits) {
     client.out += wait_;

@@ -36,6 +36,9 @@ struct DriverOptions {
   uint32_t wait_replicas = 0;
   WorkloadOptions workload;
   uint64_t seed = 1;
+  // Above 0, each client has one request due per interval, and the clients take turns. A request's latency counts from
+  // its due time, also if a full window delays it. Excludes wait_replicas.
+  int64_t interval_ns = 0;
 };
 
 // What happened in one second of the run. A request belongs to the second in which its last reply came, and its
@@ -93,6 +96,9 @@ class Driver {
   // Sends AUTH and the set-up commands, blocking.
   Result<> set_up(Client& client);
   Result<> call(Client& client, const std::vector<std::string_view>& words);
+  int64_t due_ns(const Client& client, uint64_t request) const;
+  // Sends requests as they become due, until a socket is ready, the run is over, or kPatience_ms have passed.
+  void send_on_schedule();
   void fill_window(Client& client);
   void set_busy(Client& client, bool busy);
   void flush(Client& client);

@@ -279,6 +279,24 @@ BOOST_AUTO_TEST_CASE(a_server_that_says_more_than_was_asked_is_left) {
   BOOST_TEST(outcome.first_error == "not the replies asked for");
 }
 
+BOOST_AUTO_TEST_CASE(a_fixed_rate_sends_nothing_early_and_counts_latency_from_the_due_time) {
+  for (const int64_t late_ns : {int64_t{0}, int64_t{100'000'000'000}}) {
+    ScriptedServer server([](int) { return "+OK\r\n"; });
+    server.options.interval_ns = 2'000'000;
+    Budget budget(10);
+    Driver driver(server.options, budget);
+    BOOST_REQUIRE(driver.connect().ok());
+    const int64_t start_ns = monotonic_ns() - late_ns;
+    driver.run(start_ns);
+    BOOST_TEST(monotonic_ns() - start_ns >= 9 * server.options.interval_ns);
+    Histogram all;
+    for (const Second& second : driver.seconds()) all.merge(second.latency);
+    BOOST_TEST(all.count() == 10u);
+    BOOST_TEST(driver.lost() == 0u);
+    BOOST_TEST(all.quantile_ns(0.1) >= static_cast<uint64_t>(late_ns / 2));
+  }
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::bench

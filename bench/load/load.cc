@@ -5,6 +5,7 @@
 
 #include <cerrno>
 #include <chrono>
+#include <cmath>
 #include <csignal>
 #include <cstdio>
 #include <cstdlib>
@@ -40,9 +41,12 @@ constexpr const char* kUsage = R"(usage: capstan-bench [options]
   --zipfian              draw keys from YCSB's Zipfian distribution instead of uniformly
   --key-prefix P         (key:; counter: for incr)
   --value-size B         bytes per value (64)
+  --compressible C       percent of each value that compression removes (0)
   --get-percent G        share of GETs in mixed (50)
   --clients C            connections (50)
   --pipeline P           requests in flight per connection (1); each reply releases a new request
+  --rate R               send R requests a second instead. Latency counts from when a request was due, also if it waits
+                         for room in the pipeline, and the run lasts until all requests of its --seconds are answered
   --wait-replicas N      send batches of P requests and WAIT N 0: the requests count when that is answered
   --threads T            threads of the generator (1)
   --seconds S            how long (10; fractions are allowed), or
@@ -60,7 +64,7 @@ struct Options {
   DriverOptions driver;
   std::string workload, key_prefix;
   bool load = false, json = false;
-  uint64_t requests = 0;
+  uint64_t requests = 0, rate = 0;
   double seconds = 10;
   uint32_t threads = 1;
   bool use_tls = false;
@@ -122,6 +126,8 @@ void set_option(Options& options, const std::string& name, const char* value) {
   if (name == "zipfian") workload.zipfian = true;
   if (name == "key-prefix") options.key_prefix = value;
   if (name == "value-size") workload.value_bytes = get(0, 512'000'000);
+  if (name == "compressible") workload.compressible_percent = static_cast<uint32_t>(get(0, 100));
+  if (name == "rate") options.rate = get(1, 10'000'000);
   if (name == "get-percent") workload.get_percent = static_cast<uint32_t>(get(0, 100));
   if (name == "clients") options.driver.clients = static_cast<uint32_t>(get(1, 100'000));
   if (name == "pipeline") options.driver.pipeline = static_cast<uint32_t>(get(1, 1'000'000));
@@ -158,9 +164,10 @@ uint64_t unix_time_ns() {
 
 Options parse(int argc, char** argv) {
   std::vector<option> known;
-  for (const char* name : {"host",          "port",    "user",       "pass",       "workload",    "request", "weight",
-                           "setup",         "keys",    "key-prefix", "value-size", "get-percent", "clients", "pipeline",
-                           "wait-replicas", "threads", "seconds",    "requests",   "seed",        "csv"})
+  for (const char* name :
+       {"host",    "port",       "user",       "pass",        "workload", "request",     "weight",        "setup",
+        "keys",    "key-prefix", "value-size", "get-percent", "clients",  "pipeline",    "wait-replicas", "threads",
+        "seconds", "requests",   "seed",       "csv",         "rate",     "compressible"})
     known.push_back({name, required_argument, nullptr, 'o'});
   for (const auto& flag : kTlsFlags) known.push_back({flag.first, required_argument, nullptr, 'o'});
   for (const char* name : {"tls", "insecure", "load", "zipfian", "rotate", "json", "help", "version"})
@@ -194,6 +201,14 @@ Options parse(int argc, char** argv) {
   workload.key_prefix = workload.operation == Operation::kIncr ? "counter:" : "key:";
   if (!options.key_prefix.empty()) workload.key_prefix = options.key_prefix;
   return options;
+}
+
+void set_schedule(Options& options) {
+  if (options.driver.wait_replicas > 0) fail("--rate excludes --wait-replicas");
+  if (options.rate < options.threads) fail("--rate must be at least --threads");
+  options.driver.interval_ns = static_cast<int64_t>(uint64_t{1'000'000'000} * options.driver.clients / options.rate);
+  if (options.requests == 0)
+    options.requests = static_cast<uint64_t>(std::ceil(options.seconds * static_cast<double>(options.rate)));
 }
 
 void resolve(Options& options) {
@@ -315,6 +330,7 @@ void print(const Options& options, const Report& report) {
 int main_of(int argc, char** argv) {
   Options options = parse(argc, argv);
   if (options.driver.clients < options.threads) options.threads = options.driver.clients;
+  if (options.rate > 0) set_schedule(options);
   resolve(options);
   load_tls(options);
   Report report = run(options);

@@ -110,7 +110,8 @@ void CommandWriter::append_word(std::string_view word, Template& made) const {
 }
 
 void CommandWriter::fill_value(char* at) {
-  std::memcpy(at, noise_.data() + random_.below(kNoise), options_.value_bytes);
+  const size_t random_bytes = options_.value_bytes * (100 - options_.compressible_percent) / 100;
+  std::memcpy(at, noise_.data() + random_.below(kNoise), random_bytes);  // the template's zeros fill the rest
 }
 
 uint64_t CommandWriter::next_key(uint64_t index) {

@@ -39,6 +39,7 @@ struct WorkloadOptions {
   std::vector<Request> requests{};  // replace `operation` unless there are none
   bool rotate = false;  // each connection takes the requests in turn, `weight` times each, instead of drawing them
   uint64_t first_serial = 1'000'000'000'000'000'000;  // must have 19 digits
+  uint32_t compressible_percent = 0;                  // this share of each value repeats one character
 };
 
 // Draws rank k of 0 … count - 1 with a probability proportional to (k + 1)^-0.99, by rejection-inversion sampling.
@@ -111,6 +112,7 @@ class Budget {
     if (first >= commands_) return {};
     return {first, static_cast<uint32_t>(std::min<uint64_t>(wanted, commands_ - first))};
   }
+  bool is_over() const { return stopped_ || next_ >= commands_; }
   void stop() { stopped_.store(true, std::memory_order_relaxed); }
 
  private:

@@ -110,6 +110,13 @@ BOOST_AUTO_TEST_CASE(a_budget_hands_out_every_command_once) {
   BOOST_TEST(endless.take(7).count == 0u);
 }
 
+BOOST_AUTO_TEST_CASE(the_compressible_share_of_a_value_repeats_one_character) {
+  std::string out;
+  CommandWriter({.value_bytes = 500, .compressible_percent = 50}, 1).append({}, out);
+  BOOST_TEST(out.ends_with(std::string(250, '0') + "\r\n"));
+  BOOST_TEST(!out.ends_with(std::string(255, '0') + "\r\n"));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::bench
