@@ -1,0 +1,334 @@
+#!/usr/bin/env python3
+"""Gigabytes on three small cloud machines, whose disks allow 3,000 requests and 125 MiB a second. Needs root.
+
+The nodes have default settings. Values have 500 bytes and compress to half, and a dozen flushes have aged the files.
+The steady load is STRONG, has a fixed rate, 20 % writes and Zipfian keys, and is spread over the nodes. Latency counts
+from when a request was due, and is that of the worst node. Before each step, every node flushes and reads the hot keys.
+
+Writes large.md, and each node's log and its INFO after each step, into --out.
+"""
+import argparse
+import contextlib
+import json
+import os
+import shutil
+import signal
+import socket
+import sys
+import time
+from collections.abc import Callable, Iterator
+from pathlib import Path
+from typing import NamedTuple
+
+import servers
+from machines import Host, Machine, Missing, isolated_host, run
+from testbed.cluster import address, as_arguments
+from testbed.harness import wait_for
+
+
+class Size(NamedTuple):
+    memory_mib: int
+    keys: int
+    hot_keys: int
+    rate: int
+    steps: str
+
+
+SIZES = {"fits": Size(2048, 1_100_000, 1_100_000, 5000, "steady,crash,reboot"),
+         "exceeds": Size(1024, 5_000_000, 300_000, 2000, "steady,crash,insert,compact,scan,backup")}
+PORTS = {"n1": 7001, "n2": 7002, "n3": 7003}  # the same in every run, because a kept directory has the cluster map
+VALUES = ("--value-size", 500, "--compressible", 50)
+INFO_COUNTERS = ("lmdb_flushes",)
+COUNTERS = ("reads", "MiB read", "writes", "MiB written", "syncs", *INFO_COUNTERS)
+
+
+class Node(servers.Server):
+    def __init__(self, machine: Machine, log_path: Path) -> None:
+        self.machine = self.limit = machine
+        self.label, self.program, self.line = machine.disk.name, servers.CAPSTAN, [str(servers.CAPSTAN.resolve())]
+        self.root, self.directory, self.log_path = servers.SCRATCH, machine.disk / "data", log_path
+        self.port = PORTS[self.label]
+        peers = [f"node {name} {address('127.0.0.1', port, port + 10000)}" for name, port in PORTS.items()]
+        self.arguments = as_arguments([f"me {self.label}", *peers])
+        self.baseline: dict[str, int] = {}
+        log_path.write_text("")
+
+    def counters(self) -> dict[str, int]:
+        """Leaves out the fields that this release lacks."""
+        return self.machine.io() | {name: int(text) for name in INFO_COUNTERS if (text := self.info(name)) != "?"}
+
+    def counted(self) -> dict[str, int]:
+        return {name: count - self.baseline[name] for name, count in self.counters().items()}
+
+    def check_memory(self) -> None:
+        if self.machine.killed_for_memory():
+            sys.exit(f"{self.label} was killed for lack of memory")
+
+    def serves(self) -> bool:
+        self.check_alive()
+        return bool(servers.serves(self))
+
+
+class Bench:
+    """The cluster, and the measurements of the current step."""
+
+    def __init__(self, nodes: list[Node], size: Size, seconds: float) -> None:
+        self.nodes, self.size, self.seconds, self.pins_cache = nodes, size, seconds, False
+        self.loads: list[dict[str, float]] = []  # the summaries of capstan-bench
+        self.seed = 100  # rises, so that no load repeats the keys of an earlier one
+
+    def leader(self) -> Node:
+        port = self.nodes[0].command("CLUSTER", "SLOTS")[0][2][1]
+        return next(node for node in self.nodes if node.port == port)
+
+    def reboot(self, nodes: list[Node]) -> float:
+        """Returns the seconds from the start of these servers until each has answered a STRONG write."""
+        for node in filter(Node.is_running, nodes):
+            os.kill(node.pid, signal.SIGKILL)
+        for node in nodes:
+            node.machine.reboot()
+            node.baseline.update(dict.fromkeys(INFO_COUNTERS, 0))
+        began = time.monotonic()
+        for node in nodes:
+            node.spawn()
+            if self.pins_cache:
+                node.machine.pin_cache(node.directory / "shards/0/data.mdb")
+        wait_for(lambda: all([node.serves() for node in nodes]), "the nodes serve", servers.PATIENCE_S, 0.05)
+        return time.monotonic() - began
+
+    @contextlib.contextmanager
+    def unthrottled(self) -> Iterator[None]:
+        for node in self.nodes:
+            node.machine.throttle(False)
+        yield
+        for node in self.nodes:
+            node.machine.throttle(True)
+
+    @contextlib.contextmanager
+    def load(self, *arguments: object, nodes: list[Node] | None = None) -> Iterator[None]:
+        """Runs the steady load until the body ends, or else capstan-bench with these arguments to its own end."""
+        nodes, tools = nodes or self.nodes, []
+        try:
+            for node in nodes:
+                self.seed += 1
+                tools.append(servers.Process("load", [
+                    servers.CAPSTAN_BENCH.resolve(), "--port", node.port, "--json", *VALUES, "--seed", self.seed,
+                    "--rate", max(1, round(self.size.rate / len(nodes))), "--clients", 16, "--pipeline", 1000,
+                    *(arguments or ("--workload", "mixed", "--get-percent", 80, "--zipfian",
+                                    "--keys", self.size.hot_keys, "--seconds", 1_000_000))]))
+            wait_for(lambda: all(not tool.is_running() or len(os.listdir(f"/proc/{tool.pid}/task")) > 1
+                                 for tool in tools), "the load's threads start", servers.PATIENCE_S)
+            yield
+            for tool in tools:
+                if (tool.wait_exit(None) if arguments else tool.terminate(None)) not in (0, 1):
+                    sys.exit(f"capstan-bench has failed: {tool.log()}")
+                *errors, summary = tool.log().splitlines()
+                sys.stderr.writelines(line + "\n" for line in errors)
+                self.loads.append(json.loads(summary))
+        finally:
+            for tool in tools:
+                tool.discard()
+
+    def begin_measuring(self) -> None:
+        self.loads = []
+        for node in self.nodes:
+            node.baseline = node.counters()
+
+    def warm_up(self) -> None:
+        with self.unthrottled():
+            for node in self.nodes:
+                node.command("SAVE")
+            for first in range(0, self.size.hot_keys, 1000):
+                keys = [b"key:%012d" % n for n in range(first, min(first + 1000, self.size.hot_keys))]
+                for node in self.nodes:
+                    node.command("CONSISTENCY", "LOCAL", "EXISTS", *keys)
+
+    def cells(self) -> list[str]:
+        def total(name: str) -> float:
+            return sum(load[name] for load in self.loads)
+
+        counted = [node.counted() for node in self.nodes]
+        load = [f"{total('per_second'):,}", f"{max(load['p99_us'] for load in self.loads) / 1000:,.1f}",
+                f"{total('errors') + total('lost'):,}"] if self.loads else [""] * 3
+        return load + [" / ".join(f"{each[name]:,}" for each in counted if name in each) for name in COUNTERS]
+
+
+# A step returns its own result, and its docstring is its help. Its row also shows its loads and the counters.
+
+def steady(bench: Bench) -> str:
+    """the steady load alone"""
+    with bench.load():
+        time.sleep(bench.seconds)
+    return ""
+
+
+def crash(bench: Bench) -> str:
+    """after a steady load, all nodes crash and lose the page cache; the load resumes when all answer"""
+    steady(bench)
+    bench.begin_measuring()
+    seconds = bench.reboot(bench.nodes)
+    steady(bench)
+    return f"answers after {seconds:.1f} s"
+
+
+def reboot(bench: Bench) -> str:
+    """after a steady load, the leader's machine reboots; the load goes on at the others"""
+    steady(bench)
+    bench.begin_measuring()
+    leader = bench.leader()
+    with bench.load(nodes=[node for node in bench.nodes if node is not leader]):
+        seconds = bench.reboot([leader])
+        time.sleep(bench.seconds)
+    return f"{leader.label} answers after {seconds:.1f} s"
+
+
+def insert(bench: Bench) -> str:
+    """only SETs of new keys, at the steady rate; the reads include those of any flush or scrub"""
+    keys = max(1, round(bench.size.rate * bench.seconds))
+    with bench.load("--load", "--keys", keys, "--key-prefix", f"new{bench.seed}:", nodes=[bench.leader()]):
+        pass
+    for node in bench.nodes:  # a follower may still be applying the writes
+        wait_for(lambda: node.command("CONSISTENCY", "LOCAL", "DBSIZE") == node.command("DBSIZE"),
+                 "the replica has all keys", servers.PATIENCE_S, 0.1)
+    return " / ".join(f"{node.counted()['reads'] / keys:.3f}" for node in bench.nodes) + " reads a key"
+
+
+def compact(bench: Bench) -> str:
+    """puts the files in order for the later steps, on unthrottled disks"""
+    with bench.unthrottled():
+        for node in bench.nodes:
+            node.command("CAPSTAN", "COMPACT")
+    return ""
+
+
+def scan(bench: Bench) -> str:
+    """SCAN with COUNT 1000 at the leader, beside the steady load"""
+    with bench.load(), socket.create_connection(("127.0.0.1", bench.leader().port), servers.PATIENCE_S) as client:
+        lines, cursor, keys, began = client.makefile("rb"), 0, 0, time.monotonic()
+        while (seconds := time.monotonic() - began) < bench.seconds:
+            client.sendall(b"SCAN %d COUNT 1000\r\n" % cursor)
+            if (first := next(lines)) != b"*2\r\n":  # a general parser in Python would limit the rate
+                return f"failed: {first.decode().strip()}"
+            _, cursor, count = next(lines), int(next(lines)), int(next(lines)[1:])
+            keys += count
+            for _line in range(2 * count):
+                next(lines)
+    return f"{keys / seconds:,.0f} keys a second"
+
+
+def backup(bench: Bench) -> str:
+    """a whole backup with default options to the host's disk, beside the steady load"""
+    with bench.load():
+        began = time.monotonic()
+        taken = json.loads(servers.run([servers.BIN / "capstan-admin", "--json", "backup", "--to",
+                                        servers.SCRATCH / "backup", "--from", f"127.0.0.1:{bench.leader().port}"]))
+        seconds = time.monotonic() - began
+    shutil.rmtree(servers.SCRATCH / "backup")
+    return f"{taken['keys']:,} keys and {taken['bytes'] >> 20:,} MiB in {seconds:.1f} s"
+
+
+STEPS: dict[str, Callable[[Bench], str]] = {
+    step.__name__: step for step in (steady, crash, reboot, insert, compact, scan, backup)}
+
+
+def fill(bench: Bench, kept: Path) -> None:
+    """Loads and ages the data with fast disks and ample memory, and copies the stopped nodes' directories to `kept`."""
+    print(f"filling {kept}", file=sys.stderr)
+    size, partial = bench.size, kept.with_suffix(".partial")
+    for node in bench.nodes:
+        node.machine.limit(max(size.memory_mib, os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") // 5 >> 20))
+    bench.reboot(bench.nodes)
+    for flush in range(13):
+        writes = ("--requests", size.keys // 50 + 1) if flush else ("--load",)
+        servers.generate(bench.leader(), *VALUES, "--keys", size.keys, "--pipeline", 16, "--seed", flush, *writes)
+        for node in bench.nodes:
+            node.command("SAVE")
+    try:
+        for node in bench.nodes:
+            node.stop()
+            node.machine.reboot()
+            node.machine.limit(size.memory_mib)
+        shutil.rmtree(partial, ignore_errors=True)
+        for node in bench.nodes:
+            shutil.copytree(node.directory, partial / node.label)
+        partial.rename(kept)
+    finally:
+        shutil.rmtree(partial, ignore_errors=True)
+
+
+def measure(host: Host, name: str, options: argparse.Namespace, show: Callable[[str], None]) -> None:
+    size = SIZES[name]._replace(**{field: value for field in Size._fields if (value := getattr(options, field))})
+    size = size._replace(hot_keys=min(size.hot_keys, size.keys))
+    disk_gib, kept = 12 + (size.keys * 2000 >> 30), options.data / f"{size.keys}-keys"
+    with contextlib.ExitStack() as stack:
+        nodes = [Node(stack.enter_context(Machine(host, servers.SCRATCH / label, size.memory_mib, disk_gib)),
+                      options.out / f"large-{name}-{label}.log") for label in PORTS]
+        for node in nodes:
+            stack.callback(node.check_memory)
+        bench = Bench(nodes, size, options.seconds)
+        with bench.unthrottled():
+            if kept.exists():
+                for node in nodes:
+                    run("cp", "-r", kept / node.label, node.directory)
+            else:
+                fill(bench, kept)
+            bench.pins_cache = options.pin_cache and name == "fits"
+            bench.reboot(nodes)
+        show(f"\n{name}: {size.memory_mib} MiB a node, {size.keys:,} keys, {size.rate:,} requests a second on "
+             f"{size.hot_keys:,} of them. Triples are n1 / n2 / n3.\n")
+        show(f"| step | result | per second | p99 ms | errors | {' | '.join(COUNTERS)} |")
+        show("|---|---|" + "---:|" * (3 + len(COUNTERS)))
+        for step in size.steps.split(","):
+            bench.warm_up()
+            bench.begin_measuring()
+            show(f"| {' | '.join([step, STEPS[step](bench), *bench.cells()])} |")
+            for node in nodes:
+                (options.out / f"large-{name}-{step}-{node.label}.info").write_bytes(node.command("INFO", "ALL"))
+
+
+def parse_options() -> argparse.Namespace:
+    epilog = ["steps:", *(f"  {name:9}{step.__doc__}" for name, step in STEPS.items()),
+              "sizes:", *(f"  {name:9}{str(size)[5:-1]}" for name, size in SIZES.items())]
+    parser = argparse.ArgumentParser(description=__doc__, epilog="\n".join(epilog),
+                                     formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--size", choices=SIZES, help="only this size; the next five options replace its values")
+    for name in ("--memory-mib", "--keys", "--hot-keys", "--rate"):
+        parser.add_argument(name, type=int, metavar="N")
+    parser.add_argument("--steps", help="with commas between them")
+    parser.add_argument("--seconds", type=float, default=60, help="of each load (60)")
+    parser.add_argument("--pin-cache", action="store_true",
+                        help="in `fits`, lock cached pages of the data file; for hosts that drop idle pages")
+    parser.add_argument("--data", type=Path, default=servers.ROOT / "build/bench-large",
+                        help="keeps filled directories for later runs with as many keys (build/bench-large)")
+    parser.add_argument("--out", type=Path, default=servers.RESULTS)
+    options = parser.parse_args()
+    if options.steps is not None and not set(options.steps.split(",")) <= set(STEPS):
+        parser.error(f"the steps are {', '.join(STEPS)}")
+    if any(type(value) in (int, float) and value <= 0 for value in vars(options).values()):
+        parser.error("numbers must be above 0")
+    if options.pin_cache and options.size == "exceeds":
+        parser.error("--pin-cache needs data that fit the memory")
+    return options
+
+
+def main() -> None:
+    def show(line: str) -> None:
+        for file in (sys.stdout, report):
+            print(line, file=file, flush=True)
+
+    options = parse_options()
+    try:
+        with isolated_host() as host:
+            options.out.mkdir(parents=True, exist_ok=True)
+            with open(options.out / "large.md", "w") as report:
+                show(f"{servers.machine()}; cgroup v{host.version}; loads of {options.seconds:g} s.")
+                for name in [options.size] if options.size else SIZES:
+                    measure(host, name, options, show)
+    except Missing as missing:
+        sys.exit(f"this benchmark needs {missing}")
+    except KeyboardInterrupt:
+        sys.exit(130)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,63 @@
+"""`./capstan bench large` at a tiny size."""
+
+import contextlib
+import os
+import pathlib
+import subprocess
+import sys
+
+from testbed.entry_tree import ROOT
+from testbed.harness import Skip, wait_for
+from testbed.programs import scratch_folder
+
+HEAVY = ["all_steps_and_an_interruption"]
+SCRIPT = [sys.executable, os.path.join(ROOT, "bench/large.py")]
+STEPS = ["steady", "insert", "compact", "scan", "backup", "reboot", "crash"]
+
+
+def leftovers(pid):
+    found = [*pathlib.Path(ROOT).glob(f"build/bench-{pid}")]
+    found += [path for path, _, _ in os.walk("/sys/fs/cgroup") if f"/capstan-{pid}-" in path]
+    for path in pathlib.Path("/sys/block").glob("loop*/loop/backing_file"):
+        with contextlib.suppress(OSError):  # another test has detached its device
+            found += [path] * (f"/bench-{pid}/" in path.read_text())
+    return found
+
+
+def run_until_last_step(context, folder, steps):
+    """Interrupts a further step, and returns the output so far."""
+    line = [*SCRIPT, "--size=fits", "--keys=2000", "--rate=300",
+            "--seconds=0.2", "--steps", ",".join(steps + ["steady"] * 100), "--data", folder, "--out", folder]
+    variables = {**os.environ, "CAPSTAN_BIN": os.path.dirname(context.program)}
+    with subprocess.Popen(line, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, env=variables) as script:
+        text = ""
+        while f"| {steps[-1]} |" not in text and (more := script.stdout.readline()):
+            text += more
+        in_use = leftovers(script.pid)
+        script.terminate()
+        rest = script.stdout.read()
+    if "this benchmark needs" in text:
+        raise Skip(text)
+    assert script.returncode == 143 and len(in_use) >= 7, text + rest
+    wait_for(lambda: not leftovers(script.pid), "the machines are gone")
+    return text
+
+
+def test_it_says_what_is_missing(context):
+    done = subprocess.run(SCRIPT, env={**os.environ, "PATH": "/nowhere"}, capture_output=True, text=True)
+    assert done.returncode == 1 and done.stderr.startswith("this benchmark needs losetup, mkfs.ext4"), done.stderr
+
+
+def test_all_steps_and_an_interruption(context):
+    context.require_capstan()
+    with scratch_folder() as folder:
+        text = run_until_last_step(context, folder, STEPS)
+        head, *rows = (line[2:-2].split(" | ") for line in text.splitlines() if line.startswith("| "))
+        table = {row[0]: dict(zip(head, row, strict=True)) for row in rows}
+        assert list(table) == STEPS and table["steady"]["errors"] == "0", text
+        assert table["backup"]["result"].startswith("2,061 keys"), text  # with the new keys and the probe
+        assert "keys a second" in table["scan"]["result"], text
+        assert "0" not in table["crash"]["reads"].split(" / "), text
+        if context.deep:
+            text = run_until_last_step(context, folder, ["backup"])
+            assert "filling" not in text and "2,001 keys" in text, text
