@@ -8,6 +8,7 @@
 #include "server/tools/backup/retention.h"
 #include "server/tools/backup/take_backup.h"
 #include "server/tools/backup/verify.h"
+#include "server/tools/backup/watchdog.h"
 #include "server/tools/feed_endpoint.h"
 #include "server/tools/import/import_target.h"
 #include "server/tools/subcommand.h"
@@ -24,6 +25,7 @@ struct BackupArguments {
   backup::Retention retention;
   backup::RestoreRequest request;
   double interval_s = 10;
+  int progress_timeout_s = 3600;
   bool stop = false;
   bool allow_eviction = false;
   bool is_rehearsal = false;
@@ -86,14 +88,20 @@ std::string import_warning(FeedEndpoint& source) {
   return "";
 }
 
-Report run_backup(const GlobalOptions& options, const BackupArguments& arguments) {
+Report back_up_and_prune(const GlobalOptions& options, const BackupArguments& arguments, backup::Watchdog& watchdog) {
+  const auto watched_progress = [&] {
+    return [&watchdog, show = backup_progress(options)](double fraction, const std::string& detail) {
+      watchdog.note_progress();
+      show(fraction, detail);
+    };
+  };
   FeedEndpoint source(options.server, arguments.source);
   const auto store = open_store(arguments.location, true);
   const backup::Backup taken =
-      take_backup(source.client, json_transport(source), *store, arguments.read, backup_progress(options));
+      take_backup(source.client, json_transport(source), *store, arguments.read, watched_progress());
   backup::Pruning pruning;
   try {
-    pruning = prune(*store, arguments.retention, backup_progress(options));
+    pruning = prune(*store, arguments.retention, watched_progress());
   } catch (const std::runtime_error& error) {
     throw std::runtime_error("backup " + taken.id + " is complete, but pruning failed: " + error.what());
   }
@@ -114,6 +122,21 @@ Report run_backup(const GlobalOptions& options, const BackupArguments& arguments
   return report;
 }
 
+Report run_backup(const GlobalOptions& options, const BackupArguments& arguments) {
+  const std::string stalled =
+      "no progress for " + std::to_string(arguments.progress_timeout_s) + " s (--progress-timeout)";
+  backup::Watchdog watchdog(std::chrono::seconds(arguments.progress_timeout_s), [&] {
+    std::cerr << "capstan-admin: " + stalled + "\n";
+    if (options.json) std::cout << json_text({{"ok", false}, {"error", stalled}}) + "\n" << std::flush;
+  });
+  try {
+    return back_up_and_prune(options, arguments, watchdog);
+  } catch (const std::runtime_error& error) {
+    if (!watchdog.has_expired()) throw;
+    throw std::runtime_error(error.what() + (": " + stalled));
+  }
+}
+
 // Advice must not fail a restore that is complete.
 std::string adoption_advice(backup::ObjectStore& store, backup::FeedClient& target) try {
   if (is_owner(backup::Catalog(store), target)) return "";
@@ -124,10 +147,11 @@ std::string adoption_advice(backup::ObjectStore& store, backup::FeedClient& targ
 }
 
 backup::PreparedRestore prepare_with_room(const backup::Catalog& catalog, const BackupArguments& arguments,
-                                          FeedEndpoint& target, const backup::Progress& progress) {
+                                          FeedEndpoint& target, bool may_read_once, const backup::Progress& progress) {
   const std::optional<EvictingCluster> evicting = find_eviction(target);
   backup::RestoreRequest request = arguments.request;
   request.needs_size = evicting.has_value();
+  request.may_read_once = may_read_once;
   backup::PreparedRestore prepared = prepare_restore(catalog, request, target.client, progress);
   const auto bytes_of = [&](ShardId shard) { return prepared.size.need(shard, evicting->table).all_bytes; };
   if (evicting && !evicting->require_room(evicting->fullest_node(bytes_of), arguments.allow_eviction)) {
@@ -160,15 +184,20 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   FeedEndpoint target(options.server, arguments.target);
   if (arguments.is_rehearsal) require_other_cluster(catalog, target.client);
   if (arguments.users.without_data) return restore_only_users(catalog, arguments, target);
-  const backup::PreparedRestore prepared = prepare_with_room(catalog, arguments, target, backup_progress(options));
-  const auto& [plan, warning, staged, size, held_ttls, swaps_databases, time_ms] = prepared;
+  backup::PreparedRestore prepared;
   std::optional<UserRestore> users;
-  if (arguments.users.restore) users.emplace(*store, plan.backup, target, arguments.users.replace);
+  const auto prepare = [&](bool may_read_once) {
+    prepared = prepare_with_room(catalog, arguments, target, may_read_once, backup_progress(options));
+    if (arguments.users.restore) users.emplace(*store, prepared.plan.backup, target, arguments.users.replace);
+  };
+  prepare(location.path.starts_with("s3://"));
+  const auto& [plan, warning, staged, size, held_ttls, swaps_databases, time_ms, is_verified] = prepared;
   if (!options.json && !staged)
     std::cerr << "The target answers LOADING until the restore is complete. If it is interrupted, run it again.\n";
   try {
     loading = true;
-    backup::restore(*store, prepared, target.client, arguments.request.replace, backup_progress(options));
+    while (!backup::restore(*store, arguments.request, prepared, target.client, backup_progress(options)))
+      prepare(false);
     loading = false;
   } catch (const std::runtime_error& error) {
     throw std::runtime_error(
@@ -320,6 +349,10 @@ Action define_backup(CLI::App& command) {
     add_source_options(command, arguments.source, arguments.read);
     add_location_options(command, "--to", arguments.location)->required();
     add_retention_options(command, arguments.retention);
+    command
+        .add_option("--progress-timeout", arguments.progress_timeout_s, "Fail after this many seconds without progress")
+        ->check(CLI::Range(1, 1'000'000))
+        ->capture_default_str();
   });
 }
 

@@ -9,9 +9,8 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
+      # No deadline: a large backup may take days, and a stuck one ends itself.
       backoffLimit: 3
-      # A stuck job must not block the next one.
-      activeDeadlineSeconds: 82800
       template:
         {{- include "capstan.backupPod" (list . "backup") | nindent 8 }}
 ---

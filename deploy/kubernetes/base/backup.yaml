@@ -6,7 +6,6 @@ spec:
   concurrencyPolicy: Forbid
   jobTemplate:
     spec:
-      activeDeadlineSeconds: 82800
       backoffLimit: 3
       template:
         metadata:

@@ -8,6 +8,7 @@ import tempfile
 from testbed.backup_tools import PATIENCE_S, Tool, address, assert_same, dump, moment, run_all, succeed, wait_archived
 from testbed.client_ports import REDIRECT, call, cluster_with_ports, settle
 from testbed.harness import wait_for
+from testbed.s3_stand_in import s3_stand_in
 from suites.backup.backup import archive, back_up, files, restore
 
 HEAVY = ["an_archived_restore", "a_flush_node_by_node_and_one_that_waits_for_a_leader"]
@@ -105,6 +106,12 @@ def test_files_that_would_end_inside_a_flush(context):
                 for node in others:
                     assert call(node, REDIRECT, "FLUSHALL").value == b"OK"
                 keys = backup.report()["keys"]
+        with s3_stand_in() as s3:  # from there, an empty target is loaded before the tool finds the flush
+            s3.objects = {path.name: path.read_bytes() for path in files(place, "*")}
+            target.call("FLUSHALL")
+            assert report == succeed(context, "restore", "--from", "s3://bucket", "--to", address(target),
+                                     "--until", "latest", **s3.variables)
+            assert target.call("DBSIZE").value == total
         assert restore(context, backups, target, "--replace")["ok"]
         assert target.call("DBSIZE").value == keys and keys in (0, total)
 

@@ -6,17 +6,24 @@ import itertools
 import json
 import os
 import pathlib
+import re
+import select
 import shutil
+import socket
+import socketserver
 import subprocess
 import tempfile
 import threading
+import types
 
 from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all, succeed,
                                   write_randomly)
 from testbed.harness import Skip, free_port, wait_for
 from testbed.s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 
-HEAVY = ["lost_replies", "the_archiver_and_a_restore_outlast_outages", "parts_have_one_size"]
+HEAVY = ["lost_replies", "the_archiver_and_a_restore_outlast_outages", "parts_have_one_size",
+         "only_a_backup_without_progress_is_ended",
+         "an_empty_target_needs_one_download_and_never_serves_a_damaged_one"]
 
 PLACE = "s3://bucket/night & day/ü"
 
@@ -74,6 +81,25 @@ def test_multipart_paging_and_retries(context):
         assert len(s3.objects) == 2 and not s3.uploads
 
 
+@contextlib.contextmanager
+def relay(server, change):
+    """Stands in for the server, and passes each piece of its replies through change(last request, piece)."""
+    def serve(client, *_):
+        with socket.create_connection((server.host, server.port)) as upstream, contextlib.suppress(OSError):
+            while piece := (ready := select.select([client, upstream], [], [])[0][0]).recv(1 << 20):
+                if ready is client:
+                    upstream.sendall(request := piece)
+                else:
+                    client.sendall(change(request, piece))
+
+    with socketserver.ThreadingTCPServer(("127.0.0.1", 0), serve) as listener:
+        threading.Thread(target=listener.serve_forever, args=(0.02,)).start()
+        try:
+            yield types.SimpleNamespace(host="127.0.0.1", port=listener.server_address[1])
+        finally:
+            listener.shutdown()
+
+
 def test_parts_have_one_size(context):
     source = context.server()
     with s3_stand_in() as s3:
@@ -81,7 +107,61 @@ def test_parts_have_one_size(context):
             add_megabytes(context, source, megabytes)
             succeed(context, *backup_command(source), "--keep", 1, **s3.variables)
             assert len(s3.part_sizes) == parts
-        assert s3.part_sizes[0] * 10_000 >= 320 << 30
+        assert s3.part_sizes[0] == 33 << 20
+
+    def claim_195_gib(_, reply):
+        return re.sub(rb"\nbytes\r\n:\d+", b"\nbytes\r\n:%d" % (195 << 30), reply)
+
+    with s3_stand_in() as s3, relay(source, claim_195_gib) as large, tempfile.NamedTemporaryFile(buffering=0) as key:
+        key.write(b"ab" * 32)
+        succeed(context, *backup_command(large), "--key-file", key.name, **s3.variables)
+        assert s3.part_sizes[0] == 34 << 20
+
+
+def test_an_empty_target_needs_one_download_and_never_serves_a_damaged_one(context):
+    source, target = context.server(), context.server()
+    add_megabytes(context, source, 13)
+    reads, together = itertools.count(), threading.Barrier(3)
+
+    def meet(kind, key):
+        if key.endswith(".data") and 1 <= next(reads) <= 3:
+            together.wait(PATIENCE_S)
+            return 503
+
+    with s3_stand_in() as s3:
+        succeed(context, *backup_command(source), **s3.variables)
+        restore = ("restore", "--from", PLACE, "--to", address(target))
+        s3.before = meet
+        succeed(context, *restore, **s3.variables)
+        assert next(reads) == 4 + 3 and not together.broken  # four ranges, of which three failed once
+        name, = (name for name in s3.objects if name.endswith(".data"))
+        s3.objects[name] = s3.objects[name][:-1]
+        assert "is damaged" in attempt(context, *restore, "--replace", **s3.variables)["error"]
+        assert_same(dump(target), dump(source))
+        target.call("FLUSHALL")
+        assert re.search("is damaged.*incomplete", attempt(context, *restore, **s3.variables)["error"])
+        assert target.crash().call("DBSIZE").value.startswith(b"LOADING")
+
+
+def test_only_a_backup_without_progress_is_ended(context):
+    source, released = context.server(), threading.Event()
+    run_all(source, [("RPUSH", "one key", *["x" * 1000] * 100)] * 100)
+
+    def slowly(request, reply):
+        if b"READ" in request:
+            released.wait(0.3)
+        return reply
+
+    with s3_stand_in() as good, s3_stand_in() as failing, s3_stand_in() as hanging, relay(source, slowly) as slow:
+        failing.before = lambda kind, key: 503 if kind == "PUT" else None
+        hanging.before = lambda kind, key: released.wait(PATIENCE_S) and LOST_REPLY
+        with Tool(context, *backup_command(slow), "--progress-timeout", 3, **good.variables) as advancing, \
+                Tool(context, *backup_command(source), "--progress-timeout", 1, **failing.variables) as retrying, \
+                Tool(context, *backup_command(source), "--progress-timeout", 2, **hanging.variables) as stuck:
+            errors = [tool.report()["error"] for tool in (retrying, stuck)]
+            assert advancing.process.poll() is None  # `stuck` has taken four seconds
+            released.set()
+            assert all("no progress" in error for error in errors) and advancing.report()["ok"], errors
 
 
 def test_lost_replies(context):

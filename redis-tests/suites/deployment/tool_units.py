@@ -31,6 +31,12 @@ def test_systemd_accepts_the_units(context):
         assert "capstan" not in output("sh", "-c", "systemd-analyze verify --man=no ./* 2>&1", cwd=folder)
 
 
+def test_a_scheduled_backup_has_no_deadline(context):
+    assert "TimeoutStartSec=infinity" in (UNITS / "capstan-backup.service").read_text()
+    for job in ("helm/templates/backup.yaml", "kubernetes/base/backup.yaml"):
+        assert "activeDeadlineSeconds" not in (DEPLOY / job).read_text()
+
+
 def test_backup_and_archive(context):
     context.require_capstan()
     source, target = context.server(), context.server()

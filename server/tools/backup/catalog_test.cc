@@ -50,6 +50,22 @@ BOOST_AUTO_TEST_CASE(an_id_follows_one_from_a_clock_that_was_ahead) {
   BOOST_TEST(*ids.begin() > "20300101T010000.000000Z");
 }
 
+BOOST_AUTO_TEST_CASE(the_parts_of_an_upload_fit_the_estimate_and_the_limits_of_s3) {
+  for (const uint64_t gib : {0, 1, 200, 323, 5 << 10, 48 << 10}) {
+    uint64_t total = 0, in_equal_parts = 0, largest = 0;
+    for (size_t index = 0; index < 10'000; ++index) {
+      const uint64_t part = s3_part_bytes(gib << 30, index);
+      total += part;
+      largest = std::max(largest, part);
+      if (part == s3_part_bytes(gib << 30, 0)) in_equal_parts += part;
+    }
+    BOOST_TEST(largest <= uint64_t{5} << 30);
+    BOOST_TEST(in_equal_parts >> 30 >= std::max<uint64_t>(gib, 290));
+    BOOST_TEST(total >> 30 >= 689u);
+  }
+  BOOST_TEST(s3_part_bytes(uint64_t{5} << 40, 0) >> 20 < 900u);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace

@@ -119,6 +119,8 @@ class EncryptingWriter final : public ObjectWriter {
     file_->commit();
   }
 
+  void set_size_estimate(const std::function<uint64_t()>& estimate) override { file_->set_size_estimate(estimate); }
+
  private:
   const std::unique_ptr<ObjectWriter> file_;
   ChunkCipher cipher_;

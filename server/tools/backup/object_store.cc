@@ -38,7 +38,6 @@ void try_remove(ObjectStore& store, const std::string& name) noexcept try {
 }
 
 ObjectReader read_in_ranges(uint64_t size, std::function<std::string(uint64_t, size_t)> read) {
-  static constexpr uint64_t kRangeBytes = 4 << 20;
   return [size, read = std::move(read), offset = uint64_t{0}]() mutable {
     std::string bytes = offset == size ? "" : read(offset, std::min(kRangeBytes, size - offset));
     offset += bytes.size();

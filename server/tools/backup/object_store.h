@@ -41,6 +41,8 @@ class ObjectWriter {
   virtual ~ObjectWriter() = default;
   virtual void append(std::string_view bytes) = 0;
   virtual void commit() = 0;
+  // A writer may call `estimate` once, during append(), to plan for a large object. 0 stands for an unknown size.
+  virtual void set_size_estimate(const std::function<uint64_t()>& /*estimate*/) {}
 };
 
 // Returns the next piece of an object's content, and at its end an empty one.
@@ -85,7 +87,9 @@ class ObjectStore {
 // For a file that does no harm if it stays. The credentials may not allow deleting.
 void try_remove(ObjectStore& store, const std::string& name) noexcept;
 
-// A reader of `size` bytes. `read` returns exactly the range that it is asked for, which is never empty.
+constexpr uint64_t kRangeBytes = 4 << 20;
+// A reader of `size` bytes, in ranges of kRangeBytes. `read` returns exactly the range that it is asked for, which is
+// never empty.
 ObjectReader read_in_ranges(uint64_t size, std::function<std::string(uint64_t offset, size_t size)> read);
 
 struct Location {
@@ -96,6 +100,9 @@ struct Location {
   // Asked when an S3 request has used up its attempts, and after each further one. True: keep trying.
   std::function<bool(const std::string& error, bool first)> outlasts_outage;
 };
+
+// The size of the part with this index, from 0, in a multipart upload.
+uint64_t s3_part_bytes(uint64_t estimated_bytes, size_t index);
 
 std::unique_ptr<ObjectStore> open_directory(const std::string& path, bool create);
 std::unique_ptr<ObjectStore> open_s3(const Location& location);

@@ -82,28 +82,41 @@ void add_warning(PreparedRestore& prepared, const std::string& sentence) {
   prepared.warning += (prepared.warning.empty() ? "" : " ") + sentence;
 }
 
+void add_warnings(const RestoreRequest& request, PreparedRestore& prepared) {
+  if (prepared.time_ms < prepared.plan.until_ms && request.until != "latest") {
+    add_warning(prepared, "The state is " + std::to_string(prepared.plan.until_ms - prepared.time_ms) +
+                              " ms older than requested, so that it has no half of a transaction across shards.");
+  }
+  if (prepared.held_ttls > 0) {
+    add_warning(prepared, std::to_string(prepared.held_ttls) +
+                              " keys have TTLs that an unfinished import was holding, so they expire a week late. Run "
+                              "`capstan-admin import --finish --force` to restore the TTLs.");
+  }
+}
+
 // Returns the flush or restore that the plan ends in.
 std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size, PreparedRestore& prepared,
-                                            const Progress& progress) {
+                                            const Progress& progress, const ChangeSink& load = {}) {
   RestoredSize size(wall_ms());
   HeldTtls held;
-  const auto measure = [&](SlotRange slots, int64_t, std::string_view changes) {
+  const auto measure = [&](SlotRange slots, int64_t time_ms, std::string_view changes) {
+    if (load) load(slots, time_ms, changes);
     if (needs_size) size.add(slots, changes);
     held.add(slots, changes);
     Decoder in(changes);
     for (Change change; change.decode(in);) prepared.swaps_databases |= is_swap(change);
   };
-  const Rehearsal rehearsal = rehearse(store, prepared.plan, restore_phase(progress, "verifying "), measure);
+  const Rehearsal rehearsal =
+      rehearse(store, prepared.plan, restore_phase(progress, load ? "loading " : "verifying "), measure);
   prepared.size = size.finish();
   prepared.held_ttls = held.count();
   prepared.time_ms = std::max(rehearsal.until_ms, prepared.plan.backup.manifest.finished_ms);
   return rehearsal.inside;
 }
 
-void load_changes(ObjectStore& store, const RecoveryPlan& plan, std::vector<ShardLoader>& loaders,
-                  const Progress& progress) {
+ChangeSink sink_into(std::vector<ShardLoader>& loaders) {
   const size_t batch_bytes = std::min<size_t>(128 << 10, (32 << 20) / loaders.size());
-  const auto load = [&](SlotRange slots, int64_t, std::string_view changes) {
+  return [&loaders, batch_bytes](SlotRange slots, int64_t, std::string_view changes) {
     const auto is_below = [&](const ShardLoader& each) { return each.slots().end <= slots.first; };
     for (auto loader = std::ranges::partition_point(loaders, is_below); loader != loaders.end(); ++loader) {
       const SlotRange own = loader->slots();
@@ -112,7 +125,6 @@ void load_changes(ObjectStore& store, const RecoveryPlan& plan, std::vector<Shar
       if (loader->queued_bytes() >= batch_bytes) store_queue(*loader);
     }
   };
-  replay(store, plan, load, progress);
 }
 
 }  // namespace
@@ -121,6 +133,11 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
                                 const Progress& progress) {
   PreparedRestore prepared{plan_recovery(catalog, request.id, request.until), ""};
   if (!request.replace) require_empty(target);
+  if (request.may_read_once && !request.needs_size && prepared.plan.backup.error.empty()) {
+    bool reads_once = false;
+    target.with_current_table([&] { reads_once = prepare_staging(target) && !holds_data(target); });
+    if (reads_once) return prepared;
+  }
   while (const auto span = verify_and_measure(catalog.store(), request.needs_size, prepared, progress)) {
     if (prepared.plan.until_ms == 0) {
       prepared.warning = "Backup " + prepared.plan.backup.id + " ends inside " + describe_span(*span) +
@@ -132,15 +149,8 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
     prepared = {plan_recovery(catalog, request.id, time_text(span->first_ms)),
                 "The archive ends inside " + describe_span(*span) + ", so this is the state before it."};
   }
-  if (prepared.time_ms < prepared.plan.until_ms && request.until != "latest") {
-    add_warning(prepared, "The state is " + std::to_string(prepared.plan.until_ms - prepared.time_ms) +
-                              " ms older than requested, so that it has no half of a transaction across shards.");
-  }
-  if (prepared.held_ttls > 0) {
-    add_warning(prepared, std::to_string(prepared.held_ttls) +
-                              " keys have TTLs that an unfinished import was holding, so they expire a week late. Run "
-                              "`capstan-admin import --finish --force` to restore the TTLs.");
-  }
+  add_warnings(request, prepared);
+  prepared.is_verified = true;
   target.with_current_table([&] {
     if (!request.replace) require_empty(target);  // clients may have written meanwhile
     const bool is_current_release = prepare_staging(target);
@@ -154,18 +164,28 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
 
 // Each step is done on all shards before the next begins. So nothing is deleted until every shard has accepted the
 // restore, and no shard serves reads while another lacks data.
-void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& target, bool replace,
+bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore& prepared, FeedClient& target,
              const Progress& progress) {
   const uint64_t copy = prepared.staged ? random_identity() : 0;
   std::vector<ShardLoader> loaders = attach_loaders(target, [&](ShardId shard) {
-    return ShardLoader(target, shard, target.status(shard).target, TargetState::Role::kRestore, replace);
+    return ShardLoader(target, shard, target.status(shard).target, TargetState::Role::kRestore, request.replace);
   });
-  for (ShardLoader& loader : loaders) {
-    loader.reset(copy);
-    loader.clear(loader.slots());
-    store_queue(loader);
+  const auto clear = [&] {
+    for (ShardLoader& loader : loaders) {
+      loader.reset(copy);
+      loader.clear(loader.slots());
+      store_queue(loader);
+    }
+  };
+  clear();
+  if (prepared.is_verified) {
+    replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading "));
+  } else if (verify_and_measure(store, false, prepared, progress, sink_into(loaders))) {
+    clear();
+    return false;
+  } else {
+    add_warnings(request, prepared);
   }
-  load_changes(store, prepared.plan, loaders, restore_phase(progress, "loading "));
   for (ShardLoader& loader : loaders) store_queue(loader);
   if (prepared.staged) {
     install_staged(target, loaders, std::to_string(copy));
@@ -173,6 +193,7 @@ void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& ta
     for (ShardLoader& loader : loaders) loader.commit(false);
   }
   target.promote();
+  return true;
 }
 
 }  // namespace capstan::backup

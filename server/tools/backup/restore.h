@@ -1,4 +1,4 @@
-// A restore has two steps, so that the target changes only after everything that it needs has been read once.
+// A restore has two steps, so that a target with data changes only after all files have been verified.
 #pragma once
 
 #include "server/tools/backup/replay.h"
@@ -11,7 +11,8 @@ struct RestoreRequest {
   std::string id;
   std::string until;
   bool replace = false;
-  bool needs_size = false;  // the target evicts
+  bool needs_size = false;     // the target evicts
+  bool may_read_once = false;  // if the target has no data to lose, the files are verified while they are loaded
 };
 
 struct PreparedRestore {
@@ -21,15 +22,17 @@ struct PreparedRestore {
   tools::MemoryEstimate size = {};  // empty unless the request needs it
   uint64_t held_ttls = 0;
   bool swaps_databases = false;
-  int64_t time_ms = 0;  // of the state that the plan gives
+  int64_t time_ms = 0;       // of the state that the plan gives
+  bool is_verified = false;  // otherwise restore() verifies the files, and sets the time and the warning
 };
 
 // Verifies the files and checks the target. It refuses a time inside a flush or a restore, and moves `latest` before
 // it.
 PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& request, FeedClient& target,
                                 const Progress& progress);
-// Replaces the target's data. Until it returns, the target answers LOADING.
-void restore(ObjectStore& store, const PreparedRestore& prepared, FeedClient& target, bool replace,
-             const Progress& progress);
+// Replaces the target's data. Until it returns, the target answers LOADING. Returns false if an unverified plan ends
+// inside a flush or a restore. The target then keeps answering LOADING, and needs a verified plan.
+[[nodiscard]] bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore& prepared,
+                           FeedClient& target, const Progress& progress);
 
 }  // namespace capstan::backup

@@ -85,7 +85,7 @@ std::vector<std::string> remove_backups_before(const Catalog& catalog, const std
   return deleted;
 }
 
-void remove_unneeded_segments(const Catalog& catalog, std::span<const Backup> kept) {
+void remove_unneeded_segments(const Catalog& catalog, std::span<const Backup> kept, const Progress& progress) {
   const auto is_needed = [&](const Segment& segment) {
     return std::any_of(kept.begin(), kept.end(),
                        [&](const Backup& backup) { return backup.manifest.shards != 0 && !segment.predates(backup); });
@@ -94,6 +94,7 @@ void remove_unneeded_segments(const Catalog& catalog, std::span<const Backup> ke
   for (const Segment& segment : catalog.segments()) {
     if (&segment == resumed_from || is_needed(segment)) break;
     catalog.store().remove(segment.object().name);
+    progress(1, "deleting archive files");
   }
   for (const StoredObject& object : catalog.objects()) {
     const auto unfinished = parse_segment_name(object, ".partial");
@@ -116,7 +117,7 @@ Pruning prune(ObjectStore& store, const Retention& retention, const Progress& pr
   if (result.damaged.size() == kept.size()) return result;
   require_one_cluster(store, std::span(backups).first(expired), kept);
   result.deleted = remove_backups_before(catalog, kept.front().id);
-  remove_unneeded_segments(catalog, kept);
+  remove_unneeded_segments(catalog, kept, progress);
   for (const Adoption& adoption : catalog.adoptions()) {
     if (adoption.generation < kept.front().generation) store.remove(adoption.object().name);
   }

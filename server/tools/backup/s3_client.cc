@@ -48,10 +48,7 @@ bool is_misconfiguration(CURLcode code) {
 }  // namespace
 
 S3Client::S3Client(const Location& location, const std::string& bucket)
-    : region_(location.s3_region),
-      outlasts_outage_(location.outlasts_outage),
-      curl_(curl_easy_init(), &curl_easy_cleanup) {
-  if (curl_ == nullptr) throw std::runtime_error("cannot initialise libcurl");
+    : region_(location.s3_region), outlasts_outage_(location.outlasts_outage) {
   if (region_.empty()) region_ = environment_or("AWS_REGION", environment_or("AWS_DEFAULT_REGION", "us-east-1"));
   for (const std::string& name : {bucket, region_}) {
     if (name.empty() || percent_encoded(name) != name)
@@ -77,14 +74,31 @@ std::string S3Client::url_of(const Request& request) const {
   return url;
 }
 
+S3Client::Handle S3Client::take_handle() {
+  const std::lock_guard lock(mutex_);
+  if (idle_handles_.empty()) idle_handles_.emplace_back(curl_easy_init(), &curl_easy_cleanup);
+  Handle handle = std::move(idle_handles_.back());
+  idle_handles_.pop_back();
+  if (handle == nullptr) throw std::runtime_error("cannot initialise libcurl");
+  return handle;
+}
+
+bool S3Client::expire_role() {
+  const std::lock_guard lock(mutex_);
+  return credentials_.expire_role();
+}
+
 S3Client::Response S3Client::attempt(const Request& request) try {
   const std::string url = url_of(request);
   S3Headers headers{{"content-type", "application/octet-stream"}};
   if (const std::string md5 = request.method == "PUT" ? md5_base64(request.body) : ""; !md5.empty())
     headers["content-md5"] = md5;
   // The credentials may have changed since the last attempt.
+  std::unique_lock lock(mutex_);
   sign_s3_request(request.method, url, request.body, credentials_.current(region_), region_, headers);
-  CURL* const curl = curl_.get();
+  lock.unlock();
+  Handle handle = take_handle();
+  CURL* const curl = handle.get();
   curl_easy_reset(curl);
   curl_easy_setopt(curl, CURLOPT_PATH_AS_IS, 1L);
   curl_easy_setopt(curl, CURLOPT_CUSTOMREQUEST, request.method.c_str());
@@ -101,6 +115,8 @@ S3Client::Response S3Client::attempt(const Request& request) try {
   Response response{status, std::move(body), ""};
   if (curl_header* etag = nullptr; curl_easy_header(curl, "ETag", 0, CURLH_HEADER, -1, &etag) == CURLHE_OK)
     response.etag = etag->value;
+  lock.lock();
+  idle_handles_.push_back(std::move(handle));
   return response;
 } catch (const TemporaryError& error) {
   return {0, error.what(), ""};
@@ -117,7 +133,7 @@ S3Client::Response S3Client::send(const Request& request) {
     const std::string code = error.substr(0, error.find(':'));
     const std::string text = request.method + " " + bucket_url_ + "/" + request.key +
                              " failed: " + (status == 0 ? "" : "HTTP " + std::to_string(status) + " ") + error;
-    const bool renews = code == "ExpiredToken" && credentials_.expire_role();
+    const bool renews = code == "ExpiredToken" && expire_role();
     if (!renews && !is_transient(status, code)) throw S3Refusal(text, code);
     if (attempts >= kS3Attempts &&
         (request.optional || !outlasts_outage_ || !outlasts_outage_(text, attempts == kS3Attempts)))

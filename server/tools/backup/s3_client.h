@@ -1,10 +1,12 @@
-// Signed requests to one S3 bucket, with retries.
+// Signed requests to one S3 bucket, with retries. Several threads may share a client.
 #pragma once
 
 #include <map>
 #include <memory>
+#include <mutex>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "server/tools/backup/object_store.h"
 #include "server/tools/backup/s3_credentials.h"
@@ -36,17 +38,22 @@ class S3Client {
   S3Client(const Location& location, const std::string& bucket);
   // Throws S3Refusal, or TemporaryError when it gives up.
   Response send(const Request& request);
-
- private:
-  std::string url_of(const Request& request) const;
   // After a transport error or an outage of the role's provider, the status is 0, and the body describes the error.
   Response attempt(const Request& request);
 
+ private:
+  using Handle = std::unique_ptr<void, void (*)(void*)>;
+
+  std::string url_of(const Request& request) const;
+  Handle take_handle();
+  bool expire_role();
+
   std::string bucket_url_;
   std::string region_;
-  S3CredentialChain credentials_;
   const decltype(Location::outlasts_outage) outlasts_outage_;
-  std::unique_ptr<void, void (*)(void*)> curl_;
+  std::mutex mutex_;  // guards the members below
+  S3CredentialChain credentials_;
+  std::vector<Handle> idle_handles_;  // of libcurl; each keeps its connection open
 };
 
 }  // namespace capstan::backup

@@ -1,6 +1,9 @@
+#include <algorithm>
+#include <future>
 #include <pugixml.hpp>
 #include <sstream>
 #include <stdexcept>
+#include <utility>
 
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/s3_client.h"
@@ -32,8 +35,8 @@ std::vector<StoredObject> list_keys(S3Client& client, const std::string& prefix)
   }
 }
 
-// A small object is one PUT, and a larger one a multipart upload. Cloudflare R2 requires one size for all parts but
-// the last, and an upload has at most 10,000. So the parts are large unless the object ends within the first.
+// A small object is one PUT, and a larger one a multipart upload. The writer keeps one part in memory. The parts
+// follow s3_part_bytes(), unless the object ends within the first.
 class S3Writer final : public ObjectWriter {
  public:
   S3Writer(S3Client& client, std::string key) : client_(client), key_(std::move(key)) {}
@@ -48,28 +51,32 @@ class S3Writer final : public ObjectWriter {
   void append(std::string_view bytes) override {
     size_ += bytes.size();
     while (!bytes.empty()) {
-      const std::string_view piece = bytes.substr(0, kLargePartBytes - buffer_.size());
-      if (buffer_.size() + piece.size() > kSmallPartBytes) buffer_.reserve(kLargePartBytes);
+      const std::string_view piece = bytes.substr(0, part_bytes() - buffer_.size());
+      if (buffer_.size() + piece.size() > kSmallPartBytes) buffer_.reserve(part_bytes());
       buffer_ += piece;
       bytes.remove_prefix(piece.size());
-      if (buffer_.size() == kLargePartBytes) upload_buffer(kLargePartBytes);
+      if (buffer_.size() == part_bytes() && estimate_) estimated_bytes_ = std::exchange(estimate_, {})();
+      if (buffer_.size() == part_bytes()) upload_buffer(part_bytes());
     }
   }
+
+  void set_size_estimate(const std::function<uint64_t()>& estimate) override { estimate_ = estimate; }
 
   void commit() override {
     if (size_ <= kSmallPartBytes) {
       client_.send({"PUT", key_, {}, buffer_});
       return;
     }
-    upload_buffer(upload_.empty() ? kSmallPartBytes : kLargePartBytes);
+    upload_buffer(upload_.empty() ? kSmallPartBytes : part_bytes());
     complete_upload();
     upload_.clear();
   }
 
  private:
   static constexpr size_t kSmallPartBytes = 6 << 20;
-  static constexpr size_t kLargePartBytes = 33 << 20;
   static constexpr size_t kMaxParts = 10'000;
+
+  size_t part_bytes() const { return s3_part_bytes(estimated_bytes_, etags_.size()); }
 
   void begin_upload() {
     pugi::xml_document result;
@@ -87,12 +94,12 @@ class S3Writer final : public ObjectWriter {
     throw;
   }
 
-  void upload_buffer(size_t part_bytes) {
+  void upload_buffer(size_t bytes_each) {
     if (upload_.empty()) begin_upload();
-    for (size_t at = 0; at < buffer_.size(); at += part_bytes) {
-      if (etags_.size() == kMaxParts) throw std::runtime_error(key_ + " outgrows the 322 GiB of a multipart upload");
+    for (size_t at = 0; at < buffer_.size(); at += bytes_each) {
+      if (etags_.size() == kMaxParts) throw std::runtime_error(key_ + " outgrows the 10,000 parts of an upload");
       const std::string number = std::to_string(etags_.size() + 1);
-      const std::string_view part = std::string_view(buffer_).substr(at, part_bytes);
+      const std::string_view part = std::string_view(buffer_).substr(at, bytes_each);
       etags_.push_back(send_to_upload({"PUT", key_, {{"partNumber", number}}, part}).etag);
     }
     buffer_.clear();
@@ -136,6 +143,8 @@ class S3Writer final : public ObjectWriter {
 
   S3Client& client_;
   const std::string key_;
+  std::function<uint64_t()> estimate_;
+  uint64_t estimated_bytes_ = 0;
   uint64_t size_ = 0;
   std::string buffer_;
   std::string upload_;
@@ -154,8 +163,15 @@ class S3Store final : public ObjectStore {
   }
 
   ObjectReader open(const StoredObject& object) override {
-    return read_in_ranges(
-        object.size, [this, name = object.name](uint64_t offset, size_t size) { return read(name, offset, size); });
+    const auto ahead = std::make_shared<RangesAhead>();
+    return read_in_ranges(object.size, [this, object, ahead](uint64_t offset, size_t size) {
+      if (offset > 0) request_ahead(object, offset, *ahead);  // many readers need only the first range
+      if (const auto requested = ahead->extract(offset)) {
+        S3Client::Response response = requested.mapped().get();
+        if (response.status / 100 == 2 && response.body.size() == size) return std::move(response.body);
+      }
+      return read(object.name, offset, size);
+    });
   }
 
   std::unique_ptr<ObjectWriter> create(const std::string& name) override {
@@ -170,9 +186,25 @@ class S3Store final : public ObjectStore {
   }
 
  private:
+  using RangesAhead = std::map<uint64_t, std::future<S3Client::Response>>;  // by offset
+
+  S3Client::Request range_request(const std::string& name, uint64_t offset, size_t size) const {
+    return {"GET", prefix_ + name, {}, {}, std::to_string(offset) + "-" + std::to_string(offset + size - 1)};
+  }
+
+  // Each range after `offset` gets one attempt on a thread of its own. Retries and errors are left to read().
+  void request_ahead(const StoredObject& object, uint64_t offset, RangesAhead& ahead) {
+    constexpr uint64_t kRangesInFlight = 8;
+    const uint64_t end = std::min(object.size, offset + kRangesInFlight * kRangeBytes);
+    for (uint64_t at = offset + kRangeBytes; at < end; at += kRangeBytes) {
+      if (ahead.contains(at)) continue;
+      ahead[at] = std::async(std::launch::async, &S3Client::attempt, &client_,
+                             range_request(object.name, at, std::min(kRangeBytes, end - at)));
+    }
+  }
+
   std::string read(const std::string& name, uint64_t offset, size_t size) try {
-    const std::string range = std::to_string(offset) + "-" + std::to_string(offset + size - 1);
-    std::string bytes = client_.send({"GET", prefix_ + name, {}, {}, range}).body;
+    std::string bytes = client_.send(range_request(name, offset, size)).body;
     if (bytes.size() != size) throw std::runtime_error("the S3 endpoint returned a wrong range of " + name);
     return bytes;
   } catch (const S3Refusal& refusal) {
@@ -185,6 +217,16 @@ class S3Store final : public ObjectStore {
 };
 
 }  // namespace
+
+// An upload has at most 10,000 parts of 5 GiB, and Cloudflare R2 requires one size for all but the last. So the first
+// 9,000 are equal, and hold 1.5 times the estimate. The others grow, which saves the upload on other services.
+uint64_t s3_part_bytes(uint64_t estimated_bytes, size_t index) {
+  constexpr uint64_t kLeastMib = 33, kMostMib = 5 << 10;
+  constexpr size_t kPlannedParts = 6000, kEqualParts = 9000, kPartsPerDoubling = 200;
+  const uint64_t planned_mib = std::max(kLeastMib, (estimated_bytes >> 20) / kPlannedParts + 1);
+  const size_t doublings = index < kEqualParts ? 0 : (index - kEqualParts) / kPartsPerDoubling + 1;
+  return std::min(planned_mib << doublings, kMostMib) << 20;
+}
 
 std::unique_ptr<ObjectStore> open_s3(const Location& location) {
   std::string path = location.path.substr(std::string_view("s3://").size());

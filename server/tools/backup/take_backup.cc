@@ -49,16 +49,36 @@ std::vector<FeedCursor> first_cursors(FeedClient& source, const SlotTable& table
   return cursors;
 }
 
+// The size of the source's data files. A shard's figure is null for a moment after a start or a split.
+uint64_t source_bytes(const JsonTransport& commands) try {
+  constexpr int kAttempts = 20;
+  for (int attempt = 1;; ++attempt) {
+    uint64_t sum = 0;
+    bool is_complete = true;
+    for (const tools::Json& row : commands({"CAPSTAN", "SHARDS"})) {
+      const tools::Json shard = tools::to_object(row);
+      if (!shard.contains("bytes")) return 0;  // an earlier release
+      is_complete &= shard["bytes"].is_number();
+      if (shard["bytes"].is_number()) sum += shard["bytes"].get<uint64_t>();
+    }
+    if (is_complete || attempt == kAttempts) return sum;
+    interruptible_sleep(std::chrono::milliseconds(100));
+  }
+} catch (const ReplyError&) {
+  return 0;  // the user may lack the permission
+}
+
 // A backup has one slot table. It delays splits and merges, and throws TableChanged if one comes all the same.
 class BackupWriter {
  public:
-  BackupWriter(FeedClient& source, const Catalog& catalog)
+  BackupWriter(FeedClient& source, const JsonTransport& commands, const Catalog& catalog)
       : source_(source),
         table_(source.slot_table()),
         store_(catalog.store()),
         backup_{.id = choose_backup_id(catalog), .manifest = {table_.size()}, .generation = catalog.generation()},
         file_(store_.create(backup_.data().name)),
         cursors_(first_cursors(source, table_)) {
+    file_->set_size_estimate([commands] { return source_bytes(commands); });
     if (!is_resharded(table_)) return;
     backup_.manifest.changed_table = table_;
     encoder_.mark_resharded();
@@ -72,6 +92,12 @@ class BackupWriter {
   // Whether the backup has all keys, and no part of a transaction without the others.
   bool is_whole() const { return cut_ && cut_->is_whole(); }
   uint64_t keys() const { return backup_.manifest.keys; }
+  // Changes whenever the copying advances, also within a large key. Following the clients' writes does not count.
+  std::string copy_position() const {
+    std::string position;
+    for (const FeedCursor& cursor : cursors_) position += to_bytes(FeedCursor{{}, cursor.snapshot});
+    return position;
+  }
 
   // Reads one frame of each shard. Finished shards keep following their changes, so that all end at about the same
   // time. Returns the time that all have reached.
@@ -203,9 +229,11 @@ Backup write_backup(FeedClient& source, const JsonTransport& commands, const Cat
   uint64_t total = 1;
   for (const ShardId shard : source.slot_table().ids()) total += source.status(shard).keys;
   subscription.renew(0);
-  BackupWriter writer(source, catalog);
+  BackupWriter writer(source, commands, catalog);
   while (!writer.has_all_keys()) {
+    const std::string position = writer.copy_position();
     subscription.renew_if_due(writer.copy_round(options));
+    if (writer.copy_position() == position) continue;
     progress(writer.has_all_keys() ? 1 : static_cast<double>(writer.keys()) / static_cast<double>(total));
   }
   reach_cut(writer, subscription);
