@@ -10,7 +10,7 @@ namespace capstan {
 using ProtocolVersion = uint32_t;
 
 inline constexpr ProtocolVersion kOldestProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kNewestProtocol = 6;
+inline constexpr ProtocolVersion kNewestProtocol = 7;
 
 // The value is the version that introduced the capability.
 enum class Capability : ProtocolVersion {
@@ -75,6 +75,8 @@ enum class Capability : ProtocolVersion {
   kLoginLevels = 6,    // users with the rule `consistency=`
   kReceipts = 6,       // calls name their term, and Raft entries carry their replies
   kTokens = 6,         // STRONG ONCE, and the deletion of IDs
+
+  kDefaultTimeouts = 7,  // a call says whether progress restarts its timeout
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -202,6 +202,12 @@ void ClientHost::run_decided(const ReplyAddress& run) {
   });
 }
 
+void ClientHost::share_end(uint64_t client, const RequestEnd& end) {
+  for (unsigned i = 0; i < workers(); ++i) {
+    if (i != index()) post(i, [client, end](ClientHost& other) { other.executor_.timeouts().add_end(client, end); });
+  }
+}
+
 void ClientHost::task_blocked(const Task& task) {
   if (observer != nullptr) observer->blocked(task.shard, task.reply_to.client);
   if (task.blocking->probe_waited_ms && task.spec->keys.streams != 0) {

@@ -112,6 +112,7 @@ class ClientHost final : public ReplySink {
   std::string_view leader_of(ShardId shard) const override { return redirector_.leader_of(shard); }
   bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }
   void run_decided(const ReplyAddress& run) override;
+  void share_end(uint64_t client, const RequestEnd& end) override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }

@@ -26,6 +26,7 @@ class ClientLibrary {
   void fit_timeout(BasicConsistency& consistency, const Settings& settings) const {
     constexpr int64_t kDefaultTimeoutMs = 5000;
     constexpr int64_t kGoRedisTimeoutMs = 2000;
+    consistency.has_default_timeout = consistency.timeout_ms < 0;
     if (kind_ == Kind::kGoRedis && consistency.timeout_ms < 0 && settings.strong_timeout_ms == kDefaultTimeoutMs)
       consistency.timeout_ms = kGoRedisTimeoutMs;
   }

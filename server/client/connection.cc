@@ -73,13 +73,13 @@ void Connection::receive_into_own(size_t wanted) {
   const size_t read_ahead =
       session.blocked ? std::min<size_t>(kBlockedReadAhead, host_.settings().query_buffer_limit / 2) : kReadAhead;
   if (!takes_commands() && input_.size() >= read_ahead) {
-    arrivals_.begin_backlog(input_.size(), host_.turn().monotonic_now_ms());
+    has_unread_input_ = true;
     return want_reads(false);
   }
   const size_t room = std::max(wanted, kReadAhead);
   const ssize_t bytes = channel_.receive({input_.prepare(room), room});
   if (!received(bytes)) return;
-  note_arrival(static_cast<size_t>(bytes));
+  note_arrival();
   input_.commit(static_cast<size_t>(bytes));
   if (input_.size() > host_.settings().query_buffer_limit) {
     host_.stats().counters().query_buffer_disconnections.add();
@@ -90,9 +90,9 @@ void Connection::receive_into_own(size_t wanted) {
   host_.clients().eviction().after_commands(*this);
 }
 
-void Connection::note_arrival(size_t bytes) {
-  arrivals_.add(input_.size(), bytes, host_.turn().monotonic_now_ms());
-  if (arrivals_.has_backlog() && !is_socket_ready(descriptor_, true, false)) arrivals_.end_backlog();
+void Connection::note_arrival() {
+  if (!has_unread_input_ && (input_.empty() || takes_commands())) arrived_ms_ = host_.turn().monotonic_now_ms();
+  has_unread_input_ = has_unread_input_ && is_socket_ready(descriptor_, true, false);
 }
 
 void Connection::note_progress() {
@@ -183,13 +183,13 @@ void Connection::notice_hangup() {
   pollfd state{descriptor_, POLLRDHUP, 0};
   if (reading_ || dead_ || socket_lost_ || poll(&state, 1, 0) <= 0) return;
   if ((state.revents & (POLLERR | POLLHUP | POLLNVAL)) != 0) return lose_socket();
-  if ((state.revents & POLLRDHUP) != 0) give_up_waiting();
+  has_hung_up_ = (state.revents & POLLRDHUP) != 0;
+  if (has_hung_up_) give_up_waiting();
 }
 
 void Connection::process(std::string_view bytes) {
   if (dead_) return;
-  note_arrival(bytes.size());
-  pipeline.set_arrival(arrivals_.oldest().arrived_ms);
+  note_arrival();
   const size_t done = host_.dispatcher().process(*this, bytes);
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
   pipeline.advance();
@@ -208,12 +208,9 @@ void Connection::resume() {
 
 void Connection::take_held_input() {
   want_reads(!ended_);
-  for (bool goes_on = true; goes_on && !input_.empty();) {
-    const InputArrivals::Piece piece = arrivals_.oldest();
-    pipeline.set_arrival(piece.arrived_ms);
-    const size_t done = host_.dispatcher().process(*this, input_.view().substr(0, piece.end));
+  if (!input_.empty()) {
+    const size_t done = host_.dispatcher().process(*this, input_.view());
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
-    goes_on = arrivals_.consume(done, takes_commands());
   }
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
@@ -329,11 +326,11 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   CHECK(!target.ready);
   host_.account_waited(target.command, reply, session.id);
   session.audited.replied(number, reply);
-  pipeline.note_reply(number, reply, target.command.blocked_ns != 0);
+  pipeline.note_reply(number, reply);
   host_.stats().operations().finish(target.operation, reply);
   if (reply == kReplyOverLimit && !target.discard && !gateway_limits_replies()) return close_for_output_limit();
   // The rest of a departed client's pipeline must not run when the shard is back.
-  if (ended_ && classify_reply(reply).is_retried(RetryGuard::kUnavailable)) {
+  if (has_ended() && classify_reply(reply).interrupts_pipeline()) {
     session.set(kClosing);
     pipeline.refuse_queued(reply);
   }

@@ -22,7 +22,6 @@
 #include "resp/parser.h"
 #include "server/client/gateway.h"
 #include "server/client/handshake_queue.h"
-#include "server/client/input_arrivals.h"
 #include "server/client/pipeline/pipeline_driver.h"
 #include "server/client/reply_batch.h"
 #include "server/client/retryable_errors.h"
@@ -110,6 +109,8 @@ class Connection {
            !too_much_outstanding();
   }
   size_t input_bytes() const { return input_.size(); }
+  // When the input arrived. A backlog has the time of its first request.
+  int64_t arrived_ms() const { return arrived_ms_; }
   // The command that it takes no others behind begins to wait.
   void block(std::unique_ptr<BlockedCommand> command);
 
@@ -154,8 +155,8 @@ class Connection {
   void close_after_output();
   // At once, without sending anything.
   void close_now();
-  // The client sends no more.
-  bool has_ended() const { return ended_; }
+  // The client sends no more, though some of its input may still be unread.
+  bool has_ended() const { return ended_ || has_hung_up_; }
   bool dead() const { return dead_; }
 
   // One line of CLIENT LIST, without the newline.
@@ -198,7 +199,7 @@ class Connection {
   static void on_writable(evutil_socket_t, short, void* self);
   void receive();
   void take_held_input();
-  void note_arrival(size_t bytes);
+  void note_arrival();
   void receive_into_own(size_t bytes);
   bool received(ssize_t result);
   void receive_held_input();
@@ -246,14 +247,16 @@ class Connection {
   Timer holding_timer_;  // for a held error at the first place
   ReplyBatch batch_;
   bool reading_ = false;
-  bool ended_ = false;        // the client sends no more
+  bool ended_ = false;  // the client sends no more
+  bool has_hung_up_ = false;
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped
   bool writing_ = false;
   bool dead_ = false;
   resp::OutputBuffer output_;
   size_t reply_begin_ = 0;    // in output_, of the reply that is being written
   resp::OutputBuffer input_;  // an incomplete command, or what came while none was taken
-  InputArrivals arrivals_;
+  int64_t arrived_ms_ = 0;
+  bool has_unread_input_ = false;  // in the socket, since reading was stopped
 
   std::vector<Place> places_;  // from head_ on
   size_t head_ = 0;

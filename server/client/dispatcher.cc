@@ -422,7 +422,6 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     const int64_t waited_ms = host_.turn().monotonic_now_ms() - host_.executor().gate().closed_since_ms();
     const bool gives_up = waited_ms > request.consistency.timeout_ms;
     gives_up ? checks_.reject(connection, kSlotsMovingError, &spec) : session.set(kPostponed);
-    if (gives_up) connection.pipeline.note_timeout(request.consistency.timeout_ms);
     return gives_up;
   }
   const bool is_promoted =
@@ -546,7 +545,6 @@ void Dispatcher::send_to_shard(Connection& connection, const Request& request, S
   }
   Shard* const shard = host_.executor().shard(id);
   if (shard != nullptr && !request.consistency.needs_task() && connection.session.audited.empty() &&
-      connection.pipeline.lost_ms() == 0 &&
       host_.executor().runs_at_once(*shard, *request.spec, request.consistency, connection.session.id)) {
     return run_here(connection, *request.spec, request.words, *shard, request.consistency);
   }

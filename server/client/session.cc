@@ -13,7 +13,7 @@ RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
           .wrote_weakly = wrote_alone,
           .no_touch = no_touch,
           .tracks_keys = has(kTracking),
-          .lost_ms = connection.pipeline.lost_ms()};
+          .arrived_ms = connection.arrived_ms()};
 }
 
 // The first map numbers the nodes in the order of the configured list.

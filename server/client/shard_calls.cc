@@ -46,7 +46,7 @@ void ShardCalls::send_to_replicas(ShardId shard, std::function<std::unique_ptr<T
         constexpr int64_t kReplicaTimeoutMs = 2000;
         for (const std::string& node : nodes) {
           std::unique_ptr<Task> task = next_task();
-          task->lost_ms = 0;
+          task->arrived_ms = 0;
           task->consistency = {{.level = Level::kLocal, .timeout_ms = kReplicaTimeoutMs}};
           send(std::move(task), std::bind_front(take, node), [node](ClientHost& owner, std::unique_ptr<Task> read) {
             owner.executor().submit_to(node, std::move(read));

@@ -55,7 +55,7 @@ void SpanningWaits::attempt(Wait& wait, bool tentative) {
   const Task& command = *wait.command;
   const ShardId home = route_of(command, host_.router()).value().shard;  // slots may have moved while it waited
   auto task = make_task(command, home, command.consistency, *command.spec, OwnedArguments(command.words()));
-  wait.command->lost_ms = 0;  // only the first attempt has lost it
+  wait.command->arrived_ms = 0;  // each later attempt has its own timeout
   task->spans = true;
   task->spanning.edit().tentative = tentative;
   if (!tentative && supports(host_.turn().protocol_version(), Capability::kRepeatedWaits))

@@ -90,7 +90,7 @@ void finish_shard_part(ClientHost& host, Task& task, std::string_view replies) {
 // must not end it in that way, because the connection may have to hold the error (RetryableErrors).
 Outcome run_or_submit(ClientHost& host, std::unique_ptr<Task> task,
                       absl::FunctionRef<void(const Task&, std::string_view)> reply_now) {
-  if (host.executor().shard(task->shard) == nullptr || task->lost_ms > 0) {
+  if (host.executor().shard(task->shard) == nullptr || host.executor().timeouts().has_failures(task->reply_to.client)) {
     host.submit_to_owner(std::move(task));
     return Outcome::kLater;
   }

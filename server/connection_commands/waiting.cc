@@ -231,7 +231,7 @@ class WaitForSettling : public Waiting {
       if (--unsettled_shards_ == 0) end();
     };
     RequestOrigin origin = session_.origin(0);
-    origin.lost_ms = 0;  // each attempt has its own timeout
+    origin.arrived_ms = 0;  // each attempt has its own timeout
     calls_.send(make_task(origin, shard, {{.timeout_ms = attempt_ms_}}, spec_, DigestRequest()), on_reply,
                 &submit_if_unsettled);
   }

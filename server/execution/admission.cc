@@ -157,7 +157,7 @@ bool Admission::recent_enough(Task& task, Shard& shard) const {
     return false;
   // This wait ends in a stale reply, and never in a timeout.
   if (task.level() == Level::kLocal && !task.remote && sessions_.expects_commit(shard, task.reply_to.client) &&
-      host_.turn.monotonic_now_ms() < task.deadline.since_ms() + task.deadline.timeout_ms())
+      timeouts_.stalled_ms(task) < task.deadline.timeout_ms)
     return false;
   if (!has_applied_token(task, shard) || !has_applied_contexts(task, shard, host_.turn.router())) return false;
   if (task.consistency.max_age_ms >= 0 && !meets_max_age(task, shard)) return false;
@@ -200,7 +200,7 @@ bool Admission::lacks_replica(const Task& task) const {
                                           : forwarder_.nearest_replica(task.shard));
 }
 
-std::string Admission::timeout_error(Task& task) const {
+std::string Admission::timeout_error(Task& task, bool is_overloaded) const {
   Shard& shard = shards_[task.shard];
   if (task.freshness.read_ticket) {
     const QuorumStatus status =
@@ -217,7 +217,10 @@ std::string Admission::timeout_error(Task& task) const {
     const bool led = shards_.leads(task.shard) || shards_.leader_elsewhere(task.shard);
     const Consistency& asked = task.consistency;
     if (led && (!asked.after.empty() || asked.session || asked.max_age_ms >= 0)) return std::string(kNotRecentError);
-    return "CLUSTERDOWN no leader for shard " + std::to_string(task.shard);
+    const std::string name = "shard " + std::to_string(task.shard);
+    if (!led) return "CLUSTERDOWN no leader for " + name;
+    if (is_overloaded) return "OVERLOADED earlier writes wait for memory or the disk";
+    return "CLUSTERDOWN the leader of " + name + " could not run the command in time";
   }
   const bool local = shard.serves(task.level());
   if (!local && (shards_.placement() == nullptr || !forwarder_.nearest_replica(task.shard)))

@@ -21,8 +21,8 @@ class Admission {
   };
 
   Admission(const ExecutorHost& host, const ShardSet& shards, const SessionTracker& sessions,
-            const Forwarder& forwarder)
-      : host_(host), shards_(shards), sessions_(sessions), forwarder_(forwarder) {}
+            const Forwarder& forwarder, const Timeouts& timeouts)
+      : host_(host), shards_(shards), sessions_(sessions), forwarder_(forwarder), timeouts_(timeouts) {}
 
   // Whether a local client's command needs no task. Precondition: the shard is part of a cluster.
   bool admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
@@ -35,7 +35,7 @@ class Admission {
   // Whether the task waits for a leader or a replica, rather than for its turn on a healthy shard.
   bool lacks_replica(const Task& task) const;
   // Returns the error for a task that timed out while it waited.
-  std::string timeout_error(Task& task) const;
+  std::string timeout_error(Task& task, bool is_overloaded) const;
 
  private:
   Verdict wait_or_forward(const Task& task) const;
@@ -47,6 +47,7 @@ class Admission {
   const ShardSet& shards_;
   const SessionTracker& sessions_;
   const Forwarder& forwarder_;
+  const Timeouts& timeouts_;
   std::vector<QuorumCoordinator::Key> keys_;  // scratch
 };
 

@@ -13,6 +13,7 @@ constexpr size_t kMaxItemBytes = 4096;
 constexpr size_t kMaxItemArguments = 256;
 constexpr uint8_t kBatchNoTouch = 1;
 constexpr uint8_t kBatchHasTickets = 2;
+constexpr uint8_t kBatchHasDefaultTimeout = 4;
 
 // Encodes on the stack, because appending each field to a string costs three times as much. The limits above, and the
 // shortness of command names, bound what it is given.
@@ -67,7 +68,8 @@ bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_o
     fields.u8(static_cast<uint8_t>(task.level()));
     fields.u8(static_cast<uint8_t>(task.protocol));
     fields.u8(task.database);
-    fields.u8((task.no_touch ? kBatchNoTouch : 0) | (ticket.number != 0 ? kBatchHasTickets : 0));
+    fields.u8((task.no_touch ? kBatchNoTouch : 0) | (ticket.number != 0 ? kBatchHasTickets : 0) |
+              (task.consistency.has_default_timeout ? kBatchHasDefaultTimeout : 0));
     fields.varint(static_cast<uint64_t>(task.consistency.timeout_ms));
     fields.varint(task.max_reply_bytes);
     if (ticket.number != 0) {
@@ -108,6 +110,7 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
   origin_.database = head.u8();
   const uint8_t flags = head.u8();
   origin_.no_touch = (flags & kBatchNoTouch) != 0;
+  consistency_.has_default_timeout = (flags & kBatchHasDefaultTimeout) != 0;
   consistency_.timeout_ms = static_cast<int64_t>(head.varint());
   origin_.max_reply_bytes = std::min<uint64_t>(head.varint(), resp::Writer::kNoLimit);
   if ((flags & kBatchHasTickets) != 0) {

@@ -25,7 +25,8 @@ bool ClientQueues::push(std::unique_ptr<Task> task) {
 void ClientQueues::put_back(std::unique_ptr<Task> task, int64_t now_ms) {
   const ClientShard key(*task);
   // Time spent waiting for elements does not count towards the timeout.
-  task->has_blocked() ? task->deadline.restart(now_ms) : task->deadline.end_grace();
+  if (task->has_blocked()) task->deadline.since_ms = now_ms;
+  task->deadline.grace_end_ms = 0;
   ++tasks_;
   bytes_ += task->argument_bytes;
   auto& waiting = queues_[key].tasks;

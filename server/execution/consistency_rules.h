@@ -15,6 +15,7 @@ class ConsistencyRules {
   // Fills in the default timeout and quorums, and clears a quorum that the level meets by itself or that does not
   // apply: W is for writes and R for reads. `flags`: of the command, or of all commands of a transaction.
   void complete(BasicConsistency& consistency, uint32_t flags) const {
+    consistency.has_default_timeout |= consistency.timeout_ms < 0;
     if (consistency.timeout_ms < 0) consistency.timeout_ms = turn_.settings().strong_timeout_ms;
     if (consistency.level == Level::kEventual || consistency.write.is_set() || consistency.read.is_set()) [[unlikely]]
       complete_quorums(consistency, flags);

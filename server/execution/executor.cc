@@ -35,11 +35,11 @@ Executor::Executor(const ExecutorHost& host, uint64_t seed)
     : host_(host),
       shards_(host_),
       gate_(host_, shards_),
-      replies_(host_, shards_),
+      replies_(host_, shards_, timeouts_),
       pending_(host_, shards_, queues_, replies_, timeouts_),
       sessions_(host_, shards_, pending_),
       forwarder_(host_, shards_, queues_, replies_, sessions_, timeouts_, seed),
-      admission_(host_, shards_, sessions_, forwarder_),
+      admission_(host_, shards_, sessions_, forwarder_, timeouts_),
       follower_reads_(host_, shards_, sessions_, gate_, seed),
       read_grants_(host_, shards_, gate_),
       runner_(host_, sessions_, pending_, gate_, receipts_),
@@ -112,8 +112,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   if (!shards_.accepts(command.shard)) [[unlikely]]
     return refuse_for_closed_shard(as_task());
   Shard& shard = shards_[command.shard];
-  if (command.lost_ms > 0 || !runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client))
-    return submit(as_task());
+  if (!runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client)) return submit(as_task());
   std::unique_ptr<CommandState> state;
   scratch_.clear();
   resp::Writer writer = command.reply_writer(scratch_);
@@ -145,25 +144,20 @@ void Executor::submit_to(std::string_view node, std::unique_ptr<Task> task) {
   const bool here = !shard.clustered() || node == host_.nodes().me;
   task->pinned = !here || !shard.serves(Level::kLocal);
   const std::optional<unsigned> peer = here ? std::nullopt : host_.find_node(node);
-  start_deadline(*task);
+  timeouts_.start(*task);
   if (peer && host_.peers.connected(*peer)) return forwarder_.send(std::move(task), *peer);
   submit(std::move(task));
 }
 
-// Returns false if the task has used up its time at its connection. A LOCAL one may still run if it need not wait.
-bool Executor::start_deadline(Task& task) {
-  if (task.deadline.has_started()) return true;
-  const int64_t now_ms = host_.turn.monotonic_now_ms();
-  task.deadline = {now_ms - task.lost_ms, task.consistency.timeout_ms};
-  if (RequestDeadline::is_too_late(std::exchange(task.lost_ms, 0), task.consistency.timeout_ms))
-    return task.level() == Level::kLocal && !task.consistency.write.is_set();
-  task.deadline.give_grace(now_ms);
-  return true;
+TaskOutcome Executor::refuse_as_late(Task& task, resp::OutputBuffer& out) {
+  task.arrived_ms = 0;  // its error says nothing new about the shard
+  return refuse_task(task, out, timeouts_.too_late_error());
 }
 
 CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
-  if (!start_deadline(task)) [[unlikely]]
-    return refuse_task(task, out, timeouts_.too_late_error());
+  if (task.deadline.started_ms == 0 && timeouts_.is_too_late(task)) [[unlikely]]
+    return refuse_as_late(task, out);
+  timeouts_.start(task);
   if (task.consistency.trace.sampled) [[unlikely]]
     task.trace = std::make_unique<TaskTrace>(task.consistency.trace, task.shard, task.remote.has_value());
   const bool is_plain_command = task.as<OwnedArguments>() && !task.remote && !task.spans;
@@ -190,6 +184,11 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     shards_.wake(task.shard);
     return runner_.write_blindly(task, shard, out);
   }
+  // An earlier request may have timed out while this one was queued. One that still has to wait gets its own error.
+  if (timeouts_.is_too_late(task) && task.consistency.has_default_timeout && !task.state &&
+      timeouts_.left_ms(task) < 0 && verdict.kind != Kind::kWait && !admission_.lacks_replica(task) && !writes_parked_)
+      [[unlikely]]
+    return refuse_as_late(task, out);
   if (is_delayed) return delay(task, shard, verdict.kind == Kind::kForward, out);
   if (const std::optional<TaskOutcome> outcome = admit(task, shard, out)) return *outcome;
   blocking_.serve();
@@ -213,8 +212,8 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     write_unblocked(task.blocking->unblock, task.protocol, out);
     return TaskOutcome::kDone;
   }
-  if (task.client_departed && timeouts_.waited_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task))
-      [[unlikely]]
+  if ((task.client_departed && timeouts_.stalled_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) ||
+      (timeouts_.has_failures(task.reply_to.client) && timeouts_.is_dropped(task))) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.remote && forwarder_.has_broken_chain(task)) return TaskOutcome::kForward;
   if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
@@ -229,8 +228,13 @@ TaskOutcome Executor::delay(Task& task, Shard& shard, bool forwards, resp::Outpu
     const bool is_of_run = task.is_run() || (request != nullptr && request->header.is_run && !request->calls.empty());
     if (is_of_run && (lacks_replica || !forwards) && waited_ms > transactions_->run_patience_ms(shard))
       return task.is_run() ? TaskOutcome::kReturned : refuse_task(task, out, kRunReturnedError);
-    if (lacks_replica) task.deadline.end_grace();
-    if (timeouts_.left_ms(task) < 0) return refuse_task(task, out, admission_.timeout_error(task));
+    if (lacks_replica) task.deadline.grace_end_ms = 0;
+    // An earlier request has the same deadline, and its end decides whether this one gets more time.
+    const bool is_overdue =
+        task.consistency.has_default_timeout
+            ? timeouts_.lock_time_left_ms(task) < 0 && !sessions_.has_unanswered(ClientShard(task), kAnyUnanswered)
+            : timeouts_.left_ms(task) < 0;
+    if (is_overdue) return refuse_task(task, out, admission_.timeout_error(task, writes_parked_));
   }
   if (forwards) return TaskOutcome::kForward;
   if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
@@ -293,8 +297,8 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     return wait_or_fail(task, out, "LOADING the standby is installing a new copy");
   }
   if (writes_parked_ && task.writes()) {
-    const bool overdue =
-        queues_.bytes() > kMaxWaitingBytes || timeouts_.waited_ms(task) > host_.turn.settings().overload_timeout_ms;
+    const int64_t parked_ms = std::min(timeouts_.waited_ms(task), host_.turn.monotonic_now_ms() - parked_at_ms_);
+    const bool overdue = queues_.bytes() > kMaxWaitingBytes || parked_ms > host_.turn.settings().overload_timeout_ms;
     return overdue ? refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up")
                    : TaskOutcome::kAgain;
   }
@@ -382,8 +386,9 @@ void Executor::client_departed(uint64_t client) {
 void Executor::stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms) {
   for (const auto& shard : shards_.observe()) {
     queues_.for_each({client, shard->id()}, [&](Task& task) {
-      if (task.deadline.timeout_ms() <= timeout_ms && !task.forwarded && admission_.lacks_replica(task))
-        task.deadline.expire(host_.turn.monotonic_now_ms());
+      if (task.deadline.timeout_ms > timeout_ms || task.forwarded || !admission_.lacks_replica(task)) return;
+      task.deadline.since_ms = host_.turn.monotonic_now_ms() - timeout_ms - 1;
+      task.consistency.has_default_timeout = false;
     });
     queues_.retry_soon({client, shard->id()});
   }
@@ -393,7 +398,7 @@ void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::
   if (task->is_ticketed_call() && result.replied()) lost_calls_.before_answer(*task, reply, result);
   const TaskOutcome outcome = result.outcome;
   if (outcome == TaskOutcome::kDone) return replies_.complete(std::move(task), reply);
-  start_deadline(*task);
+  timeouts_.start(*task);
   if (outcome == TaskOutcome::kReturned) return replies_.complete(std::move(task), {});
   if (outcome == TaskOutcome::kHeld) return pending_.hold(std::move(task), reply, std::move(result));
   if (outcome == TaskOutcome::kBlock) return blocking_.block(std::move(task), result);
@@ -472,6 +477,7 @@ void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
   ReplyAddress& caller = task->reply_to;
   caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
   task->remote->node = node;
+  if (!task->is_internal()) task->arrived_ms = host_.turn.monotonic_now_ms();
   submit(std::move(task));
 }
 
@@ -647,7 +653,8 @@ bool Executor::turn(int64_t now_ms) {
     shards_.end_visit(shard, has_more || overloaded);
   });
   more |= writes_parked_ && !parked;
-  writes_parked_ = parked;
+  if (!std::exchange(writes_parked_, parked) && parked) parked_at_ms_ = host_.turn.monotonic_now_ms();
+  timeouts_.forget_old();
   return more;
 }
 

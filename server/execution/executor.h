@@ -58,7 +58,7 @@ class Executor {
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
-    if (!replies_.window().is_open() || gate_.guards(shard.id())) return false;
+    if (!replies_.window().is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
     if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
       return false;
     return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
@@ -166,7 +166,7 @@ class Executor {
   size_t waiting_tasks() const { return queues_.tasks(); }
 
  private:
-  bool start_deadline(Task& task);
+  TaskOutcome refuse_as_late(Task& task, resp::OutputBuffer& out);
   CommandResult attempt(Task& task, resp::OutputBuffer& out);
   std::optional<TaskOutcome> screen(Task& task, resp::OutputBuffer& out);
   TaskOutcome delay(Task& task, Shard& shard, bool forwards, resp::OutputBuffer& out);
@@ -217,6 +217,7 @@ class Executor {
   int64_t next_report_ms_ = 0;
   uint64_t seen_follower_changes_ = 0;
   bool writes_parked_ = false;
+  int64_t parked_at_ms_ = 0;
   lmdb_store::Prefetcher prefetcher_;
   resp::OutputBuffer scratch_;
 };

@@ -13,6 +13,7 @@
 #include "server/config/settings.h"
 #include "server/eval/event.h"
 #include "server/execution/message_buffer.h"
+#include "server/execution/progress_log.h"
 #include "server/execution/task.h"
 #include "server/table/router.h"
 
@@ -144,6 +145,8 @@ class ReplySink {
   virtual bool has_leader(ShardId shard) const = 0;
   // The run will commit. Its replies follow later.
   virtual void run_decided(const ReplyAddress& run) = 0;
+  // Calls Timeouts::add_end() on the other workers.
+  virtual void share_end(uint64_t client, const RequestEnd& end) = 0;
   // The task has begun to wait for elements.
   virtual void task_blocked(const Task& task) = 0;
   // Returns nullptr if the subscribers have them. Otherwise the flag is set when they do.

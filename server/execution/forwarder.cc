@@ -120,14 +120,15 @@ Result<> Forwarder::on_answered(ShardId shard, std::span<const std::string_view>
 void Forwarder::encode(uint64_t id, Task& task, ProtocolVersion version, MessageBuffer& out) {
   constexpr int64_t kShortWaitMs = 20;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  const int64_t timeout_ms = task.consistency.timeout_ms;
+  const BasicConsistency asked = task.consistency;
   task.deadline.give_grace(now_ms);
-  if (timeouts_.waited_ms(task) > kShortWaitMs)
-    task.consistency.timeout_ms = std::min(timeouts_.left_ms(task), timeout_ms);
+  if (timeouts_.stalled_ms(task) > kShortWaitMs)
+    task.consistency.timeout_ms = std::min(timeouts_.left_ms(task), asked.timeout_ms);
+  task.consistency.has_default_timeout &= supports(version, Capability::kDefaultTimeouts);
   if (!supports(version, Capability::kBatches) ||
       !batch_call(id, task, out, supports(version, Capability::kCallChains)))
     encode_call(id, task, now_ms, out.messages());
-  task.consistency.timeout_ms = timeout_ms;
+  static_cast<BasicConsistency&>(task.consistency) = asked;
 }
 
 // The other node's error for a missed quorum says more than ours would, so we wait for it a little longer.

@@ -23,6 +23,7 @@ constexpr std::string_view kImporterOption = "import";
 constexpr std::string_view kMaxAge = "maxage";
 constexpr std::string_view kMaxReply = "maxreply";
 constexpr std::string_view kNoTouch = "notouch";
+constexpr std::string_view kDefaultTimeout = "default";
 constexpr std::string_view kChain = "chain";
 constexpr std::string_view kSeen = "seen";
 constexpr std::string_view kTraceOption = "trace";
@@ -167,6 +168,7 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
   }
   if (task.max_reply_bytes != resp::Writer::kNoLimit) write_fields(message, kMaxReply, task.max_reply_bytes);
   if (task.no_touch) message.word(kNoTouch);
+  if (task.consistency.has_default_timeout) message.word(kDefaultTimeout);
   if (task.consistency.trace.sampled) write_fields(message, kTraceOption, task.consistency.trace.traceparent());
   if (task.freshness.chain != 0) write_fields(message, kChain, task.freshness.chain);
   if (task.freshness.seen) write_fields(message, kSeen, *task.freshness.seen);
@@ -321,6 +323,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     task.max_reply_bytes = std::min(words.number<size_t>(), resp::Writer::kNoLimit);
   } else if (kind == kNoTouch) {
     task.no_touch = true;
+  } else if (kind == kDefaultTimeout) {
+    task.consistency.has_default_timeout = true;
   } else if (kind == kTraceOption) {
     task.consistency.trace = TraceContext::parse(words.next()).value_or(TraceContext());
   } else if (kind == kSeen) {

@@ -107,18 +107,18 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
     reply.awaits_commit = !only_reads;
     commands.for_commit += only_reads ? 0 : 1;
   }
-  reply.level = consistency.level;
-  reply.write = consistency.write;
+  reply.consistency = consistency;
   reply.completion = completion;
   reply.deadline = {host_.turn.monotonic_now_ms(), consistency.timeout_ms};
   reply.bytes = bytes;
   const size_t held_bytes = bytes.size() + bytes_of(result.events);
   if (held_bytes >= ReplyWindow::kLargeReplyBytes)
-    reply.window_hold = replies_.window().hold({origin.reply_to.client, shard.id()}, reply.level, held_bytes);
+    reply.window_hold =
+        replies_.window().hold({origin.reply_to.client, shard.id()}, reply.consistency.level, held_bytes);
   reply.events = std::move(result.events);
   if (published_at_once_.delivered) reply.publications = std::exchange(published_at_once_, {});
   // A weak write is applied already, so the replicas work while this node syncs.
-  if (!raft && reply.write.is_set() && shard.clustered()) reply.round = shard.quorums()->begin_write();
+  if (!raft && reply.consistency.write.is_set() && shard.clustered()) reply.round = shard.quorums()->begin_write();
   return reply;
 }
 
@@ -158,13 +158,13 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
       reply.publications = publish(std::exchange(reply.events, {}));
     if (reply.only_events()) continue;
     if (reply.completion.kind == Completion::Kind::kRaft) end_strong_command(shard, reply);
-    if (reply.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
+    if (reply.consistency.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
     if (fate != ReplyFate::kTrue) {
       end_without_commit(shard, reply, fate);
-    } else if (reply.write.is_set()) {
+    } else if (reply.consistency.write.is_set()) {
       if (reply.task && reply.task->trace) reply.task->trace->enter("quorum.write");
       if (reply.round == 0 && shard.clustered()) reply.round = shard.quorums()->begin_write();
-      std::deque<Reply>& next = quorum_queue(*by_shard_[shard.id()], reply.write, reply.level);
+      std::deque<Reply>& next = quorum_queue(*by_shard_[shard.id()], reply.consistency.write, reply.consistency.level);
       next.push_back(std::move(reply));
     } else {
       send(shard, reply);
@@ -193,8 +193,8 @@ void PendingReplies::release_acknowledged(Shard& shard, QuorumQueue& queue) {
 
 // On a single node, only a W above 1 is held.
 QuorumStatus PendingReplies::quorum_status(Shard& shard, const Reply& reply) {
-  if (!shard.clustered()) return {QuorumStatus::State::kUnreachable, {1, reply.write.needed(1)}};
-  return shard.quorums()->check_write(reply.round, reply.write, reply.level);
+  if (!shard.clustered()) return {QuorumStatus::State::kUnreachable, {1, reply.consistency.write.needed(1)}};
+  return shard.quorums()->check_write(reply.round, reply.consistency.write, reply.consistency.level);
 }
 
 void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally) {
@@ -212,7 +212,7 @@ void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally
 
 void PendingReplies::release_delivered(Shard& shard, std::deque<Reply>& queue) {
   while (!queue.empty()) {
-    const bool overdue = shard.clustered() && host_.turn.monotonic_now_ms() > queue.front().deadline.end_ms();
+    const bool overdue = shard.clustered() && host_.turn.monotonic_now_ms() > queue.front().publications.due_ms;
     if (!*queue.front().publications.delivered && !overdue) return;
     Reply reply = std::move(queue.front());
     queue.pop_front();
@@ -226,16 +226,16 @@ void PendingReplies::release_queue(const Shard& shard, const Reply& reply) {
 }
 
 void PendingReplies::send(Shard& shard, Reply& reply) {
-  if (const Publications& publications = reply.publications; publications.delivered && !*publications.delivered) {
+  if (Publications& publications = reply.publications; publications.delivered && !*publications.delivered) {
     // The command has taken effect, so its reply must reach a calling node in time.
-    const int64_t now_ms = host_.turn.monotonic_now_ms();
-    reply.deadline = {now_ms, (reply.deadline.end_ms() - now_ms) / 2};
-    reply.window_hold = replies_.window().hold({reply.origin.reply_to.client, shard.id()}, reply.level,
+    publications.due_ms = host_.turn.monotonic_now_ms() + timeouts_.left_ms(reply.timed(shard)) / 2;
+    reply.window_hold = replies_.window().hold({reply.origin.reply_to.client, shard.id()}, reply.consistency.level,
                                                reply.bytes.size() + publications.bytes);
     return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
   }
   release_queue(shard, reply);
   if (reply.task) return replies_.complete(std::move(reply.task), reply.bytes);
+  timeouts_.note_end(reply.timed(shard), reply.bytes);
   host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keys_in(reply.origin.database));
 }
 
@@ -254,7 +254,11 @@ void PendingReplies::end_without_commit(Shard& shard, Reply& reply, ReplyFate fa
 
 void PendingReplies::give_up(Shard& shard, Reply& reply, std::string_view message) {
   release_queue(shard, reply);
-  if (!reply.task) return host_.sink.deliver(reply.origin.reply_to, encode_error(message), 0);
+  if (!reply.task) {
+    const std::string error = encode_error(message);
+    timeouts_.note_end(reply.timed(shard), error);
+    return host_.sink.deliver(reply.origin.reply_to, error, 0);
+  }
   // A blocking command that found nothing goes on at the next leader.
   const ReplyGate& gate = reply.completion.gate;
   if (reply.task->has_blocked() && !gate.wrote && !shard.replica().leads_in(gate.term)) {

@@ -19,7 +19,7 @@ namespace capstan {
 class PendingReplies {
  public:
   PendingReplies(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
-                 const Timeouts& timeouts)
+                 Timeouts& timeouts)
       : host_(host), shards_(shards), queues_(queues), replies_(replies), timeouts_(timeouts) {}
 
   // These take the completion and the events from the result, whose outcome is kHeld.
@@ -59,13 +59,13 @@ class PendingReplies {
   struct Publications {
     std::shared_ptr<const bool> delivered;  // nullptr: there is nothing to wait for
     size_t bytes = 0;
+    int64_t due_ms = 0;  // the reply waits no longer
   };
   struct Reply {
     RequestOrigin origin;
-    Level level = Level::kStrong;
+    BasicConsistency consistency;
     bool holds_up_queue = false;
     bool awaits_commit = false;
-    Quorum write;
     Completion completion;
     QuorumRound round = 0;     // 0: not begun
     RequestDeadline deadline;  // taken over from the task, if there is one
@@ -76,6 +76,7 @@ class PendingReplies {
     Publications publications;
 
     bool only_events() const { return task == nullptr && origin.reply_to.client == 0; }
+    TimedRequest timed(const Shard& shard) const { return {origin, consistency, deadline, shard.id(), task.get()}; }
   };
   // Each queue completes in order. There is one per condition, so that no reply waits behind a slower kind.
   struct QuorumQueue {
@@ -109,9 +110,7 @@ class PendingReplies {
   void release_completed(Shard& shard, std::deque<Reply>& queue);
   void end_strong_command(const Shard& shard, const Reply& reply);
   void release_acknowledged(Shard& shard, QuorumQueue& queue);
-  bool is_overdue(const Shard& shard, const Reply& reply) const {
-    return timeouts_.left_ms(reply.deadline, shard.id(), reply.level) < 0;
-  }
+  bool is_overdue(const Shard& shard, const Reply& reply) const { return timeouts_.left_ms(reply.timed(shard)) < 0; }
   void expire_uncommitted(Shard& shard, std::deque<Reply>& queue);
   void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue);
   static QuorumStatus quorum_status(Shard& shard, const Reply& reply);
@@ -127,7 +126,7 @@ class PendingReplies {
   const ShardSet& shards_;
   ClientQueues& queues_;
   TaskReplies& replies_;
-  const Timeouts& timeouts_;
+  Timeouts& timeouts_;
   std::vector<std::unique_ptr<ShardReplies>> by_shard_;  // null until the shard holds its first reply
   Publications published_at_once_;                       // for the next reply that is held
 };

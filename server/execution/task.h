@@ -50,7 +50,7 @@ struct RequestOrigin {
   bool tracks_keys = false;   // CLIENT TRACKING: STRONG reads go to the leader, which invalidates their keys
   bool needs_leader = false;  // the dispatcher has decided against reading at this follower
   bool was_queued = false;    // at its connection, where later requests may have passed it
-  int64_t lost_ms = 0;  // of its timeout, behind failed requests of its connection; 0 once it is in a RequestDeadline
+  int64_t arrived_ms = 0;     // at this node; 0: the request shares no time with the others of its connection
 
   resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };

@@ -38,6 +38,7 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight) {
   if (const uint64_t hash = std::exchange(task->ticket.expected_hash, 0); hash != 0 && hash != hash_reply(reply))
     return fail(std::move(task), kOvertakenError);
+  timeouts_.note_end(timed(*task), reply);
   if (!task->remote) {
     task->ticket = {};
     if (task->on_done || !task->spanning->positions.empty()) return host_.sink.finish_task(std::move(task), reply);

@@ -7,7 +7,7 @@
 #include <string_view>
 
 #include "server/execution/reply_window.h"
-#include "server/execution/shard_set.h"
+#include "server/execution/timeouts.h"
 
 namespace capstan {
 
@@ -29,7 +29,8 @@ inline constexpr std::string_view kUnblockedReply = "-UNBLOCKED client unblocked
 
 class TaskReplies {
  public:
-  TaskReplies(const ExecutorHost& host, const ShardSet& shards) : host_(host), shards_(shards) {}
+  TaskReplies(const ExecutorHost& host, const ShardSet& shards, Timeouts& timeouts)
+      : host_(host), shards_(shards), timeouts_(timeouts) {}
 
   void complete(std::unique_ptr<Task> task, std::string_view reply);
   // `weight`: for Join::kPick.
@@ -46,6 +47,7 @@ class TaskReplies {
 
   const ExecutorHost& host_;
   const ShardSet& shards_;
+  Timeouts& timeouts_;
   ReplyWindow window_;
   absl::flat_hash_map<std::pair<unsigned, ShardId>, consensus::Index> sent_commits_;  // by node and shard
 };

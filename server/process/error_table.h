@@ -57,6 +57,7 @@ struct ErrorClass {
   bool is_retried(RetryGuard guard) const { return retried_from != RetryGuard::kNone && guard >= retried_from; }
   bool is_temporary_refusal() const { return cause != Cause::kRequest && effect == Effect::kNone; }
   bool is_unavailability() const { return cause >= Cause::kReplicas; }
+  bool interrupts_pipeline() const { return cause >= Cause::kShardDown; }
 };
 
 // The class of the errors that the table lacks, and of the replies that are no errors.

@@ -34,7 +34,8 @@ struct BasicConsistency {
   Quorum read;
   // The connection has the order `key`, so it has already waited for its requests of the other kind, STRONG or weak.
   bool is_ordered_by_key = false;
-  int64_t timeout_ms = -1;  // -1: the server's
+  bool has_default_timeout = false;  // the server has filled in the timeout, so progress restarts it
+  int64_t timeout_ms = -1;           // -1: the server's
   bool operator==(const BasicConsistency&) const = default;
 };
 

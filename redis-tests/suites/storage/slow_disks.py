@@ -13,6 +13,7 @@ from suites.storage.faults import give_fault, touch
 from suites.storage.full_disks import small_disks
 
 HEAVY = [
+    "overload_is_not_reported_as_a_lost_leader",
     "replicated_writes_leave_dirty_memory_to_a_followers_clients",
     "pipelines_of_two_nodes_on_the_same_keys_stay_in_runs",
     "the_first_slow_sync_causes_no_election",
@@ -175,6 +176,20 @@ def test_pipelines_of_two_nodes_on_the_same_keys_stay_in_runs(context):
     assert cluster.leader.call("MGET", *keys).plain() == [b"300"] * 4
     for node in cluster.followers:
         assert int(info(node, "transactions")["pipeline_run_requests"]) > 588
+
+
+def test_overload_is_not_reported_as_a_lost_leader(context):
+    directives = {**PATIENT, "dirty-memory": "8mb", "overload-timeout": 300}
+    cluster = context.cluster(3, directives, start=False, network="loopback")
+    triggers = {node: give_fault(context, node, "FSYNC_WAITS_WHILE") for node in cluster.nodes}
+    follower = cluster.others(cluster.start().settle())[0]
+    cluster.wait_until_serves()
+    touch(triggers[follower])
+    assert any(follower.call(*local("SET", number, b"x" * 250_000)).is_error for number in range(200))
+    with follower.connect() as client:
+        replies = client.pipeline([local("SET", "a", 1), ("CONSISTENCY", "STRONG", "TIMEOUT", 100, "SET", "b", 1)])
+    os.remove(triggers[follower])
+    assert [reply.value.split()[0] for reply in replies] == [b"OVERLOADED"] * 2, list(map(show, replies))
 
 
 def test_replicated_writes_leave_dirty_memory_to_a_followers_clients(context):

@@ -11,8 +11,6 @@ bool is_for_runs(const RequestStep& step, OrderRules rules) {
   return step.uses_shards() ? step.is_strong() || !rules.has_levels : rules.order != PipelineOrder::kKey;
 }
 
-uint64_t shard_bit(const RequestStep& step) { return uint64_t{1} << step.target % 64; }
-
 bool is_transaction(const RequestStep& step) {
   return step.stage == RequestStep::Stage::kInRun || step.spans || (step.scans && step.is_strong());
 }
@@ -89,14 +87,11 @@ bool Pipeline::awaits_error(const RequestStep& step, uint64_t place) {
          host_.send_errors_before(step);
 }
 
-void Pipeline::add(const RequestStep& step, uint64_t place, int64_t arrived_ms, int64_t now_ms) {
-  if (requests_.empty()) {
-    base_ = oldest_ = place;
-    oldest_since_ms_ = now_ms;
-  }
+void Pipeline::add(const RequestStep& step, uint64_t place) {
+  if (requests_.empty()) base_ = oldest_ = place;
   while (end_place() < place) requests_.push_back({{.stage = Stage::kAnswered}});
   if (end_place() > place) return;
-  requests_.push_back({step, arrived_ms});
+  requests_.push_back({step});
   requests_.back().step.place = place;
   earlier_.add(requests_.back().step);
 }
@@ -112,15 +107,12 @@ Pipeline::Request& Pipeline::enqueue(uint64_t place) {
 
 // ---- events
 
-void Pipeline::note_reply(uint64_t place, Ending ending, int64_t now_ms) {
+void Pipeline::note_reply(uint64_t place, bool has_failed) {
   RequestStep& step = at(place).step;
   step.stage = Stage::kAnswered;
-  if (ending != Ending::kDone && step.is_strong() && step.has_effect &&
-      !is_mutant(TransactionMutant::kWritesPassErrors))
+  if (has_failed && step.is_strong() && step.has_effect && !is_mutant(TransactionMutant::kWritesPassErrors))
     unsent_errors_.insert(place);
   if (place != oldest_) return;
-  if (ending == Ending::kFailed || ending == Ending::kShardFailed) count_lost_time(at(place), ending, now_ms);
-  oldest_since_ms_ = now_ms;
   while (oldest_ < end_place() && at(oldest_).step.stage == Stage::kAnswered) ++oldest_;
   if (oldest_ == end_place()) {
     earlier_.clear();
@@ -129,37 +121,6 @@ void Pipeline::note_reply(uint64_t place, Ending ending, int64_t now_ms) {
   }
   requests_.erase(requests_.begin(), requests_.begin() + static_cast<ptrdiff_t>(oldest_ - base_));
   base_ = oldest_;
-}
-
-// Charges a failed request's wait to the requests behind it. Quick errors are ignored, or thousands of them would add
-// up to a timeout. The charge exceeds the timeout only if the failed request had started after its own deadline.
-void Pipeline::count_lost_time(const Request& failed, Ending ending, int64_t now_ms) {
-  constexpr int64_t kQuickMs = 100;
-  const int64_t timeout_ms = failed.step.timeout_ms;
-  const int64_t inherited_ms = lost_ms(failed.arrived_ms);
-  const int64_t took_ms = now_ms - oldest_since_ms_;
-  const bool was_late = inherited_ms > timeout_ms;
-  const int64_t total_ms = std::min(lost_ms(failed) + took_ms, was_late ? INT64_MAX : timeout_ms + 1);
-  const bool is_quick = took_ms <= std::min(kQuickMs, timeout_ms / 2) && (was_late || total_ms < timeout_ms);
-  if (is_quick || is_mutant(TransactionMutant::kTimeoutsAddUp)) return;
-  if (inherited_ms == 0) failed_shards_ = 0;
-  if (ending == Ending::kShardFailed && failed.step.is_strong() && total_ms >= timeout_ms * 4 / 5)
-    failed_shards_ |= shard_bit(failed.step);
-  note_timeout(total_ms, now_ms);
-}
-
-uint64_t Pipeline::failed_shards(const Request& request) const {
-  return request.step.is_strong() && lost_ms(request.arrived_ms) > 0 ? failed_shards_ : 0;
-}
-
-// The requests that have gathered for a failed shard all fail with it. Each would otherwise start with too little time,
-// use up the grace of the healthy shards, and make the next one late again.
-bool Pipeline::is_too_late(const Request& request) const {
-  const RequestStep& step = request.step;
-  const int64_t waited_ms = lost_ms(request);
-  if (waited_ms == 0 || !step.uses_shards() || step.level == Level::kLocal) return false;
-  return (failed_shards(request) & shard_bit(step)) != 0 ? step.timeout_ms * 4 / 5 <= failed_for_ms_
-                                                         : RequestDeadline::is_too_late(waited_ms, step.timeout_ms);
 }
 
 bool Pipeline::note_sending(uint64_t place) {
@@ -177,27 +138,24 @@ void Pipeline::note_run_end(uint64_t run, int64_t took_ms) {
   run_size_.note_commit(took_ms);
 }
 
-void Pipeline::note_return(std::vector<Request> run, int64_t lost_ms) {
+void Pipeline::note_return(std::vector<Request> run, bool has_timed_out) {
   CHECK(undecided_run_ == run[0].step.place || is_mutant(TransactionMutant::kRunsOverlap),
         "runs rule 3: a decided run does not return");
   undecided_run_.reset();
-  const int64_t timeout_ms = std::ranges::find_if(run, &RequestStep::uses_shards, &Request::step)->step.timeout_ms;
   // After a timeout, single requests find out which shard is silent.
-  const bool has_timed_out = lost_ms >= std::max(timeout_ms - run[0].lost_ms, RequestDeadline::kGraceMs) * 4 / 5;
   const bool may_join = run_size_.note_return(run.size()) && !has_timed_out;
   for (Request& returned : run) {
     Request& request = enqueue(returned.step.place);
     request.task = std::move(returned.task);
     request.may_join = may_join;
-    request.lost_ms = std::min(request.lost_ms + lost_ms, timeout_ms);
   }
 }
 
 // ---- starting
 
-void Pipeline::advance(int64_t now_ms) {
+void Pipeline::advance() {
   if (is_mutant(TransactionMutant::kRunsOverlap)) undecided_run_.reset();
-  Visit visit{host_.rules(), now_ms};
+  Visit visit{host_.rules()};
   const auto holds_up_everything = [](const RequestStep& step) {
     return step.stage == Stage::kQueued && step.is_weak() && step.target == RequestStep::kSeveralShards;
   };
@@ -219,12 +177,12 @@ void Pipeline::advance(int64_t now_ms) {
 // Starts the request, alone or in a run, unless it must wait. Returns false if no later request may start either.
 bool Pipeline::visit_queued(Request& request, Visit& visit) {
   const Host::Readiness readiness = host_.prepare(request);
-  if (readiness == Host::Readiness::kRefused) host_.refuse(take(request, Stage::kStarted, visit.now_ms));
+  if (readiness == Host::Readiness::kRefused) host_.refuse(take(request, Stage::kStarted));
   if (readiness != Host::Readiness::kReady) return readiness == Host::Readiness::kRefused;
   const RequestStep& step = request.step;
   bool waits = visit.earlier.hold_up(step, visit.rules);
-  if (!waits && is_too_late(request)) {
-    host_.refuse(take(request, Stage::kStarted, visit.now_ms));
+  if (!waits && host_.is_too_late(request)) {
+    host_.refuse(take(request, Stage::kStarted));
     return true;
   }
   if (!waits && awaits_error(step, step.place)) return false;
@@ -232,7 +190,7 @@ bool Pipeline::visit_queued(Request& request, Visit& visit) {
   if (for_runs && visit.may_plan && step.place >= visit.planned_until) {
     const Plan plan = plan_run(visit.rules);
     if (run_pays(plan.requests, visit.rules)) {
-      start_run(plan, visit.now_ms);
+      start_run(plan);
       return true;
     }
     if (!plan.requests.empty()) visit.planned_until = plan.requests.back()->step.place + 1;
@@ -241,18 +199,16 @@ bool Pipeline::visit_queued(Request& request, Visit& visit) {
   if (waits) return true;
   if (step.is_strong()) check_strong_start(visit.earlier, step, visit.rules);
   if (for_runs) expects_run_ = 0;
-  host_.start(take(request, Stage::kStarted, visit.now_ms));
+  host_.start(take(request, Stage::kStarted));
   return true;
 }
 
 // The task moves out, and the rest stays until the reply.
-Pipeline::Request Pipeline::take(Request& request, Stage stage, int64_t now_ms) {
+Pipeline::Request Pipeline::take(Request& request, Stage stage) {
   --queued_;
   request.step.stage = stage;
-  request.lost_ms = lost_ms(request);
   earlier_.add(request.step);
-  if (request.step.place == oldest_) oldest_since_ms_ = now_ms;
-  return {.step = request.step, .lost_ms = request.lost_ms, .task = std::move(request.task)};
+  return {.step = request.step, .task = std::move(request.task)};
 }
 
 // Returns the longest run that could start now.
@@ -270,8 +226,7 @@ Pipeline::Plan Pipeline::plan_run(OrderRules rules) {
       has_local_read |= step.stage == Stage::kStarted && step.is_plain_local_read();
       continue;
     }
-    const uint64_t shards = step.target == RequestStep::kSeveralShards ? UINT64_MAX : shard_bit(step);
-    if (!request.may_join || (failed_shards(request) & shards) != 0 || is_too_late(request)) break;
+    if (!request.may_join || host_.is_too_late(request)) break;
     if (others.any([&](const RequestStep& other) { return holds_up_run(other, step, rules); })) {
       plan.will_grow = has_local_read;
       break;
@@ -284,12 +239,12 @@ Pipeline::Plan Pipeline::plan_run(OrderRules rules) {
   return plan;
 }
 
-void Pipeline::start_run(const Plan& plan, int64_t now_ms) {
+void Pipeline::start_run(const Plan& plan) {
   CHECK(plan.requests.size() > RunSize::kLeastWaits, "runs rule 1: a run saves four waits or more");
   CHECK(!undecided_run_, "runs rule 3: a run overlaps only decided runs");
   std::vector<Request> run;
   run.reserve(plan.requests.size());
-  for (Request* const request : plan.requests) run.push_back(take(*request, Stage::kInRun, now_ms));
+  for (Request* const request : plan.requests) run.push_back(take(*request, Stage::kInRun));
   undecided_run_ = run[0].step.place;
   expects_run_ = 2 * RunSize::kUsualCommands;
   host_.start_run(std::move(run));

@@ -24,8 +24,6 @@ class Pipeline {
   // A command or MULTI block that has passed all checks, and has a place for its reply.
   struct Request {
     RequestStep step;
-    int64_t arrived_ms = 0;
-    int64_t lost_ms = 0;    // of its timeout, as of its last start or return
     bool may_join = false;  // a run
     // Only for the Host, while the request is queued.
     SlotTable::Epoch table_epoch = 0;  // by which it was routed
@@ -40,7 +38,9 @@ class Pipeline {
     virtual OrderRules rules() const = 0;
     // It may route the request anew. kPostponed holds up the whole queue.
     virtual Readiness prepare(Request& request) = 0;
-    // After kRefused, or else because the request has timed out.
+    // Whether failed requests have used up its time.
+    virtual bool is_too_late(const Request& request) const = 0;
+    // After kRefused or is_too_late().
     virtual void refuse(Request request) = 0;
     virtual void start(Request request) = 0;
     // Has the errors of earlier writes sent. Returns false if this write need not wait for that.
@@ -57,8 +57,6 @@ class Pipeline {
   // After the last two, the connection takes no input until all requests are answered, or until the queue is empty and
   // the errors are sent.
   enum class Verdict : uint8_t { kStart, kQueue, kAwaitReplies, kAwaitQueue };
-  // A request has failed if the cause of its error lies outside it, as when its shard is silent or has no leader.
-  enum class Ending : uint8_t { kDone, kFailed, kShardFailed, kFailedAfterBlocking };
 
   explicit Pipeline(Host& host) : host_(host) {}
 
@@ -69,32 +67,22 @@ class Pipeline {
   }
   Verdict admit(const RequestStep& step, absl::FunctionRef<Queueing()> queueing);
   // For a request that is not answered at once. A second call for the same place does nothing.
-  void add(const RequestStep& step, uint64_t place, int64_t arrived_ms, int64_t now_ms);
+  void add(const RequestStep& step, uint64_t place);
   // After kQueue and add(). The caller fills in `may_join` and the Host's fields.
   Request& enqueue(uint64_t place);
 
   // --- events
-  void note_reply(uint64_t place, Ending ending, int64_t now_ms);
+  // A request has failed if the cause of its error lies outside it, as when its shard has no leader.
+  void note_reply(uint64_t place, bool has_failed);
   // The replies before `place` are about to be sent. Returns true if later writes wait for one of them.
   bool note_sending(uint64_t place);
   // A run is named by the place of any of its requests. Once it is decided, the next one may start.
   void note_decision(uint64_t run);
   // Its requests are answered next.
   void note_run_end(uint64_t run, int64_t took_ms);
-  void note_return(std::vector<Request> run, int64_t lost_ms);
+  void note_return(std::vector<Request> run, bool has_timed_out);
   // Starts what may start. Call it after new requests and after events.
-  void advance(int64_t now_ms);
-
-  // --- timeouts
-  // How much of its timeout a request has spent behind failed ones. Time behind those that succeed does not count.
-  int64_t lost_ms(int64_t arrived_ms) const {
-    return std::clamp<int64_t>(failed_at_ms_ - arrived_ms, 0, failed_for_ms_);
-  }
-  // The oldest request has failed after waiting so long.
-  void note_timeout(int64_t waited_ms, int64_t now_ms) {
-    failed_for_ms_ = waited_ms;
-    failed_at_ms_ = now_ms;
-  }
+  void advance();
 
   // Precondition: the request is unanswered.
   const RequestStep& step(uint64_t place) const { return requests_[place - base_].step; }
@@ -111,7 +99,6 @@ class Pipeline {
   // One pass over the unanswered requests, in their order.
   struct Visit {
     OrderRules rules;
-    int64_t now_ms = 0;
     EarlierSteps earlier = {};
     bool may_plan = true;        // no request for runs is ahead, other than in a run
     uint64_t planned_until = 0;  // no run pays that begins before this place
@@ -127,14 +114,10 @@ class Pipeline {
   bool must_wait(const RequestStep& step) const { return !earlier_.empty() && earlier_.hold_up(step, host_.rules()); }
   Verdict admit_in_order(const RequestStep& step, absl::FunctionRef<Queueing()> queueing);
   bool awaits_error(const RequestStep& step, uint64_t place);
-  void count_lost_time(const Request& failed, Ending ending, int64_t now_ms);
-  int64_t lost_ms(const Request& request) const { return std::max(request.lost_ms, lost_ms(request.arrived_ms)); }
-  uint64_t failed_shards(const Request& request) const;
-  bool is_too_late(const Request& request) const;
   bool visit_queued(Request& request, Visit& visit);
-  Request take(Request& request, Stage stage, int64_t now_ms);
+  Request take(Request& request, Stage stage);
   Plan plan_run(OrderRules rules);
-  void start_run(const Plan& plan, int64_t now_ms);
+  void start_run(const Plan& plan);
 
   Host& host_;
   std::vector<Request> requests_;  // by place, from base_ on
@@ -146,11 +129,7 @@ class Pipeline {
   std::optional<uint64_t> undecided_run_;  // its first place
   std::set<uint64_t> unsent_errors_;       // the places of failed STRONG writes
   RunSize run_size_;
-  size_t expects_run_ = 0;       // after a run: for so many further requests
-  int64_t oldest_since_ms_ = 0;  // when the oldest request started, or became the oldest
-  int64_t failed_at_ms_ = 0;
-  int64_t failed_for_ms_ = 0;
-  uint64_t failed_shards_ = 0;  // during that time: a bit for each target, modulo 64
+  size_t expects_run_ = 0;  // after a run: for so many further requests
 };
 
 }  // namespace capstan

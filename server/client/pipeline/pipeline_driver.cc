@@ -4,19 +4,6 @@
 #include "server/execution/transactions/transaction_manager.h"
 
 namespace capstan {
-namespace {
-
-Pipeline::Ending ending_of(std::string_view reply, bool has_blocked) {
-  using Cause = ErrorClass::Cause;
-  const Cause cause = classify_reply(reply).cause;
-  if (cause == Cause::kRequest) return Pipeline::Ending::kDone;
-  if (has_blocked) return Pipeline::Ending::kFailedAfterBlocking;
-  // The errors of locks name "the key" or "its keys". The shard's other keys are available.
-  const bool is_silent = cause == Cause::kInterrupted && reply.find(" key") == std::string_view::npos;
-  return is_silent || cause == Cause::kShardDown ? Pipeline::Ending::kShardFailed : Pipeline::Ending::kFailed;
-}
-
-}  // namespace
 
 int64_t PipelineDriver::now_ms() const { return session_.host.turn().monotonic_now_ms(); }
 
@@ -30,11 +17,6 @@ OrderRules PipelineDriver::rules() const {
 }
 
 // ---- new requests
-
-void PipelineDriver::note_timeout(int64_t waited_ms) {
-  if (waited_ms > lost_ms_) state_.note_timeout(waited_ms, now_ms());
-  set_arrival(arrived_ms_);
-}
 
 void PipelineDriver::describe_keys(RequestStep& step, const CommandSpec& spec, std::span<const std::string_view> words,
                                    const Consistency* options) {
@@ -62,7 +44,7 @@ Pipeline::Verdict PipelineDriver::admit(const RequestStep& step, absl::FunctionR
 // An EXEC is queued before its place is opened.
 void PipelineDriver::enqueue(std::unique_ptr<Task> task, const RequestStep& step) {
   if (session_.names_caller) task->caller = AccessControl::script_caller(session_);
-  state_.add(step, task->reply_to.place, arrived_ms_, now_ms());
+  state_.add(step, task->reply_to.place);
   Request& request = state_.enqueue(task->reply_to.place);
   request.may_join = PipelineRun::takes(*task, session_.host);
   request.table_epoch = session_.host.slot_table().epoch();
@@ -70,7 +52,7 @@ void PipelineDriver::enqueue(std::unique_ptr<Task> task, const RequestStep& step
 }
 
 void PipelineDriver::expect_reply(const RequestStep& step, uint64_t place) {
-  state_.add(step, place, arrived_ms_, now_ms());
+  state_.add(step, place);
   if (std::exchange(has_described_keys_, false) && step.uses_shards()) keys_->record(step);
   if (waits_.add(step)) count_waits();
 }
@@ -84,9 +66,9 @@ void PipelineDriver::count_waits() {
 
 // ---- events
 
-void PipelineDriver::note_reply(uint64_t place, std::string_view reply, bool has_blocked) {
+void PipelineDriver::note_reply(uint64_t place, std::string_view reply) {
   if (waits_.remove(state_.step(place))) count_waits();
-  state_.note_reply(place, ending_of(reply, has_blocked), now_ms());
+  state_.note_reply(place, classify_reply(reply).cause != ErrorClass::Cause::kRequest);
   if (state_.has_queue()) resume_later();
 }
 
@@ -115,7 +97,7 @@ void PipelineDriver::resume_later() {
 // ---- single requests
 
 void PipelineDriver::start_requests() {
-  state_.advance(now_ms());
+  state_.advance();
   if (state_.has_queue() || !session_.has(kAwaitsQueue)) return;
   session_.set(kAwaitsQueue, false);
   resume_later();
@@ -166,9 +148,14 @@ bool PipelineDriver::is_postponed(const Request& request) {
   const SlotGate& gate = host.executor().gate();
   if (!gate.holds(SlotUse::of(task, gate.layout().transfer->slots), task.shard, task.consistency)) return false;
   if (now_ms() - gate.closed_since_ms() <= task.consistency.timeout_ms) return true;
-  note_timeout(task.consistency.timeout_ms);
   refusal_ = encode_error(kSlotsMovingError);
   return false;
+}
+
+// The parts of a split request are judged in their shards.
+bool PipelineDriver::is_too_late(const Request& request) const {
+  return (request.step.target < RequestStep::kSeveralShards || request.step.spans) &&
+         session_.host.executor().timeouts().is_too_late(*request.task);
 }
 
 void PipelineDriver::refuse(Request request) {
@@ -180,7 +167,6 @@ void PipelineDriver::start(Request request) {
   Task& task = *request.task;
   if (!request.step.has_script) task.caller.reset();
   task.was_queued = true;
-  task.lost_ms = request.lost_ms;
   task.client_departed = session_.connection.has_ended();
   task.consistency.is_ordered_by_key = orders_by_key(session_.host.settings());
   session_.host.dispatcher().start_queued(session_.connection, std::move(request.task));
@@ -231,7 +217,8 @@ void PipelineDriver::end_run(PipelineRun& packed, Task& task, std::string_view r
   packed.swap_arguments(run);
   if (run.ending == Run::Ending::kReturned) {
     ++statistics.returned_runs;
-    state_.note_return(std::move(packed.requests), took_ms);
+    state_.note_return(std::move(packed.requests),
+                       now_ms() - task.deadline.since_ms >= task.deadline.timeout_ms * 4 / 5);
     return resume_later();
   }
   state_.note_run_end(task.reply_to.place, took_ms);

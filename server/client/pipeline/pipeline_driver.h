@@ -21,27 +21,18 @@ class PipelineDriver final : private Pipeline::Host {
   }
 
   // --- a new request
-  // Call it before each piece of input.
-  void set_arrival(int64_t arrived_ms) {
-    arrived_ms_ = arrived_ms;
-    lost_ms_ = state_.lost_ms(arrived_ms);
-  }
-  // See Pipeline::lost_ms().
-  int64_t lost_ms() const { return lost_ms_; }
-  // The request fails after it has waited so long in the input.
-  void note_timeout(int64_t waited_ms);
   // Completes the step for the order `key`. An EXEC stands for the commands in the session's queue.
   void describe_keys(RequestStep& step, const CommandSpec& spec, std::span<const std::string_view> words,
                      const Consistency* options = nullptr);
   // False: the request may start without admit(), and without a task.
-  bool may_wait(const RequestStep& step) const { return lost_ms_ != 0 || state_.may_wait(step); }
+  bool may_wait(const RequestStep& step) const { return state_.may_wait(step); }
   // Stops the connection's input unless it returns kStart or kQueue.
   Pipeline::Verdict admit(const RequestStep& step, absl::FunctionRef<Queueing()> queueing);
   void enqueue(std::unique_ptr<Task> task, const RequestStep& step);
   void expect_reply(const RequestStep& step, uint64_t place);
 
   // --- these are described in Pipeline
-  void note_reply(uint64_t place, std::string_view reply, bool has_blocked);
+  void note_reply(uint64_t place, std::string_view reply);
   bool note_sending(uint64_t place);
   void note_decision(uint64_t place);
   size_t max_requests() const { return state_.max_requests(); }
@@ -66,6 +57,7 @@ class PipelineDriver final : private Pipeline::Host {
 
   OrderRules rules() const override;
   Readiness prepare(Request& request) override;
+  bool is_too_late(const Request& request) const override;
   void refuse(Request request) override;
   void start(Request request) override;
   bool send_errors_before(const RequestStep& write) override;
@@ -88,8 +80,6 @@ class PipelineDriver final : private Pipeline::Host {
   std::optional<PipelineOrder> own_order_;
   std::unique_ptr<KeyOrder> keys_;  // from the first request in the order `key` on
   OrderWaits waits_;
-  int64_t arrived_ms_ = 0;  // these two are of the input that is being dispatched
-  int64_t lost_ms_ = 0;
   std::string refusal_;  // the reply to the next request that is refused
   bool refuses_all_ = false;
   bool has_described_keys_ = false;

@@ -50,8 +50,10 @@ bool merge_options(Consistency& merged, const Consistency& added) {
 }
 
 bool are_alike(const Task& first, const Task& other) {
-  return first.consistency.timeout_ms == other.consistency.timeout_ms && first.protocol == other.protocol &&
-         first.no_touch == other.no_touch && first.caller == other.caller && first.tracks_keys == other.tracks_keys;
+  return first.consistency.timeout_ms == other.consistency.timeout_ms &&
+         first.consistency.has_default_timeout == other.consistency.has_default_timeout &&
+         first.protocol == other.protocol && first.no_touch == other.no_touch && first.caller == other.caller &&
+         first.tracks_keys == other.tracks_keys;
 }
 
 bool has_all_leaders(const Pipeline::Request& request, ClientHost& host) {
@@ -159,10 +161,11 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host) {
   CHECK(last_on_keys != nullptr, "runs rule 1: publications alone need no run");
   const Task& last = *last_on_keys;
   options.timeout_ms = last.consistency.timeout_ms;
+  options.has_default_timeout = last.consistency.has_default_timeout;
   auto run =
       std::make_unique<Task>(Task{last, choose_home(host, last.shard), std::move(options), nullptr, std::move(all)});
   run->confined = false;
-  run->lost_ms = std::min(requests[0].lost_ms, last.consistency.timeout_ms);
+  run->arrived_ms = requests[0].task->arrived_ms;
   run->max_reply_bytes = std::min(run->max_reply_bytes, kMaxBatchReplyBytes);
   run->spans = true;
   if (last.caller && run->invokes_script()) run->caller = last.caller;

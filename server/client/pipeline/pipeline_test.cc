@@ -9,7 +9,6 @@
 
 #include "base/random.h"
 #include "base/random_testing.h"
-#include "server/client/input_arrivals.h"
 #include "server/client/pipeline/key_order.h"
 #include "server/shard/transactions/transaction_mutant.h"
 
@@ -20,8 +19,6 @@ BOOST_AUTO_TEST_SUITE(pipeline_test)
 namespace {
 
 using Stage = RequestStep::Stage;
-using Ending = Pipeline::Ending;
-constexpr int64_t kTimeoutMs = 5000;
 
 // kMset writes its key and the next one, which is in another shard.
 enum class Kind : uint8_t { kRead, kWrite, kWriteAndPublish, kScript, kMset, kPublish, kDbsize, kScan, kInfo };
@@ -34,7 +31,6 @@ struct Sent {
   Option option = Option::kNone;
   Stage stage = Stage::kQueued;
   bool has_failed = false;
-  int64_t lost_ms = 0;
 
   bool has_key() const { return kind < Kind::kPublish; }
   bool writes() const { return has_key() && kind != Kind::kRead; }
@@ -55,8 +51,7 @@ struct Sent {
             .publishes = publishes(),
             .spans = kind == Kind::kMset,
             .scans = kind == Kind::kScan,
-            .needs_recency = option != Option::kNone,
-            .timeout_ms = kTimeoutMs};
+            .needs_recency = option != Option::kNone};
   }
   std::string describe() const {
     constexpr const char* kNames[] = {"GET",  "SET", "SET and PUBLISH", "EVAL", "MSET", "PUBLISH", "DBSIZE",
@@ -121,16 +116,16 @@ class TestConnection final : Pipeline::Host {
       sent[place].stage = Stage::kAnswered;
       return true;
     }
-    pipeline_.add(step, place, now_ms, now_ms);
+    pipeline_.add(step, place);
     if (rules_.order == PipelineOrder::kKey && step.uses_shards()) keys_.record(step);
     if (verdict == Pipeline::Verdict::kQueue) pipeline_.enqueue(place).may_join = request.is_strong();
     if (!sometimes(0.7)) advance();
     return sent[place].stage != Stage::kQueued;
   }
-  void answer(uint64_t place, Ending ending = Ending::kDone) {
+  void answer(uint64_t place, bool has_failed = false) {
     sent[place].stage = Stage::kAnswered;
-    sent[place].has_failed = ending != Ending::kDone;
-    pipeline_.note_reply(place, ending, now_ms);
+    sent[place].has_failed = has_failed;
+    pipeline_.note_reply(place, has_failed);
   }
   void send_replies() {
     while (first_ < sent.size() && sent[first_].stage == Stage::kAnswered) ++first_;
@@ -140,22 +135,20 @@ class TestConnection final : Pipeline::Host {
   void make_event() {
     if (++events_ > 100 * sent.size()) BOOST_FAIL("no progress: " << sent.at(first_).describe());
     const uint64_t place = first_ + (sometimes(0.5) ? 0 : random_.below(unanswered() + 1));
-    if (place < sent.size() && sent[place].stage == Stage::kStarted)
-      answer(place, sometimes(0.03) ? Ending::kFailed : Ending::kDone);
+    if (place < sent.size() && sent[place].stage == Stage::kStarted) answer(place, sometimes(0.03));
     if (!runs_.empty() && sometimes(0.5)) advance_run();
     sometimes(0.7) ? send_replies() : advance();
   }
   size_t unanswered() const { return sent.size() - first_; }
 
   std::vector<Sent> sent;  // by place
-  int64_t now_ms = 1;
   std::string violation;
   size_t returned_runs = 0;
 
  private:
   bool sometimes(double chance) { return is_random_ && random_.chance(chance); }
   void advance() {
-    if (pipeline_.has_queue()) pipeline_.advance(now_ms);
+    if (pipeline_.has_queue()) pipeline_.advance();
   }
   Pipeline::Verdict admit(const Sent& request, RequestStep& step) {
     step = request.step();
@@ -183,7 +176,7 @@ class TestConnection final : Pipeline::Host {
     if (std::exchange(has_undecided_run_, false)) {
       if (sometimes(0.7)) return pipeline_.note_decision(runs_.back().back().step.place);
       for (const Pipeline::Request& request : runs_.back()) sent[request.step.place].stage = Stage::kQueued;
-      pipeline_.note_return(std::move(runs_.back()), 0);
+      pipeline_.note_return(std::move(runs_.back()), false);
       ++returned_runs;
       return runs_.pop_back();
     }
@@ -207,10 +200,10 @@ class TestConnection final : Pipeline::Host {
   Readiness prepare(Pipeline::Request& /*request*/) override {
     return sometimes(0.01) ? Readiness::kPostponed : sometimes(0.001) ? Readiness::kRefused : Readiness::kReady;
   }
-  void refuse(Pipeline::Request request) override { answer(request.step.place, Ending::kFailed); }
+  void refuse(Pipeline::Request request) override { answer(request.step.place, true); }
+  bool is_too_late(const Pipeline::Request& /*request*/) const override { return false; }
   void start(Pipeline::Request request) override {
     check_start(request.step.place, Stage::kStarted);
-    sent[request.step.place].lost_ms = request.lost_ms;
     if (sometimes(0.2)) answer(request.step.place);
   }
   bool send_errors_before(const RequestStep& /*write*/) override { return true; }
@@ -269,26 +262,6 @@ std::string find_violation(uint64_t seed) {
 }
 
 constexpr OrderRules kByKey{PipelineOrder::kKey, false, true, true};
-constexpr OrderRules kByConnection{PipelineOrder::kConnection, false, true, true};
-
-// Writes to changing shards, so that each waits for the previous one.
-struct Writes {
-  void send_at(int64_t now_ms, int count) {
-    connection.now_ms = now_ms;
-    while (count-- > 0) connection.send({Kind::kWrite, Level::kStrong, static_cast<uint32_t>(connection.sent.size())});
-  }
-  // Returns the time that the next one has lost when it starts.
-  int64_t answer_at(int64_t now_ms, Ending ending) {
-    connection.now_ms = now_ms;
-    connection.answer(next++, ending);
-    connection.send_replies();
-    BOOST_REQUIRE(connection.sent.at(next).stage == Stage::kStarted);
-    return connection.sent[next].lost_ms;
-  }
-
-  TestConnection connection{kByConnection};
-  uint64_t next = 0;
-};
 
 }  // namespace
 
@@ -323,40 +296,6 @@ BOOST_AUTO_TEST_CASE(the_order_key_lets_a_read_without_keys_pass_weak_writes) {
   BOOST_TEST(connection.send({Kind::kWrite, Level::kLocal, 1}));
   BOOST_TEST(connection.send({Kind::kDbsize}));
   BOOST_TEST(!connection.send({Kind::kWrite, Level::kLocal, 1}));
-}
-
-BOOST_FIXTURE_TEST_CASE(only_the_time_behind_failed_requests_is_lost, Writes) {
-  send_at(1000, 6);
-  BOOST_TEST(answer_at(20'000, Ending::kDone) == 0);
-  BOOST_TEST(answer_at(40'000, Ending::kFailedAfterBlocking) == 0);
-  BOOST_TEST(answer_at(42'000, Ending::kFailed) == 2000);
-  BOOST_TEST(answer_at(43'000, Ending::kDone) == 2000);
-  send_at(45'000, 1);
-  BOOST_TEST(answer_at(46'000, Ending::kFailed) == kTimeoutMs);
-  send_at(46'000, 1);
-  BOOST_TEST(answer_at(46'010, Ending::kDone) == 1000, "it counts from the arrival");
-  BOOST_TEST(answer_at(46'020, Ending::kDone) == 0);
-}
-
-BOOST_FIXTURE_TEST_CASE(quick_errors_do_not_add_up_to_a_timeout, Writes) {
-  send_at(1000, 201);
-  for (int64_t i = 1; i <= 200; ++i) BOOST_TEST(answer_at(1000 + 30 * i, Ending::kFailed) == 0);
-}
-
-BOOST_AUTO_TEST_CASE(held_input_keeps_the_times_of_its_arrival) {
-  InputArrivals arrivals;
-  arrivals.add(0, 10, 1000);
-  arrivals.add(10, 20, 2000);
-  arrivals.begin_backlog(30, 3000);
-  BOOST_TEST(!arrivals.consume(4, false));
-  BOOST_TEST((arrivals.oldest().end == 6 && arrivals.oldest().arrived_ms == 1000));
-  BOOST_TEST(arrivals.consume(5, true), "a request ends in the next piece");
-  BOOST_TEST((arrivals.oldest().end == 21 && arrivals.oldest().arrived_ms == 2000));
-  BOOST_TEST(arrivals.consume(21, true));
-  arrivals.add(0, 8 << 20, 9000);
-  BOOST_TEST(arrivals.oldest().arrived_ms == 3000, "it has waited in the socket");
-  arrivals.add(0, 10, 9000);
-  BOOST_TEST(arrivals.oldest().arrived_ms == 9000, "no socket holds that much");
 }
 
 BOOST_AUTO_TEST_CASE(a_run_that_returns_is_tried_again_in_halves) {

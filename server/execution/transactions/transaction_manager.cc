@@ -69,7 +69,7 @@ void TransactionManager::submit(std::unique_ptr<Task> task) {
   task->freshness.read_ticket = {};
   auto request = std::make_unique<SpanningRequest>();
   // One push wakes many blocked commands, which lock the key in turn. For a while they let the next push go first.
-  const int64_t yields_ms = task->spanning->tentative ? std::min<int64_t>(task->deadline.timeout_ms() / 5, 1000) : 0;
+  const int64_t yields_ms = task->spanning->tentative ? std::min<int64_t>(task->deadline.timeout_ms / 5, 1000) : 0;
   request->age = {(host_.turn.now_ms() + yields_ms) * 1000, ++arrivals_ << 16 | process_ % (1 << 16)};
   request->arrived_ms = now_ms;
   request->table_epoch = host_.turn.router().table().epoch();
@@ -271,7 +271,7 @@ void TransactionManager::note_run_progress(Running& running) {
 
 // The requests that wait for the attempt's keys have waited for its work as well.
 void TransactionManager::postpone_deadlines(const Requests& attempted, int64_t more_ms) {
-  const auto postpone = [&](Task& task) { timeouts_.postpone(task, std::min(more_ms, timeouts_.waited_ms(task))); };
+  const auto postpone = [&](Task& task) { timeouts_.postpone(task, std::min(more_ms, timeouts_.stalled_ms(task))); };
   absl::flat_hash_set<uint64_t> keys;
   for (const auto& request : attempted) {
     postpone(*request->task);

@@ -40,6 +40,7 @@ enum class TransactionMutant : uint8_t {
   kWritesPassErrors,
   kPassesConvertedRequests,
   kTimeoutsAddUp,
+  kIgnoresProgress,
 };
 
 }  // namespace capstan

@@ -32,9 +32,9 @@ Consistency QuorumWorkload::random_consistency() {
                                  : kOne;
   };
   const int64_t timeout_ms = random_.chance(0.9) ? 50 : 1500;
-  if (random_.chance(0.7)) return {{Level::kEventual, quorum(), quorum(), false, timeout_ms}};
+  if (random_.chance(0.7)) return {{Level::kEventual, quorum(), quorum(), false, false, timeout_ms}};
   Consistency consistency{
-      {random_.chance(strong_share_) ? Level::kStrong : Level::kLocal, kOne, kOne, false, timeout_ms}};
+      {random_.chance(strong_share_) ? Level::kStrong : Level::kLocal, kOne, kOne, false, false, timeout_ms}};
   consistency.session = consistency.level == Level::kLocal && random_.chance(0.5);
   return consistency;
 }

@@ -366,6 +366,10 @@ void SimulatedCluster::send(const SimulatedNode& from, unsigned to, std::string_
         CHECK(cluster::decode_batch_item(in, raft).ok());
         send_raft(true, rest.substr(0, rest.size() - in.remaining()));
       }
+    } else if (options_.link_bytes_per_ms != 0) {
+      auto& stream = path(from.index, to).stream;
+      const Time start = std::max(arrival(0), stream.empty() ? 0 : stream.back().first);
+      stream.emplace_back(start + std::ssize(bytes) * kMillisecond / options_.link_bytes_per_ms, bytes);
     } else {
       ordered += bytes;
     }
