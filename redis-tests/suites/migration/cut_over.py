@@ -88,9 +88,11 @@ def test_a_failover_of_the_source_fails_the_cut_over(context):
 
 
 def test_an_unsynced_append_only_file_is_not_durable(context):
-    target = context.reference_server({"appendonly": "yes", "appendfsync": "no"})
-    report = run_export(context, context.server(), target)
-    assert report["ok"] and not report["durable"] and "appendfsync no" in report["warnings"][0]
+    for rule, warning in (("+config", "appendfsync no"), ("-config", "cannot read the target's appendfsync")):
+        target = context.reference_server({"appendonly": "yes", "appendfsync": "no"})
+        run_all(target, [["ACL", "SETUSER", "default", rule]])
+        report = run_export(context, context.server(), target)
+        assert report["ok"] and not report["durable"] and warning in " ".join(report["warnings"])
 
 
 def test_the_result_survives_a_crash(context):

@@ -36,7 +36,7 @@ Durability await_append_only_file(ServerConnection& server) {
   if (last["aof_last_write_status"] != "ok") throw std::runtime_error("the target cannot write its append-only file");
   const std::optional<Json> policy = server.try_call({"CONFIG", "GET", "appendfsync"});
   if (!policy || policy->size() != 2)
-    return {true, "the export cannot read the target's appendfsync, and assumes everysec or always"};
+    return {false, "the export cannot read the target's appendfsync. If it is no, run sync on its machine"};
   if (policy->at(1) != "no") return {true};
   return {false, "the target has appendfsync no, so a power failure may lose exported data. Run sync on its machine"};
 }
