@@ -83,12 +83,12 @@ class World : SimulationObserver {
     begin_fault();
   }
 
-  Replies send(const std::vector<Kind>& mix, size_t requests) {
+  Replies send(const std::vector<Kind>& mix, size_t requests, size_t first_key = 0) {
     Replies replies;
     size_t answered = 0;
     const consensus::Time start = cluster_.now();
     for (size_t i = 0; i < requests; ++i) {
-      cluster_.enter(node()).submit(request_of(mix[i % mix.size()], i), [&](const SimulatedReply& reply) {
+      cluster_.enter(node()).submit(request_of(mix[i % mix.size()], first_key + i), [&](const SimulatedReply& reply) {
         ++answered;
         if (!reply.failed()) return;
         ++replies.errors;
@@ -236,13 +236,15 @@ BOOST_AUTO_TEST_CASE(progress_does_not_extend_an_explicit_timeout) {
   BOOST_TEST(replies.took_ms < 1600);
 }
 
-// A kind is left out if a single request of it comes close to the timeout in some shard.
+// A kind is left out if a single request of it fails in some shard.
 BOOST_AUTO_TEST_CASE(no_pipeline_gets_an_error_without_a_fault) {
   with_new_seeds({.sanitized = 1, .usual = 12}, [](uint64_t seed) {
     Situation situation = random_situation(seed);
     std::erase_if(situation.mix, [&](const Kind& kind) {
-      const Replies alone = World(situation).send({kind}, 1);
-      return alone.errors > 0 || alone.took_ms > kTimeoutMs / 2;
+      World world(situation);
+      size_t errors = 0;
+      for (size_t shard = 0; shard < situation.shards; ++shard) errors += world.send({kind}, 1, shard).errors;
+      return errors > 0;
     });
     situation.mix.push_back(kIncr);
     const Replies replies = play(situation);
