@@ -223,6 +223,8 @@ class Group {
   // --- cutting and rebuilding
   // Forgets entries up to there. Precondition: index ≤ commit() and durable_index(), applied by the driver.
   void cut(Index index);
+  // See Log. Precondition: the driver has applied these entries.
+  void shorten(std::span<const Log::Shortened> entries) { log_.shorten(entries); }
   // The leader has cut what this replica lacks: start a rebuild.
   bool needs_rebuild() const { return needs_rebuild_; }
   // A rebuild begins: from now until rebuilt() it votes, but takes and acknowledges nothing and does not campaign.

@@ -99,6 +99,27 @@ void Log::cut_to(Index index) {
   }
 }
 
+void Log::shorten(std::span<const Shortened> entries) {
+  for (auto next = entries.begin(); next != entries.end();) {
+    CHECK(next->index >= first() && next->index <= last());
+    const auto block = std::ranges::lower_bound(blocks_, next->index, {}, &Block::last);
+    const Index from = block == blocks_.begin() ? first() : std::prev(block)->last + 1;
+    std::string packed;
+    for (Index index = from; index <= block->last; ++index) {
+      const Entry old = entry(index);
+      const std::string_view record = next != entries.end() && next->index == index ? (next++)->record : old.record;
+      packed.append(record).append(old.configuration);
+      entry_bytes_ -= old.record.size() - record.size();
+      slots_[index - first()].record_size = static_cast<uint32_t>(record.size());
+    }
+    bytes_ -= block->size - packed.size();
+    *block = {std::make_unique_for_overwrite<char[]>(packed.size()), packed.size(), packed.size(), block->last};
+    char* at = block->bytes.get();
+    std::ranges::copy(packed, at);
+    for (Index index = from; index <= block->last; at += bytes_at(index++)) slots_[index - first()].bytes = at;
+  }
+}
+
 const Configuration& Log::configuration_at(Index index) const {
   CHECK(index >= base_.index && index <= last());
   size_t in_force = configurations_.size() - 1;

@@ -8,6 +8,8 @@
 #include <cstdint>
 #include <deque>
 #include <memory>
+#include <span>
+#include <string>
 #include <string_view>
 #include <vector>
 
@@ -25,6 +27,11 @@ class Log {
     Configuration configuration;  // in force there
   };
 
+  struct Shortened {
+    Index index;
+    std::string record;
+  };
+
   explicit Log(Base base);
 
   Index base() const { return base_.index; }
@@ -35,7 +42,7 @@ class Log {
   Term term_at(Index index) const;
   // An entry of that term is at that index, or the base is. False outside of the log.
   bool matches(Index index, Term term) const;
-  // Precondition: first() ≤ index ≤ last(). Its views hold until the entry is cut or truncated.
+  // Precondition: first() ≤ index ≤ last(). Its views hold until the entry is cut or truncated, or until shorten().
   Entry entry(Index index) const;
   // Bytes of the entry's record and configuration.
   size_t bytes_at(Index index) const;
@@ -46,6 +53,9 @@ class Log {
   void truncate_from(Index index);
   // Moves the base up. Precondition: base() ≤ index ≤ last().
   void cut_to(Index index);
+  // Replaces records with shorter ones that have the same effect, and frees the difference. Precondition: the indexes
+  // ascend, and are in the log.
+  void shorten(std::span<const Shortened> entries);
 
   // The latest one in the log (thesis §4.1: used as soon as it is in the log, committed or not).
   const Configuration& configuration() const { return configurations_.back().second; }

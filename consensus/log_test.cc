@@ -37,6 +37,29 @@ BOOST_AUTO_TEST_CASE(an_empty_log_ends_at_its_base) {
   BOOST_TEST((log.configuration() == configuration_of({1, 2, 3})));
 }
 
+BOOST_AUTO_TEST_CASE(shortening_frees_memory_and_keeps_the_other_entries) {
+  Random random(1);
+  Log log = log_of_terms({});
+  std::vector<std::string> records(1);
+  for (int step = 0; step < 300; ++step) {
+    records.emplace_back(random.below(random.chance(0.3) ? 300'000 : 100), static_cast<char>(step));
+    log.append({.term = 1, .record = records.back(), .configuration = {}});
+    const Index any = log.first() + random.below(log.last() - log.base());
+    if (random.chance(0.1)) random.chance(0.5) ? log.cut_to(any) : log.truncate_from(any);
+    records.resize(log.last() + 1);
+    std::vector<Log::Shortened> shortened;
+    uint64_t most_bytes = log.bytes();
+    for (Index index = log.first(); index <= log.last(); ++index) {
+      BOOST_REQUIRE(log.entry(index).record == records[index]);
+      if (!random.chance(0.1)) continue;
+      most_bytes -= records[index].size() / 2;
+      shortened.push_back({index, records[index].erase(0, records[index].size() / 2)});
+    }
+    log.shorten(shortened);
+    BOOST_REQUIRE(log.bytes() <= most_bytes);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(entries_are_copied_and_come_back) {
   Log log = log_of_terms({});
   {

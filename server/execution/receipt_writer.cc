@@ -2,45 +2,45 @@
 
 #include <algorithm>
 
+#include "base/hash.h"
 #include "base/mutant.h"
 #include "server/shard/shard.h"
+#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
 
-// The largest replies that the log takes: of a write, of a write without an effect, and of a read.
+// The largest replies in a short receipt, with and without an effect.
 constexpr size_t kMaxWriteReplyBytes = 64 << 10;
-constexpr size_t kMaxIdleWriteReplyBytes = 4 << 10;
 constexpr size_t kMaxReadReplyBytes = 64;
+constexpr size_t kMaxLargeReplyBytes = (1 << 20) + (64 << 10);  // a value of 1 MiB, with its key and framing
 constexpr size_t kMaxUnloggedBytes = 256 << 10;
+// Limits on large replies without an effect.
+constexpr size_t kBudgetBytesPerSecond = 2 << 20;
+constexpr size_t kMaxCarriedBytes = 4 << 20;  // by one record
+constexpr size_t kKeptBytes = 8 << 20;        // by the worker, and at most twice as much
+constexpr ptrdiff_t kKeptPastRecord = 32;     // replies of a connection; each of its writes visits them
 
 Receipt receipt_of(const Task& task, std::string_view reply) {
   Receipt receipt{task.ticket.caller, task.ticket.number, reply};
-  if (reply.size() > kMaxWriteReplyBytes) {
-    receipt.reply = kOmittedReply;
-  } else if (const Transaction* const transaction = task.as<Transaction>()) {
+  if (const Transaction* const transaction = task.as<Transaction>()) {
     receipt.aborted = transaction->aborted;
     receipt.reply_ends = transaction->reply_ends;
   }
   return receipt;
 }
 
-// In a run, the limits apply to each command.
-Remembered shorten_replies(const Run& run, const Remembered& result) {
-  Remembered shortened;
-  size_t begin = 0;
-  for (const size_t end : result.reply_ends) {
-    const std::string_view reply = std::string_view(result.reply).substr(begin, end - begin);
-    const size_t command = shortened.reply_ends.size();
-    if (reply.size() > kMaxReadReplyBytes && command < run.lone_reads.size() && run.lone_reads[command] != 0) {
-      shortened.reply += hashed_reply(reply);
-    } else {
-      shortened.reply += reply.size() > kMaxWriteReplyBytes ? kOmittedReply : reply;
-    }
-    shortened.reply_ends.push_back(shortened.reply.size());
-    begin = end;
-  }
-  return shortened;
+void append_write(Receipt receipt, Encoder& out) {
+  receipt.is_large = receipt.reply.size() > kMaxWriteReplyBytes;
+  if (receipt.is_large)
+    Receipt{receipt.caller, receipt.number, kOmittedReply, false, {}, receipt.shards, receipt.transaction}.encode(out);
+  if (receipt.reply.size() <= kMaxLargeReplyBytes) receipt.encode(out);
+}
+
+using KeyHashes = absl::InlinedVector<uint64_t, 2>;
+
+void hash_keys(const CommandSpec& spec, std::span<const std::string_view> words, KeyHashes& hashes) {
+  for_each_key(spec, words, [&](size_t position) { hashes.push_back(hash64(words[position])); });
 }
 
 bool publishes_messages(Evaluation& evaluation) {
@@ -55,11 +55,84 @@ bool is_for_other_term(const Task& task, const Shard& shard) {
          !is_mutant(ReceiptMutant::kIgnoresTerms);
 }
 
-void ReceiptWriter::append_unlogged(const Task& task, std::string& out) const {
+// The keys that a task's writes name. They are collected at the first use.
+class ReceiptWriter::WrittenKeys {
+ public:
+  explicit WrittenKeys(const Task& task) : task_(&task) {}
+
+  bool has_any(const KeyHashes& keys) {
+    if (const Task* const task = std::exchange(task_, nullptr)) {
+      task->for_each_command([this](const CommandSpec& spec, Database, auto words) {
+        if ((spec.flags & kWrite) != 0 && !is_mutant(ReceiptMutant::kIgnoresWrittenKeys)) hash_keys(spec, words, keys_);
+      });
+      std::ranges::sort(keys_);
+    }
+    return std::ranges::any_of(keys, [this](uint64_t key) { return std::ranges::binary_search(keys_, key); });
+  }
+
+ private:
+  const Task* task_;
+  KeyHashes keys_;
+};
+
+// A connection may spend only as much as is left, so busy connections leave a share for quiet ones.
+bool ReceiptWriter::spend_budget(uint64_t caller, size_t bytes) {
+  if (const int64_t second = host_.turn.monotonic_now_ms() / 1000; std::exchange(budget_second_, second) != second) {
+    spent_bytes_ = 0;
+    spent_by_caller_.clear();
+  }
+  size_t& own = spent_by_caller_[caller];
+  if (own + bytes > kBudgetBytesPerSecond - spent_bytes_) return false;
+  own += bytes;
+  spent_bytes_ += bytes;
+  return true;
+}
+
+void ReceiptWriter::append_unlogged(const Task& task, WrittenKeys& written, std::string& out) {
   if (unlogged_.empty() || !task.ticket.follows_calls || is_mutant(ReceiptMutant::kOmitsEarlierReplies)) return;
   const auto found = unlogged_.find(ClientShard(task));
-  if (found != unlogged_.end() && found->second.term == task.ticket.term)
-    out.append(found->second.older).append(found->second.newer);
+  if (found == unlogged_.end() || found->second.term != task.ticket.term) return;
+  Unlogged& unlogged = found->second;
+  out.append(unlogged.older).append(unlogged.newer);
+  const size_t limit = out.size() + kMaxCarriedBytes;
+  // The newest answers are the least likely to have arrived.
+  for (auto each = unlogged.large.rbegin(); each != unlogged.large.rend(); ++each) {
+    each->is_logged =
+        out.size() < limit && (written.has_any(each->keys) || spend_budget(task.ticket.caller, each->receipt.size()));
+    if (each->is_logged) out += each->receipt;
+  }
+}
+
+// In a run, the limits apply to each command.
+void ReceiptWriter::append_run(const Task& task, WrittenKeys& written, const Receipt& whole, Encoder& out) {
+  const Run& run = *task.as<Run>();
+  const auto is_worth_logging = [&](const TransactionCommand& read, size_t bytes) {
+    KeyHashes keys;
+    hash_keys(*read.spec, read.arguments.words(), keys);
+    return written.has_any(keys) || spend_budget(whole.caller, bytes);
+  };
+  Receipt receipt = whole;
+  size_t short_bytes = 0;
+  for (const bool is_large : {false, true}) {
+    std::string replies;
+    for (size_t i = 0, begin = 0; i < whole.reply_ends.size(); begin = whole.reply_ends[i++]) {
+      const std::string_view reply = whole.reply.substr(begin, whole.reply_ends[i] - begin);
+      const bool is_read = i < run.lone_reads.size() && run.lone_reads[i] != 0;
+      const bool is_short = reply.size() <= (is_read ? kMaxReadReplyBytes : kMaxWriteReplyBytes);
+      const bool fits = is_large && reply.size() <= kMaxLargeReplyBytes;
+      if (is_short || (fits && (!is_read || is_worth_logging(run.commands[i], reply.size())))) {
+        replies += reply;
+      } else {
+        replies += is_read ? hashed_reply(reply) : std::string(kOmittedReply);
+      }
+      receipt.reply_ends[i] = replies.size();
+    }
+    receipt.reply = replies;
+    receipt.is_large = is_large;
+    if (!is_large || replies.size() > short_bytes) receipt.encode(out);
+    short_bytes = replies.size();
+    if (short_bytes == whole.reply.size()) return;
+  }
 }
 
 std::string_view ReceiptWriter::for_record(const Task& task, std::string_view reply, Evaluation& evaluation) {
@@ -78,9 +151,10 @@ std::string_view ReceiptWriter::for_record(const Task& task, std::string_view re
   }
   if ((evaluation.effects().empty() && !publishes_messages(evaluation)) || !task.gets_receipt()) return {};
   encoded_.clear();
-  append_unlogged(task, encoded_);
+  WrittenKeys written(task);
+  append_unlogged(task, written, encoded_);
   Encoder out(encoded_);
-  receipt_of(task, reply).encode(out);
+  append_write(receipt_of(task, reply), out);
   if (!evaluation.events().empty())
     log_events(evaluation.events(), mix64(task.ticket.caller, task.shard), task.ticket.number, encoded_);
   return encoded_;
@@ -88,13 +162,45 @@ std::string_view ReceiptWriter::for_record(const Task& task, std::string_view re
 
 void ReceiptWriter::for_decision(const Task& task, const Remembered& result, const TransactionId& id,
                                  std::vector<ShardId> shards, std::string& out) {
-  const Remembered kept = task.is_run()                               ? shorten_replies(*task.as<Run>(), result)
-                          : result.reply.size() > kMaxWriteReplyBytes ? Remembered{.reply = std::string(kOmittedReply)}
-                                                                      : result;
-  append_unlogged(task, out);
+  WrittenKeys written(task);
+  append_unlogged(task, written, out);
   Encoder encoder(out);
-  Receipt{task.ticket.caller, task.ticket.number, kept.reply, kept.aborted, kept.reply_ends, std::move(shards), id}
-      .encode(encoder);
+  Receipt receipt{
+      task.ticket.caller, task.ticket.number, result.reply, result.aborted, result.reply_ends, std::move(shards), id};
+  if (!task.is_run()) return append_write(std::move(receipt), encoder);
+  append_run(task, written, receipt, encoder);
+  // The connection's next run may start before this one replies, and must not log the same replies again.
+  if (const auto found = unlogged_.find(ClientShard(task)); found != unlogged_.end())
+    std::erase_if(found->second.large, [](const LargeReply& each) { return each.is_logged; });
+}
+
+// A large reply that the record did not carry stays, because a later write may name its key.
+void ReceiptWriter::forget_logged(const Task& task) {
+  const auto found = unlogged_.find(ClientShard(task));
+  if (found == unlogged_.end()) return;
+  std::vector<LargeReply>& large = found->second.large;
+  std::erase_if(large, [](const LargeReply& each) { return each.is_logged; });
+  if (large.empty() || !task.ticket.follows_calls) return unlogged_.erase(found);
+  large.erase(large.begin(), large.end() - std::min(std::ssize(large), kKeptPastRecord));
+  found->second.older.clear();
+  found->second.newer.clear();
+}
+
+void ReceiptWriter::keep_large(const Task& task, std::string_view reply, Unlogged& unlogged) {
+  LargeReply kept{.number = task.ticket.number, .position = kept_bytes_};
+  task.for_each_command([&kept](const CommandSpec& spec, Database, auto words) { hash_keys(spec, words, kept.keys); });
+  Receipt receipt = receipt_of(task, reply);
+  receipt.is_large = true;
+  Encoder out(kept.receipt);
+  receipt.encode(out);
+  kept_bytes_ += sizeof kept + kept.receipt.size();
+  const bool sweeps = kept.position / kKeptBytes != kept_bytes_ / kKeptBytes;
+  unlogged.large.push_back(std::move(kept));
+  if (!sweeps) return;
+  for (auto& [key, each] : unlogged_) {
+    std::erase_if(each.large, [this](const LargeReply& old) { return old.position + kKeptBytes < kept_bytes_; });
+    each.large.shrink_to_fit();
+  }
 }
 
 // No call follows a run, WATCH or WAIT before its answer or its decision.
@@ -103,23 +209,22 @@ void ReceiptWriter::note_reply(const Task& task, std::string_view reply, bool ha
   const CallTicket& ticket = task.ticket;
   const bool has_receipt = ticket.is_lost || ticket.expected_hash != 0;
   if (has_receipt || (task.as<OwnedArguments>() == nullptr && task.as<Transaction>() == nullptr)) return;
-  const bool writes = task.writes();
-  if (has_record && writes) return void(unlogged_.erase(ClientShard(task)));
+  if (has_record && task.writes()) return forget_logged(task);
   Unlogged& unlogged = unlogged_[ClientShard(task)];
   if (std::exchange(unlogged.term, ticket.term) != ticket.term || !ticket.follows_calls) {
     unlogged.older.clear();
     unlogged.newer.clear();
+    unlogged.large.clear();
   }
+  // After a broken link, reads run again. Their first replies must not replace the new ones.
+  while (!unlogged.large.empty() && unlogged.large.back().number >= ticket.number) unlogged.large.pop_back();
   if (unlogged.newer.size() > kMaxUnloggedBytes) unlogged.older = std::exchange(unlogged.newer, {});
   constexpr int64_t kKeepMs = 10'000;
   unlogged.keep_until_ms = host_.turn.monotonic_now_ms() + kKeepMs;
   Encoder out(unlogged.newer);
-  const bool has_room = unlogged.newer.size() < kMaxUnloggedBytes / 8;
-  if (reply.size() <= (writes && has_room ? kMaxIdleWriteReplyBytes : kMaxReadReplyBytes)) {
-    receipt_of(task, reply).encode(out);
-  } else {
-    Receipt{ticket.caller, ticket.number, hashed_reply(reply)}.encode(out);
-  }
+  if (reply.size() <= kMaxReadReplyBytes) return receipt_of(task, reply).encode(out);
+  Receipt{ticket.caller, ticket.number, hashed_reply(reply)}.encode(out);
+  if (reply.size() <= kMaxLargeReplyBytes) keep_large(task, reply, unlogged);
 }
 
 void ReceiptWriter::forget_idle_callers() {

@@ -1,6 +1,11 @@
 // Makes the receipts for the calls that this node runs as a leader. The receipt of a call without a record is kept
 // until the connection's next record can carry it. Belongs to the worker.
+//
+// Logging all large replies without an effect would make reads as expensive as writes. A record carries those whose
+// keys its request writes, because they cannot be read again, and the others within a budget per second.
 #pragma once
+
+#include <absl/container/inlined_vector.h>
 
 #include "server/execution/executor_host.h"
 #include "server/execution/receipts.h"
@@ -28,19 +33,38 @@ class ReceiptWriter {
   void forget_idle_callers();
 
  private:
+  class WrittenKeys;
+
+  struct LargeReply {
+    absl::InlinedVector<uint64_t, 2> keys = {};  // hashes
+    std::string receipt = {};
+    uint64_t number = 0;
+    uint64_t position = 0;  // kept_bytes_ before it
+    bool is_logged = false;
+  };
+
   // The oldest are dropped, because the leader does not know which answers have arrived.
   struct Unlogged {
     std::string older;
     std::string newer;
+    std::vector<LargeReply> large;
     consensus::Term term = 0;
     int64_t keep_until_ms = 0;
   };
 
-  void append_unlogged(const Task& task, std::string& out) const;
+  void append_unlogged(const Task& task, WrittenKeys& written, std::string& out);
+  void append_run(const Task& task, WrittenKeys& written, const Receipt& whole, Encoder& out);
+  bool spend_budget(uint64_t caller, size_t bytes);
+  void keep_large(const Task& task, std::string_view reply, Unlogged& unlogged);
+  void forget_logged(const Task& task);
 
   const ExecutorHost& host_;
   absl::flat_hash_map<ClientShard, Unlogged> unlogged_;
   std::string encoded_;
+  uint64_t kept_bytes_ = 0;  // of all large replies so far
+  int64_t budget_second_ = 0;
+  size_t spent_bytes_ = 0;
+  absl::flat_hash_map<uint64_t, size_t> spent_by_caller_;
 };
 
 }  // namespace capstan

@@ -9,23 +9,8 @@ namespace capstan {
 namespace {
 
 constexpr char kHashPrefix = '\0';  // no RESP type has it
-constexpr uint8_t kReceiptIsOk = 1;
-constexpr uint8_t kReceiptAborted = 2;
-constexpr uint8_t kReceiptHasEnds = 4;
-constexpr uint8_t kReceiptHasShards = 8;
 
-template <typename Number>
-void encode_numbers(const std::vector<Number>& numbers, Encoder& out) {
-  out.varint(numbers.size());
-  for (const Number number : numbers) out.varint(number);
-}
-
-template <typename Number>
-void decode_numbers(Decoder& in, std::vector<Number>& numbers) {
-  for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) numbers.push_back(static_cast<Number>(in.varint()));
-}
-
-// They are stored like a receipt without a number.
+// Events are stored like a receipt without a number.
 constexpr uint64_t kEventsNumber = 0;
 constexpr size_t kMaxLoggedEventBytes = 1 << 20;
 
@@ -74,31 +59,6 @@ std::string hashed_reply(std::string_view reply) {
 
 uint64_t hash_in(std::string_view reply) { return reply.starts_with(kHashPrefix) ? Decoder(reply.substr(1)).u64() : 0; }
 
-void Receipt::encode(Encoder& out) const {
-  const bool is_ok = reply == resp::kOk;
-  out.u64(caller);
-  out.varint(number);
-  out.u8((is_ok ? kReceiptIsOk : 0) | (aborted ? kReceiptAborted : 0) | (reply_ends.empty() ? 0 : kReceiptHasEnds) |
-         (shards.empty() ? 0 : kReceiptHasShards));
-  if (!is_ok) out.bytes(reply);
-  if (!reply_ends.empty()) encode_numbers(reply_ends, out);
-  if (shards.empty()) return;
-  encode_numbers(shards, out);
-  transaction.encode(out);
-}
-
-Receipt Receipt::decode(Decoder& in) {
-  Receipt receipt{in.u64(), in.varint()};
-  const uint8_t flags = in.u8();
-  receipt.reply = (flags & kReceiptIsOk) != 0 ? resp::kOk : in.bytes();
-  receipt.aborted = (flags & kReceiptAborted) != 0;
-  if ((flags & kReceiptHasEnds) != 0) decode_numbers(in, receipt.reply_ends);
-  if ((flags & kReceiptHasShards) == 0) return receipt;
-  decode_numbers(in, receipt.shards);
-  receipt.transaction = TransactionId::decode(in);
-  return receipt;
-}
-
 std::vector<Receipt> ReceiptIndex::read_entry(const consensus::Log& log, LogId id, consensus::Index index) {
   Decoder in(log.entry(index).record);
   CHECK(decode_record_into(id, in, record_, kUnpackedElements), "a record of log R can be read");
@@ -108,7 +68,7 @@ std::vector<Receipt> ReceiptIndex::read_entry(const consensus::Log& log, LogId i
   return receipts;
 }
 
-// A call without an effect may have been evaluated twice. Its last receipt counts.
+// A call's last receipt counts: it may have a large one too, or have been evaluated twice without an effect.
 ReceiptIndex::Finding ReceiptIndex::find(const consensus::Log& log, LogId id, const CallTicket& ticket) {
   const auto add = [&](consensus::Index index) {
     for (const Receipt& each : read_entry(log, id, index)) by_caller_[each.caller].push_back({each.number, index});
@@ -123,8 +83,10 @@ ReceiptIndex::Finding ReceiptIndex::find(const consensus::Log& log, LogId id, co
     found.is_overtaken |= number > ticket.number;
   }
   if (found.index < log.first()) return found;
+  bool is_carried = false;  // by a later write, whose events must not overtake those of the writes in between
   for (Receipt& each : read_entry(log, id, found.index)) {
-    if (each.number == kEventsNumber) found.events = events_in(each);
+    is_carried |= each.caller == ticket.caller && each.number > ticket.number;
+    if (each.number == kEventsNumber && !is_carried) found.events = events_in(each);
     if (each.caller == ticket.caller && each.number == ticket.number) found.receipt = std::move(each);
   }
   found.time = record_.hlc;

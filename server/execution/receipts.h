@@ -1,5 +1,4 @@
-// A receipt holds the reply to a forwarded call. Receipts follow the record in a Raft entry, so a reply and its effect
-// are kept or lost together (docs/model.md, "Lost calls"). lmdb-store/FORMAT.md has the grammar.
+// Finds the receipts of lost calls in a Raft log, and stores events and hashes in receipts.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -10,6 +9,7 @@
 
 #include "consensus/log.h"
 #include "server/execution/task.h"
+#include "server/replication/receipt.h"
 
 namespace capstan {
 
@@ -31,6 +31,7 @@ enum class ReceiptMutant : uint8_t {
   kReportsNothing,
   kDropsMessages,
   kRepeatsMessages,
+  kIgnoresWrittenKeys,
 };
 
 // A receipt has this in place of a write's large reply.
@@ -42,19 +43,6 @@ uint64_t hash_reply(std::string_view reply);
 std::string hashed_reply(std::string_view reply);
 // Returns 0 unless `reply` comes from hashed_reply().
 uint64_t hash_in(std::string_view reply);
-
-struct Receipt {
-  uint64_t caller = 0;  // these two are from the CallTicket
-  uint64_t number = 0;
-  std::string_view reply;
-  bool aborted = false;                 // EXEC found a watched key changed
-  std::vector<size_t> reply_ends = {};  // of EXEC or a run
-  std::vector<ShardId> shards = {};     // of a transaction with locks; otherwise empty
-  TransactionId transaction = {};
-
-  void encode(Encoder& out) const;
-  static Receipt decode(Decoder& in);
-};
 
 // Gives the events their ids, and appends them to the receipts of their entry. It does neither if they are very large.
 // `number` rises with each use of the stream, from 1 on.

@@ -348,6 +348,7 @@ void GroupMember::apply(Index index, const Entry& entry) {
   if (index > prefetched_) prefetched_ = prefetch_entries(group(), index, services_.keyspace);
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
+  if (in.remaining() > 0) large_receipts_.note_applied(index, in.rest());
   lmdb_store::Keyspace& keyspace = services_.keyspace;
   CHECK(record_.dot.number == index && keyspace.meta().applied()[log_] + 1 == index,
         "join steps 1 and 5: a log has no gap");
@@ -382,9 +383,16 @@ void GroupMember::apply(Index index, const Entry& entry) {
 }
 
 void GroupMember::cut_log(Time now) {
-  if (group().log().bytes() <= options_.log_bytes) return;
+  if (large_receipts_.bytes() > 0) {
+    // A small log gets a larger share, for the replies that may be held and in transit (ReplyWindow).
+    constexpr uint64_t kUndeliveredBytes = 8 << 20;
+    const uint64_t limit = std::clamp(kUndeliveredBytes, options_.log_bytes / 2, 2 * options_.log_bytes);
+    group().shorten(large_receipts_.drop_oldest(group().log(), limit));
+  }
+  if (group().log().bytes() <= options_.log_bytes + large_receipts_.bytes()) return;
   const std::optional<Clock> needed = overloaded() ? std::nullopt : rebuilds_.needed(now);
-  replica_.trim(options_.log_bytes, needed ? std::optional((*needed)[log_]) : std::nullopt, now);
+  replica_.trim(options_.log_bytes, large_receipts_.bytes(), needed ? std::optional((*needed)[log_]) : std::nullopt,
+                now);
 }
 
 // ---- writers' logs

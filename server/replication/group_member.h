@@ -35,6 +35,7 @@
 #include "server/replication/raft/raft_journal.h"
 #include "server/replication/raft/replica.h"
 #include "server/replication/raft/stored_group.h"
+#include "server/replication/receipt.h"
 #include "server/replication/shard_status.h"
 #include "server/replication/transfer/rebuild_driver.h"
 #include "server/replication/writers/writer_logs.h"
@@ -132,7 +133,7 @@ class GroupMember {
   void settle_all(consensus::Time now);
   // kFull: no room in the journal, or not the leader. kInvalid: larger than what a replica can be sent; the message is
   // for the client. Precondition: its number and context are the next ones.
-  // `receipts` follow the record in its entry (execution/receipts.h).
+  // `receipts` follow the record in its entry (receipt.h).
   Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
   // May a reply leave that saw applied state, pending state (all of it), and perhaps the last record proposed, which is
   // its own? That is what fate() says, now and later, also when this replica does not lead any more. What it saw that
@@ -275,6 +276,7 @@ class GroupMember {
   DirtyReserve dirty_reserve_{services_.keyspace};
   Settler settler_;
   PendingKeys pending_;
+  LargeReceipts large_receipts_;
   consensus::Index prefetched_ = 0;
   Record record_;                 // scratch
   std::string encoded_;           // scratch

@@ -127,8 +127,14 @@ void expect_rule(Mutant mutant, const std::string& right, absl::FunctionRef<std:
     World world(setup);
     const std::string result = play(world);
     BOOST_TEST(result.starts_with(right) == (each == Mutant::kNone),
-               "mutant " << static_cast<int>(each) << ": " << result);
+               "mutant " << static_cast<int>(each) << ": " << result.substr(0, 200));
   }
+}
+
+constexpr size_t kTooLarge = 1'200'000;  // for a receipt
+
+std::string bulk_reply(const std::string& value) {
+  return "$" + std::to_string(value.size()) + "\r\n" + value + "\r\n";
 }
 
 // After TRYAGAIN some clients would repeat the whole pipeline, and with it the write.
@@ -235,21 +241,20 @@ BOOST_AUTO_TEST_CASE(a_write_carries_the_replies_of_earlier_calls_without_a_reco
 }
 
 BOOST_AUTO_TEST_CASE(a_large_read_is_repeated_only_if_its_reply_is_the_same) {
-  const std::string value(100, 'x');
-  expect_rule(ReceiptMutant::kIgnoresHashes, "$100\r\n" + value + "\r\n" + kLostRead, [&value](World& w) {
+  const std::string value(kTooLarge, 'x');
+  expect_rule(ReceiptMutant::kIgnoresHashes, bulk_reply(value) + kLostRead, [&value](World& w) {
     w.ask({"mset", w.a, value, w.c, value});
     return w.across_crash({{"get", w.c}, {"get", w.a}, {"del", w.a}});
   });
 }
 
 BOOST_AUTO_TEST_CASE(a_write_without_an_effect_gets_none_when_it_is_repeated_for_its_large_reply) {
-  const std::string value(5000, 'x');
+  const std::string value(kTooLarge, 'x');
   const std::string script = "redis.call('lpop', ARGV[1]) return redis.call('get', KEYS[1])";
   expect_rule(ReceiptMutant::kKeepsRepeatedEffects, ":1\r\n", [&](World& w) {
     w.ask({"script", "load", script});
     w.ask({"set", w.a, value});
-    BOOST_TEST(w.across_crash({{"eval", script, "1", w.a, w.c}, {"rpush", w.c, "x"}}) ==
-               "$5000\r\n" + value + "\r\n:1\r\n");
+    BOOST_TEST(w.across_crash({{"eval", script, "1", w.a, w.c}, {"rpush", w.c, "x"}}) == bulk_reply(value) + ":1\r\n");
     return w.ask({"llen", w.c});
   });
 }
@@ -333,8 +338,85 @@ BOOST_AUTO_TEST_CASE(a_write_that_waits_for_its_quorum_is_not_reported_as_answer
   });
 }
 
+BOOST_AUTO_TEST_CASE(a_pop_gets_an_element_of_up_to_one_mebibyte) {
+  const std::string element(1 << 20, 'x');
+  for (size_t form = 0; form < 4; ++form) {
+    World w;
+    const CommandWords pops[] = {{"blpop", w.a, "0"},
+                                 {"consistency", "strong", "once", "token", "blpop", w.a, "0"},
+                                 {"blpop", w.a, w.b, "0"},
+                                 {"lmove", w.a, w.b, "left", "left"}};
+    w.ask({"rpush", w.a, element, "next"});
+    BOOST_TEST(w.across_crash({pops[form]}).ends_with(bulk_reply(element)), "form " << form);
+    BOOST_TEST(w.ask({"llen", w.a}) == ":1\r\n");
+  }
+}
+
+BOOST_AUTO_TEST_CASE(large_receipts_push_only_older_large_receipts_out_of_the_log) {
+  World w({.log_bytes = 256 << 10});
+  const std::string element(70'000, 'x');
+  std::vector<CommandWords> pipeline(30, {"lpop", w.a});
+  for (size_t i = 0; i < pipeline.size(); ++i) w.ask({"rpush", w.a, element});
+  w.run_for(250 * kMs);
+  pipeline[0] = {"incr", w.c};
+  const std::string replies = w.across_crash(pipeline);
+  BOOST_TEST(replies.starts_with(":1\r\n" + std::string(kOmittedReply)), replies.substr(0, 100));
+  BOOST_TEST(replies.ends_with(bulk_reply(element)));
+  BOOST_TEST(w.other.member()->group().log().bytes() < 1'300'000U);
+}
+
+BOOST_AUTO_TEST_CASE(a_read_gets_its_reply_although_the_data_has_changed) {
+  for (const size_t size : {60UL, 1UL << 20}) {
+    for (const bool by_other_client : {false, true}) {
+      World w;
+      const std::string element(size, 'x');
+      w.ask({"rpush", w.a, element});
+      w.hold_answers();
+      w.send({{"incr", w.c}, {"lrange", w.a, "0", "-1"}, {"del", by_other_client ? w.c : w.a}});
+      w.ask({"del", w.a});
+      BOOST_TEST((w.across_crash({}) == ":1\r\n*1\r\n" + bulk_reply(element) + ":1\r\n"));
+    }
+  }
+}
+
+BOOST_FIXTURE_TEST_CASE(a_run_recovers_its_large_reads_and_pops, World) {
+  const std::string element(70'000, 'x');
+  ask({"rpush", a, element, element});
+  pause = 0;
+  for (int i = 0; i < 4; ++i) send({{"incr", c}, {"incr", b}});
+  send({{"lpop", a}, {"lindex", a, "0"}, {"incr", b}, {"del", a}});
+  await([this] {
+    bool has_run = false;
+    leader.process->for_each_attempt([&has_run](const TransactionAttempt&) { has_run = true; });
+    return has_run;
+  });
+  received.clear();
+  pause = 150 * kMs;
+  BOOST_TEST(across_crash({}).ends_with(bulk_reply(element) + bulk_reply(element) + ":5\r\n:1\r\n"));
+}
+
+BOOST_AUTO_TEST_CASE(beyond_the_budget_only_reads_of_written_keys_are_logged) {
+  const std::string value(500'000, 'x');
+  expect_rule(ReceiptMutant::kIgnoresWrittenKeys, bulk_reply(value), [&value](World& w) {
+    w.ask({"set", w.a, value});
+    w.pause = 0;
+    // Spends the budget twice, so that the rest happens early in a second.
+    for (const bool until_logged : {false, true, false}) {
+      for (bool is_logged = !until_logged; is_logged != until_logged;) {
+        if (until_logged) w.run_for(100 * kMs);
+        const uint64_t before = w.leader.member()->group().log().bytes();
+        w.send({{"get", w.a}, {"incr", w.c}});
+        w.replies();
+        is_logged = w.leader.member()->group().log().bytes() > before + value.size();
+      }
+    }
+    w.pause = 150 * kMs;
+    return w.across_crash({{"get", w.a}, {"incr", w.c}, {"del", w.a}});
+  });
+}
+
 BOOST_FIXTURE_TEST_CASE(a_write_with_a_very_large_reply_says_that_it_was_executed, World) {
-  ask({"rpush", a, std::string(100'000, 'x'), "next"});
+  ask({"rpush", a, std::string(kTooLarge, 'x'), "next"});
   BOOST_TEST(across_crash({{"lpop", a}, {"llen", a}}) == std::string(kOmittedReply) + ":1\r\n");
 }
 

@@ -6,6 +6,22 @@
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {
+namespace {
+
+// Replicas drop large receipts at different times.
+consensus::OwnedEntry without_large_receipts(LogId log, consensus::OwnedEntry entry) {
+  Decoder in(entry.record);
+  Record record;
+  CHECK(decode_record_into(log, in, record));
+  std::string kept = entry.record.substr(0, entry.record.size() - in.remaining());
+  for (Encoder out(kept); in.ok() && in.remaining() > 0;) {
+    if (const Receipt receipt = Receipt::decode(in); !receipt.is_large) receipt.encode(out);
+  }
+  entry.record = std::move(kept);
+  return entry;
+}
+
+}  // namespace
 
 ShardMonitor::ShardMonitor(ShardId id, SimulatedCluster& cluster, ShardCoverage& coverage)
     : cluster_(cluster), coverage_(coverage), history_{.shard = id}, views_(cluster.nodes().size()) {
@@ -48,7 +64,9 @@ void ShardMonitor::raft_advanced(const SimulatedNode& node, Shard& shard) {
   for (consensus::Index index = std::max(view.commit + 1, group.log().first()); index <= group.commit(); ++index) {
     const consensus::OwnedEntry entry(group.log().entry(index));
     const auto [there, added] = history_.committed.try_emplace(index, entry);
-    CHECK(there->second == entry, "a committed record does not change");
+    CHECK(there->second == entry ||
+              without_large_receipts(member->log(), there->second) == without_large_receipts(member->log(), entry),
+          "a committed record does not change");
     coverage_.records += added;
   }
   view.commit = group.commit();
