@@ -170,7 +170,8 @@ TcpSample sample_tcp(int descriptor) {
           .smoothed_round_trip_ms = tcp.tcpi_rtt / 1000,
           .round_trip_variation_ms = tcp.tcpi_rttvar / 1000,
           .acknowledged_bytes = tcp.tcpi_bytes_acked,
-          .lost_segments = int64_t{tcp.tcpi_total_retrans} - tcp.tcpi_dsack_dups};
+          .lost_segments = int64_t{tcp.tcpi_total_retrans} - tcp.tcpi_dsack_dups,
+          .sent_segments = tcp.tcpi_data_segs_out};
 }
 
 }  // namespace capstan::cluster

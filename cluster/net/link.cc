@@ -137,7 +137,9 @@ void Link::look_for_life() {
   std::unique_lock lock(queue_mutex_);
   const bool bulk = queue_.sends_bulk() || !pieced_.input.empty();
   lock.unlock();
-  if (!health_.check(sample_tcp(channel_.descriptor()), bulk, now_ms)) {
+  const TcpSample tcp = sample_tcp(channel_.descriptor());
+  owner_.on_sample(*this, tcp);
+  if (!health_.check(tcp, bulk, now_ms)) {
     return close(Error{ErrorCode::kIo, "its machine does not answer"});
   }
   if (now_ms >= next_ping_ms_) {

@@ -83,6 +83,8 @@ class Link {
     virtual void on_computing(Link&) {}
     // peer_knows() may have changed. It may close the link.
     virtual void on_secrets(Link&) {}
+    // Called several times per LinkLimits::silence_ms.
+    virtual void on_sample(Link&, const TcpSample&) {}
 
     Congestion congestion;
   };

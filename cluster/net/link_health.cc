@@ -16,6 +16,26 @@ constexpr size_t kSamplesOfLossyLink = 3;
 
 }  // namespace
 
+void PacketLoss::add(const TcpSample& tcp, int64_t now_ms) {
+  constexpr int64_t kSegmentsPerLoss = 20, kSegmentsPerLossToRecover = 200;
+  constexpr int64_t kExcessLosses = 4;
+  constexpr int64_t kRecoveryMs = 15'000;
+  // An outage counts as one sample, and a sample as at most one excess loss. So a burst does not make a path lossy.
+  if (tcp.acknowledged_bytes == previous_.acknowledged_bytes) return;
+  const int64_t lost = tcp.lost_segments - previous_.lost_segments;
+  const int64_t sent = static_cast<uint32_t>(tcp.sent_segments - previous_.sent_segments);
+  if (std::exchange(previous_, tcp).acknowledged_bytes == 0) window_start_ms_ = now_ms;
+  if (is_lossy_) {
+    excess_ += kSegmentsPerLossToRecover * lost - sent;
+    if (now_ms - window_start_ms_ < kRecoveryMs) return;
+  } else {
+    excess_ = std::max<int64_t>(excess_ + std::min(kSegmentsPerLoss * lost - sent, kSegmentsPerLoss), 0);
+    if (excess_ <= kExcessLosses * kSegmentsPerLoss) return;
+  }
+  is_lossy_ = std::exchange(excess_, 0) > 0;
+  window_start_ms_ = now_ms;
+}
+
 bool LinkHealth::check(const TcpSample& tcp, bool bulk, int64_t now_ms) {
   const int64_t elapsed_ms = now_ms - std::exchange(checked_ms_, now_ms);
   note_conditions(tcp, bulk, now_ms);

@@ -16,6 +16,22 @@ struct TcpSample {
   int64_t round_trip_variation_ms = 0;
   uint64_t acknowledged_bytes = 0;
   int64_t lost_segments = 0;  // retransmitted, and not reported as duplicates
+  int64_t sent_segments = 0;  // with data; wraps at 32 bits
+};
+
+// Decides whether the path to a peer is lossy: from a lasting loss of over 5 % of the segments, until it is below 0.5
+// %. The gap keeps a steady rate from switching back and forth. It outlives connections, because loss breaks them.
+class PacketLoss {
+ public:
+  void begin_connection() { previous_ = {}; }
+  void add(const TcpSample& tcp, int64_t now_ms);
+  bool is_lossy() const { return is_lossy_; }
+
+ private:
+  TcpSample previous_;
+  bool is_lossy_ = false;
+  int64_t excess_ = 0;  // segments that would have to arrive to bring the rate down to the threshold
+  int64_t window_start_ms_ = 0;
 };
 
 // Shared by a node's links, because a transfer on one of them fills the queues that all of them use.

@@ -2,6 +2,8 @@
 
 #include <boost/test/unit_test.hpp>
 
+#include "base/random.h"
+
 namespace capstan::cluster {
 namespace {
 
@@ -74,6 +76,31 @@ BOOST_AUTO_TEST_CASE(one_outage_does_not_make_a_link_lossy) {
   tcp.lost_segments = 20;
   work(5);
   BOOST_TEST(time_to_fail_ms() == kSilenceMs);
+}
+
+BOOST_AUTO_TEST_CASE(lasting_packet_loss_is_reported_once_at_any_traffic) {
+  for (const int segments : {1, 30}) {
+    Random random(1);
+    PacketLoss loss;
+    const auto changes = [&](double rate, int64_t seconds) {
+      int count = 0;
+      for (const int64_t end_ms = now_ms + seconds * 1000; now_ms < end_ms; now_ms += kIntervalMs) {
+        for (int i = 0; i < segments; ++i, ++tcp.sent_segments) tcp.lost_segments += random.chance(rate) ? 1 : 0;
+        ++tcp.acknowledged_bytes;
+        const bool before = loss.is_lossy();
+        loss.add(tcp, now_ms);
+        count += loss.is_lossy() != before ? 1 : 0;
+      }
+      return count;
+    };
+    tcp = {.lost_segments = 1000};  // one outage
+    BOOST_TEST(changes(0.005, 300) == 0);
+    BOOST_TEST(changes(0.2, 5) == 1);
+    tcp = {};
+    loss.begin_connection();
+    BOOST_TEST(changes(0.04, 300) == 0);
+    BOOST_TEST(changes(0, 31) == 1);
+  }
 }
 
 BOOST_AUTO_TEST_CASE(a_transfer_on_another_link_extends_the_timeout) {

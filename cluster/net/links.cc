@@ -174,6 +174,17 @@ int64_t Links::round_trip_us(std::string_view node) const {
   return connected(node) ? find(node)->link->round_trip_us() : 0;
 }
 
+bool Links::is_lossy(std::string_view node) const { return find(node) != nullptr && find(node)->loss.is_lossy(); }
+
+void Links::on_sample(Link& link, const TcpSample& tcp) {
+  Peer* const peer = find(link.peer());
+  if (peer == nullptr) return;
+  const bool was_lossy = peer->loss.is_lossy();
+  peer->loss.add(tcp, monotonic_ms());
+  if (peer->loss.is_lossy() != was_lossy)
+    report_trouble(*peer, was_lossy ? "the link no longer loses packets" : "the link loses many packets");
+}
+
 void Links::reset(std::string_view node, const std::string& why) {
   if (connected(node)) find(node)->link->close(Error{ErrorCode::kInvalid, why});
 }
@@ -368,6 +379,7 @@ void Links::on_proven(Link& link) {
   peer->up_since_ms = monotonic_ms();
   peer->reported.clear();
   peer->refusals = {};
+  peer->loss.begin_connection();
   review_secrets_ = true;
   if (!nodes_.older_secrets.empty()) link.announce_secrets();  // the handshake may have proved only one
   peer->relay = detour ? detour->relay : "";

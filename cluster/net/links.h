@@ -81,6 +81,7 @@ class Links final : public PeerLinks, private Link::Owner {
   bool send_now(std::string_view node, Lanes& messages) override;
   bool crowded(std::string_view node) const override;
   int64_t round_trip_us(std::string_view node) const override;
+  bool is_lossy(std::string_view node) const override;
   void reset(std::string_view node, const std::string& why) override;
   uint64_t own_process() const override { return process_; }
   // Bytes that wait to be sent; 0 if not connected. Who has much to send holds back while it is high.
@@ -108,6 +109,7 @@ class Links final : public PeerLinks, private Link::Owner {
     int64_t up_since_ms = 0;
     std::string relay;  // of `link`; empty: it is direct
     Refusals refusals;
+    PacketLoss loss;
     // Of a node that this one connects to:
     std::unique_ptr<Link> dialing;
     std::unique_ptr<Lookup> lookup;
@@ -140,6 +142,7 @@ class Links final : public PeerLinks, private Link::Owner {
   void on_frozen(Link& link) override;
   void on_computing(Link& link) override { notify(callbacks_.computing, link.peer()); }
   void on_secrets(Link& link) override;
+  void on_sample(Link& link, const TcpSample& tcp) override;
 
   static void on_retry(evutil_socket_t, short, void* peer);
   void create_peer(const Node& node);

@@ -85,6 +85,8 @@ class PeerLinks {
   virtual bool crowded(std::string_view node) const = 0;
   // 0 if the node is not connected or the round trip has not been measured.
   virtual int64_t round_trip_us(std::string_view node) const = 0;
+  // Whether many of the packets to the node are lost (PacketLoss).
+  virtual bool is_lossy(std::string_view node) const = 0;
   // Breaks the connection to a node whose messages make no sense; it is made anew.
   virtual void reset(std::string_view node, const std::string& why) = 0;
 

@@ -215,24 +215,25 @@ class Namespaces:
         except NetworkFailed:
             return False
 
-    def loss(self, percent):
-        """So many of the packets between nodes are lost; clients lose none."""
-        for node in self.nodes.values():
+    def loss(self, percent, only=None):
+        """So many of the packets between nodes are lost, or of those to and from the node `only`; clients lose none."""
+        for name, node in self.nodes.items():
             if self.percent:
                 node.run("tc", "qdisc", "del", "dev", "eth0", "clsact")
             if percent:
                 node.run("tc", "qdisc", "add", "dev", "eth0", "clsact")
-                program = self._lossy(percent)
+                program = self._lossy(percent, None if name == only else only)
                 node.run("tc", "filter", "add", "dev", "eth0", "ingress", "bpf", "da", "bytecode", program)
         self.percent = percent
 
-    def _lossy(self, percent):
+    def _lossy(self, percent, sender):
         """A packet filter (BPF, in tc's notation: code, jump if true, jump if false, operand)."""
         source_address, random_number = 0xFFF00000 + 12, 0xFFFFF000 + 56
-        clients = int.from_bytes(bytes(int(part) for part in self._ip(GATEWAY).split(".")), "big")
+        host = self.host(sender) if sender else self._ip(GATEWAY)
+        address = int.from_bytes(bytes(int(part) for part in host.split(".")), "big")
         program = [
             (0x20, 0, 0, source_address),  # load
-            (0x15, 2, 0, clients),  # equal: pass
+            (0x15, 0, 2, address) if sender else (0x15, 2, 0, address),  # other senders pass, or only the clients
             (0x20, 0, 0, random_number),
             (0x35, 1, 0, min(0xFFFFFFFF, int((100 - percent) / 100 * 2**32))),  # at least: drop
             (0x06, 0, 0, PASS),

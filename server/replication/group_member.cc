@@ -562,11 +562,19 @@ void GroupMember::prefer_leader(std::string_view node, Time now) {
     const consensus::Progress* const progress = group().progress(member.id);
     const bool able = progress != nullptr && progress->state() == consensus::Progress::State::kReplicate &&
                       progress->match() >= group().commit();
-    if (!able || !ready_to_lead(member.id)) return;
+    if (!able || lossy_voters_.contains(member.id) || !ready_to_lead(member.id)) return;
     planner_.hand_over_tried(now);
     if (group().transfer(member.id, now))
       log_info("shard " + std::to_string(shard_) + ": back to its leader " + member.node);
   }
+}
+
+void GroupMember::avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, Time now) {
+  lossy_voters_.update(group().configuration(), quality_of, now);
+  const PeerId successor = serves() ? lossy_voters_.next_successor(group().self(), now) : consensus::kNoPeer;
+  if (successor == consensus::kNoPeer || !transfer(node_of(successor), now)) return;
+  log_warning("shard " + std::to_string(shard_) + ": this node's links lose packets; handing over to " +
+              std::string(node_of(successor)));
 }
 
 Result<> GroupMember::transfer(std::string_view node, Time now, consensus::Group::Handover handover) {

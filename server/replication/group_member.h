@@ -23,6 +23,7 @@
 #include "base/hlc.h"
 #include "base/ids.h"
 #include "base/protocol_version.h"
+#include "cluster/membership/lossy_voters.h"
 #include "cluster/membership/membership_planner.h"
 #include "lmdb-store/journal/journal.h"
 #include "lmdb-store/keyspace/keyspace.h"
@@ -196,6 +197,8 @@ class GroupMember {
   void force_sole_voter(const std::string& node, consensus::Time now);
   // Leaders are spread over the nodes: if this one leads, and that node can, it is handed over to it. Now and then.
   void prefer_leader(std::string_view node, consensus::Time now);
+  // Hands over if this leader's links lose packets and another voter's do not. Call it several times a second.
+  void avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, consensus::Time now);
   Result<> transfer(std::string_view node, consensus::Time now,
                     consensus::Group::Handover handover = consensus::Group::Handover::kOptional);
   // It is a voter, and the change that made it one is over: before, who left counts, too, and may be lost for good.
@@ -293,6 +296,7 @@ class GroupMember {
   bool tracks_unsettled_ = false;
   Hlc newest_applied_;
   cluster::MembershipPlanner planner_;
+  cluster::LossyVoters lossy_voters_;
   Replica replica_;
   RebuildDriver rebuilds_;
   std::unique_ptr<AntiEntropy> anti_entropy_;

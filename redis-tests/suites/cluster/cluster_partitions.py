@@ -18,6 +18,7 @@ HEAVY = [
     "nobody_has_a_majority",
     "one_way_all_to_the_leader",
     "one_partition_after_the_other",
+    "a_leader_that_loses_packets_hands_over",
     "large_values_on_a_slow_network",
 ]
 
@@ -268,6 +269,20 @@ def test_lossy_network(context):
         readers.wait_until_read(*cluster.nodes)
     book.check(cluster)
     cluster.wait_converged()
+
+
+def test_a_leader_that_loses_packets_hands_over(context):
+    # With this timeout, the loss alone causes no election.
+    cluster = context.cluster(directives={"election-timeout": "1000", "stall-timeout": "3000"})
+    cluster.require_breaking_links()
+    leader = cluster.settle()
+    with Book(cluster.others(leader)) as book:
+        cluster.network.loss(20, only=leader.name)
+        cluster.wait_for_leader(among=cluster.others(leader))
+        wait_for(lambda: "the link loses many packets" in leader.log(), "the loss is reported")
+        book.wait_for_more(200)
+        cluster.heal()
+    book.check(cluster)
 
 
 def test_large_values_on_a_slow_network(context):

@@ -3,6 +3,8 @@
 
 #include <cstdint>
 #include <map>
+#include <optional>
+#include <set>
 #include <string>
 #include <string_view>
 
@@ -19,6 +21,7 @@ struct Announcement {
   std::map<std::string, uint16_t> ports;  // further client ports, by purpose
   uint32_t notify_events = 0;             // notify-keyspace-events
   uint64_t map_epoch = 0;
+  std::optional<std::set<std::string>> lossy_peers = {};  // nullopt: releases up to 0.6 do not measure loss
 
   std::string encode() const;
   // Malformed bytes give an empty announcement. Trailing fields of a newer release are skipped.

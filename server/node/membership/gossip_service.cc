@@ -1,6 +1,7 @@
 #include "server/node/membership/gossip_service.h"
 
 #include <algorithm>
+#include <tuple>
 #include <utility>
 
 #include "base/clock.h"
@@ -20,6 +21,28 @@ std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed,
                            announced.cluster_port == 0 ? listed.cluster_port : announced.cluster_port};
 }
 
+std::string own_metadata(const Settings& settings, const cluster::PeerLinks& links) {
+  Announcement own = own_announcement(settings);
+  std::set<std::string>& lossy = own.lossy_peers.emplace();
+  for (const cluster::Node& peer : links.nodes().all) {
+    if (links.is_lossy(peer.name)) lossy.insert(peer.name);
+  }
+  return own.encode();
+}
+
+// Only the sender notices a loss, so the reports of both ends count.
+cluster::LinkQuality link_quality(const MemberDirectory::Snapshot& directory, const std::string& a,
+                                  const std::string& b) {
+  cluster::LinkQuality quality = cluster::LinkQuality::kGood;
+  for (const auto& [from, to] : {std::tie(a, b), std::tie(b, a)}) {
+    const MemberView& view = directory.find(from);
+    const auto& lossy = view.announcement.lossy_peers;
+    if (lossy && lossy->contains(to)) return cluster::LinkQuality::kLossy;
+    if (!lossy || view.health == cluster::Health::kDead) quality = cluster::LinkQuality::kUnknown;
+  }
+  return quality;
+}
+
 }  // namespace
 
 GossipService::GossipService(Node& node, cluster::PeerLinks& links, uint64_t seed)
@@ -28,7 +51,7 @@ GossipService::GossipService(Node& node, cluster::PeerLinks& links, uint64_t see
       swim_(
           links.nodes().me, [this](const std::string& to, const cluster::SwimMessage& message) { send(to, message); },
           seed) {
-  swim_.set_metadata(own_announcement(*node.settings()).encode());
+  swim_.set_metadata(own_metadata(*node.settings(), links));
   publish();
 }
 
@@ -47,7 +70,7 @@ void GossipService::refresh() {
   follow_peers();
   const bool was_enabled =
       std::exchange(enabled_, supports(node_.peers()->compatibility().version(), Capability::kGossip));
-  const bool changed = swim_.set_metadata(own_announcement(node_.worker(0).settings()).encode());
+  const bool changed = swim_.set_metadata(own_metadata(node_.worker(0).settings(), links_));
   if (!changed && enabled_ == was_enabled) return;
   for (const cluster::Node& peer : links_.nodes().all) greet(peer.name);
   publish();
@@ -171,6 +194,8 @@ void apply_member_state(Worker& worker) {
     if (shard->quorums() != nullptr) shard->quorums()->mark_failed(dead);
     shard->driver().set_round_trips(
         [&](const std::string& node) { return directory->find(node).round_trip_us * 1000; });
+    shard->driver().avoid_lossy_links(
+        [&](const std::string& a, const std::string& b) { return link_quality(*directory, a, b); }, boot_ns());
   }
 }
 

@@ -56,7 +56,7 @@ class GossipService {
   uint64_t guest_turn_ = 0;
 };
 
-// Gives a worker's Raft groups their round trips, and its quorums the failed nodes. Call it on every tick.
+// Gives a worker's Raft groups their round trips and lossy links, and its quorums the failed nodes. Call it every tick.
 void apply_member_state(Worker& worker);
 
 // Where the peer port listens.

@@ -33,6 +33,9 @@ class ReplicaDriver {
   void excuse_silence(absl::FunctionRef<bool(const std::string& node)> is_excused, Time now);
   // Adapts the timeouts to the most distant voter.
   void set_round_trips(absl::FunctionRef<Time(const std::string& node)> round_trip_to);
+  void avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, Time now) {
+    if (member_ != nullptr) member_->avoid_lossy_links(quality_of, now);
+  }
 
   // --- the loop
   // Before the journal is written: runs the timers and sends messages.

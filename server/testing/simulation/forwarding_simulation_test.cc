@@ -1,6 +1,7 @@
 // Forwarded commands whose answers are lost, in scripted situations of a simulated cluster. Each rule of docs/model.md,
 // "Lost calls", has a situation that fails with its mutant.
 
+#include <array>
 #include <boost/test/unit_test.hpp>
 #include <string>
 #include <vector>
@@ -390,8 +391,10 @@ BOOST_FIXTURE_TEST_CASE(a_run_recovers_its_large_reads_and_pops, World) {
     leader.process->for_each_attempt([&has_run](const TransactionAttempt&) { has_run = true; });
     return has_run;
   });
+  hold_answers();
+  run_for(150 * kMs);
+  BOOST_REQUIRE(ask({"exists", a}) == ":0\r\n");
   received.clear();
-  pause = 150 * kMs;
   BOOST_TEST(across_crash({}).ends_with(bulk_reply(element) + bulk_reply(element) + ":5\r\n:1\r\n"));
 }
 
@@ -565,6 +568,28 @@ BOOST_AUTO_TEST_CASE(a_restarted_node_leads_again_when_clients_can_resolve_its_n
     const consensus::Time start = w.cluster.now();
     w.await([&] { return w.leader.member()->serves(); });
     BOOST_TEST((w.cluster.now() - start + 100 * kMs) / (1000 * kMs) == least_s);  // the nodes' clocks drift
+  }
+}
+
+// ---- lossy links
+
+BOOST_AUTO_TEST_CASE(a_leader_hands_over_only_if_another_voter_has_better_links) {
+  // Each pair is a sender and a receiver: 0 is the leader, and 1 and 2 follow.
+  const std::pair<std::string_view, consensus::Term> cases[] = {
+      {"01 02", 1}, {"10 20", 1}, {"01 10", 0}, {"20 21", 0}, {"01 02 12", 0}};
+  for (const auto& [lossy, handovers] : cases) {
+    World w;
+    const std::array nodes = {&w.leader, &w.other, &w.caller};
+    const consensus::Term term = w.leader.member()->group().term();
+    for (size_t i = 0; i < lossy.size(); i += 3) {
+      const auto node = [&nodes](char digit) { return nodes.at(static_cast<size_t>(digit - '0')); };
+      node(lossy[i])->process->links().lossy_peers.insert(node(lossy[i + 1])->name);
+      w.run_for(500 * kMs);
+    }
+    w.run_for(6000 * kMs);
+    BOOST_TEST(w.leader.member()->group().term() == term + handovers, lossy);
+    for (SimulatedNode* const node : nodes) node->process->links().lossy_peers.clear();
+    w.await([&w] { return w.leader.member()->serves(); });
   }
 }
 

@@ -2,6 +2,7 @@
 #pragma once
 
 #include <map>
+#include <set>
 #include <utility>
 
 #include "cluster/net/peer_links.h"
@@ -59,6 +60,9 @@ class SimulatedLinks final : public cluster::PeerLinks {
   std::string_view refusal_of(std::string_view) const override { return {}; }
   bool crowded(std::string_view) const override { return false; }
   int64_t round_trip_us(std::string_view) const override { return 0; }
+  bool is_lossy(std::string_view node) const override { return lossy_peers.contains(node); }
+
+  std::set<std::string, std::less<>> lossy_peers;  // only reported: their messages still arrive
 
  private:
   struct OpenLink : cluster::Lanes {
