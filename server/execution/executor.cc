@@ -229,12 +229,14 @@ TaskOutcome Executor::delay(Task& task, Shard& shard, bool forwards, resp::Outpu
     if (is_of_run && (lacks_replica || !forwards) && waited_ms > transactions_->run_patience_ms(shard))
       return task.is_run() ? TaskOutcome::kReturned : refuse_task(task, out, kRunReturnedError);
     if (lacks_replica) task.deadline.grace_end_ms = 0;
-    // An earlier request has the same deadline, and its end decides whether this one gets more time.
-    const bool is_overdue =
-        task.consistency.has_default_timeout
-            ? timeouts_.lock_time_left_ms(task) < 0 && !sessions_.has_unanswered(ClientShard(task), kAnyUnanswered)
-            : timeouts_.left_ms(task) < 0;
-    if (is_overdue) return refuse_task(task, out, admission_.timeout_error(task, writes_parked_));
+    // An earlier request has the same deadline, and its end decides whether this one gets more time. For the same
+    // reason, a call ends before the calling node gives up those that are queued behind it.
+    const ClientShard key(task);
+    const bool restarts = task.consistency.has_default_timeout;
+    const bool ends_early = restarts && queues_.contains(key) && queues_.back(key) != &task;
+    const int64_t left_ms = ends_early ? timeouts_.lock_time_left_ms(task) : timeouts_.left_ms(task);
+    if (left_ms < 0 && !(restarts && sessions_.has_unanswered(key, kAnyUnanswered)))
+      return refuse_task(task, out, admission_.timeout_error(task, writes_parked_));
   }
   if (forwards) return TaskOutcome::kForward;
   if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))

@@ -35,6 +35,7 @@ struct RequestEnd {
   bool is_outage = false;            // a leader or quorum has failed, and not only a key or a replica
   bool suspects_all_shards = false;  // they may have the same fault
   bool drops_later_writes = false;   // the client has gone, and cannot learn of the gap
+  int64_t renewed_ms = at_ms;
 };
 
 class ProgressLog {
@@ -54,12 +55,12 @@ class ProgressLog {
     ends_.emplace_back(end.order, end.at_ms);
     return true;
   }
-  // A failure counts for as long as it took, so a connection that never catches up still tries the shard again.
+  // A failure counts for twice its length, so a connection that never catches up still tries the shard again.
   // Returns whether the log is empty.
   bool forget_old(int64_t now_ms, int64_t kept_ms) {
     std::erase_if(ends_, [&](const End& end) { return now_ms - end.second > kept_ms; });
     std::erase_if(failures_, [&](const RequestEnd& each) {
-      return now_ms - each.at_ms > (each.drops_later_writes ? kept_ms : each.lost_ms);
+      return now_ms - each.renewed_ms > (each.drops_later_writes ? kept_ms : 2 * each.lost_ms);
     });
     return ends_.empty() && failures_.empty();
   }
@@ -76,9 +77,14 @@ class ProgressLog {
         end.lost_ms <= (end.at_ms == known->at_ms ? known->lost_ms : known->lost_ms * 4 / 5))
       return false;
     (known == failures_.end() ? failures_.emplace_back() : *known) = end;
+    // Otherwise several faults could take turns, each being forgotten during the timeouts of the others.
+    for (RequestEnd& each : failures_) {
+      if (end.lost_ms >= each.lost_ms * 4 / 5) each.renewed_ms = end.at_ms;
+    }
     return true;
   }
-  bool add_success(const RequestNeeds& met) {
+  bool add_success(RequestNeeds met) {
+    met.kinds &= ~RequestNeeds::kRecency;  // another request may need a more recent state
     size_t changes =
         std::erase_if(failures_, [](auto& each) { return !each.has_timed_out && !each.drops_later_writes; });
     for (RequestEnd& each : failures_)

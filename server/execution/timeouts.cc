@@ -16,12 +16,11 @@ RequestEnd::Order order_of(const TimedRequest& request) {
 
 RequestNeeds needs_of(const TimedRequest& request) {
   const BasicConsistency& asked = request.consistency;
+  unsigned kinds = asked.level == Level::kStrong ? RequestNeeds::kLeader : RequestNeeds::kReplica;
   const Consistency* const options = request.task != nullptr ? &request.task->consistency : nullptr;
-  const bool is_recent =
-      options != nullptr && (options->session || options->max_age_ms >= 0 || !options->after.empty());
-  return {(asked.level == Level::kStrong ? RequestNeeds::kLeader : RequestNeeds::kReplica) |
-              (is_recent ? RequestNeeds::kRecency : 0U),
-          asked.write.is_set() ? asked.write : asked.read};
+  if (options != nullptr && (options->session || options->max_age_ms >= 0 || !options->after.empty()))
+    kinds |= RequestNeeds::kRecency;
+  return {kinds, asked.write.is_set() ? asked.write : asked.read};
 }
 
 // The error of the whole request. That of one command in a transaction or run does not count.
@@ -77,6 +76,9 @@ int64_t Timeouts::lost_ms(const TimedRequest& request) const {
     if (needs_it || lacks_leader || (is_alike && failure.suspects_all_shards) ||
         !request.consistency.has_default_timeout)
       most_ms = std::max(most_ms, behind_ms);
+    // The weak levels may need the same majority as the leader.
+    if (failure.suspects_all_shards && failure.is_outage && failure.needs == RequestNeeds{RequestNeeds::kLeader})
+      most_ms = std::max(most_ms, std::min(behind_ms, timeout_ms));
   }
   return most_ms;
 }
@@ -147,7 +149,11 @@ void Timeouts::describe_failure(const TimedRequest& request, const ErrorClass& e
   end.shard = leaderless.value_or(request.task != nullptr && request.task->spans ? kAnyTransaction : request.shard);
   end.has_timed_out = end.lost_ms >= deadline.timeout_ms * 4 / 5;
   end.is_outage = is_silent || error.cause == Cause::kQuorum;
-  end.suspects_all_shards = !leaderless && (is_silent || error.cause != Cause::kInterrupted);
+  const auto is_led_elsewhere = [this](ShardId id) {
+    return host_.sink.has_leader(id) && host_.sink.leader_of(id) != host_.nodes().me;
+  };
+  end.suspects_all_shards = leaderless ? std::ranges::none_of(host_.turn.router().table().ids(), is_led_elsewhere)
+                                       : is_silent || error.cause != Cause::kInterrupted;
   if (error.cause == Cause::kQuorum && end.needs.quorum.is_set()) end.needs.kinds = 0;
   if (is_silent && request.consistency.level == Level::kStrong) end.needs = {RequestNeeds::kLeader};
 }

@@ -20,7 +20,7 @@ constexpr int64_t kTimeoutMs = 5000;
 
 // KEY stands for a key of the request's own. Consecutive keys lie in different shards.
 struct Kind {
-  BasicConsistency consistency;
+  Consistency consistency;
   std::vector<CommandWords> commands;
 };
 
@@ -28,9 +28,12 @@ const CommandWords kIncrement{"incr", "KEY"};
 const CommandWords kRead{"get", "KEY"};
 const Kind kIncr{{}, {kIncrement}};
 const Kind kGet{{}, {kRead}};
-const Kind kLocalIncr{{Level::kLocal}, {kIncrement}};
-const Kind kIncrAtAll{{.write = {Quorum::Kind::kAll}}, {kIncrement}};
-const Kind kGetFromAll{{.read = {Quorum::Kind::kAll}}, {kRead}};
+const Kind kLocalIncr{{{Level::kLocal}}, {kIncrement}};
+const Kind kIncrAtAll{{{.write = {Quorum::Kind::kAll}}}, {kIncrement}};
+const Kind kGetFromAll{{{.read = {Quorum::Kind::kAll}}}, {kRead}};
+const Kind kEventualIncr{{{Level::kEventual}}, {kIncrement}};
+const Kind kSessionGet{{{Level::kLocal}, -1, true}, {kRead}};
+const Kind kRecentGet{{{Level::kLocal}, 1}, {kRead}};
 const Kind kMset{{}, {{"mset", "KEY", "1", "KEY", "1"}}};
 const Kind kLargeReply{{}, {{"eval", "redis.call('incr', KEYS[1]) return string.rep('x', 100000)", "1", "KEY"}}};
 const std::vector<Kind> kAllKinds{kIncr,
@@ -39,9 +42,10 @@ const std::vector<Kind> kAllKinds{kIncr,
                                   kIncrAtAll,
                                   kGetFromAll,
                                   kMset,
-                                  {{Level::kLocal}, {kRead}},
-                                  {{Level::kEventual}, {kIncrement}},
-                                  {{Level::kEventual}, {kRead}},
+                                  {{{Level::kLocal}}, {kRead}},
+                                  kEventualIncr,
+                                  kSessionGet,
+                                  {{{Level::kEventual}}, {kRead}},
                                   {{}, {{"mget", "KEY", "KEY"}}},
                                   {{}, {{"publish", "news", "1"}}},
                                   {{}, {kIncrement, {"publish", "news", "1"}}},
@@ -49,7 +53,7 @@ const std::vector<Kind> kAllKinds{kIncr,
                                   {{}, {{"dbsize"}}},
                                   {{}, {CommandWords{"info", "server"}}}};
 
-enum class Fault : uint8_t { kNone, kLaggingReplicas, kNoLeader, kSilentLeader, kHungDisks, kCutOff };
+enum class Fault : uint8_t { kNone, kLaggingReplicas, kNoLeader, kSilentLeader, kHungDisks, kCutOff, kFrozenMajority };
 
 struct Situation {
   std::string name;
@@ -112,7 +116,7 @@ class World : SimulationObserver {
     options.settings.io_threads = situation.workers;
     options.settings.pipeline_order = situation.order;
     options.settings.strong_timeout_ms = kTimeoutMs;
-    if (situation.fault != Fault::kNoLeader && situation.fault != Fault::kCutOff)
+    if (situation.fault != Fault::kNoLeader && situation.fault < Fault::kCutOff)
       options.settings.stall_timeout_ms = 600'000;
     return options;
   }
@@ -131,14 +135,18 @@ class World : SimulationObserver {
     }
     for (SimulatedNode& each : cluster_.nodes()) {
       if (fault == Fault::kNoLeader || fault == Fault::kSilentLeader) cluster_.mute(each, 0, kForEver);
+      if (fault == Fault::kFrozenMajority) cluster_.stall(node(), each, kForEver);
+      for (ShardId shard = 0; fault == Fault::kFrozenMajority && shard < situation_.shards; ++shard)
+        cluster_.mute(each, shard, kForEver);
       if (fault == Fault::kHungDisks) each.sync_time = kForEver;
     }
     if (fault == Fault::kNoLeader) BOOST_REQUIRE(cluster_.step_until([&] { return cluster_.any_leader() == nullptr; }));
+    for (int i = 0; fault == Fault::kFrozenMajority && i < 600; ++i) cluster_.step();  // until the leases have ended
     if (fault == Fault::kCutOff) cluster_.isolate(node());
   }
 
   SimulatedRequest request_of(const Kind& kind, size_t index) const {
-    SimulatedRequest request{1, {kind.consistency}, kind.commands};
+    SimulatedRequest request{1, kind.consistency, kind.commands};
     const std::string name = std::to_string(index);
     for (CommandWords& words : request.commands) {
       for (std::string& word : words) {
@@ -183,6 +191,17 @@ const Situation kFaulty[] = {
     {"LOCAL with a silent leader", {kIncr, kLocalIncr}, 100, 1, 2, 0, 0, Fault::kSilentLeader, 50},
     {"one silent leader", {kIncr}, 100, 4, 2, 0, 0, Fault::kSilentLeader, 25},
     {"hung disks", {kIncr, kMset, kIncr}, 100, 4, 2, 0, 0, Fault::kHungDisks, 100},
+    {"a frozen majority", {kIncr, kEventualIncr, kLocalIncr}, 60, 4, 2, 0, 0, Fault::kFrozenMajority, 40},
+    {"MAXAGE with a frozen majority", {kIncr, kSessionGet, kRecentGet}, 60, 4, 2, 0, 0, Fault::kFrozenMajority, 40},
+    {"only reads with a frozen majority",
+     {kSessionGet, kSessionGet, kRecentGet},
+     60,
+     4,
+     2,
+     0,
+     0,
+     Fault::kFrozenMajority,
+     20},
     {"a cut", {kIncr, kMset, kGet}, 3000, 4, 2, 0, 0, Fault::kCutOff, 3000},
 };
 
@@ -221,6 +240,14 @@ BOOST_AUTO_TEST_CASE(a_pipeline_may_outlast_the_timeout) { std::ranges::for_each
 
 BOOST_AUTO_TEST_CASE(a_fault_costs_one_timeout_and_fails_only_the_requests_that_need_it) {
   std::ranges::for_each(kFaulty, check_at_each_node);
+}
+
+BOOST_AUTO_TEST_CASE(several_faults_cost_one_timeout_each) {
+  const Kind at_three{{{.write = {Quorum::Kind::kNumber, 3}}}, {kIncrement}};
+  const Replies replies =
+      play({"", {kIncrAtAll, kLocalIncr, at_three, kLocalIncr}, 40, 1, 2, 0, 0, Fault::kLaggingReplicas});
+  BOOST_TEST(replies.errors == 20U);
+  BOOST_TEST(replies.took_ms < 2 * kTimeoutMs + 1600);
 }
 
 BOOST_AUTO_TEST_CASE(the_mutant_that_ignores_progress_is_caught) {
