@@ -60,10 +60,10 @@ BOOST_AUTO_TEST_CASE(the_parts_of_an_upload_fit_the_estimate_and_the_limits_of_s
       if (part == s3_part_bytes(gib << 30, 0)) in_equal_parts += part;
     }
     BOOST_TEST(largest <= uint64_t{5} << 30);
-    BOOST_TEST(in_equal_parts >> 30 >= std::max<uint64_t>(gib, 290));
-    BOOST_TEST(total >> 30 >= 689u);
+    BOOST_TEST((in_equal_parts >> 30) >= std::max<uint64_t>(gib, 290));
+    BOOST_TEST((total >> 30) >= 689u);
   }
-  BOOST_TEST(s3_part_bytes(uint64_t{5} << 40, 0) >> 20 < 900u);
+  BOOST_TEST((s3_part_bytes(uint64_t{5} << 40, 0) >> 20) < 900u);
 }
 
 BOOST_AUTO_TEST_SUITE_END()
