@@ -656,7 +656,8 @@ def test_a_replica_without_data_is_not_asked(context):
     down.kill()
     lose_disk(empty)
     empty.start()
-    wait_for(lambda: outcome(empty.call(*local("GET", "k"))) != APPLIED, "%s has nothing" % empty)
+    wait_for(lambda: outcome(empty.call(*local("GET", "k"))) != APPLIED or empty.is_catching_up(),
+             "%s has nothing" % empty)  # once it is connected, it forwards the read
     for _ in range(20):
         reply = asked.call(*local("GET", "k"))
         assert reply.value == b"v", show(reply)
