@@ -72,6 +72,7 @@ def test_any_order_keeps_every_link(context):
 def test_mistakes_are_reported_and_can_be_corrected(context):
     cluster = with_secret_files(context)
     cluster.launch().wait_for_moves()
+    wait_until_linked(cluster)  # a rotation does not wait for a minority that is not connected
     first, second, third = cluster.nodes
     reload(first, "new")
     reload(second, "new")
