@@ -35,6 +35,7 @@ int64_t wall_ms() { return read_ns(CLOCK_REALTIME) / 1'000'000; }
 int64_t wall_us() { return read_ns(CLOCK_REALTIME) / 1'000; }
 int64_t monotonic_ns() { return read_ns(CLOCK_MONOTONIC); }
 int64_t coarse_ms() { return read_ns(CLOCK_MONOTONIC_COARSE) / 1'000'000; }
+int64_t thread_cpu_ns() { return read_ns(CLOCK_THREAD_CPUTIME_ID); }
 int64_t boot_ns() { return read_ns(CLOCK_BOOTTIME); }
 
 }  // namespace capstan

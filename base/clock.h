@@ -13,6 +13,8 @@ int64_t wall_us();
 int64_t monotonic_ns();
 // The same, and it goes on while the system sleeps: for promises to others (consensus/group.h).
 int64_t boot_ns();
+// The processor time that the calling thread has used.
+int64_t thread_cpu_ns();
 // A cheap monotonic clock with steps of a few milliseconds, which times scripts.
 int64_t coarse_ms();
 // Its start lies so far back that whatever began before this machine was started has a time, too, above 0.

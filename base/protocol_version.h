@@ -77,6 +77,7 @@ enum class Capability : ProtocolVersion {
   kTokens = 6,         // STRONG ONCE, and the deletion of IDs
 
   kDefaultTimeouts = 7,  // a call says whether progress restarts its timeout
+  kWarmUpReports = 7,    // followers report that they are still reading their data
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -180,6 +180,8 @@ class Group {
   // follower takes its leader's word for it, as of the latest answer of its own that the leader had by then; that one
   // is told from a deposed one within an election timeout.
   bool current_since(Time since) const;
+  // On a follower, the latest such time.
+  Time current_at() const { return current_at_; }
   // A follower's leader, last.
   Time heard_at() const { return heard_at_; }
   // What became of the entry that the leader of a term appended at an index, as far as this replica knows. Replaced: it

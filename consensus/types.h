@@ -82,6 +82,7 @@ struct Message {
   bool ordered = false;
   Round ordered_round = 0;  // kAppendReply: of the latest ordered kAppend received; entries before it came, or are lost
   bool low_disk = false;    // kAppendReply, for the hosts only: the sender's disk has only its reserve left
+  bool warming_up = false;  // likewise: as the leader, the sender would have to wait for its disk
 };
 
 }  // namespace capstan::consensus

@@ -8,7 +8,9 @@ namespace capstan::lmdb_store {
 std::string_view LmdbTransaction::table_record(Table table) const {
   constexpr unsigned kMainDatabase = 1;
   MDB_val name = to_val(kTableNames[index_of(table)]), record{};
-  return mdb_get(txn, kMainDatabase, &name, &record) == MDB_SUCCESS ? to_view(record) : std::string_view();
+  int code = MDB_SUCCESS;
+  const bool readable = run_guarded([&] { code = mdb_get(txn, kMainDatabase, &name, &record); });
+  return readable && code == MDB_SUCCESS ? to_view(record) : std::string_view();
 }
 
 LmdbCursor::LmdbCursor(LmdbTransaction& transaction, Table table)
@@ -75,6 +77,12 @@ bool LmdbCursor::find(std::string_view key) {
 
 bool LmdbCursor::seek(std::string_view key) {
   constexpr std::string_view kLowestKey("\0", 1);
+  if (!transaction_.writes) {
+    transaction_.loader.restart_walk();
+  } else if (table_ == Table::kKeys) {
+    // A batch that erases a range has to seek again after each change.
+    transaction_.loader.walk_to_key(transaction_.table_record(table_), key);
+  }
   return find(key.empty() ? kLowestKey : key) || move(positioned_ ? MDB_NEXT : MDB_FIRST);
 }
 
@@ -82,6 +90,10 @@ bool LmdbCursor::last() { return move(MDB_LAST); }
 
 bool LmdbCursor::next() {
   const std::string_view before = key();
+  if (!pages_.share_leaf(before, read_ahead_key_) || !pages_.share_leaf(before, stored_)) {
+    read_ahead_key_ = before;
+    transaction_.loader.walk_to_key(transaction_.table_record(table_), before);
+  }
   check_nothing_between(before, move(MDB_NEXT) ? key_ : std::string_view());
   return positioned_;
 }
@@ -99,6 +111,7 @@ std::string_view LmdbCursor::key() const {
 
 std::string_view LmdbCursor::value_in(std::string& buffer) const {
   check_position();
+  if (stored_.size() > 2 * pages_.page_bytes) transaction_.loader.request_mapped(stored_);
   if (!checksums_) return stored_;
   bool intact = false;
   std::string_view bytes = stored_.substr(EntryChecksum::kBytes);

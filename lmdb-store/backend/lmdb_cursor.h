@@ -19,6 +19,7 @@ struct LmdbTransaction {
   MDB_txn* txn;
   LmdbEnvironment& environment;
   bool writes;
+  PageLoader loader;
   uint64_t changes = 0;
   unsigned cursors = 0;
   // The value that reserve() returned last. Its checksums are written once the caller has filled it in.
@@ -26,7 +27,7 @@ struct LmdbTransaction {
   EntryChecksum unsealed_checksum = {};
   bool unsealed_compressed = false;
 
-  // The table's value in LMDB's main database; empty if it is missing. Call it under a guard.
+  // The table's value in LMDB's main database; empty if it is missing or unreadable.
   std::string_view table_record(Table table) const;
   void seal() {
     if (unsealed.mv_data != nullptr)
@@ -69,6 +70,7 @@ class LmdbCursor final : public Cursor {
   MDB_cursor* cursor_ = nullptr;
   std::string_view key_;
   std::string_view stored_;
+  std::string_view read_ahead_key_;  // where next() last read ahead
   mutable std::string decompressed_;
   EntryChecksum checksum_;
   uint64_t changes_ = 0;

@@ -121,7 +121,7 @@ Result<> LmdbEnvironment::open_environment(uint64_t map_bytes) {
     map_bytes = std::max(map_bytes, std::bit_ceil(2 * static_cast<uint64_t>(status.st_size)));
   }
   if (const int code = mdb_env_create(&env_); code != MDB_SUCCESS) return error(code, "create");
-  // Pages are read one by one where a look-up needs them, so reading ahead would only push others out of the cache.
+  // The kernel's read-ahead would load unrelated pages. PageLoader reads ahead along the tree instead.
   unsigned flags = MDB_NOTLS | MDB_NORDAHEAD;
   if (options_.read_only) flags |= MDB_RDONLY;
   int code = mdb_env_set_mapsize(env_, map_bytes);
@@ -211,6 +211,21 @@ LmdbFile LmdbEnvironment::file() const {
   int descriptor = -1;
   mdb_env_get_fd(env_, &descriptor);
   return {descriptor, page_bytes_, has_checksums()};
+}
+
+PageLoader LmdbEnvironment::page_loader() const { return {file().descriptor, map_, page_bytes_}; }
+
+Result<> LmdbEnvironment::preload(const std::atomic<bool>& cancelled) {
+  constexpr uint64_t kStepBytes = 2 << 20;
+  static std::mutex one_step;  // for all shards, because clients' reads wait behind the steps
+  for (uint64_t offset = 0, end = size_bytes(); offset < end && !cancelled; offset += kStepBytes) {
+    const std::lock_guard lock(one_step);
+    const auto keeps_file_open = read();
+    if (!keeps_file_open) return keeps_file_open.error();
+    page_loader().load_bytes(offset, std::min(kStepBytes, end - offset));
+  }
+  cache().note_hits(CacheGauge::kWarmHits);
+  return {};
 }
 
 Result<> LmdbEnvironment::check_file() {

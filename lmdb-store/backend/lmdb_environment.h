@@ -56,6 +56,7 @@ class WalkableView : public ReadView {
 };
 
 struct LmdbFile;
+class PageLoader;
 
 class LmdbEnvironment final : public Store {
  public:
@@ -104,6 +105,14 @@ class LmdbEnvironment final : public Store {
   // The error for a file that cannot be used at all. It names the file and the remedy.
   Error unusable(const std::string& why) const;
 
+  // A file up to this size always counts as cached.
+  static constexpr uint64_t kSmallFileBytes = 1 << 20;
+  void note_cache_miss() {
+    if (size_bytes() > kSmallFileBytes) cache().note_miss();
+  }
+  // Reads the file into the page cache, from its start to its end.
+  Result<> preload(const std::atomic<bool>& cancelled);
+
   Result<Statistics> statistics();
   // Frees what LMDB keeps of past batches. Waits for the open views to end; from the thread that writes, not while a
   // batch lives (CHECK).
@@ -123,6 +132,7 @@ class LmdbEnvironment final : public Store {
   uint32_t format_to_write() const { return has_checksums() ? allowed_format_.load() : format(); }
   Result<> check_file();
   LmdbFile file() const;
+  PageLoader page_loader() const;
   void close_environment();
   // Closes and opens again, with a map of at least `map_bytes`, at a moment without views.
   // replacement: a directory whose files take the place of this one's meanwhile.

@@ -8,6 +8,7 @@
 #include <vector>
 
 #include "lmdb-store/backend/lmdb_environment.h"
+#include "lmdb-store/backend/page_loader.h"
 
 namespace capstan::lmdb_store {
 
@@ -54,8 +55,8 @@ struct MappedPages {
 // One walk over a table, as WalkableView::walk() describes it. A read transaction must keep the pages from reuse.
 class TableWalk {
  public:
-  TableWalk(const LmdbFile& file, Table table, std::string_view from, const TableVisitor& visitor)
-      : file_(file), file_bytes_(file.size()), table_(table), from_(from), visitor_(visitor) {}
+  TableWalk(const LmdbFile& file, PageLoader& loader, Table table, std::string_view from, const TableVisitor& visitor)
+      : file_(file), loader_(loader), file_bytes_(file.size()), table_(table), from_(from), visitor_(visitor) {}
 
   // record: the table's value in LMDB's main database.
   bool run(std::string_view record);
@@ -67,6 +68,7 @@ class TableWalk {
   void visit_entry(std::string_view page, size_t index);
 
   const LmdbFile file_;
+  PageLoader& loader_;
   const uint64_t file_bytes_;
   const Table table_;
   const std::string from_;

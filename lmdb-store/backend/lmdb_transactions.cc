@@ -31,15 +31,35 @@ bool is_page_list(std::string_view list, uint64_t pages) {
   return in.ok();
 }
 
+// Whether this thread has waited for the disk since the last call.
+bool has_waited_for_disk() {
+  thread_local uint64_t seen = 0;
+  const uint64_t waits = thread_disk_waits();
+  return std::exchange(seen, waits) != waits;
+}
+
+void prefetch_keys(LmdbTransaction& transaction, Table table, std::span<const std::string> keys) {
+  if (keys.empty()) return;
+  const uint64_t cost = transaction.loader.cost();
+  transaction.loader.load_keys(transaction.table_record(table), keys);
+  transaction.environment.cache().note_hits(std::ssize(keys));
+  if (transaction.loader.cost() != cost) transaction.environment.note_cache_miss();
+}
+
 }  // namespace
 
 LmdbView::LmdbView(LmdbEnvironment& environment, MDB_txn* txn)
-    : environment_(environment), transaction_{txn, environment, false} {}
+    : environment_(environment), transaction_{txn, environment, false, environment.page_loader()} {}
 
 LmdbView::~LmdbView() {
   CHECK(transaction_.cursors == 0, "a cursor outlives its view");
+  constexpr std::chrono::microseconds kFastestDiskRead{20};  // a shorter view is not worth the system call
+  if (disk_cost() != 0 || (std::chrono::steady_clock::now() - opened_ > kFastestDiskRead && has_waited_for_disk()))
+    environment_.note_cache_miss();
   environment_.end_read(transaction_.txn, true);
 }
+
+void LmdbView::prefetch(Table table, std::span<const std::string> keys) { prefetch_keys(transaction_, table, keys); }
 
 std::optional<std::string_view> LmdbView::get(Table table, std::string_view key) {
   if (key.empty()) return {};
@@ -68,14 +88,13 @@ bool LmdbView::names_missing_chunk(Table table, std::string_view key) try {
 }
 
 bool LmdbView::walk(Table table, std::string_view from, const TableVisitor& visitor) {
-  std::string_view record;
-  const bool found = run_guarded([&] { record = transaction_.table_record(table); });
   const auto entry = [&](std::string_view key, std::string_view value) {
     if (!is_outdated(table, key, value) && !names_missing_chunk(table, key)) return visitor.entry(key, value);
     visitor.damage(key);
     return true;
   };
-  return TableWalk(environment_.file(), table, from, {entry, visitor.damage}).run(found ? record : "");
+  return TableWalk(environment_.file(), transaction_.loader, table, from, {entry, visitor.damage})
+      .run(transaction_.table_record(table));
 }
 
 bool LmdbView::free_list_is_valid() {
@@ -97,7 +116,9 @@ bool LmdbView::free_list_is_valid() {
 std::unique_ptr<Cursor> LmdbView::cursor(Table table) { return std::make_unique<LmdbCursor>(transaction_, table); }
 
 LmdbBatch::LmdbBatch(LmdbEnvironment& environment, MDB_txn* txn)
-    : environment_(environment), transaction_{txn, environment, true}, format_(environment.format_to_write()) {}
+    : environment_(environment),
+      transaction_{txn, environment, true, environment.page_loader()},
+      format_(environment.format_to_write()) {}
 
 LmdbBatch::~LmdbBatch() {
   if (transaction_.txn == nullptr) return;
@@ -116,6 +137,13 @@ std::optional<std::string_view> LmdbBatch::get(Table table, std::string_view key
 std::unique_ptr<Cursor> LmdbBatch::cursor(Table table) {
   CHECK(usable());
   return std::make_unique<LmdbCursor>(transaction_, table);
+}
+
+// Follows the committed tree, whose pages stay in place until the batch ends.
+void LmdbBatch::prefetch(Table table, std::span<const std::string> keys) {
+  CHECK(usable());
+  if (has_waited_for_disk()) environment_.note_cache_miss();
+  prefetch_keys(transaction_, table, keys);
 }
 
 Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size) {

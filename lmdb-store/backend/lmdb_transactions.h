@@ -4,6 +4,7 @@
 #include <lmdb.h>
 
 #include <array>
+#include <chrono>
 #include <memory>
 #include <optional>
 #include <string>
@@ -23,6 +24,8 @@ class LmdbView final : public WalkableView {
 
   std::optional<std::string_view> get(Table table, std::string_view key) override;
   std::unique_ptr<Cursor> cursor(Table table) override;
+  void prefetch(Table table, std::span<const std::string> keys) override;
+  uint64_t disk_cost() const override { return transaction_.loader.cost(); }
   bool walk(Table table, std::string_view from, const TableVisitor& visitor) override;
   // Whether LMDB's lists of free pages, which have no checksums, are well-formed.
   bool free_list_is_valid();
@@ -34,6 +37,7 @@ class LmdbView final : public WalkableView {
   LmdbEnvironment& environment_;
   LmdbTransaction transaction_;
   std::array<std::string, kTables> decompressed_;
+  const std::chrono::steady_clock::time_point opened_ = std::chrono::steady_clock::now();
 };
 
 // All changes and look-ups of a table go through one LMDB cursor: when the next key lies on the leaf where it stands,
@@ -46,6 +50,7 @@ class LmdbBatch final : public WriteBatch {
 
   std::optional<std::string_view> get(Table table, std::string_view key) override;
   std::unique_ptr<Cursor> cursor(Table table) override;
+  void prefetch(Table table, std::span<const std::string> keys) override;
   Result<char*> reserve(Table table, std::string_view key, size_t size) override;
   Result<> put(Table table, std::string_view key, std::string_view value) override;
   bool takes_short_heads() const override { return format_ >= kCompressedFormat; }

@@ -14,10 +14,13 @@
 #include <cstring>
 #include <memory>
 #include <optional>
+#include <span>
 #include <stdexcept>
+#include <string>
 #include <string_view>
 
 #include "base/result.h"
+#include "lmdb-store/backend/cache_gauge.h"
 
 namespace capstan::lmdb_store {
 
@@ -50,6 +53,7 @@ class Cursor {
   virtual ~Cursor() = default;
   // To the first entry whose key is ≥ key; false at the end of the table.
   [[nodiscard]] virtual bool seek(std::string_view key) = 0;
+  // A series of these calls reads ahead.
   [[nodiscard]] virtual bool next() = 0;
   // To the last entry of the table / the entry before; false if there is none.
   [[nodiscard]] virtual bool last() = 0;
@@ -65,6 +69,10 @@ class ReadView {
   // Valid until the next get() of that table, the view's end or, in a WriteBatch, the next change.
   virtual std::optional<std::string_view> get(Table table, std::string_view key) = 0;
   virtual std::unique_ptr<Cursor> cursor(Table table) = 0;
+  // Reads into the page cache, in parallel, what look-ups of these keys will need.
+  virtual void prefetch(Table /*table*/, std::span<const std::string> /*keys*/) {}
+  // What its prefetches and cursors have asked of the disk, in units of one small request.
+  virtual uint64_t disk_cost() const { return 0; }
 };
 
 // A transaction. Dropped without commit(), it leaves nothing behind. Changes in key order are the cheapest, and a get()
@@ -109,6 +117,8 @@ class Store {
   // the writer, between batches.
   virtual void trim_memory(uint64_t /*max_pages*/) {}
 
+  CacheGauge& cache() { return cache_; }
+
   // Damage was found, and the store has not been salvaged since. Any thread.
   bool damaged() const { return damaged_.load(std::memory_order_relaxed); }
   void report_damage() { damaged_ = true; }
@@ -122,6 +132,7 @@ class Store {
 
  private:
   std::atomic<bool> damaged_{false};
+  CacheGauge cache_;
 };
 
 }  // namespace capstan::lmdb_store

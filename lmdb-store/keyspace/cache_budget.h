@@ -14,6 +14,7 @@ class CacheBudget {
       : rows_(rows), collections_(collections), cache_limit_(cache_limit), dirty_limit_(dirty_limit) {}
 
   uint64_t used_bytes() const { return rows_.memory_bytes() + collections_.memory_bytes(); }
+  uint64_t cache_limit() const { return cache_limit_; }
   // The changes that no flush job has taken yet.
   uint64_t dirty_bytes() const { return rows_.dirty().bytes() + collections_.dirty_bytes(); }
   // The owner starts a flush when dirty_bytes() reaches this.

@@ -211,6 +211,28 @@ std::optional<StoredRow> ExpiryIndex::read_if_due(ReadView& view, const StoredRo
                                                                                       : std::nullopt;
 }
 
+// Whether the entry's row can be read without waiting. If not, this fetches it, and those that expire soon after it.
+bool ExpiryIndex::is_fetched(std::string_view entry_key, int64_t now_ms) {
+  constexpr int64_t kAheadMs = 1000;
+  if (rows_.reads_file_at_once()) return true;
+  if (is_fetching()) return false;
+  if (fetched_ && fetched_->first <= entry_key && entry_key <= fetched_->second) return true;
+  fetched_ = std::make_shared<std::pair<std::string, std::string>>(entry_key, entry_key);
+  const auto job = [range = fetched_, now_ms](ReadView& view) {
+    std::vector<std::string> keys;
+    const auto cursor = view.cursor(Table::kExpiry);
+    for (bool more = cursor->seek(range->first); more && keys.size() < RowFetcher::kBatchRows; more = cursor->next()) {
+      const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
+      if (!entry || static_cast<int64_t>(entry->word) - kAheadMs >= now_ms) break;
+      keys.emplace_back(entry->id);
+      range->second = cursor->key();
+    }
+    view.prefetch(Table::kKeys, keys);
+  };
+  fetch_.start(fetcher_, as_wanted(job));
+  return !is_fetching();
+}
+
 int64_t ExpiryIndex::take_stored(int64_t now_ms, size_t max_entries, KeyFilter take) {
   const std::unique_ptr<ReadView> view = rows_.open_view();
   const auto cursor = view->cursor(Table::kExpiry);
@@ -218,7 +240,7 @@ int64_t ExpiryIndex::take_stored(int64_t now_ms, size_t max_entries, KeyFilter t
     const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
     CHECK(entry.ok(), entry.error().message);
     const auto expire_at_ms = static_cast<int64_t>(entry->word);
-    if (expire_at_ms >= now_ms || max_entries == 0) return expire_at_ms;
+    if (expire_at_ms >= now_ms || max_entries == 0 || !is_fetched(cursor->key(), now_ms)) return expire_at_ms;
     // Advances first, so that a damaged row is not read again.
     std::string previous = std::exchange(position_, std::string(cursor->key()) + '\0');
     const std::optional<StoredRow> row = read_if_due(*view, *entry, now_ms);

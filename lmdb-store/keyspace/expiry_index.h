@@ -20,7 +20,7 @@
 
 #include "lmdb-store/keyspace/discarded.h"
 #include "lmdb-store/keyspace/key_reader.h"
-#include "lmdb-store/keyspace/row_cache.h"
+#include "lmdb-store/keyspace/row_fetcher.h"
 
 namespace capstan::lmdb_store {
 
@@ -28,14 +28,17 @@ class ExpiryIndex {
  public:
   using KeyFilter = absl::FunctionRef<bool(Database, std::string_view)>;
 
-  ExpiryIndex(const RowCache& rows, const KeyReader& reader, const LogDictionary& logs, const LostKeys& lost)
-      : rows_(rows), reader_(reader), logs_(logs), lost_(lost) {}
+  ExpiryIndex(const RowCache& rows, RowFetcher& fetcher, const KeyReader& reader, const LogDictionary& logs,
+              const LostKeys& lost)
+      : rows_(rows), fetcher_(fetcher), reader_(reader), logs_(logs), lost_(lost) {}
 
   // Appends up to `count` keys with an entry before now_ms, with up to about 1 MiB of names. Returns true if there
   // may be more. A key that is unchanged since its flush is offered only once until rewind(), even if it is skipped.
   bool expired_keys(
       int64_t now_ms, size_t count, std::vector<std::pair<Database, std::string>>& out,
       KeyFilter skip = [](Database, std::string_view) { return false; });
+  // The search of LMDB's table cannot go on until its next rows are in the page cache.
+  bool is_fetching() const { return fetch_.is_running(); }
   void rewind() { position_.clear(); }
   // A lower bound of the TTLs that expired_keys() has yet to report; INT64_MAX only if there are none.
   int64_t next_expiry_ms(int64_t now_ms);
@@ -76,9 +79,11 @@ class ExpiryIndex {
   // Both pass expired keys to `take` until it refuses one, and return the TTL at which they stopped.
   int64_t take_unflushed(int64_t now_ms, KeyFilter take);
   int64_t take_stored(int64_t now_ms, size_t max_entries, KeyFilter take);
+  bool is_fetched(std::string_view entry_key, int64_t now_ms);
   std::optional<StoredRow> read_if_due(ReadView& view, const StoredRow& entry, int64_t now_ms) const;
 
   const RowCache& rows_;
+  RowFetcher& fetcher_;
   const KeyReader& reader_;
   const LogDictionary& logs_;
   const LostKeys& lost_;
@@ -89,6 +94,9 @@ class ExpiryIndex {
   std::array<std::unique_ptr<BucketTimes>, kDatabases> deferred_;
   int64_t first_deferred_ms_ = INT64_MAX;
   std::string position_;  // where the search of LMDB's table continues
+  PolledFetch fetch_;
+  // The first and the last entry whose rows were fetched. A running fetch owns it.
+  std::shared_ptr<std::pair<std::string, std::string>> fetched_;
   uint64_t ttl_writes_ = 0;
 };
 

@@ -141,7 +141,7 @@ Result<> FlushJob::run() {
 }
 
 Result<> FlushJob::write_all() try {
-  rows_written_ = 0;
+  rows_written_ = prefetched_rows_ = 0;
   slot_prefix_ = kNoSlot;
   slot_change_ = {};
   first_collection_ = next_collection_ = 0;
@@ -258,6 +258,8 @@ Result<> FlushJob::write_bucket(size_t index) {
   for (size_t i = 0; i < keys.size(); ++i) {
     constexpr size_t kRowsAhead = 4;
     if (i + kRowsAhead < keys.size()) keys[i + kRowsAhead]->prefetch();
+    if (prefetched_rows_ == 0) prefetch_keys(index, std::span(keys).subspan(i));
+    --prefetched_rows_;
     if (Result<> done = write_key(*keys[i]); !done) return done;
     if (!bucket.elements.empty()) continue;
     if (Result<> done = next_batch_if_full(); !done) return done;
@@ -304,6 +306,20 @@ Result<> FlushJob::forget_pages(const CollectionJob& collection) {
     if (Result<> done = next_batch_if_full(); !done) return done;
   }
   return {};
+}
+
+// Reads the leaves of the next rows in parallel: those of the rest of this bucket, and of further buckets that fit.
+void FlushJob::prefetch_keys(size_t bucket, std::span<TableRow* const> rest) {
+  constexpr size_t kRows = 256;
+  std::vector<TableRow*> rows(rest.begin(), rest.begin() + static_cast<ptrdiff_t>(std::min(rest.size(), kRows)));
+  while (++bucket < buckets.size() && rows.size() + buckets[bucket].keys.size() < kRows)
+    rows.insert(rows.end(), buckets[bucket].keys.begin(), buckets[bucket].keys.end());
+  prefetched_rows_ = rows.size();
+  if (store_.cache().is_warm()) rows.clear();  // the batch then only checks that this still holds
+  std::vector<std::string> keys;
+  keys.reserve(rows.size());
+  for (const TableRow* const row : rows) keys.emplace_back(row_keys_.row_key(row->sort_key, row->key()).view());
+  batch_->prefetch(Table::kKeys, keys);
 }
 
 Result<> FlushJob::write_key(const TableRow& row) {

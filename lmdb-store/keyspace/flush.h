@@ -130,6 +130,7 @@ class FlushJob {
   Result<> erase_orphans();
   Result<> write_pages(const CollectionJob& collection);
   Result<> forget_pages(const CollectionJob& collection);
+  void prefetch_keys(size_t bucket, std::span<TableRow* const> rest);
   Result<> write_key(const TableRow& row);
   Result<> put_payload(Table table, const RowKey& key, std::string_view id, std::string_view payload);
   // Chunks and pages that no key row names any more.
@@ -163,6 +164,7 @@ class FlushJob {
   uint64_t later_expiry_bytes_ = 0;
   std::string encoded_;
   uint64_t rows_written_ = 0;
+  size_t prefetched_rows_ = 0;  // that are not written yet
   Result<> result_;
   std::atomic<bool> done_{false};
 };

@@ -65,7 +65,6 @@ bool Flusher::finish() {
   if (!failed && job_->last) expiry_.rewind();
   rows_.end_flush();
   meta_.note_flushed(*job_);
-  ++store_version_;
   job_.reset();
   return false;
 }
@@ -95,7 +94,7 @@ const FlushJob* Flusher::running_job() {
 }
 
 void Flusher::note_store_replaced() {
-  ++store_version_;
+  rows_.note_store_replaced();
   restart_round();
 }
 

@@ -40,7 +40,7 @@ class Flusher {
   // The share of the round's rows that jobs have taken; 0 between rounds.
   double progress() const;
   // Changes when a job has finished or the file was replaced. Rows read from LMDB before that may be outdated.
-  uint64_t store_version() const { return store_version_; }
+  uint64_t store_version() const { return rows_.store_version(); }
 
   // Returns the job if it is still running. If not, every changed row is in LMDB or in the dirty set after this call.
   const FlushJob* running_job();
@@ -69,7 +69,6 @@ class Flusher {
   size_t round_rows_ = 0;   // dirty at its start
   size_t round_taken_ = 0;  // by its jobs so far
   size_t next_bucket_ = 0;  // 0: no round is under way
-  uint64_t store_version_ = 0;
 };
 
 }  // namespace capstan::lmdb_store

@@ -16,9 +16,7 @@ constexpr uint64_t kNoSortKey = UINT64_MAX;
 class StoredRows {
  public:
   StoredRows(ReadView& view, uint64_t from) : cursor_(view.cursor(Table::kKeys)) {
-    char key[8];
-    store_be64(key, from);
-    valid_ = cursor_->seek({key, sizeof key});
+    valid_ = cursor_->seek(word_prefix(from));
   }
   uint64_t sort_key() const { return valid_ ? load_be64(cursor_->key().data()) : kNoSortKey; }
   uint64_t sort_key_in(size_t bucket) const {
@@ -48,11 +46,6 @@ bool has_row_named(std::span<TableRow* const> rows, std::string_view key) {
 }
 
 }  // namespace
-
-bool KeyScanner::reads_ahead() const {
-  constexpr uint64_t kSmallStoreBytes = 1 << 20;
-  return rows_.store().size_bytes() > kSmallStoreBytes && !rows_.store().damaged();
-}
 
 void KeyScanner::add_if_visible(const StoredRow& row, int64_t now_ms, std::vector<ScannedKey>& out) const {
   if (row.payload.empty()) return;
@@ -90,7 +83,7 @@ std::vector<TableRow*> KeyScanner::changed_rows(size_t bucket, uint64_t from, si
 }
 
 void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_t now_ms, std::vector<ScannedKey>& out,
-                      uint64_t& next) {
+                      uint64_t& next, std::optional<uint64_t> payload_bytes) {
   // Asked before the view opens: the view may lack the rows of a job that ends in between.
   const FlushJob* const running = flusher_.running_job();
   const std::unique_ptr<ReadView> view = rows_.open_view();
@@ -106,7 +99,7 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
     for (size_t i = 0;;) {
       const uint64_t at = std::min(i < changed.size() ? changed[i]->sort_key : kNoSortKey, stored.sort_key_in(bucket));
       if (at == kNoSortKey) break;
-      if (visited >= count && scan_position(at) != last_position) {
+      if ((visited >= count || payload_bytes == 0) && scan_position(at) != last_position) {
         next = scan_position(at);
         return;
       }
@@ -117,7 +110,11 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
       }
       for (; stored.sort_key() == at; stored.next(), ++visited) {
         const StoredRow row = stored.row();
-        if (!has_row_named(std::span(changed).subspan(first, i - first), row.id)) add_if_visible(row, now_ms, out);
+        if (has_row_named(std::span(changed).subspan(first, i - first), row.id)) continue;
+        add_if_visible(row, now_ms, out);
+        if (!payload_bytes || row.payload.empty()) continue;
+        out.back().payload = row.payload;
+        *payload_bytes -= std::min(*payload_bytes, row.payload.size());
       }
     }
   }

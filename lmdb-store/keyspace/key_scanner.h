@@ -27,6 +27,7 @@ struct ScannedKey {
   int64_t first_deadline_ms = kNeverExpires;  // of a hash's fields
   // Only a scan for kEverything sets it, and only if the key row holds the whole value.
   uint64_t value_bytes = 0;
+  std::string payload = {};  // for RowCache::borrow(); only a scan with `payload_bytes` sets it
 };
 
 class KeyScanner {
@@ -36,12 +37,12 @@ class KeyScanner {
 
   // Visits at least `count` rows from `position` on, if there are as many, and all rows at the last position. Appends
   // the keys that exist at now_ms. `next` is the position to continue from, or 0 at the end.
+  // With `payload_bytes`, a scan for kEverything also copies the stored payloads, and stops once it has that many
+  // bytes.
   void scan(Database database, uint64_t position, size_t count, int64_t now_ms, std::vector<ScannedKey>& out,
-            uint64_t& next);
+            uint64_t& next, std::optional<uint64_t> payload_bytes = {});
   // Visits the keys of a range within one database, as kEverything selects them. `visit` may change the keys.
   void for_each_key(SortKeyRange range, absl::FunctionRef<void(Database, std::string_view)> visit);
-  // Whether range reads are worth a trip through the read pool (read_ahead.h).
-  bool reads_ahead() const;
 
  private:
   std::vector<TableRow*> changed_rows(size_t bucket, uint64_t from, size_t count, const FlushJob* running);

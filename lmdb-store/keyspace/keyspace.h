@@ -18,6 +18,7 @@
 #include "lmdb-store/keyspace/damage_tracker.h"
 #include "lmdb-store/keyspace/database_clearer.h"
 #include "lmdb-store/keyspace/expiry_index.h"
+#include "lmdb-store/keyspace/filter_builder.h"
 #include "lmdb-store/keyspace/flusher.h"
 #include "lmdb-store/keyspace/key_join.h"
 #include "lmdb-store/keyspace/key_reader.h"
@@ -43,8 +44,9 @@ class Keyspace {
     uint64_t cache_bytes = uint64_t{1} << 30;    // clean rows and pages are evicted above this
     uint64_t dirty_bytes = uint64_t{256} << 20;  // a flush starts when this much has changed
     uint64_t batch_pages = 32 * 1024;            // pages that one LMDB transaction of a flush may copy (4 KiB each)
-    // A store up to this size is assumed to be in the page cache, and is read on the worker itself.
+    // A store up to this size fits the page cache. While it is there, the worker reads it itself.
     uint64_t inline_read_bytes = uint64_t{1} << 30;
+    bool verifies_filter = false;  // for tests: looks up every key that the filter calls absent
   };
 
   // Loads the metadata and the slot statistics. The store must outlive the keyspace. Errors: kCorrupt, kIo.
@@ -67,6 +69,7 @@ class Keyspace {
   Flusher& flusher() { return flusher_; }
   const Flusher& flusher() const { return flusher_; }
   RowFetcher& fetcher() { return fetcher_; }
+  FilterBuilder& filter_builder() { return filter_builder_; }
   KeyScanner& scanner() { return scanner_; }
   DamageTracker& damage() { return damage_; }
   const DamageTracker& damage() const { return damage_; }
@@ -94,9 +97,10 @@ class Keyspace {
   CacheBudget memory_;
   StringChunks chunks_;
   KeyReader reader_;
+  RowFetcher fetcher_;
+  FilterBuilder filter_builder_;
   ExpiryIndex expiry_;
   Flusher flusher_;
-  RowFetcher fetcher_;
   KeyScanner scanner_;
   KeyWriter writer_;
   KeyJoin join_;

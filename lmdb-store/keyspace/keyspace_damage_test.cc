@@ -47,7 +47,8 @@ BOOST_FIXTURE_TEST_CASE(damage_that_the_read_pool_meets_fails_only_its_key, Dama
   Completions completions([] {});
   ReadPool pool{WithoutThreads{}};
   bool ready = false;
-  keyspace->fetcher().fetch({{false, 0, "bad"}, {false, 0, "good"}}, pool, completions, [&ready] { ready = true; });
+  keyspace->fetcher().attach(pool, completions);
+  keyspace->fetcher().fetch({{false, 0, "bad"}, {false, 0, "good"}}, [&ready] { ready = true; });
   pool.run_next();
   completions.drain();
   BOOST_TEST((ready && has("good")));

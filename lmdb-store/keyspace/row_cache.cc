@@ -16,6 +16,20 @@ std::string_view read_payload(ReadView& view, const RowKeys& row_keys, uint64_t 
   return value ? row_payload(stored_key, key, *value) : std::string_view();
 }
 
+void prefetch_wanted(ReadView& view, const RowKeys& row_keys, std::span<const WantedRow* const> rows) {
+  std::vector<std::string> keys;
+  std::vector<std::string> elements;
+  for (const WantedRow* const row : rows) {
+    if (row->element) {
+      elements.push_back(row->key);
+    } else if (!row->read_ahead) {
+      keys.emplace_back(row_keys.row_key(SortKeyRange::of_key(row->database, row->key).first, row->key).view());
+    }
+  }
+  view.prefetch(Table::kKeys, keys);
+  view.prefetch(Table::kElements, elements);
+}
+
 RowCache::~RowCache() {
   const auto free_all = [](RowTable& table) { table.for_each([](TableRow* row) { TableRow::free(row); }); };
   free_all(keys_);
@@ -31,10 +45,19 @@ std::unique_ptr<ReadView> RowCache::open_view() const {
 
 // --- lookups
 
+// In a damaged file, only the look-up can tell whether the key is affected.
+bool RowCache::is_filtered_out(Database database, std::string_view key, uint64_t hash) const {
+  const uint64_t sort = sort_key(database, slot_of(key), hash);
+  if (!filter_.excludes(sort) || store_.damaged()) return false;
+  CHECK(!verifies_filter_ || read_payload(*open_view(), row_keys_, sort, key).empty(), "the filter lacks a stored key");
+  ++absent_lookups_;
+  return true;
+}
+
 FoundRow RowCache::find_slowly(const KeyTarget& cached, bool at_once) {
   if (lost_.contains_key(cached.database, cached.key)) throw DamagedData("a key was lost to damage");
   if (cached.row != nullptr) return found(cached.row);
-  if (complete_ || ignores_store(cached.database)) return {};
+  if (is_not_stored(cached.database, cached.key, cached.hash)) return {};
   if (!at_once && !reads_at_once()) return {Presence::kUnknown, nullptr};
   return found(read_key_row(cached.database, cached.key, cached.hash));
 }
@@ -42,7 +65,7 @@ FoundRow RowCache::find_slowly(const KeyTarget& cached, bool at_once) {
 KeyTarget RowCache::target(Database database, std::string_view key) {
   const uint64_t hash = hash64(key);
   TableRow* row = keys_.find(database, key, hash);
-  if (!row && !complete_ && !ignores_store(database)) row = read_key_row(database, key, hash);
+  if (!row && !is_not_stored(database, key, hash)) row = read_key_row(database, key, hash);
   return {database, key, hash, row};
 }
 
@@ -82,34 +105,67 @@ size_t RowCache::visit_dirty_keys(size_t bucket, absl::FunctionRef<void(const Ta
 TableRow* RowCache::read_key_row(Database database, std::string_view key, uint64_t hash) {
   const uint64_t sort = sort_key(database, slot_of(key), hash);
   const std::unique_ptr<ReadView> view = open_view();
-  return add_clean(keys_, sort, key, hash, read_payload(*view, row_keys_, sort, key));
+  return add_read(keys_, sort, key, hash, read_payload(*view, row_keys_, sort, key));
 }
 
 TableRow* RowCache::read_element_row(std::string_view key) {
   const std::unique_ptr<ReadView> view = open_view();
   const std::string_view payload = view->get(Table::kElements, key).value_or(std::string_view());
-  return add_clean(elements_, load_be64(key.data()), key, hash64(key), payload);
+  return add_read(elements_, load_be64(key.data()), key, hash64(key), payload);
+}
+
+bool RowCache::lacks(const WantedRow& row) const {
+  if (row.read_ahead) return false;
+  if (row.element) return cached_element(row.key) == nullptr;
+  const uint64_t hash = hash64(row.key);
+  return keys_.find(row.database, row.key, hash) == nullptr && !is_not_stored(row.database, row.key, hash);
 }
 
 void RowCache::read_now(std::vector<WantedRow>& wanted) {
+  std::vector<const WantedRow*> missing;
   for (const WantedRow& row : wanted) {
-    if (row.read_ahead) continue;
-    if (!row.element) {
-      target(row.database, row.key);
-    } else if (!cached_element(row.key)) {
-      read_element_row(row.key);
+    if (lacks(row)) missing.push_back(&row);
+  }
+  if (missing.size() > 1) prefetch_wanted(*open_view(), row_keys_, missing);
+  for (const WantedRow* const row : missing) {
+    if (!row->element) {
+      target(row->database, row->key);
+    } else if (cached_element(row->key) == nullptr) {
+      read_element_row(row->key);
     }
   }
   wanted.clear();
+}
+
+void RowCache::borrow(Database database, std::string_view key, std::string_view payload,
+                      absl::FunctionRef<void()> use) {
+  const uint64_t hash = hash64(key);
+  if (payload.empty() || keys_.find(database, key, hash) != nullptr) return use();
+  add_clean(keys_, sort_key(database, slot_of(key), hash), key, hash, payload);
+  --added_;
+  use();
+  if (TableRow* const row = keys_.find(database, key, hash); row != nullptr && !row->has(TableRow::kDirty)) forget(row);
+}
+
+void RowCache::note_store_replaced() {
+  ++store_version_;
+  filter_.reset();  // an outdated page may bring deleted rows back
+}
+
+TableRow* RowCache::add_read(RowTable& table, uint64_t sort, std::string_view key, uint64_t hash,
+                             std::string_view payload) {
+  ++store_reads_;
+  if (payload.empty() && &table == &keys_ && !file_is_cached_) ++absent_lookups_;
+  return add_clean(table, sort, key, hash, payload);
 }
 
 void RowCache::add_fetched(const WantedRow& wanted, std::string_view payload) {
   const std::string_view key = wanted.key;
   const uint64_t hash = hash64(key);
   if (wanted.element) {
-    if (!cached_element(key)) add_clean(elements_, load_be64(key.data()), key, hash, payload);
+    if (!cached_element(key)) add_read(elements_, load_be64(key.data()), key, hash, payload);
   } else if (!keys_.find(wanted.database, key, hash) && !ignores_store(wanted.database)) {
-    add_clean(keys_, sort_key(wanted.database, slot_of(key), hash), key, hash, payload);
+    add_read(keys_, sort_key(wanted.database, slot_of(key), hash), key, hash, payload);
   }
 }
 
@@ -204,6 +260,7 @@ void RowCache::clear(DatabaseSet databases, absl::FunctionRef<void(const TableRo
 void RowCache::discard_all() {
   for (Database database = 0; database < kDatabases; ++database) dirty_.drop(database);
   for (RowTable* const table : {&keys_, &elements_}) discarded_.push_back(table->take_all());
+  filter_.reset();
 }
 
 // --- flushing
@@ -224,6 +281,7 @@ bool RowCache::finish_row(TableRow* row, bool failed) {
     return false;
   }
   row->unset(TableRow::kDirty);
+  if (filter_.is_active() && !row->absent() && !row->has(TableRow::kElement)) filter_.add(row->sort_key);
   if (!row->absent()) return !row->has(TableRow::kElement);
   if (complete_) forget(row);  // an absent row only serves to save a read of LMDB
   return false;
@@ -231,6 +289,7 @@ bool RowCache::finish_row(TableRow* row, bool failed) {
 
 void RowCache::end_flush() {
   const FlushJob& job = *std::exchange(flush_, nullptr);
+  ++store_version_;
   if (job.result()) return;
   for (Database database = 0; database < kDatabases; ++database) {
     if (job.cleared[database]) cleared_.set(database);

@@ -20,6 +20,7 @@
 #include "lmdb-store/rows/lost_keys.h"
 #include "lmdb-store/rows/row_key.h"
 #include "lmdb-store/rows/row_table.h"
+#include "lmdb-store/rows/stored_key_filter.h"
 
 namespace capstan::lmdb_store {
 
@@ -33,6 +34,8 @@ struct WantedRow {
   std::string key;
   ReadAhead read_ahead = {};  // if set, it runs instead, and no row is loaded
 };
+using WantedRows = std::vector<WantedRow>;
+inline WantedRows as_wanted(ReadAhead job) { return {WantedRow{.read_ahead = std::move(job)}}; }
 
 enum class Presence { kPresent, kAbsent, kUnknown };
 struct FoundRow {
@@ -54,11 +57,19 @@ struct KeyTarget {
 // The payload of a key row in LMDB; empty if there is none.
 std::string_view read_payload(ReadView& view, const RowKeys& row_keys, uint64_t sort, std::string_view key);
 
+// Reads their pages into the page cache, in parallel.
+void prefetch_wanted(ReadView& view, const RowKeys& row_keys, std::span<const WantedRow* const> rows);
+
 class RowCache {
  public:
-  // A store of up to `inline_read_bytes` is read on this thread.
-  RowCache(Store& store, const RowKeys& row_keys, const LostKeys& lost, uint64_t inline_read_bytes)
-      : store_(store), row_keys_(row_keys), lost_(lost), inline_read_bytes_(inline_read_bytes) {}
+  // See Keyspace::Options.
+  RowCache(Store& store, const RowKeys& row_keys, const LostKeys& lost, uint64_t inline_read_bytes,
+           bool verifies_filter)
+      : store_(store),
+        row_keys_(row_keys),
+        lost_(lost),
+        inline_read_bytes_(inline_read_bytes),
+        verifies_filter_(verifies_filter) {}
   ~RowCache();
 
   Store& store() const { return store_; }
@@ -81,10 +92,15 @@ class RowCache {
   }
   // Whether find() would return kUnknown. Reads nothing.
   bool needs_fetch(Database database, std::string_view key, uint64_t hash) const {
-    return !reads_at_once() && !keys_.find(database, key, hash) && !ignores_store(database);
+    return !reads_at_once() && !keys_.find(database, key, hash) && !is_not_stored(database, key, hash);
   }
   // Whether find() never returns kUnknown.
-  bool reads_at_once() const { return complete_ || store_.size_bytes() <= inline_read_bytes_ || store_.damaged(); }
+  bool reads_at_once() const { return complete_ || reads_file_at_once(); }
+  // Whether this thread should read LMDB without the read pool's help.
+  bool reads_file_at_once() const { return file_is_cached_ || store_.damaged(); }
+  bool file_fits_memory() const { return store_.size_bytes() <= inline_read_bytes_; }
+  // Notices whether the file is in the page cache. Not between a command's needs_fetch() and its find().
+  void update_read_mode() { file_is_cached_ = store_.cache().is_warm() && file_fits_memory(); }
   // Reads the key's row on this thread if necessary, even if the key is lost.
   KeyTarget target(Database database, std::string_view key);
   // The row in memory of a key with this sort key, or nullptr.
@@ -99,14 +115,27 @@ class RowCache {
   TableRow* cached_element(std::string_view key) const;
 
   // --- loading
+  // Whether only LMDB can tell the row.
+  bool lacks(const WantedRow& row) const;
   // Reads the rows on this thread, and empties the list.
   void read_now(std::vector<WantedRow>& wanted);
   // Adds a row that was read from LMDB, unless memory has a newer one.
   void add_fetched(const WantedRow& wanted, std::string_view payload);
+  // Keeps the key's row in memory only during `use`, so that a walk does not displace the rows that clients need.
+  // `payload` is the current one in LMDB, unless the row is in memory.
+  void borrow(Database database, std::string_view key, std::string_view payload, absl::FunctionRef<void()> use);
   // Caches as absent a key whose row cannot be read. Precondition: it has no row in memory.
   KeyTarget assume_absent(Database database, std::string_view key);
   // Complete: every row of LMDB is in memory, so a miss needs no read.
   void set_complete(bool complete) { complete_ = complete; }
+  StoredKeyFilter& filter() { return filter_; }
+  // The look-ups since the last call for which the filter has saved a read, or could have.
+  int64_t take_absent_lookups() { return std::exchange(absent_lookups_, 0); }
+  // The rows that were looked up in LMDB.
+  uint64_t store_reads() const { return store_reads_; }
+  // See Flusher.
+  uint64_t store_version() const { return store_version_; }
+  void note_store_replaced();
 
   // --- idle times
   // In seconds, from any origin.
@@ -151,7 +180,9 @@ class RowCache {
   // --- memory
   uint64_t size() const { return keys_.size() + elements_.size(); }
   uint64_t row_bytes() const { return row_bytes_; }
-  uint64_t memory_bytes() const { return row_bytes_ + keys_.index_bytes() + elements_.index_bytes(); }
+  uint64_t memory_bytes() const {
+    return row_bytes_ + keys_.index_bytes() + elements_.index_bytes() + filter_.memory_bytes();
+  }
   // The number of rows added since the last call.
   size_t take_added() { return std::exchange(added_, 0); }
   // False while a finished job's rows are marked clean: until then LMDB may differ for a row that is not in memory.
@@ -165,6 +196,11 @@ class RowCache {
  private:
   static FoundRow found(TableRow* row) { return row->absent() ? FoundRow{} : FoundRow{Presence::kPresent, row}; }
   FoundRow find_slowly(const KeyTarget& cached, bool at_once);
+  bool is_not_stored(Database database, std::string_view key, uint64_t hash) const {
+    return complete_ || ignores_store(database) || (filter_.is_active() && is_filtered_out(database, key, hash));
+  }
+  bool is_filtered_out(Database database, std::string_view key, uint64_t hash) const;
+  TableRow* add_read(RowTable& table, uint64_t sort, std::string_view key, uint64_t hash, std::string_view payload);
   TableRow* read_key_row(Database database, std::string_view key, uint64_t hash);
   TableRow* read_element_row(std::string_view key);
   TableRow* add_clean(RowTable& table, uint64_t sort, std::string_view key, uint64_t hash, std::string_view payload);
@@ -177,6 +213,12 @@ class RowCache {
   const RowKeys& row_keys_;
   const LostKeys& lost_;
   const uint64_t inline_read_bytes_;
+  const bool verifies_filter_;
+  bool file_is_cached_ = file_fits_memory();
+  StoredKeyFilter filter_;
+  mutable int64_t absent_lookups_ = 0;
+  uint64_t store_reads_ = 0;
+  uint64_t store_version_ = 0;
   RowTable keys_;
   RowTable elements_;
   std::vector<std::unique_ptr<RowTable>> discarded_;

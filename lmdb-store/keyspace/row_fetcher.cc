@@ -1,66 +1,127 @@
 #include "lmdb-store/keyspace/row_fetcher.h"
 
-#include <memory>
+#include <algorithm>
+#include <optional>
 #include <string>
 #include <utility>
 
 #include "base/check.h"
-#include "base/hash.h"
-#include "base/slot.h"
 
 namespace capstan::lmdb_store {
 
+// A request may take several jobs. Its rows enter the cache together, so that none is evicted before the last arrives.
 struct RowFetcher::Request {
-  std::vector<WantedRow> wanted;
+  WantedRows wanted;
   std::function<void()> ready;
+  std::vector<std::optional<std::string>> payloads = decltype(payloads)(wanted.size());
   uint64_t store_version = 0;
-  std::vector<std::string> payloads;  // one for each wanted row
+  size_t taken = 0;  // rows that were given to jobs
+  size_t jobs = 0;   // that have not ended
+};
 
-  // Runs on a thread of the pool.
-  void read(ReadView& view, const RowKeys& row_keys) {
-    for (const WantedRow& row : wanted) {
-      std::string_view payload;
+struct RowFetcher::Batch {
+  std::vector<std::shared_ptr<Request>> requests;
+  std::vector<const WantedRow*> rows;
+  std::vector<std::optional<std::string>*> payloads;  // one for each row
+
+  // Runs on a thread of the pool. Most commands on a large collection need its root pages too.
+  void read(ReadView& view, const RowKeys& row_keys) const {
+    prefetch_wanted(view, row_keys, rows);
+    std::vector<std::string> roots;
+    for (size_t i = 0; i < rows.size(); ++i) {
+      const WantedRow& row = *rows[i];
       if (row.read_ahead) {
         row.read_ahead(view);
       } else if (row.element) {
-        payload = view.get(Table::kElements, row.key).value_or(std::string_view());
+        payloads[i]->emplace(view.get(Table::kElements, row.key).value_or(std::string_view()));
       } else {
-        payload = read_payload(view, row_keys, sort_key(row.database, slot_of(row.key), hash64(row.key)), row.key);
+        const uint64_t sort = SortKeyRange::of_key(row.database, row.key).first;
+        const std::string& payload = payloads[i]->emplace(read_payload(view, row_keys, sort, row.key));
+        CollectionForm form;
+        if (!is_collection(payload) || !parse_collection_form(payload, form) || !form.large) continue;
+        roots.push_back(page_row_key(form.generation, form.by_id.page));
+        if (form.ordered_by_score()) roots.push_back(page_row_key(form.generation, form.by_score.page));
       }
-      payloads.emplace_back(payload);
     }
+    view.prefetch(Table::kElements, roots);
   }
 };
 
-void RowFetcher::fetch(std::vector<WantedRow> wanted, ReadPool& pool, Completions& completions,
-                       std::function<void()> ready) {
-  const auto request = std::make_shared<Request>();
-  request->wanted = std::move(wanted);
-  request->ready = std::move(ready);
-  request->store_version = flusher_.store_version();
-  const auto job = [request, row_keys = &rows_.row_keys()](ReadView& view) { request->read(view, *row_keys); };
-  auto done = [this, request](const Result<>& read) {
-    CHECK(read.ok() || read.error().code == ErrorCode::kCorrupt, read.error().message);
-    complete(*request, read.ok());
-  };
-  // If the pool's queue is full, a short wait here is better than an unbounded queue.
-  if (!pool.submit(rows_.store(), job, completions, done)) complete(*request, false);
+void RowFetcher::fetch(WantedRows wanted, std::function<void()> ready) {
+  if (wanted.empty()) return ready();
+  Queue& queue = wanted.back().read_ahead ? walks_ : awaited_;
+  queue.requests.push_back(std::make_shared<Request>(Request{std::move(wanted), std::move(ready)}));
+  start_jobs(queue);
 }
 
-void RowFetcher::complete(Request& request, bool was_read) {
-  // After a flush, a newer row may have been written and evicted. Asking the pool again might never end.
-  if (was_read && request.store_version == flusher_.store_version()) {
-    for (size_t i = 0; i < request.wanted.size(); ++i) {
-      if (!request.wanted[i].read_ahead) rows_.add_fetched(request.wanted[i], request.payloads[i]);
+void RowFetcher::fetch_now(WantedRows wanted) try { rows_.read_now(wanted); } catch (const DamagedData&) {
+  // A damaged store is read on the worker, so the next lookup will meet the damage itself.
+}
+
+void RowFetcher::prefetch(WantedRows wanted) {
+  if (wanted.empty() || prefetched_.requests.size() >= 32 * kBatchRows) return;
+  prefetched_.requests.push_back(std::make_shared<Request>(Request{std::move(wanted), nullptr}));
+  start_jobs(prefetched_);
+}
+
+// Leaves out the rows that have reached memory meanwhile. Each walk gets a job of its own.
+std::shared_ptr<RowFetcher::Batch> RowFetcher::take_batch(Queue& queue) {
+  auto batch = std::make_shared<Batch>();
+  do {
+    Request& request = *batch->requests.emplace_back(queue.requests.front());
+    if (request.taken == 0) request.store_version = rows_.store_version();
+    ++request.jobs;
+    for (; request.taken < request.wanted.size() && batch->rows.size() < kBatchRows; ++request.taken) {
+      const WantedRow& row = request.wanted[request.taken];
+      if (!row.read_ahead && !rows_.lacks(row)) continue;
+      batch->rows.push_back(&row);
+      batch->payloads.push_back(&request.payloads[request.taken]);
     }
-  } else {
-    try {
-      rows_.read_now(request.wanted);
-    } catch (const DamagedData&) {
-      // A damaged store is read on the worker, so the command will meet the damage itself.
+    if (request.taken == request.wanted.size()) queue.requests.pop_front();
+  } while (!queue.requests.empty() && batch->rows.size() < kBatchRows && &queue != &walks_);
+  return batch;
+}
+
+void RowFetcher::start_jobs(Queue& queue) {
+  while (queue.free_jobs > 0 && !queue.requests.empty()) {
+    const std::shared_ptr<Batch> batch = take_batch(queue);
+    const auto job = [batch, row_keys = &rows_.row_keys()](ReadView& view) { batch->read(view, *row_keys); };
+    const auto done = [this, batch, &queue](const Result<>& read) {
+      CHECK(read.ok() || read.error().code == ErrorCode::kCorrupt, read.error().message);
+      ++queue.free_jobs;
+      finish(*batch);
+      start_jobs(queue);
+    };
+    if (pool_ != nullptr && !batch->rows.empty() && pool_->submit(rows_.store(), job, *completions_, done)) {
+      --queue.free_jobs;
+    } else {
+      finish(*batch);
     }
   }
-  request.ready();
+}
+
+void RowFetcher::finish(const Batch& batch) {
+  for (const std::shared_ptr<Request>& request : batch.requests) {
+    if (--request->jobs != 0 || request->taken < request->wanted.size()) continue;
+    // After a flush, a newer row may have been written and evicted. Asking the pool again might never end, and the
+    // pages are cached now.
+    for (size_t i = 0; i < request->wanted.size() && request->store_version == rows_.store_version(); ++i) {
+      if (const auto payload = std::exchange(request->payloads[i], {})) rows_.add_fetched(request->wanted[i], *payload);
+    }
+    fetch_now(std::exchange(request->wanted, {}));
+    if (const auto ready = std::exchange(request->ready, nullptr)) ready();
+  }
+}
+
+void PolledFetch::start(RowFetcher& fetcher, WantedRows wanted) {
+  running_ = wanted.empty() ? nullptr : std::make_shared<bool>(true);
+  if (running_) fetcher.fetch(std::move(wanted), [running = running_] { *running = false; });
+}
+
+bool PolledFetch::must_wait(RowFetcher& fetcher, absl::FunctionRef<WantedRows()> plan) {
+  if (!running_) start(fetcher, plan());
+  if (!is_running()) running_.reset();
+  return is_running();
 }
 
 }  // namespace capstan::lmdb_store

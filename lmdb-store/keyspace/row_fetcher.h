@@ -1,30 +1,66 @@
-// Loads rows through the read pool, so that the worker does not wait for the disk.
+// Loads rows through the read pool, so that the worker does not wait for the disk. Requests that come while others are
+// being read share the next job, which reads all their rows in parallel.
 #pragma once
 
+#include <deque>
 #include <functional>
-#include <vector>
+#include <memory>
 
 #include "lmdb-store/backend/read_pool.h"
-#include "lmdb-store/keyspace/flusher.h"
 #include "lmdb-store/keyspace/row_cache.h"
 
 namespace capstan::lmdb_store {
 
 class RowFetcher {
  public:
-  RowFetcher(RowCache& rows, const Flusher& flusher) : rows_(rows), flusher_(flusher) {}
+  // Of one job. Its view must be short, and the rows take memory outside the cache.
+  static constexpr size_t kBatchRows = 512;
 
+  explicit RowFetcher(RowCache& rows) : rows_(rows) {}
+
+  // Until then, it reads rows on this thread. The pool must be drained before the keyspace closes.
+  void attach(ReadPool& pool, Completions& completions) {
+    pool_ = &pool;
+    completions_ = &completions;
+  }
   // Calls `ready` on the worker when the rows are in memory, perhaps before it returns. A damaged row is left for the
-  // next lookup to report. The pool must be drained before the keyspace closes.
-  void fetch(std::vector<WantedRow> wanted, ReadPool& pool, Completions& completions, std::function<void()> ready);
+  // next lookup to report.
+  void fetch(WantedRows wanted, std::function<void()> ready);
+  // Blocks this thread instead, and runs no read-ahead job.
+  void fetch_now(WantedRows wanted);
+  // For rows that nobody waits for yet. They have a queue of their own, and are dropped if that is long.
+  void prefetch(WantedRows wanted);
 
  private:
   struct Request;
+  struct Batch;
+  struct Queue {
+    size_t free_jobs;
+    std::deque<std::shared_ptr<Request>> requests = {};
+  };
 
-  void complete(Request& request, bool was_read);
+  void start_jobs(Queue& queue);
+  std::shared_ptr<Batch> take_batch(Queue& queue);
+  void finish(const Batch& batch);
 
   RowCache& rows_;
-  const Flusher& flusher_;
+  ReadPool* pool_ = nullptr;
+  Completions* completions_ = nullptr;
+  Queue awaited_{4};
+  Queue prefetched_{1};
+  Queue walks_{4};
+};
+
+// A fetch for work that looks again in each loop iteration. The end of the fetch causes one.
+class PolledFetch {
+ public:
+  bool is_running() const { return running_ && *running_; }
+  void start(RowFetcher& fetcher, WantedRows wanted);
+  // Call it before each step of the work. It fetches what `plan` returns, and is true until that has arrived.
+  bool must_wait(RowFetcher& fetcher, absl::FunctionRef<WantedRows()> plan);
+
+ private:
+  std::shared_ptr<bool> running_;  // shared with the callback, which may outlive this object
 };
 
 }  // namespace capstan::lmdb_store

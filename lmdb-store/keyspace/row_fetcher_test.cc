@@ -14,7 +14,8 @@ struct Fetching : Fixture {
   Fetching() {
     set("key", "old");
     reopen_as_large_store();
-    keyspace->fetcher().fetch({{false, 0, "key"}}, pool, completions, [this] { ready = true; });
+    keyspace->fetcher().attach(pool, completions);
+    keyspace->fetcher().fetch({{false, 0, "key"}}, [this] { ready = true; });
     pool.run_next();
   }
 

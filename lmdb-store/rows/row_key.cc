@@ -133,6 +133,12 @@ std::array<char, 4> chunk_id(uint32_t number) {
   return id;
 }
 
+std::string word_prefix(uint64_t word) {
+  std::string bytes;
+  Encoder(bytes).u64_be(word);
+  return bytes;
+}
+
 SlotKey slot_key(Database database, Slot slot) {
   return {static_cast<char>(database), static_cast<char>(slot >> 8), static_cast<char>(slot)};
 }

@@ -13,6 +13,7 @@
 
 #include <array>
 #include <cstdint>
+#include <string>
 #include <string_view>
 
 #include "base/ids.h"
@@ -36,6 +37,9 @@ inline constexpr uint64_t scan_position(uint64_t sort_key) { return (sort_key & 
 constexpr uint64_t first_sort_key_at(Database database, uint64_t position) {
   return uint64_t{database} << 56 | position << 1;
 }
+
+// How the LMDB keys of all rows with this word begin.
+std::string word_prefix(uint64_t word);
 
 // The bytes of an LMDB key, without an allocation.
 class RowKey {

@@ -21,10 +21,12 @@ void for_each_shard(const InfoContext& context, F f) {
 void write_persistence(InfoText& text, const InfoContext& context) {
   uint64_t changes = 0;
   uint64_t flushing = 0;
+  uint64_t to_replay = 0;
   uint64_t flushes = 0;
   bool failed = false;
   for_each_shard(context, [&](const ShardReport& shard) {
     changes += shard.unflushed_records;
+    to_replay += shard.status.entries_to_replay;
     flushing += shard.flushing;
     flushes += shard.stats.flushes;
     failed |= shard.stats.last_flush_failed;
@@ -40,6 +42,7 @@ void write_persistence(InfoText& text, const InfoContext& context) {
   text.field("rdb_current_bgsave_time_sec", -1);
   text.field("rdb_saves", flushes);
   text.field("flushes_in_progress", flushing);
+  text.field("entries_to_replay", to_replay);
   text.field("aof_enabled", 1);
   text.field("aof_rewrite_in_progress", context.node.rewriting() ? 1 : 0);
   text.field("aof_rewrites", context.node.rewrites());
@@ -91,6 +94,12 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
   };
   sum("bulk_writes_in_progress", &ShardStats::bulk_writes);
   sum("lmdb_file_bytes", &ShardStats::file_bytes);
+  uint64_t disk_waits = 0;
+  for (const WorkerReport& worker : context.report) disk_waits += worker.disk_waits;
+  text.field("worker_disk_waits", disk_waits);
+  sum("lmdb_row_reads", &ShardStats::row_reads);
+  sum("lmdb_preloading_shards", &ShardStats::preloading);
+  sum("lmdb_filtered_shards", &ShardStats::filtered);
   sum("lmdb_compactions", &ShardStats::compactions);
   sum("lmdb_scrubs", &ShardStats::scrubs);
   sum("lmdb_scrubbed_bytes", &ShardStats::scrubbed_bytes);

@@ -40,6 +40,9 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.stats = shard.stats();
   report.stats.request_ids = keyspace.slots().keys(kSessionDatabase);
   report.stats.request_id_bytes = request_id_bytes(keyspace);
+  report.stats.row_reads = keyspace.rows().store_reads();
+  report.stats.preloading = keyspace.rows().store().cache().is_preloading() ? 1 : 0;
+  report.stats.filtered = keyspace.rows().filter().is_complete() ? 1 : 0;
   report.feed = shard.feed_stats();
   report.flushing = keyspace.flusher().flushing();
   report.has_replica = shard.replica().exists();
@@ -84,6 +87,7 @@ void count(WorkerReport& report, const WorkerCounters& counters) {
 WorkerReport report_worker(Worker& worker) {
   WorkerReport report;
   count(report, worker.stats().counters());
+  report.disk_waits = lmdb_store::thread_disk_waits();
   report.waiting_tasks = worker.executor().waiting_tasks();
   report.lua_bytes = worker.host().turn().scripts().lua_bytes();
   report.writes_parked = worker.executor().writes_parked();

@@ -72,6 +72,7 @@ struct WorkerReport {
   uint64_t forwarded_commands = 0;
   uint64_t order_wait_ns = 0;
   uint64_t turns = 0;
+  uint64_t disk_waits = 0;
   uint64_t waiting_tasks = 0;
   uint64_t blocked_clients = 0;  // in a blocking command, or postponed
   uint64_t pubsub_clients = 0;

@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "lmdb-store/collections/inline_elements.h"
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "lmdb-store/keyspace/stored_string.h"
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/element_value.h"
@@ -314,6 +315,22 @@ void ChangeCapture::add_element(ElementKind kind, std::string_view id, const lmd
 
 // --- snapshots
 
+lmdb_store::WantedRows ChangeCapture::plan_snapshot(const SnapshotPosition& at, SlotRange slots, size_t bytes) {
+  using lmdb_store::first_sort_key_at;
+  std::vector<lmdb_store::SortKeyRange> ranges;
+  for (Database database = at.database; database < kDatabases && slots.first < slots.end; ++database) {
+    if (!is_backed_up(database) || keyspace_.slots().keys(database) == 0) continue;
+    const uint64_t from = database == at.database ? at.scan + (at.inside_key ? 1 : 0) : 0;
+    ranges.push_back({first_sort_key_at(database, std::max(from, slot_position(slots.first))),
+                      first_sort_key_at(database, slot_position(slots.end)) - 1});
+  }
+  lmdb_store::WantedRows wanted =
+      read_ahead_ranges(keyspace_, ranges, {.bytes = bytes, .elements = lmdb_store::StepLimits::kWholeValues});
+  if (at.inside_key && at.database < kDatabases)
+    read_ahead_part(keyspace_, at.database, at.key, at.element, bytes, wanted);
+  return wanted;
+}
+
 uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes,
                                      std::string& out) {
   body_.clear();
@@ -337,22 +354,25 @@ uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, siz
   constexpr size_t kKeysPerScan = 512;
   std::vector<lmdb_store::ScannedKey> scanned;
   uint64_t next = 0;
-  keyspace_.scanner().scan(at.database, at.scan, kKeysPerScan, lmdb_store::kEverything, scanned, next);
-  std::vector<std::pair<uint64_t, std::string>> keys;
-  for (lmdb_store::ScannedKey& key : scanned) {
+  keyspace_.scanner().scan(at.database, at.scan, kKeysPerScan, lmdb_store::kEverything, scanned, next,
+                           bytes - out.size());
+  std::vector<std::tuple<uint64_t, std::string_view, const lmdb_store::ScannedKey*>> keys;
+  keys.reserve(scanned.size());
+  for (const lmdb_store::ScannedKey& key : scanned) {
     const uint64_t sort_key = lmdb_store::sort_key(at.database, slot_of(key.name), hash64(key.name));
     keyspace_.rows().key_rows().prefetch_entry(sort_key);
-    keys.emplace_back(lmdb_store::scan_position(sort_key), std::move(key.name));
+    keys.emplace_back(lmdb_store::scan_position(sort_key), key.name, &key);
   }
-  std::sort(keys.begin(), keys.end());
+  if (!std::is_sorted(keys.begin(), keys.end())) std::sort(keys.begin(), keys.end());
   uint64_t added = 0;
-  for (const auto& [position, name] : keys) {
+  for (const auto& [position, name, key] : keys) {
     if (position != at.scan) {
       at = {at.database, position};
       if (out.size() >= bytes || position >= slot_position(slots.end)) return added;
     }
     if (at.inside_key && name < at.key) continue;
-    add_key_part(at, name, bytes, out);
+    keyspace_.rows().borrow(at.database, name, key->payload,
+                            [&, &each = *key] { add_key_part(at, each.name, bytes, out); });
     if (at.inside_key) return added;
     ++added;
   }

@@ -20,6 +20,8 @@ class ChangeCapture {
   bool add_record(const Record& record, size_t max_bytes, std::string& out);
   // Appends keys until `out` has `bytes`, or `at` has reached the database `end`. Returns the number of users' keys.
   uint64_t add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes, std::string& out);
+  // What to fetch before that.
+  lmdb_store::WantedRows plan_snapshot(const SnapshotPosition& at, SlotRange slots, size_t bytes);
 
  private:
   bool has_implied_root(const KeyEffect& effect);

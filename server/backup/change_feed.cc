@@ -180,6 +180,11 @@ bool ChangeFeed::serves_snapshot(int64_t now_ms) const {
   return std::abs(now_ms - snapshot_read_ms_) < kLongestPauseMs;
 }
 
+lmdb_store::WantedRows ChangeFeed::plan_read(const FeedCursor& cursor, SlotRange slots) {
+  if (!cursor.snapshot) return {};
+  return capture_.plan_snapshot(*cursor.snapshot, slots, kFrameSnapshotBytes);
+}
+
 Result<Frame> ChangeFeed::read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms) {
   if (!cursor.snapshot) return read_for_transfer(cursor, slots, now_ms);
   snapshot_read_ms_ = now_ms;
@@ -198,10 +203,10 @@ Result<Frame> ChangeFeed::read_for_transfer(const FeedCursor& cursor, SlotRange 
     return frame;
   }
   if (keyspace_.damage().damaged()) throw lmdb_store::DamagedData("a snapshot would lack the damaged keys");
-  const int64_t start_ns = monotonic_ns();
+  const int64_t start_ns = thread_cpu_ns();  // a wait for the disk is no load
   frame.snapshot_keys =
       capture_.add_snapshot(*frame.next.snapshot, kDatabases, slots, kFrameSnapshotBytes, frame.snapshot);
-  frame.snapshot_us = static_cast<uint64_t>(monotonic_ns() - start_ns) / 1000;
+  frame.snapshot_us = static_cast<uint64_t>(thread_cpu_ns() - start_ns) / 1000;
   if (frame.next.snapshot->database >= kDatabases) frame.next.snapshot.reset();
   return frame;
 }

@@ -36,6 +36,8 @@ class ChangeFeed {
   const FeedControl& control() const { return control_; }
   TargetGuard& target() { return target_; }
 
+  // What to fetch before the next read from this cursor.
+  lmdb_store::WantedRows plan_read(const FeedCursor& cursor, SlotRange slots);
   // Errors are replies for the client.
   Result<Frame> read(const FeedCursor& cursor, SlotRange slots, int64_t now_ms);
   // The same for the target of a split or merge, which also reads slots that the shard has released.

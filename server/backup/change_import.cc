@@ -1,6 +1,7 @@
 #include "server/backup/change_import.h"
 
 #include "base/hash.h"
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
@@ -110,7 +111,25 @@ class KeyImport {
   Effects& effects_;
 };
 
+constexpr size_t kErasedKeysPerRecord = 2048;
+
 }  // namespace
+
+lmdb_store::WantedRows plan_import(std::string_view changes, const lmdb_store::Keyspace& keyspace) {
+  lmdb_store::WantedRows wanted;
+  Decoder in(changes);
+  for (Change change; !keyspace.rows().reads_at_once() && change.decode(in);) {
+    if (keyspace.rows().needs_fetch(change.database, change.key, hash64(change.key)))
+      wanted.push_back({false, change.database, std::string(change.key)});
+  }
+  return wanted;
+}
+
+lmdb_store::WantedRows plan_erasure(Database database, SlotRange slots, uint64_t position,
+                                    lmdb_store::Keyspace& keyspace) {
+  return read_ahead_scan(keyspace, database, std::max(position, slot_position(slots.first)),
+                         {.keys = kErasedKeysPerRecord});
+}
 
 void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Effects& effects) {
   Decoder in(changes);
@@ -129,12 +148,11 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
 
 uint64_t erase_some_keys(Database database, SlotRange slots, uint64_t position, lmdb_store::Keyspace& keyspace,
                          Effects& effects) {
-  constexpr size_t kKeysPerRecord = 2048;
   position = std::max(position, slot_position(slots.first));
   if (position >= slot_position(slots.end)) return 0;
   std::vector<lmdb_store::ScannedKey> keys;
   uint64_t next = 0;
-  keyspace.scanner().scan(database, position, kKeysPerRecord, lmdb_store::kEverything, keys, next);
+  keyspace.scanner().scan(database, position, kErasedKeysPerRecord, lmdb_store::kEverything, keys, next);
   for (const auto& key : keys) {
     if (slots.contains(slot_of(key.name))) effects.remove(database, effects.keep(key.name));
   }

@@ -14,6 +14,7 @@
 #include "server/backup/target_commands.h"
 #include "server/backup/transfer_state.h"
 #include "server/commands/data/common/help.h"
+#include "server/commands/data/common/slicing.h"
 #include "server/commands/data/dump/cut_over_notes.h"
 
 namespace capstan::backup {
@@ -102,6 +103,7 @@ Outcome feed_read(Call& call, FeedControl&) {
   const auto cursor = from_bytes<FeedCursor>(call.args[3]);
   const auto slots = trailing_slots(call);
   if (!cursor || !slots) return reply_error(call, kMalformedArgument);
+  if (must_fetch_first(call, [&] { return call.feed->plan_read(*cursor, *slots); })) return Outcome::kFetch;
   return reply_frame(call, call.feed->read(*cursor, *slots, call.now_ms));
 }
 

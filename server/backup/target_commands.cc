@@ -3,6 +3,7 @@
 #include "server/backup/change_import.h"
 #include "server/backup/feed_call.h"
 #include "server/backup/standby_store.h"
+#include "server/commands/data/common/slicing.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/table/new_data.h"
 
@@ -122,6 +123,7 @@ Outcome feed_apply(Call& call, FeedControl& control) {
   const std::optional<std::string> changes = join_changes(call, call.args.subspan(4));
   if (next->role != control.target.role || !changes) return reply_error(call, kMalformedArgument);
   if (!can_store(call, *changes)) return Outcome::kDone;
+  if (must_fetch_first(call, [&] { return plan_import(*changes, call.eval().keyspace()); })) return Outcome::kFetch;
   store.discard();  // a staged copy applies only to the data that it was made for
   store.save();
   import_changes(call.eval().keep(*changes), call.eval().keyspace(), call.eval().effects());
@@ -138,11 +140,13 @@ Outcome feed_erase(Call& call, FeedControl& control) {
   StandbyStore store(call.eval());
   if (const auto refused = refuse_loader(call, control, store, *sender)) return *refused;
   if (store.state().copy.is_handed_over()) return reply_error(call, kInstallingError);
+  const auto database = static_cast<Database>((*numbers)[0]);
+  const auto position = static_cast<uint64_t>((*numbers)[1]);
+  if (must_fetch_first(call, [&] { return plan_erasure(database, *slots, position, call.eval().keyspace()); }))
+    return Outcome::kFetch;
   store.discard();
   store.save();
-  const uint64_t next =
-      erase_some_keys(static_cast<Database>((*numbers)[0]), *slots, static_cast<uint64_t>((*numbers)[1]),
-                      call.eval().keyspace(), call.eval().effects());
+  const uint64_t next = erase_some_keys(database, *slots, position, call.eval().keyspace(), call.eval().effects());
   control.target.serial = sender->serial;
   write_control(call, control);
   call.reply().bulk(std::to_string(next));

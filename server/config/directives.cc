@@ -434,7 +434,7 @@ constexpr Directive kDirectives[] = {
            [](S& s, V v) { s.proto_inline_max_bytes = number_of<uint64_t>(v); }),
     memory("proto-max-bulk-len", "67108864", 1 << 20, static_cast<int64_t>(kMaxValueBytes),
            [](S& s, V v) { s.proto_max_bulk_bytes = number_of<uint64_t>(v); }),
-    with(integer("read-threads", "2", 1, 64, [](S& s, V v) { s.read_threads = number_of<unsigned>(v); }), kFixed),
+    with(integer("read-threads", "8", 1, 64, [](S& s, V v) { s.read_threads = number_of<unsigned>(v); }), kFixed),
     with(integer("redirect-port", "0", 0, 65535, [](S& s, V v) { s.redirect_port = number_of<uint16_t>(v); }), kFixed),
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
     choice("reported-primary", "auto", "auto self leader", [](S& s, V v) { s.reported_primary = primary_of(v); }),

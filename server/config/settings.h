@@ -92,7 +92,7 @@ struct Settings {
   uint64_t journal_min_segment_bytes = 1ull << 20;
   uint64_t journal_segment_bytes = 64ull << 20;
   lmdb_store::JournalDamage journal_damage = lmdb_store::JournalDamage::kStop;
-  unsigned read_threads = 2;
+  unsigned read_threads = 8;
   LogFormat log_format = LogFormat::kText;
   bool daemonize = false;
   bool supervised = false;                                            // by systemd: it is told when the server is ready

@@ -177,11 +177,8 @@ bool CollectionOperations::read_ahead(const KeyRef& key, uint64_t rank, uint64_t
   const LoadedKey& loaded = state_.view.load(key);
   const lmdb_store::CollectionForm& form = loaded.collection_form;
   if (count == 0 || !loaded.is_collection || loaded.changed || !form.large || !state_.rows.reads_ahead()) return false;
-  auto job = lmdb_store::read_ahead_elements(state_.keyspace.collections().pages(form, loaded.row->sort_key), form,
-                                             rank, count);
-  if (!job) return false;
-  state_.rows.request_read_ahead(std::move(job));
-  return true;
+  lmdb_store::Collection& pages = state_.keyspace.collections().pages(form, loaded.row->sort_key);
+  return state_.rows.request_all(lmdb_store::read_ahead_elements(pages, form, rank, count));
 }
 
 // --- expired hash fields

@@ -187,9 +187,8 @@ Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t posi
 
 bool DatabaseOperations::read_ahead(Database database, uint64_t cursor, uint64_t positions) {
   if (!state_.rows.reads_ahead()) return false;
-  state_.rows.request_read_ahead(
-      lmdb_store::read_ahead_keys(database, std::max(cursor, first_position(database)), positions));
-  return true;
+  const uint64_t position = std::max(cursor, first_position(database));
+  return state_.rows.request_all(lmdb_store::read_ahead_scan(state_.keyspace, database, position, {.keys = positions}));
 }
 
 // --- random keys

@@ -23,6 +23,9 @@ bool RowReader::read_chunks(const lmdb_store::StringForm& form, uint64_t offset,
   return true;
 }
 
-void RowReader::request_read_ahead(lmdb_store::ReadAhead job) { missing_.emplace_back().read_ahead = std::move(job); }
+bool RowReader::request_all(lmdb_store::WantedRows wanted) {
+  for (lmdb_store::WantedRow& row : wanted) missing_.push_back(std::move(row));
+  return !wanted.empty();
+}
 
 }  // namespace capstan

@@ -35,8 +35,9 @@ class RowReader {
   }
 
   // Whether a command should let the read pool warm the page cache before it walks a range.
-  bool reads_ahead() const { return !at_once_ && keyspace_.scanner().reads_ahead(); }
-  void request_read_ahead(lmdb_store::ReadAhead job);
+  bool reads_ahead() const { return !at_once_ && !keyspace_.rows().reads_file_at_once(); }
+  // Adds to missing(). Returns false if there is nothing to fetch.
+  bool request_all(lmdb_store::WantedRows wanted);
 
  private:
   lmdb_store::Keyspace& keyspace_;

@@ -42,7 +42,7 @@ BOOST_AUTO_TEST_CASE(only_a_command_that_can_run_again_reads_ahead) {
   commit();
   move_rows_to_disk();
   begin();
-  BOOST_TEST(evaluation().databases().read_ahead(0, 0, 10));
+  BOOST_TEST(evaluation().databases().read_ahead(0, 0, 1000));
   BOOST_TEST((evaluation().rows().missing().size() == 1 && evaluation().rows().missing()[0].read_ahead));
   evaluation().rows().read_at_once(true);
   BOOST_TEST(!evaluation().databases().read_ahead(0, 0, 10));

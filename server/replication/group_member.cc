@@ -70,7 +70,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                Replica::Services{
                    services_.journal,
                    services_.send,
-                   [this](Index index, const Entry& entry) { apply(index, entry); },
+                   [this](Index index, const Entry& entry) { return apply(index, entry); },
                    [this](Index index) { return encode_own(blank_record(index)); },
                    [this](Index, std::string_view record) { return holds_context_of(record); },
                    options.pinned_bytes,
@@ -79,6 +79,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    services_.vote_file,
                    [this] { return supports(protocol_version_, Capability::kLowDiskReports); },
                    [this](Index index) { return probe_record(index); },
+                   [this] { return is_warming_up(); },
                },
                std::move(recovered), first_unapplied, seed, now),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
@@ -222,7 +223,9 @@ uint32_t GroupMember::others_with(Index index) const {
 }
 
 bool GroupMember::current_since(Time since) const {
-  return (!group().leads() || serves()) && replica_.applied() >= group().commit() && group().current_since(since);
+  if (!group().current_since(since)) return false;
+  if (replica_.applied() >= group().commit()) return !group().leads() || serves();
+  return !group().leads() && replica_.lag().current_at() >= since;
 }
 
 // Stamp and context of the log's last record.
@@ -292,7 +295,7 @@ void GroupMember::notice_leadership(Time now) {
 
 void GroupMember::consider_read_only(Time now) {
   if (led_term_ == 0 || led_term_ == read_only_term_ || !services_.journal.full() || !whole()) return;
-  if (now - leads_since_ < group().election_timeout_max()) return;
+  if (now - leads_since_ < group().election_timeout_max() || replica_.applied() < group().commit()) return;
   read_only_term_ = led_term_;
   mark_undecided_keys(group().log(), {log_, replica_.applied()}, writers_, settler_);
   log_warning("shard " + std::to_string(shard_) + ": the disk is full and nothing commits; serving only reads");
@@ -327,15 +330,19 @@ void GroupMember::end_turn(Time now) {
     writers_.written();
   }
   notice_leadership(now);  // before what others have proposed is applied
-  rebuilds_.drive(now);
+  if (!is_replaying()) rebuilds_.drive(now);
   if (tracks_unsettled_ && rebuilding()) track_unsettled_keys(false);
   replica_.end_turn(now);
   notice_leadership(now);
-  if (!services_.keyspace.meta().rebuilding()) join_writers();
+  // A follower fetches while the entries commit.
+  if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1, ColdRecords::kPostpone);
+  const bool refused = std::exchange(refuses_entries_, replica_.lag().is_full(options_.log_bytes / 4));
+  if (refused && !refuses_entries_) group().gate_opened(now);
+  join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
   anti_entropy_->drive(now);
-  cut_log(now);
+  if (!is_replaying()) cut_log(now);
 }
 
 void GroupMember::journal_advanced(Time now) {
@@ -344,25 +351,38 @@ void GroupMember::journal_advanced(Time now) {
   writers_.spread(leader(), rebuilds_.needed(now), now);
 }
 
-void GroupMember::apply(Index index, const Entry& entry) {
+bool GroupMember::fetch_rows(Index first, ColdRecords cold) {
+  const auto encoded = [this](Index index) { return group().log().entry(index).record; };
+  return fetcher_.prepare(services_.keyspace, {log_, first, group().log().last(), encoded}, cold);
+}
+
+bool GroupMember::join_context(const Clock& context, ColdRecords cold) {
+  const bool joined = writers_.join_context(context, cold);
+  rejoin_pending();
+  return joined;
+}
+
+bool GroupMember::apply(Index index, const Entry& entry) {
+  // A leader that answers commands must apply each entry as it commits. It has read the rows of most, to evaluate them.
+  const bool answers = led_term_ != 0 && (index > inherited_ || led_term_ == read_only_term_);
+  const ColdRecords cold = answers ? ColdRecords::kBlock : ColdRecords::kPostpone;
+  if (!answers && !fetch_rows(index, cold)) return false;
   if (index > prefetched_) prefetched_ = prefetch_entries(group(), index, services_.keyspace);
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
-  if (in.remaining() > 0) large_receipts_.note_applied(index, in.rest());
   lmdb_store::Keyspace& keyspace = services_.keyspace;
   CHECK(record_.dot.number == index && keyspace.meta().applied()[log_] + 1 == index,
         "join steps 1 and 5: a log has no gap");
   retired_writers_.complete(record_.context);
   if (keyspace.meta().has_newer_rows() && !keyspace.meta().newest().covers(record_.dot)) [[unlikely]] {
-    writers_.join_context(keyspace.meta().newest());  // see WriterLogs::join()
-    rejoin_pending();
+    if (!join_context(keyspace.meta().newest(), cold)) return false;  // see WriterLogs::join()
   }
   if (!keyspace.meta().applied().covers(record_.context)) {
     // It was held when the entry was taken, so it can be joined, now that all before the entry is.
-    writers_.join_context(record_.context);
-    rejoin_pending();
+    if (!join_context(record_.context, cold)) return false;
     CHECK(keyspace.meta().applied().covers(record_.context), "join step 1: a record's context is applied first");
   }
+  if (in.remaining() > 0) large_receipts_.note_applied(index, in.rest());
   keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
   observe(record_.hlc);
   writers_.settle(record_.context);
@@ -380,6 +400,7 @@ void GroupMember::apply(Index index, const Entry& entry) {
   }
   if (!pending_.empty()) pending_.applied(record_);
   if (services_.applied) services_.applied(record_);
+  return true;
 }
 
 void GroupMember::cut_log(Time now) {
@@ -402,6 +423,7 @@ void GroupMember::cut_log(Time now) {
 
 // Of log R everything below the entry is held when it is taken.
 bool GroupMember::holds_context_of(std::string_view record) {
+  if (refuses_entries_) return false;
   Decoder in(record);
   if (!decode_record_head_into(log_, in, record_)) return false;  // flags of a newer version: it stands still
   Clock& context = record_.context;
@@ -420,7 +442,9 @@ Result<> GroupMember::write(const Record& record) {
   return done;
 }
 
+// The first join makes the replica whole, so it follows the replay.
 void GroupMember::join_writers() {
+  if (services_.keyspace.meta().rebuilding() || is_replaying()) return;
   writers_.join();
   rejoin_pending();
 }
@@ -494,7 +518,7 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
   const Result<bool> taken = writers_.receive(node, words, node == leader());
   if (!taken) return taken.error();
   if (!*taken) return {};
-  if (!services_.keyspace.meta().rebuilding()) join_writers();
+  join_writers();
   group().gate_opened(now);
   return {};
 }
@@ -502,8 +526,14 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
 // A new leader's first record settles all that it has applied, and commits only when a majority holds that.
 bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
   if (peer == group().self() && services_.keyspace.damage().needs_salvage()) return false;  // it would hand over again
+  if (peer == group().self() ? replica_.lag().is_long() : replica_.is_warming_up(peer)) return false;
   return !(peer == group().self() ? writers_.exchange().has_own_backlog()
                                   : writers_.exchange().has_backlog(node_of(peer)));
+}
+
+bool GroupMember::is_warming_up() const {
+  return supports(protocol_version_, Capability::kWarmUpReports) &&
+         (is_replaying() || replica_.lag().is_long() || services_.keyspace.rows().store().cache().is_preloading());
 }
 
 void GroupMember::retire_writers(Time now) {
@@ -535,7 +565,8 @@ RebuildDriver::Services GroupMember::rebuild_services() {
 }
 
 Time GroupMember::next_deadline() const {
-  return writers_.has_more_to_join() ? 0 : rebuilds_.next_deadline(group().next_deadline());
+  if (writers_.has_more_to_join() || replica_.has_more_to_apply()) return 0;
+  return rebuilds_.next_deadline(group().next_deadline());
 }
 
 // ---- members

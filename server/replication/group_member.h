@@ -260,7 +260,11 @@ class GroupMember {
   bool ready_to_lead(consensus::PeerId peer) const;
   void retire_writers(consensus::Time now);
   std::vector<std::string> others() const;
-  void apply(consensus::Index index, const consensus::Entry& entry);
+  bool is_replaying() const { return replica_.lag().entries_to_replay() > 0; }
+  bool is_warming_up() const;
+  bool fetch_rows(consensus::Index first, ColdRecords cold);
+  bool join_context(const Clock& context, ColdRecords cold);
+  bool apply(consensus::Index index, const consensus::Entry& entry);
   Record last_head() const;
   void notice_leadership(consensus::Time now);
   void consider_read_only(consensus::Time now);
@@ -280,6 +284,8 @@ class GroupMember {
   Settler settler_;
   PendingKeys pending_;
   LargeReceipts large_receipts_;
+  RecordFetcher fetcher_;
+  bool refuses_entries_ = false;  // see ApplyLag::is_full()
   consensus::Index prefetched_ = 0;
   Record record_;                 // scratch
   std::string encoded_;           // scratch

@@ -61,6 +61,7 @@ struct ShardStatus {
   uint64_t unplanned_elections = 0;  // that this replica has started
   consensus::Index commit = 0;
   consensus::Index applied = 0;
+  uint64_t entries_to_replay = 0;  // since the start
   consensus::Index last = 0;
   consensus::Index first = 0;  // of the log in memory
   uint64_t log_bytes = 0;

@@ -96,6 +96,7 @@ Result<> Shard::replay(uint8_t entry_type, uint64_t position, std::string_view p
 
 Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   Impl& shard = *impl_;
+  if (Result<> applied = shard.recovery->apply_batch(); !applied) return applied;
   shard.journal = &journal;
   const std::unique_ptr<ShardRecovery> recovery = std::move(shard.recovery);
   if (!clustered_) {
@@ -118,6 +119,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   parts_.feed.turn(wall_ms());
   shard.evictor.turn(shard.age_ms, wall_ms());
   shard.count_replicas();
+  shard.keyspace->fetcher().attach(shard.services.read_pool, shard.services.completions);
   if (shard.keyspace->flusher().needs_flush()) shard.flushes.flush_soon();
   journal.release(shard.id, shard.keyspace->meta().flushed_position());
   return {};
@@ -184,10 +186,7 @@ CommandResult Shard::transfer_step(std::string_view request, int64_t now_ms, res
 }
 
 void Shard::fetch(std::function<void()> ready) {
-  std::vector<lmdb_store::WantedRow> wanted = parts_.missing_rows.take();
-  if (wanted.empty()) return ready();
-  impl_->keyspace->fetcher().fetch(std::move(wanted), impl_->services.read_pool, impl_->services.completions,
-                                   std::move(ready));
+  impl_->keyspace->fetcher().fetch(parts_.missing_rows.take(), std::move(ready));
 }
 
 DatabaseMap Shard::database_map(Level level) { return parts_.evaluation.numbers().at(level == Level::kStrong); }
@@ -196,7 +195,7 @@ void Shard::prefetch(Call call, Level level) {
   call.translate(database_map(level));
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, level);
-  if (!parts_.missing_rows.empty()) fetch([] {});
+  impl_->keyspace->fetcher().prefetch(parts_.missing_rows.take());
 }
 
 // ---- background work
@@ -245,6 +244,8 @@ bool Shard::turn(int64_t now_ms) {
   shard.age_ms += std::max<int64_t>(now_ms - shard.last_turn_ms, 0);
   shard.last_turn_ms = now_ms;
   shard.keyspace->rows().set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
+  shard.keyspace->rows().update_read_mode();
+  shard.keyspace->filter_builder().turn();
   parts_.feed.turn(now_ms);
   notices_.clear_caller();
   parts_.observers.drop_idle();

@@ -3,11 +3,16 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/process/log.h"
 #include "server/replication/replication_log.h"
 
 namespace capstan {
 
 using lmdb_store::AgreedLog;
+
+static Error corrupt_journal(uint64_t position, std::string_view what) {
+  return {ErrorCode::kCorrupt, "journal position " + std::to_string(position) + ": " + std::string(what)};
+}
 
 Result<> ShardRecovery::load(uint64_t window_bytes, bool adopts_single_node) {
   shard_.log = shard_.keyspace->meta().agreed_log().id;
@@ -39,10 +44,9 @@ Result<> ShardRecovery::check_kind_of_data() const {
 }
 
 Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::string_view payload) {
-  const auto corrupt = [&](std::string_view what) {
-    return Error{ErrorCode::kCorrupt, "journal position " + std::to_string(position) + ": " + std::string(what)};
-  };
+  const auto corrupt = [&](std::string_view what) { return corrupt_journal(position, what); };
   if (position < shard_.keyspace->meta().flushed_position()) return {};
+  report_progress(payload.size());
   flushes_.flush_soon();  // until then, the entry keeps a segment of an earlier start
   if (is_raft_entry(entry_type) || is_writers_entry(entry_type)) {
     if (!raft_) return corrupt("an entry of a Raft group that the state on disk does not know");
@@ -56,22 +60,50 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
   if (entry_type == kIdentityEntry) {
     AgreedLog promise{LogId{in.u64()}, std::string(in.bytes()), in.u8() != 0};
     if (!in.done() || !promise.id.agreed()) return corrupt("malformed identity");
+    if (Result<> applied = apply_batch(); !applied) return applied;
     shard_.log = promise.id;
     shard_.keyspace->meta().set_agreed_log(std::move(promise));
     return {};
   }
   if (entry_type != kRecordEntry) return corrupt("unknown entry type " + std::to_string(entry_type));
   if (!decode_record_into(shard_.log, in, record_)) return corrupt("malformed record");
-  const uint64_t applied = shard_.keyspace->meta().applied()[shard_.log];
-  if (record_.dot.number <= applied) return {};
-  if (!shard_.keyspace->meta().applied().covers(record_.context) || record_.dot.number != applied + 1) {
-    return corrupt("the data directory is inconsistent: shards/" + std::to_string(shard_.id) +
-                   "/data.mdb lacks the writes before this record. Restore the whole directory from a backup");
+  shard_.keyspace->rows().update_read_mode();
+  add_missing_rows(record_, shard_.keyspace->rows(), batch_rows_);
+  if (batch_rows_.empty()) return apply_record(position);
+  constexpr uint64_t kMaxBatchBytes = 1 << 20;
+  batch_.emplace_back(position, payload);
+  batch_bytes_ += payload.size();
+  const bool is_full = batch_rows_.size() >= lmdb_store::RowFetcher::kBatchRows || batch_bytes_ >= kMaxBatchBytes;
+  return is_full ? apply_batch() : Result<>();
+}
+
+void ShardRecovery::report_progress(uint64_t bytes) {
+  constexpr uint64_t kStepBytes = 32 << 20;
+  const uint64_t before = std::exchange(replayed_bytes_, replayed_bytes_ + bytes);
+  if (before / kStepBytes == replayed_bytes_ / kStepBytes) return;
+  log_info("shard " + std::to_string(shard_.id) + ": read " + std::to_string(replayed_bytes_ >> 20) +
+           " MiB of the journal");
+}
+
+Result<> ShardRecovery::apply_batch() {
+  shard_.keyspace->fetcher().fetch_now(std::exchange(batch_rows_, {}));
+  batch_bytes_ = 0;
+  for (const auto& [position, payload] : std::exchange(batch_, {})) {
+    Decoder in(payload);
+    CHECK(decode_record_into(shard_.log, in, record_));
+    if (Result<> applied = apply_record(position); !applied) return applied;
   }
-  return apply_record(position);
+  return {};
 }
 
 Result<> ShardRecovery::apply_record(uint64_t position) {
+  const uint64_t applied = shard_.keyspace->meta().applied()[shard_.log];
+  if (record_.dot.number <= applied) return {};
+  if (!shard_.keyspace->meta().applied().covers(record_.context) || record_.dot.number != applied + 1) {
+    return corrupt_journal(
+        position, "the data directory is inconsistent: shards/" + std::to_string(shard_.id) +
+                      "/data.mdb lacks the writes before this record. Restore the whole directory from a backup");
+  }
   // LMDB may hold rows newer than its clock, if a flush was cut short (flush.h).
   shard_.keyspace->applier().apply(record_, Replay::kYes);
   feed_.applied(record_);

@@ -1,4 +1,4 @@
-// Restores a shard from its store and the journals. A single node applies the journaled records at once; a replica
+// Restores a shard from its store and the journals. A single node applies the journaled records in batches; a replica
 // collects its Raft log and its writer logs for the group member. Exists from Shard::open() to Shard::start().
 #pragma once
 
@@ -29,6 +29,9 @@ class ShardRecovery {
   // Takes the shard's journal entries, in order.
   Result<> replay(uint8_t entry_type, uint64_t position, std::string_view payload);
 
+  // Applies the records that wait for their rows to be read together. Call it after the last entry.
+  Result<> apply_batch();
+
   // --- after the last entry, with the new journal in place
   // Precondition: stored_group().
   Result<RecoveredGroup> finish_group();
@@ -37,13 +40,18 @@ class ShardRecovery {
 
  private:
   Result<> check_kind_of_data() const;
+  void report_progress(uint64_t bytes);
   Result<> apply_record(uint64_t position);
 
   ShardState& shard_;
   FlushScheduler& flushes_;
   backup::ChangeFeed& feed_;
-  uint64_t replay_flush_bytes_;  // dirty rows from which replay() flushes
-  Record record_;                // scratch
+  uint64_t replay_flush_bytes_;                          // dirty rows from which replay() flushes
+  Record record_;                                        // scratch
+  std::vector<std::pair<uint64_t, std::string>> batch_;  // positions and records
+  uint64_t batch_bytes_ = 0;
+  lmdb_store::WantedRows batch_rows_;
+  uint64_t replayed_bytes_ = 0;
   bool takes_single_node_data_ = false;
   // All three or none.
   std::optional<StoredGroup> stored_group_;

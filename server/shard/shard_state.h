@@ -29,8 +29,11 @@ struct ShardStats {
   uint64_t follower_reads = 0;     // of them, STRONG reads while this replica did not lead
   uint64_t records = 0;
   uint64_t bulk_writes = 0;  // being staged or applied now
-  uint64_t request_ids = 0;  // only a report fills in these two
+  uint64_t request_ids = 0;  // only a report fills in these five
   uint64_t request_id_bytes = 0;
+  uint64_t row_reads = 0;
+  uint64_t preloading = 0;  // 0 or 1
+  uint64_t filtered = 0;    // 0 or 1
   uint64_t flushes = 0;
   uint64_t flushed_rows = 0;
   int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start

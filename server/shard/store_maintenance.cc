@@ -11,6 +11,7 @@
 namespace capstan {
 namespace {
 
+std::atomic<unsigned> preloads_in_process{0};
 std::atomic<unsigned> scrubs_in_process{0};
 std::atomic<unsigned> rewrites_in_process{0};
 
@@ -28,17 +29,34 @@ StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
       flushes_(flushes),
       environment_(dynamic_cast<lmdb_store::LmdbEnvironment*>(shard.store.get())),
       decisions_(shard),
+      opened_ms_(monotonic_ms()),
+      preload_task_(completions, preloads_in_process),
       scrub_task_(completions, scrubs_in_process),
       rewrite_task_(completions, rewrites_in_process) {
   if (environment_ == nullptr) return;
   update_stats();
   measure_file();
   deletions_.assume_peak(environment_->size_bytes() / 2);  // flushes may have left the other half free
+  start_preload();
+}
+
+// After a reboot, one sequential read is many times cheaper than the clients' scattered ones.
+void StoreMaintenance::start_preload() {
+  const bool is_small = environment_->size_bytes() <= lmdb_store::LmdbEnvironment::kSmallFileBytes;
+  if (is_small) return static_cast<void>(environment_->preload(false));
+  if (!shard_.keyspace->rows().file_fits_memory()) return;
+  environment_->cache().set_preloading(true);
+  preload_task_.start(true, [this](const auto& cancelled) {
+    Result<> done = environment_->preload(cancelled);
+    environment_->cache().set_preloading(false);
+    return done;
+  });
 }
 
 StoreMaintenance::~StoreMaintenance() = default;
 
 void StoreMaintenance::stop() {
+  preload_task_.stop();
   scrub_task_.stop();
   rewrite_task_.stop();
   salvage_.reset();
@@ -127,6 +145,7 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
+  preload_task_.take_result();
   decisions_.advance();
   update_stats();
   measure_file();
@@ -169,6 +188,15 @@ void StoreMaintenance::measure_file() {
 
 // ---- scrubs
 
+// After a start, the clients need the disk to fill the caches. A scrub of a cached file takes nothing from them.
+bool StoreMaintenance::is_scrub_due(int64_t now_ms) const {
+  constexpr int64_t kFirstScrubDelayMs = 600'000;
+  if (scrub_rate_ == 0 || preload_task_.active()) return false;
+  if (scrubbed_at_ms_) return now_ms - *scrubbed_at_ms_ >= scrub_interval_ms_;
+  return shard_.keyspace->rows().file_fits_memory() ||
+         now_ms - opened_ms_ >= std::min(kFirstScrubDelayMs, scrub_interval_ms_);
+}
+
 void StoreMaintenance::advance_scrub(int64_t now_ms) {
   if (const std::optional<Result<>> result = scrub_task_.take_result()) {
     update_stats();
@@ -186,8 +214,7 @@ void StoreMaintenance::advance_scrub(int64_t now_ms) {
   }
   if (environment_->damaged() && !(requested && scrubs_.running.empty())) return;
   scrubs_.answer({});
-  const bool due = scrub_rate_ != 0 && (!scrubbed_at_ms_ || now_ms - *scrubbed_at_ms_ >= scrub_interval_ms_);
-  if (!requested && !due) return;
+  if (!requested && !is_scrub_due(now_ms)) return;
   scrubs_.running = std::exchange(scrubs_.waiting, {});
   scrub_task_.start(requested, [this, requested](const auto& cancelled) { return run_scrub(!requested, cancelled); });
 }

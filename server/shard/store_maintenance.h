@@ -1,5 +1,6 @@
-// Schedules the background work on a shard's data file (docs/storage.md): scrubs, the salvage of a damaged file, and
-// compactions, which also migrate format 2. A simulated store gets none of it. Belongs to the shard's worker.
+// Schedules the background work on a shard's data file (docs/storage.md): the preload after a start, scrubs, the
+// salvage of a damaged file, and compactions, which also migrate format 2. A simulated store gets none of it. Belongs
+// to the shard's worker.
 #pragma once
 
 #include <functional>
@@ -67,6 +68,8 @@ class StoreMaintenance {
 
   void decide(LossDecisions::Kind kind, Done done);
   void advance(int64_t now_ms, ProtocolVersion version);
+  void start_preload();
+  bool is_scrub_due(int64_t now_ms) const;
   void advance_scrub(int64_t now_ms);
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
   void reclaim_after_clear(int64_t now_ms);
@@ -107,6 +110,8 @@ class StoreMaintenance {
   bool awaits_turn_ = false;
   std::unique_ptr<lmdb_store::Salvage> salvage_;  // set while rewrite_task_ runs it
 
+  const int64_t opened_ms_;
+  BackgroundTask preload_task_;
   BackgroundTask scrub_task_;
   BackgroundTask rewrite_task_;
 };

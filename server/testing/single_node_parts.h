@@ -34,6 +34,7 @@ struct SingleNodeParts {
     CHECK(recovery.load(0).ok() && disk.journals().start().ok());
     for (const auto& entry : disk.journals().recovered)
       CHECK(recovery.replay(entry.type, entry.position, entry.payload).ok());
+    CHECK(recovery.apply_batch().ok());
     state.journal = &disk.journals().journal();
     CHECK(recovery.finish_single_node(false, boot, LogId{LogId::kAgreedBit | disk.random_word()}).ok());
     const auto log = std::make_shared<SingleNodeLog>(0, state.log, *state.journal, *state.keyspace, state.clock, boot,

@@ -72,6 +72,9 @@ void add_replication(const ShardStatus& shard, Rows& rows) {
     const std::string nodes = absl::StrJoin(shard.quorums.hints_wait_for, ", ");
     rows.push_back(activity_row("hints", shard.id, absl::StrCat(shard.quorums.hints, " writes wait for ", nodes)));
   }
+  if (shard.entries_to_replay > 0)
+    rows.push_back(
+        activity_row("replication", shard.id, absl::StrCat("replay: ", shard.entries_to_replay, " entries left")));
   if (shard.rebuilt_keys)
     rows.push_back(
         activity_row("replication", shard.id, absl::StrCat("state transfer: ", *shard.rebuilt_keys, " keys so far")));

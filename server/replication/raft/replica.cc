@@ -93,8 +93,11 @@ void Replica::share_disk_state(std::span<consensus::Message> messages, Time now)
                                      now - progress->silent_since() < election_timeout_);
   };
   majority_lacks_space_ = !low_disks_.empty() && !group_.configuration().has_majority(has_space);
-  if (!services_.journal.budget().in_reserve || !services_.reports_low_disk()) return;
-  for (consensus::Message& message : messages) message.low_disk = message.kind == consensus::MessageKind::kAppendReply;
+  for (consensus::Message& message : messages) {
+    if (message.kind != consensus::MessageKind::kAppendReply) continue;
+    message.low_disk = services_.journal.budget().in_reserve && services_.reports_low_disk();
+    message.warming_up = services_.is_warming_up();
+  }
 }
 
 bool Replica::reserve_empty_record() { return reserve(kEmptyRecordBytes, kSpareRoom / 4, true); }
@@ -110,7 +113,11 @@ std::optional<std::string> Replica::probe_record(Index index) {
 void Replica::receive(const consensus::Message& message, Time now) {
   if (owes_log_base_ && services_.journal.full()) return;
   if (message.term > group_.term()) awaited_room_ = 0;  // another leader may have other entries
-  if (message.kind == consensus::MessageKind::kAppendReply) low_disks_.erase(message.from);
+  if (message.kind == consensus::MessageKind::kAppendReply) {
+    low_disks_.erase(message.from);
+    warming_peers_.erase(message.from);
+  }
+  if (message.warming_up) warming_peers_.insert(message.from);
   lost_peers_.erase(message.from);
   if (message.low_disk) low_disks_.insert(message.from);
   group_.receive(message, now);
@@ -158,11 +165,19 @@ void Replica::end_turn(Time now) {
   journal.redeem(std::exchange(promised_, 0));
   journal_commit(ready.commit);
   // Given to the journal before they are applied: a flush, which syncs it first, never covers what it may lose.
-  for (; applied_ < ready.commit && !group_.rebuilding(); ++applied_) {
-    services_.apply(applied_ + 1, group_.log().entry(applied_ + 1));
-  }
+  apply_up_to(ready.commit);
   while (!unapplied_.empty() && unapplied_.front().last <= applied_) unapplied_.pop_front();
-  repeat_unapplied();
+  if (applied_ >= ready.commit || group_.rebuilding()) repeat_unapplied();
+}
+
+// A replay goes in slices. Between them the node answers probes, and flushes save its progress.
+void Replica::apply_up_to(Index commit) {
+  constexpr Index kReplaySlice = 65536;
+  const Index end = lag_.entries_to_replay() > kReplaySlice ? applied_ + kReplaySlice : commit;
+  while (applied_ < end && !group_.rebuilding() && services_.apply(applied_ + 1, group_.log().entry(applied_ + 1)))
+    ++applied_;
+  has_more_to_apply_ = applied_ == end && end < commit;
+  lag_.update(group_, applied_);
 }
 
 // Entries have reserved their room, which includes a hard state. A hard state alone may find none.
@@ -251,6 +266,7 @@ void Replica::describe(ShardStatus& status, Time active_since) const {
   status.unplanned_elections = group_.unplanned_elections();
   status.commit = group_.commit();
   status.applied = applied_;
+  status.entries_to_replay = lag_.entries_to_replay();
   status.last = group_.log().last();
   status.first = group_.log().first();
   status.log_bytes = group_.log().bytes();

@@ -27,6 +27,7 @@
 #include "base/ids.h"
 #include "consensus/group.h"
 #include "lmdb-store/journal/journal.h"
+#include "server/replication/raft/apply_lag.h"
 #include "server/replication/raft/journal_repeats.h"
 #include "server/replication/raft/raft_journal.h"
 #include "server/replication/raft/sync_demand.h"
@@ -42,8 +43,8 @@ class Replica final : private consensus::Host {
     lmdb_store::Journal& journal;  // outlives it
     // Its entries are views that end with the call.
     std::function<void(const consensus::Message&)> send;
-    // Committed records, in order of their index, each once per start.
-    std::function<void(consensus::Index, const consensus::Entry&)> apply;
+    // Committed records, in order of their index, each once per start. False: not yet; the next turn tries again.
+    std::function<bool(consensus::Index, const consensus::Entry&)> apply;
     // The record of an entry without an effect (consensus::Host).
     std::function<std::string(consensus::Index)> empty_record;
     // Whether everything in the record's context is held (consensus::Host).
@@ -60,6 +61,8 @@ class Replica final : private consensus::Host {
     std::function<bool()> reports_low_disk = [] { return true; };
     // The record with which a handover tests the disks (consensus::Host). Empty: it does not test them.
     std::function<std::string(consensus::Index)> probe_record = {};
+    // The value of Message::warming_up.
+    std::function<bool()> is_warming_up = [] { return false; };
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -71,6 +74,11 @@ class Replica final : private consensus::Host {
   consensus::Group& group() { return group_; }
   const consensus::Group& group() const { return group_; }
   consensus::Index applied() const { return applied_; }
+  const ApplyLag& lag() const { return lag_; }
+  // The last turn has applied only a slice of what it could have.
+  bool has_more_to_apply() const { return has_more_to_apply_; }
+  // At the leader: what the follower has said last.
+  bool is_warming_up(consensus::PeerId peer) const { return warming_peers_.contains(peer); }
   void peer_lost(consensus::PeerId peer, consensus::Time now);
 
   void receive(const consensus::Message& message, consensus::Time now);
@@ -128,6 +136,7 @@ class Replica final : private consensus::Host {
   };
 
   void note_unapplied(consensus::Index first, consensus::Index last, lmdb_store::Position position);
+  void apply_up_to(consensus::Index commit);
   void repeat_unapplied();
   // False: nothing was appended.
   bool journal_commit(consensus::Index commit);
@@ -151,6 +160,7 @@ class Replica final : private consensus::Host {
   const consensus::Time disk_stall_;
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
   std::set<consensus::PeerId> low_disks_;
+  std::set<consensus::PeerId> warming_peers_;
   std::set<consensus::PeerId> lost_peers_;  // until their next message
   bool majority_lacks_space_ = false;
   bool moving_in_ = false;
@@ -164,6 +174,8 @@ class Replica final : private consensus::Host {
   uint64_t awaited_room_ = 0;         // for an entry that was refused on a full disk
   consensus::Time led_at_;            // when a leader was known, last
   consensus::Group group_;
+  ApplyLag lag_{applied_, group_.rebuilding() ? 0 : group_.commit()};
+  bool has_more_to_apply_ = false;
   std::deque<Unsynced> unsynced_;
   std::deque<Unapplied> unapplied_;
   JournalRepeats repeats_;  // of these

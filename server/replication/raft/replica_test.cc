@@ -66,6 +66,7 @@ struct World {
         [&node](Index index, const consensus::Entry& entry) {
           BOOST_REQUIRE_EQUAL(index, node.applied.size() + 1);
           node.applied.emplace_back(entry.record);
+          return true;
         },
         [](Index) { return std::string("-"); },
         [](Index, std::string_view) { return true; },
@@ -358,7 +359,7 @@ std::unique_ptr<Replica> lone_voter(ShardId shard, lmdb_store::Journal& journal,
   Replica::Services services{
       journal,
       [](const consensus::Message&) {},
-      [](Index, const consensus::Entry&) {},
+      [](Index, const consensus::Entry&) { return true; },
       [](Index) { return std::string("-"); },
       [](Index, std::string_view) { return true; },
   };

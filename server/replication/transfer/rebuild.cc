@@ -41,7 +41,7 @@ void Rebuild::release_source(resp::OutputBuffer& out) const {
 }
 
 void Rebuild::go_on(int64_t now_ms, resp::OutputBuffer& out) {
-  if (!question_ || now_ms < ask_at_ms_) return;
+  if (!question_ || now_ms < next_question_ms()) return;
   asked_ms_ = now_ms;
   MessageWriter message(out);
   if (needs_tree()) {

@@ -66,7 +66,9 @@ class Rebuild {
 
   // Asks what is to be asked next, if it is time for that; of the same clock as all times here.
   void go_on(int64_t now_ms, resp::OutputBuffer& out);
-  int64_t next_question_ms() const { return question_ ? ask_at_ms_ : INT64_MAX; }
+  int64_t next_question_ms() const {
+    return question_ && !(buckets_ && buckets_->is_fetching()) ? ask_at_ms_ : INT64_MAX;
+  }
   // Takes an answer of the source. kInvalid: malformed; what is begun has failed then.
   Result<> receive(std::span<const std::string_view> words, int64_t now_ms);
   State state() const { return state_; }

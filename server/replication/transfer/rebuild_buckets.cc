@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "base/hash.h"
+#include "lmdb-store/keyspace/read_ahead.h"
 
 namespace capstan {
 
@@ -81,6 +82,22 @@ void RebuildBuckets::next_batch() {
     }
     ++next_;
   }
+  std::vector<Range> ranges = bucket_ranges(batch_, {start_.sort_key(), end_ - 1});
+  if (rewound_) ranges.push_back({planned_, UINT64_MAX});  // the next batch inspects these
+  fetch_.start(keyspace_.fetcher(), read_ahead_ranges(keyspace_, std::move(ranges), {.keys = 2 * kBatchKeys}));
+}
+
+std::vector<lmdb_store::SortKeyRange> bucket_ranges(std::span<const MerkleBucket> buckets,
+                                                    lmdb_store::SortKeyRange within) {
+  std::vector<lmdb_store::SortKeyRange> ranges;
+  for (const MerkleBucket bucket : buckets) {
+    const auto whole = lmdb_store::SortKeyRange::of_bucket(bucket);
+    if (whole.last < within.first || whole.first > within.last) continue;
+    if (ranges.empty() || ranges.back().last + 1 != whole.first)
+      ranges.push_back({std::max(whole.first, within.first)});
+    ranges.back().last = std::min(whole.last, within.last);
+  }
+  return ranges;
 }
 
 // A batch holds few enough of the old keys to erase them in one turn.

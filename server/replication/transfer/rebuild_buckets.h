@@ -34,6 +34,8 @@ class RebuildBuckets {
   // A batch may begin and end inside a large bucket. The end is a sort key, and exclusive.
   const rebuild_wire::Cursor& batch_start() const { return start_; }
   uint64_t batch_end() const { return end_; }
+  // The batch's old keys are being read, for make_way().
+  bool is_fetching() const { return fetch_.is_running(); }
   bool done() const { return batch_.empty() && next_ == kMerkleBuckets; }
 
   // Erases the old keys up to `next`, where the piece ends. Leaves in the piece the keys to be installed.
@@ -81,7 +83,12 @@ class RebuildBuckets {
   // By sort key: the digest of an erased key, less the digests of its installed parts.
   absl::flat_hash_map<uint64_t, uint64_t> erased_;
   uint64_t changed_keys_ = 0;
+  lmdb_store::PolledFetch fetch_;
 };
+
+// The parts of these buckets that lie within the range. Adjacent ones are joined.
+std::vector<lmdb_store::SortKeyRange> bucket_ranges(std::span<const MerkleBucket> buckets,
+                                                    lmdb_store::SortKeyRange within);
 
 // The digest of what this replica has lost in the bucket, if the source knows that of losses which include these.
 // Precondition: the replica's other keys in the source's lost ranges are current.

@@ -76,28 +76,51 @@ std::optional<Clock> RebuildDriver::needed(Time now) const {
   return source_.needed(group().log().base(), now / consensus::kMillisecond);
 }
 
-Result<> RebuildDriver::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
+// A replica asks one question at a time, so a new one replaces the last.
+Result<> RebuildDriver::take_question(std::string_view node, std::span<const std::string_view> words, Time now) {
+  questions_.erase(std::string(node));
+  lmdb_store::PolledFetch fetch;
+  if (services_.whole()) fetch.start(services_.keyspace.fetcher(), source_.plan_answer(words));
+  if (!fetch.is_running()) return answer(node, words, now);
+  questions_.emplace(node, Question{{words.begin(), words.end()}, fetch});
+  return {};
+}
+
+void RebuildDriver::answer_fetched(Time now) {
+  std::erase_if(questions_, [&](const auto& each) {
+    const auto& [node, question] = each;
+    if (question.fetch.is_running()) return false;
+    const std::vector<std::string_view> words(question.words.begin(), question.words.end());
+    if (const Result<> done = answer(node, words, now); !done)
+      log_warning("node " + node + ": " + done.error().message);
+    return true;
+  });
+}
+
+Result<> RebuildDriver::answer(std::string_view node, std::span<const std::string_view> words, Time now) {
   resp::OutputBuffer* const out = services_.to_node(node);
   if (out == nullptr) return {};
-  const int64_t now_ms = now / consensus::kMillisecond;
-  if (words.size() > 3 && words[3].starts_with("ask")) {
-    const WriterLogs& writers = services_.writers;
-    // An older node would take lost keys for absent ones.
-    const lmdb_store::Keyspace& keyspace = services_.keyspace;
-    const bool readable = supports(services_.protocol_version(), Capability::kMerkleRepair)
-                              ? !keyspace.damage().needs_salvage()
-                              : !keyspace.damage().damaged();
-    // Two damaged replicas must not wait for each other.
-    const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
-    return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
-                          {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()}, now_ms,
-                          *out);
-  }
+  const WriterLogs& writers = services_.writers;
+  // An older node would take lost keys for absent ones.
+  const lmdb_store::Keyspace& keyspace = services_.keyspace;
+  const bool readable = supports(services_.protocol_version(), Capability::kMerkleRepair)
+                            ? !keyspace.damage().needs_salvage()
+                            : !keyspace.damage().damaged();
+  // Two damaged replicas must not wait for each other.
+  const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
+  return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
+                        {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()},
+                        now / consensus::kMillisecond, *out);
+}
+
+Result<> RebuildDriver::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
+  if (services_.to_node(node) == nullptr) return {};
+  if (words.size() > 3 && words[3].starts_with("ask")) return take_question(node, words, now);
   if (!wanted()) close();  // the missing records arrived before the answer
   if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
   totals_.bytes += wire_bytes(words);
   const bool begun = rebuild_->begun();
-  Result<> taken = rebuild_->receive(words, now_ms);
+  Result<> taken = rebuild_->receive(words, now / consensus::kMillisecond);
   if (!begun && rebuild_->begun()) {
     log_info("shard " + std::to_string(shard_) + ": rebuilding this replica from " + std::string(node));
     if (!group().rebuilding()) group().begin_rebuild(now);
@@ -106,6 +129,7 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
 }
 
 void RebuildDriver::peer_lost(std::string_view node) {
+  questions_.erase(std::string(node));
   if (rebuild_ && rebuild_->source() == node) rebuild_->give_up();
 }
 
@@ -119,6 +143,7 @@ bool RebuildDriver::awaits_flush() const {
 }
 
 void RebuildDriver::drive(Time now) {
+  answer_fetched(now);
   if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
   if (!wanted()) return close();  // the transfer had not begun, and a new leader has the missing records
   if (!rebuild_ && now >= retry_at_ && !services_.keyspace.damage().needs_salvage()) start(now);

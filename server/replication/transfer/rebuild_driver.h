@@ -5,6 +5,7 @@
 #pragma once
 
 #include <functional>
+#include <map>
 #include <optional>
 #include <span>
 #include <string_view>
@@ -84,7 +85,15 @@ class RebuildDriver {
     Time align_by = 0;
     uint64_t bytes_before = 0;
   };
+  // Another replica's request, while the keys for its answer are being fetched.
+  struct Question {
+    std::vector<std::string> words;
+    lmdb_store::PolledFetch fetch = {};
+  };
 
+  Result<> take_question(std::string_view node, std::span<const std::string_view> words, Time now);
+  Result<> answer(std::string_view node, std::span<const std::string_view> words, Time now);
+  void answer_fetched(Time now);
   consensus::Group& group() const { return services_.replica.group(); }
   bool lacks_records() const;
   bool wanted() const;
@@ -97,6 +106,7 @@ class RebuildDriver {
   const LogId log_;
   const Services services_;
   RebuildSource source_;
+  std::map<std::string, Question> questions_;  // by node
   std::optional<Rebuild> rebuild_;
   std::optional<Rebuild::Outcome> finished_;
   std::optional<Repair> repair_;  // set while rebuild_ is a repair

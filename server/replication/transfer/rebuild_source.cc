@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "server/process/log.h"
 #include "server/replication/message_limits.h"
 #include "server/replication/peer_message.h"
@@ -21,6 +22,22 @@ constexpr size_t kRecordBytes = 1 << 20;  // of records that come together, if i
 constexpr int64_t kMemoryMs = 120'000;
 
 }  // namespace
+
+lmdb_store::WantedRows RebuildSource::plan_answer(std::span<const std::string_view> words) {
+  WordReader in(words.subspan(3));
+  const std::string_view kind = in.next();
+  const Helped* const helped = find(in.number<uint64_t>());
+  Cursor at;
+  if ((kind != kAsk && kind != kAskBuckets) || !Cursor::decode(in.next(), at) || at.database >= kDatabases) return {};
+  in.value<Clock>();
+  const lmdb_store::SortKeyRange rest{at.sort_key() + (at.part ? 2 : 0), UINT64_MAX};
+  lmdb_store::WantedRows wanted = read_ahead_ranges(
+      keyspace_, kind == kAsk ? std::vector{rest} : bucket_ranges(in.value<AscendingList>().values, rest),
+      {.bytes = piece_bytes_, .elements = lmdb_store::StepLimits::kWholeValues});
+  if (at.part) read_ahead_part(keyspace_, at.database, at.part->key, at.part->element, piece_bytes_, wanted);
+  if (helped != nullptr) helped->lookahead.plan(keyspace_, wanted);
+  return wanted;
+}
 
 Result<> RebuildSource::answer(std::span<const std::string_view> words, bool able, const Has& has, int64_t now_ms,
                                resp::OutputBuffer& out) {
@@ -224,12 +241,12 @@ void RebuildSource::write_bucket(Walk& walk, std::string& out) {
 void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::string& out) {
   std::vector<lmdb_store::ScannedKey> found;
   uint64_t next = 0;
-  keyspace_.scanner().scan(walk.database, walk.position, count, lmdb_store::kEverything, found, next);
-  std::vector<std::pair<uint64_t, std::string_view>> keys;
+  keyspace_.scanner().scan(walk.database, walk.position, count, lmdb_store::kEverything, found, next, piece_bytes_);
+  std::vector<std::tuple<uint64_t, std::string_view, std::string_view>> keys;
   for (const lmdb_store::ScannedKey& key : found)
-    keys.emplace_back(lmdb_store::scan_position(sort_key_of(walk.database, key.name)), key.name);
+    keys.emplace_back(lmdb_store::scan_position(sort_key_of(walk.database, key.name)), key.name, key.payload);
   std::sort(keys.begin(), keys.end());
-  for (const auto& [position, name] : keys) {
+  for (const auto& [position, name, payload] : keys) {
     if (position != std::exchange(walk.position, position)) {
       walk.part.reset();
       // Any key may be as large as a piece, or far larger. Those of one position go together.
@@ -237,7 +254,7 @@ void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::stri
     }
     if (walk.part && name < walk.part->key) continue;
     if (walk.part && name > walk.part->key) walk.part.reset();
-    write_key(walk, name, out);
+    keyspace_.rows().borrow(walk.database, name, payload, [&, key = name] { write_key(walk, key, out); });
     if (walk.part) return;
   }
   walk.part.reset();

@@ -26,6 +26,8 @@ class RebuildSource {
     const RetiredWriters& retired;
     consensus::Term term;
   };
+  // What to fetch before the answer.
+  lmdb_store::WantedRows plan_answer(std::span<const std::string_view> words);
   // Answers an ask. kInvalid: malformed. able: this replica can be a source now.
   Result<> answer(std::span<const std::string_view> words, bool able, const Has& has, int64_t now_ms,
                   resp::OutputBuffer& out);

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -36,6 +37,14 @@ bool TransferAudit::end_piece(const lmdb_store::Keyspace& keyspace, uint64_t fro
   return std::all_of(sums.begin(), sums.end(), [&](const auto& read) { return matches(read.first); });
 }
 
+void TransferLookahead::plan(lmdb_store::Keyspace& keyspace, lmdb_store::WantedRows& wanted) const {
+  if (collection_ && element_)
+    read_ahead_part(keyspace, collection_->first, collection_->second, *element_, kSliceBytes, wanted);
+  const lmdb_store::SortKeyRange rest{sum_.next, lmdb_store::SortKeyRange::of_bucket(bucket_).last};
+  if (bucket_ != kMerkleBuckets && rest.first <= rest.last)
+    std::ranges::move(read_ahead_ranges(keyspace, {rest}, {.keys = slice_keys_}), std::back_inserter(wanted));
+}
+
 bool TransferLookahead::check_bucket(lmdb_store::Keyspace& keyspace, MerkleBucket bucket) {
   constexpr uint64_t kSliceKeys = 8192;
   const auto whole = lmdb_store::SortKeyRange::of_bucket(bucket);
@@ -63,7 +72,6 @@ bool TransferLookahead::check_bucket(lmdb_store::Keyspace& keyspace, MerkleBucke
 
 bool TransferLookahead::check_collection(lmdb_store::Keyspace& keyspace, Database database,
                                          const rebuild_wire::Cursor::Part& sent) {
-  constexpr uint64_t kSliceBytes = 512 << 10;
   if (const QualifiedKey name{database, sent.key}; collection_ != name) {
     collection_ = name;
     element_ = sent.element;

@@ -38,8 +38,12 @@ class TransferLookahead {
   // Both return false while there is more to read, and throw DamagedData.
   bool check_bucket(lmdb_store::Keyspace& keyspace, MerkleBucket bucket);
   bool check_collection(lmdb_store::Keyspace& keyspace, Database database, const rebuild_wire::Cursor::Part& sent);
+  // Adds what their next slices read.
+  void plan(lmdb_store::Keyspace& keyspace, lmdb_store::WantedRows& wanted) const;
 
  private:
+  static constexpr uint64_t kSliceBytes = 512 << 10;
+
   MerkleBucket bucket_ = kMerkleBuckets;
   lmdb_store::StoredSum sum_;
   uint64_t slice_keys_ = 0;

@@ -73,6 +73,7 @@ void RecordLogs::cut(const Dot& to) {
 void RecordLogs::forget_retired(const RetiredWriters& retired) {
   retired.complete(last_, retired.last_index());
   std::erase_if(logs_, [&](const auto& log) { return retired.is_void({log.first, log.second.base() + 1}); });
+  std::erase_if(fetchers_, [&](const auto& fetcher) { return !logs_.contains(fetcher.first); });
   std::erase_if(blocked_, [&](const auto& blocked) { return retired.contains(blocked.first); });
 }
 
@@ -119,18 +120,27 @@ size_t RecordLogs::decode_if_ready(const Log& log, uint64_t number, const Clock&
   return bytes.size();
 }
 
-bool RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store::Keyspace& keyspace,
-                            const RetiredWriters& retired, Joined joined) {
+RecordLogs::Progress RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, ColdRecords cold,
+                                            lmdb_store::Keyspace& keyspace, const RetiredWriters& retired,
+                                            Joined joined) {
   keyspace.meta().compact_clocks(retired);
   const Clock& applied = keyspace.meta().applied();
   uint64_t total = 0;
+  bool postponed = false;
   for (bool moved = true; moved && !applied.covers(target);) {
-    if (total >= max_bytes) return false;
+    if (total >= max_bytes) return {total, true, false};
     moved = false;
     for (const auto& [id, log] : logs_) {
       const uint64_t end = std::min(target[id], log.last());
+      if (applied[id] >= end) continue;
+      RecordFetcher& fetcher = fetchers_[id];
+      const auto encoded = [&records = log](uint64_t number) { return records.at(number); };
       const uint64_t before = total;  // each log gets the full budget, so that a backlog starves no other log
       for (uint64_t next = applied[id] + 1, prefetched = next; next <= end && total - before < max_bytes; ++next) {
+        if (!fetcher.prepare(keyspace, {id, next, log.last(), encoded}, cold)) {
+          postponed = true;
+          break;
+        }
         if (next > prefetched) prefetched = prefetch_records(log, next, end, keyspace);
         const size_t size = decode_if_ready(log, next, applied, retired);
         if (size == 0) break;
@@ -141,7 +151,7 @@ bool RecordLogs::join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store:
       }
     }
   }
-  return true;
+  return {total, false, postponed};
 }
 
 void RecordLogs::note_awaited(const Clock& clock) {

@@ -9,6 +9,7 @@
 
 #include "lmdb-store/keyspace/keyspace.h"
 #include "quorum/model/retired_writers.h"
+#include "server/replication/record_fetcher.h"
 #include "server/replication/writers/record_log.h"
 
 namespace capstan {
@@ -50,11 +51,16 @@ class RecordLogs {
 
   // Joins into the keyspace what rule 1 admits, until nothing more is, and says so of each record, after it.
   void join(lmdb_store::Keyspace& keyspace, const RetiredWriters& retired, Joined joined) {
-    join_up_to(last_, UINT64_MAX, keyspace, retired, joined);
+    join_up_to(last_, UINT64_MAX, ColdRecords::kBlock, keyspace, retired, joined);
   }
-  // The same for the records that `target` covers. False: it stopped after about `max_bytes` per log.
-  bool join_up_to(const Clock& target, uint64_t max_bytes, lmdb_store::Keyspace& keyspace,
-                  const RetiredWriters& retired, Joined joined);
+  struct Progress {
+    uint64_t bytes = 0;
+    bool at_limit = false;
+    bool postponed = false;  // a record waits for its rows
+  };
+  // The same for the records that `target` covers. It stops after about `max_bytes` per log.
+  Progress join_up_to(const Clock& target, uint64_t max_bytes, ColdRecords cold, lmdb_store::Keyspace& keyspace,
+                      const RetiredWriters& retired, Joined joined);
   // Clients wait for these records. Only the latest are kept, because a client that still waits asks again.
   void note_awaited(const Clock& clock);
   // The records that clients, or the next records of the logs, wait for.
@@ -72,6 +78,7 @@ class RecordLogs {
 
   std::map<LogId, Log> logs_;
   std::map<LogId, Blocked> blocked_;
+  std::map<LogId, RecordFetcher> fetchers_;
   Clock last_;
   Clock awaited_;
   Log::Source source_;

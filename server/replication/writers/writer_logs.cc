@@ -125,15 +125,26 @@ void WriterLogs::join() {
   if (services_.retired.last_index() != exchange_.known_retirement()) forget_retired();
   // The change feed continues from exactly the state of the stored rows, so a replay passes through it.
   if (services_.keyspace.meta().has_newer_rows()) {
-    join_context(services_.keyspace.meta().newest());
+    more_to_join_ = false;
+    join_context(services_.keyspace.meta().newest(), ColdRecords::kPostpone);
     if (services_.keyspace.meta().has_newer_rows()) return;
   }
   const bool all = phase_ == Phase::kStarting;
-  const uint64_t slice = more_to_join_ && backlog_waits() ? 0 : slice_bytes_;
-  const uint64_t budget = all ? UINT64_MAX : slice + std::exchange(received_bytes_, 0);
-  more_to_join_ = !logs_.join_up_to(held(), budget, services_.keyspace, services_.retired, services_.joined);
+  const uint64_t slice = (more_to_join_ || postponed_) && backlog_waits() ? 0 : slice_bytes_;
+  // Under steady writes, some record may always be waiting for its rows.
+  if (phase_ != Phase::kServing && !serves_from_) serves_from_ = held();
+  const RecordLogs::Progress joined =
+      logs_.join_up_to(serves_from_ ? *serves_from_ : held(), all ? UINT64_MAX : slice + received_bytes_,
+                       ColdRecords::kPostpone, services_.keyspace, services_.retired, services_.joined);
+  more_to_join_ = joined.at_limit;
+  postponed_ = joined.postponed;
+  const uint64_t live_bytes = std::min(joined.bytes, received_bytes_);
+  received_bytes_ = postponed_ ? received_bytes_ - live_bytes : 0;
   if (more_to_join_) fetched_bytes_ += slice;
-  if (!more_to_join_) phase_ = Phase::kServing;
+  if (postponed_) fetched_bytes_ += joined.bytes - live_bytes;
+  if (more_to_join_ || postponed_ || !serves_from_) return;
+  phase_ = Phase::kServing;
+  more_to_join_ = std::exchange(serves_from_, std::nullopt) != held();
 }
 
 // A backlog waits for flushes as clients do, except after a start or a rebuild, when clients wait for the backlog.
@@ -141,8 +152,9 @@ bool WriterLogs::backlog_waits() const {
   return paused_until_ || (phase_ == Phase::kServing && services_.keyspace.is_dirty_memory_full());
 }
 
-void WriterLogs::join_context(const Clock& context) {
-  logs_.join_up_to(context, UINT64_MAX, services_.keyspace, services_.retired, services_.joined);
+bool WriterLogs::join_context(const Clock& context, ColdRecords cold) {
+  return !logs_.join_up_to(context, UINT64_MAX, cold, services_.keyspace, services_.retired, services_.joined)
+              .postponed;
 }
 
 void WriterLogs::forget_retired() {
@@ -198,6 +210,7 @@ bool WriterLogs::adopt(const RecordLogs& rebuilt) {
   // Records behind a base that a start does not find would be a gap.
   if (!adopting_) adopting_ = std::min(flushable_position(), journal_of_all.end());
   phase_ = Phase::kRebuilt;
+  serves_from_.reset();
   for (const auto& [id, last] : rebuilt.last()) {
     if (id.agreed()) continue;
     const Dot base{id, rebuilt.base(id)};

@@ -102,8 +102,8 @@ class WriterLogs final : private HeldRecords {
   // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
   bool has_more_to_join() const { return more_to_join_ && !backlog_waits() && !services_.keyspace.meta().rebuilding(); }
-  // Joins all that the context covers.
-  void join_context(const Clock& context);
+  // Joins all that the context covers. False: some of it is postponed.
+  bool join_context(const Clock& context, ColdRecords cold);
   // Once per turn. A leader stops taking in a backlog until the part that it has applied is settled, so that a STRONG
   // command never waits for more than a few messages to reach a majority. True: it has just stopped; settle now.
   bool pace_catch_up(bool leads);
@@ -181,8 +181,10 @@ class WriterLogs final : private HeldRecords {
   uint64_t backlog_bytes_ = 0;
   uint64_t backlog_limit_ = UINT64_MAX;
   Phase phase_ = Phase::kStarting;
+  std::optional<Clock> serves_from_;  // before kServing: what was held when joining began
   bool more_to_join_ = false;
-  uint64_t received_bytes_ = 0;        // since the last join()
+  bool postponed_ = false;             // the last join() stopped for rows
+  uint64_t received_bytes_ = 0;        // that join() has yet to take on top of its slice
   uint64_t fetched_bytes_ = 0;         // of backlogs, received or joined since catch-up last paused
   std::optional<Clock> paused_until_;  // that has settled
   uint64_t paused_looks_ = 0;

@@ -33,6 +33,7 @@ struct CommandParts {
   RememberedReplies replies{evaluation};
   MinReplicas min_replicas{shard};
   ShardChecks checks{{shard, records, feed, lock_gate, catalog, replies, min_replicas}};
+  bool has_fetched_for_transfer = false;  // so the next step of a split or merge runs without asking again
 };
 
 }  // namespace capstan

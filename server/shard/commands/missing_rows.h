@@ -19,7 +19,11 @@ class MissingRows {
   explicit MissingRows(ShardState& shard) : shard_(shard) {}
 
   bool empty() const { return rows_.empty(); }
-  void clear() { rows_.clear(); }
+  // Call it before each request.
+  void clear() {
+    rows_.clear();
+    shard_.keyspace->rows().update_read_mode();
+  }
   // Adds the rows of the keys in the command's arguments.
   void add_keys_of(const Call& call, Level level) {
     if (!shard_.keyspace->rows().reads_at_once()) collect(call, level);

@@ -28,7 +28,7 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
 // Every search steps over the keys in flight, so there are few slices.
 bool ActiveExpiry::may_propose() const {
   constexpr size_t kMaxSlicesInFlight = 4;
-  return in_flight_.size() < kMaxSlicesInFlight;
+  return in_flight_.size() < kMaxSlicesInFlight && !shard_.keyspace->expiry().is_fetching();
 }
 
 void ActiveExpiry::forget_finished_slices() {
@@ -41,7 +41,7 @@ void ActiveExpiry::forget_finished_slices() {
 }
 
 uint64_t ActiveExpiry::max_slice_keys() const {
-  // Every replica may have to read each key from disk, on its worker.
+  // Every replica may have to read each key from disk, and the later entries wait for that.
   constexpr uint64_t kMaxColdKeys = 256;
   return shard_.keyspace->rows().reads_at_once() ? kMaxSliceKeys : kMaxColdKeys;
 }

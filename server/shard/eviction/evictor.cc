@@ -180,6 +180,7 @@ bool Evictor::evict_slice(int64_t now_ms) {
       [&](const KeyRef& key) { return is_applied(key) && !evaluation.locks().delays_write(key); });
   // A bulk write that waits for eviction would never unlock its sources. It notices that one is gone, as after expiry.
   if (victims.empty() && holds_writes()) victims = catalog_.choose_victims(is_applied);
+  catalog_.drop_candidates();
   if (victims.empty()) return false;
   const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   evaluation.dependencies().add_all_keys();

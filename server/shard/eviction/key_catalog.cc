@@ -4,6 +4,7 @@
 
 #include "base/bytes.h"
 #include "base/clock.h"
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "server/eval/bulk_format.h"
 
 namespace capstan {
@@ -13,6 +14,8 @@ using lmdb_store::Keyspace;
 using lmdb_store::TableRow;
 
 constexpr uint64_t kKeyIndexBytes = 40;  // in the row table and the eviction index
+constexpr uint64_t kMeasureSliceBytes = 256 << 10;
+constexpr uint64_t kMinMeasureBytes = 4096;  // the least that a collection costs to read
 
 uint64_t catalog_id(const KeyRef& key) { return lmdb_store::sort_key(key.database, slot_of(key.name), key.hash); }
 
@@ -54,10 +57,9 @@ bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
     backlog_bytes_ = 0;
     restart_scan();
   }
-  const bool measures = !unmeasured_.empty();
-  if (measures) measure_slice();
+  const bool measures = !unmeasured_.empty() && measure_slice();
   if (scanned_all() && std::exchange(has_skipped_keys_, false)) restart_scan();
-  const bool more = measures || (!scanned_all() && !is_index_full() && scan_slice());
+  const bool more = measures || (unmeasured_.empty() && !scanned_all() && !is_index_full() && scan_slice());
   check_memory();
   return more;
 }
@@ -180,16 +182,40 @@ void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
   index_->erase(catalog_id(key));
 }
 
-void KeyCatalog::measure_slice() {
-  constexpr uint64_t kSliceBytes = 256 << 10;
-  constexpr uint64_t kPageBytes = 4096;  // the least that a collection costs to read
-  for (measure_budget_ = kSliceBytes; measure_budget_ > 0 && !unmeasured_.empty();) {
+lmdb_store::WantedRows KeyCatalog::plan_measuring() {
+  Keyspace& keyspace = *shard_.keyspace;
+  if (keyspace.rows().reads_file_at_once()) return {};
+  std::vector<lmdb_store::SortKeyRange> ranges;
+  lmdb_store::WantedRows wanted;
+  for (const auto& [id, name] : unmeasured_) {
+    if (ranges.size() == kMeasureSliceBytes / kMinMeasureBytes) break;
+    const TableRow* const row = keyspace.rows().cached_row(id);
+    lmdb_store::CollectionForm form;
+    const bool is_large = row != nullptr && parse_collection_form(row->payload(), form) && form.large;
+    lmdb_store::Collection* const open = is_large ? keyspace.collections().cached(form.generation) : nullptr;
+    if (open != nullptr && open->size().in_progress()) {
+      read_ahead_part(keyspace, lmdb_store::sort_key_database(id), name, *open->size().next_id, kMeasureSliceBytes,
+                      wanted);
+    } else {
+      ranges.push_back({id, id});
+    }
+  }
+  std::ranges::move(read_ahead_ranges(keyspace, ranges, {.bytes = kMeasureSliceBytes, .elements = kMeasureSliceBytes}),
+                    std::back_inserter(wanted));
+  return wanted;
+}
+
+// Returns false if it has to wait for the disk.
+bool KeyCatalog::measure_slice() {
+  if (measure_fetch_.must_wait(shard_.keyspace->fetcher(), [this] { return plan_measuring(); })) return false;
+  for (measure_budget_ = kMeasureSliceBytes; measure_budget_ > 0 && !unmeasured_.empty();) {
     const auto next = unmeasured_.extract(unmeasured_.begin());
     if (const EvictionIndex::Entry* const entry = index_->find(next.key()))
       store(KeyRef(lmdb_store::sort_key_database(next.key()), next.mapped()), entry->rank);
-    measure_budget_ -= std::min(measure_budget_, kPageBytes);
+    measure_budget_ -= std::min(measure_budget_, kMinMeasureBytes);
   }
   measure_budget_ = 0;
+  return true;
 }
 
 void KeyCatalog::restore_history(const KeyRef& key, const History& history) {
@@ -239,7 +265,8 @@ bool KeyCatalog::scan_slice() try {
   constexpr size_t kSliceKeys = 256;
   Keyspace& keyspace = *shard_.keyspace;
   for (; !scanned_all() && keyspace.slots().keys(scan_database_) == 0; ++scan_database_) scan_position_ = 0;
-  if (scanned_all()) return false;
+  const auto plan = [&] { return read_ahead_scan(keyspace, scan_database_, scan_position_, {.keys = kSliceKeys}); };
+  if (scanned_all() || scan_fetch_.must_wait(keyspace.fetcher(), plan)) return false;
   std::vector<lmdb_store::ScannedKey> found;
   keyspace.scanner().scan(scan_database_, scan_position_, kSliceKeys, lmdb_store::kEverything, found, scan_position_);
   for (const lmdb_store::ScannedKey& scanned : found) {
@@ -278,7 +305,7 @@ bool KeyCatalog::still_out_of_memory() const {
   return pinned_bytes() + budget_->pinned_bytes_beside(shard_.id) > options_.max_bytes;
 }
 
-// Two keys may share a sort key, so the TTL is checked again.
+// Two keys may share a sort key, so the TTL is checked again. A key that cannot be read leaves the index.
 std::optional<std::string> KeyCatalog::evictable_name(uint64_t id) try {
   Keyspace& keyspace = *shard_.keyspace;
   const TableRow* row = keyspace.rows().cached_row(id);
@@ -290,33 +317,57 @@ std::optional<std::string> KeyCatalog::evictable_name(uint64_t id) try {
     for (const lmdb_store::ScannedKey& key : found) keyspace.rows().find(database, key.name, hash64(key.name), true);
     row = keyspace.rows().cached_row(id);
   }
+  if (row == nullptr) index_->erase(id);
   if (row == nullptr || is_pinned(keyspace.reader().info(*row, 0).expire_at_ms)) return std::nullopt;
   return std::string(row->key());
 } catch (const lmdb_store::DamagedData&) {
+  index_->erase(id);
   return std::nullopt;
 }
 
-std::vector<KeyCatalog::Victim> KeyCatalog::choose_victims(absl::FunctionRef<bool(const KeyRef&)> available) {
+// Also fetches the rows that are not in memory, because the index has no names.
+void KeyCatalog::sample_candidates() {
   constexpr uint64_t kMinSliceKeys = 16;
-  constexpr uint64_t kMaxSliceKeys = 2048;
-  constexpr uint64_t kMaxSliceNameBytes = 1 << 20;
   constexpr uint32_t kMaxSamples = 64;
-  std::vector<Victim> victims;
-  if (excess_bytes() == 0 || index_->evictable_keys() == 0) return victims;
+  Keyspace& keyspace = *shard_.keyspace;
+  const uint64_t max_keys = keyspace.rows().reads_at_once() ? 2048 : lmdb_store::RowFetcher::kBatchRows;
   const uint64_t mean_bytes = (index_->bytes() - index_->pinned_bytes()) / index_->evictable_keys();
-  const uint64_t wanted = std::clamp(excess_bytes() / mean_bytes + 1, kMinSliceKeys, kMaxSliceKeys);
-  std::vector<EvictionIndex::Sample> samples = index_->sample(wanted * std::min(options_.samples, kMaxSamples));
-  for (EvictionIndex::Sample& sample : samples) sample.entry.rank = ranking_.score(sample.entry.rank);
-  const auto end = samples.begin() + static_cast<ptrdiff_t>(std::min(wanted, samples.size()));
-  std::partial_sort(samples.begin(), end, samples.end(), [](auto& a, auto& b) { return a.entry.rank > b.entry.rank; });
+  const uint64_t wanted = std::clamp(excess_bytes() / mean_bytes + 1, kMinSliceKeys, max_keys);
+  candidates_ = index_->sample(wanted * std::min(options_.samples, kMaxSamples));
+  for (EvictionIndex::Sample& sample : candidates_) sample.entry.rank = ranking_.score(sample.entry.rank);
+  const auto end = candidates_.begin() + static_cast<ptrdiff_t>(std::min(wanted, candidates_.size()));
+  std::partial_sort(candidates_.begin(), end, candidates_.end(),
+                    [](auto& a, auto& b) { return a.entry.rank > b.entry.rank; });
+  candidates_.erase(end, candidates_.end());
+  for (EvictionIndex::Sample& sample : candidates_) sample.entry = *index_->find(sample.id);
+  if (keyspace.rows().reads_at_once()) return;
+  std::vector<lmdb_store::SortKeyRange> missing;
+  uint64_t freed = 0;
+  std::erase_if(candidates_, [&](const EvictionIndex::Sample& each) {
+    if (std::exchange(freed, freed + each.entry.bytes()) >= 2 * excess_bytes()) return true;
+    if (keyspace.rows().cached_row(each.id) == nullptr) missing.push_back({each.id, each.id});
+    return false;
+  });
+  candidate_fetch_.start(keyspace.fetcher(), read_ahead_ranges(keyspace, missing, {}));
+}
+
+std::vector<KeyCatalog::Victim> KeyCatalog::choose_victims(absl::FunctionRef<bool(const KeyRef&)> available) {
+  constexpr uint64_t kMaxSliceNameBytes = 1 << 20;
+  if (excess_bytes() == 0 || index_->evictable_keys() == 0) return {};
+  if (candidates_.empty()) sample_candidates();
+  if (candidate_fetch_.is_running()) return {};
+  std::vector<Victim> victims;
   uint64_t freed = 0;
   uint64_t name_bytes = 0;
-  for (auto next = samples.begin(); next != end && freed < excess_bytes() && name_bytes < kMaxSliceNameBytes; ++next) {
-    const Database database = lmdb_store::sort_key_database(next->id);
-    std::optional<std::string> name = evictable_name(next->id);
-    if (!name) index_->erase(next->id);
+  for (const EvictionIndex::Sample& next : candidates_) {
+    if (freed >= excess_bytes() || name_bytes >= kMaxSliceNameBytes) break;
+    // The key may have been used or changed during the fetch.
+    const EvictionIndex::Entry* const entry = index_->find(next.id);
+    if (entry == nullptr || entry->rank != next.entry.rank) continue;
+    const Database database = lmdb_store::sort_key_database(next.id);
+    std::optional<std::string> name = evictable_name(next.id);
     if (!name || !available(KeyRef(database, *name))) continue;
-    freed += next->entry.bytes();
+    freed += next.entry.bytes();
     name_bytes += name->size();
     victims.push_back({database, std::move(*name)});
   }

@@ -67,8 +67,13 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   uint64_t backlog_bytes() const { return std::min(backlog_bytes_, excess_bytes()); }
   // No leader evicts for this replica. Its excess then stays on disk, is no backlog, and is indexed only up to a bound.
   void set_stalled(bool stalled);
-  // The next keys to evict among those that are `available`: enough to remove the excess, or one slice.
+  // The next keys to evict among those that are `available`: enough to remove the excess, or one slice. None while
+  // their rows are being fetched.
   std::vector<Victim> choose_victims(absl::FunctionRef<bool(const KeyRef&)> available);
+  // The next choice draws a new sample, unless this one could not be used yet.
+  void drop_candidates() {
+    if (!candidate_fetch_.is_running()) candidates_.clear();
+  }
 
   History history(const KeyRef& key) const override;
   void restore_history(const KeyRef& key, const History& history) override;
@@ -91,10 +96,12 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   void follow_bulk_write(const KeyEffect& effect);
   bool is_being_trimmed(const KeyRef& key) const;
   void store(const KeyRef& key, uint32_t rank);
-  void measure_slice();
+  lmdb_store::WantedRows plan_measuring();
+  bool measure_slice();
   bool scanned_all() const { return scan_database_ == kUserDatabases; }
   bool is_index_full() const;
   bool scan_slice();
+  void sample_candidates();
   std::optional<std::string> evictable_name(uint64_t id);
   bool is_pinned(int64_t expire_at_ms) const { return options_.policy.volatile_only && expire_at_ms == kNeverExpires; }
   void check_memory();
@@ -112,6 +119,10 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   std::map<uint64_t, std::string> unmeasured_;  // large collections that are only partly measured
   uint64_t measure_budget_ = 0;                 // bytes; 0 outside measure_slice()
   absl::flat_hash_map<uint64_t, Restored> restored_;
+  std::vector<EvictionIndex::Sample> candidates_;  // for the next eviction, the best first
+  lmdb_store::PolledFetch scan_fetch_;
+  lmdb_store::PolledFetch measure_fetch_;
+  lmdb_store::PolledFetch candidate_fetch_;
   std::string unshared_reads_;
   uint64_t limit_bytes_ = UINT64_MAX;
   int64_t pinned_limit_bytes_ = INT64_MAX;

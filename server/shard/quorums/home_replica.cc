@@ -43,7 +43,7 @@ Clock HomeReplica::raft_tail(int64_t time_ms) const {
   const consensus::Index last = group.log().last();
   if (last <= member_.applied() || member_.serves()) return {};
   const bool is_current = member_.current_since((time_ms + 1) * consensus::kMillisecond) &&
-                          group.log().term_at(group.commit()) == group.term();
+                          group.log().term_at(member_.applied()) == group.term();
   return is_current ? Clock() : Clock{{member_.log(), last}};
 }
 

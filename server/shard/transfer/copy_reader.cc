@@ -3,6 +3,8 @@
 #include <algorithm>
 #include <set>
 
+#include "lmdb-store/keyspace/read_ahead.h"
+#include "server/backup/change_import.h"
 #include "server/backup/format/database_marks.h"
 #include "server/backup/format/part_marks.h"
 #include "server/backup/format/transfer_marks.h"
@@ -98,17 +100,35 @@ class BatchBuilder {
   size_t session_bytes_ = 0;
 };
 
-}  // namespace
+constexpr size_t kMeasuredKeysPerStep = 4096;
 
-void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& keyspace, TransferReply& reply) {
-  constexpr size_t kKeysPerStep = 4096;
-  constexpr uint64_t kBytesPerRow = 24;
-  const SlotRange slots = request.owned;
+KeyPosition first_position_with_keys(const TransferRequest& request, const lmdb_store::Keyspace& keyspace) {
   KeyPosition at = KeyPosition::of(request.position);
   while (at.database < kUserDatabases && keyspace.slots().keys(at.database) == 0) at = {++at.database};
+  return at;
+}
+
+}  // namespace
+
+lmdb_store::WantedRows plan_transfer_step(const TransferRequest& request, lmdb_store::Keyspace& keyspace,
+                                          backup::ChangeFeed& feed) {
+  using Step = TransferRequest::Step;
+  if (request.step == Step::kRead) return feed.plan_read(request.cursor.feed, request.slots);
+  if (request.step == Step::kApply) return backup::plan_import(request.batch.changes, keyspace);
+  const KeyPosition at = first_position_with_keys(request, keyspace);
+  if (request.step == Step::kErase) return backup::plan_erasure(at.database, request.slots, at.scan, keyspace);
+  if (request.step != Step::kMeasure) return {};
+  return read_ahead_scan(keyspace, at.database, std::max(at.scan, slot_position(request.owned.first)),
+                         {.keys = kMeasuredKeysPerStep, .elements = 256});
+}
+
+void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& keyspace, TransferReply& reply) {
+  constexpr uint64_t kBytesPerRow = 24;
+  const SlotRange slots = request.owned;
+  KeyPosition at = first_position_with_keys(request, keyspace);
   if (at.database >= kUserDatabases) return;
   std::vector<lmdb_store::ScannedKey> keys;
-  keyspace.scanner().scan(at.database, std::max(at.scan, slot_position(slots.first)), kKeysPerStep,
+  keyspace.scanner().scan(at.database, std::max(at.scan, slot_position(slots.first)), kMeasuredKeysPerStep,
                           lmdb_store::kEverything, keys, at.scan);
   for (const lmdb_store::ScannedKey& key : keys) {
     const Slot slot = slot_of(key.name);

@@ -14,6 +14,10 @@ void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& key
 void read_batch(const TransferRequest& request, lmdb_store::Keyspace& keyspace, backup::ChangeFeed& feed,
                 int64_t now_ms, TransferReply& reply);
 
+// What to fetch before a step, also for one that imports or erases keys.
+lmdb_store::WantedRows plan_transfer_step(const TransferRequest& request, lmdb_store::Keyspace& keyspace,
+                                          backup::ChangeFeed& feed);
+
 // A place among the keys of all databases, as TransferRequest::position has it.
 struct KeyPosition {
   Database database = 0;

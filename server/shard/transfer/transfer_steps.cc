@@ -279,6 +279,11 @@ CommandResult run_transfer_step(CommandParts& parts, BranchTable& branches, std:
   const std::optional<TransferRequest> decoded = from_bytes<TransferRequest>(request);
   if (!decoded) return fail_transfer_step(parts, "ERR malformed step of a slot transfer", out);
   if (!parts.records.has_room()) return fail_transfer_step(parts, kDiskFullError, out);
+  if (!std::exchange(parts.has_fetched_for_transfer, false)) {
+    parts.missing_rows.assign(plan_transfer_step(*decoded, *parts.shard.keyspace, parts.feed));
+    parts.has_fetched_for_transfer = !parts.missing_rows.empty();
+    if (parts.has_fetched_for_transfer) return Outcome::kFetch;
+  }
   branches.load_locks();
   OpenRecord record = parts.records.begin(Level::kStrong, now_ms, true);
   record.from_feed = true;

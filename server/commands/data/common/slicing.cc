@@ -4,6 +4,13 @@
 
 namespace capstan {
 
+bool must_fetch_first(Call& call, absl::FunctionRef<lmdb_store::WantedRows()> plan) {
+  RowReader& rows = call.eval().rows();
+  if (call.state == nullptr || *call.state || !rows.reads_ahead() || !rows.request_all(plan())) return false;
+  *call.state = std::make_unique<CommandState>();
+  return true;
+}
+
 void visit_run(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void(const Element&)> visit) {
   uint64_t left = run.count;
   if (left == 0) return;

@@ -52,6 +52,9 @@ class SliceReadAhead {
   bool requested_ = false;
 };
 
+// The same for a command of one slice, which has no other state. `plan` returns what to fetch.
+bool must_fetch_first(Call& call, absl::FunctionRef<lmdb_store::WantedRows()> plan);
+
 // Makes all slices of a command read the same state of its source keys. Local writes to them wait for a shared lock.
 // If a source changes all the same (by another node's write, or by expiry), the work starts again, and the third
 // attempt is done in one run.

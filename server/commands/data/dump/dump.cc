@@ -1,8 +1,10 @@
 // DUMP and RESTORE, and the RDB.* commands that SYNC, MIGRATE and capstan-admin import run on shards.
 #include <absl/strings/escaping.h>
 
+#include "lmdb-store/keyspace/read_ahead.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/scan_options.h"
+#include "server/commands/data/common/slicing.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/dump/import_marks.h"
 #include "server/commands/data/dump/restored_value.h"
@@ -274,6 +276,9 @@ Outcome rdb_scan(Call& call) {
   if (has_import_marks(call.eval())) return reply_error(call, "LOADING an import is unfinished");
   if (call.eval().keyspace().damage().damaged()) throw lmdb_store::DamagedData("an export would lack the damaged keys");
   call.eval().lookups().without_use();
+  const lmdb_store::StepLimits limits{.keys = kKeysPerCall, .elements = 1024};
+  if (must_fetch_first(call, [&] { return read_ahead_scan(call.eval().keyspace(), call.database, *cursor, limits); }))
+    return Outcome::kFetch;
   std::vector<Scanned> found;
   if (call.eval().databases().scan(call.database, *cursor, kKeysPerCall, found) == Lookup::kNotResident)
     return Outcome::kFetch;

@@ -151,6 +151,7 @@ std::function<void(Shard::Options&)> SimulatedCluster::random_limits() {
   return [this, seed = random_.next()](Shard::Options& limits) {
     Random random(seed);
     limits.keyspace.batch_pages = 1;
+    limits.keyspace.verifies_filter = true;
     limits.recovery_window_bytes = 2048;
     if (limits.group && random.chance(0.5)) limits.group->consensus.batch_delay = 0;
     if (!options_.small_limits) return;

@@ -1,0 +1,174 @@
+#include "lmdb-store/backend/page_loader.h"
+
+#include <fcntl.h>
+#include <sys/mman.h>
+#include <unistd.h>
+
+#include <array>
+#include <bit>
+
+#include "lmdb-store/backend/lmdb_page_format.h"
+#include "lmdb-store/io/fault_guard.h"
+
+namespace capstan::lmdb_store {
+
+using namespace page_format;
+
+namespace {
+
+// Enough to keep a disk busy, and few enough that other reads wait only milliseconds behind them.
+constexpr size_t kParallelReads = 32;
+
+uint64_t root_page(std::string_view table_record) {
+  if (table_record.size() != kTableRecordBytes) return UINT64_MAX;
+  return load_le<uint64_t>(table_record.data() + kTableRootOffset);
+}
+
+}  // namespace
+
+uint64_t PageLoader::cost() const {
+  constexpr uint64_t kBytesPerRequest = 40 << 10;  // a cloud volume's bandwidth, divided by its rate of requests
+  return std::max(requests_, requested_bytes_ / kBytesPerRequest);
+}
+
+// ---- requests
+
+void PageLoader::request_bytes(uint64_t offset, uint64_t bytes) {
+  constexpr uint64_t kPieceBytes = 128 << 10;  // the kernel may ignore the rest of a longer one
+  static const auto kernel_page = static_cast<uint64_t>(::sysconf(_SC_PAGESIZE));
+  std::array<unsigned char, kPieceBytes / 4096> cached{};
+  const uint64_t end = std::min<uint64_t>(offset + bytes, map_.size());
+  for (offset -= offset % kernel_page; offset < end; offset += kPieceBytes) {
+    const uint64_t size = std::min(kPieceBytes, end - offset);
+    const auto flags = std::span(cached).first((size + kernel_page - 1) / kernel_page);
+    if (::mincore(const_cast<char*>(map_.data()) + offset, size, flags.data()) != 0) cached.fill(0);
+    const auto missing = std::ranges::count_if(flags, [](unsigned char flag) { return (flag & 1U) == 0; });
+    if (missing == 0) continue;
+    ::posix_fadvise(descriptor_, static_cast<off_t>(offset), static_cast<off_t>(size), POSIX_FADV_WILLNEED);
+    ++requests_;
+    requested_bytes_ += static_cast<uint64_t>(missing) * kernel_page;
+  }
+}
+
+// Adjacent pages share a request.
+void PageLoader::request(std::span<Run> runs) {
+  std::ranges::sort(runs, {}, &Run::first);
+  for (size_t i = 0; i < runs.size();) {
+    const uint64_t first = runs[i].first;
+    uint64_t end = first;
+    for (; i < runs.size() && runs[i].first <= end; ++i) end = std::max(end, runs[i].first + runs[i].pages);
+    request_bytes(first * page_bytes_, (end - first) * page_bytes_);
+  }
+}
+
+void PageLoader::request_mapped(std::string_view bytes) {
+  const size_t offset = reinterpret_cast<uintptr_t>(bytes.data()) - reinterpret_cast<uintptr_t>(map_.data());
+  if (offset < map_.size()) request_bytes(offset, bytes.size());
+}
+
+void PageLoader::load_bytes(uint64_t offset, uint64_t bytes) {
+  request_bytes(offset, bytes);
+  char last = 0;
+  [[maybe_unused]] const ssize_t waited = ::pread(descriptor_, &last, 1, static_cast<off_t>(offset + bytes - 1));
+}
+
+// ---- the tree
+
+std::string_view PageLoader::mapped_page(uint64_t number) const {
+  return number < map_.size() / page_bytes_ ? map_.substr(number * page_bytes_, page_bytes_) : std::string_view();
+}
+
+// The child of a branch's node, or the overflow pages of a leaf's.
+PageLoader::Run PageLoader::run_below(std::string_view page, size_t index) const {
+  constexpr uint64_t kMaxValueBytes = 1 << 20;  // the size is not verified yet
+  const std::optional<PageNode> node = index < node_count(page) ? node_at(page, index) : std::nullopt;
+  Run run{};
+  if (node && page_kind(page) == kBranchPage) {
+    run = {node->child(), 1};
+  } else if (node && node->flags == kValueOverflows && node->rest.size() >= sizeof(uint64_t)) {
+    const uint64_t bytes = kIndexOffset + std::min<uint64_t>(node->value_bytes, kMaxValueBytes);
+    run = {load_le<uint64_t>(node->rest.data()), (bytes + page_bytes_ - 1) / page_bytes_};
+  }
+  return mapped_page(run.first).empty() || mapped_page(run.first + run.pages - 1).empty() ? Run{} : run;
+}
+
+PageLoader::Run PageLoader::run_towards(std::string_view key, uint64_t page_number, bool& is_value) const {
+  const std::string_view page = mapped_page(page_number);
+  const size_t found = child_for_key(page, key);
+  is_value = page_kind(page) != kBranchPage;
+  if (!is_value) return run_below(page, found);
+  for (size_t index = found; index < std::min(found + 2, node_count(page)); ++index) {
+    const std::optional<PageNode> node = node_at(page, index);
+    if (node && node->key.starts_with(key)) return run_below(page, index);
+  }
+  return {};
+}
+
+// Descends one level at a time for all keys.
+void PageLoader::load_paths(uint64_t root, std::span<const std::string> keys) {
+  if (mapped_page(root).empty()) return;
+  std::array<Run, kParallelReads> paths{};
+  std::fill_n(paths.begin(), keys.size(), Run{root, 1});
+  bool at_values = false;
+  for (size_t depth = 0; depth < kMaxTreeDepth && !at_values; ++depth) {
+    for (size_t i = 0; i < keys.size(); ++i) {
+      if (paths[i].pages != 0) paths[i] = run_towards(keys[i], paths[i].first, at_values);
+    }
+    std::array<Run, kParallelReads> sorted = paths;
+    request(std::span(sorted).first(keys.size()));
+    // Waits for the last request, so that the thread wakes up only once.
+    const Run last = sorted[keys.size() - 1];
+    if (last.pages == 0) return;
+    [[maybe_unused]] const volatile char touched = mapped_page(last.first + last.pages - 1).front();
+  }
+}
+
+void PageLoader::load_keys(std::string_view table_record, std::span<const std::string> keys) {
+  for (size_t first = 0; first < keys.size(); first += kParallelReads) {
+    const auto some = keys.subspan(first, std::min(kParallelReads, keys.size() - first));
+    (void)run_guarded([&] { load_paths(root_page(table_record), some); });
+  }
+}
+
+// ---- walks
+
+void PageLoader::walk_to(std::string_view page, size_t index) {
+  constexpr uint64_t kMaxBytesAhead = 512 << 10;
+  WalkPosition& at = page_kind(page) == kBranchPage ? in_branch_ : in_leaf_;
+  const auto number = load_le<uint64_t>(page.data());
+  if (number == at.page && index == at.index) return;
+  if (number != at.page || index < at.index) at = {number};
+  at.index = index;
+  if (run_below(page, index).pages != 0) ++steps_;
+  const size_t window = std::min(std::bit_floor(steps_ / 2), kParallelReads);
+  if (window == 0) return;
+  // It ends at a multiple of the window, so that it requests many pages at a time.
+  const size_t end = std::min((index / window + 2) * window, node_count(page));
+  if (end <= at.requested_end) return;
+  std::array<Run, 2 * kParallelReads> runs{};
+  size_t count = 0;
+  for (uint64_t pages = 0; index < end && pages * page_bytes_ < kMaxBytesAhead; ++index) {
+    const Run run = run_below(page, index);
+    pages += run.pages;
+    if (index >= at.requested_end && run.pages != 0) runs[count++] = run;
+  }
+  at.requested_end = index;
+  request(std::span(runs).first(count));
+}
+
+void PageLoader::walk_to_key(std::string_view table_record, std::string_view key) {
+  (void)run_guarded([&] {
+    std::string_view parent;
+    std::string_view page = mapped_page(root_page(table_record));
+    size_t index = 0;
+    for (size_t depth = 0; depth < kMaxTreeDepth && !page.empty() && page_kind(page) == kBranchPage; ++depth) {
+      parent = page;
+      index = child_for_key(parent, key);
+      page = mapped_page(run_below(parent, index).first);
+    }
+    if (!parent.empty()) walk_to(parent, index);
+    if (!page.empty()) walk_to(page, child_for_key(page, key));
+  });
+}
+
+}  // namespace capstan::lmdb_store

@@ -1,0 +1,64 @@
+// Asks the kernel for pages of a data file before LMDB touches them, which would read them one at a time. It finds
+// their numbers in the branch pages. It only warms the page cache, so it ignores damage. Each transaction has one.
+#pragma once
+
+#include <cstdint>
+#include <span>
+#include <string>
+#include <string_view>
+
+namespace capstan::lmdb_store {
+
+class PageLoader {
+ public:
+  PageLoader(int descriptor, std::string_view map, size_t page_bytes)
+      : descriptor_(descriptor), map_(map), page_bytes_(page_bytes) {}
+
+  // Reads the paths to the keys in parallel, and the values of the first entries that begin with them.
+  // table_record: the table's value in LMDB's main database.
+  void load_keys(std::string_view table_record, std::span<const std::string> keys);
+  // Reads a part of the file.
+  void load_bytes(uint64_t offset, uint64_t bytes);
+  // Requests a part of the map, without waiting. Ignores other memory.
+  void request_mapped(std::string_view bytes);
+
+  // --- a walk in key order; these do not wait
+  // The walk is at this node of a page. Requests the following children of a branch, or large values of a leaf. The
+  // longer the walk has been, the further this reads ahead.
+  void walk_to(std::string_view page, size_t index);
+  // The same for the key's leaf and its parent.
+  void walk_to_key(std::string_view table_record, std::string_view key);
+  void restart_walk() { steps_ = 0; }
+
+  // See ReadView::disk_cost().
+  uint64_t cost() const;
+
+ private:
+  struct Run {
+    uint64_t first;
+    uint64_t pages;  // 0: none
+  };
+  struct WalkPosition {
+    uint64_t page = 0;
+    size_t index = 0;
+    size_t requested_end = 0;  // an index
+  };
+
+  std::string_view mapped_page(uint64_t number) const;
+  Run run_below(std::string_view page, size_t index) const;
+  Run run_towards(std::string_view key, uint64_t page_number, bool& is_value) const;
+  void load_paths(uint64_t root, std::span<const std::string> keys);
+  void request(std::span<Run> runs);
+  void request_bytes(uint64_t offset, uint64_t bytes);
+
+  const int descriptor_;
+  const std::string_view map_;
+  const size_t page_bytes_;
+  WalkPosition in_branch_;
+  WalkPosition in_leaf_;
+  size_t steps_ = 0;  // pages and large values that the walk has visited
+  uint64_t requests_ = 0;
+  uint64_t requested_bytes_ = 0;
+};
+
+}  // namespace capstan::lmdb_store
