@@ -35,10 +35,10 @@ class Size(NamedTuple):
 
 
 SIZES = {"fits": Size(2048, 1_100_000, 1_100_000, 5000, "steady,crash,reboot"),
-         "exceeds": Size(1024, 5_000_000, 300_000, 2000, "steady,crash,insert,compact,scan,backup")}
+         "exceeds": Size(1024, 5_000_000, 300_000, 2000, "steady,crash,misses,insert,compact,scan,backup")}
 PORTS = {"n1": 7001, "n2": 7002, "n3": 7003}  # the same in every run, because a kept directory has the cluster map
 VALUES = ("--value-size", 500, "--compressible", 50)
-INFO_COUNTERS = ("lmdb_flushes",)
+INFO_COUNTERS = ("lmdb_flushes", "worker_disk_waits")
 COUNTERS = ("reads", "MiB read", "writes", "MiB written", "syncs", *INFO_COUNTERS)
 
 
@@ -193,6 +193,19 @@ def insert(bench: Bench) -> str:
     return " / ".join(f"{node.counted()['reads'] / keys:.3f}" for node in bench.nodes) + " reads a key"
 
 
+def misses(bench: Bench) -> str:
+    """looks up absent keys on unthrottled disks, until each node has built its filter of keys"""
+    keys = 0
+    with bench.unthrottled():
+        while nodes := [node for node in bench.nodes if node.info("lmdb_filtered_shards") == "0"]:
+            if keys > bench.size.keys:
+                return "no filter was built"
+            for node in nodes:
+                node.command("CONSISTENCY", "LOCAL", "EXISTS", *[b"absent:%d" % n for n in range(keys, keys + 250)])
+            keys += 250
+    return f"{keys:,} look-ups"
+
+
 def compact(bench: Bench) -> str:
     """puts the files in order for the later steps, on unthrottled disks"""
     with bench.unthrottled():
@@ -228,7 +241,7 @@ def backup(bench: Bench) -> str:
 
 
 STEPS: dict[str, Callable[[Bench], str]] = {
-    step.__name__: step for step in (steady, crash, reboot, insert, compact, scan, backup)}
+    step.__name__: step for step in (steady, crash, reboot, misses, insert, compact, scan, backup)}
 
 
 def fill(bench: Bench, kept: Path) -> None:

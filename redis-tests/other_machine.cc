@@ -1,5 +1,6 @@
 // Preloaded into a server under test, to imitate other kernels and file systems:
 //   LMDB_PAGE_BYTES  the page size that LMDB is told, and gives to new files
+//   MEMORY_BYTES     the size of the memory
 //   FREE_BLOCKS      the number of free 4 KiB blocks, on a file system that prefers transfers of 1 MiB
 //   FILE_SYSTEM_TYPE the magic number of every file system, in hexadecimal
 // Data files are always mapped at an address that is not a multiple of 8 KiB, as a kernel with 4 KiB pages may do.
@@ -42,6 +43,8 @@ char* reserve_misaligned(size_t bytes) {
 }  // namespace
 
 extern "C" long sysconf(int name) noexcept {
+  if (const char* const memory = name == _SC_PHYS_PAGES ? std::getenv("MEMORY_BYTES") : nullptr)
+    return std::atol(memory) / getpagesize();
   const char* const bytes = name == _SC_PAGESIZE ? std::getenv("LMDB_PAGE_BYTES") : nullptr;
   return bytes != nullptr && is_in_lmdb(__builtin_return_address(0)) ? std::atol(bytes) : __sysconf(name);
 }

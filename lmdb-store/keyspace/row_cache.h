@@ -97,7 +97,9 @@ class RowCache {
   // Whether find() never returns kUnknown.
   bool reads_at_once() const { return complete_ || reads_file_at_once(); }
   // Whether this thread should read LMDB without the read pool's help.
-  bool reads_file_at_once() const { return file_is_cached_ || store_.damaged(); }
+  bool reads_file_at_once() const { return file_is_cached_ || blocks_ || store_.damaged(); }
+  // Makes that true for now, whatever it costs.
+  void set_blocking(bool blocks) { blocks_ = blocks; }
   bool file_fits_memory() const { return store_.size_bytes() <= inline_read_bytes_; }
   // Notices whether the file is in the page cache. Not between a command's needs_fetch() and its find().
   void update_read_mode() { file_is_cached_ = store_.cache().is_warm() && file_fits_memory(); }
@@ -215,6 +217,7 @@ class RowCache {
   const uint64_t inline_read_bytes_;
   const bool verifies_filter_;
   bool file_is_cached_ = file_fits_memory();
+  bool blocks_ = false;
   StoredKeyFilter filter_;
   mutable int64_t absent_lookups_ = 0;
   uint64_t store_reads_ = 0;

@@ -45,6 +45,25 @@ BOOST_FIXTURE_TEST_CASE(a_row_is_read_again_if_a_newer_one_was_flushed_and_evict
   BOOST_TEST((find("key").presence == Presence::kPresent && *text(0, "key") == "new"));
 }
 
+BOOST_FIXTURE_TEST_CASE(many_requests_share_few_jobs_and_none_is_read_on_the_worker, Fetching) {
+  const uint64_t views = store.reads();
+  unsigned answered = 0;
+  for (int i = 0; i < 3000; ++i)
+    keyspace->fetcher().fetch({{false, 0, std::to_string(i)}}, [&answered] { ++answered; });
+  unsigned jobs = 0;
+  for (; pool.run_next(); ++jobs) completions.drain();
+  BOOST_TEST((answered == 3000 && jobs < 12 && store.reads() == views + jobs));
+}
+
+BOOST_FIXTURE_TEST_CASE(the_rows_of_a_large_request_arrive_together, Fetching) {
+  WantedRows wanted;
+  for (int i = 0; i < 3000; ++i) wanted.push_back({false, 0, std::to_string(i)});
+  uint64_t rows = 0;
+  keyspace->fetcher().fetch(wanted, [&] { rows = keyspace->rows().size(); });
+  for (; pool.run_next(); evict_all()) completions.drain();
+  BOOST_TEST((rows == 3000 && keyspace->rows().store_reads() == 3001));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store

@@ -141,6 +141,7 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
     if (eventual ||
         ((task.flags() & kChangeFeed) == 0 && shards_.placement() != nullptr && forwarder_.nearest_replica(task.shard)))
       return wait_or_forward(task);
+    if (shard.replica().is_loading()) return {VerdictKind::kWait};
     return refused("STALE this replica has not caught up since its start");
   }
   if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) {

@@ -447,8 +447,14 @@ void Executor::prefetch(Task& task) {
 void Executor::run_queue(const ClientShard& key) {
   while (Task* const task = queues_.runnable_front(key)) {
     scratch_.clear();
+    // A task that needs more rows than the cache holds loses some of them during each fetch.
+    constexpr uint8_t kMaxFetches = 8;
+    const bool blocks = task->fetches >= kMaxFetches;
+    if (blocks) shards_[key.shard].keyspace().rows().set_blocking(true);
     CommandResult result = attempt(*task, scratch_);
+    if (blocks) shards_[key.shard].keyspace().rows().set_blocking(false);
     const TaskOutcome outcome = result.outcome;
+    task->fetches = outcome == TaskOutcome::kFetch ? task->fetches + 1 : 0;
     const std::optional<unsigned> node =
         outcome == TaskOutcome::kForward ? forwarder_.destination(*task) : std::nullopt;
     const bool stays =

@@ -223,6 +223,7 @@ struct Task : RequestOrigin {
   std::unique_ptr<CommandState> state;
   RequestDeadline deadline;  // started by the first executor that gets the task
   size_t argument_bytes = 0;
+  uint8_t fetches = 0;  // attempts in a row that have lacked rows
   int64_t elapsed_ns = 0;
 
   Level level() const { return consistency.level; }

@@ -154,6 +154,8 @@ class GroupMember {
     const bool begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
     return begun && !rebuilding() && !services_.keyspace.meta().has_newer_rows() && writers_.may_write();
   }
+  // It is still applying records that it holds, and may become whole without another node.
+  bool is_loading() const { return is_replaying() || (!rebuilding() && writers_.awaits_rows()); }
   // The replica has applied the entry that made it a member. Before that, a new disk replays states of long ago.
   // Precondition: whole().
   bool has_joined() const { return group().log().configuration_at(replica_.applied()).is_member(group().self()); }

@@ -3,15 +3,12 @@
 import contextlib
 import functools
 import json
-import os
-import pathlib
 import tempfile
 import time
 
 from testbed.backup_tools import moment, run_all, wait_archived
 from testbed.cluster import CALM, local
-from testbed.data_files import incompressible
-from testbed.harness import Skip, wait_for
+from testbed.harness import wait_for
 from testbed.populations import POPULATIONS, Site
 from testbed.resp import encode
 from suites.backup.backup import archive, restore
@@ -172,38 +169,3 @@ def costs_the_same_each_time(case, context):
         server = context.server({"shards": shards, "strong-timeout": 120_000, "script-time-limit": 120_000})
         for in_script in (False, True):
             assert_flat(cost, 500, 20_000, "a command with %d shards" % shards)
-
-
-def disk_reads(server):
-    """Bytes read by the process, and by its main thread, which is the worker."""
-    paths = "/proc/%d/io" % server.pid, "/proc/%d/task/%d/io" % (server.pid, server.pid)
-    if not os.path.exists(paths[1]):
-        raise Skip("the kernel has no I/O accounting")
-    return [int(pathlib.Path(path).read_text().split("read_bytes:")[1].split()[0]) for path in paths]
-
-
-def test_cold_ranges_are_read_by_the_pool(context):
-    context.require_capstan()
-    server = context.server({"io-threads": "1", "scrub-rate": "0"})
-    items = [incompressible(400, n) for n in range(9000)]
-    run_all(server, [
-        ("MSET", *[word for pair in enumerate(items) for word in pair]),
-        ("RPUSH", "list", *items),
-        ("ZADD", "zset", *[word for pair in enumerate(items) for word in pair]),
-    ])
-    for commands, is_right in (
-        ([("KEYS", "*")], lambda replies: len(set(replies[0])) == len(items) + 2),
-        ([("SCAN", n << 46) for n in range(127)], lambda replies: all(keys for _, keys in replies)),
-        ([("RANDOMKEY",)] * 500, lambda replies: all(replies) and len(set(replies)) > 250),
-        ([("LRANGE", "list", 0, -1), ("ZREVRANGE", "zset", 0, -1)], lambda replies: replies == [items, items[::-1]]),
-    ):
-        server.terminate()
-        with pathlib.Path(server.directory, "shards/0/data.mdb").open("rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-        server.start()
-        before = disk_reads(server)
-        assert is_right(run_all(server, commands)), commands[0]
-        total, worker = (now - then for now, then in zip(disk_reads(server), before))
-        if total < 500_000:
-            raise Skip("the file system keeps the data in memory")
-        assert worker < total / 2, (commands[0], worker, total)

@@ -126,7 +126,7 @@ void WriterLogs::join() {
   // The change feed continues from exactly the state of the stored rows, so a replay passes through it.
   if (services_.keyspace.meta().has_newer_rows()) {
     more_to_join_ = false;
-    join_context(services_.keyspace.meta().newest(), ColdRecords::kPostpone);
+    postponed_ = !join_context(services_.keyspace.meta().newest(), ColdRecords::kPostpone);
     if (services_.keyspace.meta().has_newer_rows()) return;
   }
   const bool all = phase_ == Phase::kStarting;

@@ -102,6 +102,7 @@ class WriterLogs final : private HeldRecords {
   // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
   bool has_more_to_join() const { return more_to_join_ && !backlog_waits() && !services_.keyspace.meta().rebuilding(); }
+  bool awaits_rows() const { return postponed_; }
   // Joins all that the context covers. False: some of it is postponed.
   bool join_context(const Clock& context, ColdRecords cold);
   // Once per turn. A leader stops taking in a backlog until the part that it has applied is settled, so that a STRONG

@@ -182,20 +182,20 @@ void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
   index_->erase(catalog_id(key));
 }
 
-lmdb_store::WantedRows KeyCatalog::plan_measuring() {
+lmdb_store::WantedRows KeyCatalog::plan_measuring() try {
   Keyspace& keyspace = *shard_.keyspace;
   if (keyspace.rows().reads_file_at_once()) return {};
   std::vector<lmdb_store::SortKeyRange> ranges;
   lmdb_store::WantedRows wanted;
   for (const auto& [id, name] : unmeasured_) {
     if (ranges.size() == kMeasureSliceBytes / kMinMeasureBytes) break;
-    const TableRow* const row = keyspace.rows().cached_row(id);
+    const Database database = lmdb_store::sort_key_database(id);
+    const TableRow* const row = keyspace.rows().find(database, name, hash64(name), true).row;
     lmdb_store::CollectionForm form;
     const bool is_large = row != nullptr && parse_collection_form(row->payload(), form) && form.large;
     lmdb_store::Collection* const open = is_large ? keyspace.collections().cached(form.generation) : nullptr;
     if (open != nullptr && open->size().in_progress()) {
-      read_ahead_part(keyspace, lmdb_store::sort_key_database(id), name, *open->size().next_id, kMeasureSliceBytes,
-                      wanted);
+      read_ahead_part(keyspace, database, name, *open->size().next_id, kMeasureSliceBytes, wanted);
     } else {
       ranges.push_back({id, id});
     }
@@ -203,6 +203,8 @@ lmdb_store::WantedRows KeyCatalog::plan_measuring() {
   std::ranges::move(read_ahead_ranges(keyspace, ranges, {.bytes = kMeasureSliceBytes, .elements = kMeasureSliceBytes}),
                     std::back_inserter(wanted));
   return wanted;
+} catch (const lmdb_store::DamagedData&) {
+  return {};
 }
 
 // Returns false if it has to wait for the disk.

@@ -165,12 +165,11 @@ Outcome mget(Call& call) {
   // Nothing may be replied before all values are known to be in memory.
   const size_t position = call.reply().position();
   call.reply().array(call.args.size() - 1);
+  bool resident = true;
   for (size_t i = 1; i < call.args.size() && !call.reply().over_limit(); ++i) {
     const StringRead read = call.eval().strings().get(call.key(i));
-    if (read.lookup == Lookup::kNotResident) {
-      call.reply().out().truncate(position);
-      return Outcome::kFetch;
-    }
+    resident &= read.lookup != Lookup::kNotResident;
+    if (!resident && call.eval().rows().missing().size() >= lmdb_store::RowFetcher::kBatchRows) break;
     if (read.lookup == Lookup::kFound) {
       call.reply().bulk(read.value);
       call.eval().strings().release(read);
@@ -178,7 +177,8 @@ Outcome mget(Call& call) {
       call.reply().null();
     }
   }
-  return Outcome::kDone;
+  if (!resident) call.reply().out().truncate(position);
+  return resident ? Outcome::kDone : Outcome::kFetch;
 }
 
 bool has_whole_pairs(const Call& call) { return call.args.size() % 2 == 1; }

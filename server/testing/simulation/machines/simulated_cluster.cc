@@ -157,6 +157,7 @@ std::function<void(Shard::Options&)> SimulatedCluster::random_limits() {
     if (!options_.small_limits) return;
     if (random.chance(0.5)) {
       limits.keyspace.cache_bytes = 8192;
+      if (seed % 2 == 0) limits.keyspace.inline_read_bytes = 0;
     } else if (random.chance(0.5)) {
       limits.keyspace.inline_read_bytes = 0;
     }
