@@ -199,6 +199,8 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
     while (!backup::restore(*store, arguments.request, prepared, target.client, backup_progress(options)))
       prepare(false);
     loading = false;
+  } catch (const backup::RestoreUndone&) {
+    throw;
   } catch (const std::runtime_error& error) {
     throw std::runtime_error(
         error.what() + std::string(". The restore is incomplete; run it again") +

@@ -139,8 +139,8 @@ def test_an_empty_target_needs_one_download_and_never_serves_a_damaged_one(conte
         assert "is damaged" in attempt(context, *restore, "--replace", **s3.variables)["error"]
         assert_same(dump(target), dump(source))
         target.call("FLUSHALL")
-        assert re.search("is damaged.*incomplete", attempt(context, *restore, **s3.variables)["error"])
-        assert target.crash().call("DBSIZE").value.startswith(b"LOADING")
+        assert re.search("is damaged(?!.*restore is incomplete)", attempt(context, *restore, **s3.variables)["error"])
+        assert run_all(target.crash(), [("DBSIZE",), ("INCR", "k")]) == [0, 1]
 
 
 def test_only_a_backup_without_progress_is_ended(context):

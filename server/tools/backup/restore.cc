@@ -167,8 +167,11 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
 bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore& prepared, FeedClient& target,
              const Progress& progress) {
   const uint64_t copy = prepared.staged ? random_identity() : 0;
+  bool can_undo = !prepared.is_verified;
   std::vector<ShardLoader> loaders = attach_loaders(target, [&](ShardId shard) {
-    return ShardLoader(target, shard, target.status(shard).target, TargetState::Role::kRestore, request.replace);
+    const TargetState before = target.status(shard).target;
+    can_undo &= before.role == TargetState::Role::kPrimary;
+    return ShardLoader(target, shard, before, TargetState::Role::kRestore, request.replace);
   });
   const auto clear = [&] {
     for (ShardLoader& loader : loaders) {
@@ -177,11 +180,26 @@ bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore&
       store_queue(loader);
     }
   };
+  const auto undo = [&] {
+    clear();
+    if (!can_undo) return;
+    for (ShardLoader& loader : loaders) loader.commit(false);
+    target.promote();
+  };
+  const auto verify_while_loading = [&] {
+    try {
+      return verify_and_measure(store, false, prepared, progress, sink_into(loaders));
+    } catch (const std::runtime_error& error) {
+      if (!can_undo) throw;
+      undo();
+      throw RestoreUndone(error.what());
+    }
+  };
   clear();
   if (prepared.is_verified) {
     replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading "));
-  } else if (verify_and_measure(store, false, prepared, progress, sink_into(loaders))) {
-    clear();
+  } else if (verify_while_loading()) {
+    undo();
     return false;
   } else {
     add_warnings(request, prepared);

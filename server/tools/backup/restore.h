@@ -30,8 +30,12 @@ struct PreparedRestore {
 // it.
 PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& request, FeedClient& target,
                                 const Progress& progress);
+// An unverified plan has failed, and the target is empty and serves, as it did before.
+struct RestoreUndone : std::runtime_error {
+  using std::runtime_error::runtime_error;
+};
 // Replaces the target's data. Until it returns, the target answers LOADING. Returns false if an unverified plan ends
-// inside a flush or a restore. The target then keeps answering LOADING, and needs a verified plan.
+// inside a flush or a restore. The target then needs a verified plan.
 [[nodiscard]] bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore& prepared,
                            FeedClient& target, const Progress& progress);
 
