@@ -127,7 +127,7 @@ def test_export(context):
     server = cold_server(context)
     path = pathlib.Path(server.root, "dump.rdb")
     with cold(server):
-        output(context, "export", "--from", address(server), "--to", path)
+        output(context, "-p", server.port, "export", path)
     assert path.stat().st_size > KEYS * 500
 
 

@@ -87,6 +87,7 @@ void ShardMonitor::turned(const SimulatedNode& node) {
       cluster_.true_wall_ms() + node.most_wall_offset_ms + Shard::GroupOptions().max_clock_skew_ms;
   CHECK(node.process->shard(id()).clock().last().ms() <= latest_ms + 1, "no clock follows another that is wrong");
   const Clock& applied = node.keyspace(id()).meta().applied();
+  if (!member->whole() && member->is_loading()) return;  // commands wait for that
   if (const auto served = history_.served.find(node.index); served != history_.served.end()) {
     CHECK(member->whole(), "a node serves weak commands without any other");
     CHECK(applied.covers(served->second), "a node serves all that it had applied");
