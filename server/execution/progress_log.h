@@ -14,7 +14,7 @@ namespace capstan {
 
 // What a request needs of its shards.
 struct RequestNeeds {
-  enum Kind : unsigned { kLeader = 1, kReplica = 2, kRecency = 4, kUnshared = 8 };  // no request has the last one
+  enum Kind : unsigned { kLeader = 1, kReplica = 2, kRecency = 4, kRetry = 8 };  // only a returned run has the last one
   unsigned kinds = 0;
   Quorum quorum = {};
 
@@ -28,8 +28,9 @@ struct RequestEnd {
   using Order = std::pair<int64_t, uint64_t>;  // the request's start, and then its place
   Order order;
   int64_t at_ms = 0;
-  RequestNeeds needs = {};  // of a failed request: only those that were not met
-  int64_t lost_ms = 0;      // how long a failed request went without progress; 0: it was served
+  RequestNeeds needs = {};               // of a failed request: only those that were not met
+  int64_t lost_ms = 0;                   // how long a failed request went without progress; 0: it was served
+  std::vector<ShardId> leaderless = {};  // all shards without a leader at the time of the failure
   ShardId shard = 0;
   bool has_timed_out = false;
   bool is_outage = false;            // a leader or quorum has failed, and not only a key or a replica
@@ -47,10 +48,11 @@ class ProgressLog {
     return later == ends_.begin() ? 0 : std::prev(later)->second;
   }
 
-  // Ends within `step_ms` count as one. Returns whether the log has changed.
+  // Ends within `step_ms` count as one, and a retry is no end. Returns whether the log has changed.
   bool add(const RequestEnd& end, int64_t step_ms) {
     const bool has_changed = end.lost_ms > 0 ? add_failure(end) : add_success(end.needs);
-    if (end.at_ms - last_end_before(end.order) <= step_ms) return has_changed;
+    if (end.needs.kinds == RequestNeeds::kRetry || end.at_ms - last_end_before(end.order) <= step_ms)
+      return has_changed;
     while (!ends_.empty() && ends_.back().first >= end.order) ends_.pop_back();
     ends_.emplace_back(end.order, end.at_ms);
     return true;

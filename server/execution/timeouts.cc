@@ -64,17 +64,16 @@ int64_t Timeouts::lost_ms(const TimedRequest& request) const {
   if (!has_failures(origin.reply_to.client) || origin.arrived_ms == 0 || is_mutant(TransactionMutant::kTimeoutsAddUp))
     return 0;
   const int64_t timeout_ms = request.consistency.timeout_ms;
-  const bool lacks_leader = find_leaderless(request).has_value();
+  const std::optional<ShardId> leaderless = find_leaderless(request);
   int64_t most_ms = 0;
   for (const RequestEnd& failure : log_of(origin.reply_to.client).failures()) {
     const int64_t behind_ms = std::min(failure.at_ms - origin.arrived_ms, failure.lost_ms);
     const bool is_alike = needs_of(request).include(failure.needs);
-    const bool needs_it = (lacks_leader && !failure.needs.quorum.is_set()) ||
+    const bool needs_it = (leaderless && std::ranges::count(failure.leaderless, *leaderless) > 0) ||
                           (is_alike && find_shard(request, [&](ShardId shard) { return shard == failure.shard; }));
     if (needs_it && behind_ms > 0 && failure.is_outage && failure.lost_ms >= timeout_ms * 4 / 5)
       return timeout_ms + RequestDeadline::kGraceMs;
-    if (needs_it || lacks_leader || (is_alike && failure.suspects_all_shards) ||
-        !request.consistency.has_default_timeout)
+    if (needs_it || (is_alike && failure.suspects_all_shards) || !request.consistency.has_default_timeout)
       most_ms = std::max(most_ms, behind_ms);
     // The weak levels may need the same majority as the leader.
     if (failure.suspects_all_shards && failure.is_outage && failure.needs == RequestNeeds{RequestNeeds::kLeader})
@@ -133,7 +132,7 @@ void Timeouts::note_end(const TimedRequest& request, std::string_view reply) {
   if ((error.cause != ErrorClass::Cause::kRequest || has_returned) && (task == nullptr || !task->has_blocked())) {
     describe_failure(request, error, end);
     end.drops_later_writes = has_departed && error.interrupts_pipeline();
-    if (has_returned) end = {end.order, end.at_ms, {RequestNeeds::kUnshared}, end.lost_ms};
+    if (has_returned) end = {end.order, end.at_ms, {RequestNeeds::kRetry}, end.lost_ms, end.leaderless};
     if (std::min(took_ms, end.lost_ms) <= quick_ms && !end.drops_later_writes) return;
   }
   if (add_end(client, end) && (had_failures || end.lost_ms > 0 || took_ms >= request.deadline.timeout_ms / 10))
@@ -149,11 +148,12 @@ void Timeouts::describe_failure(const TimedRequest& request, const ErrorClass& e
   end.shard = leaderless.value_or(request.task != nullptr && request.task->spans ? kAnyTransaction : request.shard);
   end.has_timed_out = end.lost_ms >= deadline.timeout_ms * 4 / 5;
   end.is_outage = is_silent || error.cause == Cause::kQuorum;
-  const auto is_led_elsewhere = [this](ShardId id) {
-    return host_.sink.has_leader(id) && host_.sink.leader_of(id) != host_.nodes().me;
-  };
-  end.suspects_all_shards = leaderless ? std::ranges::none_of(host_.turn.router().table().ids(), is_led_elsewhere)
-                                       : is_silent || error.cause != Cause::kInterrupted;
+  bool has_other_leader = false;
+  for (const ShardId id : host_.turn.router().table().ids()) {
+    if (!host_.sink.has_leader(id)) end.leaderless.push_back(id);
+    has_other_leader |= leaderless && host_.sink.has_leader(id) && host_.sink.leader_of(id) != host_.nodes().me;
+  }
+  end.suspects_all_shards = leaderless ? !has_other_leader : is_silent || error.cause != Cause::kInterrupted;
   if (error.cause == Cause::kQuorum && end.needs.quorum.is_set()) end.needs.kinds = 0;
   if (is_silent && request.consistency.level == Level::kStrong) end.needs = {RequestNeeds::kLeader};
 }

@@ -194,6 +194,32 @@ BOOST_AUTO_TEST_CASE(a_blocking_command_and_a_pause_use_up_no_timeout) {
   }
 }
 
+BOOST_FIXTURE_TEST_CASE(an_election_after_a_missed_quorum_fails_no_request, World) {
+  cluster.mute(*cluster.homes(0)[2], 0, 600'000 * kMs);
+  const TimedReply& missed = send({"incr", key(0)}, {{.write = {Quorum::Kind::kAll}}});
+  send({"client", "pause", "400"});
+  const TimedReply& later = send({"incr", key(0)});
+  BOOST_REQUIRE(cluster.step_until([&] { return !missed.bytes.empty(); }));
+  cluster.mute(*cluster.homes(0)[2], 0, 700 * kMs);
+  cluster.crash(*cluster.homes(0)[0]);
+  await_replies();
+  BOOST_TEST(missed.bytes.starts_with("-NOREPLICAS"));
+  BOOST_TEST(later.bytes == ":2\r\n");
+}
+
+// The run returns near the end of its timeout. The last read would succeed if its time started again then.
+BOOST_AUTO_TEST_CASE(a_returned_run_is_no_progress) {
+  World world(PipelineOrder::kKey);
+  world.cluster.mute(*world.cluster.homes(0)[0], 0, 1800 * kMs);
+  world.run_for(100);
+  world.send({"incr", world.key(1)});
+  for (int i = 0; i < 8; ++i) world.send({"mget", world.key(0), world.key(1)});
+  world.run_for(400);
+  const TimedReply& recent = world.send({"get", world.cluster.keys(0).key("other")}, {{Level::kLocal}, 1});
+  world.await_replies();
+  BOOST_TEST(recent.bytes.starts_with("-STALE"), recent.bytes);
+}
+
 BOOST_FIXTURE_TEST_CASE(no_computation_extends_the_wait_for_a_leader, World) {
   stop_shard(0);
   send({"incr", key(0)}, {{.timeout_ms = kLongTimeoutMs}});
