@@ -95,11 +95,17 @@ void ReceiptWriter::append_unlogged(const Task& task, WrittenKeys& written, std:
   Unlogged& unlogged = found->second;
   out.append(unlogged.older).append(unlogged.newer);
   const size_t limit = out.size() + kMaxCarriedBytes;
+  size_t refused_bytes = SIZE_MAX;  // the budget has no room for a receipt of this size
   // The newest answers are the least likely to have arrived.
   for (auto each = unlogged.large.rbegin(); each != unlogged.large.rend(); ++each) {
-    each->is_logged =
-        out.size() < limit && (written.has_any(each->keys) || spend_budget(task.ticket.caller, each->receipt.size()));
-    if (each->is_logged) out += each->receipt;
+    const size_t bytes = each->receipt.size();
+    each->is_logged = out.size() < limit && (written.has_any(each->keys) ||
+                                             (bytes < refused_bytes && spend_budget(task.ticket.caller, bytes)));
+    if (each->is_logged) {
+      out += each->receipt;
+    } else {
+      refused_bytes = std::min(refused_bytes, bytes);
+    }
   }
 }
 
