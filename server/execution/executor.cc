@@ -670,6 +670,7 @@ void Executor::check_deadlines() {
   pending_.check_deadlines();
   forwarder_.check_deadlines();
   lost_calls_.tick();
+  reply_window().age_paces();
   sessions_.forget_closed(queues_);
   queues_.wake();
 }

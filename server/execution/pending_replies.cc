@@ -25,6 +25,15 @@ size_t bytes_of(std::span<const Event> events) {
   return bytes;
 }
 
+// Returns by how much a call's Raft entry exceeds its arguments. The link has paced those on their way here.
+size_t added_bytes(const Task& task, const Shard& shard, const ReplyGate& gate) {
+  if (!task.is_ticketed_call() || !gate.wrote) return 0;
+  const consensus::Log& log = shard.replica().raft().log();
+  const size_t bytes =
+      gate.point.index > log.base() && gate.point.index <= log.last() ? log.bytes_at(gate.point.index) : 0;
+  return bytes < ReplyWindow::kLargeEntryBytes ? 0 : bytes - std::min(bytes, forwarded_bytes(task));
+}
+
 }  // namespace
 
 // ---- holding
@@ -46,6 +55,8 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, Co
   Reply& held = add(shard, *task, wanted, reply, std::move(result));
   if (!task->has_blocked()) held.deadline = task->deadline;
   held.deadline.give_grace(host_.turn.monotonic_now_ms());
+  if (const size_t bytes = added_bytes(*task, shard, held.completion.gate); bytes >= ReplyWindow::kLargeEntryBytes)
+    held.paced_entry = replies_.window().pace(ClientShard(*task), bytes);
   held.task = std::move(task);
 }
 
@@ -157,6 +168,7 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     if (fate == ReplyFate::kTrue && !reply.events.empty())
       reply.publications = publish(std::exchange(reply.events, {}));
     if (reply.only_events()) continue;
+    if (reply.paced_entry && fate == ReplyFate::kTrue) replies_.note_commit(*reply.task, std::move(reply.paced_entry));
     if (reply.completion.kind == Completion::Kind::kRaft) end_strong_command(shard, reply);
     if (reply.consistency.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
     if (fate != ReplyFate::kTrue) {

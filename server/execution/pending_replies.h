@@ -71,6 +71,7 @@ class PendingReplies {
     RequestDeadline deadline;  // taken over from the task, if there is one
     std::string bytes;
     ReplyWindow::Hold window_hold;
+    ReplyWindow::PacedEntry paced_entry;
     std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
     std::vector<Event> events;
     Publications publications;

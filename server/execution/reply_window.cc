@@ -42,6 +42,36 @@ void ReplyWindow::acknowledged(Destination by, uint64_t total) {
   Transit& transit = in_transit_[{by.number, by.remote}];
   const uint64_t left = transit.sent - std::min(total, transit.sent);
   if (left < transit.unacknowledged) release(transit.unacknowledged, transit.unacknowledged - left);
+  for (; !transit.entries.empty() && transit.entries.front().first < total; transit.entries.pop_front())
+    released_ = true;
+}
+
+bool ReplyWindow::exceeds_pace(const Task& task) const {
+  const size_t burst_bytes = task.deadline.is_short() ? kBurstBytes / 2 : kBurstBytes;
+  const auto found = paces_.find(ClientShard(task));
+  return found != paces_.end() && found->second.under_way >= burst_bytes + found->second.arrived_lately &&
+         task.writes();
+}
+
+ReplyWindow::PacedEntry ReplyWindow::pace(const ClientShard& key, size_t bytes) {
+  Pace& counts = paces_[key];
+  counts.under_way += bytes;
+  return {&counts, Arrive{bytes}};
+}
+
+// Several entries share an acknowledgement. The remainder is too small to stop a connection.
+uint64_t ReplyWindow::committed(unsigned node, PacedEntry entry) {
+  Transit& transit = in_transit_[{node, true}];
+  transit.unannounced += entry.get_deleter().bytes;
+  transit.entries.emplace_back(transit.sent, std::move(entry));
+  if (transit.unannounced < kBurstBytes / 8) return 0;
+  transit.unannounced = 0;
+  return ++transit.sent;
+}
+
+void ReplyWindow::age_paces() {
+  for (auto& [key, counts] : paces_) counts.arrived_lately = counts.arrived_lately * 4 / 5;
+  absl::erase_if(paces_, [](const auto& each) { return each.second.under_way + each.second.arrived_lately == 0; });
 }
 
 void ReplyWindow::wait(const Task& task) {

@@ -2,10 +2,15 @@
 // connection: held for a commit or a quorum, or in transit to another worker or node. While a count exceeds the window,
 // the commands that would add to it wait. Clients that have had no large reply lately resume first.
 //
-// Small replies are not counted, because a connection has a limited number outstanding. Belongs to the worker.
+// Small replies are not counted, because a connection has a limited number outstanding.
+//
+// Forwarded writes are also paced, because their answers share a link with their Raft entries. A connection may have
+// kBurstBytes of entries under way, plus the bytes that arrived in about the last half second. So a slow link gets a
+// short queue, and on a fast link the limit doubles with each acknowledgement. Belongs to the worker.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
+#include <absl/container/node_hash_map.h>
 #include <absl/functional/function_ref.h>
 
 #include <deque>
@@ -24,6 +29,8 @@ class ReplyWindow {
  public:
   static constexpr size_t kLargeReplyBytes = 8 << 10;
   static constexpr size_t kWindowBytes = 4 << 20;
+  static constexpr size_t kLargeEntryBytes = 256;
+  static constexpr size_t kBurstBytes = 256 << 10;
 
   // A worker of this node or, if remote, another node.
   struct Destination {
@@ -38,10 +45,22 @@ class ReplyWindow {
   // Counts a held reply until it is destroyed.
   using Hold = std::unique_ptr<size_t, Release>;
 
-  // No command has to wait.
+  struct Pace {
+    size_t under_way = 0;
+    size_t arrived_lately = 0;
+  };
+  struct Arrive {
+    size_t bytes;
+    void operator()(Pace* pace) const { *pace = {pace->under_way - bytes, pace->arrived_lately + bytes}; }
+  };
+  // Counts a Raft entry as under way until it is destroyed.
+  using PacedEntry = std::unique_ptr<Pace, Arrive>;
+
+  // No command of this node has to wait.
   bool is_open() const { return total_ < kWindowBytes; }
   bool admits(const Task& task) const {
     if (has_resumable() && heavy_clients_.contains(task.reply_to.client)) return false;  // others have waited longer
+    if (!paces_.empty() && exceeds_pace(task)) return false;
     return is_open() || admits(Waiter(task));
   }
 
@@ -50,6 +69,12 @@ class ReplyWindow {
   uint64_t sent(Destination to, uint64_t client, size_t bytes);
   // UINT64_MAX acknowledges everything, as after a lost link.
   void acknowledged(Destination by, uint64_t total);
+
+  PacedEntry pace(const ClientShard& key, size_t bytes);
+  // Keeps a committed entry until the calling node acknowledges a later total. Returns the total to send now, or 0.
+  uint64_t committed(unsigned node, PacedEntry entry);
+  // Call it about ten times a second.
+  void age_paces();
 
   // The task is the first of its queue, and is not admitted.
   void wait(const Task& task);
@@ -70,8 +95,11 @@ class ReplyWindow {
   struct Transit {
     uint64_t sent = 0;
     size_t unacknowledged = 0;
+    std::deque<std::pair<uint64_t, PacedEntry>> entries;  // each with `sent` at its commit
+    size_t unannounced = 0;                               // bytes of entries since committed() returned a total
   };
 
+  bool exceeds_pace(const Task& task) const;
   bool admits(const Waiter& waiter) const;
   void charge(size_t& count, uint64_t client, size_t bytes);
   void release(size_t& count, size_t bytes);
@@ -80,6 +108,7 @@ class ReplyWindow {
   bool released_ = false;
   // By level too, so that STRONG replies that wait for a majority delay no weak command.
   std::map<std::pair<ShardId, Level>, size_t> held_;
+  absl::node_hash_map<ClientShard, Pace> paces_;  // outlives the entries in in_transit_
   std::map<std::pair<unsigned, bool>, Transit> in_transit_;
   std::deque<Waiter> waiting_;
   absl::flat_hash_set<ClientShard> listed_;  // in waiting_

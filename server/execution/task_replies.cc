@@ -63,6 +63,11 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
   send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
 }
 
+void TaskReplies::note_commit(const Task& task, ReplyWindow::PacedEntry entry) {
+  if (const uint64_t total = window_.committed(task.remote->node, std::move(entry)); total != 0)
+    send_window_message(task.remote->node, task.shard, "sent", total);
+}
+
 void TaskReplies::send_commit(unsigned node, Shard& shard) {
   if (!shard.replica().exists() || !supports(shard.protocol_version(), Capability::kCommitNotices)) return;
   const consensus::Group& group = shard.replica().raft();

@@ -37,6 +37,8 @@ class TaskReplies {
   void complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight);
   void fail(std::unique_ptr<Task> task, std::string_view message);
 
+  // The Raft entry of another node's call has committed.
+  void note_commit(const Task& task, ReplyWindow::PacedEntry entry);
   ReplyWindow& window() { return window_; }
   const ReplyWindow& window() const { return window_; }
   Result<> on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words);

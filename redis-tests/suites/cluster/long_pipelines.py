@@ -13,11 +13,10 @@ TEN_MILLISECONDS = """local function now() local time = redis.call('TIME') retur
 local start = now() while now() - start < 10000 do end return redis.call('INCR', KEYS[1])"""
 ELEMENT = b"x" * 100_000
 
-# Each pipeline outlasts its timeout: its network, its requests and their replies.
+# Each pipeline takes about two timeouts: its network, its requests and their replies.
 PIPELINES = {
     "slow_scripts": ({}, [("EVAL", TEN_MILLISECONDS, 1, "n")] * 400, list(range(1, 401))),
-    # The first answer waits up to 4 s, behind 4 MiB of receipts for each follower.
-    "large_pops": ({"rate": 16}, [("LPOP", "list")] * 160, [ELEMENT] * 160, 7000),
+    "large_pops": ({"rate": 16}, [("LPOP", "list")] * 80, [ELEMENT] * 80),
     "changing_levels": ({"delay": 10}, [("INCR", "n"), local("INCR", "n")] * 100, list(range(1, 201))),
 }
 
@@ -33,8 +32,8 @@ def tests(context):
         yield name, lambda context, row=row: expect_no_error(context, *row)
 
 
-def expect_no_error(context, network, requests, expected, timeout_ms=2000):
-    cluster = context.cluster(directives={**CALM, "strong-timeout": timeout_ms}, needs=list(network))
+def expect_no_error(context, network, requests, expected):
+    cluster = context.cluster(directives=DIRECTIVES, needs=list(network))
     leader, follower = leader_and_follower(cluster)
     for _ in range(expected.count(ELEMENT)):
         assert not leader.call("CONSISTENCY", "STRONG", "W", "ALL", "RPUSH", "list", ELEMENT).is_error

@@ -68,6 +68,7 @@ void PipelineDriver::count_waits() {
 
 void PipelineDriver::note_reply(uint64_t place, std::string_view reply) {
   if (waits_.remove(state_.step(place))) count_waits();
+  run_pace_.note_reply(state_.step(place).has_effect ? reply.size() : 0);
   state_.note_reply(place, classify_reply(reply).cause != ErrorClass::Cause::kRequest);
   if (state_.has_queue()) resume_later();
 }
@@ -97,6 +98,7 @@ void PipelineDriver::resume_later() {
 // ---- single requests
 
 void PipelineDriver::start_requests() {
+  run_pace_.measure(session_.host.settings().strong_timeout_ms / 3, now_ms());
   state_.advance();
   if (state_.has_queue() || !session_.has(kAwaitsQueue)) return;
   session_.set(kAwaitsQueue, false);
@@ -194,6 +196,13 @@ bool PipelineDriver::forms_runs() const {
   const bool needs_open_runs = host.slot_table().size() == 1 || session_.has(kTracking);
   return supports(host.turn().protocol_version(), needs_open_runs ? Capability::kOpenRuns : Capability::kRuns) &&
          (host.flags() & (kSlotsClosed | kPausedWrites)) == 0;
+}
+
+size_t PipelineDriver::count_fitting(std::span<Request* const> requests, size_t max_commands) const {
+  const size_t bytes = std::min(ReplyWindow::kBurstBytes + run_pace_.bytes_per_period(), kMaxBatchReplyBytes);
+  if (session_.host.settings().cluster)
+    requests = requests.first(std::min(requests.size(), run_pace_.requests_in(bytes)));
+  return PipelineRun::count_fitting(session_.host, requests, max_commands);
 }
 
 void PipelineDriver::start_run(std::vector<Request> requests) {

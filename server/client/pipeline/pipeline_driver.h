@@ -62,9 +62,7 @@ class PipelineDriver final : private Pipeline::Host {
   void start(Request request) override;
   bool send_errors_before(const RequestStep& write) override;
   bool forms_runs() const override;
-  size_t count_fitting(std::span<Request* const> requests, size_t max_commands) const override {
-    return PipelineRun::count_fitting(session_.host, requests, max_commands);
-  }
+  size_t count_fitting(std::span<Request* const> requests, size_t max_commands) const override;
   void start_run(std::vector<Request> requests) override;
 
   int64_t now_ms() const;
@@ -80,6 +78,7 @@ class PipelineDriver final : private Pipeline::Host {
   std::optional<PipelineOrder> own_order_;
   std::unique_ptr<KeyOrder> keys_;  // from the first request in the order `key` on
   OrderWaits waits_;
+  RunPace run_pace_;
   std::string refusal_;  // the reply to the next request that is refused
   bool refuses_all_ = false;
   bool has_described_keys_ = false;

@@ -5,6 +5,7 @@
 #include <bit>
 #include <cstddef>
 #include <cstdint>
+#include <utility>
 
 namespace capstan {
 
@@ -34,6 +35,32 @@ class RunSize {
  private:
   size_t max_requests_ = kUsualCommands;
   size_t max_commands_ = kUsualCommands;
+};
+
+// A run's replies cross a link at once, so a run of large pops could outlast its timeout. The connection's last writes
+// predict the size of the next replies, and show how fast they arrive.
+class RunPace {
+ public:
+  // `bytes` is 0 for a read.
+  void note_reply(size_t bytes) {
+    expected_bytes_ = std::max(bytes, expected_bytes_ * 7 / 8);
+    new_bytes_ += bytes;
+  }
+  // Updates the moving average of the bytes per period. Call it after a batch of replies.
+  void measure(int64_t period_ms, int64_t now_ms) {
+    if (new_bytes_ == 0) return;
+    const auto period = static_cast<size_t>(period_ms);
+    const auto passed = static_cast<size_t>(now_ms - std::exchange(measured_ms_, now_ms));
+    bytes_per_period_ = (bytes_per_period_ + std::exchange(new_bytes_, 0)) * period / (period + passed + 1);
+  }
+  size_t bytes_per_period() const { return bytes_per_period_; }
+  size_t requests_in(size_t bytes) const { return bytes / (expected_bytes_ + 1); }
+
+ private:
+  size_t expected_bytes_ = 0;
+  size_t new_bytes_ = 0;  // since measured_ms_
+  size_t bytes_per_period_ = 0;
+  int64_t measured_ms_ = 0;
 };
 
 // A nearby home shard spreads the coordination and saves a hop. But runs at different homes abort each other on a hot

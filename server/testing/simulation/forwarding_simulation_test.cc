@@ -356,11 +356,13 @@ BOOST_AUTO_TEST_CASE(a_pop_gets_an_element_of_up_to_one_mebibyte) {
 BOOST_AUTO_TEST_CASE(large_receipts_push_only_older_large_receipts_out_of_the_log) {
   World w({.log_bytes = 256 << 10});
   const std::string element(70'000, 'x');
-  std::vector<CommandWords> pipeline(30, {"lpop", w.a});
-  for (size_t i = 0; i < pipeline.size(); ++i) w.ask({"rpush", w.a, element});
+  const CommandWords pop{"lpop", w.a};
+  for (int i = 0; i < 30; ++i) w.ask({"rpush", w.a, element});
   w.run_for(250 * kMs);
-  pipeline[0] = {"incr", w.c};
-  const std::string replies = w.across_crash(pipeline);
+  w.hold_answers();
+  w.send({{"incr", w.c}, pop});
+  for (int i = 0; i < 27; ++i) w.ask(pop);
+  const std::string replies = w.across_crash({pop});
   BOOST_TEST(replies.starts_with(":1\r\n" + std::string(kOmittedReply)), replies.substr(0, 100));
   BOOST_TEST(replies.ends_with(bulk_reply(element)));
   BOOST_TEST(w.other.member()->group().log().bytes() < 1'300'000U);

@@ -36,6 +36,9 @@ const Kind kSessionGet{{{Level::kLocal}, -1, true}, {kRead}};
 const Kind kRecentGet{{{Level::kLocal}, 1}, {kRead}};
 const Kind kMset{{}, {{"mset", "KEY", "1", "KEY", "1"}}};
 const Kind kLargeReply{{}, {{"eval", "redis.call('incr', KEYS[1]) return string.rep('x', 100000)", "1", "KEY"}}};
+const Kind kMediumReply{{}, {{"eval", "redis.call('incr', KEYS[1]) return string.rep('x', 8000)", "1", "KEY"}}};
+const Kind kLargeEffect{{}, {{"eval", "return redis.call('set', KEYS[1], string.rep('x', 50000))", "1", "KEY"}}};
+const Kind kLargeArgument{{}, {{"set", "KEY", std::string(50'000, 'x')}}};
 const std::vector<Kind> kAllKinds{kIncr,
                                   kGet,
                                   kLocalIncr,
@@ -237,6 +240,30 @@ Situation random_situation(uint64_t seed) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(a_pipeline_may_outlast_the_timeout) { std::ranges::for_each(kHealthy, check_at_each_node); }
+
+BOOST_AUTO_TEST_CASE(answers_do_not_wait_behind_all_raft_entries_on_a_slow_link) {
+  const Situation situations[] = {
+      {"large replies", {kLargeReply}, 20},
+      {"medium replies", {kMediumReply}, 250},
+      {"large effects", {kLargeEffect}, 40},
+      {"large arguments", {kLargeArgument}, 40},
+      {"large replies in runs", {kLargeReply}, 80, 4},
+      {"large replies in forwarded runs", {kLargeReply, {{}, {{"publish", "news", "1"}}}}, 40},
+  };
+  for (Situation situation : situations) {
+    situation.link_bytes_per_ms = 300;
+    const Replies replies = play(situation);
+    BOOST_TEST(replies.errors == 0U, situation.name << ", " << replies.last_error);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(pacing_costs_few_round_trips_on_a_fast_link) {
+  constexpr int64_t kRoundTripMs = 60;
+  World world({.round_trip_ms = kRoundTripMs});
+  BOOST_TEST(world.send({kLargeArgument}, 20).took_ms < 3 * kRoundTripMs);
+  BOOST_TEST(world.send({kGet}, 20).took_ms < 3 * kRoundTripMs);
+  BOOST_TEST(world.send({kLargeReply}, 40, 20).took_ms < 11 * kRoundTripMs);
+}
 
 BOOST_AUTO_TEST_CASE(a_fault_costs_one_timeout_and_fails_only_the_requests_that_need_it) {
   std::ranges::for_each(kFaulty, check_at_each_node);

@@ -348,13 +348,20 @@ SimulatedLinks& SimulatedCluster::links_of(const SimulatedNode& node) {
   return node.process->links();
 }
 
-// Each Raft message travels alone.
+// Each Raft message travels alone. On a slow link, an ordered one also takes its time in the stream.
 void SimulatedCluster::send(const SimulatedNode& from, unsigned to, std::string_view messages) {
   add_to_trace(from, {to, hash64(messages)});
   std::string ordered;
   cluster::ShardMessage raft;
+  auto& stream = path(from.index, to).stream;
+  const auto slow_arrival = [&](std::string_view bytes) {
+    const Time start = std::max(arrival(0), stream.empty() ? 0 : stream.back().first);
+    return start + std::ssize(bytes) * kMillisecond / options_.link_bytes_per_ms;
+  };
   const auto send_raft = [&](bool is_batch_item, std::string_view bytes) {
-    raft_flights_.emplace(arrival(0.1), RaftFlight{from.index, to, raft.shard, is_batch_item, std::string(bytes)});
+    const bool is_slow = options_.link_bytes_per_ms != 0 && raft.message.ordered;
+    const Time at = is_slow ? stream.emplace_back(slow_arrival(bytes), "").first : arrival(0.1);
+    raft_flights_.emplace(at, RaftFlight{from.index, to, raft.shard, is_batch_item, std::string(bytes)});
   };
   for_each_message(messages, [&](SimulatedLinks::Words words, std::string_view bytes) {
     traffic_ = {traffic_.messages + 1, traffic_.bytes + static_cast<double>(bytes.size())};
@@ -369,14 +376,12 @@ void SimulatedCluster::send(const SimulatedNode& from, unsigned to, std::string_
         send_raft(true, rest.substr(0, rest.size() - in.remaining()));
       }
     } else if (options_.link_bytes_per_ms != 0) {
-      auto& stream = path(from.index, to).stream;
-      const Time start = std::max(arrival(0), stream.empty() ? 0 : stream.back().first);
-      stream.emplace_back(start + std::ssize(bytes) * kMillisecond / options_.link_bytes_per_ms, bytes);
+      stream.emplace_back(slow_arrival(bytes), bytes);
     } else {
       ordered += bytes;
     }
   });
-  if (!ordered.empty()) path(from.index, to).stream.emplace_back(arrival(options_.link_delays), std::move(ordered));
+  if (!ordered.empty()) stream.emplace_back(arrival(options_.link_delays), std::move(ordered));
 }
 
 void SimulatedCluster::deliver(const SimulatedNode& from, const SimulatedNode& to, std::string_view messages) {

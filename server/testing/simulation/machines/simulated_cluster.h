@@ -73,7 +73,7 @@ class SimulatedCluster {
     ProtocolVersion first_protocol = kNewestProtocol;
     bool slow_disks = false;        // SimulatedNode::sync_time may be set
     Time fixed_delay = 0;           // of every message between nodes; 0: the delays are random
-    int64_t link_bytes_per_ms = 0;  // for all but Raft's messages; 0: no limit
+    int64_t link_bytes_per_ms = 0;  // of each link's ordered lane; 0: no limit
     // If there are any, the nodes take only `shards` and `io_threads` from `settings`, and CONFIG SET works.
     std::vector<std::pair<std::string, std::string>> directives = {};
   };
