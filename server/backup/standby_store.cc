@@ -107,6 +107,7 @@ void StandbyStore::install_some() {
     changes.append(piece, 1);
     more = piece[0] == static_cast<char>(PieceType::kMoreChanges);
   }
+  evaluation_.keyspace().fetcher().fetch_now(plan_import(changes, evaluation_.keyspace()));
   import_changes(evaluation_.keep(changes), evaluation_.keyspace(), evaluation_.effects());
 }
 
