@@ -89,7 +89,7 @@ void add_source_options(CLI::App& command, std::vector<std::string>& addresses, 
       ->check(CLI::Range(0.001, 1e5));
   command.add_option("--load-percent", read.load_percent, "The share of a server thread that copying takes")
       ->check(CLI::Range(1, 100))
-      ->capture_default_str();
+      ->default_str(read.load_percent != 0 ? std::to_string(read.load_percent) : "3, rising to 25");
 }
 
 }  // namespace capstan::tools

@@ -168,8 +168,12 @@ Frame FeedClient::read_leader(ShardId shard, const FeedCursor& cursor, SlotRange
 
 void ReadOptions::pause_after(const Frame& frame) const {
   constexpr int64_t kLongestPauseUs = 500'000;  // changes pile up meanwhile
-  const int64_t pause_us = static_cast<int64_t>(frame.snapshot_us) * (100 - load_percent) / load_percent;
-  interruptible_sleep(std::chrono::microseconds(std::min(pause_us, kLongestPauseUs)));
+  // A short copy goes unnoticed at a small share. A long one must hurry, because all writes cost more until it ends.
+  const int64_t percent = load_percent != 0 ? load_percent : std::clamp<int64_t>(paused_us / 1'000'000, 3, 25);
+  const int64_t pause_us =
+      std::min(static_cast<int64_t>(frame.snapshot_us) * (100 - percent) / percent, kLongestPauseUs);
+  paused_us += pause_us;
+  interruptible_sleep(std::chrono::microseconds(pause_us));
 }
 
 Subscription::Subscription(FeedClient& source, std::string name, int64_t default_lease_ms, const ReadOptions& options)
