@@ -70,10 +70,11 @@ def cold(server, pages_per_wait=4):
     """The body's reads must come from the pool, and so many at a time."""
     cache_programs(server)
     evict(server)
-    first = count(server, "worker_disk_waits")
-    run_all(server, [local("EXISTS", f"absent:{n}") for n in range(20)])
-    if (noticed := count(server, "worker_disk_waits")) == first:
+    first = bytes_read(server)[0]
+    run_all(server, [local("EXISTS", n) for n in range(1, 200, 10)])  # so the server notices
+    if bytes_read(server)[0] == first:
         raise Skip("the file system keeps the data in memory")
+    noticed = count(server, "worker_disk_waits")
     before = [*bytes_read(server), faults(server)]
     yield
     total, by_worker, all_waits = (now - then for now, then in zip([*bytes_read(server), faults(server)], before))
@@ -108,6 +109,15 @@ def test_commands(context):
         with cold(server, pages_per_wait):
             assert is_right(run_all(server, commands)), commands[0]
         restart(server)
+
+
+def test_waits_for_undeclared_keys_are_counted(context):
+    server = cold_server(context)
+    with cold(server, 2):
+        run_all(server, [("MGET", *SOME[:500])])
+    before = count(server, "worker_disk_waits")
+    run_all(server, [("EVAL", "for n = 10000, 10500 do redis.call('GET', n) end", 0)])
+    assert count(server, "worker_disk_waits") > before + 100
 
 
 def large_values():
