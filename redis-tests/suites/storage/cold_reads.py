@@ -15,7 +15,7 @@ from testbed.resharding import split
 from suites.deployment.other_machines import start_on
 from suites.recovery.cluster_rebuild import lose_disk
 
-HEAVY = ["commands", "the_source_of_a_state_transfer"]
+HEAVY = ["commands", "whole_collections", "the_source_of_a_state_transfer"]
 
 QUIET = {"io-threads": "1", "shards": "1", "scrub-rate": "0"}
 KEYS = 20000
@@ -65,15 +65,19 @@ def cache_programs(server):
         pathlib.Path(path).read_bytes()
 
 
-@contextlib.contextmanager
-def cold(server, pages_per_wait=4):
-    """The body's reads must come from the pool, and so many at a time."""
+def make_cold(server):
     cache_programs(server)
     evict(server)
     first = bytes_read(server)[0]
     run_all(server, [local("EXISTS", n) for n in range(1, 200, 10)])  # so the server notices
     if bytes_read(server)[0] == first:
         raise Skip("the file system keeps the data in memory")
+
+
+@contextlib.contextmanager
+def cold(server, pages_per_wait=4):
+    """The body's reads must come from the pool, and so many at a time."""
+    make_cold(server)
     noticed = count(server, "worker_disk_waits")
     before = [*bytes_read(server), faults(server)]
     yield
@@ -108,6 +112,29 @@ def test_commands(context):
     ):
         with cold(server, pages_per_wait):
             assert is_right(run_all(server, commands)), commands[0]
+        restart(server)
+
+
+def test_whole_collections(context):
+    """Each has over 250 pages. The pool reads them for a reply, and otherwise the worker reads many at a time."""
+    items = ITEMS[:2000]
+    pairs = [word for n, item in enumerate(items) for word in (b"%d" % n, item)]
+    server = cold_server(context, [("HSET", "hash", *pairs), ("SADD", "set", *items), ("RPUSH", "list", *items),
+                                   *[("XADD", "stream", "*", "field", item) for item in items]])
+    for command, pages_per_wait, is_right in (
+        (("HGETALL", "hash"), 40, lambda reply: sorted(reply) == sorted(pairs)),
+        (("SMEMBERS", "set"), 40, lambda reply: sorted(reply) == sorted(items)),
+        (("XRANGE", "stream", "-", "+"), 40, lambda reply: [entry[1][1] for entry in reply] == items),
+        (("COPY", "hash", "copy"), 5, lambda reply: reply == 1),
+        (("DUMP", "set"), 5, lambda reply: all(item in reply for item in items[::100])),
+        (("LPOS", "list", items[-1]), 5, lambda reply: reply == len(items) - 1),
+    ):
+        make_cold(server)
+        read_before, waits_before = bytes_read(server)[0], count(server, "worker_disk_waits")
+        assert is_right(server.call(*command).plain()), command[0]
+        pages, waits = (bytes_read(server)[0] - read_before) // 4096, count(server, "worker_disk_waits") - waits_before
+        context.note(f"{command[0]}: {waits} waits for {pages} pages")
+        assert pages > 200 and waits * pages_per_wait < pages, (command[0], pages, waits)
         restart(server)
 
 
