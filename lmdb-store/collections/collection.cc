@@ -35,6 +35,12 @@ Page* Collection::Pages::load(const PageRef& ref, bool /*at_once*/) {
   return *page;
 }
 
+void Collection::Pages::prefetch(std::span<const uint64_t> numbers) {
+  std::vector<std::string> keys;
+  for (const uint64_t number : numbers) keys.push_back(page_row_key(generation_, number));
+  if (const auto view = store_.read()) (*view)->prefetch(Table::kElements, keys);
+}
+
 Collection::Collection(Store& store, ElementKind kind, uint64_t generation, size_t bucket)
     : kind_(kind),
       generation_(generation),

@@ -91,6 +91,7 @@ class Collection final : public Elements {
   }
   void set_most_bytes(uint64_t bytes) { pages_.set_most_bytes(bytes); }
   uint64_t dirty_bytes() const { return pages_.dirty_bytes(); }
+  size_t replaced_pages() const { return pages_.replaced_pages(); }
   bool dirty() const { return pages_.dirty(); }
   // Looks at so many pages, and frees those that are clean and were not used since it last came by.
   void evict(size_t pages);
@@ -110,6 +111,8 @@ class Collection final : public Elements {
    public:
     Pages(Store& store, uint64_t generation) : store_(store), generation_(generation) {}
     Page* load(const PageRef& ref, bool at_once) override;
+    bool is_cold() const override { return !store_.cache().is_warm(); }
+    void prefetch(std::span<const uint64_t> numbers) override;
 
    private:
     Store& store_;

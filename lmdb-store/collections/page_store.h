@@ -10,7 +10,9 @@
 // The shard's worker's, but for the pages of the job that is under way, which the flush thread reads (page.h).
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
+#include <span>
 #include <string>
 #include <vector>
 
@@ -67,6 +69,9 @@ class PageStore {
   // The page, now the caller's; nullptr: it would have to be read from the disk, and need not be at once. A page that
   // cannot be read or is damaged is the implementation's matter: it must not return then.
   virtual Page* load(const PageRef& ref, bool at_once) = 0;
+  // Whether load() may have to wait for the disk. If so, prefetch() reads these pages in parallel.
+  virtual bool is_cold() const { return false; }
+  virtual void prefetch(std::span<const uint64_t> /*numbers*/) {}
 
   // --- for sequences
   PageState state(const Page& page) const;
@@ -102,6 +107,8 @@ class PageStore {
   bool crowded() const { return memory_bytes_ > most_bytes_; }
   // What the next job will write.
   uint64_t dirty_bytes() const { return dirty_bytes_; }
+  // The dirty pages that take the place of stored ones, at most.
+  size_t replaced_pages() const { return std::min(listed_.pages.size(), listed_.obsolete.size()); }
   bool dirty() const { return !listed_.pages.empty() || !listed_.obsolete.empty(); }
 
  private:

@@ -232,6 +232,19 @@ void Sequence::leave_leaf(const Path& path) {
   parent->set_page(index, nullptr);
 }
 
+// The cursor is about to load this leaf. The more it has loaded, the more of the following ones are read with it.
+void Sequence::read_ahead(Cursor& cursor, const InnerPage& parent, size_t index, bool forward) {
+  const uint32_t window = std::min(8 * cursor.loaded_leaves_++, 32U);
+  if (cursor.prefetched_leaves_ > 0 && --cursor.prefetched_leaves_ > 0) return;
+  if (window == 0 || !store_.is_cold()) return;
+  std::vector<uint64_t> numbers;
+  for (; index < parent.count && numbers.size() < window; forward ? ++index : --index) {
+    if (parent.page(index) == nullptr) numbers.push_back(parent.child(index).number);
+  }
+  cursor.prefetched_leaves_ = static_cast<uint32_t>(numbers.size());
+  store_.prefetch(numbers);
+}
+
 // Up to where there is another child in that direction, and down again along its edge.
 [[gnu::noinline]] Sequence::Answer Sequence::enter_neighbour(Cursor& cursor, bool forward, Missing missing) {
   Path path = cursor.path_;
@@ -243,6 +256,7 @@ void Sequence::leave_leaf(const Path& path) {
     const auto [inner, index] = path.steps[level];
     const Target edge{{}, true, forward ? 0 : inner->child(index).elements - 1};
     const bool was_in_memory = inner->page(index) != nullptr;
+    if (!was_in_memory && level == 1) read_ahead(cursor, *inner, index, forward);
     Page* const page = child_page(*inner, index, edge, missing);
     if (page == nullptr) return Answer::kUnknown;
     const size_t edge_index = forward ? 0 : page->count - size_t{1};

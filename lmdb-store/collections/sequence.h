@@ -58,6 +58,8 @@ class Sequence {
     unsigned root_level_ = 0;
     size_t slot_ = 0;
     const Page* loaded_leaf_ = nullptr;  // the leaf, if moving there has read it from disk
+    uint32_t loaded_leaves_ = 0;
+    uint32_t prefetched_leaves_ = 0;  // that it has not reached yet
   };
 
   Sequence(PageStore& store, LeafForm form) : Sequence(store, form, Root()) {}
@@ -169,6 +171,7 @@ class Sequence {
   static uint64_t rank_of(const Path& path, unsigned root_level, size_t slot);
   void put_cursor(Cursor& cursor, const Path& path, size_t slot) const;
   Answer step(Cursor& cursor, bool forward, Missing missing);
+  void read_ahead(Cursor& cursor, const InnerPage& parent, size_t index, bool forward);
   Answer enter_neighbour(Cursor& cursor, bool forward, Missing missing);
   void leave_leaf(const Path& path);
   void want_below(InnerPage& page, uint64_t first, uint64_t last, Missing missing);

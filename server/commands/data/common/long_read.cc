@@ -14,9 +14,11 @@ struct LongRead final : CommandState {
   uint64_t done = 0;         // elements
 };
 
+bool has_begun_slices(const Call& call) { return dynamic_cast<LongRead*>(call.slicing_state()->get()) != nullptr; }
+
 // Returns nullptr while a writer waits for the key.
 LongRead* resume_long_read(Call& call, const KeyRef& key) {
-  if (*call.slicing_state() == nullptr) {
+  if (!has_begun_slices(call)) {
     auto read = std::make_unique<LongRead>();
     if (!read->source.lock(call.eval(), key)) return nullptr;
     *call.slicing_state() = std::move(read);
@@ -25,7 +27,7 @@ LongRead* resume_long_read(Call& call, const KeyRef& key) {
 }
 
 bool request_next_slice(Call& call, const KeyRef& key, const ElementRun& run, uint64_t done) {
-  if (done >= run.count || call.state == nullptr) return false;
+  if (done >= run.count || call.state == nullptr || !call.eval().rows().reads_ahead()) return false;
   const ElementRun slice = run.part(done, kSliceBudget);
   return call.eval().collections().read_ahead(key, slice.lowest_rank(), slice.count);
 }
@@ -49,7 +51,11 @@ void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
 Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void()> write_head,
                        absl::FunctionRef<void(const Element&)> write) {
   constexpr size_t kMaxReservedBytes = size_t{64} << 20;
-  if (call.slicing_state() == nullptr || (*call.slicing_state() == nullptr && run.count <= one_step_elements(call))) {
+  if (call.slicing_state() == nullptr || (!has_begun_slices(call) && run.count <= one_step_elements(call))) {
+    if (call.state != nullptr && *call.state == nullptr && request_next_slice(call, key, run, 0)) {
+      *call.state = std::make_unique<CommandState>();  // so that it fetches only once
+      return Outcome::kFetch;
+    }
     write_head();
     visit_run(call, key, run, write);
     return Outcome::kDone;
