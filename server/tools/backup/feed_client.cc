@@ -168,12 +168,17 @@ Frame FeedClient::read_leader(ShardId shard, const FeedCursor& cursor, SlotRange
 
 void ReadOptions::pause_after(const Frame& frame) const {
   constexpr int64_t kLongestPauseUs = 500'000;  // changes pile up meanwhile
+  constexpr int64_t kNewCopyAfterUs = 60'000'000;
+  if (frame.snapshot_us == 0) return;
+  const int64_t now_us = monotonic_ns() / 1000;
+  const auto used_us = static_cast<int64_t>(frame.snapshot_us);
+  if (copy_began_us == 0 || now_us - resumed_us > kNewCopyAfterUs) copy_began_us = resumed_us = now_us - used_us;
   // A short copy goes unnoticed at a small share. A long one must hurry, because all writes cost more until it ends.
-  const int64_t percent = load_percent != 0 ? load_percent : std::clamp<int64_t>(paused_us / 1'000'000, 3, 25);
-  const int64_t pause_us =
-      std::min(static_cast<int64_t>(frame.snapshot_us) * (100 - percent) / percent, kLongestPauseUs);
-  paused_us += pause_us;
-  interruptible_sleep(std::chrono::microseconds(pause_us));
+  const int64_t seconds = (now_us - copy_began_us) / 1'000'000;
+  const int64_t percent = load_percent != 0 ? load_percent : std::clamp<int64_t>(seconds, 3, 25);
+  // The time spent on the disk, the network and in this program counts as a pause.
+  resumed_us = std::clamp(resumed_us + used_us * 100 / percent, now_us, now_us + kLongestPauseUs);
+  interruptible_sleep(std::chrono::microseconds(resumed_us - now_us));
 }
 
 Subscription::Subscription(FeedClient& source, std::string name, int64_t default_lease_ms, const ReadOptions& options)

@@ -90,8 +90,9 @@ class FeedClient {
 struct ReadOptions {
   int buffer_mb = 1024;     // for all shards together
   double buffer_hours = 0;  // the lease; 0: the tool's default
-  int load_percent = 0;     // of one server thread, for snapshots; 0: it rises with paused_us
-  mutable int64_t paused_us = 0;
+  int load_percent = 0;     // of one server thread, for snapshots; 0: it rises during a copy
+  mutable int64_t copy_began_us = 0;
+  mutable int64_t resumed_us = 0;
 
   void pause_after(const Frame& frame) const;
 };
