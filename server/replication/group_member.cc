@@ -335,7 +335,7 @@ void GroupMember::end_turn(Time now) {
   replica_.end_turn(now);
   notice_leadership(now);
   // A follower fetches while the entries commit.
-  if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1, ColdRecords::kPostpone);
+  if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
   const bool refused = std::exchange(refuses_entries_, replica_.lag().is_full(options_.log_bytes / 4));
   if (refused && !refuses_entries_) group().gate_opened(now);
   join_writers();
@@ -351,9 +351,9 @@ void GroupMember::journal_advanced(Time now) {
   writers_.spread(leader(), rebuilds_.needed(now), now);
 }
 
-bool GroupMember::fetch_rows(Index first, ColdRecords cold) {
+bool GroupMember::fetch_rows(Index first) {
   const auto encoded = [this](Index index) { return group().log().entry(index).record; };
-  return fetcher_.prepare(services_.keyspace, {log_, first, group().log().last(), encoded}, cold);
+  return fetcher_.prepare(services_.keyspace, {log_, first, group().log().last(), encoded}, ColdRecords::kPostpone);
 }
 
 bool GroupMember::join_context(const Clock& context, ColdRecords cold) {
@@ -366,7 +366,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   // A leader that answers commands must apply each entry as it commits. It has read the rows of most, to evaluate them.
   const bool answers = led_term_ != 0 && (index > inherited_ || led_term_ == read_only_term_);
   const ColdRecords cold = answers ? ColdRecords::kBlock : ColdRecords::kPostpone;
-  if (!answers && !fetch_rows(index, cold)) return false;
+  if (!answers && !fetch_rows(index)) return false;
   if (index > prefetched_) prefetched_ = prefetch_entries(group(), index, services_.keyspace);
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");

@@ -264,7 +264,7 @@ class GroupMember {
   std::vector<std::string> others() const;
   bool is_replaying() const { return replica_.lag().entries_to_replay() > 0; }
   bool is_warming_up() const;
-  bool fetch_rows(consensus::Index first, ColdRecords cold);
+  bool fetch_rows(consensus::Index first);
   bool join_context(const Clock& context, ColdRecords cold);
   bool apply(consensus::Index index, const consensus::Entry& entry);
   Record last_head() const;

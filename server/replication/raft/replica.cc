@@ -172,7 +172,7 @@ void Replica::end_turn(Time now) {
 
 // A replay goes in slices. Between them the node answers probes, and flushes save its progress.
 void Replica::apply_up_to(Index commit) {
-  constexpr Index kReplaySlice = 65536;
+  constexpr Index kReplaySlice = 8192;
   const Index end = lag_.entries_to_replay() > kReplaySlice ? applied_ + kReplaySlice : commit;
   while (applied_ < end && !group_.rebuilding() && services_.apply(applied_ + 1, group_.log().entry(applied_ + 1)))
     ++applied_;
