@@ -18,6 +18,7 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
+from random import Random
 from typing import NamedTuple
 
 import servers
@@ -34,11 +35,13 @@ class Size(NamedTuple):
     steps: str
 
 
-SIZES = {"fits": Size(2048, 1_100_000, 1_100_000, 5000, "steady,crash,reboot"),
-         "exceeds": Size(1024, 5_000_000, 300_000, 2000, "steady,crash,misses,insert,compact,scan,backup")}
+SIZES = {"fits": Size(2048, 1_100_000, 1_100_000, 5000, "steady,crash,reboot,writes,heavy,stop"),
+         "exceeds": Size(1024, 5_000_000, 300_000, 2000,
+                         "steady,crash,misses,insert,tidy,scan,backup,restore,load,rdb")}
 PORTS = {"n1": 7001, "n2": 7002, "n3": 7003}  # the same in every run, because a kept directory has the cluster map
 VALUES = ("--value-size", 500, "--compressible", 50)
-INFO_COUNTERS = ("lmdb_flushes", "worker_disk_waits")
+BYTES_PER_SET = 516
+INFO_COUNTERS = ("lmdb_flushes", "lmdb_merges", "worker_disk_waits")
 COUNTERS = ("reads", "MiB read", "writes", "MiB written", "syncs", *INFO_COUNTERS)
 
 
@@ -134,6 +137,17 @@ class Bench:
         for node in self.nodes:
             node.baseline = node.counters()
 
+    def start_empty(self) -> None:
+        for node in self.nodes:
+            node.machine.kill()
+            shutil.rmtree(node.directory)
+        self.reboot(self.nodes)
+        self.begin_measuring()
+
+    def amplification(self, sets: float) -> str:
+        written = max(node.counted()["MiB written"] for node in self.nodes) << 20
+        return f"{written / (sets * BYTES_PER_SET):.1f} bytes written for each byte of the clients"
+
     def warm_up(self) -> None:
         with self.unthrottled():
             for node in self.nodes:
@@ -182,6 +196,40 @@ def reboot(bench: Bench) -> str:
     return f"{leader.label} answers after {seconds:.1f} s"
 
 
+def set_uniform_keys(bench: Bench, rate: int, seconds: float) -> str:
+    with bench.load("--workload", "set", "--keys", bench.size.keys, "--seconds", seconds, "--rate", rate,
+                    nodes=[bench.leader()]):
+        pass
+    return bench.amplification(bench.loads[-1]["per_second"] * seconds)
+
+
+def writes(bench: Bench) -> str:
+    """only SETs of uniform keys at the leader, at the steady rate, for four times as long"""
+    return set_uniform_keys(bench, bench.size.rate, 4 * bench.seconds)
+
+
+def heavy(bench: Bench) -> str:
+    """the same at three times the rate, for half that time"""
+    return set_uniform_keys(bench, 3 * bench.size.rate, 2 * bench.seconds)
+
+
+def stop(bench: Bench) -> str:
+    """after SETs of uniform keys, the leader stops cleanly and starts again"""
+    set_uniform_keys(bench, bench.size.rate, bench.seconds)
+    bench.begin_measuring()
+    leader, began = bench.leader(), time.monotonic()
+    leader.stop()
+    seconds = time.monotonic() - began
+    return f"{leader.label} stops in {seconds:.1f} s, and answers {bench.reboot([leader]):.1f} s after its start"
+
+
+def load(bench: Bench) -> str:
+    """loads all keys into an empty cluster, as fast as it takes them"""
+    bench.start_empty()
+    bench.loads.append(servers.generate(bench.leader(), *VALUES, "--keys", bench.size.keys, "--pipeline", 16, "--load"))
+    return bench.amplification(bench.size.keys)
+
+
 def insert(bench: Bench) -> str:
     """only SETs of new keys, at the steady rate; the reads include those of any flush or scrub"""
     keys = max(1, round(bench.size.rate * bench.seconds))
@@ -206,12 +254,13 @@ def misses(bench: Bench) -> str:
     return f"{keys:,} look-ups"
 
 
-def compact(bench: Bench) -> str:
-    """puts the files in order for the later steps, on unthrottled disks"""
-    with bench.unthrottled():
-        for node in bench.nodes:
-            node.command("CAPSTAN", "COMPACT")
-    return ""
+def tidy(bench: Bench) -> str:
+    """the steady load, until each node has put its aged file in order by itself"""
+    began = time.monotonic()
+    with bench.load():
+        wait_for(lambda: all(node.info("lmdb_compactions") != "0" or node.info("lmdb_merges") != "0"
+                             for node in bench.nodes), "the files are rewritten", 3600, 1)
+    return f"{time.monotonic() - began:.0f} s"
 
 
 def scan(bench: Bench) -> str:
@@ -231,17 +280,43 @@ def scan(bench: Bench) -> str:
 
 def backup(bench: Bench) -> str:
     """a whole backup with default options to the host's disk, beside the steady load"""
+    shutil.rmtree(servers.SCRATCH / "backup", ignore_errors=True)
     with bench.load():
         began = time.monotonic()
         taken = json.loads(servers.run([servers.BIN / "capstan-admin", "--json", "backup", "--to",
                                         servers.SCRATCH / "backup", "--from", f"127.0.0.1:{bench.leader().port}"]))
         seconds = time.monotonic() - began
-    shutil.rmtree(servers.SCRATCH / "backup")
     return f"{taken['keys']:,} keys and {taken['bytes'] >> 20:,} MiB in {seconds:.1f} s"
 
 
+def load_with_tool(bench: Bench, *arguments: object) -> str:
+    bench.start_empty()
+    began = time.monotonic()
+    servers.run([servers.BIN / "capstan-admin", *arguments])
+    keys = bench.leader().command("DBSIZE")
+    return f"{keys:,} keys at {keys / (time.monotonic() - began):,.0f} a second; {bench.amplification(keys)}"
+
+
+def restore(bench: Bench) -> str:
+    """restores what the step `backup` has saved into an empty cluster"""
+    return load_with_tool(bench, "restore", "--from", servers.SCRATCH / "backup", "--to", f"127.0.0.1:{PORTS['n1']}")
+
+
+def rdb(bench: Bench) -> str:
+    """imports an RDB file into an empty cluster; as in one from Redis, the keys are not sorted by slot"""
+    path, random = servers.SCRATCH / "dump.rdb", Random(1)
+    with path.open("wb") as file:
+        file.write(b"REDIS0009\xfe\0")
+        file.writelines(b"\0\x10key:%012d\x41\xf4%b" % (n, random.randbytes(250).ljust(500))
+                        for n in range(bench.size.keys))
+        file.write(b"\xff" + bytes(8))
+    return load_with_tool(bench, "-p", PORTS["n1"], "import", path)
+
+
 STEPS: dict[str, Callable[[Bench], str]] = {
-    step.__name__: step for step in (steady, crash, reboot, misses, insert, compact, scan, backup)}
+    step.__name__: step
+    for step in (steady, crash, reboot, writes, heavy, stop, misses, insert, tidy, scan, backup, restore, load, rdb)}
+EMPTY_STEPS = {restore, load, rdb}  # they discard the data
 
 
 def fill(bench: Bench, kept: Path) -> None:
@@ -280,7 +355,9 @@ def measure(host: Host, name: str, options: argparse.Namespace, show: Callable[[
             stack.callback(node.check_memory)
         bench = Bench(nodes, size, options.seconds)
         with bench.unthrottled():
-            if kept.exists():
+            if STEPS[size.steps.split(",")[0]] in EMPTY_STEPS:
+                pass
+            elif kept.exists():
                 for node in nodes:
                     run("cp", "-r", kept / node.label, node.directory)
             else:
@@ -292,7 +369,8 @@ def measure(host: Host, name: str, options: argparse.Namespace, show: Callable[[
         show(f"| step | result | per second | p99 ms | errors | {' | '.join(COUNTERS)} |")
         show("|---|---|" + "---:|" * (3 + len(COUNTERS)))
         for step in size.steps.split(","):
-            bench.warm_up()
+            if STEPS[step] not in EMPTY_STEPS:
+                bench.warm_up()
             bench.begin_measuring()
             show(f"| {' | '.join([step, STEPS[step](bench), *bench.cells()])} |")
             for node in nodes:
