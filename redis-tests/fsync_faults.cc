@@ -46,8 +46,8 @@ std::string path_of(int descriptor) {
 
 bool is_lmdb(int descriptor) { return path_of(descriptor).ends_with("/data.mdb"); }
 
-// Returns the error that the rule has for this event, or 0.
-int follow_rule(const std::string& rule_path, const std::string& event, off_t offset, size_t size) {
+// Holds or delays the event as the rule says. Returns the error that the rule has for it, or 0.
+int wait_by_rule(const std::string& rule_path, const std::string& event, off_t offset, size_t size) {
   std::ofstream(rule_path + ".log", std::ios::app) << event << ' ' << offset << ' ' << size << '\n';
   for (;; usleep(1000)) {
     std::string action, pattern;
@@ -64,12 +64,12 @@ long under_rule(const char* name, auto file, auto call, off_t offset = 0, size_t
   const char* const rule_path = std::getenv("DISK_FOLLOWS_RULE");
   if (rule_path == nullptr) return call();
   const std::string event = std::string(name) + ' ' + path_of(file);
-  if (const int error = follow_rule(rule_path, "before " + event, offset, size)) {
+  if (const int error = wait_by_rule(rule_path, "before " + event, offset, size)) {
     errno = error;
     return -1;
   }
   const long result = call();
-  if (result >= 0) follow_rule(rule_path, "after " + event, offset, size);
+  if (result >= 0) wait_by_rule(rule_path, "after " + event, offset, size);
   return result;
 }
 

@@ -77,9 +77,9 @@ bool LmdbCursor::find(std::string_view key) {
 
 bool LmdbCursor::seek(std::string_view key) {
   constexpr std::string_view kLowestKey("\0", 1);
-  if (!transaction_.writes) {
+  if (!transaction_.writes || table_ != Table::kKeys) {
     transaction_.loader.restart_walk();
-  } else if (table_ == Table::kKeys) {
+  } else {
     // A batch that erases a range has to seek again after each change.
     transaction_.loader.walk_to_key(transaction_.table_record(table_), key);
   }

@@ -1,5 +1,6 @@
 #include "lmdb-store/backend/lmdb_environment.h"
 
+#include <sys/mman.h>
 #include <sys/stat.h>
 #include <unistd.h>
 
@@ -107,7 +108,7 @@ Result<std::unique_ptr<LmdbEnvironment>> LmdbEnvironment::open(std::string direc
   }
   if (Result<> opened = environment->open_environment(options.min_map_bytes); !opened) return opened.error();
   if (Result<> checked = environment->check_file(); !checked) return checked.error();
-  if (!options.read_only) {
+  if (!options.read_only && options.syncs) {
     // So that a new environment survives a power loss.
     if (Result<> synced = files.sync_directory(path); !synced) return synced.error();
     if (Result<> synced = files.sync_directory(path + "/.."); !synced) return synced.error();
@@ -124,6 +125,7 @@ Result<> LmdbEnvironment::open_environment(uint64_t map_bytes) {
   // The kernel's read-ahead would load unrelated pages. PageLoader reads ahead along the tree instead.
   unsigned flags = MDB_NOTLS | MDB_NORDAHEAD;
   if (options_.read_only) flags |= MDB_RDONLY;
+  if (!options_.syncs) flags |= MDB_NOSYNC;
   int code = mdb_env_set_mapsize(env_, map_bytes);
   if (code == MDB_SUCCESS) code = mdb_env_set_maxreaders(env_, options_.max_readers);
   if (code == MDB_SUCCESS) code = mdb_env_set_maxdbs(env_, kTables);
@@ -263,16 +265,26 @@ void LmdbEnvironment::close_environment() {
 }
 
 // The lock file is replaced too: a reader in another process would keep the old file's transaction number in it.
-Result<> LmdbEnvironment::move_files_from(const std::string& replacement) {
+// This process's readers use the old file until the new one is durable, so they wait for no sync.
+Result<> LmdbEnvironment::replace_files(const std::string& replacement) {
   FileSystem& files = posix_file_system();
   if (Result<> moved = files.rename(replacement + kDataFile, data_path()); !moved) return moved;
   Result<> done = files.rename(replacement + kLockFile, directory_ + kLockFile);
   if (done) done = files.sync_directory(directory_);
   if (!done) stop_for_storage_failure(done.error().message);
+  (void)reopen(0);  // it stops the process unless the file is open again
   return {};
 }
 
-Result<> LmdbEnvironment::reopen(uint64_t map_bytes, const std::string& replacement) {
+// Unmapping many pages takes long. This does it in pieces while the readers go on; the page cache keeps the pages.
+void LmdbEnvironment::unmap_pages() {
+  constexpr size_t kPieceBytes = 4 << 20;
+  for (size_t offset = 0; offset + kPieceBytes <= std::min<size_t>(size_bytes(), map_.size()); offset += kPieceBytes)
+    ::madvise(const_cast<char*>(map_.data()) + offset, kPieceBytes, MADV_DONTNEED);
+}
+
+Result<> LmdbEnvironment::reopen(uint64_t map_bytes) {
+  if (!options_.read_only) unmap_pages();
   std::unique_lock lock(mutex_);
   const auto no_view = [this] { return views_ == 0; };
   if (!views_end_.wait_for(lock, kPatience, no_view)) {
@@ -280,13 +292,12 @@ Result<> LmdbEnvironment::reopen(uint64_t map_bytes, const std::string& replacem
     views_end_.wait(lock, no_view);
   }
   close_environment();
-  const Result<> moved = replacement.empty() ? Result<>() : move_files_from(replacement);
   Result<> opened = open_environment(std::max(map_bytes, map_bytes_));
   // With the old map if there is no address space for a larger one, so that reads go on.
   if (!opened && !open_environment(map_bytes_) && !options_.read_only) stop_for_storage_failure(opened.error().message);
   gate_closed_ = false;
   gate_opens_.notify_all();
-  return replacement.empty() ? opened : moved;
+  return opened;
 }
 
 Result<MDB_txn*> LmdbEnvironment::begin_read() {
@@ -424,6 +435,17 @@ Result<LmdbEnvironment::Statistics> LmdbEnvironment::statistics() {
   result.used_bytes = pages * result.page_bytes;
   end_read(*txn, true);
   return result;
+}
+
+Result<uint64_t> LmdbEnvironment::estimate_misplaced_pages() {
+  const Result<MDB_txn*> txn = begin_read();
+  if (!txn) return txn.error();
+  const LmdbTransaction transaction{*txn, *this, false, page_loader()};
+  uint64_t pages = 0;
+  for (const Table table : {Table::kKeys, Table::kElements})
+    pages += transaction.loader.estimate_misplaced_pages(transaction.table_record(table));
+  end_read(*txn, true);
+  return pages;
 }
 
 void LmdbEnvironment::set_retained_pages(uint64_t pages) {

@@ -47,6 +47,8 @@ struct TableVisitor {
   absl::FunctionRef<bool(std::string_view key, std::string_view value)> entry;
   // Damage between the entries before and after. If it is one entry, `key` is its unverified key; else it is empty.
   absl::FunctionRef<void(std::string_view key)> damage;
+  // `entry` gets the values as they are stored: behind their checksums, and perhaps compressed.
+  bool wants_stored = false;
 };
 
 class WalkableView : public ReadView {
@@ -65,6 +67,7 @@ class LmdbEnvironment final : public Store {
     unsigned max_readers = 254;  // views open at one time, those of other processes included
     bool read_only = false;      // an environment that exists; write() is a CHECK
     bool checksums = true;       // false: a new environment gets format 2 instead of 3
+    bool syncs = true;           // false: the owner syncs the file before anything depends on it
   };
   struct TableStatistics {
     uint64_t entries = 0;
@@ -114,6 +117,8 @@ class LmdbEnvironment final : public Store {
   Result<> preload(const std::atomic<bool>& cancelled);
 
   Result<Statistics> statistics();
+  // Estimates how often a walk of all tables has to jump back in the file. It reads about a hundred pages.
+  Result<uint64_t> estimate_misplaced_pages();
   // Frees what LMDB keeps of past batches. Waits for the open views to end; from the thread that writes, not while a
   // batch lives (CHECK).
   Result<> release_memory();
@@ -135,9 +140,10 @@ class LmdbEnvironment final : public Store {
   PageLoader page_loader() const;
   void close_environment();
   // Closes and opens again, with a map of at least `map_bytes`, at a moment without views.
-  // replacement: a directory whose files take the place of this one's meanwhile.
-  Result<> reopen(uint64_t map_bytes, const std::string& replacement = {});
-  Result<> move_files_from(const std::string& replacement);
+  Result<> reopen(uint64_t map_bytes);
+  // Takes over the files of that directory. Needs the write lock.
+  Result<> replace_files(const std::string& replacement);
+  void unmap_pages();
   // Runs an LMDB call that writes to the lock file's mapping.
   void with_lock_file(absl::FunctionRef<void()> call) const;
   Result<> make_room(uint64_t expected_bytes);

@@ -151,8 +151,8 @@ void TableWalk::visit_entry(std::string_view page, size_t index) {
   if (file_.checksums) {
     const EntryChecksum checksum(table_, node->key, value.size());
     if (!checksum.matches(value)) return visitor_.damage(node->key);
-    const bool compressed = checksum.is_compressed(value);
-    value.remove_prefix(EntryChecksum::kBytes);
+    const bool compressed = checksum.is_compressed(value) && !visitor_.wants_stored;
+    if (!visitor_.wants_stored) value.remove_prefix(EntryChecksum::kBytes);
     if (compressed && !decompress_entry(value, decompressed_)) return visitor_.damage(node->key);
     if (compressed) value = decompressed_;
   }

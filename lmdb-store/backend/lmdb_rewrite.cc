@@ -7,7 +7,6 @@
 #include <utility>
 
 #include "lmdb-store/backend/chunk_checksum.h"
-#include "lmdb-store/io/file.h"
 
 namespace capstan::lmdb_store {
 namespace {
@@ -17,8 +16,8 @@ constexpr uint64_t kRewriteSliceBytes = 4 << 20;
 
 }  // namespace
 
-Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums) {
-  std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source));
+Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums, PacedWork pace) {
+  std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source, std::move(pace)));
   const Result<LmdbEnvironment::Statistics> statistics = source.statistics();
   if (!statistics) return statistics.error();
   constexpr uint64_t kEmptyFileBytes = 128 << 10;
@@ -29,9 +28,12 @@ Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source,
                                        " MiB of free disk space"};
   }
   remove_leftovers(source.directory_);
-  auto target = LmdbEnvironment::open(source.directory_ + kRewriteDirectory, {.checksums = checksums});
+  auto target = LmdbEnvironment::open(source.directory_ + kRewriteDirectory, {.checksums = checksums, .syncs = false});
   if (!target) return target.error();
   rewrite->target_ = std::move(*target);
+  auto file = posix_file_system().open(rewrite->target_->data_path(), FileSystem::Open::kExisting);
+  if (!file) return file.error();
+  rewrite->target_file_ = std::move(*file);
   return rewrite;
 }
 
@@ -46,9 +48,12 @@ void LmdbRewrite::remove_leftovers(const std::string& source_directory) {
   ::rmdir(directory.c_str());
 }
 
+bool LmdbRewrite::is_written_by_target(Table table, std::string_view key) {
+  return table == Table::kMeta && (key == kFormatKey || key.starts_with(kChunkChecksumPrefix));
+}
+
 bool LmdbRewrite::set(Table table, std::string_view key, std::optional<std::string_view> value) {
-  const bool written_by_target = table == Table::kMeta && (key == kFormatKey || key.starts_with(kChunkChecksumPrefix));
-  if (!result_ || written_by_target) return result_.ok();
+  if (!result_ || is_written_by_target(table, key)) return result_.ok();
   changes_.push_back({table, std::string(key), std::optional<std::string>(value)});
   change_bytes_ += sizeof(Change) + key.size() + (value ? value->size() : 0);
   return change_bytes_ < 2 * kRewriteSliceBytes || commit().ok();
@@ -60,12 +65,31 @@ Result<> LmdbRewrite::commit() {
   for (int attempt = 0; attempt < 8 && !result_ && target_->needs_growth(); ++attempt) result_ = write_changes();
   changes_.clear();
   change_bytes_ = 0;
+  if (result_) result_ = write_back();
   return result_;
 }
 
+Result<std::unique_ptr<WriteBatch>> LmdbRewrite::begin_batch(uint64_t expected_bytes) {
+  target_->allow_format(source_.allowed_format_);  // that can change during a rewrite
+  return target_->write(expected_bytes);
+}
+
+Result<> LmdbRewrite::write_back() {
+  constexpr uint64_t kPieceBytes = 512 << 10;
+  static std::mutex one_piece;  // for all shards, because the journal's syncs wait behind the pieces
+  for (const uint64_t end = target_->size_bytes(); written_back_ < end;) {
+    const uint64_t bytes = std::min(kPieceBytes, end - written_back_);
+    pace_.spend(bytes / kBytesPerRequest + 1);
+    const std::lock_guard lock(one_piece);
+    if (pace_.is_cancelled()) return Error{ErrorCode::kInvalid, "the rewrite was interrupted"};
+    // From the start, to include the earlier pages that LMDB has reused.
+    if (Result<> done = target_file_->write_back(0, written_back_ += bytes); !done) return done;
+  }
+  return {};
+}
+
 Result<> LmdbRewrite::write_changes() try {
-  target_->allow_format(source_.allowed_format_);  // that can change during a compaction
-  const auto batch = target_->write(change_bytes_);
+  const auto batch = begin_batch(change_bytes_);
   if (!batch) return batch.error();
   for (const auto& [table, key, value] : changes_) {
     if (Result<> done = value ? (*batch)->put(table, key, *value) : (*batch)->erase(table, key); !done) return done;
@@ -75,24 +99,31 @@ Result<> LmdbRewrite::write_changes() try {
   return damage.error();
 }
 
-Result<> LmdbRewrite::install() {
+Result<> LmdbRewrite::install(Damage damage) {
   if (Result<> done = commit(); !done) return done;
   const std::lock_guard lock(source_.write_mutex_);
   if (source_.commits_ != source_commits_) return Error{ErrorCode::kExists, source_.data_path() + " has changed"};
-  if (Result<> done = replace_source(); !done) return done;
+  if (Result<> done = replace_source(); !done || damage == Damage::kKeep) return done;
   source_.clear_damage();
   ::unlink((source_.directory_ + kDamageMarker).c_str());
   return {};
 }
 
 Result<> LmdbRewrite::replace_source() {
+  // With one more transaction, both header pages lead to all entries. Between the two renames, the old lock file
+  // decides which of them another process reads.
+  std::string format;
+  Encoder(format).u32(target_->format());
+  changes_.push_back({Table::kMeta, std::string(kFormatKey), format});
+  if (Result<> done = commit(); !done) return done;
+  if (Result<> synced = target_file_->datasync(); !synced) return synced;
   target_.reset();
   // Freeing a large file takes a while. This descriptor postpones that until readers can go on.
   const auto old_file = posix_file_system().open(source_.data_path(), FileSystem::Open::kExisting);
-  return source_.reopen(0, source_.directory_ + kRewriteDirectory);
+  return source_.replace_files(source_.directory_ + kRewriteDirectory);
 }
 
-// Brings the part that was copied up to date, and extends it.
+// Buffers the changes to the part that was copied, and the next entries.
 Result<> LmdbRewrite::copy_slice() try {
   const auto view = source_.read_walkable();
   if (!view) return view.error();
@@ -100,11 +131,12 @@ Result<> LmdbRewrite::copy_slice() try {
     const auto index = static_cast<unsigned>(table);
     if (index < table_ || (index == table_ && key < next_key_)) set(table, key, (*view)->get(table, key));
   }
+  const uint64_t burst = pace_.burst();
   uint64_t bytes = 0;
   const auto copy = [&](std::string_view key, std::string_view value) {
     next_key_.assign(key).push_back('\0');
     bytes += sizeof(Change) + key.size() + value.size();
-    return set(static_cast<Table>(table_), key, value) && bytes < kRewriteSliceBytes;
+    return set(static_cast<Table>(table_), key, value) && bytes < kRewriteSliceBytes && (*view)->disk_cost() < burst;
   };
   const auto damage = [this](std::string_view) { source_.fail_damaged(source_.data_path() + " is damaged"); };
   for (; table_ < kTables; ++table_, next_key_.clear()) {
@@ -112,25 +144,31 @@ Result<> LmdbRewrite::copy_slice() try {
     (*view)->get(static_cast<Table>(table_), next_key_);
     if (!(*view)->walk(static_cast<Table>(table_), next_key_, {copy, damage})) break;
   }
-  return commit();
+  read_cost_ = (*view)->disk_cost();
+  return result_;
 } catch (const DamagedData& damage) {
   return damage.error();
 }
 
 Result<> LmdbRewrite::compact(LmdbEnvironment& source, bool checksums, const std::atomic<bool>& cancelled) {
-  const auto begun = begin(source, checksums);
+  std::unique_lock lock(source.write_mutex_, std::defer_lock);
+  // A flush may be waiting for the lock.
+  const PacedWork pace{.is_urgent = [&] { return lock.owns_lock(); }, .is_cancelled = [&] { return cancelled.load(); }};
+  const auto begun = begin(source, checksums, pace);
   if (!begun) return begun.error();
   LmdbRewrite& rewrite = **begun;
-  std::unique_lock lock(source.write_mutex_);
+  lock.lock();
   source.changed_keys_.emplace();
   Result<> done = rewrite.copy_slice();
   while (done && rewrite.table_ < kTables) {
     lock.unlock();
-    std::this_thread::sleep_for(std::chrono::milliseconds(5));  // lets a waiting batch in
+    if (!pace.spend(rewrite.read_cost_)) std::this_thread::sleep_for(std::chrono::milliseconds(1));  // lets a batch in
+    if (rewrite.change_bytes_ >= kRewriteSliceBytes / 2) done = rewrite.commit();
     lock.lock();
-    done = cancelled ? Error{ErrorCode::kInvalid, "the compaction was interrupted"} : rewrite.copy_slice();
+    if (done) done = cancelled ? Error{ErrorCode::kInvalid, "the compaction was interrupted"} : rewrite.copy_slice();
   }
   source.changed_keys_.reset();
+  if (done) done = rewrite.commit();
   return done ? rewrite.replace_source() : done;
 }
 

@@ -1,5 +1,5 @@
 // Builds a new data file for an environment in <directory>/rewrite/, and then renames it over the old one. A crash
-// leaves one of the two files whole. Compaction, the migration from format 2 and salvage all work this way.
+// leaves one of the two files whole. Merges, compaction, the migration from format 2 and salvage all work this way.
 #pragma once
 
 #include <atomic>
@@ -9,6 +9,8 @@
 #include <vector>
 
 #include "lmdb-store/backend/lmdb_environment.h"
+#include "lmdb-store/io/file.h"
+#include "lmdb-store/io/paced_work.h"
 
 namespace capstan::lmdb_store {
 
@@ -16,7 +18,8 @@ namespace capstan::lmdb_store {
 class LmdbRewrite {
  public:
   // kFull: the disk has no room for a copy of the entries in use.
-  static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, bool checksums = true);
+  static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, bool checksums = true,
+                                                    PacedWork pace = PacedWork::urgent());
   // Removes the new file unless it was installed.
   ~LmdbRewrite();
 
@@ -26,13 +29,22 @@ class LmdbRewrite {
   // Removes what a crash has left of a rewrite.
   static void remove_leftovers(const std::string& source_directory);
 
+  // The new file derives these entries itself.
+  static bool is_written_by_target(Table table, std::string_view key);
+
   // Buffers a change of the new file; nullopt erases. Returns false once a write has failed: commit() has the error.
   bool set(Table table, std::string_view key, std::optional<std::string_view> value);
   // Writes the buffered changes.
   Result<> commit();
   Store& target() { return *target_; }
-  // Replaces the source's file, and clears its damage. Fails if the source has changed since begin().
-  Result<> install();
+  // For changes that need no buffer. Call write_back() after the batch's commit.
+  Result<std::unique_ptr<WriteBatch>> begin_batch(uint64_t expected_bytes);
+  // Hands the committed pages to the disk, at the pace. They are not durable until install().
+  Result<> write_back();
+  // What becomes of a report that the source is damaged.
+  enum class Damage : bool { kKeep, kClear };
+  // Replaces the source's file. Fails if the source has changed since begin().
+  Result<> install(Damage damage = Damage::kClear);
 
  private:
   struct Change {
@@ -41,7 +53,8 @@ class LmdbRewrite {
     std::optional<std::string> value;
   };
 
-  explicit LmdbRewrite(LmdbEnvironment& source) : source_(source), source_commits_(source.commits_) {}
+  LmdbRewrite(LmdbEnvironment& source, PacedWork pace)
+      : source_(source), source_commits_(source.commits_), pace_(std::move(pace)) {}
   Result<> write_changes();
   // These two need the source's write lock.
   Result<> copy_slice();
@@ -49,7 +62,11 @@ class LmdbRewrite {
 
   LmdbEnvironment& source_;
   const uint64_t source_commits_;
+  const PacedWork pace_;
   std::unique_ptr<LmdbEnvironment> target_;
+  std::unique_ptr<File> target_file_;  // open from the start, so that it learns of every failed write
+  uint64_t written_back_ = 0;          // an offset in it
+  uint64_t read_cost_ = 0;             // of the last slice
   std::vector<Change> changes_;
   uint64_t change_bytes_ = 0;
   Result<> result_;

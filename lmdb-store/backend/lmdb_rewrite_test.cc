@@ -94,6 +94,21 @@ BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(scattered_changes_misplace_pages_and_a_compaction_orders_them) {
+  for (const size_t value_bytes : {1500, 3000}) {
+    TemporaryDirectory directory;
+    const auto environment = open_environment(directory.path);
+    Entries entries = numbered_entries(3000, value_bytes);
+    put_all(*environment, Table::kKeys, entries);
+    std::erase_if(entries, [](const auto& entry) { return entry.first.back() != '0'; });
+    put_all(*environment, Table::kKeys, entries);
+    const uint64_t misplaced = environment->estimate_misplaced_pages().value();
+    BOOST_TEST((misplaced > 250 && misplaced < 350), misplaced);
+    BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+    BOOST_TEST(environment->estimate_misplaced_pages().value() < 30U);
+  }
+}
+
 // Keys, values and headers of a leaf and of the branch above it. Whatever a look-up refuses, a walk must report.
 BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_page_gives_a_wrong_answer) {
   TemporaryDirectory directory;

@@ -7,6 +7,7 @@
 #include "lmdb-store/backend/lmdb_pages.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/file.h"
+#include "lmdb-store/io/paced_work.h"
 #include "lmdb-store/io/sync_timer.h"
 
 namespace capstan::lmdb_store {
@@ -48,6 +49,14 @@ void prefetch_keys(LmdbTransaction& transaction, Table table, std::span<const st
 
 }  // namespace
 
+std::string_view decode_stored(Store& store, Table table, std::string_view key, std::string_view stored,
+                               std::string& buffer) {
+  const std::string_view bytes = stored.substr(EntryChecksum::kBytes);
+  if (!EntryChecksum(table, key, stored.size()).is_compressed(stored)) return bytes;
+  if (!decompress_entry(bytes, buffer)) store.fail_damaged("a compressed entry in LMDB is malformed");
+  return buffer;
+}
+
 LmdbView::LmdbView(LmdbEnvironment& environment, MDB_txn* txn)
     : environment_(environment), transaction_{txn, environment, false, environment.page_loader()} {}
 
@@ -88,12 +97,15 @@ bool LmdbView::names_missing_chunk(Table table, std::string_view key) try {
 }
 
 bool LmdbView::walk(Table table, std::string_view from, const TableVisitor& visitor) {
+  std::string buffer;
   const auto entry = [&](std::string_view key, std::string_view value) {
-    if (!is_outdated(table, key, value) && !names_missing_chunk(table, key)) return visitor.entry(key, value);
+    const bool decodes = visitor.wants_stored && is_chunk(table, key);
+    const std::string_view plain = decodes ? decode_stored(environment_, table, key, value, buffer) : value;
+    if (!is_outdated(table, key, plain) && !names_missing_chunk(table, key)) return visitor.entry(key, value);
     visitor.damage(key);
     return true;
   };
-  return TableWalk(environment_.file(), transaction_.loader, table, from, {entry, visitor.damage})
+  return TableWalk(environment_.file(), transaction_.loader, table, from, {entry, visitor.damage, visitor.wants_stored})
       .run(transaction_.table_record(table));
 }
 
@@ -167,6 +179,7 @@ Result<char*> LmdbBatch::reserve(Table table, std::string_view key, size_t size)
   if (append) position.bound = key;
   if (const size_t half_page = environment_.page_bytes_ / 2; size > half_page - kInlineMargin) {
     touched_bytes_ += size + kPageHeaderBytes + half_page;  // the last of its pages is half full on average
+    scattered_writes_ += append ? 0 : 1;
   } else if (append) {
     touched_bytes_ += key.size() + size + kNodeHeaderBytes;
   } else {
@@ -182,6 +195,14 @@ Result<> LmdbBatch::put(Table table, std::string_view key, std::string_view valu
   Result<> done = WriteBatch::put(table, key, compressed.value_or(value));
   if (done) transaction_.unsealed_compressed = compressed.has_value();
   return done;
+}
+
+Result<> LmdbBatch::put_stored(Table table, std::string_view key, std::string_view stored) {
+  const Result<char*> value = reserve(table, key, stored.size() - EntryChecksum::kBytes);
+  if (!value) return value.error();
+  stored.copy(*value - EntryChecksum::kBytes, stored.size());
+  transaction_.unsealed = {};
+  return {};
 }
 
 Result<> LmdbBatch::erase(Table table, std::string_view key) {
@@ -218,6 +239,8 @@ void LmdbBatch::note_changed(Table table, std::string_view key) {
 }
 
 uint64_t LmdbBatch::touched_pages() const { return touched_bytes_ / kCountedPageBytes; }
+
+uint64_t LmdbBatch::write_cost() const { return std::max(scattered_writes_, touched_bytes_ / kBytesPerRequest); }
 
 Result<> LmdbBatch::write_format() try {
   if (format_ == environment_.format()) return {};
@@ -288,7 +311,9 @@ bool LmdbBatch::look_up(Position& position, std::string_view key) {
 void LmdbBatch::note_leaf(const Position& position, const void* now) {
   const auto before = reinterpret_cast<uintptr_t>(position.found), after = reinterpret_cast<uintptr_t>(now);
   const size_t page_bytes = environment_.page_bytes_;
-  if ((before > after ? before - after : after - before) >= page_bytes) touched_bytes_ += page_bytes;
+  if ((before > after ? before - after : after - before) < page_bytes) return;
+  touched_bytes_ += page_bytes;
+  ++scattered_writes_;
 }
 
 Error LmdbBatch::fail(int code, const char* what) {

@@ -1,4 +1,4 @@
-// The transactions of lmdb_environment.cc; nobody else includes this.
+// The transactions of an LmdbEnvironment. Private to backend/.
 #pragma once
 
 #include <lmdb.h>
@@ -15,6 +15,10 @@
 #include "lmdb-store/backend/lmdb_cursor.h"
 
 namespace capstan::lmdb_store {
+
+// Returns the value of an entry whose checksums are verified. It may lie in the buffer.
+std::string_view decode_stored(Store& store, Table table, std::string_view key, std::string_view stored,
+                               std::string& buffer);
 
 class LmdbView final : public WalkableView {
  public:
@@ -53,9 +57,13 @@ class LmdbBatch final : public WriteBatch {
   void prefetch(Table table, std::span<const std::string> keys) override;
   Result<char*> reserve(Table table, std::string_view key, size_t size) override;
   Result<> put(Table table, std::string_view key, std::string_view value) override;
+  // Puts an entry of another file unchanged, with its checksums.
+  Result<> put_stored(Table table, std::string_view key, std::string_view stored);
   bool takes_short_heads() const override { return format_ >= kCompressedFormat; }
   Result<> erase(Table table, std::string_view key) override;
   uint64_t touched_pages() const override;
+  uint64_t disk_cost() const override { return transaction_.loader.cost(); }
+  uint64_t write_cost() const override;
   Result<> commit() override;
 
  private:
@@ -87,6 +95,7 @@ class LmdbBatch final : public WriteBatch {
   std::array<Position, kTables> positions_;
   std::vector<std::string> changed_chunks_;
   uint64_t touched_bytes_ = 0;
+  uint64_t scattered_writes_ = 0;
   bool failed_ = false;
   const std::thread::id thread_ = std::this_thread::get_id();
 };

@@ -6,9 +6,12 @@
 
 #include <array>
 #include <bit>
+#include <utility>
 
+#include "base/random.h"
 #include "lmdb-store/backend/lmdb_page_format.h"
 #include "lmdb-store/io/fault_guard.h"
+#include "lmdb-store/io/paced_work.h"
 
 namespace capstan::lmdb_store {
 
@@ -26,10 +29,7 @@ uint64_t root_page(std::string_view table_record) {
 
 }  // namespace
 
-uint64_t PageLoader::cost() const {
-  constexpr uint64_t kBytesPerRequest = 40 << 10;  // a cloud volume's bandwidth, divided by its rate of requests
-  return std::max(requests_, requested_bytes_ / kBytesPerRequest);
-}
+uint64_t PageLoader::cost() const { return std::max(requests_, requested_bytes_ / kBytesPerRequest); }
 
 // ---- requests
 
@@ -128,6 +128,27 @@ void PageLoader::load_keys(std::string_view table_record, std::span<const std::s
     const auto some = keys.subspan(first, std::min(kParallelReads, keys.size() - first));
     (void)run_guarded([&] { load_paths(root_page(table_record), some); });
   }
+}
+
+// Follows random paths. A page on a path stands for as many pages as the fan-outs above it multiply to.
+uint64_t PageLoader::estimate_misplaced_pages(std::string_view table_record) const {
+  constexpr uint64_t kPaths = 32;
+  Random random(root_page(table_record));
+  uint64_t sum = 0;
+  const auto follow_path = [&] {
+    std::string_view page = mapped_page(root_page(table_record));
+    for (uint64_t weight = 1, depth = 0; depth < kMaxTreeDepth && !page.empty() && node_count(page) > 0; ++depth) {
+      for (uint64_t index = 0, previous = 0; index < node_count(page); ++index) {
+        const Run run = run_below(page, index);
+        if (run.pages != 0 && run.first < std::exchange(previous, run.first)) sum += weight;
+      }
+      if (page_kind(page) != kBranchPage) return;
+      weight *= node_count(page);
+      page = mapped_page(run_below(page, random.below(node_count(page))).first);
+    }
+  };
+  for (uint64_t path = 0; path < kPaths; ++path) (void)run_guarded(follow_path);
+  return sum / kPaths;
 }
 
 // ---- walks

@@ -30,6 +30,8 @@ class PageLoader {
   void walk_to_key(std::string_view table_record, std::string_view key);
   void restart_walk() { steps_ = 0; }
 
+  // See LmdbEnvironment.
+  uint64_t estimate_misplaced_pages(std::string_view table_record) const;
   // See ReadView::disk_cost().
   uint64_t cost() const;
 

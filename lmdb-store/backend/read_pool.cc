@@ -2,6 +2,10 @@
 
 #include <utility>
 
+#include "base/clock.h"
+#include "lmdb-store/io/disk_pacer.h"
+#include "lmdb-store/io/paced_work.h"
+
 namespace capstan::lmdb_store {
 
 void Completions::push(Callback callback) {
@@ -34,7 +38,8 @@ void Completions::discard() {
 
 ReadPool::ReadPool(unsigned threads, size_t capacity) : capacity_(capacity) {
   CHECK(threads > 0 && capacity > 0);
-  for (unsigned i = 0; i < threads; ++i) threads_.emplace_back([this] { run(); });
+  for (unsigned i = 0; i < threads; ++i) threads_.emplace_back([this] { serve(clients_); });
+  threads_.emplace_back([this] { serve(background_); });
 }
 
 ReadPool::~ReadPool() {
@@ -42,47 +47,62 @@ ReadPool::~ReadPool() {
     std::lock_guard lock(mutex_);
     stopping_ = true;
   }
-  changed_.notify_all();
+  for (Queue* const queue : {&clients_, &background_}) queue->changed.notify_all();
   for (std::thread& thread : threads_) thread.join();
 }
 
-bool ReadPool::submit(Store& store, Job job, Completions& completions, Done done) {
+bool ReadPool::submit(Store& store, Job job, Completions& completions, Done done, Priority priority) {
+  Queue& queue = priority == Priority::kBackground && !threads_.empty() ? background_ : clients_;
   {
     std::lock_guard lock(mutex_);
     CHECK(!stopping_);
-    if (waiting_.size() >= capacity_) return false;
+    if (queue.waiting.size() >= capacity_) return false;
     completions.jobs_.fetch_add(1, std::memory_order_relaxed);
-    waiting_.push_back({&store, std::move(job), &completions, std::move(done)});
+    queue.waiting.push_back({&store, std::move(job), &completions, std::move(done)});
   }
-  changed_.notify_one();
+  queue.changed.notify_one();
   return true;
 }
 
-void ReadPool::run() {
+void ReadPool::serve(Queue& queue) {
+  const PacedWork pace{.is_cancelled = [this] { return stopping_.load(); }};
   for (;;) {
     std::unique_lock lock(mutex_);
-    changed_.wait(lock, [this] { return stopping_ || !waiting_.empty(); });
-    if (!run_next(std::move(lock))) return;
+    queue.changed.wait(lock, [&] { return stopping_ || !queue.waiting.empty(); });
+    if (queue.waiting.empty()) return;
+    const int64_t begin_ns = monotonic_ns();
+    const uint64_t cost = run_first(queue, std::move(lock));
+    if (&queue == &background_) {
+      pace.spend(cost);
+    } else if (cost != 0) {
+      const int64_t end_ns = monotonic_ns();
+      DiskPacer::instance().note_read(cost, end_ns - begin_ns, end_ns);
+    }
   }
 }
 
-bool ReadPool::run_next() { return run_next(std::unique_lock(mutex_)); }
-
-bool ReadPool::run_next(std::unique_lock<std::mutex> lock) {
-  if (waiting_.empty()) return false;
-  Task task = std::move(waiting_.front());
-  waiting_.pop_front();
-  lock.unlock();
-  run(std::move(task));
+bool ReadPool::run_next() {
+  std::unique_lock lock(mutex_);
+  if (clients_.waiting.empty()) return false;
+  run_first(clients_, std::move(lock));
   return true;
 }
 
-void ReadPool::run(Task task) {
+uint64_t ReadPool::run_first(Queue& queue, std::unique_lock<std::mutex> lock) {
+  Task task = std::move(queue.waiting.front());
+  queue.waiting.pop_front();
+  lock.unlock();
+  return run(std::move(task));
+}
+
+uint64_t ReadPool::run(Task task) {
+  uint64_t cost = 0;
   Result<> result;
   try {
     Result<std::unique_ptr<ReadView>> view = task.store->read();
     if (view) {
       task.job(**view);
+      cost = (*view)->disk_cost();
     } else {
       result = view.error();
     }
@@ -93,6 +113,7 @@ void ReadPool::run(Task task) {
   task.job = nullptr;
   task.completions->push(
       [done = std::move(task.done), result = std::move(result)]() mutable { done(std::move(result)); });
+  return cost;
 }
 
 }  // namespace capstan::lmdb_store

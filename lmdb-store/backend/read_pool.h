@@ -62,6 +62,9 @@ class ReadPool {
   // Without an error the job ran; with one (the store's, from read()) it did not. kCorrupt: it met damage.
   using Done = absl::AnyInvocable<void(Result<>)>;
 
+  // Background jobs take turns on one further thread, at the pace of background work (disk_pacer.h).
+  enum class Priority : bool { kClients, kBackground };
+
   // At most `capacity` jobs wait.
   explicit ReadPool(unsigned threads = kDefaultThreads, size_t capacity = kDefaultCapacity);
   // A job runs when the owner calls run_next().
@@ -71,7 +74,8 @@ class ReadPool {
   ~ReadPool();
 
   // False if too many jobs wait; nothing is kept then. Any thread. The store outlives the job.
-  [[nodiscard]] bool submit(Store& store, Job job, Completions& completions, Done done);
+  [[nodiscard]] bool submit(Store& store, Job job, Completions& completions, Done done,
+                            Priority priority = Priority::kClients);
   // Runs the oldest waiting job on this thread. Returns false if there is none.
   bool run_next();
 
@@ -83,15 +87,21 @@ class ReadPool {
     Done done;
   };
 
-  void run();
-  bool run_next(std::unique_lock<std::mutex> lock);
-  static void run(Task task);
+  struct Queue {
+    std::condition_variable changed;
+    std::deque<Task> waiting;  // guarded by mutex_
+  };
+
+  void serve(Queue& queue);
+  // Both return the job's disk cost. Precondition: a job waits.
+  static uint64_t run_first(Queue& queue, std::unique_lock<std::mutex> lock);
+  static uint64_t run(Task task);
 
   const size_t capacity_;
   std::mutex mutex_;
-  std::condition_variable changed_;
-  std::deque<Task> waiting_;  // guarded by mutex_
-  bool stopping_ = false;     // guarded by mutex_
+  Queue clients_;
+  Queue background_;
+  std::atomic<bool> stopping_{false};  // set under mutex_
   std::vector<std::thread> threads_;
 };
 

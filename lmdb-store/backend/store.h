@@ -97,6 +97,8 @@ class WriteBatch : public ReadView {
   [[nodiscard]] virtual Result<> erase(Table table, std::string_view key) = 0;
   // Estimates the pages that this batch has copied so far, in units of 4 KiB. They stay in memory until the commit.
   virtual uint64_t touched_pages() const = 0;
+  // Estimates what its commit will ask of the disk, in the units of disk_cost().
+  virtual uint64_t write_cost() const { return 0; }
   // Durable when it returns without error.
   [[nodiscard]] virtual Result<> commit() = 0;
 };

@@ -20,6 +20,7 @@ struct DiskBudget {
   bool keeps_spares = true;             // journal segments
   uint64_t journal_bytes = UINT64_MAX;  // per worker, unflushed
   uint64_t dirty_bytes = UINT64_MAX;  // per shard: of unflushed rows, and of the pages that one LMDB transaction copies
+  uint64_t reserve_bytes = 0;
 
   // Deleting keys frees pages of the data file, but does not shrink it. So those pages make up for most of the reserve.
   static DiskBudget of(const Volume& volume) {
@@ -29,7 +30,8 @@ struct DiskBudget {
     return {.in_reserve = (volume.free_bytes < volume.reserve_bytes - credit),
             .keeps_spares = (volume.free_bytes / 4 > volume.reserve_bytes),
             .journal_bytes = std::max(volume.free_bytes / 4 / volume.workers, kLeastBytes),
-            .dirty_bytes = std::max(volume.free_bytes / 16 / volume.shards, kLeastBytes)};
+            .dirty_bytes = std::max(volume.free_bytes / 16 / volume.shards, kLeastBytes),
+            .reserve_bytes = volume.reserve_bytes};
   }
 };
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "lmdb-store/io/disk_pacer.h"
 
 namespace capstan::lmdb_store {
 
@@ -47,7 +48,9 @@ void JournalSync::sync_handed_over() {
     Result<> done = file->datasync();
     if (!done) return failure_.fail(done.error());
   }
-  last_sync_ns_.store(monotonic_ns() - begin_ns, std::memory_order_relaxed);
+  const int64_t end_ns = monotonic_ns();
+  DiskPacer::instance().note_sync(end_ns - begin_ns, end_ns);
+  last_sync_ns_.store(end_ns - begin_ns, std::memory_order_relaxed);
   synced_.store(target, std::memory_order_release);
 }
 

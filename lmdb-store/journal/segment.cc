@@ -6,6 +6,7 @@
 #include <cstdio>
 
 #include "lmdb-store/io/fault_guard.h"
+#include "lmdb-store/io/paced_work.h"
 #include "lmdb-store/journal/journal_batch.h"
 
 namespace capstan::lmdb_store {
@@ -265,9 +266,14 @@ Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string&
   if (!file) return file.error();
   (*file)->prefer_in_place();
   const std::string zeros(std::min<uint64_t>(kFillBytes, bytes), '\0');
+  const PacedWork pace{.is_urgent = [this] {
+    const Lock lock(mutex_);
+    return ready_.empty() || !tasks_.empty() || stopping_ || !options_.background;
+  }};
   Result<> done;
   for (uint64_t at = 0; done && at < bytes; at += zeros.size()) {
     const uint64_t size = std::min<uint64_t>(zeros.size(), bytes - at);
+    pace.spend(size / kBytesPerRequest);
     done = (*file)->pwrite(std::string_view(zeros).substr(0, size), at);
     if (done) done = (*file)->write_back(at, size);
   }

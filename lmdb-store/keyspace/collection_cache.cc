@@ -146,6 +146,20 @@ void CollectionCache::keep_sizes(bool keep) {
   if (std::exchange(keeps_sizes_, keep) && !keep) discarded_sizes_.take(kept_sizes_);
 }
 
+uint64_t CollectionCache::replaced_pages() const {
+  size_t samples_left = 1000;
+  uint64_t pages = 0;
+  uint64_t bytes = 1;
+  for (const auto& [bucket, entries] : dirty_) {
+    for (const Entry* const entry : entries) {
+      if (samples_left-- == 0) return pages * dirty_bytes_ / bytes;
+      pages += entry->collection->replaced_pages();
+      bytes += entry->dirty_bytes;
+    }
+  }
+  return pages;
+}
+
 void CollectionCache::begin_flush(FlushJob& job) {
   const auto begin = dirty_.lower_bound(job.first_bucket);
   const auto end = dirty_.lower_bound(job.first_bucket + job.buckets.size());

@@ -51,6 +51,8 @@ class CollectionCache {
 
   uint64_t memory_bytes() const { return memory_bytes_; }
   uint64_t dirty_bytes() const { return dirty_bytes_; }
+  // An estimate of the dirty pages that take the place of stored ones.
+  uint64_t replaced_pages() const;
   // An estimate of the pages in memory.
   uint64_t page_count() const { return memory_bytes_ / LeafPage::kMaxBytes + entries_.size(); }
   // An estimate of the pages added since the last call.

@@ -108,8 +108,7 @@ void ExpiryIndex::note_flushed(const TableRow& row) {
   for (const int64_t at_ms : index_times_of(row, logs_)) {
     if (at_ms == kNeverExpires) continue;
     unflushed_.erase({at_ms, row.sort_key});
-    std::string from(8, '\0');
-    store_be64(from.data(), static_cast<uint64_t>(at_ms));
+    std::string from = word_prefix(static_cast<uint64_t>(at_ms));
     if (from < position_) position_ = std::move(from);
   }
 }
@@ -164,8 +163,7 @@ bool ExpiryIndex::visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take)
     });
     if (refused) return true;
   }
-  std::string from(8, '\0');
-  store_be64(from.data(), static_cast<uint64_t>(from_ms));
+  const std::string from = word_prefix(static_cast<uint64_t>(from_ms));
   const std::unique_ptr<ReadView> view = rows_.open_view();
   const auto cursor = view->cursor(Table::kExpiry);
   for (bool more = cursor->seek(from); more; more = cursor->next()) {

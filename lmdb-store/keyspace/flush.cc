@@ -4,8 +4,11 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/hash.h"
 #include "base/prefetch.h"
+#include "lmdb-store/io/disk_pacer.h"
+#include "lmdb-store/keyspace/flush_merge.h"
 #include "lmdb-store/keyspace/long_heads.h"
 
 namespace capstan::lmdb_store {
@@ -26,8 +29,13 @@ std::string mark_key(std::string_view mark, uint64_t generation) {
   return key;
 }
 
-// The rows are cold: each is met once, with its successors on their way, and then told apart by its sort key.
-DirtySet::Rows in_order(const DirtySet::Rows& rows) {
+// A clock that runs while this thread does not.
+int64_t thread_wait_ns() { return monotonic_ns() - thread_cpu_ns(); }
+
+}  // namespace
+
+// It sorts copies of the sort keys, because the rows are not in the processor's caches.
+DirtySet::Rows in_stored_order(const DirtySet::Rows& rows, const RowKeys& row_keys) {
   constexpr size_t kAhead = 16;
   std::vector<std::pair<uint64_t, TableRow*>> sorted;
   sorted.reserve(rows.size());
@@ -35,15 +43,14 @@ DirtySet::Rows in_order(const DirtySet::Rows& rows) {
     if (i + kAhead < rows.size()) prefetch_line(rows[i + kAhead]);
     sorted.emplace_back(rows[i]->sort_key, rows[i]);
   }
-  std::sort(sorted.begin(), sorted.end(), [](const auto& a, const auto& b) {
-    return a.first != b.first ? a.first < b.first : a.second->key() < b.second->key();
+  std::sort(sorted.begin(), sorted.end(), [&](const auto& a, const auto& b) {
+    if (a.first != b.first) return a.first < b.first;
+    return row_keys.row_key(a.first, a.second->key()).view() < row_keys.row_key(b.first, b.second->key()).view();
   });
   DirtySet::Rows ordered(rows.size());
   std::transform(sorted.begin(), sorted.end(), ordered.begin(), [](const auto& row) { return row.second; });
   return ordered;
 }
-
-}  // namespace
 
 Result<StoredState> read_state(ReadView& view) {
   StoredState state;
@@ -122,8 +129,54 @@ std::string encode_slot(const SlotStatistic& statistic) {
 
 std::string dead_generation_key(uint64_t generation) { return mark_key(kDead, generation); }
 
+std::optional<uint64_t> marked_generation(std::string_view key) {
+  for (const std::string_view mark : {kDead, kBuilding}) {
+    if (!key.starts_with(mark)) continue;
+    if (key.size() != mark.size() + sizeof(uint64_t)) throw DamagedData("a generation's mark in LMDB is malformed");
+    return load_be64(key.data() + mark.size());
+  }
+  return std::nullopt;
+}
+
+Result<> write_slot_change(WriteBatch& batch, const SlotKey& key, std::optional<std::string_view> stored,
+                           SlotStatistic change) {
+  if (stored) {
+    Decoder in(*stored);
+    change += {in.u64(), in.u64(), in.u64()};
+  }
+  if (change.empty()) return batch.erase(Table::kSlots, as_view(key));
+  return batch.put(Table::kSlots, as_view(key), encode_slot(change));
+}
+
 Result<> FlushJob::run() {
   if (prepare) prepare();
+  merge ? write_merged() : write_in_place();
+  if (!result_ && result_.error().code == ErrorCode::kCorrupt) store_.report_damage();
+  // All shards together keep little more than one transaction's memory.
+  store_.trim_memory(clears() || frees_memory ? 0 : batch_pages_ + batch_pages_ / 2);
+  done_.store(true, std::memory_order_release);
+  return result_;
+}
+
+void FlushJob::write_merged() {
+  const uint64_t batch_bytes = std::clamp<uint64_t>(merge->credit_bytes / 8, 512 << 10, 4 << 20);
+  LmdbMerge file(dynamic_cast<LmdbEnvironment&>(store_), {bytes, batch_bytes, merge->spare_disk_bytes}, pace,
+                 [this](double share) {
+                   progress_ = share;
+                   merge->on_progress();
+                 });
+  FlushMerge tables(*this, row_keys_, file);
+  result_ = tables.run();
+  if (!result_) return;
+  progress_ = 1;
+  rows_written_ = tables.rows_written();
+  for (CollectionJob& collection : collections) {
+    collection.named |= tables.has_named(collection.generation);
+    collection.orphans_from = 0;
+  }
+}
+
+void FlushJob::write_in_place() {
   for (const LogId log : state.logs) logs_.add(log);
   for (CollectionJob& collection : collections) by_generation_.emplace(collection.generation, &collection);
   // A map that was full has grown when the next transaction begins; each time it doubles.
@@ -132,12 +185,6 @@ Result<> FlushJob::run() {
     batch_.reset();
     if (result_ || result_.error().code != ErrorCode::kFull || !store_.needs_growth()) break;
   }
-  if (!result_ && result_.error().code == ErrorCode::kCorrupt) store_.report_damage();
-  // All shards together keep little more than one transaction's memory.
-  const bool clears = std::find(cleared.begin(), cleared.end(), true) != cleared.end();
-  store_.trim_memory(clears || frees_memory ? 0 : batch_pages_ + batch_pages_ / 2);
-  done_.store(true, std::memory_order_release);
-  return result_;
 }
 
 Result<> FlushJob::write_all() try {
@@ -174,6 +221,9 @@ Result<> FlushJob::begin() {
   Result<std::unique_ptr<WriteBatch>> batch = store_.write(bytes);
   if (!batch) return batch.error();
   batch_ = std::move(*batch);
+  batch_cost_ = pace.burst();
+  waited_before_batch_ns_ = thread_wait_ns();
+  batch_was_paced_ = false;
   naming_.clear();
   last_expiry_.reset();
   later_expiries_.clear();
@@ -183,7 +233,10 @@ Result<> FlushJob::begin() {
 
 Result<> FlushJob::commit() {
   if (Result<> done = append_expiries(); !done) return done;
+  const uint64_t cost = batch_->write_cost();
+  batch_was_paced_ |= pace.spend(cost);
   if (Result<> done = batch_->commit(); !done) return done;
+  DiskPacer::instance().note_flush(cost, thread_wait_ns() - waited_before_batch_ns_, batch_was_paced_, monotonic_ns());
   for (CollectionJob* const collection : naming_) collection->named = true;
   return {};
 }
@@ -208,8 +261,9 @@ Result<> FlushJob::mark_unnamed() {
 
 Result<> FlushJob::next_batch_if_full() {
   constexpr uint64_t kPageBytes = 4096;
-  if (batch_->touched_pages() + later_expiry_bytes_ / kPageBytes < batch_pages_) return {};
-  return next_batch();
+  const uint64_t pages = batch_->touched_pages() + later_expiry_bytes_ / kPageBytes;
+  if (pages < batch_pages_ && batch_->write_cost() < batch_cost_) return {};
+  return pace.is_cancelled() ? Error{ErrorCode::kInvalid, "the flush was interrupted"} : next_batch();
 }
 
 // Key by key, so that what a row counts for goes with it, and large databases need several transactions.
@@ -249,12 +303,12 @@ Result<> FlushJob::write_bucket(size_t index) {
   while (next_collection_ < collections.size() && collections[next_collection_].bucket == first_bucket + index) {
     if (Result<> done = write_pages(collections[next_collection_++]); !done) return done;
   }
-  for (const TableRow* row : in_order(bucket.elements)) {
+  for (const TableRow* row : in_stored_order(bucket.elements, row_keys_)) {
     const std::string_view id = row->key().substr(8);
     const RowKey key = row_keys_.row_key(row->sort_key, id);
     if (Result<> done = put_payload(Table::kElements, key, id, row->payload()); !done) return done;
   }
-  const DirtySet::Rows keys = in_order(bucket.keys);
+  const DirtySet::Rows keys = in_stored_order(bucket.keys, row_keys_);
   for (size_t i = 0; i < keys.size(); ++i) {
     constexpr size_t kRowsAhead = 4;
     if (i + kRowsAhead < keys.size()) keys[i + kRowsAhead]->prefetch();
@@ -310,7 +364,7 @@ Result<> FlushJob::forget_pages(const CollectionJob& collection) {
 
 // Reads the leaves of the next rows in parallel: those of the rest of this bucket, and of further buckets that fit.
 void FlushJob::prefetch_keys(size_t bucket, std::span<TableRow* const> rest) {
-  constexpr size_t kRows = 256;
+  constexpr size_t kRows = 64;
   std::vector<TableRow*> rows(rest.begin(), rest.begin() + static_cast<ptrdiff_t>(std::min(rest.size(), kRows)));
   while (++bucket < buckets.size() && rows.size() + buckets[bucket].keys.size() < kRows)
     rows.insert(rows.end(), buckets[bucket].keys.begin(), buckets[bucket].keys.end());
@@ -319,7 +373,9 @@ void FlushJob::prefetch_keys(size_t bucket, std::span<TableRow* const> rest) {
   std::vector<std::string> keys;
   keys.reserve(rows.size());
   for (const TableRow* const row : rows) keys.emplace_back(row_keys_.row_key(row->sort_key, row->key()).view());
+  const uint64_t cost_before = batch_->disk_cost();
   batch_->prefetch(Table::kKeys, keys);
+  batch_was_paced_ |= pace.spend(batch_->disk_cost() - cost_before);
 }
 
 Result<> FlushJob::write_key(const TableRow& row) {
@@ -346,27 +402,15 @@ Result<> FlushJob::count(uint64_t sort_key, const RowStanding& before, const Row
     if (Result<> done = write_slot(); !done) return done;
     slot_prefix_ = sort_key >> kSortHashBits;
   }
-  const SlotStatistic change = slot_change(before, after);
-  slot_change_.digest += change.digest;
-  slot_change_.keys += change.keys;
-  slot_change_.expiring += change.expiring;
+  slot_change_ += slot_change(before, after);
   return {};
 }
 
 Result<> FlushJob::write_slot() {
   if (slot_prefix_ == kNoSlot) return {};
   const SlotKey key = slot_key(static_cast<Database>(slot_prefix_ >> 16), static_cast<Slot>(slot_prefix_));
-  SlotStatistic statistic = slot_change_;
-  if (const auto stored = batch_->get(Table::kSlots, as_view(key))) {
-    Decoder in(*stored);
-    statistic.digest += in.u64();
-    statistic.keys += in.u64();
-    statistic.expiring += in.u64();
-  }
   slot_prefix_ = kNoSlot;
-  slot_change_ = {};
-  if (statistic.keys == 0 && statistic.digest == 0) return batch_->erase(Table::kSlots, as_view(key));
-  return batch_->put(Table::kSlots, as_view(key), encode_slot(statistic));
+  return write_slot_change(*batch_, key, batch_->get(Table::kSlots, as_view(key)), std::exchange(slot_change_, {}));
 }
 
 // A key row names it from now on.
@@ -393,16 +437,22 @@ Result<> FlushJob::erase_elements(uint64_t generation, uint64_t from_page, Toget
   std::string from = page_row_key(generation, from_page);
   // Chunks have shorter keys.
   if (from_page == 0) from.resize(sizeof generation);
+  constexpr size_t kKeysAhead = 256;  // the cursor reads their pages in parallel
   while (true) {
-    std::string key;
+    std::vector<std::string> keys;
     {
       const auto cursor = batch_->cursor(Table::kElements);
-      if (!cursor->seek(from) || load_be64(cursor->key().data()) != generation) return {};
-      key = cursor->key();
+      for (bool more = cursor->seek(from); more && keys.size() < kKeysAhead; more = cursor->next()) {
+        if (load_be64(cursor->key().data()) != generation) break;
+        keys.emplace_back(cursor->key());
+      }
     }
-    if (Result<> done = batch_->erase(Table::kElements, key); !done) return done;
-    if (together == Together::kYes) continue;
-    if (Result<> done = next_batch_if_full(); !done) return done;
+    for (const std::string& key : keys) {
+      if (Result<> done = batch_->erase(Table::kElements, key); !done) return done;
+      if (together == Together::kYes) continue;
+      if (Result<> done = next_batch_if_full(); !done) return done;
+    }
+    if (keys.size() < kKeysAhead) return {};
   }
 }
 
@@ -413,10 +463,7 @@ Result<> FlushJob::erase_marked(std::string_view mark) {
     {
       const auto cursor = batch_->cursor(Table::kMeta);
       if (!cursor->seek(mark) || !cursor->key().starts_with(mark)) return {};
-      if (cursor->key().size() != mark.size() + sizeof generation) {
-        return Error{ErrorCode::kCorrupt, "a generation's mark in LMDB is malformed"};
-      }
-      generation = load_be64(cursor->key().data() + mark.size());
+      generation = marked_generation(cursor->key()).value();
     }
     if (Result<> done = erase_elements(generation, 0, Together::kNo); !done) return done;
     if (Result<> done = batch_->erase(Table::kMeta, mark_key(mark, generation)); !done) return done;
@@ -426,15 +473,12 @@ Result<> FlushJob::erase_marked(std::string_view mark) {
 // The entry names the key row by its LMDB key: what the row says decides, the index only says when to look.
 Result<> FlushJob::update_expiry(std::string_view row_key, const RowStanding& before, const RowStanding& after) {
   const auto entry = [&](int64_t at_ms) { return row_keys_.row_key(static_cast<uint64_t>(at_ms), row_key); };
-  const auto lacks = [](const RowStanding& standing, int64_t at_ms) {
-    return at_ms != kNeverExpires && std::ranges::count(standing.index_times(), at_ms) == 0;
-  };
   for (const int64_t at_ms : before.index_times()) {
-    if (!lacks(after, at_ms)) continue;
+    if (!after.lacks_index_time(at_ms)) continue;
     if (Result<> done = batch_->erase(Table::kExpiry, entry(at_ms)); !done) return done;
   }
   for (const int64_t at_ms : after.index_times()) {
-    if (!lacks(before, at_ms)) continue;
+    if (!before.lacks_index_time(at_ms)) continue;
     if (Result<> done = add_expiry(entry(at_ms), row_key); !done) return done;
   }
   return {};

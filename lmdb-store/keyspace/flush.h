@@ -12,12 +12,14 @@
 // generations, the newest records) comes with the first transaction of a job. Chunks of long strings and the key rows
 // that name them must go together: a bucket with chunks is written in one transaction.
 //
-// Memory is bounded: a transaction that has copied batch_pages pages is committed.
+// A transaction is committed when it has copied batch_pages pages, which bounds its memory, or a burst's worth for the
+// disk. A job with a whole round may merge into a new file instead (flush_merge.h).
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
+#include <algorithm>
 #include <array>
 #include <atomic>
 #include <functional>
@@ -29,6 +31,7 @@
 #include "base/result.h"
 #include "lmdb-store/backend/store.h"
 #include "lmdb-store/collections/collection.h"
+#include "lmdb-store/io/paced_work.h"
 #include "lmdb-store/journal/journal_format.h"
 #include "lmdb-store/keyspace/row_standing.h"
 #include "lmdb-store/rows/dirty_set.h"
@@ -78,9 +81,22 @@ Result<> write_state(WriteBatch& batch, const StoredState& state);
 std::string encode_slot(const SlotStatistic& statistic);
 // The key in Table::kMeta that has the next flush erase a generation's chunks or pages.
 std::string dead_generation_key(uint64_t generation);
+// The generation that this key of Table::kMeta marks for erasure, if any.
+std::optional<uint64_t> marked_generation(std::string_view key);
+Result<> write_slot_change(WriteBatch& batch, const SlotKey& key, std::optional<std::string_view> stored,
+                           SlotStatistic change);
+// Sorts rows by their keys in LMDB.
+DirtySet::Rows in_stored_order(const DirtySet::Rows& rows, const RowKeys& row_keys);
 
 class FlushJob {
  public:
+  struct Merge {
+    uint64_t credit_bytes;  // of rows that may become dirty until it ends
+    uint64_t spare_disk_bytes;
+    uint64_t granted_bytes = credit_bytes;  // of the credit, so far; only the worker uses it
+    std::function<void()> on_progress = [] {};
+  };
+
   FlushJob(Store& store, const RowKeys& row_keys, uint64_t batch_pages)
       : store_(store), row_keys_(row_keys), batch_pages_(batch_pages) {}
   // Before run(). Copied pages take disk space until a later transaction can reuse the old ones.
@@ -97,6 +113,12 @@ class FlushJob {
   bool frees_memory = false;               // LMDB's, afterwards
   // Optional. Runs on the flush thread before anything is written, to sync files that must not be older than LMDB.
   std::function<void()> prepare;
+  PacedWork pace = PacedWork::urgent();  // once it is cancelled, the job fails with kInvalid unless it is nearly done
+  std::optional<Merge> merge;            // only for an LmdbEnvironment with checksums, and without clears()
+
+  bool clears() const { return std::ranges::count(cleared, true) != 0; }
+  // Of a merge, from 0 to 1. Any thread.
+  double progress() const { return progress_.load(std::memory_order_relaxed); }
 
   // The rows of a bucket; nullptr: it is not this job's. Flusher::finish() sets the rows that it has finished to null.
   const DirtySet::Bucket* bucket(size_t index) const {
@@ -117,6 +139,8 @@ class FlushJob {
   uint64_t rows_written() const { return rows_written_; }
 
  private:
+  void write_in_place();
+  void write_merged();
   Result<> write_all();
   Result<> begin();
   // Commits and begins anew; when the transaction has grown large.
@@ -149,6 +173,9 @@ class FlushJob {
   uint64_t batch_pages_;
   LogDictionary logs_;
   std::unique_ptr<WriteBatch> batch_;
+  uint64_t batch_cost_ = 0;  // its limit
+  int64_t waited_before_batch_ns_ = 0;
+  bool batch_was_paced_ = false;
   // The slot that is being written and how it changes.
   static constexpr uint64_t kNoSlot = ~uint64_t{0};
   uint64_t slot_prefix_ = kNoSlot;  // sort key >> 40
@@ -166,6 +193,7 @@ class FlushJob {
   uint64_t rows_written_ = 0;
   size_t prefetched_rows_ = 0;  // that are not written yet
   Result<> result_;
+  std::atomic<double> progress_{0};
   std::atomic<bool> done_{false};
 };
 

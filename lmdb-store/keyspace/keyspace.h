@@ -79,9 +79,15 @@ class Keyspace {
 
   uint64_t unflushed_bytes() const { return memory_.dirty_bytes() + flusher_.flushing_bytes(); }
   // Background copies wait for flushes from this point on, so that clients need not.
-  bool flush_lags() const { return unflushed_bytes() > memory_.dirty_limit() * 3 / 2; }
+  bool flush_lags() const {
+    if (flusher_.is_merging()) return memory_.dirty_bytes() > flusher_.merge_allowance() * 3 / 4;
+    return unflushed_bytes() > memory_.dirty_limit() * 3 / 2;
+  }
   // All new writes wait from this point on.
-  bool is_dirty_memory_full() const { return unflushed_bytes() >= 2 * memory_.dirty_limit(); }
+  bool is_dirty_memory_full() const {
+    if (flusher_.is_merging()) return memory_.dirty_bytes() > flusher_.merge_allowance();
+    return unflushed_bytes() >= 2 * memory_.dirty_limit();
+  }
 
  private:
   Keyspace(Store& store, const Options& options, const RowKeys& row_keys, const StoredState& state);

@@ -10,7 +10,9 @@
 #include "base/random_testing.h"
 #include "lmdb-store/backend/memory_store.h"
 #include "lmdb-store/collections/collection.h"
+#include "lmdb-store/keyspace/flush_merge.h"
 #include "lmdb-store/testing/keyspace_testing.h"
+#include "lmdb-store/testing/store_testing.h"
 #include "quorum/model/effects.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/version.h"
@@ -193,6 +195,36 @@ void put_members(World& world, std::string_view key, int count) {
     member.resize(100, '.');
     world.put(0, key, {}, false, ElementKind::kMember, world.effects.keep(member));
   }
+}
+
+std::unique_ptr<LmdbEnvironment> copy_to_file(Store& store, const std::string& directory) {
+  auto file = open_environment(directory, {.syncs = false});
+  file->allow_format(kNewestFormat);
+  for (unsigned i = 0; i < kTables; ++i) put_all(*file, static_cast<Table>(i), rows_of(store, static_cast<Table>(i)));
+  return file;
+}
+
+// Merges the next job into a copy of the store, and then flushes it in place.
+void compare_merge_with_flush(World& world) {
+  world.finish();
+  world.store.fail_commits(0, ErrorCode::kFull, 0);
+  world.begin_flush();
+  if (!world.keyspace->flusher().flushing() || world.job->clears()) return;
+  const TemporaryDirectory directory;
+  const auto merged = copy_to_file(world.store, directory.path + "/merged");
+  LmdbMerge file(*merged, {world.job->bytes, 64 << 10, 0}, PacedWork::urgent(), [](double) {});
+  FlushMerge merge(*world.job, world.keyspace->rows().row_keys(), file);
+  BOOST_REQUIRE(merge.run().ok());
+  const std::vector<CollectionJob> before = world.job->collections;
+  BOOST_REQUIRE(world.job->run().ok());
+  const auto in_place = copy_to_file(world.store, directory.path + "/in-place");
+  for (unsigned i = 0; i < kTables; ++i) {
+    const auto table = static_cast<Table>(i);
+    BOOST_REQUIRE_MESSAGE(rows_of(*merged, table) == rows_of(*in_place, table), "different " << kTableNames[i]);
+  }
+  BOOST_TEST(merge.rows_written() == world.job->rows_written());
+  for (size_t i = 0; i < before.size(); ++i)
+    BOOST_TEST(world.job->collections[i].named == (before[i].named || merge.has_named(before[i].generation)));
 }
 
 }  // namespace
@@ -588,6 +620,28 @@ BOOST_AUTO_TEST_CASE(it_equals_the_plain_map_whatever_happens) {
   for (const uint64_t seed : {2'097'321'980u, 3'137'005'992u}) run(seed);
   BOOST_TEST(large > 10u);
   with_new_seeds(10, run);
+}
+
+// Flushes that fail halfway, and crashes, leave marks and orphaned pages for the merge.
+BOOST_AUTO_TEST_CASE(a_merge_leaves_the_same_tables_as_a_flush_in_place) {
+  const auto run = [](uint64_t seed) {
+    BOOST_TEST_INFO_SCOPE("seed " << seed);
+    World world(seed);
+    for (int round = 0; round < 8; ++round) {
+      for (int step = 0; step < 20; ++step) random_step(world);
+      world.finish();
+      put_members(world, "large", static_cast<int>(world.random.between(1, 400)));
+      world.commit();
+      if (world.random.chance(0.5)) {
+        world.store.fail_commits(world.random.below(20), ErrorCode::kFull);
+        world.begin_flush();
+        world.random.chance(0.5) ? world.crash() : world.finish();
+      }
+      compare_merge_with_flush(world);
+    }
+  };
+  for (uint64_t seed = 1; seed <= 25; ++seed) run(seed);
+  with_new_seeds(5, run);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -128,7 +128,8 @@ void add_missing_pages(std::span<const MissingPage> missing, uint64_t generation
 WantedRows read_ahead_ranges(Keyspace& keyspace, std::vector<SortKeyRange> ranges, StepLimits limits) {
   if (keyspace.rows().reads_file_at_once() || ranges.empty()) return {};
   limits.bytes = with_margin(limits.bytes);
-  return as_wanted([limits, all = std::move(ranges)](ReadView& view) { StepReader(view, limits).read_ranges(all); });
+  const auto job = [limits, all = std::move(ranges)](ReadView& view) { StepReader(view, limits).read_ranges(all); };
+  return {WantedRow{.read_ahead = job, .is_background = limits.elements == StepLimits::kWholeValues}};
 }
 
 WantedRows read_ahead_scan(Keyspace& keyspace, Database database, uint64_t position, StepLimits limits) {

@@ -17,7 +17,7 @@ struct StepLimits {
   uint64_t elements = 0;  // of each large collection; kWholeValues includes the chunks of long strings
 };
 
-// The ranges are taken in their order.
+// The ranges are taken in their order. A walk over whole values copies the shard, and counts as background work.
 WantedRows read_ahead_ranges(Keyspace& keyspace, std::vector<SortKeyRange> ranges, StepLimits limits);
 // What KeyScanner::scan() reads from this position on.
 WantedRows read_ahead_scan(Keyspace& keyspace, Database database, uint64_t position, StepLimits limits);

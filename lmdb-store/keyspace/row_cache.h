@@ -32,7 +32,8 @@ struct WantedRow {
   bool element = false;
   Database database = 0;  // of a key row
   std::string key;
-  ReadAhead read_ahead = {};  // if set, it runs instead, and no row is loaded
+  ReadAhead read_ahead = {};   // if set, it runs instead, and no row is loaded
+  bool is_background = false;  // the read-ahead gives way to clients
 };
 using WantedRows = std::vector<WantedRow>;
 inline WantedRows as_wanted(ReadAhead job) { return {WantedRow{.read_ahead = std::move(job)}}; }
@@ -165,6 +166,7 @@ class RowCache {
   void clear(DatabaseSet databases, absl::FunctionRef<void(const TableRow&)> before_removing_key);
   // Whether the database is cleared, and no flush job has taken that over yet.
   bool cleared(Database database) const { return cleared_[database]; }
+  bool has_cleared() const { return cleared_.any(); }
   // Whether LMDB may still hold rows from before the database was cleared.
   bool ignores_store(Database database) const { return cleared_[database] || (flush_ && flush_->cleared[database]); }
   // Removes all rows in constant time, for free_discarded(). Precondition: a flush job's rows are forgotten.

@@ -49,7 +49,8 @@ struct RowFetcher::Batch {
 
 void RowFetcher::fetch(WantedRows wanted, std::function<void()> ready) {
   if (wanted.empty()) return ready();
-  Queue& queue = wanted.back().read_ahead ? walks_ : awaited_;
+  Queue& walks = wanted.front().is_background ? background_walks_ : walks_;
+  Queue& queue = wanted.back().read_ahead ? walks : awaited_;
   queue.requests.push_back(std::make_shared<Request>(Request{std::move(wanted), std::move(ready)}));
   start_jobs(queue);
 }
@@ -78,7 +79,8 @@ std::shared_ptr<RowFetcher::Batch> RowFetcher::take_batch(Queue& queue) {
       batch->payloads.push_back(&request.payloads[request.taken]);
     }
     if (request.taken == request.wanted.size()) queue.requests.pop_front();
-  } while (!queue.requests.empty() && batch->rows.size() < kBatchRows && &queue != &walks_);
+  } while (!queue.requests.empty() && batch->rows.size() < kBatchRows && &queue != &walks_ &&
+           &queue != &background_walks_);
   return batch;
 }
 
@@ -92,7 +94,8 @@ void RowFetcher::start_jobs(Queue& queue) {
       finish(*batch);
       start_jobs(queue);
     };
-    if (pool_ != nullptr && !batch->rows.empty() && pool_->submit(rows_.store(), job, *completions_, done)) {
+    const auto priority = &queue == &background_walks_ ? ReadPool::Priority::kBackground : ReadPool::Priority::kClients;
+    if (pool_ != nullptr && !batch->rows.empty() && pool_->submit(rows_.store(), job, *completions_, done, priority)) {
       --queue.free_jobs;
     } else {
       finish(*batch);

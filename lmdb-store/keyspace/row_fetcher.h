@@ -49,6 +49,7 @@ class RowFetcher {
   Queue awaited_{4};
   Queue prefetched_{1};
   Queue walks_{4};
+  Queue background_walks_{2};
 };
 
 // A fetch for work that looks again in each loop iteration. The end of the fetch causes one.

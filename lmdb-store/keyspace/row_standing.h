@@ -23,6 +23,10 @@ struct RowStanding {
 
   // The times at which the expiry index lists the key. Either may be kNeverExpires, and both may be the same.
   std::array<int64_t, 2> index_times() const { return {expire_at_ms, deadlines.first_ms}; }
+  // Whether that is the time of an index entry, and not of one of this row's.
+  bool lacks_index_time(int64_t at_ms) const {
+    return at_ms != kNeverExpires && at_ms != expire_at_ms && at_ms != deadlines.first_ms;
+  }
   bool is_indexed() const { return expire_at_ms != kNeverExpires || deadlines.count != 0; }
   uint64_t index_entries() const {
     return uint64_t{expire_at_ms != kNeverExpires} +

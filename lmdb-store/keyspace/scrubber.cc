@@ -46,6 +46,7 @@ Result<uint64_t> Scrubber::step(uint64_t bytes) {
     report_(failure.what());
     depth_ = Depth::kEntries;
   }
+  disk_cost_ = (*view)->disk_cost();
   return verified;
 }
 

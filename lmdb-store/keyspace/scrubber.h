@@ -26,6 +26,8 @@ class Scrubber {
 
   // Verifies about so many bytes, and returns how many it were.
   Result<uint64_t> step(uint64_t bytes);
+  // What the last step has asked of the disk.
+  uint64_t disk_cost() const { return disk_cost_; }
   bool done() const { return table_ == kTables; }
 
  private:
@@ -38,6 +40,7 @@ class Scrubber {
   LmdbEnvironment& environment_;
   Depth depth_;
   const Report report_;
+  uint64_t disk_cost_ = 0;
   unsigned table_ = 0;
   std::string next_key_;
   LogDictionary logs_;

@@ -22,6 +22,9 @@ struct SlotStatistic {
 
   // A leftover TTL element counts in the digest, but not as a key.
   bool empty() const { return keys == 0 && digest == 0; }
+  void operator+=(const SlotStatistic& change) {
+    *this = {digest + change.digest, keys + change.keys, expiring + change.expiring};
+  }
 };
 
 class SlotStatistics {

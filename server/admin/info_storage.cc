@@ -2,6 +2,7 @@
 #include <algorithm>
 #include <array>
 
+#include "lmdb-store/io/disk_pacer.h"
 #include "server/admin/info_sections.h"
 #include "server/node/node.h"
 
@@ -100,6 +101,9 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
   sum("lmdb_row_reads", &ShardStats::row_reads);
   sum("lmdb_preloading_shards", &ShardStats::preloading);
   sum("lmdb_filtered_shards", &ShardStats::filtered);
+  text.field("disk_background_rate", static_cast<uint64_t>(lmdb_store::DiskPacer::instance().rate()));
+  text.field("disk_flush_speed", static_cast<uint64_t>(lmdb_store::DiskPacer::instance().speed()));
+  sum("lmdb_merges", &ShardStats::merges);
   sum("lmdb_compactions", &ShardStats::compactions);
   sum("lmdb_scrubs", &ShardStats::scrubs);
   sum("lmdb_scrubbed_bytes", &ShardStats::scrubbed_bytes);

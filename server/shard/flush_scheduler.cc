@@ -1,6 +1,7 @@
 #include "server/shard/flush_scheduler.h"
 
 #include <spdlog/spdlog.h>
+#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -16,7 +17,14 @@ namespace {
 
 constexpr int64_t kIdleFlush_ms = 10'000;
 constexpr int64_t kRetryFlush_ms = 1'000;
-constexpr double kFlushFrom = 0.5;  // of journal-limit; under steady writes, one round then follows the other
+constexpr double kFlushFrom = 0.5;   // of journal-limit; under steady writes, one round then follows the other
+constexpr double kLagMargin = 0.25;  // of a limit, by which a flush may lag before it is urgent
+
+// All shards share the flush thread, so one shard's urgency is that of every job there.
+std::atomic<int> urgent_shards_in_process{0};
+std::atomic<unsigned> merges_in_process{0};
+
+double ratio_of(uint64_t part, uint64_t whole) { return static_cast<double>(part) / static_cast<double>(whole); }
 
 // A full disk may get space again, and a damaged file is salvaged. What was not flushed stays in memory and in the
 // journal. Any other failure leaves it unknown what the disk holds.
@@ -26,6 +34,22 @@ void stop_unless_temporary(const Error& error) {
 }
 
 }  // namespace
+
+FlushScheduler::FlushScheduler(ShardState& shard, backup::ChangeFeed& feed, lmdb_store::FlushThread& thread,
+                               lmdb_store::Completions& completions, Limits limits)
+    : shard_(shard),
+      feed_(feed),
+      thread_(thread),
+      completions_(completions),
+      limits_(limits),
+      planner_(shard, limits.shards_on_disk),
+      merge_task_(completions, merges_in_process) {}
+
+FlushScheduler::~FlushScheduler() {
+  set_urgent(false);
+  signals_.is_cancelled = true;
+  if (job_ && !submitted_) job_->cancel();
+}
 
 bool FlushScheduler::turn(int64_t now_ms) {
   notice_time(now_ms);
@@ -39,6 +63,7 @@ void FlushScheduler::notice_time(int64_t now_ms) {
   // Its own writes, and as a follower its leader's.
   const uint64_t applied = shard_.keyspace->meta().applied()[shard_.log];
   if (std::exchange(applied_seen_, applied) != applied) last_write_ms_ = now_ms;
+  clean_ms_ = shard_.keyspace->flusher().needs_flush() ? std::min(clean_ms_, now_ms) : now_ms;
   // The system's clock may have been set back.
   last_write_ms_ = std::min(last_write_ms_, now_ms);
   retry_flush_ms_ = std::min(retry_flush_ms_, now_ms + kRetryFlush_ms);
@@ -49,27 +74,68 @@ bool FlushScheduler::wants_flush(int64_t now_ms) const {
   if (flush_soon_) return true;
   if (shard_.keyspace->applier().has_deferred() && !shard_.keyspace->flush_lags()) return false;
   const lmdb_store::DiskBudget& budget = shard_.journal->budget();
-  const lmdb_store::Position flushed = shard_.keyspace->meta().flushed_position();
   if (shard_.keyspace->flusher().needs_flush()) {
     if (!waiters_.empty() || now_ms - last_write_ms_ >= kIdleFlush_ms) return true;
+    if (has_old_changes(now_ms) || planner_.row_load() >= 1) return true;
     if (shard_.member && shard_.member->rebuilds().awaits_flush()) return true;
     const lmdb_store::CacheBudget& memory = shard_.keyspace->memory();
     if (memory.dirty_bytes() >= std::min(memory.dirty_limit(), budget.dirty_bytes)) return true;
     if (budget.in_reserve && now_ms - shard_.stats.last_flush_ms >= kRetryFlush_ms)
       return true;  // deletions free pages
-  } else if (!shard_.journal->kept_for(shard_.id) || flushable_position() <= flushed) {
+  } else if (!shard_.journal->kept_for(shard_.id)) {
     // Else entries that the state on disk does not cover yet (terms, where a rebuilt log begins) keep the journal that
     // other shards go on writing.
     return false;
   }
-  // A round is to end when what it releases of the journal reaches the limit. Its jobs are spread over the time until
-  // then, so that they take little of the machine at any time.
-  const double due = kFlushFrom + (1 - kFlushFrom) * shard_.keyspace->flusher().progress();
-  // Some of it may have to stay: what no group agrees on.
+  return journal_lag() >= 0;
+}
+
+// Only a flush frees the space of deleted data. The age grows with the data, so that a light load rewrites little.
+bool FlushScheduler::has_old_changes(int64_t now_ms) const {
+  constexpr uint64_t kBytesPerMs = 1 << 10;
+  constexpr uint64_t kMinAgeMs = 60'000;
+  constexpr uint64_t kMaxAgeMs = 3'600'000;
+  const uint64_t bytes = shard_.store->size_bytes() + shard_.keyspace->memory().dirty_bytes();
+  return static_cast<uint64_t>(now_ms - clean_ms_) >= std::clamp(bytes / kBytesPerMs, kMinAgeMs, kMaxAgeMs);
+}
+
+// A round's jobs are spread so that it ends when the journal reaches its limit. Returns the share of that limit by
+// which the next job is overdue. Entries that the group has not agreed on do not count, because they must stay.
+double FlushScheduler::journal_lag() const {
+  const lmdb_store::Position flushed = shard_.keyspace->meta().flushed_position();
   const lmdb_store::Position flushable = flushable_position();
-  if (flushable <= flushed) return false;
-  const uint64_t released = shard_.journal->bytes_since(flushed) - shard_.journal->bytes_since(flushable);
-  return static_cast<double>(released) >= due * static_cast<double>(journal_limit());
+  if (flushable <= flushed) return -1;
+  const uint64_t releasable = shard_.journal->bytes_since(flushed) - shard_.journal->bytes_since(flushable);
+  return ratio_of(releasable, journal_limit()) - kFlushFrom - (1 - kFlushFrom) * shard_.keyspace->flusher().progress();
+}
+
+// Makes the job urgent before writes would have to wait for it.
+void FlushScheduler::steer_job() {
+  const lmdb_store::CacheBudget& memory = shard_.keyspace->memory();
+  const lmdb_store::DiskBudget& budget = shard_.journal->budget();
+  const bool is_awaited = shard_.member && shard_.member->rebuilds().awaits_flush();
+  if (job_->merge) return steer_merge(is_awaited);
+  const double load = ratio_of(shard_.keyspace->unflushed_bytes(), std::min(memory.dirty_limit(), budget.dirty_bytes));
+  set_urgent(is_awaited || signals_.is_cancelled || paused_ || budget.in_reserve || journal_lag() > kLagMargin ||
+             std::max(load, planner_.row_load()) > 1 + kLagMargin);
+}
+
+void FlushScheduler::steer_merge(bool is_awaited) {
+  const uint64_t dirty_bytes = shard_.keyspace->memory().dirty_bytes();
+  const int64_t now_ms = monotonic_ms();
+  credit_.update(dirty_bytes, job_->progress(), now_ms);
+  job_->merge->granted_bytes = credit_.granted_bytes();
+  const double credit_used = ratio_of(dirty_bytes, job_->merge->credit_bytes + 1);
+  const double journal_used = 1 + journal_lag() / (1 - kFlushFrom);  // the merge has taken the whole round
+  signals_.due_progress = is_awaited ? 1 : std::max(credit_used * (1 + kLagMargin), journal_used);
+  // A flush in place frees memory as it goes. A follower's entries do not wait for that.
+  const bool stops_writes = credit_.is_exhausted(now_ms) && (!shard_.member || shard_.member->serves());
+  if (stops_writes || paused_ || shard_.journal->budget().in_reserve || lacks_space_for(dirty_bytes))
+    signals_.is_cancelled = true;
+}
+
+void FlushScheduler::set_urgent(bool urgent) {
+  if (std::exchange(urgent_, urgent) != urgent) urgent_shards_in_process += urgent ? 1 : -1;
 }
 
 // A new segment is filled with zeros first, and a released one is reused as it is. So where the data are much smaller
@@ -102,7 +168,19 @@ bool FlushScheduler::frees_memory(int64_t now_ms) const {
 
 void FlushScheduler::start_flush(int64_t now_ms) {
   job_position_ = shard_.journal->end();
-  job_ = begin_flush(flushable_position(), job_bytes());
+  shard_.keyspace->applier().finish_all();
+  FlushPlanner::Plan plan = planner_.plan(false);
+  job_ = begin_flush(flushable_position(), plan.merge ? plan.bytes : std::min(plan.bytes, job_bytes()));
+  job_->merge = std::move(plan.merge);
+  if (job_->merge) {
+    credit_ = MergeCredit(job_->merge->credit_bytes);
+    job_->merge->on_progress = [this] { completions_.wake(); };  // writes may wait for more credit
+  }
+  signals_.is_cancelled = false;
+  job_->pace.is_cancelled = [this] { return signals_.is_cancelled.load(); };
+  job_->pace.is_urgent = [this, job = job_.get()] {
+    return job->merge ? job->progress() < signals_.due_progress : urgent_shards_in_process > 0;
+  };
   job_->frees_memory = frees_memory(now_ms);
   submitted_ = sync_requested_ = false;
 }
@@ -124,6 +202,15 @@ std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Posi
 void FlushScheduler::submit_flush() {
   constexpr uint64_t kMinPurgedJobBytes = 1 << 20;
   submitted_ = true;
+  if (job_->merge) {
+    merge_task_.start(true, [job = job_](const auto&) {
+      // Linux applies it to this thread only. Where cores are few, workers then preempt the merge.
+      constexpr int kNiceness = 5;
+      [[maybe_unused]] const int niceness = ::nice(kNiceness);
+      return job->run();
+    });
+    return;
+  }
   const auto run = [job = job_, purges = job_->frees_memory && job_->bytes >= kMinPurgedJobBytes] {
     (void)job->run();  // the job keeps its result for end_flush()
     // The allocator would keep the job's memory for seconds, and without its background threads until the next job.
@@ -135,6 +222,7 @@ void FlushScheduler::submit_flush() {
 // The state on disk never covers a record that the journal may lose: first the journal is synced. Its end wakes the
 // worker, as that of the job does.
 bool FlushScheduler::continue_flush(int64_t now_ms) {
+  steer_job();
   if (!submitted_) {
     if (shard_.journal->synced() >= job_position_) {
       submit_flush();
@@ -155,6 +243,11 @@ bool FlushScheduler::continue_flush(int64_t now_ms) {
 void FlushScheduler::end_flush(int64_t now_ms) {
   const auto ended = std::exchange(job_, nullptr);
   const Result<>& result = ended->result();
+  merge_task_.stop();
+  set_urgent(false);
+  planner_.note_end(*ended);
+  // A failed merge has left the file as it was, so a flush in place can follow.
+  if (!result && (ended->merge || result.error().code == ErrorCode::kInvalid)) return;
   shard_.stats.last_flush_failed = !result.ok();
   if (!result) {
     stop_unless_temporary(result.error());
@@ -166,7 +259,7 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     if (shard_.member) shard_.member->dirty_reserve().note_flush(ended->bytes);
     if (!ended->last) return;
     ++shard_.stats.flushes;
-    shard_.stats.last_flush_ms = now_ms;
+    shard_.stats.last_flush_ms = clean_ms_ = now_ms;
     flush_soon_ = false;
     shard_.journal->release(shard_.id, shard_.keyspace->meta().flushed_position());
   }
@@ -190,19 +283,31 @@ void FlushScheduler::checkpoint(std::function<void(Result<>)> done) {
   waiters_.push_back({shard_.journal->end(), std::move(done)});
 }
 
-Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_clean) {
+Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_clean, int64_t deadline_ms) {
   if (!even_if_clean && !shard_.keyspace->flusher().needs_flush()) return {};
-  const auto now = begin_flush(position, lmdb_store::Flusher::kWhole);
-  Result<> result = now->run();
-  while (shard_.keyspace->flusher().finish()) {
-  }
+  const auto flush = [&](const std::optional<lmdb_store::FlushJob::Merge>& merge) -> Result<> {
+    if (monotonic_ms() >= deadline_ms) return Error{ErrorCode::kInvalid, "no time is left for the flush"};
+    const auto job = begin_flush(position, lmdb_store::Flusher::kWhole);
+    job->merge = merge;
+    job->pace.is_cancelled = [deadline_ms] { return monotonic_ms() >= deadline_ms; };
+    (void)job->run();
+    while (shard_.keyspace->flusher().finish()) {
+    }
+    planner_.note_end(*job);
+    return job->result();
+  };
+  shard_.keyspace->applier().finish_all();
+  const FlushPlanner::Plan plan = planner_.plan(true);
+  Result<> result = flush(plan.merge);
+  if (!result && plan.merge) result = flush(std::nullopt);
   // A replay flushes only to bound its memory, and does so again with its next record.
   const bool salvaged = !result && result.error().code == ErrorCode::kCorrupt && shard_.journal == nullptr &&
                         shard_.keyspace->salvager().salvage_now();
   return salvaged ? Result<>() : result;
 }
 
-void FlushScheduler::wait_for_job() {
+void FlushScheduler::end_job() {
+  signals_.is_cancelled = true;
   for (; job_; thread_.yield()) continue_flush(wall_ms());
 }
 

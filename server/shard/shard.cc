@@ -48,11 +48,12 @@ struct Shard::Impl : ShardState {
   bool may_evict_first = false;
   int64_t last_turn_ms = INT64_MAX;
   int64_t age_ms = 0;  // for OBJECT IDLETIME; it ignores backward steps of the wall clock
-  FlushScheduler flushes{*this,
-                         parts.feed,
-                         services.flush_thread,
-                         services.completions,
-                         {options.journal_limit, options.flush_job_bytes, options.shards_per_journal}};
+  FlushScheduler flushes{
+      *this,
+      parts.feed,
+      services.flush_thread,
+      services.completions,
+      {options.journal_limit, options.flush_job_bytes, options.shards_per_journal, options.shards_on_disk}};
   StoreMaintenance maintenance{*this, flushes, services.completions};
   std::unique_ptr<ShardRecovery> recovery =
       std::make_unique<ShardRecovery>(*this, flushes, parts.feed);  // until start()
@@ -125,14 +126,14 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   return {};
 }
 
-Result<> Shard::close(bool flush) {
+Result<> Shard::close(bool flush, int64_t deadline_ms) {
   Impl& shard = *impl_;
   if (shard.journal) {
     if (Result<lmdb_store::Position> written = shard.journal->write(); !written) return written.error();
     if (Result<> synced = shard.journal->sync(); !synced) return synced;
   }
   if (shard.quorums) shard.quorums->close();
-  shard.flushes.wait_for_job();
+  shard.flushes.end_job();
   shard.maintenance.stop();
   if (!flush || !shard.journal) return {};
   if (shard.member) shard.keyspace->meta().set_group_state(shard.member->stored_state());
@@ -141,7 +142,8 @@ Result<> Shard::close(bool flush) {
     whole.tail_may_be_lost = false;  // all of it is synced
     shard.keyspace->meta().set_agreed_log(std::move(whole));
   }
-  if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position()); !flushed) return flushed;
+  if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position(), false, deadline_ms); !flushed)
+    return flushed;
   shard.journal->release(shard.id, shard.keyspace->meta().flushed_position());
   return {};
 }
@@ -342,7 +344,7 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
   if (shard.journal->synced() < shard.journal->written()) {
     if (Result<> synced = shard.journal->sync(); !synced) return synced;
   }
-  shard.flushes.wait_for_job();
+  shard.flushes.end_job();
   // The records of a single node count as a compacted log of term 1, so other replicas get them by a state transfer.
   const consensus::Index base = shard.keyspace->meta().applied()[log];
   const consensus::Term term = base == 0 ? 0 : 1;

@@ -69,6 +69,7 @@ class Shard {
     lmdb_store::Keyspace::Options keyspace;
     uint64_t journal_limit = uint64_t{4} << 30;  // bytes of unreleased journal from which a flush starts
     uint64_t shards_per_journal = 1;
+    uint64_t shards_on_disk = 1;
     // Records that were written but not synced may be lost when the system crashes (appendfsync everysec, no).
     bool tail_may_be_lost = true;
     // The identity of this boot of the system; empty: ask the system.
@@ -102,8 +103,9 @@ class Shard {
   // `journal` outlives the shard. `tail_cut`: recovery has discarded entries that had been written, so a single node's
   // log gets a new identity (docs/model.md, "Identities").
   Result<> start(lmdb_store::Journal& journal, bool tail_cut = false);
-  // Waits for a running flush, and with `flush` writes the remaining rows on this thread.
-  Result<> close(bool flush);
+  // Ends a running flush, and with `flush` writes the remaining rows on this thread. If that takes until the deadline,
+  // a time of monotonic_ms(), it fails and leaves them to the journal.
+  Result<> close(bool flush, int64_t deadline_ms = INT64_MAX);
   // Destroys a closed shard without blocking the worker: the flush thread frees its keys and closes its data file. Do
   // not open the directory again before `done` is called on this thread. Precondition: the read pool has no job of it.
   static void destroy(std::unique_ptr<Shard> shard, std::function<void()> done);

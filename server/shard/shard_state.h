@@ -35,6 +35,7 @@ struct ShardStats {
   uint64_t preloading = 0;  // 0 or 1
   uint64_t filtered = 0;    // 0 or 1
   uint64_t flushes = 0;
+  uint64_t merges = 0;  // flushes into a new file
   uint64_t flushed_rows = 0;
   int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start
   bool last_flush_failed = false;

@@ -166,6 +166,29 @@ constexpr std::string_view kOk = "+OK\r\n";
 
 }  // namespace
 
+BOOST_AUTO_TEST_CASE(a_stop_leaves_to_the_journal_what_it_cannot_flush_in_time) {
+  World world(1, {.keyspace = {.batch_pages = 1}, .boot = "boot"});
+  for (int key = 0; key < 1000; ++key) world.call(0, {"SET", std::to_string(key), "v"});
+  const lmdb_store::Position flushed = world.shards[0]->flushed_position();
+  BOOST_TEST(!world.shards[0]->close(true, monotonic_ms()).ok());
+  BOOST_TEST(world.shards[0]->flushed_position() == flushed);
+  world.lose_power();
+  BOOST_TEST(world.shards[0]->keyspace().slots().keys(0) == 1000U);
+}
+
+// Among so many shards, one gets at most 120 of the reads of a replay, even on the fastest disk.
+BOOST_AUTO_TEST_CASE(the_disk_speed_bounds_the_unflushed_rows_of_a_file_that_exceeds_the_memory) {
+  for (const uint64_t cached_bytes : {0, 1 << 30}) {
+    World world(1, {.keyspace = {.inline_read_bytes = cached_bytes}, .shards_on_disk = 100'000, .boot = "boot"});
+    for (int key = 0; key < 1000; ++key) world.call(0, {"SET", std::to_string(key), "v"});
+    BOOST_TEST(world.shards[0]->overloaded() == (cached_bytes == 0));
+    world.turn();
+    world.settle();
+    BOOST_TEST(world.shards[0]->keyspace().rows().dirty().empty() == (cached_bytes == 0));
+    BOOST_TEST(!world.shards[0]->overloaded());
+  }
+}
+
 BOOST_AUTO_TEST_CASE(a_checkpoint_asked_for_during_a_flush_ends_with_it_when_nothing_was_changed_meanwhile) {
   World world(2);
   BOOST_TEST(world.call(0, {"SET", "a", "1"}) == kOk);

@@ -12,10 +12,13 @@ namespace capstan {
 namespace {
 
 std::atomic<unsigned> preloads_in_process{0};
+std::atomic<unsigned> order_checks_in_process{0};
 std::atomic<unsigned> scrubs_in_process{0};
 std::atomic<unsigned> rewrites_in_process{0};
 
 constexpr uint64_t kWorthReclaimingBytes = 1 << 20;
+constexpr int64_t kBetweenTidiesMs = 60'000;  // a queue fills and drains again and again
+constexpr int64_t kOrderCheckMs = 120'000;
 
 }  // namespace
 
@@ -31,12 +34,13 @@ StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
       decisions_(shard),
       opened_ms_(monotonic_ms()),
       preload_task_(completions, preloads_in_process),
+      order_task_(completions, order_checks_in_process),
       scrub_task_(completions, scrubs_in_process),
       rewrite_task_(completions, rewrites_in_process) {
   if (environment_ == nullptr) return;
   update_stats();
   measure_file();
-  deletions_.assume_peak(environment_->size_bytes() / 2);  // flushes may have left the other half free
+  next_order_check_ms_ = opened_ms_ + kOrderCheckMs;
   start_preload();
 }
 
@@ -57,9 +61,11 @@ StoreMaintenance::~StoreMaintenance() = default;
 
 void StoreMaintenance::stop() {
   preload_task_.stop();
+  order_task_.stop();
   scrub_task_.stop();
   rewrite_task_.stop();
   salvage_.reset();
+  flushes_.planner().set_compacting(false);
   flushes_.set_paused(false);
   decisions_.cancel();
   for (Requests* const requests : {&scrubs_, &compactions_}) {
@@ -145,14 +151,18 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   now_ms = monotonic_ms();
   shard_.keyspace->salvager().end_recovery();
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
-  preload_task_.take_result();
+  if (const std::optional<Result<>> loaded = preload_task_.take_result(); loaded && !*loaded)
+    log_warning("cannot preload " + environment_->data_path() + ": " + loaded->error().message);
+  if (std::exchange(merges_seen_, shard_.stats.merges) != shard_.stats.merges) note_new_file(now_ms);
   decisions_.advance();
   update_stats();
   measure_file();
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);
+  flush_after_deletions(now_ms);
+  check_order(now_ms);
   environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, supports(version, Capability::kChecksums));
-  awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || !compactions_.running.empty();
+  awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || is_compacting();
 }
 
 void StoreMaintenance::update_stats() {
@@ -183,7 +193,7 @@ void StoreMaintenance::measure_file() {
   const uint64_t key_page_bytes =
       (file->tables[index_of(Table::kKeys)].leaf_pages + file->tables[index_of(Table::kExpiry)].leaf_pages) *
       file->page_bytes;
-  deletions_.measure({stored_keys_, key_page_bytes, stored_bytes_ - key_page_bytes});
+  waste_.measure({stored_keys_, key_page_bytes, file->used_bytes - key_page_bytes});
 }
 
 // ---- scrubs
@@ -228,6 +238,7 @@ Result<> StoreMaintenance::run_scrub(bool throttled, const std::atomic<bool>& ca
     if (!environment_->damaged()) log_warning("scrub of " + environment_->data_path() + ": " + problem);
     environment_->report_damage();
   });
+  const lmdb_store::PacedWork pace{.is_cancelled = [&] { return cancelled.load(); }};
   for (int64_t allowance = 0; !scrubber.done() && !environment_->damaged();) {
     if (cancelled) return Error{ErrorCode::kInvalid, "the scrub was interrupted"};
     if (throttled && allowance < 0) {
@@ -237,6 +248,7 @@ Result<> StoreMaintenance::run_scrub(bool throttled, const std::atomic<bool>& ca
     }
     const Result<uint64_t> bytes = scrubber.step(kStepBytes);
     if (!bytes) return bytes.error();
+    pace.spend(scrubber.disk_cost());
     scrubbed_bytes_ += *bytes;
     allowance -= static_cast<int64_t>(*bytes);
   }
@@ -262,11 +274,49 @@ void StoreMaintenance::reclaim_after_clear(int64_t now_ms) {
   });
 }
 
-// The rest of a flush may delete more. A split or merge compacts when it ends.
-bool StoreMaintenance::should_shrink(int64_t now_ms) const {
-  return deletions_.is_mostly_deleted() && now_ms >= next_shrink_ms_ && !is_compacting() && !awaits_turn_ &&
-         !shard_.in_transfer && flushes_.idle() && shard_.keyspace->flusher().progress() == 0 &&
-         !shard_.keyspace->meta().rebuilding();
+// Deleted keys take little memory and journal, so nothing else would flush them soon.
+void StoreMaintenance::flush_after_deletions(int64_t now_ms) {
+  constexpr int64_t kCheckMs = 10'000;
+  if (now_ms < next_deletion_check_ms_ || !flushes_.idle()) return;
+  next_deletion_check_ms_ = now_ms + kCheckMs;
+  if (!shard_.in_transfer && !shard_.keyspace->rows().dirty().empty() &&
+      WasteGauge::is_worth_compacting(stored_bytes_, estimate_key_bytes()))
+    flushes_.flush_soon();
+}
+
+// Order matters only to walks of a file that exceeds the memory. A tenth of its pages were moved by as many requests as
+// a compaction takes.
+void StoreMaintenance::check_order(int64_t now_ms) {
+  order_task_.take_result();
+  if (now_ms < next_order_check_ms_ || order_task_.active() || shard_.keyspace->rows().file_fits_memory()) return;
+  const auto check = [this, sequential_cost = stored_bytes_ / lmdb_store::kBytesPerRequest](const auto&) {
+    constexpr uint64_t kNegligiblePages = 1024;
+    const Result<uint64_t> misplaced = environment_->estimate_misplaced_pages();
+    is_out_of_order_ = misplaced && *misplaced > std::max(sequential_cost, kNegligiblePages);
+    return Result<>();
+  };
+  if (order_task_.start(false, check)) next_order_check_ms_ = now_ms + kOrderCheckMs;
+}
+
+// Compactions for the sake of order write at most 1 MB a second on average.
+void StoreMaintenance::note_new_file(int64_t now_ms) {
+  constexpr uint64_t kBytesPerMs = 1000;
+  order_task_.stop();
+  is_out_of_order_ = false;
+  next_order_check_ms_ =
+      now_ms + std::max(kOrderCheckMs, static_cast<int64_t>(environment_->size_bytes() / kBytesPerMs));
+  waste_ = {};
+  measured_version_.reset();
+}
+
+// The rest of a flush may delete more. A split or merge of shards compacts when it ends.
+bool StoreMaintenance::should_tidy(int64_t now_ms) const {
+  const lmdb_store::Flusher& flusher = shard_.keyspace->flusher();
+  if (now_ms < next_tidy_ms_ || is_compacting() || awaits_turn_ || shard_.in_transfer ||
+      shard_.keyspace->meta().rebuilding())
+    return false;
+  return is_out_of_order_ || (flushes_.idle() && flusher.progress() == 0 &&
+                              WasteGauge::is_worth_compacting(environment_->size_bytes(), waste_.live_bytes()));
 }
 
 void StoreMaintenance::start_salvage(int64_t now_ms) {
@@ -280,14 +330,25 @@ void StoreMaintenance::start_salvage(int64_t now_ms) {
 }
 
 void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
+  // A merge compacts too, and keeps up with a load for which flushes in place are too slow.
+  if (compactions_.running.empty() && flushes_.planner().is_hindered_by_compaction()) rewrite_task_.cancel();
+  if (rewrite_task_.active() || flushes_.is_merging()) return;
   const bool requested = !compactions_.waiting.empty();
   const bool migrates = may_migrate && !environment_->has_checksums();
-  const bool due = (mostly_free_ || migrates || should_shrink(now_ms)) && now_ms >= next_compaction_ms_;
-  if (rewrite_task_.active() || (!requested && !due)) return;
+  const bool due = (mostly_free_ || migrates || should_tidy(now_ms)) && now_ms >= next_compaction_ms_;
+  if (!requested && !due) return;
+  // Unless writes are refused already, tidying must not cause that.
+  const lmdb_store::DiskBudget& budget = shard_.journal->budget();
+  if (!requested && !migrates && !mostly_free_ && !budget.in_reserve &&
+      lmdb_store::free_disk_bytes(environment_->data_path()) < waste_.live_bytes() / 4 * 5 + budget.reserve_bytes) {
+    next_tidy_ms_ = now_ms + kBetweenTidiesMs;
+    return;
+  }
   const auto work = [this, checksums = may_migrate || environment_->has_checksums()](const auto& cancelled) {
     return lmdb_store::LmdbRewrite::compact(*environment_, checksums, cancelled);
   };
   if (!rewrite_task_.start(requested, work)) return;
+  flushes_.planner().set_compacting(true);
   if (migrates) log_info("adding checksums to " + environment_->data_path());
   compactions_.running = std::exchange(compactions_.waiting, {});
   mostly_free_ = false;
@@ -296,7 +357,7 @@ void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
 void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
   constexpr int64_t kRetryMs = 10'000;
   constexpr int64_t kBetweenSalvagesMs = 1000;
-  constexpr int64_t kBetweenShrinksMs = 60'000;  // a queue fills and drains again and again
+  flushes_.planner().set_compacting(false);
   const std::string path = environment_->data_path();
   if (const std::unique_ptr<lmdb_store::Salvage> salvage = std::move(salvage_)) {
     if (result) result = shard_.keyspace->salvager().finish(*salvage);
@@ -313,11 +374,11 @@ void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
   } else {
     next_compaction_ms_ = now_ms + kRetryMs;
   }
-  if (!result) log_warning("cannot rewrite " + path + ": " + result.error().message);
+  if (!result && result.error().code != ErrorCode::kInvalid)
+    log_warning("cannot rewrite " + path + ": " + result.error().message);
   update_stats();
-  measured_version_.reset();
-  if (result) deletions_ = {};
-  next_shrink_ms_ = now_ms + kBetweenShrinksMs;
+  if (result) note_new_file(now_ms);
+  next_tidy_ms_ = now_ms + kBetweenTidiesMs;
   compactions_.answer(result);
 }
 

@@ -8,9 +8,9 @@
 #include <vector>
 
 #include "server/shard/background_task.h"
-#include "server/shard/deletion_gauge.h"
 #include "server/shard/flush_scheduler.h"
 #include "server/shard/loss_decisions.h"
+#include "server/shard/waste_gauge.h"
 
 namespace capstan {
 
@@ -73,7 +73,10 @@ class StoreMaintenance {
   void advance_scrub(int64_t now_ms);
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
   void reclaim_after_clear(int64_t now_ms);
-  bool should_shrink(int64_t now_ms) const;
+  void flush_after_deletions(int64_t now_ms);
+  void check_order(int64_t now_ms);
+  bool should_tidy(int64_t now_ms) const;
+  void note_new_file(int64_t now_ms);
   void start_salvage(int64_t now_ms);
   void start_compaction(int64_t now_ms, bool may_migrate);
   void end_rewrite(Result<> result, int64_t now_ms);
@@ -101,8 +104,12 @@ class StoreMaintenance {
   uint64_t clears_seen_ = 0;
   std::optional<int64_t> reclaim_at_ms_;
   bool mostly_free_ = false;  // the file, after a clear
-  DeletionGauge deletions_;
-  int64_t next_shrink_ms_ = 0;
+  WasteGauge waste_;
+  std::atomic<bool> is_out_of_order_{false};
+  uint64_t merges_seen_ = 0;
+  int64_t next_deletion_check_ms_ = 0;
+  int64_t next_order_check_ms_ = 0;
+  int64_t next_tidy_ms_ = 0;
   int64_t next_salvage_ms_ = 0;
   int64_t next_compaction_ms_ = 0;
   Requests compactions_;
@@ -112,6 +119,7 @@ class StoreMaintenance {
 
   const int64_t opened_ms_;
   BackgroundTask preload_task_;
+  BackgroundTask order_task_;
   BackgroundTask scrub_task_;
   BackgroundTask rewrite_task_;
 };

@@ -2,6 +2,7 @@
 
 #include <utility>
 
+#include "base/clock.h"
 #include "server/backup/transfer_state.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/node/worker/shard_options.h"
@@ -197,8 +198,8 @@ void ShardLifecycle::delete_shard(Shard& shard) {
   log_info("shard " + std::to_string(id) + " is deleted");
 }
 
-Result<> ShardLifecycle::close(Shard& shard, bool flush) {
-  Result<> closed = shard.close(flush);
+Result<> ShardLifecycle::close(Shard& shard, bool flush, int64_t deadline_ms) {
+  Result<> closed = shard.close(flush, deadline_ms);
   resources_.directory.record_flushed(shard.id(), shard.flushed_position());
   return closed;
 }
@@ -210,8 +211,10 @@ std::unique_ptr<Shard> ShardLifecycle::remove(ShardId id) {
 }
 
 void ShardLifecycle::close_all(bool flush) {
+  constexpr int64_t kLastFlushesMs = 30'000;
+  const int64_t deadline_ms = monotonic_ms() + kLastFlushesMs;
   for (const auto& shard : host_.executor().shards()) {
-    const Result<> closed = close(*shard, flush);
+    const Result<> closed = close(*shard, flush, deadline_ms);
     if (!closed) log_warning("a shard could not be flushed, the journal has its data: " + closed.error().message);
   }
 }

@@ -69,7 +69,7 @@ class ShardLifecycle {
   Result<> add_running(std::unique_ptr<Shard> shard);
   void follow_layout();
   bool is_ready_to_close(Shard& shard);
-  Result<> close(Shard& shard, bool flush);
+  Result<> close(Shard& shard, bool flush, int64_t deadline_ms = INT64_MAX);
   // Returns nullptr if the executor does not have the shard.
   std::unique_ptr<Shard> remove(ShardId id);
   void delete_shard(Shard& shard);

@@ -75,7 +75,8 @@ uint64_t retained_log_bytes(const Settings& settings) {
 Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id) {
   Shard::Options options;
   options.journal_limit = settings.journal_limit;
-  options.shards_per_journal = (held_shards(settings, table.size()) + settings.io_threads - 1) / settings.io_threads;
+  options.shards_on_disk = held_shards(settings, table.size());
+  options.shards_per_journal = (options.shards_on_disk + settings.io_threads - 1) / settings.io_threads;
   options.tail_may_be_lost = settings.append_fsync != Fsync::kAlways;
   options.group = group_options(settings, table, id);
   options.keyspace = memory_options(settings, table, id);

@@ -1,0 +1,112 @@
+#include "lmdb-store/io/disk_pacer.h"
+
+#include <algorithm>
+#include <utility>
+
+namespace capstan::lmdb_store {
+namespace {
+
+constexpr int64_t kNsPerMs = 1'000'000;
+constexpr double kNsPerSecond = 1e9;
+constexpr int64_t kPacingWindowNs = 200 * kNsPerMs;
+
+double per_second(uint64_t cost, int64_t took_ns) {
+  return static_cast<double>(cost) * kNsPerSecond / static_cast<double>(std::max<int64_t>(took_ns, 1));
+}
+
+}  // namespace
+
+// Never destroyed, because another thread may be in a sync when the process exits.
+DiskPacer& DiskPacer::instance() {
+  static auto* const pacer = new DiskPacer();
+  return *pacer;
+}
+
+int64_t DiskPacer::usual_sync_ns() const { return std::ranges::min(last_syncs_ns_); }
+
+void DiskPacer::note_sync(int64_t took_ns, int64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  std::shift_left(last_syncs_ns_.begin(), last_syncs_ns_.end(), 1);
+  last_syncs_ns_.back() = took_ns;
+  note_foreground(took_ns, usual_sync_ns(), now_ns);
+}
+
+void DiskPacer::note_read(uint64_t cost, int64_t took_ns, int64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  note_foreground(took_ns, static_cast<int64_t>(static_cast<double>(cost) * kNsPerSecond / kCloudSpeed), now_ns);
+}
+
+void DiskPacer::note_foreground(int64_t took_ns, int64_t usual_ns, int64_t now_ns) {
+  constexpr int64_t kHarmlessDelayNs = 10 * kNsPerMs;
+  if (took_ns > 3 * usual_ns + kHarmlessDelayNs) window_.delayed_ns += took_ns;
+  contended_until_ns_ = now_ns + kPacingWindowNs;
+  adapt_rate(now_ns);
+}
+
+// A cloud volume is quick up to its limit and then stalls, so the rate approaches the limit in small steps.
+void DiskPacer::adapt_rate(int64_t now_ns) {
+  const int64_t length_ns = now_ns - window_.start_ns;
+  if (length_ns < kPacingWindowNs) return;
+  const Window window = std::exchange(window_, {.start_ns = now_ns});
+  const double used = per_second(window.cost, length_ns);
+  if (used < rate_ / 4) return;  // too little to tell anything about the rate
+  if (window.delayed_ns > length_ns / 10) {
+    rate_ = std::max(rate_ * 0.75, kMinRate);
+  } else if (used > rate_ / 2 && now_ns < contended_until_ns_) {
+    rate_ *= 1.05;
+  }
+}
+
+int64_t DiskPacer::reserve(uint64_t cost, bool is_urgent, int64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  adapt_rate(now_ns);
+  window_.cost += cost;
+  if (now_ns >= contended_until_ns_) return now_ns;
+  // A caller that was late may catch up a little.
+  const int64_t start_ns = std::max(next_start_ns_, now_ns - kPacingWindowNs / 10);
+  // Neither urgent work nor one huge value may shut the other work out for long.
+  const int64_t latest_ns = is_urgent ? std::max(start_ns, now_ns + kPacingWindowNs / 4) : start_ns + 1000 * kNsPerMs;
+  const auto length_ns = static_cast<int64_t>(static_cast<double>(cost) * kNsPerSecond / rate_);
+  next_start_ns_ = std::min(start_ns + length_ns, latest_ns);
+  return is_urgent ? now_ns : start_ns;
+}
+
+// Each burst of a flush ends with two syncs. Where every sync is slow, bursts must be large to make progress.
+uint64_t DiskPacer::burst(bool is_urgent, int64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  const bool is_paced = !is_urgent && now_ns < contended_until_ns_;
+  const double requests = is_paced ? std::max(rate_ / 20, 64.0) : std::max(speed_ / 10, 256.0);
+  const double in_ten_syncs = 10 * kCloudSpeed * static_cast<double>(usual_sync_ns()) / kNsPerSecond;
+  return static_cast<uint64_t>(std::max(requests, in_ten_syncs));
+}
+
+double DiskPacer::rate() {
+  const std::lock_guard lock(mutex_);
+  return rate_;
+}
+
+void DiskPacer::note_flush(uint64_t cost, int64_t took_ns, bool was_paced, int64_t now_ns) {
+  constexpr uint64_t kMinCost = 64;  // the time of a smaller transaction is that of its syncs
+  constexpr uint64_t kSampleCost = 1024;
+  constexpr int64_t kRecentNs = 600'000 * kNsPerMs;
+  if (cost < kMinCost) return;
+  const std::lock_guard lock(mutex_);
+  sample_ = {sample_.cost + cost, sample_.took_ns + took_ns, sample_.was_paced || was_paced};
+  if (sample_.cost < kSampleCost) return;
+  const Sample sample = std::exchange(sample_, {});
+  const double measured = std::clamp(per_second(sample.cost, sample.took_ns), 100.0, kMaxSpeed);
+  if (!sample.was_paced || measured > speed_) speed_ = (speed_ + measured) / 2;
+  speed_recent_until_ns_ = now_ns + kRecentNs;
+}
+
+double DiskPacer::speed() {
+  const std::lock_guard lock(mutex_);
+  return speed_;
+}
+
+bool DiskPacer::is_speed_recent(int64_t now_ns) {
+  const std::lock_guard lock(mutex_);
+  return now_ns < speed_recent_until_ns_;
+}
+
+}  // namespace capstan::lmdb_store

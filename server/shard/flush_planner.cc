@@ -1,0 +1,83 @@
+#include "server/shard/flush_planner.h"
+
+#include <algorithm>
+
+#include "base/clock.h"
+#include "lmdb-store/io/disk_pacer.h"
+#include "lmdb-store/io/file.h"
+#include "lmdb-store/keyspace/flush_cost.h"
+#include "server/process/log.h"
+
+namespace capstan {
+
+using lmdb_store::DiskPacer;
+using lmdb_store::FlushJob;
+
+FlushPlanner::FlushPlanner(ShardState& shard, uint64_t shards_on_disk)
+    : shard_(shard), shards_on_disk_(shards_on_disk) {
+  update_row_limit();
+}
+
+void FlushPlanner::update_row_limit() {
+  constexpr double kReplaySeconds = 300;
+  row_limit_ = static_cast<uint64_t>(kReplaySeconds * DiskPacer::instance().speed()) / shards_on_disk_ + 1;
+}
+
+// A file that fits the memory is preloaded, so its replay needs no scattered reads.
+double FlushPlanner::row_load() const {
+  const lmdb_store::RowCache& rows = shard_.keyspace->rows();
+  return rows.file_fits_memory() ? 0 : static_cast<double>(rows.dirty().size()) / static_cast<double>(row_limit_);
+}
+
+FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
+  hindered_ = false;
+  lmdb_store::Keyspace& keyspace = *shard_.keyspace;
+  auto* const file = dynamic_cast<lmdb_store::LmdbEnvironment*>(shard_.store.get());
+  if (file == nullptr || file->damaged()) return {};
+  const auto sizes = file->statistics();
+  if (!sizes) return {};
+  const auto cost = lmdb_store::FlushCost::estimate(keyspace, *sizes);
+  DiskPacer& pacer = DiskPacer::instance();
+  const bool trusts_speed = is_one_job || pacer.is_speed_recent(monotonic_ns());
+  const uint64_t dirty_bytes = keyspace.memory().dirty_bytes();
+  if (cost.favours_merge(trusts_speed ? pacer.speed() : DiskPacer::kMaxSpeed) && file->has_checksums() &&
+      !keyspace.rows().has_cleared() && (is_one_job || monotonic_ms() >= next_merge_ms_)) {
+    const FlushJob::Merge merge = merge_limits();
+    const uint64_t needed = sizes->used_bytes / 4 * 5 + dirty_bytes + merge.spare_disk_bytes;
+    const bool has_room = lmdb_store::free_disk_bytes(file->data_path()) >= needed;
+    if (has_room && !compacting_) return {.merge = merge};
+    hindered_ = has_room;
+  }
+  // About a second of work, because writes and other shards may wait for the job.
+  const auto job_pages = static_cast<double>(10 * pacer.burst(true, monotonic_ns()));
+  if (is_one_job || cost.scattered_pages <= job_pages) return {};
+  return {.bytes = static_cast<uint64_t>(static_cast<double>(dirty_bytes) * job_pages / cost.scattered_pages) + 1};
+}
+
+// With a credit of more than the limit, the next merge would have too little.
+FlushJob::Merge FlushPlanner::merge_limits() const {
+  const uint64_t dirty = shard_.keyspace->memory().dirty_bytes();
+  const uint64_t limit = shard_.keyspace->memory().dirty_limit();
+  uint64_t credit = std::clamp(2 * limit - std::min(dirty, 2 * limit), limit / 4, limit);
+  if (const double load = row_load(); load > 0)
+    credit = std::min(credit, static_cast<uint64_t>(static_cast<double>(dirty) / load));
+  const uint64_t reserve = shard_.journal != nullptr ? shard_.journal->budget().reserve_bytes : 0;
+  // The journal grows meanwhile.
+  return {.credit_bytes = credit, .spare_disk_bytes = 2 * std::max(reserve, lmdb_store::kNearlyFullBytes) + dirty};
+}
+
+void FlushPlanner::note_end(const FlushJob& job) {
+  constexpr int64_t kRetryMergeMs = 60'000;
+  if (job.merge && job.result()) ++shard_.stats.merges;
+  if (job.merge && !job.result()) {
+    next_merge_ms_ = monotonic_ms() + kRetryMergeMs;
+    log_info("shard " + std::to_string(shard_.id) +
+             ": gave up merging into a new file: " + job.result().error().message);
+  }
+  update_row_limit();
+  // Above the bound, writes may still replace half of the rows that the next job takes.
+  const uint64_t rows = shard_.keyspace->rows().dirty().size();
+  most_rows_ = job.result() ? std::max(2 * row_limit_, rows - std::min(rows, job.rows_written() / 2)) : UINT64_MAX;
+}
+
+}  // namespace capstan

@@ -1,0 +1,52 @@
+// Fits a shard's flushes to the disk: it chooses between a merge and a job in place, and bounds the unflushed rows by
+// the time that a replay would need to read them. Belongs to the shard's worker.
+#pragma once
+
+#include <optional>
+
+#include "server/shard/shard_state.h"
+
+namespace capstan {
+
+class FlushPlanner {
+ public:
+  struct Plan {
+    uint64_t bytes = lmdb_store::Flusher::kWhole;  // of rows, at most
+    std::optional<lmdb_store::FlushJob::Merge> merge = {};
+  };
+
+  FlushPlanner(ShardState& shard, uint64_t shards_on_disk);
+
+  // Between jobs. If the flush may take several, a first one in place can measure the disk.
+  Plan plan(bool is_one_job);
+  // The job's rows are clean, or dirty again.
+  void note_end(const lmdb_store::FlushJob& job);
+
+  // While set, no merge is planned.
+  void set_compacting(bool compacting) {
+    compacting_ = compacting;
+    hindered_ = false;
+  }
+  // The last plan would have been a merge without that.
+  bool is_hindered_by_compaction() const { return hindered_; }
+
+  // The dirty rows, as a share of the number at which a flush should start.
+  double row_load() const;
+  bool has_too_many_rows() const {
+    return shard_.keyspace->rows().dirty().size() > most_rows_ && !shard_.keyspace->rows().file_fits_memory();
+  }
+
+ private:
+  lmdb_store::FlushJob::Merge merge_limits() const;
+  void update_row_limit();
+
+  ShardState& shard_;
+  const uint64_t shards_on_disk_;
+  uint64_t row_limit_ = 0;
+  uint64_t most_rows_ = UINT64_MAX;
+  int64_t next_merge_ms_ = 0;
+  bool compacting_ = false;
+  bool hindered_ = false;
+};
+
+}  // namespace capstan
