@@ -41,6 +41,8 @@ SIZES = {"fits": Size(2048, 1_100_000, 1_100_000, 5000, "steady,crash,reboot,wri
 PORTS = {"n1": 7001, "n2": 7002, "n3": 7003}  # the same in every run, because a kept directory has the cluster map
 VALUES = ("--value-size", 500, "--compressible", 50)
 BYTES_PER_SET = 516
+# In a tmpfs of the private mount namespace. The host's disk carries the nodes' disks, so a sync there would delay them.
+BACKUP = Path("/dev/shm/backup")
 INFO_COUNTERS = ("lmdb_flushes", "lmdb_merges", "worker_disk_waits")
 COUNTERS = ("reads", "MiB read", "writes", "MiB written", "syncs", *INFO_COUNTERS)
 
@@ -142,6 +144,7 @@ class Bench:
             node.machine.kill()
             shutil.rmtree(node.directory)
         self.reboot(self.nodes)
+        self.leader().command("FLUSHALL")  # the key of the first write
         self.begin_measuring()
 
     def amplification(self, sets: float) -> str:
@@ -149,9 +152,9 @@ class Bench:
         return f"{written / (sets * BYTES_PER_SET):.1f} bytes written for each byte of the clients"
 
     def warm_up(self) -> None:
+        for node in self.nodes:
+            node.command("SAVE")  # throttled, because a flush measures the disk
         with self.unthrottled():
-            for node in self.nodes:
-                node.command("SAVE")
             for first in range(0, self.size.hot_keys, 1000):
                 keys = [b"key:%012d" % n for n in range(first, min(first + 1000, self.size.hot_keys))]
                 for node in self.nodes:
@@ -255,7 +258,7 @@ def misses(bench: Bench) -> str:
 
 
 def tidy(bench: Bench) -> str:
-    """the steady load, until each node has put its aged file in order by itself"""
+    """the steady load, until each node has put its aged file in order by itself; only for `exceeds`"""
     began = time.monotonic()
     with bench.load():
         wait_for(lambda: all(node.info("lmdb_compactions") != "0" or node.info("lmdb_merges") != "0"
@@ -279,12 +282,12 @@ def scan(bench: Bench) -> str:
 
 
 def backup(bench: Bench) -> str:
-    """a whole backup with default options to the host's disk, beside the steady load"""
-    shutil.rmtree(servers.SCRATCH / "backup", ignore_errors=True)
+    """a whole backup with default options to the host's memory, beside the steady load"""
+    shutil.rmtree(BACKUP, ignore_errors=True)
     with bench.load():
         began = time.monotonic()
         taken = json.loads(servers.run([servers.BIN / "capstan-admin", "--json", "backup", "--to",
-                                        servers.SCRATCH / "backup", "--from", f"127.0.0.1:{bench.leader().port}"]))
+                                        BACKUP, "--from", f"127.0.0.1:{bench.leader().port}"]))
         seconds = time.monotonic() - began
     return f"{taken['keys']:,} keys and {taken['bytes'] >> 20:,} MiB in {seconds:.1f} s"
 
@@ -299,7 +302,7 @@ def load_with_tool(bench: Bench, *arguments: object) -> str:
 
 def restore(bench: Bench) -> str:
     """restores what the step `backup` has saved into an empty cluster"""
-    return load_with_tool(bench, "restore", "--from", servers.SCRATCH / "backup", "--to", f"127.0.0.1:{PORTS['n1']}")
+    return load_with_tool(bench, "restore", "--from", BACKUP, "--to", f"127.0.0.1:{PORTS['n1']}")
 
 
 def rdb(bench: Bench) -> str:
@@ -410,6 +413,7 @@ def main() -> None:
     options = parse_options()
     try:
         with isolated_host() as host:
+            run("mount", "-t", "tmpfs", "backup", BACKUP.parent)
             options.out.mkdir(parents=True, exist_ok=True)
             with open(options.out / "large.md", "w") as report:
                 show(f"{servers.machine()}; cgroup v{host.version}; loads of {options.seconds:g} s.")

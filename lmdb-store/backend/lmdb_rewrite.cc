@@ -91,6 +91,7 @@ Result<> LmdbRewrite::write_back() {
 Result<> LmdbRewrite::write_changes() try {
   const auto batch = begin_batch(change_bytes_);
   if (!batch) return batch.error();
+  (*batch)->prefetch(Table::kKeys, std::exchange(revisited_keys_, {}));
   for (const auto& [table, key, value] : changes_) {
     if (Result<> done = value ? (*batch)->put(table, key, *value) : (*batch)->erase(table, key); !done) return done;
   }
@@ -129,7 +130,9 @@ Result<> LmdbRewrite::copy_slice() try {
   if (!view) return view.error();
   for (const auto& [table, key] : std::exchange(*source_.changed_keys_, {})) {
     const auto index = static_cast<unsigned>(table);
-    if (index < table_ || (index == table_ && key < next_key_)) set(table, key, (*view)->get(table, key));
+    if (index > table_ || (index == table_ && key >= next_key_)) continue;
+    if (table == Table::kKeys) revisited_keys_.push_back(key);
+    set(table, key, (*view)->get(table, key));
   }
   const uint64_t burst = pace_.burst();
   uint64_t bytes = 0;
@@ -144,7 +147,7 @@ Result<> LmdbRewrite::copy_slice() try {
     (*view)->get(static_cast<Table>(table_), next_key_);
     if (!(*view)->walk(static_cast<Table>(table_), next_key_, {copy, damage})) break;
   }
-  read_cost_ = (*view)->disk_cost();
+  slice_cost_ = (*view)->disk_cost() + revisited_keys_.size();
   return result_;
 } catch (const DamagedData& damage) {
   return damage.error();
@@ -162,8 +165,10 @@ Result<> LmdbRewrite::compact(LmdbEnvironment& source, bool checksums, const std
   Result<> done = rewrite.copy_slice();
   while (done && rewrite.table_ < kTables) {
     lock.unlock();
-    if (!pace.spend(rewrite.read_cost_)) std::this_thread::sleep_for(std::chrono::milliseconds(1));  // lets a batch in
-    if (rewrite.change_bytes_ >= kRewriteSliceBytes / 2) done = rewrite.commit();
+    if (!pace.spend(rewrite.slice_cost_)) std::this_thread::sleep_for(std::chrono::milliseconds(1));  // lets a batch in
+    // Appends are best in large transactions, but scattered changes must not add up to a long burst.
+    if (rewrite.change_bytes_ >= kRewriteSliceBytes / 2 || rewrite.revisited_keys_.size() >= pace.burst() / 2)
+      done = rewrite.commit();
     lock.lock();
     if (done) done = cancelled ? Error{ErrorCode::kInvalid, "the compaction was interrupted"} : rewrite.copy_slice();
   }

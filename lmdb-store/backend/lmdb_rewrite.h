@@ -66,8 +66,9 @@ class LmdbRewrite {
   std::unique_ptr<LmdbEnvironment> target_;
   std::unique_ptr<File> target_file_;  // open from the start, so that it learns of every failed write
   uint64_t written_back_ = 0;          // an offset in it
-  uint64_t read_cost_ = 0;             // of the last slice
+  uint64_t slice_cost_ = 0;            // apart from appending
   std::vector<Change> changes_;
+  std::vector<std::string> revisited_keys_;  // of those changes to Table::kKeys that are not appended
   uint64_t change_bytes_ = 0;
   Result<> result_;
   // A compaction has copied everything before this key of this table.

@@ -52,7 +52,7 @@ void DiskPacer::adapt_rate(int64_t now_ns) {
   if (used < rate_ / 4) return;  // too little to tell anything about the rate
   if (window.delayed_ns > length_ns / 10) {
     rate_ = std::max(rate_ * 0.75, kMinRate);
-  } else if (used > rate_ / 2 && now_ns < contended_until_ns_) {
+  } else if (used > rate_ * 0.7 && now_ns < contended_until_ns_) {
     rate_ *= 1.05;
   }
 }
@@ -91,12 +91,12 @@ void DiskPacer::note_flush(uint64_t cost, int64_t took_ns, bool was_paced, int64
   constexpr int64_t kRecentNs = 600'000 * kNsPerMs;
   if (cost < kMinCost) return;
   const std::lock_guard lock(mutex_);
-  sample_ = {sample_.cost + cost, sample_.took_ns + took_ns, sample_.was_paced || was_paced};
+  sample_ = was_paced ? Sample() : Sample{sample_.cost + cost, sample_.took_ns + took_ns};
   if (sample_.cost < kSampleCost) return;
   const Sample sample = std::exchange(sample_, {});
   const double measured = std::clamp(per_second(sample.cost, sample.took_ns), 100.0, kMaxSpeed);
-  if (!sample.was_paced || measured > speed_) speed_ = (speed_ + measured) / 2;
-  speed_recent_until_ns_ = now_ns + kRecentNs;
+  if (measured < speed_ * 1.1) speed_recent_until_ns_ = now_ns + kRecentNs;
+  speed_ = std::min((speed_ + measured) / 2, 2 * speed_);
 }
 
 double DiskPacer::speed() {

@@ -32,10 +32,11 @@ class DiskPacer {
   double rate();
 
   // --- the speed of flushes in place
-  // A flush that was paced shows only that the disk is at least that fast.
+  // Only a series of transactions without a pause measures it, because a cloud volume allows short bursts.
   void note_flush(uint64_t cost, int64_t took_ns, bool was_paced, int64_t now_ns);
   // That of a default cloud volume until a flush has shown another.
   double speed();
+  // Whether it has settled within the last minutes.
   bool is_speed_recent(int64_t now_ns);
 
  private:
@@ -47,7 +48,6 @@ class DiskPacer {
   struct Sample {
     uint64_t cost = 0;
     int64_t took_ns = 0;
-    bool was_paced = false;
   };
 
   void note_foreground(int64_t took_ns, int64_t usual_ns, int64_t now_ns);

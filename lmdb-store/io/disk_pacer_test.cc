@@ -77,11 +77,10 @@ BOOST_AUTO_TEST_CASE(bursts_grow_only_if_every_sync_is_slow) {
 
 BOOST_AUTO_TEST_CASE(a_paced_flush_does_not_make_the_disk_look_slow) {
   DiskPacer pacer;
-  BOOST_TEST(!pacer.is_speed_recent(0));
   pacer.note_flush(2000, 4000 * kMs, true, 0);
-  BOOST_TEST((pacer.is_speed_recent(0) && pacer.speed() == DiskPacer::kCloudSpeed));
+  BOOST_TEST((!pacer.is_speed_recent(0) && pacer.speed() == DiskPacer::kCloudSpeed));
   for (int i = 0; i < 10; ++i) pacer.note_flush(2000, 4000 * kMs, false, 0);
-  BOOST_TEST(pacer.speed() < 510);
+  BOOST_TEST((pacer.is_speed_recent(0) && pacer.speed() < 510));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

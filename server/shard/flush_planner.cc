@@ -38,10 +38,16 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   if (!sizes) return {};
   const auto cost = lmdb_store::FlushCost::estimate(keyspace, *sizes);
   DiskPacer& pacer = DiskPacer::instance();
-  const bool trusts_speed = is_one_job || pacer.is_speed_recent(monotonic_ns());
+  // A busy processor makes a fast disk look slower, so only a low speed is taken at face value.
+  const bool trusts_speed =
+      (is_one_job || pacer.is_speed_recent(monotonic_ns())) && pacer.speed() < 3 * DiskPacer::kCloudSpeed;
   const uint64_t dirty_bytes = keyspace.memory().dirty_bytes();
-  if (cost.favours_merge(trusts_speed ? pacer.speed() : DiskPacer::kMaxSpeed) && file->has_checksums() &&
-      !keyspace.rows().has_cleared() && (is_one_job || monotonic_ms() >= next_merge_ms_)) {
+  // Where memory limits the writes, a merge must be clearly faster. A continuous flush in place finds twice as many
+  // changes on each page, and frees memory as it goes.
+  const bool limits_writes = !is_one_job && dirty_bytes >= keyspace.memory().dirty_limit() / 8 * 7;
+  const double speed = (trusts_speed ? pacer.speed() : DiskPacer::kMaxSpeed) * (limits_writes ? 4 : 1);
+  if (cost.favours_merge(speed) && file->has_checksums() && !keyspace.rows().has_cleared() &&
+      (is_one_job || monotonic_ms() >= next_merge_ms_)) {
     const FlushJob::Merge merge = merge_limits();
     const uint64_t needed = sizes->used_bytes / 4 * 5 + dirty_bytes + merge.spare_disk_bytes;
     const bool has_room = lmdb_store::free_disk_bytes(file->data_path()) >= needed;

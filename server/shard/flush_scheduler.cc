@@ -1,7 +1,6 @@
 #include "server/shard/flush_scheduler.h"
 
 #include <spdlog/spdlog.h>
-#include <unistd.h>
 
 #include <algorithm>
 #include <utility>
@@ -203,12 +202,7 @@ void FlushScheduler::submit_flush() {
   constexpr uint64_t kMinPurgedJobBytes = 1 << 20;
   submitted_ = true;
   if (job_->merge) {
-    merge_task_.start(true, [job = job_](const auto&) {
-      // Linux applies it to this thread only. Where cores are few, workers then preempt the merge.
-      constexpr int kNiceness = 5;
-      [[maybe_unused]] const int niceness = ::nice(kNiceness);
-      return job->run();
-    });
+    merge_task_.start(true, [job = job_](const auto&) { return job->run(); });
     return;
   }
   const auto run = [job = job_, purges = job_->frees_memory && job_->bytes >= kMinPurgedJobBytes] {

@@ -12,7 +12,8 @@ from testbed.programs import scratch_folder
 
 HEAVY = ["all_steps_and_an_interruption"]
 SCRIPT = [sys.executable, os.path.join(ROOT, "bench/large.py")]
-STEPS = ["steady", "insert", "compact", "scan", "backup", "reboot", "crash"]
+# Without `misses` and `tidy`, which need a file that exceeds the memory.
+STEPS = ["steady", "insert", "scan", "backup", "reboot", "crash", "writes", "heavy", "stop", "restore", "load", "rdb"]
 
 
 def leftovers(pid):
@@ -56,6 +57,7 @@ def test_all_steps_and_an_interruption(context):
         table = {row[0]: dict(zip(head, row, strict=True)) for row in rows}
         assert list(table) == STEPS and table["steady"]["errors"] == "0", text
         assert table["backup"]["result"].startswith("2,061 keys"), text  # with the new keys and the probe
+        assert [table[step]["result"].split()[0] for step in ("restore", "rdb")] == ["2,061", "2,000"], text
         assert "keys a second" in table["scan"]["result"], text
         assert "0" not in table["crash"]["reads"].split(" / "), text
         if context.deep:

@@ -91,13 +91,13 @@ def test_scattered_deletions_fit_into_the_reserve(context):
 
 
 def test_a_copy_between_shards_that_would_not_fit(context):
-    """It either fits, or is refused without an effect."""
-    for count in (300, 700):
+    """It either fits, or is refused without an effect. The staged copy of 700 elements ends right at the reserve."""
+    for count in (300, 700, 800):
         with small_server(context, {"shards": 2}) as server:
             for _ in range(count):
                 wait_for(lambda: not server.call("RPUSH", "a", VALUE).is_error, "a write succeeds", DEADLINE_S)
             error = error_word(server.call("RENAME", "a", "b"))
-            assert error == "MISCONF" or (not error and count < 700), (count, error)
+            assert error == "MISCONF" or (not error and count < 800), (count, error)
             assert [server.call("LLEN", key).value for key in "ab"] == ([count, 0] if error else [0, count])
             expect_writes(server, 50)
 
