@@ -622,7 +622,7 @@ BOOST_AUTO_TEST_CASE(it_equals_the_plain_map_whatever_happens) {
   with_new_seeds(10, run);
 }
 
-// Flushes that fail halfway, and crashes, leave marks and orphaned pages for the merge.
+// Flushes that fail halfway, and crashes, leave marks for the merge.
 BOOST_AUTO_TEST_CASE(a_merge_leaves_the_same_tables_as_a_flush_in_place) {
   const auto run = [](uint64_t seed) {
     BOOST_TEST_INFO_SCOPE("seed " << seed);
@@ -642,6 +642,25 @@ BOOST_AUTO_TEST_CASE(a_merge_leaves_the_same_tables_as_a_flush_in_place) {
   };
   for (uint64_t seed = 1; seed <= 25; ++seed) run(seed);
   with_new_seeds(5, run);
+}
+
+// The replay gives the same numbers to the same pages, so they are orphans only once it has removed those again.
+BOOST_AUTO_TEST_CASE(a_merge_leaves_out_the_pages_of_a_flush_that_a_crash_cut_short) {
+  Fixture world;
+  world.add_members("large", 1000);
+  world.flush();
+  world.add_members("large", 5000);
+  world.store.fail_commits(8, ErrorCode::kFull);
+  world.flush();
+  BOOST_REQUIRE(world.keyspace->flusher().needs_flush());
+  world.crash();
+  for (int member = 300; member < 5000; ++member) {
+    ElementEffect removal{.kind = ElementKind::kMember, .id = world.effects.keep(std::to_string(member))};
+    removal.action = ElementEffect::Action::kRemove;
+    world.effects.element(0, "large", removal);
+  }
+  world.commit();
+  compare_merge_with_flush(world);
 }
 
 BOOST_AUTO_TEST_SUITE_END()
