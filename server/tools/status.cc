@@ -173,6 +173,17 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
           text};
 }
 
+// After --force-new-cluster, a shard serves from one replica until the others have copied it.
+void require_copies(const GlobalOptions& options, Report& report) {
+  ServerConnection server(options.server);
+  for (const Json& move : current_moves(server)) {
+    if (is_transfer(move) || move.at("from").size() != 1 || move.at("to").size() == 1) continue;
+    report.ok = false;
+    report.fields["problems"].push_back("shard " + cell_text(move.at("shard")) + " has only one copy so far");
+    report.text += "But " + cell_text(report.fields["problems"].back()) + ".\n";
+  }
+}
+
 // Does not wait for an unsafe set-up, which never ends by itself.
 Report await_status(const GlobalOptions& options, const StatusArguments& arguments) {
   const int64_t deadline_ms = monotonic_ms() + int64_t{arguments.wait_s} * 1000;
@@ -180,6 +191,7 @@ Report await_status(const GlobalOptions& options, const StatusArguments& argumen
     try {
       Json setup;
       Report report = status(options, arguments.is_strict || arguments.must_be_safe, setup);
+      if (report.ok && arguments.wait_s > 0) require_copies(options, report);
       if (!report.ok && monotonic_ms() < deadline_ms) continue;
       add_setup(setup, arguments.must_be_safe, report);
       return report;
@@ -195,7 +207,9 @@ Action define_status(CLI::App& command) {
   const auto arguments = std::make_shared<StatusArguments>();
   command.add_flag("--strict", arguments->is_strict, "Fail on warnings too");
   command.add_flag("--production", arguments->must_be_safe, "Fail on warnings, and on unsafe set-ups");
-  command.add_option("--wait", arguments->wait_s, "Seconds to wait for problems to end")->check(CLI::Range(0, 86'400));
+  command
+      .add_option("--wait", arguments->wait_s, "Seconds to wait for problems to end, and for copies of a sole replica")
+      ->check(CLI::Range(0, 86'400));
   return [arguments](const GlobalOptions& options) { return await_status(options, *arguments); };
 }
 
