@@ -49,7 +49,7 @@ def log_in(node, password):
 class Layout:
     """A cluster from an init command. `example` replaces the files that init has written."""
 
-    def __init__(self, context, command, example=None):
+    def __init__(self, context, command, example=None, is_distant=True):
         hosts = re.findall(r"(?:(\w+)=)?([\d.]+)@(\w+)", command)
         self.cluster = cluster = context.cluster(len(hosts), needs=["wan"], start=False)
         cluster.require_breaking_links()
@@ -65,7 +65,8 @@ class Layout:
         network = cluster.network
         network.names, network.nodes = list(cluster.members), dict(zip(cluster.members, network.nodes.values()))
         distant = {(a.name, b.name) for site in self.sites.values() for a in site for b in cluster.others(*site)}
-        network.wan(distant, DEEP_DELAY_MS if context.deep else DELAY_MS, LOSS_PERCENT, context.seed)
+        if is_distant:
+            network.wan(distant, DEEP_DELAY_MS if context.deep else DELAY_MS, LOSS_PERCENT, context.seed)
         cluster.launch()
 
     def _install(self, node, example):

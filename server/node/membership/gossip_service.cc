@@ -15,12 +15,6 @@ namespace {
 
 constexpr std::string_view kGossipVersion = "1";
 
-std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed, const Announcement& announced) {
-  if (announced.cluster_host.empty() && announced.cluster_port == 0) return std::nullopt;
-  return cluster::Endpoint{announced.cluster_host.empty() ? listed.host : announced.cluster_host,
-                           announced.cluster_port == 0 ? listed.cluster_port : announced.cluster_port};
-}
-
 std::string own_metadata(const Settings& settings, const cluster::PeerLinks& links) {
   Announcement own = own_announcement(settings);
   std::set<std::string>& lossy = own.lossy_peers.emplace();
@@ -44,6 +38,12 @@ cluster::LinkQuality link_quality(const MemberDirectory::Snapshot& directory, co
 }
 
 }  // namespace
+
+std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed, const Announcement& announced) {
+  if (announced.cluster_host.empty() && announced.cluster_port == 0) return std::nullopt;
+  return cluster::Endpoint{announced.cluster_host.empty() ? listed.host : announced.cluster_host,
+                           announced.cluster_port == 0 ? listed.cluster_port : announced.cluster_port};
+}
 
 GossipService::GossipService(Node& node, cluster::PeerLinks& links, uint64_t seed)
     : node_(node),

@@ -62,4 +62,7 @@ void apply_member_state(Worker& worker);
 // Where the peer port listens.
 cluster::ListenOptions peer_listen_options(const Settings& settings);
 
+// Returns nullopt if the node has announced no other address for its peers.
+std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed, const Announcement& announced);
+
 }  // namespace capstan

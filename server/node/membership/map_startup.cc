@@ -9,6 +9,7 @@
 #include "server/config/directives.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/layout_keeper.h"
+#include "server/node/membership/forced_failover.h"
 #include "server/node/membership/map_agent.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
@@ -23,9 +24,8 @@ namespace {
 
 constexpr std::string_view kMapFile = "map";
 constexpr std::string_view kIdentityFile = "identity";
-constexpr std::string_view kForcedFile = "forced";  // exists until the first start without --force-new-cluster
+constexpr std::string_view kRemovedFile = "removed";
 
-std::string shards_directory(const Settings& settings) { return settings.directory + "/shards"; }
 Error cannot_start(std::string reason) { return {ErrorCode::kInvalid, std::move(reason)}; }
 Shard& shard_of(Node& node, ShardId id) { return node.owner(id).executor().shards()[id]; }
 
@@ -136,49 +136,21 @@ Result<> keep_single_node_logs(Node& node, ClusterMap& map) {
   return map.epoch == cluster::kFirstEpoch ? Result<>() : store_map(*node.settings(), map);
 }
 
-std::string shard_list(const std::vector<ShardId>& shards) {
-  std::string text;
-  for (const ShardId id : shards) text += ' ' + std::to_string(id);
-  return text;
-}
+std::string_view map_file(const Settings& settings) { return was_removed(settings) ? kRemovedFile : kMapFile; }
 
-Result<> force_map(Node& node, ClusterMap& map) {
-  const SettingsSnapshot settings = node.settings();
-  std::vector<std::string> survivors = *settings->forced_survivors;
-  survivors.insert(survivors.begin(), settings->cluster->me);
-  const std::vector<cluster::MapNode> members = map.nodes;
-  const Result<cluster::ForcedShards> forced = cluster::force_new_cluster(map, survivors);
-  if (!forced) return forced.error();
-  const Result<std::optional<std::string>> repeated = read_node_file(*settings, kForcedFile);
-  if (!repeated) return repeated.error();
-  if (*repeated && map.nodes != members) {
-    return cannot_start(
-        "the previous start had this flag too, and it would now remove further members. Start without "
-        "it. To force the cluster again, add it at the start after that");
+// Releases up to 0.6 kept only the map that removed the node. This adds the node and its replicas to that map. A
+// replica's id is a hash of the epoch of its creation.
+Result<> restore_last_map(Node& node, ClusterMap& map, consensus::PeerId disk) {
+  const cluster::Node self = advertised_self(*node.settings());
+  map.nodes.push_back({self, map.next_node_id++});
+  for (auto& [id, shard] : map.shards) {
+    const std::optional<consensus::PeerId> own = shard_of(node, id).founded_as();
+    if (!own) continue;
+    cluster::PlacedReplica replica{self.name, false};
+    while (replica.created < map.epoch && replica.peer_id(disk) != own) ++replica.created;
+    shard.replicas.push_back(replica);
   }
-  if (survivors.size() == 1 && !forced->without_replica.empty()) {
-    return cannot_start("this node has no replica of shards" + shard_list(forced->without_replica) +
-                        ". Name all surviving nodes, as in --force-new-cluster=" + survivors[0] +
-                        ",other; shards that none of them holds will be empty");
-  }
-  for (const ShardId id : forced->without_majority) {
-    const ReplicaView replica = shard_of(node, id).replica();
-    const std::string& holder = map.shards.at(id).replicas[0].node;
-    if (holder == survivors[0] && (!replica.exists() || replica.in_state_transfer()))
-      return cannot_start("this node's replica of shard " + std::to_string(id) + " is incomplete");
-    const std::string end =
-        holder == survivors[0] ? " at Raft index " + std::to_string(replica.raft().log().last()) : "";
-    log_warning("force-new-cluster: shard " + std::to_string(id) + " continues from " + holder + end +
-                "; acknowledged writes that had not reached that node may be lost");
-  }
-  if (!forced->without_replica.empty())
-    log_warning("force-new-cluster: all data is lost in shards" + shard_list(forced->without_replica));
-  for (const cluster::MapNode& member : members) {
-    if (map.find(member.name) != nullptr) continue;
-    log_warning("force-new-cluster: " + member.name + " is removed, and can return only with an empty directory");
-  }
-  const Result<> stored = store_map(*settings, map);
-  return stored ? replace_file(shards_directory(*settings), kForcedFile, "") : stored;
+  return mark_removed(*node.settings(), map);
 }
 
 void warn_of_previous_secret(const Settings& settings) {
@@ -188,23 +160,39 @@ void warn_of_previous_secret(const Settings& settings) {
 
 }  // namespace
 
+std::string shards_directory(const Settings& settings) { return settings.directory + "/shards"; }
+
 Result<std::optional<ClusterMap>> load_map(const Settings& settings) {
-  const Result<std::optional<std::string>> bytes = read_node_file(settings, kMapFile);
+  const Result<std::optional<std::string>> bytes = read_node_file(settings, map_file(settings));
   if (!bytes) return bytes.error();
   if (!*bytes) return std::optional<ClusterMap>();
   Result<ClusterMap> map = ClusterMap::decode(**bytes);
   if (!map) {
-    return Error{ErrorCode::kCorrupt,
-                 shards_directory(settings) + "/map: " + map.error().message + "; copy the file from another node"};
+    return Error{ErrorCode::kCorrupt, shards_directory(settings) + '/' + std::string(map_file(settings)) + ": " +
+                                          map.error().message + "; copy the file from another node"};
   }
-  if (map->find(settings.cluster->me) != nullptr) return std::optional(std::move(*map));
-  return cannot_start(settings.cluster->me +
-                      " was removed from the cluster. To add it again, start it with an empty "
-                      "directory and `cluster join`");
+  const std::string& me = settings.cluster->me;
+  const bool is_listed = map->find(me) != nullptr;
+  // Without the last map, a later layout might delete shards that this node has.
+  const bool can_export = is_listed || map->layout.is_initial();
+  const bool exports = can_export && settings.forced_survivors && settings.forced_survivors->empty();
+  if (exports || (is_listed && !was_removed(settings))) return std::optional(std::move(*map));
+  return cannot_start(me +
+                      " was removed from the cluster. To add it again, start it with an empty directory and "
+                      "`cluster join`" +
+                      (can_export ? ". To export its keys, start it with --force-new-cluster, without names" : ""));
 }
 
 Result<> store_map(const Settings& settings, const ClusterMap& map) {
-  return replace_file_even_if_full(shards_directory(settings), kMapFile, map.encode());
+  return replace_file_even_if_full(shards_directory(settings), map_file(settings), map.encode());
+}
+
+Result<> mark_removed(const Settings& settings, const ClusterMap& last) {
+  return replace_file(shards_directory(settings), kRemovedFile, last.encode());
+}
+
+bool was_removed(const Settings& settings) {
+  return current_platform().size_of(shards_directory(settings) + '/' + std::string(kRemovedFile)).has_value();
 }
 
 Result<std::optional<cluster::Identity>> load_identity(const Settings& settings) {
@@ -250,8 +238,9 @@ Result<SettingsSnapshot> complete_cluster_settings(SettingsSnapshot configured) 
     nodes.seeds.clear();
     return SettingsSnapshot(settings);
   }
-  const Result<SeedAnswer> known =
-      *stored ? SeedAnswer{**stored, (*stored)->find(nodes.me)->host} : ask_seeds(*settings, fetch_map_request(0));
+  const cluster::MapNode* const self = *stored ? (*stored)->find(nodes.me) : nullptr;
+  const Result<SeedAnswer> known = *stored ? SeedAnswer{**stored, self != nullptr ? self->host : "localhost"}
+                                           : ask_seeds(*settings, fetch_map_request(0));
   if (!known) return known.error();
   if (Result<> filled = fill_in(*settings, known->map, known->own_host); !filled) return filled.error();
   return SettingsSnapshot(settings);
@@ -273,13 +262,16 @@ Result<std::optional<ClusterMap>> starting_map(Node& node, const cluster::Docume
   } else if (!*map && !document.empty()) {
     *map = cluster::first_map(document, *settings->cluster, node.layouts().layout());
     if (Result<> kept = keep_single_node_logs(node, **map); !kept) return kept.error();
+  } else if (*map && (*map)->find(settings->cluster->me) == nullptr) {
+    if (Result<> restored = restore_last_map(node, **map, disk); !restored) return restored.error();
   }
   if (Result<> complete = check_replicas(node, *map, disk); !complete) return complete.error();
   if (!settings->forced_survivors) {
-    static_cast<void>(current_platform().files().unlink(shards_directory(*settings) + '/' + std::string(kForcedFile)));
+    end_forced_starts(node);
     return map;
   }
-  const Result<> forced = *map ? force_map(node, **map) : cannot_start("the directory has no data of a cluster");
+  const Result<> forced =
+      *map ? begin_forced_start(node, **map) : cannot_start("the directory has no data of a cluster");
   if (!forced) return cannot_start("--force-new-cluster: " + forced.error().message);
   return map;
 }

@@ -18,9 +18,14 @@ namespace capstan {
 
 class Node;
 
+std::string shards_directory(const Settings& settings);
 // nullopt: the directory has none.
 Result<std::optional<cluster::ClusterMap>> load_map(const Settings& settings);
 Result<> store_map(const Settings& settings, const cluster::ClusterMap& map);
+// Keeps the last map that listed this node. From then on the node starts only with --force-new-cluster, for an export.
+// It then loads and stores that map, and has no links, so its maps cannot reach the cluster.
+Result<> mark_removed(const Settings& settings, const cluster::ClusterMap& last);
+bool was_removed(const Settings& settings);
 // nullopt: the directory has none yet.
 Result<std::optional<cluster::Identity>> load_identity(const Settings& settings);
 Result<> store_identity(const Settings& settings, const cluster::Identity& identity);

@@ -82,6 +82,7 @@ Result<> Membership::start(std::optional<ClusterMap> map) {
     node_.worker(i).adopt_settings(node_.settings());
     if (Result<> placed = adopt_on_worker(node_.worker(i), agent_.map(), disk_); !placed) return placed;
   }
+  if (node_.settings()->forced_survivors) failover_.emplace(node_, links_, agent_, reporter_);
   started_ = true;
   next_check_ms_ = monotonic_ms() + kMembershipCheckMs;
   return {};
@@ -102,6 +103,8 @@ bool Membership::adopt(const cluster::MapSnapshot& map) {
   }
   if (self == nullptr || name_reused) {
     removed_ = true;
+    if (const Result<> marked = mark_removed(*node_.settings(), *agent_.map()); !marked)
+      log_warning("cluster: " + marked.error().message);
     log_warning("cluster: this node was removed from the cluster and shuts down");
     node_.shut_down(node_.worker(0), true);
     return !name_reused;
@@ -175,6 +178,7 @@ void Membership::set_progress(unsigned worker, cluster::NodeProgress progress) {
 
 std::vector<std::string> Membership::answer_guest(const cluster::Guest& guest,
                                                   std::span<const std::string_view> request) {
+  if (request[0] == kSurvivorMessage) return reporter_.answer(request);
   if (request.size() < 4 || request[1] != kMapMessageVersion) return {};
   if (!agent_.map() || !supports(node_.peers()->compatibility().version(), Capability::kClusterMap))
     return {
@@ -213,6 +217,8 @@ std::vector<std::string> Membership::admit(const cluster::Guest& guest, std::str
 // ---- periodic work
 
 void Membership::tick() {
+  if (failover_) failover_->tick();
+  reporter_.tick();
   agent_.tick();
   const int64_t now_ms = monotonic_ms();
   if (removed_ || now_ms < next_check_ms_) return;

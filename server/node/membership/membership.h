@@ -6,6 +6,7 @@
 
 #include "cluster/net/links.h"
 #include "server/config/settings.h"
+#include "server/node/membership/forced_failover.h"
 #include "server/node/membership/map_agent.h"
 
 namespace capstan {
@@ -22,6 +23,7 @@ class Membership {
   MapAgent& agent() { return agent_; }
   // The map has changed since the bootstrap, and has replaced the configured node list.
   bool has_stored_map() const { return agent_.map() && agent_.map()->epoch > cluster::kFirstEpoch; }
+  bool is_forcing() const { return failover_ && failover_->is_running(); }
 
   void set_progress(unsigned worker, cluster::NodeProgress progress);
   // Returns no words if the request is malformed.
@@ -44,6 +46,8 @@ class Membership {
   const consensus::PeerId disk_;
   const cluster::Nodes configured_;
   MapAgent agent_;
+  SurvivorReporter reporter_{node_, disk_};
+  std::optional<ForcedFailover> failover_;
   bool started_ = false;
   bool removed_ = false;
   cluster::Epoch warned_epoch_ = 0;

@@ -116,7 +116,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
 Peers::~Peers() = default;
 
 std::vector<std::string> Peers::answer_guest(const cluster::Guest& guest, std::span<const std::string_view> request) {
-  return request[0] == kMapMessage ? membership_->answer_guest(guest, request) : gossip_.answer_guest(guest, request);
+  return request[0] == kMapMessage || request[0] == kSurvivorMessage ? membership_->answer_guest(guest, request)
+                                                                     : gossip_.answer_guest(guest, request);
 }
 
 // ---- who the nodes are
@@ -145,6 +146,7 @@ Result<> Peers::start() {
     node_.worker(i).executor().timeouts().watch(computations_);
   }
   if (Result<> started = gate_.start(*links_, founding_.own(), only_copy); !started) return started;
+  if (was_removed(*node_.settings())) return {};
   if (Result<> started = links_->start(node_.worker(0).base()); !started) return started;
   advance_founding();
   return {};
