@@ -112,6 +112,8 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("maxmemory_unconfirmed_shards", total(context.report, &ShardStats::eviction_unconfirmed));
   write_allocator(text, use);
   text.field("mem_clients_normal", total(context.report, &WorkerReport::client_memory_bytes));
+  text.field("http_memory_used", total(context.report, &WorkerReport::http_bytes));
+  text.field("receipts_memory_used", total(context.report, &WorkerReport::receipt_bytes));
   text.zeros({"mem_clients_slaves", "mem_not_counted_for_evict", "mem_replication_backlog", "active_defrag_running",
               "lazyfree_pending_objects", "lazyfreed_objects"});
   text.field("mem_allocator", allocator_name());

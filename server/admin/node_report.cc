@@ -90,6 +90,8 @@ WorkerReport report_worker(Worker& worker) {
   report.disk_waits = lmdb_store::thread_disk_waits();
   report.waiting_tasks = worker.executor().waiting_tasks();
   report.lua_bytes = worker.host().turn().scripts().lua_bytes();
+  report.http_bytes = worker.clients().shares().http.buffered_bytes();
+  report.receipt_bytes = worker.executor().receipts().memory_bytes();
   report.writes_parked = worker.executor().writes_parked();
   worker.clients().for_each([&report](Connection& connection) {
     report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());

@@ -80,6 +80,8 @@ struct WorkerReport {
   bool writes_parked = false;
   uint64_t largest_input_bytes = 0;
   uint64_t lua_bytes = 0;
+  uint64_t http_bytes = 0;
+  uint64_t receipt_bytes = 0;
   uint64_t largest_output_bytes = 0;
   uint64_t client_memory_bytes = 0;
   Rates rates;

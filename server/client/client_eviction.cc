@@ -11,6 +11,7 @@ namespace capstan {
 void ClientEviction::recount(Connection& connection) {
   size_t bytes = connection.memory_bytes();
   if (bytes < kSmallBytes || connection.dead() || connection.session.no_evict) bytes = 0;
+  if (bytes != 0 || connection.counted_bytes != 0) connection.count_in_shares(bytes != 0);
   if (bytes > largest_bytes_ || connection.counted_bytes == largest_bytes_) largest_bytes_ = bytes;
   const uint64_t change = bytes - std::exchange(connection.counted_bytes, bytes);
   if (change == 0) return;

@@ -51,6 +51,7 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   turn_.set_settings(*settings_);
   access_.adopt_settings();
   scripts_.configure(*settings_);
+  clients_.shares().configure();
   executor_.shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
   limits_.max_inline_bytes = settings_->proto_inline_max_bytes;
@@ -125,9 +126,13 @@ void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_
 
 void ClientHost::send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
   mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
-  if (reply.size() < ReplyWindow::kLargeReplyBytes) return;
+  count_in_transit(to, reply.size());
+}
+
+void ClientHost::count_in_transit(const ReplyAddress& to, size_t bytes) {
+  if (bytes < ReplyWindow::kLargeReplyBytes) return;
   const ReplyWindow::Destination receiver{to.worker, false};
-  const uint64_t total = executor_.reply_window().sent(receiver, to.client, reply.size());
+  const uint64_t total = executor_.reply_window().sent(receiver, to.client, bytes);
   const auto acknowledge = [=](ClientHost& self) { self.executor_.reply_window().acknowledged(receiver, total); };
   post(to.worker, [sender = index(), acknowledge](ClientHost& other) { other.post(sender, acknowledge); });
 }
@@ -137,13 +142,14 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
   task->freshness.read_ticket = {};
   task->state.reset();
   task->reservations.reset();
-  const uint32_t to = task->reply_to.worker;
-  post(to, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) mutable {
+  const ReplyAddress to = task->reply_to;
+  post(to.worker, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) mutable {
     origin.note_positions(*task);
     Transaction* const transaction = task->as<Transaction>();
     const std::string& kept = transaction != nullptr ? transaction->replies = std::move(bytes) : bytes;
     task->on_done ? task->on_done(origin, *task, kept) : origin.deliver(task->reply_to, kept, 0);
   });
+  count_in_transit(to, reply.size());
 }
 
 // These messages reach the shards' workers before the client's next command.

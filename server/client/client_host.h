@@ -162,6 +162,7 @@ class ClientHost final : public ReplySink {
                                      std::span<const std::string_view> words);
   [[gnu::noinline]] void sample_traffic(const CommandSpec& spec, std::span<const std::string_view> words);
   void note_positions(const Task& task);
+  void count_in_transit(const ReplyAddress& to, size_t bytes);
   void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
   void account_notable(const CommandSpec& spec, const LoggedWords& words, const CommandCost& cost, uint64_t client,
                        unsigned client_worker);

@@ -82,7 +82,8 @@ Connection* ClientSet::find_by_public_id(uint64_t id) {
 
 std::span<char> ClientSet::receive_room() {
   if (receive_buffer_.size() - received_bytes_ < kReceiveRoom) process_received();
-  return std::span(receive_buffer_).subspan(received_bytes_, kReceiveRoom);
+  return std::span(receive_buffer_)
+      .subspan(received_bytes_, shares_.requests.is_full() ? ClientBuffers::kFreeBytes : kReceiveRoom);
 }
 
 void ClientSet::add_received(Connection& connection, size_t bytes) {
@@ -103,13 +104,14 @@ void ClientSet::process_received() {
 void ClientSet::resume_later(Connection& connection) { resumable_.push_back(connection.session.id); }
 
 bool ClientSet::has_work() const {
-  return !resumable_.empty() || !with_output_.empty() || !handshakes_.empty() ||
+  return !resumable_.empty() || !with_output_.empty() || !handshakes_.empty() || shares_.has_resumable() ||
          host_.dispatcher().stalled_reads().has_resumable();
 }
 
 void ClientSet::resume_connections() {
   handshakes_.begin_some();
   host_.dispatcher().stalled_reads().resume();
+  shares_.resume();
   if (resumable_.empty()) return;
   std::vector<uint64_t> resumable;
   resumable.swap(resumable_);
@@ -139,6 +141,7 @@ void ClientSet::send(lmdb_store::Position written, bool needs_sync) {
 void ClientSet::retire(Connection& connection) {
   host_.monitors().remove(connection);
   eviction_.recount(connection);
+  shares_.requests.stop_waiting(connection.session.id);
   // At once: clients that come in this turn may have its place.
   reserve_.remove(connection);
   retired_.push_back(connection.session.id);
@@ -200,6 +203,7 @@ void ClientSet::release(lmdb_store::Position synced) {
 void ClientSet::tick(int64_t now_ms) {
   if (paused_until_ms_ != 0 && now_ms >= paused_until_ms_) pause(0, false);
   if ((host_.flags() & kSlotsClosed) != 0) resume_postponed();  // so that they can time out
+  shares_.tick();
   if (now_ms - last_check_ms_ < 1000) return;
   last_check_ms_ = now_ms;
   for_each([](Connection& connection) { connection.check_limits(); });

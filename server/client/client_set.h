@@ -10,6 +10,7 @@
 
 #include "server/client/client_eviction.h"
 #include "server/client/client_reserve.h"
+#include "server/client/client_shares.h"
 #include "server/client/connection.h"
 #include "server/client/dispatcher.h"
 
@@ -58,6 +59,7 @@ class ClientSet {
   std::span<char> receive_room();
   void add_received(Connection& connection, size_t bytes);
   ClientEviction& eviction() { return eviction_; }
+  ClientShares& shares() { return shares_; }
   ClientReserve& reserve() { return reserve_; }
   HandshakeQueue& handshakes() { return handshakes_; }
   // For one reply at a time that cannot be written in place.
@@ -82,6 +84,7 @@ class ClientSet {
 
   ClientHost& host_;
   ClientEviction eviction_{host_};
+  ClientShares shares_{host_};
   ClientReserve reserve_{host_};
   HandshakeQueue handshakes_;
   std::vector<event*> accept_events_;

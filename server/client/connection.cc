@@ -60,11 +60,33 @@ void Connection::attach(Gateway& gateway) {
 void Connection::on_readable(evutil_socket_t, short, void* self) { static_cast<Connection*>(self)->receive(); }
 
 void Connection::receive() {
-  if (dead_) return;
+  if (dead_ || (host_.clients().shares().requests.is_full() && awaits_turn_to_read())) return;
   if (!input_.empty() || !takes_commands()) return receive_into_own(parser.needed());
   const std::span<char> room = host_.clients().receive_room();
   const ssize_t bytes = channel_.receive(room);
   if (received(bytes)) host_.clients().add_received(*this, static_cast<size_t>(bytes));
+}
+
+// A blocked client is always read, so that its departure is noticed.
+bool Connection::awaits_turn_to_read() {
+  ClientBuffers& requests = host_.clients().shares().requests;
+  if (input_.size() + outstanding_bytes_ < ClientBuffers::kFreeBytes || session.blocked || session.no_evict ||
+      requests.may_read(session.id))
+    return false;
+  if (input_.size() <= kReadAhead && input_.capacity() > 2 * input_.size()) {
+    const resp::OutputBuffer oversized = std::exchange(input_, {});
+    input_.append(oversized.view());
+  }
+  host_.clients().eviction().recount(*this);
+  awaits_turn_ = has_unread_input_ = true;
+  want_reads(false);
+  requests.wait(session.id, [this] {
+    awaits_turn_ = false;
+    want_reads(!ended_);
+    if (!ended_) receive_into_own(parser.needed());
+    if (!reading_ || !takes_commands() || input_.empty()) host_.clients().shares().requests.end_turn(session.id);
+  });
+  return true;
 }
 
 // Appends to the bytes that wait already: the rest of a command, in place however large it is, or what comes while no
@@ -81,6 +103,7 @@ void Connection::receive_into_own(size_t wanted) {
   if (!received(bytes)) return;
   note_arrival();
   input_.commit(static_cast<size_t>(bytes));
+  host_.clients().shares().requests.note_transfer(session.id, static_cast<size_t>(bytes));
   if (input_.size() > host_.settings().query_buffer_limit) {
     host_.stats().counters().query_buffer_disconnections.add();
     return close_now();
@@ -194,6 +217,7 @@ void Connection::process(std::string_view bytes) {
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
   pipeline.advance();
   receive_held_input();
+  if (gateway_ != nullptr) host_.clients().eviction().count(*this);
 }
 
 void Connection::resume() {
@@ -211,6 +235,7 @@ void Connection::take_held_input() {
   if (!input_.empty()) {
     const size_t done = host_.dispatcher().process(*this, input_.view());
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
+    if (done > 0 || !takes_commands()) host_.clients().shares().requests.end_turn(session.id);
   }
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
@@ -304,6 +329,8 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   if (dead_ || number < first_place_ || number >= next_place()) return;
   Place& target = place(number);
   if (target.finishing) return take_transaction_reply(*this, number, part, reply);
+  if (reply.size() >= ClientEviction::kSmallBytes && (target.gather || number != first_place_)) [[unlikely]]
+    request_earlier_turns(number);
   if (target.gather) {
     retryable_.answer_part(target.retry, number, reply, retry_guard());
     if (!target.gather->add(part, reply, weight)) {
@@ -319,6 +346,15 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
     return fill(number, joined.view());
   }
   fill(number, reply);
+}
+
+// The other parts of the request may not have been sent yet, so the message takes a detour through this worker.
+void Connection::request_earlier_turns(uint64_t number) {
+  if (host_.slot_table().size() == 1) return;
+  host_.post(host_.index(), [client = session.id, number](ClientHost& host) {
+    for (const unsigned i : host.owners())
+      host.post(i, [=](ClientHost& owner) { owner.executor().grant_turns(client, number); });
+  });
 }
 
 void Connection::fill(uint64_t number, std::string_view reply) {
@@ -504,6 +540,7 @@ void Connection::send() {
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
       note_progress();
+      if (counted_bytes != 0) host_.clients().shares().note_sent(session.id, static_cast<size_t>(bytes));
       request_bytes_ = 0;
       sent_ += static_cast<uint64_t>(bytes);
       left -= static_cast<size_t>(bytes);
@@ -516,7 +553,8 @@ void Connection::send() {
   if (may_have_room && writing_) event_active(write_event_, EV_WRITE, 0);
   if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
-  host_.clients().eviction().count(*this);
+  ClientEviction& eviction = host_.clients().eviction();
+  counted_bytes != 0 && all_sent() ? eviction.recount(*this) : eviction.count(*this);
 }
 
 void Connection::want_writes(bool wanted) {
@@ -568,8 +606,16 @@ void Connection::check_limits() {
   host_.clients().eviction().recount(*this);
 }
 
+void Connection::count_in_shares(bool counts) {
+  ClientShares& shares = host_.clients().shares();
+  const bool counts_requests = counts && !session.blocked;
+  shares.requests.set(session.id, counts_requests && !input_.empty() ? input_.capacity() : 0,
+                      counts_requests ? outstanding_bytes_ : 0);
+  shares.set_unsent(session.id, counts && output_bytes() > 0 ? output_.capacity() + place_bytes_ : 0);
+}
+
 bool Connection::waits_for_server() const {
-  return outstanding() > 0 || holding() || (session.flags & (kPostponed | kAwaitsReadIndex)) != 0;
+  return outstanding() > 0 || holding() || awaits_turn_ || (session.flags & (kPostponed | kAwaitsReadIndex)) != 0;
 }
 
 bool Connection::is_idle_too_long() const {

@@ -143,6 +143,8 @@ class Connection {
     const size_t replies = output_.capacity() + places_.capacity() * sizeof(Place) + place_bytes_;
     return sizeof(Connection) + requests + replies + session.memory_bytes() + pipeline.memory_bytes();
   }
+  // Tells ClientShares the size of its requests and replies, or that they do not count.
+  void count_in_shares(bool counts);
   // Whether the client has for seconds neither read its replies nor continued its unfinished request.
   bool is_stalled() const;
   // Closes the connection because of maxmemory-clients.
@@ -198,6 +200,8 @@ class Connection {
   static void on_readable(evutil_socket_t, short, void* self);
   static void on_writable(evutil_socket_t, short, void* self);
   void receive();
+  bool awaits_turn_to_read();
+  void request_earlier_turns(uint64_t number);
   void take_held_input();
   void note_arrival();
   void receive_into_own(size_t bytes);
@@ -249,6 +253,7 @@ class Connection {
   bool reading_ = false;
   bool ended_ = false;  // the client sends no more
   bool has_hung_up_ = false;
+  bool awaits_turn_ = false;  // to be read
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped
   bool writing_ = false;
   bool dead_ = false;

@@ -5,6 +5,7 @@
 #include "server/acl/user.h"
 #include "server/client/client_host.h"
 #include "server/client/monitor.h"
+#include "server/config/memory_plan.h"
 #include "server/shard/change_notices.h"
 
 namespace capstan {
@@ -51,8 +52,11 @@ ScriptServices::~ScriptServices() = default;
 void ScriptServices::configure(const Settings& settings) {
   // Followers wait this long for a leader that is connected but silent.
   const int64_t silence_ms = settings.cluster ? settings.election_timeout_ms + settings.stall_timeout_ms : INT64_MAX;
+  // Long scripts share one thread, so more of them at once would end no sooner.
+  constexpr uint64_t kMaxSharedBytes = 32 << 20;
   engine_.set_limits({std::min(settings.script_blocking_limit_ms, silence_ms / 2), settings.script_memory_limit,
-                      settings.script_time_limit_ms});
+                      settings.script_time_limit_ms,
+                      std::min(plan_memory(settings).scripts / host_.workers(), kMaxSharedBytes)});
 }
 
 void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/config/memory_plan.h"
 #include "server/execution/call_batches.h"
 #include "server/execution/task_tracing.h"
 #include "server/execution/transactions/transaction_manager.h"
@@ -20,7 +21,10 @@ namespace {
 
 // Of the arguments of queued tasks. A client that sends and disconnects, over and over, leaves its writes here; beyond
 // this bound, writes that have to wait for memory are refused.
-constexpr size_t kMaxWaitingBytes = 256 << 20;
+size_t max_waiting_bytes(const Settings& settings) {
+  return std::clamp<size_t>(4 * plan_memory(settings).clients, 32 << 20, 1 << 30);
+}
+
 // A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
 constexpr int64_t kDepartedGraceMs = 100;
 
@@ -165,7 +169,9 @@ CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
                           !task.consistency.needs_task() &&
                           follower_reads_.offers(shards_[task.shard], *task.spec, task.consistency);
   task.freshness.read_index_ticket = is_offered ? follower_reads_.ticket() : 0;
-  return queues_.contains(ClientShard(task)) ? TaskOutcome::kAgain : attempt(task, out);
+  CommandResult result = queues_.contains(ClientShard(task)) ? TaskOutcome::kAgain : attempt(task, out);
+  if (result.outcome == TaskOutcome::kDone) reply_turns().note_reply(task, out.size());
+  return result;
 }
 
 CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
@@ -268,6 +274,7 @@ std::optional<TaskOutcome> Executor::read_at_follower(Task& task, Shard& shard, 
       follower_reads_.check(shard, task.freshness.read_index_ticket, task.reply_to.client);
   if (verdict.kind == Kind::kWait) return TaskOutcome::kWait;
   if (verdict.kind == Kind::kRun) {
+    if (!reply_turns().admits(task)) return TaskOutcome::kWait;
     if (!reply_window().admits(task)) return throttle(task, out);
     const TaskOutcome outcome = runner_.read_at_follower(task, shard, verdict.now_ms, out);
     if (outcome != TaskOutcome::kForward) return outcome;
@@ -300,10 +307,13 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   }
   if (writes_parked_ && task.writes()) {
     const int64_t parked_ms = std::min(timeouts_.waited_ms(task), host_.turn.monotonic_now_ms() - parked_at_ms_);
-    const bool overdue = queues_.bytes() > kMaxWaitingBytes || parked_ms > host_.turn.settings().overload_timeout_ms;
+    const bool overdue = queues_.bytes() > max_waiting_bytes(host_.turn.settings()) + task.argument_bytes ||
+                         parked_ms > host_.turn.settings().overload_timeout_ms;
     return overdue ? refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up")
                    : TaskOutcome::kAgain;
   }
+  if (!reply_turns().admits(task)) [[unlikely]]
+    return TaskOutcome::kWait;
   // A long read that has begun holds a lock on its key, so it goes on.
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
@@ -396,6 +406,16 @@ void Executor::stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms) {
   }
 }
 
+void Executor::grant_turns(uint64_t client, uint64_t place) {
+  if (reply_turns().is_open()) return;
+  for (const auto& shard : shards_.observe()) {
+    queues_.for_each({client, shard->id()}, [&](const Task& task) {
+      if (task.reply_to.place <= place) reply_turns().grant(task);
+    });
+    queues_.retry_soon({client, shard->id()});
+  }
+}
+
 void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {
   if (task->is_ticketed_call() && result.replied()) lost_calls_.before_answer(*task, reply, result);
   const TaskOutcome outcome = result.outcome;
@@ -424,6 +444,12 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
     LockGate& guard = shards_[key.shard].lock_gate();
     if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all() || follows_transfer_) queues_.sleep(key);
     return;
+  }
+  // A long read builds its reply over many loop iterations.
+  const Task* const first = why == TaskOutcome::kAgain ? queues_.runnable_front(key) : nullptr;
+  if (first != nullptr && first->state && (first->flags() & (kWrite | kScripting | kBlocking)) == 0) {
+    reply_turns().expect_large(*first);
+    reply_turns().grant(*first);
   }
   if (why == TaskOutcome::kAgain) return queues_.retry_soon(key);
   Task& task = *queues_.runnable_front(key);
@@ -469,7 +495,7 @@ void Executor::run_queue(const ClientShard& key) {
 int64_t Executor::next_timeout_ms() const {
   if (blocked_.any_ready()) return 0;
   return std::min({timers_.next_due_ms(), blocked_.next_deadline_ms(), blocked_.next_claim_ms(),
-                   transactions_->next_run_ms(), follower_reads_.next_request_ms(),
+                   transactions_->next_run_ms(), follower_reads_.next_request_ms(), replies_.next_turn_ms(),
                    follows_transfer_ ? next_report_ms_ : INT64_MAX});
 }
 
@@ -615,6 +641,8 @@ bool Executor::run_ready() {
   const auto run_key = [this](const ClientShard& key) { run_queue(key); };
   if (reply_window().has_resumable()) reply_window().resume(run_key);
   queues_.drain_ready(run_key);
+  reply_turns().resume(run_key);
+  replies_.announce_room();
   transactions_->run();
   blocking_.serve();
   blocking_.time_out();

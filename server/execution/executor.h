@@ -50,6 +50,8 @@ class Executor {
   FollowerReads& follower_reads() { return follower_reads_; }
   TransactionManager& transactions() { return *transactions_; }
   ReplyWindow& reply_window() { return replies_.window(); }
+  ReplyTurns& reply_turns() { return replies_.turns(); }
+  const ReceiptWriter& receipts() const { return receipts_; }
   // Keyspace notifications of these classes (event.h) are published; 0: none.
   void want_events(uint32_t classes);
   // At shutdown, when no thread uses the executor any more.
@@ -59,6 +61,7 @@ class Executor {
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
     if (!replies_.window().is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
+    if (!replies_.turns().is_open()) return false;
     if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
       return false;
     return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
@@ -79,7 +82,7 @@ class Executor {
   bool offers_follower_read(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency,
                             uint64_t client) {
     return follower_reads_.offers(shard, spec, consistency) && !queues_.contains({client, shard.id()}) &&
-           replies_.window().is_open();
+           replies_.window().is_open() && replies_.turns().is_open();
   }
   // A command from another worker.
   void run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments);
@@ -97,6 +100,8 @@ class Executor {
   void client_departed(uint64_t client);
   // The client's tasks that wait for a leader or a replica fail now, unless they have a longer timeout.
   void stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms);
+  // The client's tasks up to this place get their turns now, because a large reply waits for them.
+  void grant_turns(uint64_t client, uint64_t place);
 
   // --- blocking commands
   // These end the command of a local client, or another node's call, unless it has been served.

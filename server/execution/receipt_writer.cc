@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "server/config/memory_plan.h"
 #include "server/shard/shard.h"
 #include "server/table/key_positions.h"
 
@@ -18,7 +19,7 @@ constexpr size_t kMaxUnloggedBytes = 256 << 10;
 // Limits on large replies without an effect.
 constexpr size_t kBudgetBytesPerSecond = 2 << 20;
 constexpr size_t kMaxCarriedBytes = 4 << 20;  // by one record
-constexpr size_t kKeptBytes = 8 << 20;        // by the worker, and at most twice as much
+constexpr size_t kMaxKeptBytes = 8 << 20;     // by the worker, and at most twice as much
 constexpr ptrdiff_t kKeptPastRecord = 32;     // replies of a connection; each of its writes visits them
 
 Receipt receipt_of(const Task& task, std::string_view reply) {
@@ -200,13 +201,25 @@ void ReceiptWriter::keep_large(const Task& task, std::string_view reply, Unlogge
   Encoder out(kept.receipt);
   receipt.encode(out);
   kept_bytes_ += sizeof kept + kept.receipt.size();
-  const bool sweeps = kept.position / kKeptBytes != kept_bytes_ / kKeptBytes;
+  const Settings& settings = host_.turn.settings();
+  const size_t limit =
+      std::clamp<size_t>(plan_memory(settings).receipts / 2 / settings.io_threads, kMaxLargeReplyBytes, kMaxKeptBytes);
+  const bool sweeps = kept.position / limit != kept_bytes_ / limit;
   unlogged.large.push_back(std::move(kept));
   if (!sweeps) return;
   for (auto& [key, each] : unlogged_) {
-    std::erase_if(each.large, [this](const LargeReply& old) { return old.position + kKeptBytes < kept_bytes_; });
+    std::erase_if(each.large, [&](const LargeReply& old) { return old.position + limit < kept_bytes_; });
     each.large.shrink_to_fit();
   }
+}
+
+size_t ReceiptWriter::memory_bytes() const {
+  size_t bytes = 0;
+  for (const auto& [key, each] : unlogged_) {
+    bytes += each.older.size() + each.newer.size();
+    for (const LargeReply& reply : each.large) bytes += sizeof reply + reply.receipt.size();
+  }
+  return bytes;
 }
 
 // No call follows a run, WATCH or WAIT before its answer or its decision.

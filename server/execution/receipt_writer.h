@@ -31,6 +31,7 @@ class ReceiptWriter {
   void note_reply(const Task& task, std::string_view reply, bool has_record);
   // Call it now and then.
   void forget_idle_callers();
+  size_t memory_bytes() const;
 
  private:
   class WrittenKeys;

@@ -23,6 +23,8 @@ namespace capstan {
 
 // Follows a large answer to another node, which returns the total once it has read that far:
 //   window 1 <shard> sent|received <total bytes>
+// While its connections have no room for large replies, that node says so first, and takes it back later:
+//   window 1 <shard> full 1|0
 inline constexpr std::string_view kWindowMessage = "window";
 
 class ReplyWindow {

@@ -39,6 +39,7 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
   if (const uint64_t hash = std::exchange(task->ticket.expected_hash, 0); hash != 0 && hash != hash_reply(reply))
     return fail(std::move(task), kOvertakenError);
   timeouts_.note_end(timed(*task), reply);
+  turns_.note_reply(*task, reply.size());
   if (!task->remote) {
     task->ticket = {};
     if (task->on_done || !task->spanning->positions.empty()) return host_.sink.finish_task(std::move(task), reply);
@@ -84,9 +85,28 @@ Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<
   const std::string_view kind = in.next();
   const auto total = in.number<uint64_t>();
   if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
+  if (kind == "sent" && !turns_.has_room_for_answer(0) &&
+      supports(host_.turn.protocol_version(), Capability::kDefaultTimeouts)) {
+    full_since_ms_.try_emplace({node, shard}, host_.turn.monotonic_now_ms());
+    send_window_message(node, shard, "full", 1);
+  }
+  if (kind == "full") turns_.set_full(node, total != 0);
   if (kind == "sent") send_window_message(node, shard, "received", total);
   if (kind == "received") window_.acknowledged({node, true}, total);
   return {};
+}
+
+void TaskReplies::announce_room() {
+  std::erase_if(full_since_ms_, [this](const auto& told) {
+    if (!turns_.has_room_for_answer(host_.turn.monotonic_now_ms() - told.second)) return false;
+    const auto [node, shard] = told.first;
+    if (host_.peers.connected(node) && shards_.accepts(shard)) send_window_message(node, shard, "full", 0);
+    return true;
+  });
+}
+
+int64_t TaskReplies::next_turn_ms() const {
+  return std::min(turns_.next_resume_ms(), full_since_ms_.empty() ? INT64_MAX : host_.turn.monotonic_now_ms() + 2);
 }
 
 void TaskReplies::fail(std::unique_ptr<Task> task, std::string_view message) {

@@ -6,6 +6,7 @@
 #include <memory>
 #include <string_view>
 
+#include "server/execution/reply_turns.h"
 #include "server/execution/reply_window.h"
 #include "server/execution/timeouts.h"
 
@@ -41,6 +42,12 @@ class TaskReplies {
   void note_commit(const Task& task, ReplyWindow::PacedEntry entry);
   ReplyWindow& window() { return window_; }
   const ReplyWindow& window() const { return window_; }
+  ReplyTurns& turns() { return turns_; }
+  const ReplyTurns& turns() const { return turns_; }
+  // Tells the nodes that hold back large answers when there is room again. Call it in every loop iteration.
+  void announce_room();
+  // When that or ReplyTurns::resume() is due, on the monotonic clock.
+  int64_t next_turn_ms() const;
   Result<> on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
 
  private:
@@ -51,6 +58,8 @@ class TaskReplies {
   const ShardSet& shards_;
   Timeouts& timeouts_;
   ReplyWindow window_;
+  ReplyTurns turns_{host_.turn, timeouts_};
+  std::map<std::pair<unsigned, ShardId>, int64_t> full_since_ms_;  // by the node and shard that were told so
   absl::flat_hash_map<std::pair<unsigned, ShardId>, consensus::Index> sent_commits_;  // by node and shard
 };
 

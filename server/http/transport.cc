@@ -15,6 +15,7 @@ namespace {
 
 constexpr size_t kMaxHeaderBytes = 16 << 10;
 constexpr size_t kMaxWriteBytes = 512 << 10;
+// Senders take turns long before this, so only slow ones reach it.
 constexpr uint64_t kMaxBufferedBytes = 256 << 20;
 
 std::string_view method_name(evhttp_cmd_type type) {
@@ -74,6 +75,8 @@ Transport::~Transport() {
   notify_close(stream_);
   evbuffer_remove_cb(bufferevent_get_input(stream_), on_input, this);
   evbuffer_remove_cb(bufferevent_get_output(stream_), on_output, this);
+  shares_.http.stop_waiting(id_);
+  shares_.set_unsent(id_, 0);
   set_buffered(0);
   // After a network error, evhttp leaves an unanswered request to its user.
   if (request_ != nullptr && evhttp_request_get_connection(request_) == nullptr) evhttp_request_free(request_);
@@ -85,6 +88,9 @@ void Transport::restrict_to_one_request() { last_request_ = true; }
 
 Request Transport::receive(evhttp_request* request) {
   request_ = request;
+  awaits_turn_ = false;
+  shares_.http.stop_waiting(id_);
+  set_buffered(buffered_bytes_);
   Request received{method_name(evhttp_request_get_command(request)), evhttp_request_get_uri(request)};
   for (evkeyval* header = evhttp_request_get_input_headers(request)->tqh_first; header; header = header->next.tqe_next)
     received.headers.emplace_back(header->key, header->value);
@@ -133,12 +139,32 @@ void Transport::on_input(evbuffer* input, const evbuffer_cb_info* change, void* 
     transport.host_.stats().counters().query_buffer_disconnections.add();
     transport.close_soon();
   }
+  transport.shares_.http.note_transfer(transport.id_, change->n_added);
+  if (transport.buffered_bytes_ > kMaxHeaderBytes && transport.request_ == nullptr &&
+      !transport.shares_.http.may_read(transport.id_))
+    transport.await_turn();
+}
+
+// The wait does not count towards http-timeout.
+void Transport::await_turn() {
+  awaits_turn_ = true;
+  bufferevent_disable(stream_, EV_READ);
+  shares_.http.wait(id_, [this, since_ms = host_.turn().monotonic_now_ms()] {
+    awaits_turn_ = false;
+    waiting_since_ms_ += host_.turn().monotonic_now_ms() - since_ms;
+    bufferevent_enable(stream_, EV_READ);
+  });
 }
 
 // Output without a request comes from evhttp itself. It is sent in the next loop iteration, after on_deferred().
-void Transport::on_output(evbuffer*, const evbuffer_cb_info* change, void* self) {
+void Transport::on_output(evbuffer* output, const evbuffer_cb_info* change, void* self) {
   auto& transport = *static_cast<Transport*>(self);
   transport.host_.stats().counters().net_output_bytes.add(change->n_deleted);
+  // A response is one block, which is freed when all of it has been sent.
+  const size_t unsent = evbuffer_get_length(output);
+  if (unsent == 0 || change->n_added >= ClientEviction::kSmallBytes)
+    transport.shares_.set_unsent(transport.id_, unsent);
+  transport.shares_.note_sent(transport.id_, change->n_deleted);
   if (change->n_added > 0 && transport.request_ == nullptr) event_active(transport.deferred_.get(), 0, 0);
 }
 
@@ -195,10 +221,15 @@ void Transport::check_timeout() {
   const Settings& settings = host_.settings();
   const int64_t timeout_ms =
       in_tls_handshake(stream_) ? settings.tls_handshake_timeout_ms : settings.http_timeout_s * 1000;
-  if (request_ == nullptr && host_.turn().monotonic_now_ms() - waiting_since_ms_ > timeout_ms) close_soon();
+  if (request_ == nullptr && !awaits_turn_ && host_.turn().monotonic_now_ms() - waiting_since_ms_ > timeout_ms)
+    close_soon();
 }
 
-void Transport::set_buffered(uint64_t bytes) { all_buffered_bytes_ += bytes - std::exchange(buffered_bytes_, bytes); }
+void Transport::set_buffered(uint64_t bytes) {
+  all_buffered_bytes_ += bytes - std::exchange(buffered_bytes_, bytes);
+  const uint64_t counted = bytes > kMaxHeaderBytes ? bytes : 0;
+  request_ == nullptr ? shares_.http.set(id_, counted) : shares_.http.set(id_, 0, counted);
+}
 
 void Transport::restart_timeout() { waiting_since_ms_ = host_.turn().monotonic_now_ms(); }
 

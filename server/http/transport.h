@@ -37,6 +37,7 @@ class Transport {
   static void on_end_after_error(bufferevent*, short, void* self);
   void replace_error_page();
   void set_buffered(uint64_t bytes);
+  void await_turn();
   void restart_timeout();
   uint64_t max_body_bytes() const;
 
@@ -45,6 +46,8 @@ class Transport {
   bufferevent* const stream_;
   const EventOwner<event> deferred_;
   std::optional<HandshakeQueue::Entry> handshake_;  // until the first decrypted input
+  ClientShares& shares_ = host_.clients().shares();
+  const uint64_t id_ = shares_.next_http_id();
   uint64_t& all_buffered_bytes_;
   uint64_t buffered_bytes_ = 0;
   evhttp_request* request_ = nullptr;  // from receive() to send()
@@ -52,6 +55,7 @@ class Transport {
   bool last_request_ = false;
   bool discards_input_ = false;
   bool closing_ = false;
+  bool awaits_turn_ = false;  // to be read
 };
 
 }  // namespace capstan::http

@@ -19,7 +19,10 @@ PausingScript::PausingScript(ScriptEngine& engine, PausingHost& host)
       started_ms_(coarse_ms()),
       limit_ms_(engine.limits().total_time_ms) {}
 
-PausingScript::~PausingScript() { engine_.take_back(std::move(own_)); }
+PausingScript::~PausingScript() {
+  engine_.count_paused(grown_bytes_, 0);
+  engine_.take_back(std::move(own_));
+}
 
 Result<> PausingScript::run(Call& call, const ScriptShard& shard, absl::FunctionRef<void()> evaluate) {
   using scripting::Exceeded;
@@ -44,6 +47,8 @@ bool PausingScript::pause() {
 // What leave_home() frees is the script's own memory, so it must not be counted as that of others.
 bool PausingScript::while_paused(absl::FunctionRef<bool()> wait) {
   host_.leave_home();
+  const size_t grown = std::max(own_->lua_bytes(), initial_bytes_) - initial_bytes_;
+  if (!engine_.count_paused(std::exchange(grown_bytes_, grown), grown) && host_.give_way()) return false;
   const int64_t paused_at_ms = coarse_ms();
   if (!progress_ && paused_at_ms - started_ms_ >= ScriptEngine::kFirstSliceMs) {
     progress_ = std::make_shared<ScriptEngine::Progress>();

@@ -17,6 +17,8 @@ class PausingHost {
   virtual bool yield() = 0;
   // Called at every pause of a script that has outlasted a first time slice.
   virtual void extend_deadline() = 0;
+  // Aborts the transaction, which then waits for its turn. Returns false if this is its turn.
+  virtual bool give_way() = 0;
 
  protected:
   ~PausingHost() = default;
@@ -46,6 +48,8 @@ class PausingScript final : private scripting::Pauser {
   std::unique_ptr<ScriptEngine> own_;
   const int64_t started_ms_;
   const int64_t limit_ms_;
+  const size_t initial_bytes_ = own_->lua_bytes();
+  size_t grown_bytes_ = 0;  // at the last pause
   int64_t paused_ms_ = 0;
   std::shared_ptr<ScriptEngine::Progress> progress_;  // once it is long
 };

@@ -10,6 +10,9 @@ using scripting::Exceeded;
 // Enough for a new client to connect and send SCRIPT KILL, and for a round of Raft messages.
 constexpr int64_t kPauseBetweenAttemptsMs = 30;
 
+// Smaller interpreters never wait for memory, and are always kept.
+constexpr size_t kSmallInterpreterBytes = 256 << 10;
+
 struct WaitingScript final : CommandState {
   std::shared_ptr<ScriptEngine::Progress> progress = std::make_shared<ScriptEngine::Progress>();
 };
@@ -97,14 +100,23 @@ std::unique_ptr<ScriptEngine> ScriptEngine::lend() {
 void ScriptEngine::take_back(std::unique_ptr<ScriptEngine> lent) {
   constexpr size_t kMaxIdleBytes = 16 << 20;
   --lent_;
-  if (lent->lua_bytes() <= kMaxIdleBytes) idle_engines_.push_back(std::move(lent));
+  const size_t bytes = lent->lua_bytes();
+  const bool fits =
+      bytes <= kSmallInterpreterBytes || idle_engines_.empty() || lua_bytes() + bytes <= limits_.shared_bytes;
+  if (fits && bytes <= kMaxIdleBytes) idle_engines_.push_back(std::move(lent));
+}
+
+// A script that has most of the memory keeps its work.
+bool ScriptEngine::count_paused(size_t old_bytes, size_t bytes) {
+  paused_bytes_ += bytes - old_bytes;
+  return paused_bytes_ <= limits_.shared_bytes || bytes <= kSmallInterpreterBytes || bytes > paused_bytes_ / 2;
 }
 
 size_t ScriptEngine::lua_bytes() const {
   const auto bytes_of = [](const ScriptEngine& engine) {
     return engine.interpreter_ ? engine.interpreter_->sandbox().used_bytes() : 0;
   };
-  size_t bytes = bytes_of(*this);
+  size_t bytes = bytes_of(*this) + paused_bytes_;
   for (const auto& idle : idle_engines_) bytes += bytes_of(*idle);
   return bytes;
 }

@@ -32,7 +32,8 @@ class ScriptEngine {
   struct Limits {
     int64_t time_ms = 0;  // of the last attempt
     size_t memory_bytes = 0;
-    int64_t total_time_ms = 0;  // of a script that pauses
+    int64_t total_time_ms = 0;       // of a script that pauses
+    size_t shared_bytes = SIZE_MAX;  // of all paused scripts and idle interpreters
   };
   // A command or transaction between two attempts.
   struct Progress {
@@ -72,6 +73,8 @@ class ScriptEngine {
   std::unique_ptr<ScriptEngine> lend();
   void take_back(std::unique_ptr<ScriptEngine> lent);
   size_t lent() const { return lent_; }
+  // Notes a paused script's new size. Returns false if it should make room for the others.
+  bool count_paused(size_t old_bytes, size_t bytes);
 
   // Calls `evaluate` once. Returns the limit that has stopped it.
   scripting::Exceeded run(const ScriptShard& shard, const scripting::SandboxLimits& limits,
@@ -103,6 +106,7 @@ class ScriptEngine {
   std::vector<std::string> interrupted_call_;
   std::vector<std::unique_ptr<ScriptEngine>> idle_engines_;
   size_t lent_ = 0;
+  size_t paused_bytes_ = 0;
 };
 
 }  // namespace capstan

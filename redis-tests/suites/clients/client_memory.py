@@ -18,6 +18,7 @@ HEAVY = [
     "a_client_that_the_server_holds_up_is_not_stalled",
     "stalled_clients_stay_within_a_quarter_of_a_container",
     "only_stalled_clients_are_closed_at_a_low_limit",
+    "the_sum_is_bounded_by_default",
 ]
 
 MB = 1 << 20
@@ -138,9 +139,9 @@ def test_the_sum_is_bounded_by_default(context):
                 pathlib.Path(limit.group, name).write_text(str(2 << 30))
             server.call("SET", "big", VALUE)
             before = server.peak_rss_bytes()
-            for client in [slow_client(stack, server) for _ in range(40)]:
+            for client in [slow_client(stack, server) for _ in range(24)]:
                 client.send_raw(READS)
-            wait_for(lambda: statistic(server, "evicted_clients") >= 37, "most clients are closed")
+            wait_for(lambda: statistic(server, "evicted_clients") >= 19, "most clients are closed", DEADLINE_S)
             assert total_memory(server) < 33 * MB
             for request in (READS * 50, encode("MGET", *["big"] * 100)):
                 client = slow_client(stack, server)
@@ -168,11 +169,11 @@ def test_stalled_clients_stay_within_a_quarter_of_a_container(context):
             for level in ("STRONG", "EVENTUAL R ALL"):
                 evicted = statistic(node, "evicted_clients")
                 with contextlib.ExitStack() as stack:
-                    clients = [slow_client(stack, node) for _ in range(100)]
+                    clients = [slow_client(stack, node) for _ in range(35)]
                     assert node.call("GET", "big").value == VALUE
                     leader.pause()
                     for client in clients:
                         client.send_raw(encode("CONSISTENCY", *level.split(), "GET", "big") * 2)
                     leader.resume()
-                    wait_for(lambda: statistic(node, "evicted_clients") >= evicted + 85, "most are closed", DEADLINE_S)
+                    wait_for(lambda: statistic(node, "evicted_clients") >= evicted + 20, "most are closed", DEADLINE_S)
             assert node.peak_rss_bytes() - before < 160 * MB

@@ -6,13 +6,19 @@
 #include <optional>
 
 #include "server/client/client_host.h"
+#include "server/config/memory_plan.h"
 #include "server/process/log.h"
 
 namespace capstan {
 namespace {
 
-// Above this many unconfirmed bytes on a worker, PUBLISH waits.
-constexpr size_t kPublisherWindowBytes = 4 << 20;
+// With more unconfirmed bytes on a worker, PUBLISH waits.
+bool is_in_publisher_window(size_t bytes, const Settings& settings) {
+  constexpr size_t kMinBytes = 1 << 20;
+  constexpr size_t kMaxBytes = 4 << 20;
+  return bytes < kMinBytes || bytes < std::min<size_t>(plan_memory(settings).links / settings.io_threads, kMaxBytes);
+}
+
 // A connection may always have one such message unconfirmed, so that a flood of large ones does not hold it up.
 constexpr size_t kSmallMessageBytes = 4 << 10;
 // Expiry and nodes of protocol version 2 cannot be slowed. A worker that lags by more than this misses messages.
@@ -239,7 +245,7 @@ void PubSub::disconnect_all_for_overflow() {
 // ---- flow control
 
 bool PubSub::admit_publisher(Connection& connection, size_t message_bytes) {
-  if (unconfirmed_bytes_ < kPublisherWindowBytes) return true;
+  if (is_in_publisher_window(unconfirmed_bytes_, host_.settings())) return true;
   // A connection with outstanding replies resumes when it has them.
   if (connection.outstanding() == 0) {
     if (message_bytes <= kSmallMessageBytes) return true;
@@ -251,7 +257,7 @@ bool PubSub::admit_publisher(Connection& connection, size_t message_bytes) {
 
 void PubSub::release(size_t bytes) {
   unconfirmed_bytes_ -= bytes;
-  if (unconfirmed_bytes_ >= kPublisherWindowBytes) return;
+  if (!is_in_publisher_window(unconfirmed_bytes_, host_.settings())) return;
   for (const uint64_t client : std::exchange(waiting_publishers_, {})) {
     Connection* const connection = host_.clients().find(client);
     if (connection == nullptr) continue;

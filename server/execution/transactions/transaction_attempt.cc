@@ -171,6 +171,16 @@ void TransactionAttempt::extend_deadline() {
   services_.timeouts.postpone(*request.task, more_ms);
 }
 
+bool TransactionAttempt::give_way() {
+  SpanningRequest& request = *requests_[0];
+  if (request.has_large_script || !is_executing()) return false;
+  request.has_large_script = !coordinator_.header().is_run;
+  services_.timeouts.note_progress(*request.task, services_.host.turn.monotonic_now_ms());
+  request.has_large_script ? retry() : return_run();
+  home_.records().evaluation().begin(true, 0, {{}, {}, Clock()});  // as in pause()
+  return true;
+}
+
 int64_t TransactionAttempt::least_time_left_ms() const {
   int64_t least_ms = INT64_MAX;
   for (const auto& each : requests_) least_ms = std::min(least_ms, services_.timeouts.lock_time_left_ms(*each->task));

@@ -55,6 +55,7 @@ class TransactionAttempt final : private ProgramHost {
   void leave_home() override { open_home_.reset(); }
   bool yield() override;
   void extend_deadline() override;
+  bool give_way() override;
   void retry() override;
   void add_events(uint32_t position, std::string events) override {
     coordinator_.add_events(position, std::move(events));

@@ -94,7 +94,8 @@ void TransactionManager::run() {
   for (size_t replies = 0; replies < kMaxRepliesPerTurn; ++replies) {
     if (!client_.has_replies() && queue_.next_start_ms() <= now_ms) {
       const TransactionQueue::Capacity capacity{kMaxRunning - running_.size(), kMaxRunningScripts - running_scripts_,
-                                                std::min(2 * usual_run_ms_ + 2, kMaxRunDelayMs)};
+                                                std::min(2 * usual_run_ms_ + 2, kMaxRunDelayMs),
+                                                !running_.contains(large_script_)};
       for (TransactionQueue::Batch& batch : queue_.take_startable(now_ms, capacity)) start(std::move(batch));
     }
     if (!client_.has_replies()) break;
@@ -105,6 +106,9 @@ void TransactionManager::run() {
 void TransactionManager::check_periodically(int64_t now_ms) {
   next_check_ms_ = now_ms + kCheckIntervalMs;
   recovery_.check(now_ms);
+  for (const auto& request : queue_.waiting()) {
+    if (request->has_large_script && running_.contains(large_script_)) timeouts_.note_progress(*request->task, now_ms);
+  }
   const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
     return timeouts_.lock_time_left_ms(*each.task) < 0 ||
            (each.task->is_run() && !each.task->ticket.is_lost &&
@@ -202,6 +206,7 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
     return;
   }
   running_scripts_ += batch.requests[0]->has_scripts ? 1 : 0;
+  if (batch.requests[0]->has_large_script) large_script_ = batch.number;
   Running& running = running_[batch.number];
   running.phase_since_ms = host_.turn.monotonic_now_ms();
   running.attempt = std::make_unique<TransactionAttempt>(
@@ -295,6 +300,13 @@ void TransactionManager::announce_decision(const Requests& runs) {
 
 // ---- endings
 
+// The requests of a batch that was too large must not all start again at once.
+bool TransactionManager::needs_turn(const Task& task, const Coordinator& coordinator) {
+  if (coordinator.error() != kBatchTooLarge || task.ticket.is_lost || replies_.turns().has_turn(task)) return false;
+  replies_.turns().expect_large(task);
+  return ReplyTurns::may_wait(task);
+}
+
 // After a failure in a batch, each run is tried alone, because the cause may lie with another one.
 void TransactionManager::conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator) {
   using Ending = Coordinator::Ending;
@@ -304,6 +316,8 @@ void TransactionManager::conclude_run(std::unique_ptr<SpanningRequest> request, 
   CHECK(run.conflicts < kMaxConflicts, "runs rule 8: a run returns after three conflicts");
   const Ending ending = coordinator.ending();
   if (ending == Ending::kRetry && ++run.conflicts < kMaxConflicts) return retry(std::move(request));
+  if (ending == Ending::kFailed && request->may_batch && needs_turn(task, coordinator))
+    return hand_back(std::move(request));
   if (ending == Ending::kFailed && std::exchange(request->may_batch, false)) return queue_.add(std::move(request));
   if (ending == Ending::kRetry || ending == Ending::kFailed) return replies_.complete(std::move(request->task), {});
   if (ending == Ending::kUncertain) {
@@ -346,6 +360,7 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   error += coordinator.error();
   // The cause may lie with another request of the batch.
   if (ending == Ending::kFailed && coordinator.header().is_batch) {
+    if (needs_turn(task, coordinator)) return hand_back(std::move(request));
     request->may_batch = false;
     error = kNoLocksError;
   } else if (final && task.consistency.id && request->error_to_remember.empty()) {

@@ -75,6 +75,7 @@ class TransactionManager {
   void note_run_progress(Running& running);
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
   void conclude_run(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);
+  bool needs_turn(const Task& task, const Coordinator& coordinator);
   void postpone_deadlines(const Requests& attempted, int64_t more_ms);
   void announce_decision(const Requests& runs);
   void return_stuck_runs(int64_t now_ms);
@@ -100,6 +101,7 @@ class TransactionManager {
   std::vector<uint64_t> yielded_;
   std::set<uint64_t> publishing_;
   size_t running_scripts_ = 0;
+  uint64_t large_script_ = 0;  // the last attempt of a request with has_large_script
   uint64_t arrivals_ = 0;
   int64_t next_check_ms_ = 0;
   int64_t usual_run_ms_ = 0;  // a moving average of the attempts that have committed

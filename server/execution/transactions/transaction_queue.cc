@@ -88,12 +88,14 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
         batches, [&](const Batch& each) { return request.may_batch && fits_batch(request, each); });
     const bool joins = batch != batches.end();
     if (!joins && (batches.size() >= capacity.transactions || (request.has_scripts && capacity.scripts == 0))) continue;
+    if (request.has_large_script && !capacity.takes_large_script) continue;
     if (conflicts(request, joins ? std::optional(batch->number) : std::nullopt)) {
       use_keys(*passed_over.emplace_back(&request), kPassedOver);
       continue;
     }
     if (!joins) batch = batches.insert(batches.end(), Batch{++last_batch_});
     capacity.scripts -= request.has_scripts && !joins ? 1 : 0;
+    capacity.takes_large_script &= !request.has_large_script;
     use_keys(request, batch->number);
     batch->bytes += request.weight;
     batch->requests.push_back(std::move(*std::prev(at)));

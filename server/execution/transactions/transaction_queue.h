@@ -35,6 +35,7 @@ class TransactionQueue {
     size_t transactions = 0;
     size_t scripts = 0;
     int64_t run_delay_ms = 0;  // how long runs wait for the decision of an earlier batch of runs
+    bool takes_large_script = true;
   };
 
   // Keeps the requests in the order of their age.

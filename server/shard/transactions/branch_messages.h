@@ -15,6 +15,7 @@ namespace capstan {
 
 // Beyond this, the requests of a batch run one by one, so that each client's own limit applies.
 inline constexpr size_t kMaxBatchReplyBytes = size_t{4} << 20;
+inline constexpr std::string_view kBatchTooLarge = "ERR the requests of a batch are too large";
 // How peer messages say that a run returns. Only their encoders and decoders use it.
 inline constexpr std::string_view kRunReturnedError = "ERR the requests cannot run together";
 

@@ -20,8 +20,6 @@
 namespace capstan {
 namespace {
 
-constexpr std::string_view kBatchTooLarge = "ERR the requests of a batch are too large";
-
 // A script stops if it needs another shard, a lock that it cannot get at once, or more than one time slice.
 Outcome run_in_branch(OpenBranch& open, Call& call, const BranchCall& sent, ShardId shard) {
   if ((call.spec->flags & kScripting) == 0) return open.run(call, sent.guests, sent.exports);
