@@ -77,6 +77,7 @@ enum class Capability : ProtocolVersion {
   kTokens = 6,         // STRONG ONCE, and the deletion of IDs
 
   kDefaultTimeouts = 7,  // a call says whether progress restarts its timeout
+  kLogHistory = 7,       // a lagging replica fetches records from the others' disks
   kWarmUpReports = 7,    // followers report that they are still reading their data
 };
 

@@ -54,10 +54,14 @@ def repair_damage(leader: servers.Server, follower: servers.Server, keys: list[s
     return Result("CAPSTAN REPAIR", transferred, time.monotonic() - began)
 
 
+def keeps_history(node: servers.Server) -> bool:
+    return "log history" in str(node.command("CAPSTAN", "ACTIVITY"))
+
+
 def catch_up(leader: servers.Server, follower: servers.Server, keys: list[str]) -> Result:
     follower.stop()
     missed = field(leader, "last", "CAPSTAN", "SHARD", "0") + 1
-    while field(leader, "first", "CAPSTAN", "SHARD", "0") <= missed:
+    while field(leader, "first", "CAPSTAN", "SHARD", "0") <= missed or keeps_history(leader):
         leader.command("SET", keys[0], "x" * 1_000_000)
     for key in keys:
         leader.command("SET", key, "y" * VALUE_BYTES)

@@ -44,7 +44,8 @@ capstan_batch(capstan-server execution execution/transactions execution/transfer
 capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking node/worker connection_commands)
 capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
-capstan_batch(capstan-server replication replication/raft replication/transfer replication/writers backup)
+capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
+    backup)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
     execution/lost_calls.cc execution/receipt_writer.cc execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
@@ -186,6 +187,7 @@ if(CAPSTAN_TESTS)
   target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
   capstan_tests(simulation
       BATCH testing/simulation/operations_simulation_test.cc testing/simulation/forwarding_simulation_test.cc
+            testing/simulation/catch_up_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc

@@ -10,6 +10,7 @@
 #include "server/process/log.h"
 #include "server/process/rejoin.h"
 #include "server/replication/anti_entropy.h"
+#include "server/replication/history/catch_up.h"
 #include "server/replication/writers/undecided_records.h"
 
 namespace capstan {
@@ -62,6 +63,9 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this] { return others(); },
                    services_.to_node,
                    [this](const Record& record) { note_joined(record); },
+                   [this](const RecordLog& records, uint64_t to, uint64_t excess) {
+                     return history_->archive(records, to, excess);
+                   },
                },
                {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
       settler_(stored.log, services_.keyspace.meta().applied()),
@@ -82,6 +86,8 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this] { return is_warming_up(); },
                },
                std::move(recovered), first_unapplied, seed, now),
+      history_(make_history(now)),
+      catch_up_(std::make_unique<CatchUp>(*history_)),
       rebuilds_(shard, stored.log, rebuild_services(), seed),
       anti_entropy_(std::make_unique<AntiEntropy>(shard, *this, services_, rebuilds_, seed + 1, now)) {
   observe(services_.keyspace.meta().last_stamp());
@@ -117,6 +123,7 @@ void GroupMember::receive(std::string_view node, const Message& message, Time no
 
 Result<> GroupMember::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
   if (words[0] == kWritersMessage) return receive_writers(node, words, now);
+  if (words[0] == kCatchUpMessage) return catch_up_->receive(node, words, now);
   if (words[0] == kLossesMessage) return anti_entropy_->self_repair().survey().receive(node, words);
   return words[0] == kRepairMessage ? anti_entropy_->receive(node, words, now) : rebuilds_.receive(node, words, now);
 }
@@ -144,11 +151,13 @@ void GroupMember::send_committed(std::string_view node, Index index) {
 void GroupMember::peer_connected(std::string_view node, Time now) {
   for (const PeerId peer : peers_on(node)) group().peer_connected(peer, now);
   writers_.peer_connected(node);
+  catch_up_->link_changed(node);
 }
 
 void GroupMember::peer_lost(std::string_view node, Time now) {
   for (const PeerId peer : peers_on(node)) replica_.peer_lost(peer, now);
   rebuilds_.peer_lost(node);
+  catch_up_->link_changed(node);
 }
 
 std::string_view GroupMember::leader() const { return node_of(group().leader()); }
@@ -330,7 +339,10 @@ void GroupMember::end_turn(Time now) {
     writers_.written();
   }
   notice_leadership(now);  // before what others have proposed is applied
+  history_->drive(now);
+  catch_up_->drive(leader(), now);
   if (!is_replaying()) rebuilds_.drive(now);
+  history_->plan(rebuilds_.needed(now), now);
   if (tracks_unsettled_ && rebuilding()) track_unsettled_keys(false);
   replica_.end_turn(now);
   notice_leadership(now);
@@ -342,13 +354,13 @@ void GroupMember::end_turn(Time now) {
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
   anti_entropy_->drive(now);
-  if (!is_replaying()) cut_log(now);
+  if (!is_replaying()) cut_log();
 }
 
 void GroupMember::journal_advanced(Time now) {
   replica_.journal_advanced(now);
   retire_writers(now);
-  writers_.spread(leader(), rebuilds_.needed(now), now);
+  writers_.spread(leader(), history_->needed(), now);
 }
 
 bool GroupMember::fetch_rows(Index first) {
@@ -403,7 +415,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   return true;
 }
 
-void GroupMember::cut_log(Time now) {
+void GroupMember::cut_log() {
   if (large_receipts_.bytes() > 0) {
     // A small log gets a larger share, for the replies that may be held and in transit (ReplyWindow).
     constexpr uint64_t kUndeliveredBytes = 8 << 20;
@@ -411,9 +423,14 @@ void GroupMember::cut_log(Time now) {
     group().shorten(large_receipts_.drop_oldest(group().log(), limit));
   }
   if (group().log().bytes() <= options_.log_bytes + large_receipts_.bytes()) return;
-  const std::optional<Clock> needed = overloaded() ? std::nullopt : rebuilds_.needed(now);
-  replica_.trim(options_.log_bytes, large_receipts_.bytes(), needed ? std::optional((*needed)[log_]) : std::nullopt,
-                now);
+  history_->trim_raft_log(large_receipts_.bytes());
+}
+
+std::unique_ptr<LogHistory> GroupMember::make_history(Time now) {
+  return std::make_unique<LogHistory>(
+      HistoryServices{shard_, log_, options_.log_bytes, protocol_version_, services_.journal, services_.keyspace,
+                      replica_, writers_, retired_writers_, services_.to_node, [this] { return others(); }},
+      options_.history_directory, options_.shards_on_disk, now);
 }
 
 // ---- writers' logs
@@ -557,6 +574,8 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .replica = replica_,
           .writers = writers_,
           .retired = retired_writers_,
+          .history = *history_,
+          .is_catching_up = [this] { return catch_up_->is_active(); },
           .to_node = services_.to_node,
           .leader = [this] { return leader(); },
           .whole = [this] { return whole(); },
@@ -566,7 +585,7 @@ RebuildDriver::Services GroupMember::rebuild_services() {
 
 Time GroupMember::next_deadline() const {
   if (writers_.has_more_to_join() || replica_.has_more_to_apply()) return 0;
-  return rebuilds_.next_deadline(group().next_deadline());
+  return rebuilds_.next_deadline(catch_up_->next_deadline(group().next_deadline()));
 }
 
 // ---- members
@@ -652,6 +671,8 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.serves = serves();
   status.repair = anti_entropy_->counters();
   status.backlog_bytes = writers_.backlog_bytes();
+  status.catch_up = catch_up_->progress();
+  status.history_bytes = history_->files().bytes();
   if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
   for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;

@@ -55,6 +55,8 @@ struct ReplyGate {
 enum class ReplyFate : uint8_t { kOpen, kTrue, kVoid, kUnknown };
 
 class AntiEntropy;
+class CatchUp;
+class LogHistory;
 
 class GroupMember {
  public:
@@ -83,9 +85,10 @@ class GroupMember {
     uint64_t record_bytes = kMaxForwardedBytes;  // of one entry, which goes in one message
     uint64_t pinned_bytes = UINT64_MAX;          // of the journal (Replica::Services)
     int64_t max_clock_skew_ms = 500;             // of other nodes' clocks (model, "HLC")
+    std::string history_directory = {};
+    uint64_t shards_on_disk = 1;
   };
-  // So many times as much is kept for those who are being rebuilt, who have to start over without it; and so much may
-  // be proposed that the others do not take.
+  // So many times log_bytes may be proposed that the others do not take.
   static constexpr uint64_t kMostLogs = 32;
 
   // stored: what the keyspace's state came with. first_unapplied: where in the journals the first entry of `recovered`
@@ -179,6 +182,7 @@ class GroupMember {
   Result<> write(const Record& record);
   const WriterLogs& writers() const { return writers_; }
   WriterLogs& writers() { return writers_; }
+  LogHistory& history() { return *history_; }
   RebuildDriver& rebuilds() { return rebuilds_; }
   // The applied clock as other nodes and clients get it, without retired writers.
   Clock wire_clock() const { return retired_writers_.shorten(services_.keyspace.meta().applied()); }
@@ -211,7 +215,7 @@ class GroupMember {
 
   // --- what other nodes send
   void receive(std::string_view node, const consensus::Message& message, consensus::Time now);
-  // A message about writer logs, a state transfer, a repair or lost keys. kInvalid: malformed.
+  // A message about writer logs, the log history, a state transfer, a repair or lost keys. kInvalid: malformed.
   Result<> receive(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   AntiEntropy& anti_entropy() { return *anti_entropy_; }
   bool rebuilding() const { return group().rebuilding(); }
@@ -270,7 +274,8 @@ class GroupMember {
   Record last_head() const;
   void notice_leadership(consensus::Time now);
   void consider_read_only(consensus::Time now);
-  void cut_log(consensus::Time now);
+  void cut_log();
+  std::unique_ptr<LogHistory> make_history(consensus::Time now);
   RebuildDriver::Services rebuild_services();
   StoredGroup state_at(consensus::Log::Base base) const;
   StoredGroup rebuilt_state() const;
@@ -306,6 +311,8 @@ class GroupMember {
   cluster::MembershipPlanner planner_;
   cluster::LossyVoters lossy_voters_;
   Replica replica_;
+  std::unique_ptr<LogHistory> history_;
+  std::unique_ptr<CatchUp> catch_up_;
   RebuildDriver rebuilds_;
   std::unique_ptr<AntiEntropy> anti_entropy_;
 };

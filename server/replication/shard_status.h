@@ -51,6 +51,13 @@ struct ShardLoad {
   uint64_t spanning_commands = 0;  // of them, in requests that span shards
 };
 
+// Of a replica that fetches records from another one's log history.
+struct CatchUpProgress {
+  uint64_t received_bytes = 0;
+  uint64_t bytes_left = 0;
+  std::optional<double> seconds_left = {};  // nullopt: the gap is not shrinking
+};
+
 struct ShardStatus {
   ShardId id = 0;
   std::string leader;       // the node's name; empty: none is known. Of a single node empty, too
@@ -73,6 +80,8 @@ struct ShardStatus {
   RepairCounters repair;
   bool catching_up = false;            // see LocalReplica::is_catching_up
   std::optional<ShardLoad> load = {};  // in the whole cluster; only a Topology has it, if a replica has reported
+  std::optional<CatchUpProgress> catch_up = {};
+  uint64_t history_bytes = 0;  // on disk, for other replicas
 };
 
 }  // namespace capstan

@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/identity_tag.h"
+#include "server/replication/history/log_history.h"
 #include "server/replication/raft/vote_file.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/command_parts.h"
@@ -144,6 +145,7 @@ Result<> Shard::close(bool flush, int64_t deadline_ms) {
   }
   if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position(), false, deadline_ms); !flushed)
     return flushed;
+  if (shard.member) shard.member->history().close();
   shard.journal->release(shard.id, shard.keyspace->meta().flushed_position());
   return {};
 }
@@ -314,6 +316,8 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   GroupMember::Options of_member{options.group->consensus, options.group->log_bytes};
   of_member.pinned_bytes = options.group->pinned_bytes;
   of_member.max_clock_skew_ms = options.group->max_clock_skew_ms;
+  of_member.history_directory = directory + "/history";
+  of_member.shards_on_disk = options.shards_on_disk;
   of_member.group.self = group.stored.self;
   const auto applied = [this](const Record& record) { parts.observers.announce_applied(record); };
   GroupMember::Services services_of_member{
@@ -367,6 +371,8 @@ void Shard::delete_replica() {
   records_.set_logs(nullptr, nullptr);
   records_.evaluation().dependencies().attach(nullptr, nullptr);
   shard.member.reset();
+  const std::string history = shard.directory + "/history";
+  if (shard.services.platform.size_of(history)) shard.services.platform.remove_tree(history);
   shard.founded_as.reset();
   shard.keyspace->rebuilder().erase_all();
   shard.deleted_at_flush = shard.stats.flushes;

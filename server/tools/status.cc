@@ -35,9 +35,19 @@ Json current_moves(ServerConnection& server) {
   }
 }
 
-Json current_exports(ServerConnection& server) {
+Json replication_rows(const Json& activity) {
+  Json rows = Json::array();
+  for (const Json& entry : activity) {
+    const std::string text = entry.at("description").get<std::string>();
+    if (text.starts_with("catching up: ") || text.starts_with("state transfer: "))
+      rows.push_back({{"node", entry.at("node")}, {"shard", entry.at("shard")}, {"progress", text}});
+  }
+  return rows;
+}
+
+Json current_exports(const Json& activity) {
   Json exports = Json::array();
-  for (const Json& entry : optional_survey(server, {"CAPSTAN", "ACTIVITY"})) {
+  for (const Json& entry : activity) {
     if (entry.at("kind") != "export") continue;
     const std::string text = entry.at("description").get<std::string>();
     exports.push_back(
@@ -128,7 +138,9 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
   add_round_trips(server, nodes);
   const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
   const Json moves = current_moves(server);
-  const Json exports = current_exports(server);
+  const Json activity = optional_survey(server, {"CAPSTAN", "ACTIVITY"});
+  const Json exports = current_exports(activity);
+  const Json replication = replication_rows(activity);
   std::optional<Json> health = fetch_health(server);
   setup = fetch_setup(server);
   const std::string version = own_version(server);
@@ -142,7 +154,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
     problems.push_back(cell_text(entry.at("message")));
     ok &= !is_strict && entry.at("severity") != "critical";
   }
-  std::string text = status_tables(nodes, shards, moves, exports);
+  std::string text = status_tables(nodes, shards, moves, exports) + table(replication, {"node", "shard", "progress"});
   const auto has_zone = [](const Json& node) { return node.at("zone").is_string() && node.at("zone") != ""; };
   const Json zones = std::ranges::any_of(nodes, has_zone) ? zone_round_trips(server) : Json::array();
   text += table(zones, {"from-zone", "to-zone", "rtt-ms"});
@@ -166,6 +178,7 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
            {"moves", moves},
            {"zones", zones},
            {"exports", exports},
+           {"replication", replication},
            {"problems", problems},
            {"health", entries},
            {"advice", advice},

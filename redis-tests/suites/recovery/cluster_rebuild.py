@@ -3,7 +3,6 @@
 import os
 import re
 import shutil
-import time
 
 from testbed.cluster import CALM, error_word, local
 from testbed.cluster_load import Book, fill
@@ -130,22 +129,14 @@ def test_a_moment_away(context):
     cluster.insist(cluster.nodes[0], "SET", "{tag}", "")  # by now its shard has a leader
     follower, other = cluster.others(cluster.leader_of("{tag}"))
     value = "x" * 100_000
-
-    def misses_a_moment():
-        """The leader keeps entries for a second, so a round that took longer proves nothing."""
-        rebuilds, began = follower.log().count("rebuilding this replica"), time.monotonic()
-        follower.pause()
-        replies = client.pipeline([["SET", "{tag}%d" % number, value] for number in range(40)])
-        follower.resume()
-        assert all(reply.raw == b"+OK\r\n" for reply in replies), show(replies[-1])
-        assert client.call("WAIT", "2", "0").value == 2
-        brief = time.monotonic() - began < 0.9
-        assert not brief or follower.log().count("rebuilding this replica") == rebuilds, follower.log()
-        return brief
-
     with other.connect() as client:
-        for _ in range(10):
-            wait_for(misses_a_moment, "the follower was away for less than a second", 60)
+        for _ in range(3):
+            follower.pause()
+            replies = client.pipeline([["SET", "{tag}%d" % number, value] for number in range(40)])
+            follower.resume()
+            assert all(reply.raw == b"+OK\r\n" for reply in replies), show(replies[-1])
+            assert client.call("WAIT", "2", "0").value == 2
+    assert "rebuilding this replica" not in follower.log(), follower.log()
 
 
 def test_a_rebuild_is_interrupted(context):

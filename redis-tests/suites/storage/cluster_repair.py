@@ -240,9 +240,10 @@ def cluster_with_a_stopped_replica(context):
 
 
 def outrun_the_log(cluster, key):
-    """Writes until the running nodes have compacted the entries that shard 0 has now."""
+    """Writes until the running nodes have dropped the entries that shard 0 has now, also from their log history."""
     last = max(shard_field(node, 0, b"last") for node in cluster.up())
-    while any(shard_field(node, 0, b"first") <= last for node in cluster.up()):
+    while any(shard_field(node, 0, b"first") <= last or b"log history" in node.call("CAPSTAN", "ACTIVITY").raw
+              for node in cluster.up()):
         cluster.insist(cluster.up()[0], "SET", key, "x" * 1_000_000)
     cluster.insist(cluster.up()[0], "DEL", key)
 

@@ -4,6 +4,7 @@
 #include <absl/strings/str_join.h>
 
 #include <algorithm>
+#include <cmath>
 
 #include "server/admin/health/facts.h"
 #include "server/backup/format/standby_messages.h"
@@ -66,6 +67,15 @@ void add_tools(const Facts& facts, const ReplicaFacts& replica, Rows& rows) {
   }
 }
 
+std::string rounded_up_megabytes(uint64_t bytes) { return absl::StrCat((bytes + 999'999) / 1'000'000, " MB"); }
+
+std::string catch_up_text(const CatchUpProgress& progress) {
+  const std::string time =
+      progress.seconds_left ? absl::StrCat("about ", std::ceil(*progress.seconds_left), " s") : "not gaining yet";
+  return absl::StrCat("catching up: ", rounded_up_megabytes(progress.received_bytes), " received, ",
+                      rounded_up_megabytes(progress.bytes_left), " left, ", time);
+}
+
 void add_replication(const ShardStatus& shard, Rows& rows) {
   constexpr uint64_t kUsualLag = 1000;  // entries in flight to a follower that answers
   if (shard.quorums.hints > 0) {
@@ -75,6 +85,11 @@ void add_replication(const ShardStatus& shard, Rows& rows) {
   if (shard.entries_to_replay > 0)
     rows.push_back(
         activity_row("replication", shard.id, absl::StrCat("replay: ", shard.entries_to_replay, " entries left")));
+  if (shard.catch_up) rows.push_back(activity_row("replication", shard.id, catch_up_text(*shard.catch_up)));
+  if (shard.history_bytes > 0)
+    rows.push_back(
+        activity_row("replication", shard.id,
+                     "log history: " + rounded_up_megabytes(shard.history_bytes) + " on disk for lagging replicas"));
   if (shard.rebuilt_keys)
     rows.push_back(
         activity_row("replication", shard.id, absl::StrCat("state transfer: ", *shard.rebuilt_keys, " keys so far")));

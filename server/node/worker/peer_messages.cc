@@ -192,6 +192,7 @@ constexpr MessageType kTypes[] = {
     {kReadsMessage, "1", kByShard, take_for_replica, kFenced},
     {kBarrierMessage, "1", kByShard, take_for_replica, kFenced},
     {kRepairMessage, kRepairVersion, kByShard, take_repair, kFenced},
+    {kCatchUpMessage, "1", kByShard, take_for_replica, kFenced},
     {kLossesMessage, kLossesVersion, kByShard, take_for_replica, kFenced},
     {kTrackingMessage, "1", kByShard, take_for_replica},
     {kLeadsMessage, "1", kByShard, take_leads, kFenced | kDeferred},

@@ -289,32 +289,6 @@ void Replica::describe(ShardStatus& status, Time active_since) const {
   }
 }
 
-void Replica::trim(uint64_t log_bytes, uint64_t exempt_bytes, std::optional<Index> needed, Time now) {
-  const consensus::Log& entries = group_.log();
-  Index most = std::min(applied(), group_.durable_index());
-  // Who has only been away for a moment shall not have to be rebuilt, and who was rebuilt not again.
-  constexpr Time kMoment = 1000 * consensus::kMillisecond;
-  constexpr uint64_t kLogsOfAMoment = 8;
-  const bool patient = needed || entries.bytes() <= kLogsOfAMoment * log_bytes + exempt_bytes;
-  bool copying = !group_.leads();  // perhaps; a leader knows who is rebuilt
-  for (const consensus::Member& member : group_.configuration().members()) {
-    const consensus::Progress* const progress = group_.progress(member.id);
-    if (progress == nullptr) continue;
-    if (progress->state() == consensus::Progress::State::kRebuild) {
-      copying = true;
-    } else if (patient && now - progress->heard_at() < kMoment) {
-      most = std::min(most, progress->match());
-    }
-  }
-  if (copying && needed) most = std::min(most, *needed);
-  if (most <= entries.base()) return;
-  for (Index index = applied_ + 1; index <= entries.last(); ++index) exempt_bytes += entries.bytes_at(index);
-  const Index to = entries.cut_point(log_bytes / 2 + exempt_bytes, most);
-  if (to > entries.base()) cut(to);
-  // The kept entries must not pin a block that is many times the budget.
-  if (most > entries.base() && entries.bytes() > kLogsOfAMoment * log_bytes + exempt_bytes) cut(most);
-}
-
 void Replica::cut(Index index) {
   CHECK(index <= applied_);
   group_.cut(index);

@@ -115,9 +115,6 @@ class Replica final : private consensus::Host {
   // The state on disk contains everything up to there, and others may need nothing of it: the log forgets it.
   // Precondition: index ≤ applied().
   void cut(consensus::Index index);
-  // Cuts the log to half of log_bytes, as far as followers allow. needed: a rebuild will ask for the entries above it.
-  // exempt_bytes and the unapplied entries do not count.
-  void trim(uint64_t log_bytes, uint64_t exempt_bytes, std::optional<consensus::Index> needed, consensus::Time now);
 
   // Fills in what the Raft group knows. A follower is active if it was heard after that time.
   void describe(ShardStatus& status, consensus::Time active_since) const;

@@ -7,6 +7,7 @@
 #include "base/check.h"
 #include "base/mutant.h"
 #include "server/process/log.h"
+#include "server/replication/history/log_history.h"
 #include "server/replication/repair_wire.h"
 
 namespace capstan {
@@ -60,8 +61,10 @@ void RebuildDriver::close() {
   if (!rebuild_) return;
   totals_.keys += rebuild_->keys();
   if (finished_) ++totals_.transfers;
+  resp::OutputBuffer* const out = services_.to_node(rebuild_->source());
+  if (out != nullptr && (repair_ || supports(services_.protocol_version(), Capability::kLogHistory)))
+    rebuild_->release_source(*out);
   if (repair_) {
-    if (resp::OutputBuffer* const out = services_.to_node(rebuild_->source())) rebuild_->release_source(*out);
     repair_outcome_ = {finished_ ? "" : "the transfer from " + rebuild_->source() + " was interrupted"};
     repair_outcome_.repaired_keys = rebuild_->changed_keys();
     repair_outcome_.bytes = totals_.bytes - repair_->bytes_before;
@@ -73,31 +76,42 @@ void RebuildDriver::close() {
 }
 
 std::optional<Clock> RebuildDriver::needed(Time now) const {
-  return source_.needed(group().log().base(), now / consensus::kMillisecond);
+  return source_.needed(services_.history.files().lost()[log_], now / consensus::kMillisecond);
 }
 
 // A replica asks one question at a time, so a new one replaces the last.
 Result<> RebuildDriver::take_question(std::string_view node, std::span<const std::string_view> words, Time now) {
   questions_.erase(std::string(node));
-  lmdb_store::PolledFetch fetch;
-  if (services_.whole()) fetch.start(services_.keyspace.fetcher(), source_.plan_answer(words));
-  if (!fetch.is_running()) return answer(node, words, now);
-  questions_.emplace(node, Question{{words.begin(), words.end()}, fetch});
+  Question question{{words.begin(), words.end()}};
+  if (services_.whole()) question.fetch.start(services_.keyspace.fetcher(), source_.plan_answer(words));
+  if (is_answerable(question)) return answer(node, question, now);
+  questions_.emplace(node, std::move(question));
   return {};
 }
 
-void RebuildDriver::answer_fetched(Time now) {
-  std::erase_if(questions_, [&](const auto& each) {
-    const auto& [node, question] = each;
-    if (question.fetch.is_running()) return false;
-    const std::vector<std::string_view> words(question.words.begin(), question.words.end());
-    if (const Result<> done = answer(node, words, now); !done)
-      log_warning("node " + node + ": " + done.error().message);
-    return true;
-  });
+bool RebuildDriver::is_answerable(Question& question) {
+  if (question.fetch.is_running()) return false;
+  if (!question.archived) {
+    std::optional<Clock> from =
+        RebuildSource::continues_from(std::vector<std::string_view>(question.words.begin(), question.words.end()));
+    if (!from || services_.history.is_in_memory(*from)) return true;
+    question.archived.emplace(services_.history, std::move(*from));
+  }
+  return question.archived->collect();
 }
 
-Result<> RebuildDriver::answer(std::string_view node, std::span<const std::string_view> words, Time now) {
+void RebuildDriver::answer_fetched(Time now) {
+  for (auto next = questions_.begin(); next != questions_.end();) {
+    const auto each = next++;
+    if (!is_answerable(each->second)) continue;
+    if (const Result<> done = answer(each->first, each->second, now); !done)
+      log_warning("node " + each->first + ": " + done.error().message);
+    questions_.erase(each);
+  }
+}
+
+Result<> RebuildDriver::answer(std::string_view node, const Question& question, Time now) {
+  const std::vector<std::string_view> words(question.words.begin(), question.words.end());
   resp::OutputBuffer* const out = services_.to_node(node);
   if (out == nullptr) return {};
   const WriterLogs& writers = services_.writers;
@@ -109,7 +123,8 @@ Result<> RebuildDriver::answer(std::string_view node, std::span<const std::strin
   // Two damaged replicas must not wait for each other.
   const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
   return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
-                        {group().log(), writers.logs(), writers.settled(), services_.retired, group().term()},
+                        {group().log(), writers.logs(), writers.settled(), services_.retired, group().term(),
+                         question.archived ? &question.archived->batch() : nullptr},
                         now / consensus::kMillisecond, *out);
 }
 
@@ -152,7 +167,7 @@ void RebuildDriver::drive(Time now) {
 
 void RebuildDriver::start(Time now) {
   const std::string_view source = services_.leader();
-  if (group().leads() || source.empty() || services_.to_node(source) == nullptr) return;
+  if (services_.is_catching_up() || group().leads() || source.empty() || services_.to_node(source) == nullptr) return;
   // The others will serve this node's clients, so they first need the writes that it took alone.
   const bool hands_over =
       services_.whole() && services_.writers.exchange().has_own_backlog() && !is_mutant(RebuildMutant::kKeepsBacklog);

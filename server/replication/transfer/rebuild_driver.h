@@ -12,6 +12,7 @@
 
 #include "base/protocol_version.h"
 #include "quorum/repair/repair_message.h"
+#include "server/replication/history/record_collector.h"
 #include "server/replication/raft/replica.h"
 #include "server/replication/transfer/rebuild.h"
 #include "server/replication/transfer/rebuild_source.h"
@@ -29,6 +30,9 @@ class RebuildDriver {
     Replica& replica;
     WriterLogs& writers;
     RetiredWriters& retired;
+    LogHistory& history;
+    // Another replica's log history may still make a transfer unnecessary.
+    std::function<bool()> is_catching_up;
     // The buffer for messages to a node; nullptr if it is not connected.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node;
     // The leader's node; empty if none is known.
@@ -85,14 +89,16 @@ class RebuildDriver {
     Time align_by = 0;
     uint64_t bytes_before = 0;
   };
-  // Another replica's request, while the keys for its answer are being fetched.
+  // Another replica's request, while the keys or records for its answer are being fetched.
   struct Question {
     std::vector<std::string> words;
     lmdb_store::PolledFetch fetch = {};
+    std::optional<RecordCollector> archived = {};  // if it first needs records that have left the memory
   };
 
   Result<> take_question(std::string_view node, std::span<const std::string_view> words, Time now);
-  Result<> answer(std::string_view node, std::span<const std::string_view> words, Time now);
+  bool is_answerable(Question& question);
+  Result<> answer(std::string_view node, const Question& question, Time now);
   void answer_fetched(Time now);
   consensus::Group& group() const { return services_.replica.group(); }
   bool lacks_records() const;

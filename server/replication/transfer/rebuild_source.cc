@@ -39,6 +39,15 @@ lmdb_store::WantedRows RebuildSource::plan_answer(std::span<const std::string_vi
   return wanted;
 }
 
+std::optional<Clock> RebuildSource::continues_from(std::span<const std::string_view> words) {
+  WordReader in(words.subspan(3));
+  const std::string_view kind = in.next();
+  in.next();  // the transfer
+  const bool has_cursor = !in.next().empty();
+  if (kind != kAskBuckets && (kind != kAsk || !has_cursor)) return std::nullopt;
+  return in.value<Clock>();
+}
+
 Result<> RebuildSource::answer(std::span<const std::string_view> words, bool able, const Has& has, int64_t now_ms,
                                resp::OutputBuffer& out) {
   WordReader in(words.subspan(3));
@@ -119,8 +128,10 @@ Result<bool> RebuildSource::answer_keys(uint64_t rebuild, bool partial, WordRead
   for (const Dot& end : keyspace_.meta().applied().ahead_of(helped->has)) {
     if (end.log.agreed() && end.log != log_) return false;  // no records of a former single node's logs are kept
   }
-  return keyspace_.meta().applied().covers(helped->has) && helped->has[log_] >= has.entries.base() &&
-         has.writers.has_all_above(helped->has) && write_piece(*helped, std::move(walk), has, out);
+  if (!keyspace_.meta().applied().covers(helped->has)) return false;
+  if (has.archived != nullptr) return write_archived(*helped, walk, has, out);
+  return helped->has[log_] >= has.entries.base() && has.writers.has_all_above(helped->has) &&
+         write_piece(*helped, std::move(walk), has, out);
 } catch (const lmdb_store::DamagedData&) {
   return false;  // a piece is written only after all its keys were read
 }
@@ -170,10 +181,7 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
   }
   helped.audit = walk.audit;
   MessageWriter message(out);
-  begin(message, shard_, kPiece, helped.rebuild);
-  message.word(walk.database < kDatabases ? walk.encode() : "");
-  write_fields(message, sent, has.entries.term_at(sent[log_]), has.entries.configuration_at(sent[log_]).encode());
-  write_fields(message, has.term, keyspace_.meta().last_stamp().value, has.retired, keys, helped.has);
+  write_head(helped, walk, sent, keys, has, message);
   for (const Dot& end : sent) {
     const uint64_t from = helped.has[end.log];
     if (from == end.number) continue;
@@ -181,6 +189,30 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
     for (uint64_t number = from + 1; number <= end.number; ++number) message.word(record_of({end.log, number}));
   }
   return true;
+}
+
+// A piece without keys, which must not be the last one.
+bool RebuildSource::write_archived(const Helped& helped, const Walk& walk, const Has& has,
+                                   resp::OutputBuffer& out) const {
+  if (has.archived->runs.empty() || walk.database >= kDatabases) return false;
+  MessageWriter message(out);
+  write_head(helped, walk, has.archived->to, "", has, message);
+  for (const auto& [log, run] : has.archived->runs) {
+    const std::vector<consensus::Entry> entries = run.entries();
+    write_fields(message, log.value, entries.size());
+    for (const consensus::Entry& entry : entries) message.word(entry.record);
+  }
+  return true;
+}
+
+// The receiver uses only the last piece's term and configuration, and that piece ends within the log.
+void RebuildSource::write_head(const Helped& helped, const Walk& walk, const Clock& sent, std::string_view keys,
+                               const Has& has, MessageWriter& message) const {
+  const Index index = std::max(sent[log_], has.entries.base());
+  begin(message, shard_, kPiece, helped.rebuild);
+  message.word(walk.database < kDatabases ? walk.encode() : "");
+  write_fields(message, sent, has.entries.term_at(index), has.entries.configuration_at(index).encode());
+  write_fields(message, has.term, keyspace_.meta().last_stamp().value, has.retired, keys, helped.has);
 }
 
 // False: they contradict their buckets' digests.

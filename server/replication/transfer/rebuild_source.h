@@ -3,6 +3,7 @@
 
 #include "base/result.h"
 #include "consensus/log.h"
+#include "server/replication/history/record_run.h"
 #include "server/replication/transfer/rebuild_wire.h"
 #include "server/replication/transfer/transfer_audit.h"
 #include "server/replication/writers/record_logs.h"
@@ -25,7 +26,10 @@ class RebuildSource {
     const Clock& settled;  // of them
     const RetiredWriters& retired;
     consensus::Term term;
+    const RecordBatch* archived = nullptr;  // the records after continues_from(), if the logs no longer have them
   };
+  // The clock whose following records a question asks for, if any.
+  static std::optional<Clock> continues_from(std::span<const std::string_view> words);
   // What to fetch before the answer.
   lmdb_store::WantedRows plan_answer(std::span<const std::string_view> words);
   // Answers an ask. kInvalid: malformed. able: this replica can be a source now.
@@ -61,6 +65,9 @@ class RebuildSource {
   Result<bool> answer_keys(uint64_t rebuild, bool partial, WordReader& in, const Has& has, resp::OutputBuffer& out);
   // False: a value is too large for a message, or the keys are damaged.
   bool write_piece(Helped& helped, Walk walk, const Has& has, resp::OutputBuffer& out);
+  bool write_archived(const Helped& helped, const Walk& walk, const Has& has, resp::OutputBuffer& out) const;
+  void write_head(const Helped& helped, const Walk& walk, const Clock& sent, std::string_view keys, const Has& has,
+                  MessageWriter& message) const;
   bool read_keys(Walk& walk, std::string& out);
   bool has_checked_rest(const Walk& walk, TransferLookahead& lookahead);
   void write_lost(const Walk& walk, std::string& out) const;

@@ -13,8 +13,6 @@ using lmdb_store::Position;
 namespace {
 
 constexpr consensus::Time kLookInterval = 100 * consensus::kMillisecond;
-// So many times as much is kept while somebody is rebuilt.
-constexpr uint64_t kPatience = 4;
 
 // Both limits are a shard's share of the node's, so the slices of all shards together keep a turn short. Clients may
 // have to wait until a slice is flushed, so it is a small part of the dirty memory.
@@ -276,6 +274,8 @@ void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& nee
   if (looks) {
     next_look_ = now + kLookInterval;
     look(needed);
+  } else if (settled_bytes() > options_.log_bytes) {
+    forget_old(needed);
   }
   relocator_.step();
 }
@@ -286,36 +286,43 @@ void WriterLogs::look(const std::optional<Clock>& needed) {
   exchange_.set_slice_bytes(slice_bytes_);
   retirement_.tick();
   deny_void_ends();
+  const auto absent = [this](const std::string& node) { return services_.to_node(node) == nullptr; };
+  looks_with_absentee_ = std::ranges::any_of(exchange_.others(), absent) ? looks_with_absentee_ + 1 : 0;
   forget_old(needed);
   logs_.drop_read_caches();
   relocator_.start_if_due(settled_);
   exchange_.tick();
 }
 
-// What is applied and settled, and held by all, is not needed any more; nor, if there is too much of it, by those who
-// lack it: they are rebuilt.
+uint64_t WriterLogs::settled_bytes() const {
+  uint64_t bytes = 0;
+  for (const auto& [id, log] : logs_.logs()) {
+    const uint64_t last = last_settled(id);
+    if (last > log.base()) bytes += log.bytes_above(0) - log.bytes_above(last) + log.chunk_overhead();
+  }
+  return bytes;
+}
+
+// Cuts the settled records that all replicas hold. Beyond their share of memory, the oldest others are archived.
 void WriterLogs::forget_old(const std::optional<Clock>& needed) {
   // Evicted records pin the journal, so they are kept only briefly for a replica that is away.
   constexpr uint64_t kLooksForAbsentee = 300;
-  const auto absent = [this](const std::string& node) { return services_.to_node(node) == nullptr; };
-  looks_with_absentee_ =
-      std::any_of(exchange_.others().begin(), exchange_.others().end(), absent) ? looks_with_absentee_ + 1 : 0;
-  const uint64_t most = (needed ? kPatience : 1) * options_.log_bytes;
-  const auto done = [this](LogId id) { return std::min(settled_[id], services_.keyspace.meta().applied()[id]); };
   for (const auto& [id, log] : logs_.logs()) {
-    uint64_t to = std::min(done(id), needed ? (*needed)[id] : UINT64_MAX);
-    for (const std::string& node : exchange_.others()) {
-      const bool given_up = looks_with_absentee_ > kLooksForAbsentee && absent(node);
-      to = std::min(to, std::max(held_by(node)[id], given_up ? log.last_evicted() : 0));
-    }
+    uint64_t to = std::min(last_settled(id), needed ? (*needed)[id] : UINT64_MAX);
+    for (const std::string& node : exchange_.others()) to = std::min(to, held_by(node)[id]);
     logs_.cut({id, to});
+    if (looks_with_absentee_ > kLooksForAbsentee)
+      logs_.cut({id, services_.archive(log, std::min(last_settled(id), log.last_evicted()), 0)});
   }
   if (services_.retired.last_index() == exchange_.known_retirement()) logs_.forget_retired(services_.retired);
-  uint64_t kept = logs_.bytes_above({}) - logs_.bytes_above(settled_);
-  for (const auto& [id, log] : logs_.logs()) kept += log.chunk_overhead();
-  if (kept <= most) return;
+  const uint64_t kept = settled_bytes();
+  if (kept <= options_.log_bytes) return;
+  const uint64_t excess = kept - options_.log_bytes;
   for (const auto& [id, log] : logs_.logs()) {
-    if (log.base() < done(id)) logs_.cut({id, log.base() + (done(id) - log.base() + 1) / 2});  // the older half
+    if (log.base() >= last_settled(id)) continue;
+    const uint64_t records =
+        1 + (last_settled(id) - log.base() - 1) * (excess + archive_step(options_.log_bytes)) / kept;
+    logs_.cut({id, services_.archive(log, log.base() + records, excess)});
   }
 }
 

@@ -9,7 +9,7 @@
 // quorum/writers/writer_retirement.h.
 //
 // The journal keeps a record until it has settled, and memory keeps a window of those (record_log.h). Settled records
-// are kept until all replicas hold them, as far as there is room: whoever still lacks one then is rebuilt.
+// are kept until all replicas hold them, first in memory and then in the log history (log_history.h).
 //
 // Belongs to the shard's worker.
 #pragma once
@@ -56,6 +56,9 @@ class WriterLogs final : private HeldRecords {
     std::function<resp::OutputBuffer*(std::string_view node)> to_node;
     // A record was joined just now; its views end with the call.
     std::function<void(const Record&)> joined;
+    // Gets settled records before they are cut for lack of room, and returns how far they may be (LogHistory::archive).
+    std::function<uint64_t(const RecordLog&, uint64_t to, uint64_t excess_bytes)> archive =
+        [](const RecordLog&, uint64_t to, uint64_t) { return to; };
   };
   struct Options {
     // Of settled records that are kept for those who lag. Unsettled ones take a quarter of it in memory at most.
@@ -63,6 +66,9 @@ class WriterLogs final : private HeldRecords {
     uint64_t record_bytes = uint64_t{64} << 20;  // of one record, which goes in one message
     uint64_t pinned_bytes = UINT64_MAX;          // of the journal, by what has not settled (RecordRelocator)
   };
+
+  // How much a full log archives at once.
+  static uint64_t archive_step(uint64_t log_bytes) { return std::min<uint64_t>(log_bytes / 2, 2 << 20); }
 
   // seed: of identities.
   WriterLogs(ShardId shard, Services services, Options options, WriterRecovery recovery, uint64_t seed);
@@ -117,13 +123,13 @@ class WriterLogs final : private HeldRecords {
   // --- other nodes
   // kInvalid: malformed. True: there are new records, for which others may have waited.
   Result<bool> receive(std::string_view node, std::span<const std::string_view> words, bool from_leader);
+  Result<bool> take_records(std::string_view node, const ReceivedRecords& message);
   void peer_connected(std::string_view node) { exchange_.peer_connected(node); }
   void restart_exchange() {
     exchange_.set_others(services_.others());
     exchange_.restart();
   }
-  // Once per turn, when the journal was written: what is new leaves. needed: somebody is being rebuilt from this node,
-  // and will need all above that.
+  // Once per turn, when the journal was written: what is new leaves. needed: LogHistory::needed().
   void spread(std::string_view leader, const std::optional<Clock>& needed, Time now);
   // Asks the node, at the end of this turn, for the records that this replica lacks.
   void request_missing(std::string_view node) { exchange_.request_missing(node); }
@@ -160,7 +166,8 @@ class WriterLogs final : private HeldRecords {
   void forget_retired();
   void look(const std::optional<Clock>& needed);
   void forget_old(const std::optional<Clock>& needed);
-  Result<bool> take_records(std::string_view node, const ReceivedRecords& message);
+  uint64_t last_settled(LogId id) const { return std::min(settled_[id], applied()[id]); }
+  uint64_t settled_bytes() const;
 
   LogId own_log() const override { return identity_.log; }
   const Clock& applied() const override { return services_.keyspace.meta().applied(); }

@@ -499,8 +499,8 @@ std::string count_across_state_transfer(World& w, int pages, consensus::Time sta
   w.cluster.isolate(w.caller);
   for (int i = 0; i < pages; ++i) call_local(w, {"set", w.c, std::string(4000, 'x')});
   call_local(w, {"set", w.a, "0"});
-  w.ask({"set", w.c, "missed"});
   w.run_for(1100 * kMs);
+  for (int i = 0; i < 15; ++i) w.ask({"set", w.c, std::string(100'000, 'x')});  // more than the log history keeps
   w.cut_logs(&w.caller);
   w.cluster.heal();
   w.cluster.stall(w.caller, w.other, stall);

@@ -1,0 +1,214 @@
+#include "server/replication/history/catch_up.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "server/replication/peer_message.h"
+
+namespace capstan {
+
+bool CatchUp::send(std::string_view node, const auto&... fields) const {
+  return send_fields(shard_.to_node(node), kCatchUpMessage, "1", shard_.shard, fields...);
+}
+
+Result<> CatchUp::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
+  WordReader in(words.subspan(3));
+  const std::string_view kind = in.next();
+  if (kind == "batch") {
+    const bool is_awaited = node == source_ && asked_at_ && in.number<uint64_t>() == static_cast<uint64_t>(*asked_at_);
+    return is_awaited ? take_batch(in, now) : Result<>();
+  }
+  if (kind != "at" && kind != "ask") return Error{ErrorCode::kNotFound, "a newer message about the log history"};
+  Clock clock = in.value<Clock>();
+  const uint64_t id = kind == "ask" ? in.number<uint64_t>() : 0;
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed message about the log history"};
+  const std::string name(node);
+  if (kind == "ask") {
+    if (std::exchange(question_ids_[name], id) == id) return {};
+    questions_.erase(name);
+    questions_.try_emplace(name, history_, std::move(clock));
+    return {};
+  }
+  // A new replica has missed the reports so far.
+  if (!history_.has_heard(name) && reported_) send(node, "at", *reported_);
+  history_.note_position(node, std::move(clock));
+  return {};
+}
+
+void CatchUp::link_changed(std::string_view node) {
+  questions_.erase(std::string(node));
+  question_ids_.erase(std::string(node));
+  refused_.erase(std::string(node));
+  if (node == source_) asked_at_.reset();
+  if (reported_) send(node, "at", *reported_);
+}
+
+void CatchUp::drive(std::string_view leader, Time now) {
+  driven_at_ = now;
+  has_fed_ = awaits_source_ = false;
+  for (auto question = questions_.begin(); question != questions_.end();) {
+    const bool is_ready = question->second.collect();
+    if (is_ready) answer(question->first, question->second);
+    question = is_ready ? questions_.erase(question) : std::next(question);
+  }
+  if (!supports(shard_.protocol_version, Capability::kLogHistory)) return;
+  report_position(now);
+  const consensus::Group& group = shard_.replica.group();
+  const bool follows = !group.leads() && !group.rebuilding();
+  // The Raft log sorts last, after the records that its entries need.
+  for (auto run = runs_.begin(); follows && run != runs_.end();) {
+    if (!feed(run->first, run->second, now)) return drop_source();
+    run = run->second.contains(held(run->first) + 1) ? std::next(run) : runs_.erase(run);
+  }
+  if (follows && !runs_.empty()) return;
+  if (follows && (has_more_ || group.needs_rebuild() || shard_.writers.lacks_what_was_cut())) return ask(leader, now);
+  if (is_active()) drop_source();
+  refused_.clear();
+  progress_.reset();
+}
+
+consensus::Time CatchUp::next_deadline(Time deadline) const {
+  if (has_fed_) return 0;
+  return history_.files().is_busy() ? std::min(deadline, driven_at_ + consensus::kMillisecond) : deadline;
+}
+
+// Reports come often enough that nobody writes history for a replica that keeps up. They wait for a sync, so that they
+// hold after a power failure. A state transfer starts over then, so it reports each step at once.
+void CatchUp::report_position(Time now) {
+  constexpr Time kInterval = 500 * consensus::kMillisecond;
+  const consensus::Log& entries = shard_.replica.group().log();
+  if (counted_ < entries.base()) counted_bytes_ = shard_.log_bytes;
+  for (counted_ = std::max(counted_, entries.base()); counted_ < shard_.replica.applied();)
+    counted_bytes_ += entries.bytes_at(++counted_);
+  const bool is_due = shard_.replica.group().rebuilding() || now - position_.taken_at >= kInterval;
+  const Clock& applied = shard_.keyspace.meta().applied();
+  if (!position_.awaited_sync) {
+    if (!is_due && counted_bytes_ + shard_.writers.logs().bytes_above(position_.clock) < shard_.log_bytes / 16) return;
+    if (reported_ && applied == position_.clock) return;
+    position_ = {applied, now, shard_.replica.group().rebuilding() ? 0 : shard_.journal.end()};
+    counted_bytes_ = 0;
+  } else if (is_due) {
+    position_.awaited_sync = 0;  // an idle journal may not be synced
+  }
+  if (shard_.journal.synced() < *position_.awaited_sync) return;
+  position_.awaited_sync.reset();
+  reported_ = shard_.retired.shorten(position_.clock);
+  for (const std::string& node : shard_.others()) send(node, "at", *reported_);
+}
+
+void CatchUp::answer(const std::string& node, const RecordCollector& collector) const {
+  resp::OutputBuffer* const out = shard_.to_node(node);
+  if (out == nullptr) return;
+  MessageWriter message(*out);
+  write_fields(message, kCatchUpMessage, "1", shard_.shard, "batch", question_ids_.at(node),
+               shard_.replica.group().self(), shard_.replica.group().term(), history_.bytes_above(collector.batch().to),
+               collector.has_read_files());
+  for (const auto& [log, run] : collector.batch().runs) write_fields(message, log.value, run.first, run.bytes);
+}
+
+// ---- the replica that lags
+
+uint64_t CatchUp::held(LogId log) const {
+  return log == shard_.log ? shard_.replica.group().commit() : shard_.writers.held()[log];
+}
+
+// A hung source keeps its connection. The leader gets more time, because a state transfer would depend on it too.
+void CatchUp::ask(std::string_view leader, Time now) {
+  const Time timeout = (source_ == leader ? 60'000 : 5'000) * consensus::kMillisecond;
+  constexpr Time kRepeatInterval = 200 * consensus::kMillisecond;
+  if (asked_at_ && now < repeat_at_) return;
+  if (asked_at_ && now - *asked_at_ > timeout) drop_source();
+  repeat_at_ = now + kRepeatInterval;
+  Clock clock = shard_.keyspace.meta().applied();
+  clock.merge(shard_.writers.held());
+  clock.set(shard_.log, held(shard_.log));
+  if (asked_at_ && send(source_, "ask", clock, *asked_at_)) return;
+  asked_at_.reset();
+  std::vector<std::string> nodes = shard_.others();
+  // After a start or a cut, the links return one by one.
+  constexpr Time kLinkDelay = 1000 * consensus::kMillisecond;
+  const auto has_refused = [this](const std::string& node) { return refused_.contains(node); };
+  awaits_source_ =
+      now - last_asked_at_ < kLinkDelay && held(shard_.log) > 0 && !std::ranges::all_of(nodes, has_refused);
+  std::erase_if(nodes, [this](const std::string& node) { return !history_.has_heard(node); });
+  nodes.insert(nodes.begin(), {std::exchange(source_, {}), std::string(leader)});
+  for (const std::string& node : nodes) {
+    if (node.empty() || has_refused(node) || !send(node, "ask", clock, now)) continue;
+    source_ = node;
+    asked_at_ = last_asked_at_ = now;
+    return;
+  }
+}
+
+void CatchUp::drop_source() {
+  refused_.insert(std::exchange(source_, {}));
+  asked_at_.reset();
+  runs_.clear();
+  has_more_ = false;
+}
+
+Result<> CatchUp::take_batch(WordReader& in, Time now) {
+  asked_at_.reset();
+  source_peer_ = in.number<consensus::PeerId>();
+  source_term_ = in.number<consensus::Term>();
+  const auto bytes_left = in.number<uint64_t>();
+  has_more_ = in.number<unsigned>() != 0;
+  uint64_t bytes = 0;
+  bool is_valid = true;
+  while (is_valid && in.more()) {
+    const Dot first{LogId{in.number<uint64_t>()}, in.number<uint64_t>()};
+    EncodedRun run{first.number, std::string(in.next())};
+    bytes += run.bytes.size();
+    is_valid = (first.log.agreed() ? first.log == shard_.log : first.log != LogId{}) &&
+               runs_.try_emplace(first.log, std::move(run)).first->second.contains(first.number);
+  }
+  is_valid &= in.ok();
+  if (is_valid && bytes > 0) {
+    refused_.clear();
+    note_progress(bytes, bytes_left, now);
+  } else {
+    drop_source();
+  }
+  return is_valid ? Result<>() : Error{ErrorCode::kInvalid, "a malformed batch of the log history"};
+}
+
+// The estimate follows how fast the gap shrinks, because clients keep writing.
+void CatchUp::note_progress(uint64_t bytes, uint64_t bytes_left, Time now) {
+  if (!progress_ || bytes_left >= most_left_) {
+    most_left_ = bytes_left;
+    most_left_at_ = now;
+  }
+  progress_ = CatchUpProgress{(progress_ ? progress_->received_bytes : 0) + bytes, bytes_left};
+  if (bytes_left == most_left_) return;
+  const double seconds = static_cast<double>(now - most_left_at_) / (1000 * consensus::kMillisecond);
+  progress_->seconds_left = seconds * static_cast<double>(bytes_left) / static_cast<double>(most_left_ - bytes_left);
+}
+
+// One slice in each loop iteration. The rest waits, as it does while the replica refuses records.
+bool CatchUp::feed(LogId log, const DecodedRun& run, Time now) {
+  constexpr uint64_t kSliceBytes = 256 << 10;
+  const uint64_t before = held(log);
+  consensus::Message slice;
+  for (uint64_t number = before + 1, bytes = 0; run.contains(number) && bytes < kSliceBytes; ++number)
+    bytes += slice.entries.emplace_back(run.at(number)).record.size();
+  if (log == shard_.log) {
+    slice.kind = consensus::MessageKind::kCommitted;
+    slice.term = source_term_;
+    slice.previous = before;
+    slice.commit = before + slice.entries.size();
+    slice.to = shard_.replica.group().self();
+    slice.from = source_peer_;
+    shard_.replica.receive(slice, now);
+  } else {
+    std::vector<std::string_view> records;
+    records.reserve(slice.entries.size());
+    for (const consensus::Entry& entry : slice.entries) records.push_back(entry.record);
+    const Result<bool> taken = shard_.writers.take_records(source_, {Asked::kNo, {log, before + 1}, records});
+    if (!taken) return false;
+    if (*taken) shard_.replica.group().gate_opened(now);
+  }
+  has_fed_ |= held(log) > before;
+  return true;
+}
+
+}  // namespace capstan
