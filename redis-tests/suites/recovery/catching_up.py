@@ -96,9 +96,10 @@ def test_a_slow_follower(context):
         trio.write(1)
         wait_for(trio.has_caught_up, "it keeps up", DEADLINE_S)
     assert not any(Path(node.directory, "shards", "0", "history").exists() for node in trio.cluster.nodes)
-    trio.rules[trio.laggard].write_text("delay 400 before sync */journal/*")
+    trio.rules[trio.laggard].write_text("hold 0 before sync */journal/*")
     trio.write(48, ["STRONG"])
     assert shard_field(trio.leader, b"log-bytes") < 2 * LOG_BYTES
+    trio.rules[trio.laggard].write_text("delay 400 before sync */journal/*")
 
     def shows_progress():
         return any(row["node"] == trio.laggard.name and re.search(r"MB left, about \d+ s", row["progress"])

@@ -5,6 +5,15 @@
 #include "server/process/log.h"
 
 namespace capstan {
+namespace {
+
+void delete_log_history(const SimulatedNode& node) {
+  for (const std::string& path : node.disk->files().paths()) {
+    if (path.find("/history/") != std::string::npos) CHECK(node.disk->files().unlink(path).ok());
+  }
+}
+
+}  // namespace
 
 void FaultInjector::log(const std::string& event) const {
   log_info(std::to_string(cluster_.now() / consensus::kMillisecond) + " ms: " + event);
@@ -94,6 +103,7 @@ void FaultInjector::disturb_nodes() {
   }
   SimulatedNode& node = cluster_.any_node(random_);
   if (node.process) {
+    if (cluster_.now() / (1000 * consensus::kMillisecond) % 3 == 2) delete_log_history(node);
     disturb_running(node);
   } else if (node.map && random_.chance(0.02)) {
     restart(node);

@@ -26,7 +26,10 @@ const size_t kRestarts = test_size({.sanitized = 50, .usual = 1000});
 
 void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = false) {
   BOOST_TEST_CHECKPOINT("seed " << seed);  // for a CHECK that fails
-  GroupSimulator world(seed, GroupSimulator::options_of(seed), writers, sum);
+  SimulatedCluster::Options options = GroupSimulator::options_of(seed);
+  // With the log history, state transfers are rare.
+  if (Random(seed).chance(0.5)) options.first_protocol = first_version(Capability::kLogHistory) - 1;
+  GroupSimulator world(seed, std::move(options), writers, sum);
   const std::string violation = world.run(kMilliseconds);
   BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);
 }
