@@ -12,7 +12,7 @@ capstan_tests(lmdb-store rows/row_key_test.cc collections/sequence_test.cc
     BATCH backend/lmdb_rewrite_test.cc keyspace/keyspace_damage_test.cc rows/lost_keys_test.cc
           keyspace/cache_budget_test.cc keyspace/collection_cache_test.cc keyspace/damage_tracker_test.cc
           keyspace/database_clearer_test.cc keyspace/expiry_index_test.cc keyspace/flusher_test.cc
-          keyspace/filter_builder_test.cc keyspace/flush_cost_test.cc io/disk_pacer_test.cc
+          keyspace/filter_builder_test.cc keyspace/flush_cost_test.cc io/disk_pacer_test.cc keyspace/write_credit_test.cc
           keyspace/key_join_test.cc keyspace/key_reader_test.cc keyspace/key_scanner_test.cc keyspace/key_writer_test.cc
           keyspace/metadata_test.cc keyspace/rebuilder_test.cc keyspace/record_applier_test.cc
           keyspace/row_cache_test.cc keyspace/row_fetcher_test.cc keyspace/slot_count_test.cc

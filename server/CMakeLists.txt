@@ -195,6 +195,7 @@ if(CAPSTAN_TESTS)
             testing/simulation/resharding_simulation_test.cc testing/simulation/sharded_simulation_test.cc
             testing/simulation/transaction_simulation_test.cc execution/executor_test.cc
             testing/simulation/scale_simulation_test.cc testing/simulation/slow_disk_simulation_test.cc
+            testing/simulation/overload_simulation_test.cc
             testing/simulation/max_age_simulation_test.cc testing/simulation/cold_replica_simulation_test.cc
             testing/simulation/pipeline_prefix_simulation_test.cc testing/simulation/publishing_run_simulation_test.cc)
   target_link_libraries(simulation-tests PRIVATE capstan-server-mutants capstan-cluster-mutants)

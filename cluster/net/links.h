@@ -85,7 +85,7 @@ class Links final : public PeerLinks, private Link::Owner {
   void reset(std::string_view node, const std::string& why) override;
   uint64_t own_process() const override { return process_; }
   // Bytes that wait to be sent; 0 if not connected. Who has much to send holds back while it is high.
-  size_t backlog(std::string_view node) const;
+  size_t backlog(std::string_view node) const override;
 
  private:
   friend struct LinksProbe;

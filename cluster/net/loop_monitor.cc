@@ -42,8 +42,7 @@ bool LoopMonitor::sample(int64_t now_ms) {
     const int64_t elapsed_ms = now_ms - loop.iteration_since_ms;
     if (elapsed_ms < long_ms_) continue;
     computes = true;
-    const bool awaits_sync = loop.syncing.load(std::memory_order_relaxed) && elapsed_ms <= sync_limit_ms_;
-    hangs |= !awaits_sync && (!used_cpu || elapsed_ms > limit_ms_);
+    hangs |= !used_cpu || elapsed_ms > limit_ms_;
   }
   computing_.store(computes && !hangs, std::memory_order_relaxed);
   return computing();

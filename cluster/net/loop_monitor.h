@@ -1,5 +1,5 @@
 // Tells an event loop that computes, as for a very large command, from one that hangs. Both stay in one iteration, but
-// only the first uses CPU time. For a short while, a loop that waits for a sync counts as computing too.
+// only the first uses CPU time.
 #pragma once
 
 #include <atomic>
@@ -11,14 +11,12 @@ namespace capstan::cluster {
 
 class LoopMonitor {
  public:
-  // An iteration counts as long after `long_ms`. After `limit_ms` it counts as hung even if it uses CPU time,
-  // and after `sync_limit_ms` if it waits for a sync.
-  LoopMonitor(unsigned loops, int64_t long_ms, int64_t limit_ms, int64_t sync_limit_ms)
-      : loops_(loops), long_ms_(long_ms), limit_ms_(limit_ms), sync_limit_ms_(sync_limit_ms) {}
+  // An iteration counts as long after `long_ms`. After `limit_ms` it counts as hung even if it uses CPU time.
+  LoopMonitor(unsigned loops, int64_t long_ms, int64_t limit_ms)
+      : loops_(loops), long_ms_(long_ms), limit_ms_(limit_ms) {}
 
   // Each loop calls it on its own thread, once per iteration and at least once in `long_ms` while it is idle.
   void iterate(unsigned index);
-  void set_syncing(unsigned index, bool syncing) { loops_[index].syncing.store(syncing, std::memory_order_relaxed); }
   // Whether some loop is in a long iteration, and all such loops have computed since the previous call. One thread
   // calls it at regular intervals.
   bool sample(int64_t now_ms);
@@ -29,7 +27,6 @@ class LoopMonitor {
  private:
   struct alignas(64) Loop {
     std::atomic<uint64_t> iterations{0};
-    std::atomic<bool> syncing{false};
     clockid_t cpu_clock{};  // set before the first iteration is counted
     // As of the last sample.
     uint64_t sampled_iterations = 0;
@@ -40,7 +37,6 @@ class LoopMonitor {
   std::vector<Loop> loops_;
   const int64_t long_ms_;
   const int64_t limit_ms_;
-  const int64_t sync_limit_ms_;
   std::atomic<bool> computing_{false};
 };
 

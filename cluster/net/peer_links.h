@@ -81,6 +81,8 @@ class PeerLinks {
   // Any thread. Empties `messages`; they are lost unless the connection is shared. Returns false if some of them wait
   // for flush(), so that the caller must wake the owner's loop.
   virtual bool send_now(std::string_view node, Lanes& messages) = 0;
+  // Bytes that wait to be sent.
+  virtual size_t backlog(std::string_view node) const = 0;
   // Whether messages that may be left out should be, before the backlog breaks the link.
   virtual bool crowded(std::string_view node) const = 0;
   // 0 if the node is not connected or the round trip has not been measured.

@@ -437,16 +437,17 @@ Result<LmdbEnvironment::Statistics> LmdbEnvironment::statistics() {
   return result;
 }
 
-Result<uint64_t> LmdbEnvironment::estimate_misplaced_pages() {
+Result<PageSample> LmdbEnvironment::sample_pages() {
   const Result<MDB_txn*> txn = begin_read();
   if (!txn) return txn.error();
   const LmdbTransaction transaction{*txn, *this, false, page_loader()};
-  uint64_t pages = 0;
-  for (const Table table : {Table::kKeys, Table::kElements})
-    pages += transaction.loader.estimate_misplaced_pages(transaction.table_record(table));
+  PageSample pages = transaction.loader.sample_pages(transaction.table_record(Table::kKeys));
+  pages.misplaced_pages += transaction.loader.sample_pages(transaction.table_record(Table::kElements)).misplaced_pages;
   end_read(*txn, true);
   return pages;
 }
+
+uint64_t LmdbEnvironment::retained_bytes_of_all() { return pages_retained_by_all * 4096; }
 
 void LmdbEnvironment::set_retained_pages(uint64_t pages) {
   pages_retained_by_all += pages - retained_pages_.exchange(pages);

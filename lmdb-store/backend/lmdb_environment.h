@@ -23,6 +23,7 @@
 #include <string>
 #include <vector>
 
+#include "lmdb-store/backend/page_loader.h"
 #include "lmdb-store/backend/store.h"
 
 struct MDB_env;
@@ -58,7 +59,6 @@ class WalkableView : public ReadView {
 };
 
 struct LmdbFile;
-class PageLoader;
 
 class LmdbEnvironment final : public Store {
  public:
@@ -117,8 +117,10 @@ class LmdbEnvironment final : public Store {
   Result<> preload(const std::atomic<bool>& cancelled);
 
   Result<Statistics> statistics();
-  // Estimates how often a walk of all tables has to jump back in the file. It reads about a hundred pages.
-  Result<uint64_t> estimate_misplaced_pages();
+  // Reads about a hundred pages. Spare bytes are those of the key table only.
+  Result<PageSample> sample_pages();
+  // The memory that LMDB keeps of past batches, in the whole process.
+  static uint64_t retained_bytes_of_all();
   // Frees what LMDB keeps of past batches. Waits for the open views to end; from the thread that writes, not while a
   // batch lives (CHECK).
   Result<> release_memory();

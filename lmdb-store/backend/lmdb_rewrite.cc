@@ -22,7 +22,7 @@ Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source,
   if (!statistics) return statistics.error();
   constexpr uint64_t kEmptyFileBytes = 128 << 10;
   const uint64_t used = std::min(statistics->used_bytes, statistics->file_bytes);
-  const uint64_t needed = used / 4 * 5 + std::clamp(used, kEmptyFileBytes, kRewriteSliceBytes);
+  const uint64_t needed = space_for(used) + std::clamp(used, kEmptyFileBytes, kRewriteSliceBytes);
   if (free_disk_bytes(source.directory_) < needed) {
     return Error{ErrorCode::kFull, "rewriting " + source.data_path() + " needs " + std::to_string((needed >> 20) + 1) +
                                        " MiB of free disk space"};

@@ -17,6 +17,8 @@ namespace capstan::lmdb_store {
 // An environment has one rewrite at a time, and outlives it. One thread at a time uses it.
 class LmdbRewrite {
  public:
+  // The free disk space that a copy of so many bytes may need.
+  static uint64_t space_for(uint64_t bytes) { return bytes / 4 * 5; }
   // kFull: the disk has no room for a copy of the entries in use.
   static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, bool checksums = true,
                                                     PacedWork pace = PacedWork::urgent());

@@ -102,11 +102,26 @@ BOOST_AUTO_TEST_CASE(scattered_changes_misplace_pages_and_a_compaction_orders_th
     put_all(*environment, Table::kKeys, entries);
     std::erase_if(entries, [](const auto& entry) { return entry.first.back() != '0'; });
     put_all(*environment, Table::kKeys, entries);
-    const uint64_t misplaced = environment->estimate_misplaced_pages().value();
+    const uint64_t misplaced = environment->sample_pages().value().misplaced_pages;
     BOOST_TEST((misplaced > 250 && misplaced < 350), misplaced);
     BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
-    BOOST_TEST(environment->estimate_misplaced_pages().value() < 30U);
+    BOOST_TEST(environment->sample_pages().value().misplaced_pages < 30U);
   }
+}
+
+BOOST_AUTO_TEST_CASE(a_sample_finds_the_space_that_a_compaction_frees_in_half_filled_pages) {
+  TemporaryDirectory directory;
+  const auto environment = open_environment(directory.path);
+  Entries last;
+  for (const char* const key : {"~1", "~2", "~3"}) last.emplace(key, "v");
+  put_all(*environment, Table::kKeys, last);
+  put_all(*environment, Table::kKeys, numbered_entries(20'000, 100));
+  const uint64_t before = environment->size_bytes();
+  const uint64_t spare = environment->sample_pages().value().spare_bytes;
+  BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+  const uint64_t freed = before - environment->size_bytes();
+  BOOST_TEST((spare > before / 3 && spare < freed / 5 * 6), spare << " of " << freed);
+  BOOST_TEST(environment->sample_pages().value().spare_bytes < before / 20);
 }
 
 // Keys, values and headers of a leaf and of the branch above it. Whatever a look-up refuses, a walk must report.

@@ -27,6 +27,13 @@ uint64_t root_page(std::string_view table_record) {
   return load_le<uint64_t>(table_record.data() + kTableRootOffset);
 }
 
+// What the leaf's entries would save in pages that are filled with entries of their size.
+uint64_t spare_leaf_bytes(std::string_view page) {
+  const size_t entry_bytes = (page.size() - std::min(nodes_start(page), page.size())) / node_count(page) + 2;
+  const size_t capacity = std::max((page.size() - kIndexOffset) / entry_bytes, node_count(page));
+  return page.size() - page.size() * node_count(page) / capacity;
+}
+
 }  // namespace
 
 uint64_t PageLoader::cost() const { return std::max(requests_, requested_bytes_ / kBytesPerRequest); }
@@ -131,24 +138,25 @@ void PageLoader::load_keys(std::string_view table_record, std::span<const std::s
 }
 
 // Follows random paths. A page on a path stands for as many pages as the fan-outs above it multiply to.
-uint64_t PageLoader::estimate_misplaced_pages(std::string_view table_record) const {
+PageSample PageLoader::sample_pages(std::string_view table_record) const {
   constexpr uint64_t kPaths = 32;
   Random random(root_page(table_record));
-  uint64_t sum = 0;
+  PageSample sum;
   const auto follow_path = [&] {
     std::string_view page = mapped_page(root_page(table_record));
     for (uint64_t weight = 1, depth = 0; depth < kMaxTreeDepth && !page.empty() && node_count(page) > 0; ++depth) {
       for (uint64_t index = 0, previous = 0; index < node_count(page); ++index) {
         const Run run = run_below(page, index);
-        if (run.pages != 0 && run.first < std::exchange(previous, run.first)) sum += weight;
+        if (run.pages != 0 && run.first < std::exchange(previous, run.first)) sum.misplaced_pages += weight;
       }
+      if (page_kind(page) == kLeafPage) sum.spare_bytes += weight * spare_leaf_bytes(page);
       if (page_kind(page) != kBranchPage) return;
       weight *= node_count(page);
       page = mapped_page(run_below(page, random.below(node_count(page))).first);
     }
   };
   for (uint64_t path = 0; path < kPaths; ++path) (void)run_guarded(follow_path);
-  return sum / kPaths;
+  return {sum.misplaced_pages / kPaths, sum.spare_bytes / kPaths};
 }
 
 // ---- walks

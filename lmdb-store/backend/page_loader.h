@@ -9,6 +9,12 @@
 
 namespace capstan::lmdb_store {
 
+// Estimates for a whole table.
+struct PageSample {
+  uint64_t misplaced_pages = 0;  // that lie before their predecessor in the file
+  uint64_t spare_bytes = 0;      // that filling the leaves would free
+};
+
 class PageLoader {
  public:
   PageLoader(int descriptor, std::string_view map, size_t page_bytes)
@@ -31,7 +37,7 @@ class PageLoader {
   void restart_walk() { steps_ = 0; }
 
   // See LmdbEnvironment.
-  uint64_t estimate_misplaced_pages(std::string_view table_record) const;
+  PageSample sample_pages(std::string_view table_record) const;
   // See ReadView::disk_cost().
   uint64_t cost() const;
 

@@ -85,18 +85,27 @@ double DiskPacer::rate() {
   return rate_;
 }
 
-void DiskPacer::note_flush(uint64_t cost, int64_t took_ns, bool was_paced, int64_t now_ns) {
+void DiskPacer::note_flush(uint64_t cost, uint64_t requests, int64_t took_ns, bool was_paced, int64_t now_ns) {
   constexpr uint64_t kMinCost = 64;  // the time of a smaller transaction is that of its syncs
   constexpr uint64_t kSampleCost = 1024;
   constexpr int64_t kRecentNs = 600'000 * kNsPerMs;
   if (cost < kMinCost) return;
   const std::lock_guard lock(mutex_);
-  sample_ = was_paced ? Sample() : Sample{sample_.cost + cost, sample_.took_ns + took_ns};
+  sample_ = was_paced ? Sample() : Sample{sample_.cost + cost, sample_.requests + requests, sample_.took_ns + took_ns};
   if (sample_.cost < kSampleCost) return;
   const Sample sample = std::exchange(sample_, {});
   const double measured = std::clamp(per_second(sample.cost, sample.took_ns), 100.0, kMaxSpeed);
   if (measured < speed_ * 1.1) speed_recent_until_ns_ = now_ns + kRecentNs;
   speed_ = std::min((speed_ + measured) / 2, 2 * speed_);
+  // Sequential writes tell nothing against the speed of a default volume.
+  const double in_requests =
+      std::clamp(per_second(sample.requests, sample.took_ns), std::min(measured, kCloudSpeed), measured);
+  request_speed_ = std::min((request_speed_ + in_requests) / 2, 2 * request_speed_);
+}
+
+double DiskPacer::request_speed() {
+  const std::lock_guard lock(mutex_);
+  return request_speed_;
 }
 
 double DiskPacer::speed() {

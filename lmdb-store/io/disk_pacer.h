@@ -33,9 +33,12 @@ class DiskPacer {
 
   // --- the speed of flushes in place
   // Only a series of transactions without a pause measures it, because a cloud volume allows short bursts.
-  void note_flush(uint64_t cost, int64_t took_ns, bool was_paced, int64_t now_ns);
+  // `cost` counts each changed page, and `requests` counts adjacent ones once.
+  void note_flush(uint64_t cost, uint64_t requests, int64_t took_ns, bool was_paced, int64_t now_ns);
   // That of a default cloud volume until a flush has shown another.
   double speed();
+  // The same in requests: what scattered reads can expect.
+  double request_speed();
   // Whether it has settled within the last minutes.
   bool is_speed_recent(int64_t now_ns);
 
@@ -47,6 +50,7 @@ class DiskPacer {
   };
   struct Sample {
     uint64_t cost = 0;
+    uint64_t requests = 0;
     int64_t took_ns = 0;
   };
 
@@ -61,6 +65,7 @@ class DiskPacer {
   int64_t contended_until_ns_ = 0;
   std::array<int64_t, 4> last_syncs_ns_{};
   double speed_ = kCloudSpeed;
+  double request_speed_ = kCloudSpeed;
   int64_t speed_recent_until_ns_ = 0;
   Sample sample_;
 };

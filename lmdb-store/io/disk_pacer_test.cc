@@ -77,10 +77,18 @@ BOOST_AUTO_TEST_CASE(bursts_grow_only_if_every_sync_is_slow) {
 
 BOOST_AUTO_TEST_CASE(a_paced_flush_does_not_make_the_disk_look_slow) {
   DiskPacer pacer;
-  pacer.note_flush(2000, 4000 * kMs, true, 0);
+  pacer.note_flush(2000, 2000, 4000 * kMs, true, 0);
   BOOST_TEST((!pacer.is_speed_recent(0) && pacer.speed() == DiskPacer::kCloudSpeed));
-  for (int i = 0; i < 10; ++i) pacer.note_flush(2000, 4000 * kMs, false, 0);
+  for (int i = 0; i < 10; ++i) pacer.note_flush(2000, 2000, 4000 * kMs, false, 0);
   BOOST_TEST((pacer.is_speed_recent(0) && pacer.speed() < 510));
+}
+
+BOOST_AUTO_TEST_CASE(adjacent_pages_do_not_count_towards_the_speed_in_requests) {
+  DiskPacer pacer;
+  for (int i = 0; i < 10; ++i) pacer.note_flush(24'000, 2400, 1000 * kMs, false, 0);
+  BOOST_TEST((pacer.speed() > 23'000 && pacer.request_speed() == DiskPacer::kCloudSpeed));
+  for (int i = 0; i < 10; ++i) pacer.note_flush(24'000, 12'000, 1000 * kMs, false, 0);
+  BOOST_TEST((pacer.request_speed() > 11'000 && pacer.request_speed() <= 12'000));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -88,6 +88,13 @@ Result<> Journal::reserve(uint64_t bytes) {
   return {};
 }
 
+bool Journal::try_reserve(uint64_t bytes) {
+  while (room() < bytes) {
+    if (bytes > room_limit_ || !pool_.is_ready_soon() || !take_segment()) return false;
+  }
+  return true;
+}
+
 Result<> Journal::take_segment() {
   Result<Segment> segment = pool_.take();
   if (!segment) return segment.error();

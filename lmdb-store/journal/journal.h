@@ -107,13 +107,18 @@ class Journal {
   uint64_t segment_room() const { return JournalBatch::segment_room(options_.smallest_segment()); }
   // Makes room() so large, waiting for the disk if that is more than is prepared. kFull: it cannot be had.
   Result<> reserve(uint64_t bytes);
+  // The same, but it does not wait for a slow disk. A later call continues with the segments prepared by then.
+  bool try_reserve(uint64_t bytes);
   // Of room(), what was let in and comes later: the shards of a worker share one journal, and each appends at its own
   // time. Kept by whoever promises.
   uint64_t promised() const { return promised_; }
   void promise(uint64_t bytes) { promised_ += bytes; }
   void redeem(uint64_t bytes) { promised_ -= bytes; }
   // The next segment is not prepared yet and the current one nearly full: an append may soon wait for the disk.
-  bool starved() const { return pool_.ready_room() == 0 && !full() && batch_.room() < current_.bytes / 4; }
+  bool starved() const {
+    return pool_.ready_room() == 0 && !full() &&
+           batch_.room() < promised_ + std::max<uint64_t>(current_.bytes / 4, segment_room() / 4 * 3);
+  }
   // Deletes the segments that are kept for use again: others lack the space.
   void drop_spares() { pool_.drop_spares(); }
   // The disk has no space for the next segments; it is tried again until it has.

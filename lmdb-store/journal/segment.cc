@@ -320,6 +320,14 @@ Result<> SegmentPool::put_away(uint32_t number, bool keep) {
   return done;
 }
 
+bool SegmentPool::is_ready_soon() {
+  constexpr std::chrono::milliseconds kMoment{50};
+  Lock lock(mutex_);
+  const auto is_ready = [this] { return !options_.background || !ready_.empty() || full_error_ || failure_.failed(); };
+  if (is_ready()) return true;
+  return std::exchange(awaited_number_, next_number_) != next_number_ && taken_.wait_for(lock, kMoment, is_ready);
+}
+
 Result<Segment> SegmentPool::take() {
   Lock lock(mutex_);
   if (!options_.background) run_inline(lock);

@@ -93,6 +93,8 @@ class SegmentPool {
   Result<> start();
   // The next segment, waiting for it when none is ready; kFull when the disk is, or the journal's failure.
   Result<Segment> take();
+  // Whether take() would return at once. For each segment, the first call waits a moment.
+  bool is_ready_soon();
   // Takes back a segment that holds nothing of worth. They are given back in the order of their numbers, and leave the
   // disk in that order, so that what a crash leaves is without gaps.
   void retire(Segment segment);
@@ -147,6 +149,7 @@ class SegmentPool {
   std::condition_variable work_;   // for the thread
   std::condition_variable taken_;  // for take()
   uint32_t next_number_;
+  uint32_t awaited_number_ = 0;
   uint64_t taken_bytes_ = 0;  // and not retired
   std::deque<Segment> ready_;
   std::deque<uint32_t> retired_;

@@ -1,6 +1,7 @@
 #include "lmdb-store/keyspace/flush.h"
 
 #include <algorithm>
+#include <fstream>
 
 #include "base/bytes.h"
 #include "base/check.h"
@@ -31,6 +32,16 @@ std::string mark_key(std::string_view mark, uint64_t generation) {
 
 // A clock that runs while this thread does not.
 int64_t thread_wait_ns() { return monotonic_ns() - thread_cpu_ns(); }
+
+// LMDB writes each run of adjacent pages with one system call. Returns 0 if the kernel does not count them.
+uint64_t thread_write_calls() {
+  std::ifstream counters("/proc/thread-self/io");
+  uint64_t value = 0;
+  for (std::string name; counters >> name >> value;) {
+    if (name == "syscw:") return value;
+  }
+  return 0;
+}
 
 }  // namespace
 
@@ -235,8 +246,12 @@ Result<> FlushJob::commit() {
   if (Result<> done = append_expiries(); !done) return done;
   const uint64_t cost = batch_->write_cost();
   batch_was_paced_ |= pace.spend(cost);
+  const uint64_t calls = cost > 0 ? thread_write_calls() : 0;
   if (Result<> done = batch_->commit(); !done) return done;
-  DiskPacer::instance().note_flush(cost, thread_wait_ns() - waited_before_batch_ns_, batch_was_paced_, monotonic_ns());
+  const uint64_t requests =
+      std::max(cost > 0 ? thread_write_calls() : 0, calls + cost * 4096 / kBytesPerRequest) - calls;
+  DiskPacer::instance().note_flush(cost, requests, thread_wait_ns() - waited_before_batch_ns_, batch_was_paced_,
+                                   monotonic_ns());
   for (CollectionJob* const collection : naming_) collection->named = true;
   return {};
 }

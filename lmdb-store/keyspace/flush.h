@@ -93,7 +93,6 @@ class FlushJob {
   struct Merge {
     uint64_t credit_bytes;  // of rows that may become dirty until it ends
     uint64_t spare_disk_bytes;
-    uint64_t granted_bytes = credit_bytes;  // of the credit, so far; only the worker uses it
     std::function<void()> on_progress = [] {};
   };
 

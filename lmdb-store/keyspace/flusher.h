@@ -37,9 +37,6 @@ class Flusher {
   // True from begin() until finish() returns false.
   bool flushing() const { return job_ != nullptr; }
   uint64_t flushing_bytes() const { return job_ ? job_->bytes : 0; }
-  bool is_merging() const { return job_ && job_->merge; }
-  // How many bytes may have become dirty since the merge began.
-  uint64_t merge_allowance() const { return job_->merge->granted_bytes; }
   // The share of the round's rows that jobs have taken; 0 between rounds.
   double progress() const;
   // Changes when a job has finished or the file was replaced. Rows read from LMDB before that may be outdated.

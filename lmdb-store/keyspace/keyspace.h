@@ -31,6 +31,7 @@
 #include "lmdb-store/keyspace/row_fetcher.h"
 #include "lmdb-store/keyspace/salvager.h"
 #include "lmdb-store/keyspace/string_chunks.h"
+#include "lmdb-store/keyspace/write_credit.h"
 #include "lmdb-store/rows/log_dictionary.h"
 #include "lmdb-store/rows/lost_keys.h"
 #include "lmdb-store/rows/row_key.h"
@@ -68,6 +69,8 @@ class Keyspace {
   ExpiryIndex& expiry() { return expiry_; }
   Flusher& flusher() { return flusher_; }
   const Flusher& flusher() const { return flusher_; }
+  WriteCredit& credit() { return credit_; }
+  const WriteCredit& credit() const { return credit_; }
   RowFetcher& fetcher() { return fetcher_; }
   FilterBuilder& filter_builder() { return filter_builder_; }
   KeyScanner& scanner() { return scanner_; }
@@ -78,16 +81,6 @@ class Keyspace {
   Rebuilder& rebuilder() { return rebuilder_; }
 
   uint64_t unflushed_bytes() const { return memory_.dirty_bytes() + flusher_.flushing_bytes(); }
-  // Background copies wait for flushes from this point on, so that clients need not.
-  bool flush_lags() const {
-    if (flusher_.is_merging()) return memory_.dirty_bytes() > flusher_.merge_allowance() * 3 / 4;
-    return unflushed_bytes() > memory_.dirty_limit() * 3 / 2;
-  }
-  // All new writes wait from this point on.
-  bool is_dirty_memory_full() const {
-    if (flusher_.is_merging()) return memory_.dirty_bytes() > flusher_.merge_allowance();
-    return unflushed_bytes() >= 2 * memory_.dirty_limit();
-  }
 
  private:
   Keyspace(Store& store, const Options& options, const RowKeys& row_keys, const StoredState& state);
@@ -107,6 +100,7 @@ class Keyspace {
   FilterBuilder filter_builder_;
   ExpiryIndex expiry_;
   Flusher flusher_;
+  WriteCredit credit_{rows_, memory_, flusher_};
   KeyScanner scanner_;
   KeyWriter writer_;
   KeyJoin join_;

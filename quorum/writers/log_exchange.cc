@@ -5,8 +5,7 @@
 namespace capstan {
 
 namespace {
-constexpr uint64_t kPushedBytes = uint64_t{16} << 20;  // that somebody has not said to hold: more is sent on demand
-constexpr uint64_t kSlicesAtOnce = 4;                  // in one answer, of different logs
+constexpr uint64_t kSlicesAtOnce = 4;  // in one answer, of different logs
 }  // namespace
 
 void LogExchange::set_others(std::vector<std::string> others) {
@@ -104,13 +103,15 @@ void LogExchange::push() {
   if (pushed_ == 0 && last != 0) {
     for (const std::string& node : others_) announce(node, false);
   }
+  // Of records that a peer has not confirmed. It gets further ones on demand.
+  const uint64_t window_bytes = std::clamp(32 * slice_bytes_, kMessageBytes, 16 * kMessageBytes);
   while (pushed_ < last) {
     const RecordRange run = records_.range({records_.own_log(), pushed_ + 1}, last, kMessageBytes);
     pushed_ = run.last;
     pushed_bytes_ += run.bytes;
     for (const std::string& node : others_) {
       const auto peer = peers_.find(node);
-      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > kPushedBytes;
+      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > window_bytes;
       if (!lags) transport_.send(node, run, Asked::kNo);
     }
   }

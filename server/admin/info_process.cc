@@ -5,7 +5,9 @@
 
 #include <filesystem>
 
+#include "lmdb-store/backend/lmdb_environment.h"
 #include "server/admin/info_sections.h"
+#include "server/config/memory_plan.h"
 #include "server/node/node.h"
 #include "server/process/machine_memory.h"
 #include "server/process/version.h"
@@ -38,6 +40,27 @@ void write_allocator(InfoText& text, const MemoryUse& use) {
   text.real("mem_fragmentation_ratio", byte_ratio(use.resident_bytes, use.used_bytes));
   text.field("mem_fragmentation_bytes",
              static_cast<int64_t>(use.resident_bytes) - static_cast<int64_t>(use.used_bytes));
+}
+
+// Those besides cache-memory.
+void write_memory_shares(InfoText& text, const InfoContext& context) {
+  const auto share = [&text](const std::string& name, uint64_t planned, uint64_t used) {
+    text.field(name + "_memory", planned);
+    text.field(name + "_memory_used", used);
+  };
+  uint64_t logs = 0;
+  for (const WorkerReport& worker : context.report) {
+    for (const ShardReport& shard : worker.shards) logs += shard.status.log_bytes + shard.status.writer_log_bytes;
+  }
+  const MemoryPlan plan = plan_memory(context.settings);
+  share("filter", plan.filter, total(context.report, &ShardStats::filter_bytes));
+  share("flushes", plan.flushes, lmdb_store::LmdbEnvironment::retained_bytes_of_all());
+  share("logs", plan.logs, logs);
+  share("links", plan.links, context.node.peers() != nullptr ? context.node.peers()->backlog_bytes() : 0);
+  share("receipts", plan.receipts, total(context.report, &WorkerReport::receipt_bytes));
+  share("scripts", plan.scripts, total(context.report, &WorkerReport::lua_bytes));
+  share("http", plan.http, total(context.report, &WorkerReport::http_bytes));
+  share("clients", plan.clients, total(context.report, &WorkerReport::client_memory_bytes));
 }
 
 }  // namespace
@@ -112,8 +135,6 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("maxmemory_unconfirmed_shards", total(context.report, &ShardStats::eviction_unconfirmed));
   write_allocator(text, use);
   text.field("mem_clients_normal", total(context.report, &WorkerReport::client_memory_bytes));
-  text.field("http_memory_used", total(context.report, &WorkerReport::http_bytes));
-  text.field("receipts_memory_used", total(context.report, &WorkerReport::receipt_bytes));
   text.zeros({"mem_clients_slaves", "mem_not_counted_for_evict", "mem_replication_backlog", "active_defrag_running",
               "lazyfree_pending_objects", "lazyfreed_objects"});
   text.field("mem_allocator", allocator_name());
@@ -121,6 +142,7 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("cache_memory_used", rows);
   text.field("dirty_memory", context.settings.dirty_memory);
   text.field("dirty_memory_used", dirty);
+  write_memory_shares(text, context);
 }
 
 void write_cpu(InfoText& text, const InfoContext&) {

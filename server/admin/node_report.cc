@@ -43,6 +43,7 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
   report.stats.row_reads = keyspace.rows().store_reads();
   report.stats.preloading = keyspace.rows().store().cache().is_preloading() ? 1 : 0;
   report.stats.filtered = keyspace.rows().filter().is_complete() ? 1 : 0;
+  report.stats.filter_bytes = keyspace.rows().filter().memory_bytes();
   report.feed = shard.feed_stats();
   report.flushing = keyspace.flusher().flushing();
   report.has_replica = shard.replica().exists();

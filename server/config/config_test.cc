@@ -9,6 +9,7 @@
 
 #include "base/random.h"
 #include "server/config/config_rewrite.h"
+#include "server/config/memory_plan.h"
 #include "server/config/value_text.h"
 
 namespace capstan {
@@ -100,9 +101,21 @@ BOOST_AUTO_TEST_CASE(little_memory_is_divided_too) {
   Configuration configuration;
   const Result<Settings> settings = configuration.settings(256 << 20);
   BOOST_REQUIRE(settings.ok());
-  BOOST_TEST(settings->cache_memory == 128u << 20);
-  BOOST_TEST(settings->dirty_memory == 64u << 20);
+  BOOST_TEST((settings->cache_memory >> 20) == 112u);
+  BOOST_TEST((settings->dirty_memory >> 20) == 56u);
   BOOST_TEST(settings->journal_limit == uint64_t{4} << 30);
+}
+
+BOOST_AUTO_TEST_CASE(the_default_shares_leave_a_quarter_of_the_memory_free) {
+  for (const uint64_t mib : {128, 256, 512, 1024, 3000, 8192, 500'000}) {
+    Settings settings;
+    settings.machine_memory = mib << 20;
+    BOOST_TEST(plan_memory(settings).total() <= settings.machine_memory / 4 * 3, mib);
+    settings.cluster.emplace();
+    BOOST_TEST(plan_memory(settings).total() <= settings.machine_memory / 4 * 3, mib);
+    settings.dirty_memory = settings.machine_memory / 2;
+    BOOST_TEST(plan_memory(settings).rows == settings.dirty_memory, mib);
+  }
 }
 
 // What is not flushed is in memory after a start.

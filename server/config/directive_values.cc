@@ -6,6 +6,7 @@
 #include "server/config/client_memory_limits.h"
 #include "server/config/directives.h"
 #include "server/config/invalid_setting.h"
+#include "server/config/memory_plan.h"
 #include "server/config/tls_directives.h"
 #include "server/config/value_text.h"
 #include "server/process/machine_memory.h"
@@ -114,7 +115,7 @@ std::string initial_value(const Directive& directive) {
 Result<> choose_memory(Settings& settings, uint64_t machine_memory_bytes) {
   settings.machine_memory = machine_memory_bytes;
   settings.client_memory = client_memory_limits(settings);
-  if (settings.cache_memory == 0) settings.cache_memory = std::max(machine_memory_bytes / 2, 16 * kMebibyte);
+  if (settings.cache_memory == 0) settings.cache_memory = plan_memory(settings).rows;
   if (settings.dirty_memory == 0) {
     settings.dirty_memory = std::min(std::max(machine_memory_bytes / 8, 256 * kMebibyte), settings.cache_memory / 2);
   }

@@ -15,7 +15,7 @@ MemoryPlan plan_memory(const Settings& settings) {
   const bool is_clustered = settings.cluster || !settings.cluster_lines.empty();
   MemoryPlan plan;
   plan.program = 24 << 20;
-  plan.flushes = share(32, 512);
+  plan.flushes = share(32, 192);
   plan.logs = is_clustered ? MemoryPlan::kLogParts * share(32, 64) : 0;
   plan.links = share(32, 256);
   plan.receipts = is_clustered ? share(64, 64) : 0;
@@ -25,7 +25,9 @@ MemoryPlan plan_memory(const Settings& settings) {
   // A quarter stays for the page cache, the allocator's free pages, and the journal that a start reads.
   const uint64_t left = memory - std::min(memory, memory / 4 + plan.total());
   const uint64_t automatic = std::max(std::min(memory / 2, left / (kRowsPerFilter + 1) * kRowsPerFilter), kMinRowBytes);
-  const uint64_t cache = settings.cache_memory != 0 ? settings.cache_memory : automatic;
+  // Earlier releases accepted a dirty-memory of up to half the memory beside an automatic cache-memory.
+  const uint64_t for_dirty = std::min(2 * settings.dirty_memory, memory / 2);
+  const uint64_t cache = settings.cache_memory != 0 ? settings.cache_memory : std::max(automatic, for_dirty);
   plan.rows = settings.cache_memory != 0 ? std::max(cache, 2 * settings.dirty_memory) : cache;
   plan.filter = cache / kRowsPerFilter;
   return plan;

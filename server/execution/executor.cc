@@ -74,6 +74,7 @@ bool Executor::drain(ShardId id) {
 std::unique_ptr<Shard> Executor::remove_shard(ShardId id) {
   pending_.forget_shard(id);
   sessions_.forget_shard(id);
+  parked_.forget_shard(id);
   return shards_.remove(id);
 }
 
@@ -103,6 +104,7 @@ void Executor::clear() {
   transactions_->stop();
   queues_.clear();
   pending_.clear();
+  for (const auto& shard : shards_.observe()) parked_.forget_shard(shard->id());
   blocked_.release_locks();
   shards_.clear();
 }
@@ -192,8 +194,8 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   }
   // An earlier request may have timed out while this one was queued. One that still has to wait gets its own error.
   if (timeouts_.is_too_late(task) && task.consistency.has_default_timeout && !task.state &&
-      timeouts_.left_ms(task) < 0 && verdict.kind != Kind::kWait && !admission_.lacks_replica(task) && !writes_parked_)
-      [[unlikely]]
+      timeouts_.left_ms(task) < 0 && verdict.kind != Kind::kWait && !admission_.lacks_replica(task) &&
+      !parked_.holds(shard)) [[unlikely]]
     return refuse_as_late(task, out);
   if (is_delayed) return delay(task, shard, verdict.kind == Kind::kForward, out);
   if (const std::optional<TaskOutcome> outcome = admit(task, shard, out)) return *outcome;
@@ -242,7 +244,7 @@ TaskOutcome Executor::delay(Task& task, Shard& shard, bool forwards, resp::Outpu
     const bool ends_early = restarts && queues_.contains(key) && queues_.back(key) != &task;
     const int64_t left_ms = ends_early ? timeouts_.lock_time_left_ms(task) : timeouts_.left_ms(task);
     if (left_ms < 0 && !(restarts && sessions_.has_unanswered(key, kAnyUnanswered)))
-      return refuse_task(task, out, admission_.timeout_error(task, writes_parked_));
+      return refuse_task(task, out, admission_.timeout_error(task, parked_.holds(shard)));
   }
   if (forwards) return TaskOutcome::kForward;
   if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
@@ -305,15 +307,12 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     task.restart_long_read();
     return wait_or_fail(task, out, "LOADING the standby is installing a new copy");
   }
-  if (writes_parked_ && task.writes()) {
-    const int64_t parked_ms = std::min(timeouts_.waited_ms(task), host_.turn.monotonic_now_ms() - parked_at_ms_);
-    const bool overdue = queues_.bytes() > max_waiting_bytes(host_.turn.settings()) + task.argument_bytes ||
-                         parked_ms > host_.turn.settings().overload_timeout_ms;
-    return overdue ? refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up")
-                   : TaskOutcome::kAgain;
-  }
   if (!reply_turns().admits(task)) [[unlikely]]
     return TaskOutcome::kWait;
+  // A transaction's branches wait at their own shards.
+  if (parked_.holds(shard) && task.writes() && (!task.spans || shard.serves(task.level()))) [[unlikely]] {
+    if (const std::optional<TaskOutcome> outcome = await_credit(task, out)) return outcome;
+  }
   // A long read that has begun holds a lock on its key, so it goes on.
   if (!reply_window().admits(task) && !task.state) [[unlikely]]
     return throttle(task, out);
@@ -323,6 +322,20 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     return wait_or_fail(task, out, "TRYAGAIN a transaction is still being committed");
   if (task.branch_request() != nullptr && lets_waiters_pass(task, shard)) return TaskOutcome::kAgain;
   return std::nullopt;
+}
+
+// Returns nullopt if it is the task's turn. Here overload-timeout takes the place of a default timeout.
+std::optional<TaskOutcome> Executor::await_credit(Task& task, resp::OutputBuffer& out) {
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
+  const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), now_ms);
+  if (!moved_ms) return std::nullopt;
+  if (task.consistency.has_default_timeout || task.state) timeouts_.note_progress(task, now_ms);
+  const bool is_overdue =
+      now_ms - std::max(task.deadline.started_ms, *moved_ms) > host_.turn.settings().overload_timeout_ms ||
+      (task.deadline.timeout_ms >= 0 && timeouts_.lock_time_left_ms(task) < 0);
+  if (!is_overdue && queues_.bytes() <= max_waiting_bytes(host_.turn.settings()) + task.argument_bytes)
+    return TaskOutcome::kWait;
+  return refuse_task(task, out, "OVERLOADED no memory for writes, the disk does not keep up");
 }
 
 // A command that has waited for a while keeps younger transactions away from its keys, so that they cannot starve it.
@@ -464,7 +477,7 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
 // A client's pipelined reads wait for the disk and for the replicas together.
 void Executor::prefetch(Task& task) {
   admission_.begin_read(task);
-  if (!task.as<OwnedArguments>() || writes_parked_ || task.spans) return;
+  if (!task.as<OwnedArguments>() || task.spans) return;
   Shard& shard = shards_[task.shard];
   const Call call{.spec = task.spec, .args = task.words(), .database = task.database};
   shard.prefetch(call, task.level());
@@ -643,6 +656,7 @@ bool Executor::run_ready() {
   queues_.drain_ready(run_key);
   reply_turns().resume(run_key);
   replies_.announce_room();
+  parked_.resume(host_.turn.monotonic_now_ms(), run_key);
   transactions_->run();
   blocking_.serve();
   blocking_.time_out();
@@ -651,7 +665,7 @@ bool Executor::run_ready() {
 }
 
 bool Executor::can_go_on() const {
-  return (queues_.any_ready() && !writes_parked_) || replies_.window().has_resumable() ||
+  return queues_.any_ready() || parked_.can_resume() || replies_.window().has_resumable() ||
          transactions_->next_run_ms() == 0;
 }
 
@@ -669,7 +683,6 @@ void Executor::journal_advanced() {
 
 bool Executor::turn(int64_t now_ms) {
   bool more = false;
-  bool parked = false;
   shards_.for_each_awake([&](Shard& shard) {
     bool has_more = shard.turn(now_ms);
     for (CommandResult& result : shard.records().take_background_results()) {
@@ -679,17 +692,14 @@ bool Executor::turn(int64_t now_ms) {
         host_.sink.publish_events(result.events);
       }
     }
-    const bool overloaded = shard.overloaded();
-    parked |= overloaded;
     if (shard.lock_gate().should_retry(now_ms)) {
       retry_locked_out();
       has_more = true;
     }
     more |= has_more;
-    shards_.end_visit(shard, has_more || overloaded);
+    shards_.end_visit(shard, has_more || shard.overloaded());
   });
-  more |= writes_parked_ && !parked;
-  if (!std::exchange(writes_parked_, parked) && parked) parked_at_ms_ = host_.turn.monotonic_now_ms();
+  more |= parked_.can_resume();
   timeouts_.forget_old();
   return more;
 }
@@ -711,8 +721,8 @@ void Executor::fail_waiting_tasks(std::string_view error) {
 }
 
 bool Executor::finish_handover() {
-  const bool is_done = shutdown_barrier_.advance() && !queues_.any_ready() && pending_.empty() && forwarder_.idle() &&
-                       transactions_->idle();
+  const bool is_done = shutdown_barrier_.advance() && !queues_.any_ready() && parked_.empty() && pending_.empty() &&
+                       forwarder_.idle() && transactions_->idle();
   return is_done || shutdown_barrier_.has_timed_out();
 }
 

@@ -17,6 +17,7 @@
 #include "server/execution/blocking_queue.h"
 #include "server/execution/follower_reads.h"
 #include "server/execution/lost_calls.h"
+#include "server/execution/parked_writes.h"
 #include "server/execution/read_grants.h"
 #include "server/execution/shutdown_barrier.h"
 #include "server/execution/timer.h"
@@ -59,7 +60,7 @@ class Executor {
 
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
-    if (queues_.contains({client, shard.id()}) || (writes_parked_ && (spec.flags & kWrite) != 0)) return false;
+    if (queues_.contains({client, shard.id()}) || ((spec.flags & kWrite) != 0 && parked_.holds(shard))) return false;
     if (!replies_.window().is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
     if (!replies_.turns().is_open()) return false;
     if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
@@ -153,7 +154,6 @@ class Executor {
   bool run_ready();
   bool can_go_on() const;
   bool replies_await_sync() const { return pending_.awaits_sync(); }
-  bool replies_await_peers() const { return !pending_.empty() && !pending_.awaits_sync(); }
   // After the journal was written and perhaps synced.
   void journal_advanced();
   // Last: slices of background work. Returns true if there is more to do soon.
@@ -167,7 +167,7 @@ class Executor {
   bool finish_handover();
 
   // Some shard has no memory for writes: they wait, and reads go on.
-  bool writes_parked() const { return writes_parked_; }
+  bool writes_parked() const { return std::ranges::any_of(shards_.observe(), &Shard::overloaded); }
   size_t waiting_tasks() const { return queues_.tasks(); }
 
  private:
@@ -184,6 +184,7 @@ class Executor {
   void reroute(std::unique_ptr<Task> task);
   std::optional<cluster::TransferReport> report_on_transfer();
   std::optional<TaskOutcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
+  std::optional<TaskOutcome> await_credit(Task& task, resp::OutputBuffer& out);
   TaskOutcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
   bool lets_waiters_pass(Task& task, Shard& shard);
   void retry_locked_out();
@@ -221,8 +222,7 @@ class Executor {
   bool follows_transfer_ = false;
   int64_t next_report_ms_ = 0;
   uint64_t seen_follower_changes_ = 0;
-  bool writes_parked_ = false;
-  int64_t parked_at_ms_ = 0;
+  ParkedWrites parked_{shards_};
   lmdb_store::Prefetcher prefetcher_;
   resp::OutputBuffer scratch_;
 };

@@ -64,6 +64,7 @@ std::optional<uint64_t> cgroup_limit_bytes(const std::string& root, std::string_
   std::optional<uint64_t> limit;
   for (const std::string& directory : cgroup_directories(root, groups, "memory")) {
     lower_to(limit, directory + "/memory.max");
+    lower_to(limit, directory + "/memory.high");
     lower_to(limit, directory + "/memory.limit_in_bytes");
   }
   return limit;

@@ -23,6 +23,7 @@ using consensus::Message;
 using consensus::PeerId;
 using consensus::ReadPoint;
 using consensus::Time;
+using lmdb_store::Flow;
 
 namespace {
 
@@ -183,6 +184,7 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
   const std::optional<Index> index = replica_.propose(encoded_, now);
   if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
   CHECK(*index == record.dot.number);
+  credit().note_proposed(encoded_.size(), options_.log_bytes);
   services_.clock.advance_to(record.hlc);
   settler_.proposed(record.context, *index);
   pending_.add(record);
@@ -291,6 +293,7 @@ void GroupMember::notice_leadership(Time now) {
   if (led_term_ != 0 && !leads_in(led_term_)) {
     led_term_ = 0;
     pending_.drop();
+    credit().drop_proposals();
     settler_.leadership_lost();
   }
   if (!leads || led_term_ != 0) return;
@@ -344,12 +347,13 @@ void GroupMember::end_turn(Time now) {
   if (!is_replaying()) rebuilds_.drive(now);
   history_->plan(rebuilds_.needed(now), now);
   if (tracks_unsettled_ && rebuilding()) track_unsettled_keys(false);
+  credit().set_recovering(is_replaying() || !whole() || (group().leads() && replica_.applied() < inherited_));
+  replica_.set_bottleneck(credit().is_bottleneck() && supports(protocol_version_, Capability::kWarmUpReports));
   replica_.end_turn(now);
   notice_leadership(now);
   // A follower fetches while the entries commit.
   if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
-  const bool refused = std::exchange(refuses_entries_, replica_.lag().is_full(options_.log_bytes / 4));
-  if (refused && !refuses_entries_) group().gate_opened(now);
+  replica_.limit_unapplied(options_.log_bytes, now);
   join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
@@ -378,7 +382,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   // A leader that answers commands must apply each entry as it commits. It has read the rows of most, to evaluate them.
   const bool answers = led_term_ != 0 && (index > inherited_ || led_term_ == read_only_term_);
   const ColdRecords cold = answers ? ColdRecords::kBlock : ColdRecords::kPostpone;
-  if (!answers && !fetch_rows(index)) return false;
+  if (!answers && (!credit().allows(Flow::kReplication) || !fetch_rows(index))) return false;
   if (index > prefetched_) prefetched_ = prefetch_entries(group(), index, services_.keyspace);
   Decoder in(entry.record);
   CHECK(decode_record_into(log_, in, record_), "a record of log R can be read");
@@ -396,6 +400,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   }
   if (in.remaining() > 0) large_receipts_.note_applied(index, in.rest());
   keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
+  credit().note_applied(answers ? Flow::kClients : Flow::kReplication, entry.record.size());
   observe(record_.hlc);
   writers_.settle(record_.context);
   settler_.committed(index);
@@ -440,7 +445,6 @@ std::unique_ptr<LogHistory> GroupMember::make_history(Time now) {
 
 // Of log R everything below the entry is held when it is taken.
 bool GroupMember::holds_context_of(std::string_view record) {
-  if (refuses_entries_) return false;
   Decoder in(record);
   if (!decode_record_head_into(log_, in, record_)) return false;  // flags of a newer version: it stands still
   Clock& context = record_.context;
@@ -452,9 +456,7 @@ bool GroupMember::holds_context_of(std::string_view record) {
 }
 
 Result<> GroupMember::write(const Record& record) {
-  const uint64_t unflushed = services_.keyspace.unflushed_bytes();
   Result<> done = writers_.write(record);
-  dirty_reserve_.note_write(unflushed);
   rejoin_pending();
   return done;
 }
@@ -482,7 +484,9 @@ void GroupMember::rejoin_pending() {
 }
 
 void GroupMember::note_joined(const Record& record) {
-  if (record.dot.log == writers_.identity().log) {
+  const bool is_own = record.dot.log == writers_.identity().log;
+  credit().note_applied(is_own ? Flow::kClients : Flow::kReplication, 0);
+  if (is_own) {
     services_.clock.advance_to(record.hlc);
   } else {
     observe(record.hlc);
@@ -543,14 +547,17 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
 // A new leader's first record settles all that it has applied, and commits only when a majority holds that.
 bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
   if (peer == group().self() && services_.keyspace.damage().needs_salvage()) return false;  // it would hand over again
-  if (peer == group().self() ? replica_.lag().is_long() : replica_.is_warming_up(peer)) return false;
+  const bool lags =
+      replica_.lag().is_long() || (replica_.applied() < group().commit() && !credit().allows(Flow::kReplication));
+  if (peer == group().self() ? lags : replica_.is_warming_up(peer)) return false;
   return !(peer == group().self() ? writers_.exchange().has_own_backlog()
                                   : writers_.exchange().has_backlog(node_of(peer)));
 }
 
 bool GroupMember::is_warming_up() const {
   return supports(protocol_version_, Capability::kWarmUpReports) &&
-         (is_replaying() || replica_.lag().is_long() || services_.keyspace.rows().store().cache().is_preloading());
+         (is_replaying() || replica_.lag().is_long() || credit().was_low() ||
+          services_.keyspace.rows().store().cache().is_preloading());
 }
 
 void GroupMember::retire_writers(Time now) {
@@ -673,6 +680,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.backlog_bytes = writers_.backlog_bytes();
   status.catch_up = catch_up_->progress();
   status.history_bytes = history_->files().bytes();
+  for (const auto& [id, log] : writers_.logs().logs()) status.writer_log_bytes += log.memory_bytes();
   if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
   for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;

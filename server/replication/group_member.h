@@ -31,7 +31,6 @@
 #include "quorum/model/retired_writers.h"
 #include "quorum/writers/settler.h"
 #include "server/eval/pending.h"
-#include "server/replication/dirty_reserve.h"
 #include "server/replication/message_limits.h"
 #include "server/replication/raft/raft_journal.h"
 #include "server/replication/raft/replica.h"
@@ -88,8 +87,6 @@ class GroupMember {
     std::string history_directory = {};
     uint64_t shards_on_disk = 1;
   };
-  // So many times log_bytes may be proposed that the others do not take.
-  static constexpr uint64_t kMostLogs = 32;
 
   // stored: what the keyspace's state came with. first_unapplied: where in the journals the first entry of `recovered`
   // lies that is not applied.
@@ -241,9 +238,6 @@ class GroupMember {
     const lmdb_store::Position position = std::min(replica_.flushable_position(), writers_.flushable_position());
     return writers_.misleads(position) ? services_.keyspace.meta().flushed_position() : position;
   }
-  // More is in the log than it may keep, and cannot be cut.
-  bool overloaded() const { return group().log().bytes() > kMostLogs * options_.log_bytes; }
-  DirtyReserve& dirty_reserve() { return dirty_reserve_; }
   void set_log_bytes(uint64_t bytes) { writers_.set_log_bytes(options_.log_bytes = bytes); }
   // What belongs to the keyspace's state as it is now.
   std::string stored_state() const;
@@ -268,6 +262,7 @@ class GroupMember {
   std::vector<std::string> others() const;
   bool is_replaying() const { return replica_.lag().entries_to_replay() > 0; }
   bool is_warming_up() const;
+  lmdb_store::WriteCredit& credit() const { return services_.keyspace.credit(); }
   bool fetch_rows(consensus::Index first);
   bool join_context(const Clock& context, ColdRecords cold);
   bool apply(consensus::Index index, const consensus::Entry& entry);
@@ -287,12 +282,10 @@ class GroupMember {
   ProtocolVersion protocol_version_ = kNewestProtocol;
   RetiredWriters retired_writers_;
   WriterLogs writers_;
-  DirtyReserve dirty_reserve_{services_.keyspace};
   Settler settler_;
   PendingKeys pending_;
   LargeReceipts large_receipts_;
   RecordFetcher fetcher_;
-  bool refuses_entries_ = false;  // see ApplyLag::is_full()
   consensus::Index prefetched_ = 0;
   Record record_;                 // scratch
   std::string encoded_;           // scratch

@@ -72,6 +72,7 @@ struct ShardStatus {
   consensus::Index last = 0;
   consensus::Index first = 0;  // of the log in memory
   uint64_t log_bytes = 0;
+  uint64_t writer_log_bytes = 0;         // in memory
   uint64_t backlog_bytes = 0;            // of unsettled records of writers, in the journal
   std::optional<uint64_t> rebuilt_keys;  // while this replica is rebuilt: how many keys have come
   std::vector<ReplicaStatus> replicas;   // in order of their peers; of a single node empty

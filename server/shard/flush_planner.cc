@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "base/clock.h"
+#include "lmdb-store/backend/lmdb_rewrite.h"
 #include "lmdb-store/io/disk_pacer.h"
 #include "lmdb-store/io/file.h"
 #include "lmdb-store/keyspace/flush_cost.h"
@@ -20,7 +21,7 @@ FlushPlanner::FlushPlanner(ShardState& shard, uint64_t shards_on_disk)
 
 void FlushPlanner::update_row_limit() {
   constexpr double kReplaySeconds = 300;
-  row_limit_ = static_cast<uint64_t>(kReplaySeconds * DiskPacer::instance().speed()) / shards_on_disk_ + 1;
+  row_limit_ = static_cast<uint64_t>(kReplaySeconds * DiskPacer::instance().request_speed()) / shards_on_disk_ + 1;
 }
 
 // A file that fits the memory is preloaded, so its replay needs no scattered reads.
@@ -49,7 +50,8 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   if (cost.favours_merge(speed) && file->has_checksums() && !keyspace.rows().has_cleared() &&
       (is_one_job || monotonic_ms() >= next_merge_ms_)) {
     const FlushJob::Merge merge = merge_limits();
-    const uint64_t needed = sizes->used_bytes / 4 * 5 + dirty_bytes + merge.spare_disk_bytes;
+    const uint64_t needed =
+        lmdb_store::LmdbRewrite::space_for(sizes->used_bytes) + dirty_bytes + merge.spare_disk_bytes;
     const bool has_room = lmdb_store::free_disk_bytes(file->data_path()) >= needed;
     if (has_room && !compacting_) return {.merge = merge};
     hindered_ = has_room;
@@ -69,7 +71,7 @@ FlushJob::Merge FlushPlanner::merge_limits() const {
     credit = std::min(credit, static_cast<uint64_t>(static_cast<double>(dirty) / load));
   const uint64_t reserve = shard_.journal != nullptr ? shard_.journal->budget().reserve_bytes : 0;
   // The journal grows meanwhile.
-  return {.credit_bytes = credit, .spare_disk_bytes = 2 * std::max(reserve, lmdb_store::kNearlyFullBytes) + dirty};
+  return {.credit_bytes = credit + 1, .spare_disk_bytes = 2 * std::max(reserve, lmdb_store::kNearlyFullBytes) + dirty};
 }
 
 void FlushPlanner::note_end(const FlushJob& job) {
@@ -82,7 +84,7 @@ void FlushPlanner::note_end(const FlushJob& job) {
   }
   update_row_limit();
   // Above the bound, writes may still replace half of the rows that the next job takes.
-  const uint64_t rows = shard_.keyspace->rows().dirty().size();
+  const uint64_t rows = std::min<uint64_t>(shard_.keyspace->rows().dirty().size(), max_rows());
   most_rows_ = job.result() ? std::max(2 * row_limit_, rows - std::min(rows, job.rows_written() / 2)) : UINT64_MAX;
 }
 

@@ -32,9 +32,8 @@ class FlushPlanner {
 
   // The dirty rows, as a share of the number at which a flush should start.
   double row_load() const;
-  bool has_too_many_rows() const {
-    return shard_.keyspace->rows().dirty().size() > most_rows_ && !shard_.keyspace->rows().file_fits_memory();
-  }
+  // Writes wait at this many.
+  uint64_t max_rows() const { return shard_.keyspace->rows().file_fits_memory() ? UINT64_MAX : most_rows_; }
 
  private:
   lmdb_store::FlushJob::Merge merge_limits() const;

@@ -52,10 +52,24 @@ FlushScheduler::~FlushScheduler() {
 
 bool FlushScheduler::turn(int64_t now_ms) {
   notice_time(now_ms);
-  if (job_) return continue_flush(now_ms);
-  if (!wants_flush(now_ms)) return false;
-  start_flush(now_ms);
-  return true;
+  const bool starts = !job_ && wants_flush(now_ms);
+  if (starts) start_flush(now_ms);
+  const bool more = starts || (job_ && continue_flush(now_ms));
+  return update_credit() || more;
+}
+
+// The disk's space and speed limit the unflushed rows only while flushes can reduce them.
+bool FlushScheduler::update_credit() {
+  lmdb_store::WriteCredit& credit = shard_.keyspace->credit();
+  if (shard_.stats.last_flush_failed || paused_) {
+    credit.set_limits({.flushes_fail = shard_.stats.last_flush_failed});
+  } else {
+    credit.set_limits({2 * std::min(shard_.journal->budget().dirty_bytes, UINT64_MAX / 2), planner_.max_rows()});
+  }
+  const double progress = is_merging()         ? job_->progress()
+                          : job_ && job_->last ? 1
+                                               : shard_.keyspace->flusher().progress();
+  return credit.update(progress, monotonic_ms());
 }
 
 void FlushScheduler::notice_time(int64_t now_ms) {
@@ -70,8 +84,8 @@ void FlushScheduler::notice_time(int64_t now_ms) {
 
 bool FlushScheduler::wants_flush(int64_t now_ms) const {
   if (paused_ || now_ms < retry_flush_ms_) return false;
-  if (flush_soon_) return true;
-  if (shard_.keyspace->applier().has_deferred() && !shard_.keyspace->flush_lags()) return false;
+  if (flush_soon_ || shard_.keyspace->credit().is_low()) return true;
+  if (shard_.keyspace->applier().has_deferred()) return false;
   const lmdb_store::DiskBudget& budget = shard_.journal->budget();
   if (shard_.keyspace->flusher().needs_flush()) {
     if (!waiters_.empty() || now_ms - last_write_ms_ >= kIdleFlush_ms) return true;
@@ -110,26 +124,20 @@ double FlushScheduler::journal_lag() const {
 
 // Makes the job urgent before writes would have to wait for it.
 void FlushScheduler::steer_job() {
-  const lmdb_store::CacheBudget& memory = shard_.keyspace->memory();
   const lmdb_store::DiskBudget& budget = shard_.journal->budget();
   const bool is_awaited = shard_.member && shard_.member->rebuilds().awaits_flush();
   if (job_->merge) return steer_merge(is_awaited);
-  const double load = ratio_of(shard_.keyspace->unflushed_bytes(), std::min(memory.dirty_limit(), budget.dirty_bytes));
   set_urgent(is_awaited || signals_.is_cancelled || paused_ || budget.in_reserve || journal_lag() > kLagMargin ||
-             std::max(load, planner_.row_load()) > 1 + kLagMargin);
+             shard_.keyspace->credit().is_low());
 }
 
 void FlushScheduler::steer_merge(bool is_awaited) {
   const uint64_t dirty_bytes = shard_.keyspace->memory().dirty_bytes();
-  const int64_t now_ms = monotonic_ms();
-  credit_.update(dirty_bytes, job_->progress(), now_ms);
-  job_->merge->granted_bytes = credit_.granted_bytes();
-  const double credit_used = ratio_of(dirty_bytes, job_->merge->credit_bytes + 1);
+  const lmdb_store::WriteCredit& credit = shard_.keyspace->credit();
   const double journal_used = 1 + journal_lag() / (1 - kFlushFrom);  // the merge has taken the whole round
-  signals_.due_progress = is_awaited ? 1 : std::max(credit_used * (1 + kLagMargin), journal_used);
-  // A flush in place frees memory as it goes. A follower's entries do not wait for that.
-  const bool stops_writes = credit_.is_exhausted(now_ms) && (!shard_.member || shard_.member->serves());
-  if (stops_writes || paused_ || shard_.journal->budget().in_reserve || lacks_space_for(dirty_bytes))
+  signals_.due_progress = is_awaited ? 1 : std::max(credit.round_used() * (1 + kLagMargin), journal_used);
+  // A flush in place frees memory as it goes.
+  if (credit.is_round_exhausted() || paused_ || shard_.journal->budget().in_reserve || lacks_space_for(dirty_bytes))
     signals_.is_cancelled = true;
 }
 
@@ -171,9 +179,12 @@ void FlushScheduler::start_flush(int64_t now_ms) {
   FlushPlanner::Plan plan = planner_.plan(false);
   job_ = begin_flush(flushable_position(), plan.merge ? plan.bytes : std::min(plan.bytes, job_bytes()));
   job_->merge = std::move(plan.merge);
-  if (job_->merge) {
-    credit_ = MergeCredit(job_->merge->credit_bytes);
-    job_->merge->on_progress = [this] { completions_.wake(); };  // writes may wait for more credit
+  if (job_->merge) job_->merge->on_progress = [this] { completions_.wake(); };  // writes may wait for more credit
+  if (!std::exchange(in_round_, true) || job_->merge) {
+    // The journal holds the entries of two rounds at most.
+    const uint64_t entry_bytes =
+        std::max(limits_.journal_bytes / limits_.shards / 2 * 3, shard_.keyspace->memory().dirty_limit());
+    shard_.keyspace->credit().begin_round({entry_bytes, job_->merge ? job_->merge->credit_bytes : 0});
   }
   signals_.is_cancelled = false;
   job_->pace.is_cancelled = [this] { return signals_.is_cancelled.load(); };
@@ -239,7 +250,7 @@ void FlushScheduler::end_flush(int64_t now_ms) {
   const Result<>& result = ended->result();
   merge_task_.stop();
   set_urgent(false);
-  planner_.note_end(*ended);
+  note_end(*ended);
   // A failed merge has left the file as it was, so a flush in place can follow.
   if (!result && (ended->merge || result.error().code == ErrorCode::kInvalid)) return;
   shard_.stats.last_flush_failed = !result.ok();
@@ -250,7 +261,6 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     shard_.journal->drop_spares();
   } else {
     shard_.stats.flushed_rows += ended->rows_written();
-    if (shard_.member) shard_.member->dirty_reserve().note_flush(ended->bytes);
     if (!ended->last) return;
     ++shard_.stats.flushes;
     shard_.stats.last_flush_ms = clean_ms_ = now_ms;
@@ -277,6 +287,20 @@ void FlushScheduler::checkpoint(std::function<void(Result<>)> done) {
   waiters_.push_back({shard_.journal->end(), std::move(done)});
 }
 
+Result<> FlushScheduler::run_now(lmdb_store::FlushJob& job) {
+  (void)job.run();
+  while (shard_.keyspace->flusher().finish()) {
+  }
+  note_end(job);
+  return job.result();
+}
+
+void FlushScheduler::note_end(const lmdb_store::FlushJob& job) {
+  planner_.note_end(job);
+  in_round_ = job.result() && !job.last;
+  if (!in_round_) shard_.keyspace->credit().end_round();
+}
+
 Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_clean, int64_t deadline_ms) {
   if (!even_if_clean && !shard_.keyspace->flusher().needs_flush()) return {};
   const auto flush = [&](const std::optional<lmdb_store::FlushJob::Merge>& merge) -> Result<> {
@@ -284,11 +308,7 @@ Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_c
     const auto job = begin_flush(position, lmdb_store::Flusher::kWhole);
     job->merge = merge;
     job->pace.is_cancelled = [deadline_ms] { return monotonic_ms() >= deadline_ms; };
-    (void)job->run();
-    while (shard_.keyspace->flusher().finish()) {
-    }
-    planner_.note_end(*job);
-    return job->result();
+    return run_now(*job);
   };
   shard_.keyspace->applier().finish_all();
   const FlushPlanner::Plan plan = planner_.plan(true);
@@ -311,9 +331,7 @@ bool FlushScheduler::store_group(const StoredGroup& stored) {
   if (!shard_.keyspace->flusher().needs_flush()) return true;
   // Not by flush_now(), which would store the state as the group has it now.
   const auto whole = take_rows(flushable_position(), lmdb_store::Flusher::kWhole);
-  const Result<> flushed = whole->run();
-  while (shard_.keyspace->flusher().finish()) {
-  }
+  const Result<> flushed = run_now(*whole);
   if (!flushed) stop_unless_temporary(flushed.error());
   return flushed.ok();
 }

@@ -12,7 +12,6 @@
 #include "server/backup/change_feed.h"
 #include "server/shard/background_task.h"
 #include "server/shard/flush_planner.h"
-#include "server/shard/merge_credit.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan {
@@ -37,11 +36,6 @@ class FlushScheduler {
   void flush_soon() { flush_soon_ = true; }
   // While paused, no flush starts, and a merge is abandoned.
   void set_paused(bool paused) { paused_ = paused; }
-  // The unflushed rows are too many for the disk's space or speed.
-  bool holds_writes() const {
-    if (shard_.stats.last_flush_failed || paused_ || is_merging()) return false;
-    return lacks_space_for(shard_.keyspace->unflushed_bytes()) || planner_.has_too_many_rows();
-  }
   FlushPlanner& planner() { return planner_; }
   bool is_merging() const { return job_ && job_->merge; }
   bool idle() const { return job_ == nullptr; }
@@ -76,6 +70,9 @@ class FlushScheduler {
   bool lacks_space_for(uint64_t row_bytes) const { return row_bytes / 2 > shard_.journal->budget().dirty_bytes; }
   bool has_old_changes(int64_t now_ms) const;
   double journal_lag() const;
+  bool update_credit();
+  Result<> run_now(lmdb_store::FlushJob& job);
+  void note_end(const lmdb_store::FlushJob& job);
   void steer_job();
   void steer_merge(bool is_awaited);
   void set_urgent(bool urgent);
@@ -98,7 +95,6 @@ class FlushScheduler {
   lmdb_store::Completions& completions_;
   const Limits limits_;
   FlushPlanner planner_;
-  MergeCredit credit_;
   JobSignals signals_;
   std::shared_ptr<lmdb_store::FlushJob> job_;  // until its rows are marked clean
   lmdb_store::Position job_position_ = 0;      // of the journal: its rows contain no entries from there on
@@ -106,6 +102,7 @@ class FlushScheduler {
   bool submitted_ = false;                     // after that sync
   bool flush_soon_ = false;
   bool paused_ = false;
+  bool in_round_ = false;
   bool urgent_ = false;
   int64_t clean_ms_ = INT64_MAX;  // when nothing was left to flush, or a round ended
   int64_t last_write_ms_ = 0;

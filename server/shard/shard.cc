@@ -256,7 +256,6 @@ bool Shard::turn(int64_t now_ms) {
   shard.count_replicas();
   shard.participant.turn(now_ms);
   shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
-  const bool applied_bulk = shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms);
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= join_deferred_elements(parts_);
   more |= shard.keyspace->expiry().prepare(shard.clock.time(now_ms));
@@ -264,7 +263,10 @@ bool Shard::turn(int64_t now_ms) {
   more |= shard.keyspace->memory().evict(kEvictionSlice);
   more |= shard.keyspace->expiry().free_discarded(kEvictionSlice);
   shard.maintenance.turn(now_ms, protocol_version());
-  return shard.flushes.turn(shard.clock.time(now_ms)) || more || applied_bulk;
+  more |= shard.flushes.turn(shard.clock.time(now_ms));
+  awaits_removals_ = shard.evictor.holds_writes() || shard.expiry.holds_writes();
+  // A bulk write holds a lock, so it gets new credit before the parked writes do.
+  return (shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms)) || more;
 }
 
 BulkApplier& Shard::bulk_applier() { return impl_->bulk_applier; }
@@ -275,14 +277,6 @@ bool Shard::must_be_polled() const {
   const Impl& shard = *impl_;
   return !shard.flushes.idle() || shard.maintenance.is_awaited() || shard.evictor.is_enabled() ||
          (shard.member && (shard.member->has_new_sync() || shard.member->group().has_ready(0)));
-}
-
-bool Shard::overloaded() const {
-  const auto& member = impl_->member;
-  const auto has_reserve = [&member] { return member && !member->serves() && member->dirty_reserve().has_room(); };
-  return impl_->journal->starved() || (member && member->overloaded()) || impl_->evictor.holds_writes() ||
-         impl_->expiry.holds_writes() || impl_->flushes.holds_writes() ||
-         (impl_->keyspace->is_dirty_memory_full() && !has_reserve());
 }
 
 // In a cluster a STRONG read still removes the expired key, or a leader with a slower clock could show it again.

@@ -118,8 +118,10 @@ class Shard {
   // --- commands
   // Whether commands of that level can be evaluated here now.
   bool serves(Level level) const;
-  // Writes would have to wait for memory or for the journal's next segment, and should be parked.
-  bool overloaded() const;
+  // Clients' writes must wait: for credit, for eviction or expiry, or for the journal's next segment.
+  bool overloaded() const {
+    return awaits_removals_ || !state_.keyspace->credit().allows(lmdb_store::Flow::kClients) || journal().starved();
+  }
   // It waits for something that does not wake it, or has proposed something that is not sent yet.
   bool must_be_polled() const;
   // Precondition: it has started.
@@ -239,6 +241,7 @@ class Shard {
   RecordCommitter& records_;
   ChangeNotices& notices_;
   const bool clustered_;
+  bool awaits_removals_ = false;
 };
 
 }  // namespace capstan

@@ -71,20 +71,6 @@ BOOST_FIXTURE_TEST_CASE(a_write_every_second_is_flushed_once_a_minute, Started) 
   BOOST_TEST(shard.state.stats.flushes == 2U);
 }
 
-BOOST_AUTO_TEST_CASE(a_merge_grants_its_credit_evenly_also_after_a_large_write) {
-  MergeCredit credit(1000);
-  credit.update(0, 0.5, kNow);
-  BOOST_TEST(credit.granted_bytes() == 575U);
-  credit.update(840, 0.5, kNow + 999);
-  BOOST_TEST(credit.granted_bytes() == 575U);
-  credit.update(840, 0.5, kNow + 1000);
-  BOOST_TEST(credit.granted_bytes() == 850U);
-  credit.update(850, 0.75, kNow + 2000);
-  BOOST_TEST(credit.granted_bytes() == 875U);
-  credit.update(2000, 0.75, kNow + 5000);
-  BOOST_TEST((credit.granted_bytes() == 875U && credit.is_exhausted(kNow + 5000)));
-}
-
 BOOST_FIXTURE_TEST_CASE(a_flush_on_a_full_disk_is_retried_after_a_pause, Started) {
   shard.run({"set", "a", "1"});
   shard.write_journal();

@@ -29,11 +29,12 @@ struct ShardStats {
   uint64_t follower_reads = 0;     // of them, STRONG reads while this replica did not lead
   uint64_t records = 0;
   uint64_t bulk_writes = 0;  // being staged or applied now
-  uint64_t request_ids = 0;  // only a report fills in these five
+  uint64_t request_ids = 0;  // only a report fills in these six
   uint64_t request_id_bytes = 0;
   uint64_t row_reads = 0;
   uint64_t preloading = 0;  // 0 or 1
   uint64_t filtered = 0;    // 0 or 1
+  uint64_t filter_bytes = 0;
   uint64_t flushes = 0;
   uint64_t merges = 0;  // flushes into a new file
   uint64_t flushed_rows = 0;

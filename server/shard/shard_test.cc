@@ -180,6 +180,7 @@ BOOST_AUTO_TEST_CASE(a_stop_leaves_to_the_journal_what_it_cannot_flush_in_time) 
 BOOST_AUTO_TEST_CASE(the_disk_speed_bounds_the_unflushed_rows_of_a_file_that_exceeds_the_memory) {
   for (const uint64_t cached_bytes : {0, 1 << 30}) {
     World world(1, {.keyspace = {.inline_read_bytes = cached_bytes}, .shards_on_disk = 100'000, .boot = "boot"});
+    world.turn();
     for (int key = 0; key < 1000; ++key) world.call(0, {"SET", std::to_string(key), "v"});
     BOOST_TEST(world.shards[0]->overloaded() == (cached_bytes == 0));
     world.turn();

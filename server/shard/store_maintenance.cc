@@ -18,7 +18,7 @@ std::atomic<unsigned> rewrites_in_process{0};
 
 constexpr uint64_t kWorthReclaimingBytes = 1 << 20;
 constexpr int64_t kBetweenTidiesMs = 60'000;  // a queue fills and drains again and again
-constexpr int64_t kOrderCheckMs = 120'000;
+constexpr int64_t kSampleIntervalMs = 120'000;
 
 }  // namespace
 
@@ -34,13 +34,13 @@ StoreMaintenance::StoreMaintenance(ShardState& shard, FlushScheduler& flushes,
       decisions_(shard),
       opened_ms_(monotonic_ms()),
       preload_task_(completions, preloads_in_process),
-      order_task_(completions, order_checks_in_process),
+      sample_task_(completions, order_checks_in_process),
       scrub_task_(completions, scrubs_in_process),
       rewrite_task_(completions, rewrites_in_process) {
   if (environment_ == nullptr) return;
   update_stats();
   measure_file();
-  next_order_check_ms_ = opened_ms_ + kOrderCheckMs;
+  next_sample_ms_ = opened_ms_ + kSampleIntervalMs;
   start_preload();
 }
 
@@ -61,7 +61,7 @@ StoreMaintenance::~StoreMaintenance() = default;
 
 void StoreMaintenance::stop() {
   preload_task_.stop();
-  order_task_.stop();
+  sample_task_.stop();
   scrub_task_.stop();
   rewrite_task_.stop();
   salvage_.reset();
@@ -160,7 +160,7 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   advance_scrub(now_ms);
   reclaim_after_clear(now_ms);
   flush_after_deletions(now_ms);
-  check_order(now_ms);
+  check_pages(now_ms);
   environment_->damaged() ? start_salvage(now_ms) : start_compaction(now_ms, supports(version, Capability::kChecksums));
   awaited_ = !scrubs_.running.empty() || !scrubs_.waiting.empty() || is_compacting();
 }
@@ -285,26 +285,37 @@ void StoreMaintenance::flush_after_deletions(int64_t now_ms) {
 }
 
 // Order matters only to walks of a file that exceeds the memory. A tenth of its pages were moved by as many requests as
-// a compaction takes.
-void StoreMaintenance::check_order(int64_t now_ms) {
-  order_task_.take_result();
-  if (now_ms < next_order_check_ms_ || order_task_.active() || shard_.keyspace->rows().file_fits_memory()) return;
-  const auto check = [this, sequential_cost = stored_bytes_ / lmdb_store::kBytesPerRequest](const auto&) {
-    constexpr uint64_t kNegligiblePages = 1024;
-    const Result<uint64_t> misplaced = environment_->estimate_misplaced_pages();
-    is_out_of_order_ = misplaced && *misplaced > std::max(sequential_cost, kNegligiblePages);
-    return Result<>();
+// a compaction takes. Keys that arrive in order, as in a restore, leave half-filled pages behind.
+void StoreMaintenance::check_pages(int64_t now_ms) {
+  constexpr uint64_t kNegligiblePages = 1024;
+  if (const std::optional<Result<>> result = sample_task_.take_result(); result && !*result) {
+    log_warning("cannot sample " + environment_->data_path() + ": " + result->error().message);
+  } else if (result && sampled_version_) {
+    const uint64_t sequential_cost = std::max(stored_bytes_ / lmdb_store::kBytesPerRequest, kNegligiblePages);
+    is_untidy_ = (sample_.misplaced_pages > sequential_cost && !shard_.keyspace->rows().file_fits_memory()) ||
+                 WasteGauge::is_worth_compacting(stored_bytes_ + shard_.stats.reusable_bytes,
+                                                 stored_bytes_ - std::min(stored_bytes_, sample_.spare_bytes));
+  }
+  const uint64_t version = shard_.keyspace->flusher().store_version();
+  if (now_ms < next_sample_ms_ || sample_task_.active() || sampled_version_ == version) return;
+  const auto sample = [this](const auto&) -> Result<> {
+    const Result<lmdb_store::PageSample> taken = environment_->sample_pages();
+    if (!taken) return taken.error();
+    sample_ = *taken;
+    return {};
   };
-  if (order_task_.start(false, check)) next_order_check_ms_ = now_ms + kOrderCheckMs;
+  if (!sample_task_.start(false, sample)) return;
+  sampled_version_ = version;
+  next_sample_ms_ = now_ms + kSampleIntervalMs;
 }
 
-// Compactions for the sake of order write at most 1 MB a second on average.
+// Compactions for the sake of order or fill write at most 1 MB a second on average.
 void StoreMaintenance::note_new_file(int64_t now_ms) {
   constexpr uint64_t kBytesPerMs = 1000;
-  order_task_.stop();
-  is_out_of_order_ = false;
-  next_order_check_ms_ =
-      now_ms + std::max(kOrderCheckMs, static_cast<int64_t>(environment_->size_bytes() / kBytesPerMs));
+  sampled_version_.reset();  // a running sample may be of the old file
+  is_untidy_ = false;
+  next_sample_ms_ =
+      now_ms + std::max(kSampleIntervalMs, static_cast<int64_t>(environment_->size_bytes() / kBytesPerMs));
   waste_ = {};
   measured_version_.reset();
 }
@@ -315,8 +326,8 @@ bool StoreMaintenance::should_tidy(int64_t now_ms) const {
   if (now_ms < next_tidy_ms_ || is_compacting() || awaits_turn_ || shard_.in_transfer ||
       shard_.keyspace->meta().rebuilding())
     return false;
-  return is_out_of_order_ || (flushes_.idle() && flusher.progress() == 0 &&
-                              WasteGauge::is_worth_compacting(environment_->size_bytes(), waste_.live_bytes()));
+  return is_untidy_ || (flushes_.idle() && flusher.progress() == 0 &&
+                        WasteGauge::is_worth_compacting(environment_->size_bytes(), waste_.live_bytes()));
 }
 
 void StoreMaintenance::start_salvage(int64_t now_ms) {
@@ -340,7 +351,8 @@ void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
   // Unless writes are refused already, tidying must not cause that.
   const lmdb_store::DiskBudget& budget = shard_.journal->budget();
   if (!requested && !migrates && !mostly_free_ && !budget.in_reserve &&
-      lmdb_store::free_disk_bytes(environment_->data_path()) < waste_.live_bytes() / 4 * 5 + budget.reserve_bytes) {
+      lmdb_store::free_disk_bytes(environment_->data_path()) <
+          lmdb_store::LmdbRewrite::space_for(waste_.live_bytes()) + budget.reserve_bytes) {
     next_tidy_ms_ = now_ms + kBetweenTidiesMs;
     return;
   }

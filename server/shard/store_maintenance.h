@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "lmdb-store/backend/page_loader.h"
 #include "server/shard/background_task.h"
 #include "server/shard/flush_scheduler.h"
 #include "server/shard/loss_decisions.h"
@@ -74,7 +75,7 @@ class StoreMaintenance {
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
   void reclaim_after_clear(int64_t now_ms);
   void flush_after_deletions(int64_t now_ms);
-  void check_order(int64_t now_ms);
+  void check_pages(int64_t now_ms);
   bool should_tidy(int64_t now_ms) const;
   void note_new_file(int64_t now_ms);
   void start_salvage(int64_t now_ms);
@@ -105,10 +106,12 @@ class StoreMaintenance {
   std::optional<int64_t> reclaim_at_ms_;
   bool mostly_free_ = false;  // the file, after a clear
   WasteGauge waste_;
-  std::atomic<bool> is_out_of_order_{false};
+  bool is_untidy_ = false;
+  lmdb_store::PageSample sample_;  // written by sample_task_
+  std::optional<uint64_t> sampled_version_;
   uint64_t merges_seen_ = 0;
   int64_t next_deletion_check_ms_ = 0;
-  int64_t next_order_check_ms_ = 0;
+  int64_t next_sample_ms_ = 0;
   int64_t next_tidy_ms_ = 0;
   int64_t next_salvage_ms_ = 0;
   int64_t next_compaction_ms_ = 0;
@@ -119,7 +122,7 @@ class StoreMaintenance {
 
   const int64_t opened_ms_;
   BackgroundTask preload_task_;
-  BackgroundTask order_task_;
+  BackgroundTask sample_task_;
   BackgroundTask scrub_task_;
   BackgroundTask rewrite_task_;
 };

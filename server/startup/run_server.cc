@@ -21,11 +21,11 @@
 #include "server/admin/health/node_monitor.h"
 #include "server/config/config.h"
 #include "server/config/configured_users.h"
+#include "server/config/memory_plan.h"
 #include "server/config/tls_contexts.h"
 #include "server/node/import_hint.h"
 #include "server/node/node.h"
 #include "server/node/order_hint.h"
-#include "server/node/worker/shard_options.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
 #include "server/process/memory_use.h"
@@ -106,13 +106,10 @@ Result<> check_listeners(const Settings& settings) {
   return listens ? Result<>() : Error{ErrorCode::kInvalid, "port is 0, and no other port or unixsocket is set"};
 }
 
-// With tiny keys, the eviction index takes up to half of maxmemory, and unflushed rows need about dirty-memory beyond
-// the cache. A cluster has Raft logs and writers' logs.
+// With tiny keys, the eviction index takes up to half of maxmemory.
 std::optional<std::string> memory_warning(const Settings& settings) {
-  constexpr uint64_t kBufferBytes = 32 << 20;
   const uint64_t index = settings.eviction.evicts() ? settings.eviction.max_bytes / 2 : 0;
-  const uint64_t rest =
-      kBufferBytes + settings.dirty_memory + (settings.cluster ? 2 * retained_log_bytes(settings) : 0);
+  const uint64_t rest = plan_memory(settings).total() - settings.cache_memory;
   const uint64_t needed = settings.cache_memory + index + rest;
   if (needed <= settings.machine_memory) return std::nullopt;
   return absl::StrCat("with small keys this node may need ", needed >> 20, " MiB of memory, but has ",

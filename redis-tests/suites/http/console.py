@@ -192,6 +192,7 @@ def test_lists_connections_and_follows_the_level_of_a_login(context):
         console.check_layout("connections")
         for _ in range(100):
             stack.enter_context(cluster["n3"].connect()).call("PING")
+        console.wait_for("#memory td", "|logs|")
         console.click("Refresh", "#connections")
         console.wait_for("#connections p", "these 100 were used last")
         assert len(console.texts("#connections tbody tr")) == 100

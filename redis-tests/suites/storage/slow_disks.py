@@ -17,7 +17,7 @@ HEAVY = [
     "replicated_writes_leave_dirty_memory_to_a_followers_clients",
     "pipelines_of_two_nodes_on_the_same_keys_stay_in_runs",
     "the_first_slow_sync_causes_no_election",
-    "a_leader_whose_worker_hangs_in_a_sync_is_replaced",
+    "a_leader_whose_sync_hangs_is_replaced",
     "an_election_waits_for_a_slow_vote",
     "a_shutdown_of_a_leader_is_only_a_pause",
 ]
@@ -25,17 +25,16 @@ HEAVY = [
 SMALL_SEGMENTS = False
 PATIENCE_MS = 20000
 CLIENTS = 12
-# The first slow sync blocks its worker, which must not count as a failure of the node.
 PATIENT = {"stall-timeout": PATIENCE_MS, "strong-timeout": PATIENCE_MS}
 
 
 class SlowCluster:
     """Three nodes with their preferred leaders. `leader` leads shard 0."""
 
-    def __init__(self, context, directives=(), prepare=lambda nodes: None):
+    def __init__(self, context, directives=(), prepare=lambda nodes: None, fault="FSYNC_IS_SLOW_WHILE"):
         cluster = context.cluster(3, {**PATIENT, **dict(directives)}, start=False, network="loopback")
         prepare(cluster.nodes)
-        self._triggers = {node: give_fault(context, node, "FSYNC_IS_SLOW_WHILE") for node in cluster.nodes}
+        self._triggers = {node: give_fault(context, node, fault) for node in cluster.nodes}
         self.leader = cluster.start().settle()
         self.followers = cluster.others(self.leader)
 
@@ -53,7 +52,7 @@ class SlowCluster:
 
 @contextlib.contextmanager
 def cluster_in_memory(context, shards):
-    """Its syncs are so quick that workers make them themselves. It has the default stall-timeout."""
+    """It has very quick syncs, and the default stall-timeout."""
     with contextlib.ExitStack() as stack:
         yield SlowCluster(context, {"io-threads": 1, "stall-timeout": 3000, "shards": shards},
                           lambda nodes: stack.enter_context(small_disks(*nodes, megabytes=256)))
@@ -93,7 +92,7 @@ def test_the_first_slow_sync_causes_no_election(context):
         assert shard_field(cluster.leader, b"term") == term and shard_field(cluster.leader, b"leader")
 
 
-def test_a_leader_whose_worker_hangs_in_a_sync_is_replaced(context):
+def test_a_leader_whose_sync_hangs_is_replaced(context):
     with cluster_in_memory(context, 3) as cluster:
         gateway = cluster.followers[0]
         cluster.slow_down(600_000, cluster.leader)
@@ -110,7 +109,7 @@ def test_a_quorum_write_blocks_no_worker(context):
     cluster.slow_down(100)
     with cluster.leader.connect(timeout=DEADLINE_S) as writer:
         writer.call("SET", "key", "old")
-        assert writer.call("WAITAOF", 1, 2, 0).plain() == [1, 2]  # now no worker syncs its journal itself
+        assert writer.call("WAITAOF", 1, 2, 0).plain() == [1, 2]
         cluster.slow_down(600_000)
         writer.send("CONSISTENCY", "EVENTUAL", "W", "ALL", "SET", "key", "new")
         for node in (*cluster.followers, cluster.leader):
@@ -203,11 +202,12 @@ def test_replicated_writes_leave_dirty_memory_to_a_followers_clients(context):
         touch(triggers[follower])
         for number in range(80):
             cluster.insist(leader, "SET", f"strong:{turn}:{number}", value)
-        wait_for(lambda: follower.call(*local("EXISTS", f"strong:{turn}:79")).value == 1, "the follower applies them")
+        wait_for(lambda: shard_field(follower, b"commit") >= shard_field(leader, b"commit"), "the follower has them")
         for taken in range(30):
-            reply = follower.call(*local("SET", f"weak:{turn}:{taken}", value))
+            reply = follower.call(*local("SET", f"weak:{turn}:{taken}", value[:50_000]))
             if reply.is_error:
                 break
-        assert reply.value.startswith(b"OVERLOADED") and 12 <= taken <= 18, (taken, show(reply))
+        assert reply.value.startswith(b"OVERLOADED") and 3 <= taken <= 15, (taken, show(reply))
         os.remove(triggers[follower])
+        wait_for(lambda: follower.call(*local("EXISTS", f"strong:{turn}:79")).value == 1, "the follower applies them")
         assert follower.call("SAVE").value == b"OK"

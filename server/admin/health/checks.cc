@@ -368,7 +368,11 @@ void find_full_disk(const Facts& facts, Findings& findings) {
 
 void find_slow_disk(const Facts& facts, Findings& findings) {
   if (facts.slowest_sync_ms > facts.settings->health.max_sync_ms)
-    report_own(facts, findings, StrCat("has waited ", facts.slowest_sync_ms, " ms for a sync of its disk"));
+    return report_own(facts, findings, StrCat("has waited ", facts.slowest_sync_ms, " ms for a sync of its disk"));
+  for (const ReplicaFacts& replica : facts.replicas) {
+    if (replica.lacks_credit)
+      report_own(facts, findings, "flushes {shards} more slowly than writes arrive", replica.shard);
+  }
 }
 
 void find_low_disk(const Facts& facts, Findings& findings) {
@@ -517,7 +521,8 @@ constexpr Check kChecks[] = {
     {"export-lagging", kWarning, find_export_lag,
      "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --stop."},
     {"disk-low", kWarning, find_low_disk, kDiskRemedy},
-    {"disk-slow", kWarning, find_slow_disk, "Check the device and its other users, or replace the node."},
+    {"disk-slow", kWarning, find_slow_disk,
+     "Check the device and its other users, give it more IOPS, or replace the node."},
     {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
     {"connections-near-limit", kWarning, find_many_connections, "Raise maxclients, or close idle connections."},
     {"many-scripts", kWarning, find_many_scripts,

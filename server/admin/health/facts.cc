@@ -40,7 +40,8 @@ WorkerFacts worker_facts(Worker& worker) {
     facts.lacks_files |= is_deleted(worker, "shards/" + std::to_string(shard->id()) + "/data.mdb");
     facts.replicas.push_back({shard->id(), leads, shard->stats(), shard->feed_stats(), shard->feed_control(),
                               backup::applied_imports(shard->keyspace(), wall_ms()), shard->is_out_of_memory(),
-                              shard->lacks_min_replicas(), shard->keyspace().slots().keys(kScriptDatabase)});
+                              shard->lacks_min_replicas(), shard->keyspace().slots().keys(kScriptDatabase),
+                              shard->keyspace().credit().is_bottleneck()});
   }
   return facts;
 }

@@ -25,6 +25,7 @@ struct ReplicaFacts {
   bool is_out_of_memory = false;
   bool lacks_min_replicas = false;
   uint64_t scripts = 0;
+  bool lacks_credit = false;  // see WriteCredit::is_bottleneck()
 };
 
 struct WorkerFacts {

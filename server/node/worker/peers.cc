@@ -39,11 +39,11 @@ void wait_for_computing_peer(Node& node, cluster::Computations& computations, co
   });
 }
 
-// The limits end the leadership of a worker that loops for ever, or whose disk hangs.
+// The limit ends the leadership of a worker that loops for ever.
 cluster::LoopMonitor make_loop_monitor(const Settings& settings) {
   constexpr int64_t kStallTimeoutsPerComputation = 20;
   return {settings.io_threads, std::max(settings.stall_timeout_ms / 4, 2 * Worker::kTickMs),
-          kStallTimeoutsPerComputation * settings.stall_timeout_ms, settings.stall_timeout_ms};
+          kStallTimeoutsPerComputation * settings.stall_timeout_ms};
 }
 
 cluster::LinksOptions reporting_computations(cluster::LinksOptions options, cluster::LoopMonitor& loops,
@@ -253,6 +253,9 @@ void Peers::flush(Worker& worker) {
 }
 
 void Peers::look_at_backlogs() {
+  uint64_t bytes = 0;
+  for (const std::string& name : states_.names()) bytes += links_->backlog(name);
+  backlog_bytes_ = bytes;
   for (unsigned node = 0; node < states_.names().size(); ++node) {
     const bool crowded = links_->crowded(states_.names()[node]);
     if (states_.crowded(node) == crowded) continue;

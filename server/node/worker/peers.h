@@ -47,8 +47,6 @@ class Peers {
   void follow_map(Worker& worker);
   // Once per turn of each worker, before its Raft groups are ticked.
   void note_iteration(Worker& worker);
-  // Around a sync that may block that worker. The other nodes then wait longer for this one.
-  void set_syncing(unsigned worker, bool syncing) { loops_.set_syncing(worker, syncing); }
   // Sends what the worker has for other nodes. It is lost if the node is not connected.
   void flush(Worker& worker);
   const PeerCompatibility& compatibility() const { return compatibility_; }
@@ -69,6 +67,8 @@ class Peers {
   GossipService& gossip() { return gossip_; }
   // A few times per second.
   void look_at_backlogs();
+  // Of all links, as of that call. Any thread.
+  uint64_t backlog_bytes() const { return backlog_bytes_; }
   void refresh_compatibility();
   cluster::Founding::State state() const { return founding_.state(); }
   // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
@@ -113,6 +113,7 @@ class Peers {
   std::vector<consensus::PeerId> lives_;         // as the workers were told
   std::vector<std::vector<uint64_t>> reported_;  // by worker and node: the synced position that was sent last
   unsigned admitted_workers_ = 0;
+  std::atomic<uint64_t> backlog_bytes_{0};
   cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
   cluster::Computations computations_{loops_.long_ms()};
   const std::unique_ptr<cluster::PeerLinks> links_;

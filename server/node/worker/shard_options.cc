@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/config/memory_plan.h"
 #include "server/replication/raft/replica.h"
 
 namespace capstan {
@@ -24,11 +25,12 @@ uint64_t held_shards(const Settings& settings, uint32_t shards) {
 // A setting of 0 leaves the keyspace's own default.
 void set_memory_options(lmdb_store::Keyspace::Options& options, const Settings& settings, uint64_t held) {
   constexpr uint64_t kPageBytes = 4096;
-  constexpr uint64_t kMaxBatchBytes = 128 << 20;
   constexpr uint64_t kMinBatchPages = 256;
   if (settings.cache_memory != 0) {
     options.cache_bytes = settings.cache_memory / held;
-    options.batch_pages = std::max(std::min(kMaxBatchBytes, settings.cache_memory / 8) / kPageBytes, kMinBatchPages);
+    // The shards together keep the pages of one and a half transactions.
+    const uint64_t batch_bytes = std::min(plan_memory(settings).flushes / 3 * 2, settings.cache_memory / 8);
+    options.batch_pages = std::max(batch_bytes / kPageBytes, kMinBatchPages);
   }
   if (settings.dirty_memory != 0) options.dirty_bytes = settings.dirty_memory / held;
   if (settings.machine_memory != 0) options.inline_read_bytes = settings.machine_memory / 2 / held;
@@ -47,7 +49,10 @@ std::optional<Shard::GroupOptions> group_options(const Settings& settings, const
   options.consensus.stall_timeout = settings.stall_timeout_ms * consensus::kMillisecond;
   options.consensus.batch_delay = kBatchDelay;
   options.consensus.lease = settings.lease_reads ? settings.lease_ms * consensus::kMillisecond : 0;
-  options.log_bytes = std::max(retained_log_bytes(settings) / shards, kMinLogBytes);
+  const MemoryPlan plan = plan_memory(settings);
+  uint64_t& in_flight = options.consensus.max_bytes_in_flight;
+  in_flight = std::clamp(plan.links / 2 / shards, kMinLogBytes / 4, in_flight);
+  options.log_bytes = std::max(plan.logs / MemoryPlan::kLogParts / shards, kMinLogBytes);
   if (!table.contains(id)) options.log_bytes = std::min(options.log_bytes, kSpareLogBytes);
   options.pinned_bytes = std::max(settings.journal_limit / 2, 2 * shards * JournalRepeats::kMostBytes);
   options.backlog_limit = settings.backlog_limit / shards;
@@ -66,11 +71,6 @@ lmdb_store::Keyspace::Options memory_options(const Settings& settings, const Slo
 }
 
 }  // namespace
-
-uint64_t retained_log_bytes(const Settings& settings) {
-  constexpr uint64_t kMaxBytes = uint64_t{64} << 20;
-  return settings.machine_memory == 0 ? kMaxBytes : std::min(kMaxBytes, settings.machine_memory / 16);
-}
 
 Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id) {
   Shard::Options options;

@@ -10,7 +10,4 @@ namespace capstan {
 // A spare shard gets little memory, because no client reads its keys.
 Shard::Options shard_options(const Settings& settings, const SlotTable& table, ShardId id);
 
-// The Raft log that all shards together keep in memory for replicas that lag.
-uint64_t retained_log_bytes(const Settings& settings);
-
 }  // namespace capstan

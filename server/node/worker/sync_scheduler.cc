@@ -16,17 +16,14 @@ void SyncScheduler::sync_soon() {
   requested_ = journal_.written();
 }
 
-// A leader does not block for its own entries, because its followers may commit them sooner.
-Result<> SyncScheduler::serve(const SyncDemand& demand, Position before, bool may_block, consensus::Time now) {
+void SyncScheduler::serve(const SyncDemand& demand, consensus::Time now) {
   if (lacks(demand.following)) {
     follows_until_ = now + kFollowerMemory;
-    if (may_block) return sync_now_or_soon(before);
   } else if (!lacks(delayed_)) {
     delayed_ = demand.leading;
     delayed_until_ = now < follows_until_ && journal_.syncs_quickly() ? now + kLeaderDelay : now;
   }
   if (deadline(demand) <= now) sync_soon();
-  return {};
 }
 
 consensus::Time SyncScheduler::deadline(const SyncDemand& demand) const {

@@ -22,8 +22,8 @@ class SyncScheduler {
   Result<> sync_now_or_soon(Position before);
   // On the journal's thread.
   void sync_soon();
-  // For the Raft groups, after the journal was written.
-  Result<> serve(const SyncDemand& demand, Position before, bool may_block, consensus::Time now);
+  // For the Raft groups, after the journal was written. It never blocks, so the node keeps answering if its disk hangs.
+  void serve(const SyncDemand& demand, consensus::Time now);
   // When serve() has something to do. 0: at once; INT64_MAX: never.
   consensus::Time deadline(const SyncDemand& demand) const;
 

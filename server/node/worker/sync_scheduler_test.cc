@@ -18,10 +18,9 @@ struct ScheduledJournal {
   }
   // One loop iteration, which writes an entry. Returns whether it was synced.
   bool write(lmdb_store::Position& needed, consensus::Time now) {
-    const lmdb_store::Position before = node.journal().written();
     BOOST_REQUIRE(node.put("entry").ok());
     needed = node.journal().write().value();
-    BOOST_REQUIRE(syncs->serve(demand, before, false, now).ok());
+    syncs->serve(demand, now);
     return node.journal().synced() >= needed;
   }
 

@@ -176,17 +176,13 @@ bool Worker::make_durable() {
   // In a cluster each reply has its own condition (PendingReplies).
   const bool is_clustered = node_.peers() != nullptr;
   const bool holds_replies = !is_clustered && settings().append_fsync == Fsync::kAlways;
-  Result<> synced;
-  if (is_clustered) node_.peers()->set_syncing(index(), true);
-  if (holds_replies || (is_clustered && executor().replies_await_sync())) {
-    synced = syncs_->sync_now_or_soon(before);
-  } else if (is_clustered) {
-    synced = syncs_->serve(executor().shards().sync_demand(), before, !executor().replies_await_peers(), boot_ns());
+  if (holds_replies) {
+    if (const Result<> synced = syncs_->sync_now_or_soon(before); !synced) fail_stop(synced.error());
   } else if (executor().replies_await_sync()) {
     syncs_->sync_soon();
+  } else if (is_clustered) {
+    syncs_->serve(executor().shards().sync_demand(), boot_ns());
   }
-  if (is_clustered) node_.peers()->set_syncing(index(), false);
-  if (!synced) fail_stop(synced.error());
   return !holds_replies || journal_->synced() >= *written;
 }
 

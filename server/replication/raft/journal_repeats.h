@@ -33,7 +33,7 @@ class JournalRepeats {
     refused_at_ = 0;
     // Hardly ever waiting for the disk: of few bytes another turn will do.
     if (cost <= kMostBytes) return journal_.room() >= needed;
-    if (cost <= kept / kLeastGain && journal_.reserve(needed).ok()) return true;
+    if (cost <= kept / kLeastGain && journal_.try_reserve(needed)) return true;
     refused_at_ = kept + kept / kLeastGain;
     return false;
   }

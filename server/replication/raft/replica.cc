@@ -54,9 +54,11 @@ bool Replica::reserve(size_t record_bytes, uint64_t spare, bool waits) {
   const uint64_t cost = journal.entry_cost(record_bytes + kEntryOverhead);
   // Only what is certain counts: a Ready that was taken has to be written, whether the disk has space then or not.
   const uint64_t needed = journal.promised() + cost + spare;
-  // As much as a large one needs may never be prepared ahead.
-  waits |= cost > journal.segment_room();
-  if (journal.room() < needed && !(waits && journal.reserve(needed))) return false;
+  // A large entry may need more segments than are prepared ahead.
+  const auto grow = [&] {
+    return waits ? journal.reserve(needed).ok() : cost > journal.segment_room() && journal.try_reserve(needed);
+  };
+  if (journal.room() < needed && !grow()) return false;
   promised_ += cost;
   journal.promise(cost);
   return true;
@@ -66,16 +68,16 @@ bool Replica::holds_context_of(Index index, std::string_view record) {
   // Entries without an effect are of this size, and a new leader needs one.
   constexpr size_t kSmall = 64;
   const uint64_t spare = record.size() <= kSmall ? kSpareRoom / 2 : kSpareRoom;
-  if (!services_.holds_context_of(index, record)) return false;
-  if (!waits_for_space() && reserve(record.size(), spare, false)) return true;
+  if (!refuses_entries_ && !services_.holds_context_of(index, record)) return false;
+  if (!refuses_entries_ && !waits_for_space() && reserve(record.size(), spare, false)) return true;
   awaited_room_ = services_.journal.entry_cost(record.size() + kEntryOverhead) + spare;
   return false;
 }
 
 // Keeps the gate closed in acknowledgements, or the leader would send the refused entries after every heartbeat.
 void Replica::hold_back_leader(std::span<consensus::Message> messages) {
-  const Journal& journal = services_.journal;
-  if (!waits_for_space() && (!journal.full() || journal.room() >= awaited_room_)) {
+  Journal& journal = services_.journal;
+  if (!refuses_entries_ && !waits_for_space() && journal.try_reserve(awaited_room_)) {
     awaited_room_ = 0;
     return;
   }
@@ -148,7 +150,11 @@ void Replica::consider_leading(Time now) {
   const bool is_unfit =
       group_.leads() ? journal.budget().in_reserve : journal.disk_is_poor() || !ready_to_lead(group_.self());
   const bool defers = is_unfit && now - led_at_ < kHeadStart;
-  group_.set_disk_is_slow(journal.disk_is_poor() || journal.last_sync_ns() > disk_stall_);
+  const auto keeps_up = [this](consensus::PeerId peer) {
+    return peer != group_.self() && !warming_peers_.contains(peer) && !lost_peers_.contains(peer);
+  };
+  const bool holds_back_majority = is_bottleneck_ && group_.configuration().has_majority(keeps_up);
+  group_.set_disk_is_slow(journal.disk_is_poor() || journal.last_sync_ns() > disk_stall_ || holds_back_majority);
   group_.set_willing(!retired_ && !defers && (!journal.full() || journal.room() >= enough), now);
 }
 
@@ -168,6 +174,10 @@ void Replica::end_turn(Time now) {
   apply_up_to(ready.commit);
   while (!unapplied_.empty() && unapplied_.front().last <= applied_) unapplied_.pop_front();
   if (applied_ >= ready.commit || group_.rebuilding()) repeat_unapplied();
+}
+
+void Replica::limit_unapplied(uint64_t log_bytes, Time now) {
+  if (std::exchange(refuses_entries_, lag_.is_full(log_bytes)) && !refuses_entries_) group_.gate_opened(now);
 }
 
 // A replay goes in slices. Between them the node answers probes, and flushes save its progress.
@@ -206,7 +216,7 @@ bool Replica::journal_commit(Index commit) {
   if (commit <= journaled_commit_ || group_.rebuilding() || !services_.journals_commit()) return false;
   Journal& journal = services_.journal;
   const uint64_t needed = journal.promised() + kSpareRoom / 2;
-  const bool room = journal.room() >= needed || (!journal.full() && journal.reserve(needed));
+  const bool room = journal.room() >= needed || (!journal.full() && journal.try_reserve(needed));
   if (!room || !append_commit(commit, shard_, journal)) return false;
   journaled_commit_ = commit;
   return true;

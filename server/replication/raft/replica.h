@@ -86,6 +86,10 @@ class Replica final : private consensus::Host {
   std::optional<consensus::Index> propose(std::string_view record, consensus::Time now);
 
   void end_turn(consensus::Time now);
+  // After end_turn(). Closes the gate while ApplyLag::is_full().
+  void limit_unapplied(uint64_t log_bytes, consensus::Time now);
+  // Its flushes limit the writes. As the leader it then hands over, if a majority keeps up without it.
+  void set_bottleneck(bool is_bottleneck) { is_bottleneck_ = is_bottleneck; }
   void journal_advanced(consensus::Time now);
   // It does not want to lead any more (group.h, set_willing).
   void retire() { retired_ = true; }
@@ -161,6 +165,8 @@ class Replica final : private consensus::Host {
   std::set<consensus::PeerId> lost_peers_;  // until their next message
   bool majority_lacks_space_ = false;
   bool moving_in_ = false;
+  bool refuses_entries_ = false;
+  bool is_bottleneck_ = false;
   bool retired_ = false;
   consensus::Index applied_;
   consensus::Index journaled_commit_;
@@ -168,7 +174,7 @@ class Replica final : private consensus::Host {
   bool owes_log_base_;
   bool owes_hard_state_;              // to the journal, which must have it before any further entry
   consensus::Mark unsaved_mark_ = 0;  // of a hard state that is not in the vote file either
-  uint64_t awaited_room_ = 0;         // for an entry that was refused on a full disk
+  uint64_t awaited_room_ = 0;         // for an entry that was refused
   consensus::Time led_at_;            // when a leader was known, last
   consensus::Group group_;
   ApplyLag lag_{applied_, group_.rebuilding() ? 0 : group_.commit()};

@@ -154,7 +154,8 @@ bool RebuildDriver::awaits_flush() const {
   if (!rebuild_ || !rebuild_->begun() || finished_) return false;
   const lmdb_store::Keyspace& keyspace = services_.keyspace;
   if (rebuild_->state() == Rebuild::State::kDone) return keyspace.unflushed_bytes() > kLastFlushBytes;
-  return keyspace.flush_lags() || keyspace.memory().dirty_bytes() > services_.replica.disk_budget().dirty_bytes;
+  return !keyspace.credit().allows(lmdb_store::Flow::kBackground) ||
+         keyspace.memory().dirty_bytes() > services_.replica.disk_budget().dirty_bytes;
 }
 
 void RebuildDriver::drive(Time now) {

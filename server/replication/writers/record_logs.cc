@@ -137,7 +137,9 @@ RecordLogs::Progress RecordLogs::join_up_to(const Clock& target, uint64_t max_by
       const auto encoded = [&records = log](uint64_t number) { return records.at(number); };
       const uint64_t before = total;  // each log gets the full budget, so that a backlog starves no other log
       for (uint64_t next = applied[id] + 1, prefetched = next; next <= end && total - before < max_bytes; ++next) {
-        if (!fetcher.prepare(keyspace, {id, next, log.last(), encoded}, cold)) {
+        const bool lacks_credit =
+            cold == ColdRecords::kPostpone && !keyspace.credit().allows(lmdb_store::Flow::kReplication);
+        if (lacks_credit || !fetcher.prepare(keyspace, {id, next, log.last(), encoded}, cold)) {
           postponed = true;
           break;
         }

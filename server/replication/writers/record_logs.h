@@ -56,7 +56,7 @@ class RecordLogs {
   struct Progress {
     uint64_t bytes = 0;
     bool at_limit = false;
-    bool postponed = false;  // a record waits for its rows
+    bool postponed = false;  // a record waits for its rows, or for write credit
   };
   // The same for the records that `target` covers. It stops after about `max_bytes` per log.
   Progress join_up_to(const Clock& target, uint64_t max_bytes, ColdRecords cold, lmdb_store::Keyspace& keyspace,

@@ -62,7 +62,7 @@ void RecordRelocator::step() {
 bool RecordRelocator::copy_now(LogId id) {
   const auto log = logs_.logs().find(id);
   const bool exists = log != logs_.logs().end();
-  if (!reserve_writers_entry(journal_, exists ? log->second.bytes_above(0) : 0)) return false;
+  if (!reserve_writers_entry(journal_, exists ? log->second.bytes_above(0) : 0, true)) return false;
   begin(id, logs_.base(id) + 1, journal_.end());
   while (copy_ && write_piece() != 0 && journal_.write()) {
   }

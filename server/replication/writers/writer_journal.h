@@ -20,11 +20,12 @@ constexpr bool is_writers_entry(uint8_t type) {
   return (type >= kWriterEntry && type <= kWriterRecordsEntry) || type == kWriterPieceEntry;
 }
 
-// Makes room for an entry with that payload, and leaves some for log R (replica.cc). May wait for the disk.
-inline bool reserve_writers_entry(lmdb_store::Journal& journal, uint64_t bytes) {
+// Makes room for an entry with that payload, and leaves some for log R (replica.cc).
+// waits: also for a slow disk. Only for an entry that cannot be tried again later.
+inline bool reserve_writers_entry(lmdb_store::Journal& journal, uint64_t bytes, bool waits = false) {
   constexpr uint64_t kRoomForLogR = uint64_t{128} << 10;
   const uint64_t needed = journal.promised() + journal.entry_cost(bytes + sizeof(LogId)) + kRoomForLogR;
-  return journal.room() >= needed || journal.reserve(needed).ok();
+  return journal.room() >= needed || (waits ? journal.reserve(needed).ok() : journal.try_reserve(needed));
 }
 
 }  // namespace capstan

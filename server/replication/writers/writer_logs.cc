@@ -91,7 +91,8 @@ Result<> WriterLogs::write(const Record& record) {
 
 Result<> WriterLogs::journal(const Dot& dot, std::string_view record) {
   lmdb_store::Journal& journal = services_.journal;
-  if (!reserve_writers_entry(journal, record.size())) return Error{ErrorCode::kFull, "no room in the journal"};
+  if (!reserve_writers_entry(journal, record.size(), dot.log == identity_.log))
+    return Error{ErrorCode::kFull, "no room in the journal"};
   // Records of its previous log that come back from other nodes say nothing of this node's log R
   // (WriterRecovery::agreed).
   if ((dot.log == identity_.log && !named_) || dot.log == previous_log_) {
@@ -128,7 +129,7 @@ void WriterLogs::join() {
     if (services_.keyspace.meta().has_newer_rows()) return;
   }
   const bool all = phase_ == Phase::kStarting;
-  const uint64_t slice = (more_to_join_ || postponed_) && backlog_waits() ? 0 : slice_bytes_;
+  const uint64_t slice = (more_to_join_ || postponed_) && paused_until_ ? 0 : slice_bytes_;
   // Under steady writes, some record may always be waiting for its rows.
   if (phase_ != Phase::kServing && !serves_from_) serves_from_ = held();
   const RecordLogs::Progress joined =
@@ -145,9 +146,10 @@ void WriterLogs::join() {
   more_to_join_ = std::exchange(serves_from_, std::nullopt) != held();
 }
 
-// A backlog waits for flushes as clients do, except after a start or a rebuild, when clients wait for the backlog.
-bool WriterLogs::backlog_waits() const {
-  return paused_until_ || (phase_ == Phase::kServing && services_.keyspace.is_dirty_memory_full());
+// The replica takes no further records until flushes let it apply some.
+bool WriterLogs::is_full() const {
+  return !services_.keyspace.credit().allows(lmdb_store::Flow::kReplication) &&
+         logs_.bytes_above(applied()) > options_.log_bytes / 4;
 }
 
 bool WriterLogs::join_context(const Clock& context, ColdRecords cold) {
@@ -265,10 +267,9 @@ uint64_t WriterLogs::read_records(LogId log, uint64_t first, uint64_t max_bytes,
 void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& needed, Time now) {
   const bool looks = now >= next_look_;
   if (looks) exchange_.set_others(services_.others());
-  // On a full disk it asks for no records, which would be sent again and again.
+  // Without room it asks for no records, which would be sent again and again.
   const bool full = services_.journal.full() && !reserve_writers_entry(services_.journal, slice_bytes_);
-  // Fetching a backlog waits for flushes, as clients do.
-  exchange_.set_paused(paused_until_.has_value() || full || services_.keyspace.is_dirty_memory_full());
+  exchange_.set_paused(paused_until_.has_value() || full || services_.journal.starved() || is_full());
   exchange_.flush(leader, now / consensus::kMillisecond);
   if (const uint64_t window = options_.log_bytes / 4; backlog_bytes_ > window) logs_.evict(settled_, window);
   if (looks) {
@@ -346,6 +347,7 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   const LogId log = message.first.log;
   Dot dot = message.first;
   uint64_t taken = 0;
+  const bool full = is_full();
   for (const std::string_view bytes : message.records) {
     Decoder record_in(bytes);
     if (!decode_record_into(log, record_in, record_, kUnpackedElements) || !record_in.done() || record_.dot != dot) {
@@ -353,7 +355,7 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
     }
     if (!held().covers(dot)) {
       // Behind a gap, or without room, it is as good as lost on its way.
-      if (dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;
+      if (full || dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;
       taken += bytes.size();
     }
     ++dot.number;

@@ -107,7 +107,7 @@ class WriterLogs final : private HeldRecords {
   void note_awaited(const Clock& clock) { logs_.note_awaited(clock); }
   // Joins what is held and may be joined by now; of a large backlog, one slice.
   void join();
-  bool has_more_to_join() const { return more_to_join_ && !backlog_waits() && !services_.keyspace.meta().rebuilding(); }
+  bool has_more_to_join() const { return more_to_join_ && !paused_until_ && !services_.keyspace.meta().rebuilding(); }
   bool awaits_rows() const { return postponed_; }
   // Joins all that the context covers. False: some of it is postponed.
   bool join_context(const Clock& context, ColdRecords cold);
@@ -162,7 +162,7 @@ class WriterLogs final : private HeldRecords {
   Result<> journal_identity();
   void deny_void_ends();
   void note_settled();
-  bool backlog_waits() const;
+  bool is_full() const;
   void forget_retired();
   void look(const std::optional<Clock>& needed);
   void forget_old(const std::optional<Clock>& needed);
@@ -191,7 +191,7 @@ class WriterLogs final : private HeldRecords {
   Phase phase_ = Phase::kStarting;
   std::optional<Clock> serves_from_;  // before kServing: what was held when joining began
   bool more_to_join_ = false;
-  bool postponed_ = false;             // the last join() stopped for rows
+  bool postponed_ = false;             // the last join() stopped for rows or credit
   uint64_t received_bytes_ = 0;        // that join() has yet to take on top of its slice
   uint64_t fetched_bytes_ = 0;         // of backlogs, received or joined since catch-up last paused
   std::optional<Clock> paused_until_;  // that has settled

@@ -177,7 +177,7 @@ BranchWork::Status BranchWork::stage(BulkStaging& write) try {
   if (parts_.records.read_only()) return fail();
   if (!parts_.records.has_room() || shard.stats.last_flush_failed) return fail(kDiskFullError);
   if (shard.lacks_space() && write.action() == BulkAction::kReplace) return fail(kDiskReserveError);
-  if (shard.keyspace->flush_lags()) return Status::kPaused;
+  if (!shard.keyspace->credit().allows(lmdb_store::Flow::kClients)) return Status::kPaused;
   OpenRecord record = parts_.records.begin(Level::kStrong, base_.now_ms, true);
   Evaluation& evaluation = parts_.evaluation;
   const absl::Cleanup forget_lookups = [&] { evaluation.lookups().take(); };

@@ -215,7 +215,8 @@ class TransferEvaluation {
     const auto is_locked = [this](const auto& session) {
       return parts_.lock_gate.is_in_transaction(KeyRef(kSessionDatabase, session.first));
     };
-    if (parts_.shard.keyspace->flush_lags() || std::ranges::any_of(request_.batch.sessions, is_locked))
+    if (!keyspace_.credit().allows(lmdb_store::Flow::kBackground) ||
+        std::ranges::any_of(request_.batch.sessions, is_locked))
       return refuse(Status::kBusy);
     backup::import_changes(request_.batch.changes, keyspace_, evaluation_.effects());
     for (const auto& [client, remembered] : request_.batch.sessions)

@@ -162,6 +162,7 @@ std::function<void(Shard::Options&)> SimulatedCluster::random_limits() {
       limits.keyspace.inline_read_bytes = 0;
     }
     if (random.chance(0.5)) limits.flush_job_bytes = 4096;
+    if (seed % 4 == 1) limits.keyspace.dirty_bytes = std::min<uint64_t>(limits.keyspace.dirty_bytes, 16384);
     if (!limits.group) return;
     limits.group->log_bytes = options_.log_bytes != 0 ? options_.log_bytes : random.chance(0.5) ? 4096 : 1 << 20;
     if (random.chance(0.5)) limits.group->pinned_bytes = 16384;
@@ -457,7 +458,7 @@ void SimulatedCluster::step(bool faults) {
   for (SimulatedNode& node : nodes_) {
     if (!node.process) continue;
     if (options_.replicas != 0) answer_guest_calls(node);
-    enter(node).run_background_jobs(faults, node.sync_time);
+    enter(node).run_background_jobs(faults, node.sync_time, node.flush_chance);
     for (unsigned i = 0; i < 2 * workers - 1; ++i) {
       if (node.process && !random_.chance(0.1)) turn(node, i % workers);
     }

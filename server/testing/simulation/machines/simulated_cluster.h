@@ -24,6 +24,7 @@ struct SimulatedNode {
   double clock_rate = 1;
   consensus::Time clock_offset = 0;
   consensus::Time sync_time = 0;  // of its journals; needs Options::slow_disks
+  double flush_chance = 0.1;      // that a flush job ends in a step
   int64_t wall_offset_ms = 0;
   int64_t most_wall_offset_ms = 0;  // so far
   bool is_upgraded = false;         // from Options::first_protocol to the newest, at its next start

@@ -58,6 +58,7 @@ class SimulatedLinks final : public cluster::PeerLinks {
   void set_relaying(bool) override {}
   std::string_view relay_of(std::string_view) const override { return {}; }
   std::string_view refusal_of(std::string_view) const override { return {}; }
+  size_t backlog(std::string_view) const override { return 0; }
   bool crowded(std::string_view) const override { return false; }
   int64_t round_trip_us(std::string_view) const override { return 0; }
   bool is_lossy(std::string_view node) const override { return lossy_peers.contains(node); }

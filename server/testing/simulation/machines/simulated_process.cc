@@ -186,14 +186,14 @@ void SimulatedProcess::wake_all() {
   }
 }
 
-void SimulatedProcess::run_background_jobs(bool slow_disk, consensus::Time sync_time) {
+void SimulatedProcess::run_background_jobs(bool slow_disk, consensus::Time sync_time, double flush_chance) {
   const bool is_due = boot_ns() >= std::min(last_sync_request_, first_sync_request_ + sync_time) + sync_time;
   std::erase_if(syncs_, [&](const auto& sync) {
     if (!is_due || (slow_disk && random_.chance(0.3))) return false;
     sync();
     return true;
   });
-  bool finished = random_.chance(0.1) && flush_thread_->run_next();
+  bool finished = random_.chance(flush_chance) && flush_thread_->run_next();
   while (random_.chance(0.7) && read_pool_->run_next()) finished = true;
   for (unsigned i = 0; finished && i < node_->workers(); ++i) {
     if (node_->worker(i).completions().outstanding() > 0) wake(i);

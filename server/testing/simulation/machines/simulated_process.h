@@ -75,7 +75,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   void wake_all();
   // Lets the threads for syncs, flushes and reads finish a job, by chance.
   // The requested syncs end together, `sync_time` after the last request and at most twice that after the first.
-  void run_background_jobs(bool slow_disk, consensus::Time sync_time);
+  void run_background_jobs(bool slow_disk, consensus::Time sync_time, double flush_chance);
   // Returns false if the worker sleeps. Otherwise end_turn() must follow, or the crash.
   bool begin_turn(unsigned index);
   void end_turn(unsigned index);

@@ -1,0 +1,103 @@
+// Decides whether a shard may take another write (docs/architecture.md, "Back-pressure"). Writes use the credit up, and
+// flushes refill it. It does no I/O. Belongs to the shard's worker.
+//
+// The load is the share of the credit that is used. Background work stops at 3/4, and clients or replication alone at
+// 1. An eighth beyond that is open to whichever of the two has lately had less than its share.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+
+#include "lmdb-store/keyspace/cache_budget.h"
+#include "lmdb-store/keyspace/flusher.h"
+
+namespace capstan::lmdb_store {
+
+enum class Flow : uint8_t {
+  kClients,      // writes that are evaluated here
+  kReplication,  // records of other nodes
+  kBackground,   // state transfers, splits and merges of shards
+};
+
+class WriteCredit {
+ public:
+  // Besides twice the dirty limit.
+  struct DiskLimits {
+    uint64_t unflushed_bytes = UINT64_MAX;
+    uint64_t dirty_rows = UINT64_MAX;
+    bool flushes_fail = false;
+  };
+  // A round of flush jobs releases the journal only at its end, and a merge also the memory. What may be written
+  // meanwhile is granted as the round advances, so that writes slow down instead of stopping.
+  struct Round {
+    uint64_t entry_bytes = UINT64_MAX;  // of Raft entries, which a start holds in memory
+    uint64_t merge_bytes = 0;           // of dirty rows; 0 for a flush in place
+  };
+
+  WriteCredit(const RowCache& rows, const CacheBudget& memory, const Flusher& flusher)
+      : rows_(rows), memory_(memory), flusher_(flusher) {}
+
+  bool allows(Flow flow) const;
+  // The flush should hurry.
+  bool is_low() const { return std::max(load(), entry_load()) > 0.625; }
+  // As of the last update(): it was low within ten seconds.
+  bool was_low() const { return now_ms_ < low_until_ms_; }
+  // Writes have waited for flushes again and again, for five seconds.
+  bool is_bottleneck() const { return now_ms_ - closed_at_ms_ < kPauseMs && closed_at_ms_ - closed_since_ms_ >= 5000; }
+
+  // --- the replica's side
+  // After a record is applied. entry_bytes: its size, if it is a Raft entry.
+  void note_applied(Flow flow, uint64_t entry_bytes);
+  // A leader's entries count from their proposal on. Clients wait while they exceed the window.
+  void note_proposed(uint64_t bytes, uint64_t window_bytes) {
+    proposed_bytes_ += bytes;
+    window_bytes_ = window_bytes;
+  }
+  void drop_proposals() { proposed_bytes_ = 0; }
+  // The replica serves only once it has applied what it holds, so replication then stops only at the memory's limit.
+  void set_recovering(bool recovering) { is_recovering_ = recovering; }
+
+  // --- the flush's side
+  void set_limits(const DiskLimits& limits) { limits_ = limits; }
+  void begin_round(const Round& round);
+  void end_round() { begin_round({}); }
+  // Once per loop iteration. Returns true if a flow may go on that could not at the last call.
+  bool update(double round_progress, int64_t now_ms);
+  // The share of the round's whole grant that is used.
+  double round_used() const;
+  // Large writes have used it up seconds ago, and the round's end is not near.
+  bool is_round_exhausted() const { return round_used() >= 1 && now_ms_ - open_at_ms_ >= 3000 && progress_ < 0.9; }
+
+ private:
+  static constexpr double kReserve = 0.125;
+  static constexpr int64_t kPauseMs = 2000;
+  static constexpr int64_t kLongAgoMs = INT64_MIN / 2;
+
+  double load(uint64_t more_bytes = 0) const;
+  double memory_load() const;
+  double entry_load() const;
+  bool has_room(Flow flow, uint64_t more_bytes) const;
+
+  const RowCache& rows_;
+  const CacheBudget& memory_;
+  const Flusher& flusher_;
+  DiskLimits limits_;
+  Round round_;
+  double granted_ = 1;  // share of the round's grant
+  double progress_ = 0;
+  uint64_t entry_bytes_ = 0;  // in this round
+  Flow entry_flow_ = Flow::kClients;
+  uint64_t proposed_bytes_ = 0;
+  uint64_t window_bytes_ = UINT64_MAX;
+  double seen_load_ = 0;
+  double clients_lead_ = kReserve;  // over replication, in units of load
+  bool is_recovering_ = false;
+  unsigned open_flows_ = ~0U;  // a bit for each
+  int64_t now_ms_ = 0;
+  int64_t open_at_ms_ = 0;
+  int64_t closed_at_ms_ = kLongAgoMs;
+  int64_t closed_since_ms_ = kLongAgoMs;
+  int64_t low_until_ms_ = kLongAgoMs;
+};
+
+}  // namespace capstan::lmdb_store

@@ -1,0 +1,74 @@
+#include "lmdb-store/keyspace/write_credit.h"
+
+#include <boost/test/unit_test.hpp>
+
+#include "lmdb-store/testing/keyspace_testing.h"
+
+namespace capstan::lmdb_store {
+
+BOOST_AUTO_TEST_SUITE(write_credit_test)
+
+namespace {
+
+struct Credited : keyspace_testing::Fixture {
+  Credited() { keyspace->memory().set_limits(1 << 30, 500'000); }
+  WriteCredit& credit() { return keyspace->credit(); }
+  // Writes until the flow has to wait. Returns the kilobytes that are dirty then.
+  uint64_t fill(Flow flow) {
+    while (credit().allows(flow)) {
+      set(std::to_string(keys++), std::string(500, 'v'));
+      credit().note_applied(flow, 0);
+    }
+    return keyspace->unflushed_bytes() / 1000;
+  }
+
+  int keys = 0;
+};
+
+}  // namespace
+
+BOOST_FIXTURE_TEST_CASE(clients_leave_a_reserve_to_replication, Credited) {
+  BOOST_TEST(fill(Flow::kBackground) == 750U);
+  BOOST_TEST(fill(Flow::kClients) == 1000U);
+  BOOST_TEST(fill(Flow::kReplication) >= 1124U);
+  BOOST_TEST(fill(Flow::kClients) == 1125U);
+  credit().update(0, 0);
+  flush();
+  BOOST_TEST((credit().update(0, 0) && credit().allows(Flow::kClients)));
+}
+
+BOOST_FIXTURE_TEST_CASE(replication_leaves_a_reserve_to_clients, Credited) {
+  BOOST_TEST(fill(Flow::kReplication) == 1000U);
+  BOOST_TEST(fill(Flow::kClients) / 10 == 103U);
+}
+
+BOOST_FIXTURE_TEST_CASE(a_merge_grants_its_credit_evenly_also_after_a_large_write, Credited) {
+  credit().begin_round({.merge_bytes = 100'000});
+  BOOST_TEST(fill(Flow::kClients) == 25U);
+  credit().update(5.0 / 13, 0);
+  BOOST_TEST(fill(Flow::kClients) == 50U);
+  set("large", std::string(20'000, 'v'));
+  credit().update(0.4, 999);
+  BOOST_TEST(!credit().allows(Flow::kClients));
+  credit().update(0.4, 1000);
+  BOOST_TEST(credit().allows(Flow::kClients));
+  set("larger", std::string(40'000, 'v'));
+  credit().update(0.4, 4000);
+  BOOST_TEST(credit().is_round_exhausted());
+}
+
+BOOST_FIXTURE_TEST_CASE(entries_that_add_no_dirty_rows_are_spread_over_the_round, Credited) {
+  credit().begin_round({.entry_bytes = 1000});
+  int bytes = 0;
+  for (const auto& [progress, granted] : {std::pair(0.0, 250), std::pair(0.5, 580)}) {
+    credit().update(progress, 0);
+    for (; credit().allows(Flow::kReplication); bytes += 10) credit().note_applied(Flow::kReplication, 10);
+    BOOST_TEST((bytes == granted && credit().is_low() && credit().allows(Flow::kClients)));
+  }
+  credit().end_round();
+  BOOST_TEST(credit().allows(Flow::kReplication));
+}
+
+BOOST_AUTO_TEST_SUITE_END()
+
+}  // namespace capstan::lmdb_store
