@@ -81,7 +81,9 @@ def load(nodes, megabytes, prefix=()):
 
 
 def await_keys(node, keys):
-    wait_for(lambda: not node.is_catching_up() and node.call(*local("DBSIZE")).value == keys, "it has caught up", 300)
+    """Besides the key with which the test bed probes a cluster."""
+    wait_for(lambda: not node.is_catching_up() and node.call(*local("DBSIZE")).value == keys + 1, "it has caught up",
+             120, 0.1)
 
 
 def a_load_only_slows_down(machines):
@@ -103,7 +105,7 @@ def a_slow_follower_lags_within_its_share(machines):
     cluster.slow_down(100, slow)
     with Load().client([slow], lambda connection: write(connection, [next(numbers)]), pause_s=0.005) as clients:
         clients.wait_until(says_why, "the follower reports its disk", 0.1)
-    cluster.slow_down(0, slow)
+    cluster.end_delays(slow)
     await_keys(slow, next(numbers))
     assert "rebuilding" not in slow.log()
 
@@ -119,7 +121,7 @@ def a_hung_follower_takes_no_memory(machines):
             memory = info(node, "memory")
             for share, times in ("logs", 1), ("links", 1), ("dirty", 2.3):
                 assert int(memory[share + "_memory_used"]) <= times * int(memory[share + "_memory"]), (node, share)
-    cluster.slow_down(0, hung)
+    cluster.end_delays(hung)
     await_keys(hung, keys)
 
 
@@ -130,7 +132,7 @@ def a_node_with_slow_syncs_answers_among_weak_writes(machines):
     cluster.slow_down(600_000, slow)
     keys = load([cluster.leader], 16, local())
     assert slow.call(*local("GET", "key")).value == slow.call("GET", "key").value == b"value"
-    cluster.slow_down(0, slow)
+    cluster.end_delays(slow)
     await_keys(slow, keys + 1)
 
 

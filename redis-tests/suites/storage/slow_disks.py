@@ -45,9 +45,9 @@ class SlowCluster:
                 file.write(str(sync_ms))
             os.rename(trigger + ".new", trigger)
 
-    def end_delays(self):
-        for trigger in self._triggers.values():
-            os.remove(trigger)
+    def end_delays(self, *nodes):
+        for node in nodes or self._triggers:
+            os.remove(self._triggers[node])
 
 
 @contextlib.contextmanager
