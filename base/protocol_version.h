@@ -78,7 +78,8 @@ enum class Capability : ProtocolVersion {
 
   kDefaultTimeouts = 7,  // a call says whether progress restarts its timeout
   kLogHistory = 7,       // a lagging replica fetches records from the others' disks
-  kWarmUpReports = 7,    // followers report that they are still reading their data
+  kReplyTurns = 7,       // a node says when it has no room for large answers
+  kWarmUpReports = 7,    // followers report that they are still reading their data, or short of write credit
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

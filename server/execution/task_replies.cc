@@ -86,7 +86,7 @@ Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<
   const auto total = in.number<uint64_t>();
   if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
   if (kind == "sent" && !turns_.has_room_for_answer(0) &&
-      supports(host_.turn.protocol_version(), Capability::kDefaultTimeouts)) {
+      supports(host_.turn.protocol_version(), Capability::kReplyTurns)) {
     full_since_ms_.try_emplace({node, shard}, host_.turn.monotonic_now_ms());
     send_window_message(node, shard, "full", 1);
   }

@@ -109,7 +109,6 @@ uint64_t LogHistory::archive(const Dot& base, uint64_t to, uint64_t excess_bytes
                              absl::FunctionRef<consensus::Entry(uint64_t)> entry_at) {
   constexpr uint64_t kFileBytes = 512 << 10;
   constexpr uint64_t kQueueBytes = 4 << 20;
-  constexpr uint64_t kBurstBytes = 32 << 20;
   if (!needed_) return to;
   uint64_t done = std::max({base.number, (*needed_)[base.log], files_.last(base.log)});
   const uint64_t before = done;
@@ -121,7 +120,8 @@ uint64_t LogHistory::archive(const Dot& base, uint64_t to, uint64_t excess_bytes
   }
   if (done >= to) return to;
   // A burst may wait in memory while the files take it.
-  const uint64_t tolerated = files_.is_stalled() ? services_.log_bytes / 4 : kBurstBytes + 2 * files_.writing_bytes();
+  const uint64_t tolerated =
+      files_.is_stalled() ? services_.log_bytes / 4 : services_.log_bytes + kQueueBytes + 2 * files_.writing_bytes();
   if (done > before || excess_bytes <= tolerated || (!files_.is_listed() && !files_.is_stalled())) return done;
   files_.note_lost({base.log, to});
   review_at_ = 0;
