@@ -23,12 +23,19 @@ struct RowFetcher::Batch {
   std::vector<std::shared_ptr<Request>> requests;
   std::vector<const WantedRow*> rows;
   std::vector<std::optional<std::string>*> payloads;  // one for each row
+  std::vector<size_t> ends;                           // of each request in `rows`
+  size_t read_requests = SIZE_MAX;                    // if it has stopped early
 
   // Runs on a thread of the pool. Most commands on a large collection need its root pages too.
-  void read(ReadView& view, const RowKeys& row_keys) const {
+  void read(ReadView& view, const RowKeys& row_keys) {
+    constexpr size_t kMaxBytes = 512 << 10;
     prefetch_wanted(view, row_keys, rows);
     std::vector<std::string> roots;
-    for (size_t i = 0; i < rows.size(); ++i) {
+    for (size_t i = 0, bytes = 0; i < rows.size(); bytes += *payloads[i] ? (*payloads[i])->size() : 0, ++i) {
+      if (bytes > kMaxBytes && std::ranges::binary_search(ends, i)) {
+        read_requests = static_cast<size_t>(std::ranges::upper_bound(ends, i) - ends.begin());
+        break;
+      }
       const WantedRow& row = *rows[i];
       if (row.read_ahead) {
         row.read_ahead(view);
@@ -78,8 +85,9 @@ std::shared_ptr<RowFetcher::Batch> RowFetcher::take_batch(Queue& queue) {
       batch->rows.push_back(&row);
       batch->payloads.push_back(&request.payloads[request.taken]);
     }
+    batch->ends.push_back(batch->rows.size());
     if (request.taken == request.wanted.size()) queue.requests.pop_front();
-  } while (!queue.requests.empty() && batch->rows.size() < kBatchRows && &queue != &walks_ &&
+  } while (!queue.requests.empty() && batch->rows.size() < queue.max_rows && &queue != &walks_ &&
            &queue != &background_walks_);
   return batch;
 }
@@ -91,6 +99,7 @@ void RowFetcher::start_jobs(Queue& queue) {
     const auto done = [this, batch, &queue](const Result<>& read) {
       CHECK(read.ok() || read.error().code == ErrorCode::kCorrupt, read.error().message);
       ++queue.free_jobs;
+      put_back_unread(*batch, queue);
       finish(*batch);
       start_jobs(queue);
     };
@@ -100,6 +109,20 @@ void RowFetcher::start_jobs(Queue& queue) {
     } else {
       finish(*batch);
     }
+  }
+}
+
+// A request that other jobs share stays in the batch. finish() reads its missing rows from the page cache.
+void RowFetcher::put_back_unread(Batch& batch, Queue& queue) {
+  const bool is_complete = batch.read_requests >= batch.requests.size();
+  queue.max_rows = is_complete ? std::min(2 * queue.max_rows, kBatchRows) : batch.ends[batch.read_requests - 1];
+  for (size_t i = batch.requests.size(); i-- > 0 && i >= batch.read_requests;) {
+    Request& request = *batch.requests[i];
+    if (request.jobs > 1 || request.taken < request.wanted.size()) continue;
+    request.jobs = request.taken = 0;
+    std::ranges::fill(request.payloads, std::nullopt);
+    queue.requests.push_front(std::move(batch.requests[i]));
+    batch.requests.erase(batch.requests.begin() + static_cast<ptrdiff_t>(i));
   }
 }
 

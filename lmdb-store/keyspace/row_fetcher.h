@@ -37,10 +37,12 @@ class RowFetcher {
   struct Queue {
     size_t free_jobs;
     std::deque<std::shared_ptr<Request>> requests = {};
+    size_t max_rows = kBatchRows;  // of a job; fewer after large rows
   };
 
   void start_jobs(Queue& queue);
   std::shared_ptr<Batch> take_batch(Queue& queue);
+  static void put_back_unread(Batch& batch, Queue& queue);
   void finish(const Batch& batch);
 
   RowCache& rows_;

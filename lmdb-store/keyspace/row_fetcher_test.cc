@@ -55,6 +55,23 @@ BOOST_FIXTURE_TEST_CASE(many_requests_share_few_jobs_and_none_is_read_on_the_wor
   BOOST_TEST((answered == 3000 && jobs < 12 && store.reads() == views + jobs));
 }
 
+BOOST_FIXTURE_TEST_CASE(a_job_brings_a_bounded_number_of_bytes, Fetching) {
+  completions.drain();
+  for (int i = 0; i < 400; ++i) set(std::to_string(i), std::string(10'000, 'v'));
+  flush();
+  evict_all();
+  unsigned answered = 0;
+  for (int i = 0; i < 400; ++i) {
+    const std::string key = std::to_string(i);
+    keyspace->fetcher().fetch({{false, 0, key}}, [&, key] { answered += find(key).presence == Presence::kPresent; });
+  }
+  for (unsigned before = 0; pool.run_next(); before = answered) {
+    completions.drain();
+    BOOST_TEST(answered - before < 60U);
+  }
+  BOOST_TEST(answered == 400U);
+}
+
 BOOST_FIXTURE_TEST_CASE(the_rows_of_a_large_request_arrive_together, Fetching) {
   WantedRows wanted;
   for (int i = 0; i < 3000; ++i) wanted.push_back({false, 0, std::to_string(i)});

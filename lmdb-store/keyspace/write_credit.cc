@@ -35,7 +35,7 @@ bool WriteCredit::has_room(Flow flow, uint64_t more_bytes) const {
 }
 
 bool WriteCredit::allows(Flow flow) const {
-  if (flow == Flow::kClients) return proposed_bytes_ <= window_bytes_ && has_room(flow, proposed_bytes_);
+  if (flow == Flow::kClients) return proposed_bytes_ < log_room_ && has_room(flow, proposed_bytes_);
   if (flow == Flow::kBackground) return std::max(load(proposed_bytes_), entry_load()) <= 0.75;
   return is_recovering_ ? limits_.flushes_fail || memory_load() < 1 + kReserve : has_room(flow, 0);
 }

@@ -48,11 +48,9 @@ class WriteCredit {
   // --- the replica's side
   // After a record is applied. entry_bytes: its size, if it is a Raft entry.
   void note_applied(Flow flow, uint64_t entry_bytes);
-  // A leader's entries count from their proposal on. Clients wait while they exceed the window.
-  void note_proposed(uint64_t bytes, uint64_t window_bytes) {
-    proposed_bytes_ += bytes;
-    window_bytes_ = window_bytes;
-  }
+  // A leader's entries count from their proposal on. Clients wait while they fill the log's room.
+  void note_proposed(uint64_t bytes) { proposed_bytes_ += bytes; }
+  void set_log_room(uint64_t bytes) { log_room_ = bytes; }
   void drop_proposals() { proposed_bytes_ = 0; }
   // The replica serves only once it has applied what it holds, so replication then stops only at the memory's limit.
   void set_recovering(bool recovering) { is_recovering_ = recovering; }
@@ -88,7 +86,7 @@ class WriteCredit {
   uint64_t entry_bytes_ = 0;  // in this round
   Flow entry_flow_ = Flow::kClients;
   uint64_t proposed_bytes_ = 0;
-  uint64_t window_bytes_ = UINT64_MAX;
+  uint64_t log_room_ = UINT64_MAX;
   double seen_load_ = 0;
   double clients_lead_ = kReserve;  // over replication, in units of load
   bool is_recovering_ = false;

@@ -19,7 +19,7 @@ using Words = std::span<const std::string_view>;
 
 constexpr std::string_view kAuto = "auto";
 constexpr uint64_t kMebibyte = 1 << 20;
-constexpr uint64_t kLeastJournal = 128 * kMebibyte;  // two segments, which are used in turn
+constexpr uint64_t kLeastJournal = 16 * kMebibyte;
 constexpr unsigned kMaxDefaultIoThreads = 8;
 
 const std::vector<Directive>& table() {

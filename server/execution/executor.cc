@@ -329,6 +329,7 @@ std::optional<TaskOutcome> Executor::await_credit(Task& task, resp::OutputBuffer
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), now_ms);
   if (!moved_ms) return std::nullopt;
+  if (task.branch_request() != nullptr) task.branch_request()->was_parked = task.consistency.has_default_timeout;
   if (task.consistency.has_default_timeout || task.state) timeouts_.note_progress(task, now_ms);
   const bool is_overdue =
       now_ms - std::max(task.deadline.started_ms, *moved_ms) > host_.turn.settings().overload_timeout_ms ||

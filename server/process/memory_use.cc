@@ -95,4 +95,10 @@ void purge_memory() {
   mallctl("arena.4096.purge", nullptr, nullptr, nullptr, 0);  // MALLCTL_ARENAS_ALL
 }
 
+void purge_memory_near(uint64_t limit_bytes) {
+  if (resident_bytes() < limit_bytes / 2) return;
+  const MemoryUse use = memory_use();
+  if (use.mapped_bytes > std::max(limit_bytes / 2, use.active_bytes + limit_bytes / 10)) purge_memory();
+}
+
 }  // namespace capstan

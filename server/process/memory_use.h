@@ -31,6 +31,8 @@ std::string allocator_name();
 std::string allocator_statistics();
 // Gives memory back to the kernel that holds no allocations (MEMORY PURGE).
 void purge_memory();
+// The same, if the free pages take much of the limit. Each thread has its own, and keeps them for seconds.
+void purge_memory_near(uint64_t limit_bytes);
 // Starts or stops the allocator's threads that do so over time. They do not survive a fork.
 void set_background_purge(bool enabled);
 

@@ -184,7 +184,7 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
   const std::optional<Index> index = replica_.propose(encoded_, now);
   if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
   CHECK(*index == record.dot.number);
-  credit().note_proposed(encoded_.size(), options_.log_bytes);
+  credit().note_proposed(encoded_.size());
   services_.clock.advance_to(record.hlc);
   settler_.proposed(record.context, *index);
   pending_.add(record);
@@ -353,12 +353,14 @@ void GroupMember::end_turn(Time now) {
   notice_leadership(now);
   // A follower fetches while the entries commit.
   if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
-  replica_.limit_unapplied(options_.log_bytes, now);
+  replica_.limit_log(options_.log_bytes + large_receipts_.bytes(), now);
+  credit().set_log_room(serves() && replica_.refuses_entries() ? 0 : options_.log_bytes);
   join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
   anti_entropy_->drive(now);
-  if (!is_replaying()) cut_log();
+  // A cut visits all unapplied entries, so a replay makes few.
+  if (replica_.lag().entries_to_replay() / 16 <= replica_.applied() - group().log().base()) cut_log();
 }
 
 void GroupMember::journal_advanced(Time now) {

@@ -365,6 +365,7 @@ void Shard::delete_replica() {
   records_.set_logs(nullptr, nullptr);
   records_.evaluation().dependencies().attach(nullptr, nullptr);
   shard.member.reset();
+  shard.keyspace->credit().drop_proposals();
   const std::string history = shard.directory + "/history";
   if (shard.services.platform.size_of(history)) shard.services.platform.remove_tree(history);
   shard.founded_as.reset();

@@ -90,6 +90,7 @@ def a_load_only_slows_down(machines):
     cluster = machines.start({"shards": 2, **({} if machines.limit_mib else {"cache-memory": "16mb"})})
     nodes = [cluster.leader, *cluster.followers]
     keys = load(nodes, 1200 if machines.limit_mib else 96)
+    cluster.followers[0].crash()
     for node in nodes:
         await_keys(node, keys)
 
@@ -120,7 +121,7 @@ def a_hung_follower_takes_no_memory(machines):
         for node in cluster.leader, hung:
             memory = info(node, "memory")
             for share, times in ("logs", 1), ("links", 1), ("dirty", 2.3):
-                assert int(memory[share + "_memory_used"]) <= times * int(memory[share + "_memory"]), (node, share)
+                assert int(memory[share + "_memory_used"]) <= times * int(memory[share + "_memory"]), (share, memory)
     cluster.end_delays(hung)
     await_keys(hung, keys)
 

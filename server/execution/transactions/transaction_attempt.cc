@@ -191,16 +191,18 @@ int64_t TransactionAttempt::least_time_left_ms() const {
 
 void TransactionAttempt::on_reply(ShardId shard, BranchReply reply) {
   coordinator_.on_reply(shard, std::move(reply));
-  if (coordinator_.take_progress() && coordinator_.header().may_pause()) note_progress();
+  if (coordinator_.take_progress()) note_progress();
 }
 
-// The timeout starts again whenever large work advances, unless that work is lost again and again.
+// The timeout starts again whenever large work advances or a wait for write credit ends, unless that work is lost again
+// and again.
 void TransactionAttempt::note_progress() {
   constexpr unsigned kMaxSlicedAttempts = 8;
   SpanningRequest& request = *requests_[0];
   if (!std::exchange(was_sliced_, true)) ++request.sliced_attempts;
   if (request.sliced_attempts > kMaxSlicedAttempts) return;
-  services_.timeouts.note_progress(*request.task, services_.host.turn.monotonic_now_ms());
+  for (const auto& each : requests_)
+    services_.timeouts.note_progress(*each->task, services_.host.turn.monotonic_now_ms());
 }
 
 void TransactionAttempt::advance() {
@@ -271,6 +273,8 @@ Consistency TransactionAttempt::consistency_for(const BranchRequest& request, in
   const Consistency& asked = requests_[0]->task->consistency;
   Consistency consistency = strong_within(time_left_ms);
   consistency.importer = asked.importer;
+  const auto is_default = [](const auto& each) { return each->task->consistency.has_default_timeout; };
+  consistency.has_default_timeout = (request.flags() & kWrite) != 0 && std::ranges::all_of(requests_, is_default);
   if (request.kind == BranchRequest::Kind::kCommit) consistency.write = asked.write;
   if (request.number == 1) {
     consistency.read = asked.read;

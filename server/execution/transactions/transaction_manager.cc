@@ -107,7 +107,11 @@ void TransactionManager::check_periodically(int64_t now_ms) {
   next_check_ms_ = now_ms + kCheckIntervalMs;
   recovery_.check(now_ms);
   for (const auto& request : queue_.waiting()) {
-    if (request->has_large_script && running_.contains(large_script_)) timeouts_.note_progress(*request->task, now_ms);
+    Task& task = *request->task;
+    const bool awaits_credit =
+        request->attempts == 0 && task.consistency.has_default_timeout && shards_.peek(task.shard).overloaded();
+    if (awaits_credit || (request->has_large_script && running_.contains(large_script_)))
+      timeouts_.note_progress(task, now_ms);
   }
   const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
     return timeouts_.lock_time_left_ms(*each.task) < 0 ||

@@ -11,6 +11,7 @@
 #include "server/node/sentinel/client_address.h"
 #include "server/node/worker/deadline_timer.h"
 #include "server/process/log.h"
+#include "server/process/memory_use.h"
 #include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
 
@@ -156,6 +157,7 @@ void Worker::tick() {
   if (index() == 0) {
     node_.layouts().watch_shards(now);
     node_.observer().tick();
+    if (settings().machine_memory != 0) purge_memory_near(settings().machine_memory);
     host_.shared().audit().tick(now);
   }
   host_.hot_keys().tick(now);

@@ -176,17 +176,26 @@ void Replica::end_turn(Time now) {
   if (applied_ >= ready.commit || group_.rebuilding()) repeat_unapplied();
 }
 
-void Replica::limit_unapplied(uint64_t log_bytes, Time now) {
-  if (std::exchange(refuses_entries_, lag_.is_full(log_bytes)) && !refuses_entries_) group_.gate_opened(now);
+void Replica::limit_log(uint64_t log_bytes, Time now) {
+  // A majority may commit entries before this disk has them, and the log cannot drop them until it has.
+  constexpr uint64_t kBlockSlackBytes = 1 << 20;
+  const bool is_unsynced =
+      group_.durable_index() < applied_ && group_.log().bytes() > log_bytes / 2 * 3 + kBlockSlackBytes;
+  if (std::exchange(refuses_entries_, is_unsynced || lag_.is_full(log_bytes)) && !refuses_entries_)
+    group_.gate_opened(now);
 }
 
 // A replay goes in slices. Between them the node answers probes, and flushes save its progress.
 void Replica::apply_up_to(Index commit) {
   constexpr Index kReplaySlice = 8192;
-  const Index end = lag_.entries_to_replay() > kReplaySlice ? applied_ + kReplaySlice : commit;
-  while (applied_ < end && !group_.rebuilding() && services_.apply(applied_ + 1, group_.log().entry(applied_ + 1)))
-    ++applied_;
-  has_more_to_apply_ = applied_ == end && end < commit;
+  constexpr uint64_t kReplaySliceBytes = 4 << 20;
+  const Index first = applied_;
+  has_more_to_apply_ = false;
+  for (uint64_t bytes = 0; applied_ < commit && !group_.rebuilding(); bytes += group_.log().bytes_at(++applied_)) {
+    const Index done = applied_ - first;
+    has_more_to_apply_ = done < lag_.entries_to_replay() && (done >= kReplaySlice || bytes >= kReplaySliceBytes);
+    if (has_more_to_apply_ || !services_.apply(applied_ + 1, group_.log().entry(applied_ + 1))) break;
+  }
   lag_.update(group_, applied_);
 }
 

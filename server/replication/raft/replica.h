@@ -86,8 +86,9 @@ class Replica final : private consensus::Host {
   std::optional<consensus::Index> propose(std::string_view record, consensus::Time now);
 
   void end_turn(consensus::Time now);
-  // After end_turn(). Closes the gate while ApplyLag::is_full().
-  void limit_unapplied(uint64_t log_bytes, consensus::Time now);
+  // After end_turn(). Closes the gate while too many entries wait to be applied or synced.
+  void limit_log(uint64_t log_bytes, consensus::Time now);
+  bool refuses_entries() const { return refuses_entries_; }
   // Its flushes limit the writes. As the leader it then hands over, if a majority keeps up without it.
   void set_bottleneck(bool is_bottleneck) { is_bottleneck_ = is_bottleneck; }
   void journal_advanced(consensus::Time now);

@@ -148,8 +148,9 @@ void WriterLogs::join() {
 
 // The replica takes no further records until flushes let it apply some.
 bool WriterLogs::is_full() const {
+  constexpr uint64_t kMaxUnappliedBytes = 8 << 20;  // beyond the window, they wait in the journal
   return !services_.keyspace.credit().allows(lmdb_store::Flow::kReplication) &&
-         logs_.bytes_above(applied()) > options_.log_bytes / 4;
+         logs_.bytes_above(applied()) > std::min(kMaxUnappliedBytes, 4 * options_.log_bytes);
 }
 
 bool WriterLogs::join_context(const Clock& context, ColdRecords cold) {

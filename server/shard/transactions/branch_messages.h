@@ -114,6 +114,7 @@ struct BranchRequest {
   // --- not sent: the participant's notes between attempts
   int64_t arrived_ms = 0;  // 0: there was no attempt yet
   bool has_yielded = false;
+  bool was_parked = false;       // it has waited for write credit, which restarts a default timeout
   uint64_t prepared_before = 0;  // for BranchTable::delays_scan()
 
   // The flags of the calls' commands.
@@ -147,7 +148,8 @@ struct BranchReply {
   // --- with TransactionHeader::in_slices
   bool unfinished = false;     // it has the results so far, and a request without calls continues the work
   bool needs_sealing = false;  // before the branch prepares or decides
-  bool was_sliced = false;     // the request did a part of large work; with kAborted: a weak write has ended such work
+  bool was_sliced =
+      false;  // it did a part of large work, or was parked; with kAborted: a weak write has ended large work
 
   // It begins with '+', so that it differs from an error of the executor.
   std::string encode() const;

@@ -191,7 +191,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
   Step step{{.status = BranchStatus::kOpen,
              .results = std::exchange(progress.results, {}),
              .unfinished = progress.is_paused,
-             .was_sliced = progress.was_sliced}};
+             .was_sliced = progress.was_sliced || request.was_parked}};
   if (progress.is_paused) {
     progress.unsent_bytes = 0;
     std::ranges::move(request.calls, std::back_inserter(progress.calls));
@@ -205,6 +205,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
   if (!request.then_prepare || !step.reply.writes || step.reply.needs_sealing) return step;
   Step prepared = records_.prepare(branch, environment.call.now_ms);
   if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.results = std::move(step.reply.results);
+  if (prepared.reply.status == BranchStatus::kPrepared) prepared.reply.was_sliced = request.was_parked;
   prepared.reply.window = step.reply.window;
   return prepared;
 }

@@ -525,9 +525,12 @@ BOOST_AUTO_TEST_CASE(a_returning_replica_hands_over_its_backlog_before_its_state
 }
 
 BOOST_AUTO_TEST_CASE(commands_during_a_state_transfer_follow_the_replicas_own_writes) {
+  // Otherwise its writes would spread while it asks the stalled node for its log history.
+  Setup setup = kDistant;
+  setup.protocol = first_version(Capability::kLogHistory) - 1;
   expect_rule(
       RebuildMutant::kForgetsOwnWrites, "exact", [](World& w) { return count_across_state_transfer(w, 40, kForGood); },
-      kDistant);
+      setup);
 }
 
 BOOST_AUTO_TEST_CASE(a_replaced_disk_shows_no_state_from_before_it_joined) {

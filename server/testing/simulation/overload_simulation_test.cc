@@ -26,13 +26,13 @@ struct OverloadedCluster : SimulationObserver {
     bool waits = false;
   };
 
-  static SimulatedCluster::Options options() {
-    SimulatedCluster::Options made{.log_bytes = kLogBytes, .link_delays = 0, .slow_disks = true};
+  static SimulatedCluster::Options options(uint64_t log_bytes) {
+    SimulatedCluster::Options made{.log_bytes = log_bytes, .link_delays = 0, .slow_disks = true};
     made.settings.shards = 2;
     made.settings.dirty_memory = 2 * kDirtyBytes;
     return made;
   }
-  explicit OverloadedCluster(uint64_t seed) : cluster(seed, options(), *this) {
+  explicit OverloadedCluster(uint64_t seed, uint64_t log_bytes = kLogBytes) : cluster(seed, options(log_bytes), *this) {
     for (const ShardId shard : {0, 1})
       BOOST_REQUIRE(cluster.step_until([&] { return cluster.homes(shard)[0]->member(shard)->serves(); }));
   }
@@ -66,7 +66,8 @@ struct OverloadedCluster : SimulationObserver {
     uint64_t unapplied = 0;
     const consensus::Log& log = member->group().log();
     for (consensus::Index index = member->applied() + 1; index <= log.last(); ++index) unapplied += log.bytes_at(index);
-    if (unapplied > 2 * kLogBytes + kMessageBytes) BOOST_FAIL(node.name << " has unapplied: " << unapplied);
+    if (unapplied > 2 * cluster.options().log_bytes + kMessageBytes)
+      BOOST_FAIL(node.name << " has unapplied: " << unapplied);
   }
   void run_until(absl::FunctionRef<bool()> condition) {
     const bool reached = cluster.step_until([&] {
@@ -135,7 +136,7 @@ BOOST_AUTO_TEST_CASE(a_follower_whose_flushes_hang_delays_no_client) {
 }
 
 BOOST_AUTO_TEST_CASE(a_failover_under_overload_fails_no_write) {
-  OverloadedCluster busy(2);
+  OverloadedCluster busy(2, 1 << 20);  // the log must still have the receipts of the lost calls
   SimulatedNode& leader = *busy.cluster.homes(0)[0];
   for (SimulatedNode& node : busy.cluster.nodes()) {
     node.flush_chance = kSlowFlushes;
@@ -144,6 +145,18 @@ BOOST_AUTO_TEST_CASE(a_failover_under_overload_fails_no_write) {
   busy.await_writes_of_each_client(10);
   busy.cluster.crash(leader);
   busy.await_writes_of_each_client(10);
+  busy.await_all_keys();
+}
+
+BOOST_AUTO_TEST_CASE(a_wait_for_credit_does_not_count_towards_the_default_timeout) {
+  OverloadedCluster busy(1);
+  for (SimulatedNode& node : busy.cluster.nodes()) {
+    node.flush_chance = 0;
+    for (const WriteKind kind : {WriteKind::kStrong, WriteKind::kTransaction}) busy.clients.push_back({&node, kind});
+  }
+  busy.max_writes = 30;
+  busy.run_until([&, end = busy.cluster.now() + 7000 * consensus::kMillisecond] { return busy.cluster.now() > end; });
+  BOOST_TEST(std::ranges::all_of(busy.clients, &OverloadedCluster::Client::waits));
   busy.await_all_keys();
 }
 
