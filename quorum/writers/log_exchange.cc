@@ -8,6 +8,10 @@ namespace {
 constexpr uint64_t kSlicesAtOnce = 4;  // in one answer, of different logs
 }  // namespace
 
+uint64_t LogExchange::push_window(uint64_t slice_bytes) {
+  return std::clamp(32 * slice_bytes, kMessageBytes, 32 * kMessageBytes);
+}
+
 void LogExchange::set_others(std::vector<std::string> others) {
   if (others == others_) return;
   left_.insert(others_.begin(), others_.end());
@@ -103,15 +107,13 @@ void LogExchange::push() {
   if (pushed_ == 0 && last != 0) {
     for (const std::string& node : others_) announce(node, false);
   }
-  // Of records that a peer has not confirmed. It gets further ones on demand.
-  const uint64_t window_bytes = std::clamp(32 * slice_bytes_, kMessageBytes, 16 * kMessageBytes);
   while (pushed_ < last) {
     const RecordRange run = records_.range({records_.own_log(), pushed_ + 1}, last, kMessageBytes);
     pushed_ = run.last;
     pushed_bytes_ += run.bytes;
     for (const std::string& node : others_) {
       const auto peer = peers_.find(node);
-      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > window_bytes;
+      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > push_window(slice_bytes_);
       if (!lags) transport_.send(node, run, Asked::kNo);
     }
   }

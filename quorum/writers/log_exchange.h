@@ -23,6 +23,8 @@ class LogExchange {
  public:
   // Of records that are sent together, if it is not one alone.
   static constexpr uint64_t kMessageBytes = uint64_t{1} << 20;
+  // The bytes of new records that a peer may leave unconfirmed. It gets further ones on demand.
+  static uint64_t push_window(uint64_t slice_bytes);
 
   // slice_bytes: how much of one log an answer contains.
   LogExchange(const HeldRecords& records, const RetiredWriters& retired, WriterTransport& transport,

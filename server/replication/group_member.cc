@@ -354,7 +354,8 @@ void GroupMember::end_turn(Time now) {
   // A follower fetches while the entries commit.
   if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
   replica_.limit_log(options_.log_bytes + large_receipts_.bytes(), now);
-  credit().set_log_room(serves() && replica_.refuses_entries() ? 0 : options_.log_bytes);
+  const bool is_ahead = writers_.outruns_majority(now) || (serves() && replica_.refuses_entries());
+  credit().set_log_room(is_ahead ? 0 : options_.log_bytes);
   join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);

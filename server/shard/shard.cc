@@ -366,6 +366,7 @@ void Shard::delete_replica() {
   records_.evaluation().dependencies().attach(nullptr, nullptr);
   shard.member.reset();
   shard.keyspace->credit().drop_proposals();
+  shard.keyspace->credit().set_log_room(UINT64_MAX);
   const std::string history = shard.directory + "/history";
   if (shard.services.platform.size_of(history)) shard.services.platform.remove_tree(history);
   shard.founded_as.reset();

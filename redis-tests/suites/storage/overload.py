@@ -23,6 +23,7 @@ HEAVY = [
     "a_slow_follower_lags_within_its_share",
     "a_hung_follower_takes_no_memory",
     "a_node_with_slow_syncs_answers_among_weak_writes",
+    "weak_writes_do_not_starve_the_strong_commands_of_their_node",
     "a_hung_leader_of_several_shards_causes_no_error",
 ]
 
@@ -137,6 +138,18 @@ def a_node_with_slow_syncs_answers_among_weak_writes(machines):
     await_keys(slow, keys + 1)
 
 
+def weak_writes_do_not_starve_the_strong_commands_of_their_node(machines):
+    cluster = machines.start({"dirty-memory": "8mb", **DEFAULT_TIMEOUTS})
+    gateway, other = cluster.followers
+    cluster.slow_down(20, cluster.leader, other)
+    numbers = itertools.count()
+    with Load().client([gateway], lambda connection: write(connection, itertools.islice(numbers, 10), local()),
+                       timeout=DEADLINE_S):
+        while next(numbers) < 2500:
+            reply = gateway.call("INCR", "counter")
+            assert not reply.is_error, show(reply)
+
+
 def a_hung_leader_of_several_shards_causes_no_error(machines):
     cluster = machines.start({"shards": 4, "io-threads": 1, **DEFAULT_TIMEOUTS})
     gateway = cluster.followers[0]
@@ -205,7 +218,8 @@ def run_case(case, limit_mib, context):
 def tests(context):
     cases = [a_load_only_slows_down, a_slow_follower_lags_within_its_share, a_hung_follower_takes_no_memory,
              a_node_with_slow_syncs_answers_among_weak_writes, a_hung_leader_of_several_shards_causes_no_error,
-             a_write_waits_only_for_its_shard_and_its_timeout]
+             a_write_waits_only_for_its_shard_and_its_timeout,
+             weak_writes_do_not_starve_the_strong_commands_of_their_node]
     for case in cases:
         yield case.__name__, functools.partial(run_case, case, None)
     for limit_mib in (256, 1024) if context.deep else ():

@@ -101,9 +101,12 @@ void find_missing_leaders(const Facts& facts, Findings& findings) {
 }
 
 void find_lagging_replicas(const Facts& facts, Findings& findings) {
+  constexpr int64_t kNotableSyncMs = 100;
+  const std::string cause =
+      facts.slowest_sync_ms >= kNotableSyncMs ? StrCat(", with syncs of ", facts.slowest_sync_ms, " ms") : "";
   for (const ShardStatus& shard : facts.topology.shards()) {
     if (shard.catching_up && has_leader(facts, shard))
-      report_own(facts, findings, "is catching up in {shards}", shard.id);
+      report_own(facts, findings, "is catching up in {shards}" + cause, shard.id);
   }
 }
 

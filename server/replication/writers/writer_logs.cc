@@ -67,6 +67,16 @@ Dot WriterLogs::next() {
   return {identity_.log, logs_.last()[identity_.log] + 1};
 }
 
+uint64_t WriterLogs::own_unsettled_bytes() const {
+  const auto own = logs_.logs().find(identity_.log);
+  return own == logs_.logs().end() ? 0 : own->second.bytes_above(settled_[identity_.log]);
+}
+
+bool WriterLogs::outruns_majority(Time now) {
+  return window_.is_full(own_unsettled_bytes(), LogExchange::push_window(slice_bytes_) / 4 * 3,
+                         now / consensus::kMillisecond);
+}
+
 Result<> WriterLogs::write(const Record& record) {
   CHECK(record.dot == next() && may_write());
   if (backlog_bytes_ >= backlog_limit_) {
@@ -148,9 +158,8 @@ void WriterLogs::join() {
 
 // The replica takes no further records until flushes let it apply some.
 bool WriterLogs::is_full() const {
-  constexpr uint64_t kMaxUnappliedBytes = 8 << 20;  // beyond the window, they wait in the journal
   return !services_.keyspace.credit().allows(lmdb_store::Flow::kReplication) &&
-         logs_.bytes_above(applied()) > std::min(kMaxUnappliedBytes, 4 * options_.log_bytes);
+         logs_.bytes_above(applied()) > std::min(2 * LogExchange::push_window(slice_bytes_), 4 * options_.log_bytes);
 }
 
 bool WriterLogs::join_context(const Clock& context, ColdRecords cold) {
@@ -169,12 +178,15 @@ void WriterLogs::forget_retired() {
 void WriterLogs::settle(const Clock& context) {
   if (context.names_only_agreed()) return;
   bool moved = false;
+  const uint64_t own_bytes = own_unsettled_bytes();
   for (const Dot& end : context.ahead_of(settled_)) {
     if (end.log.agreed()) continue;
     settled_.set(end.log, end.number);
     moved = true;
   }
-  if (moved) note_settled();
+  if (!moved) return;
+  window_.note_settled(own_bytes - own_unsettled_bytes());
+  note_settled();
 }
 
 void WriterLogs::note_settled() {

@@ -37,6 +37,7 @@
 #include "server/replication/writers/record_relocator.h"
 #include "server/replication/writers/writer_messages.h"
 #include "server/replication/writers/writer_recovery.h"
+#include "server/replication/writers/writer_window.h"
 
 namespace capstan {
 
@@ -83,6 +84,8 @@ class WriterLogs final : private HeldRecords {
   void set_backlog_limit(uint64_t bytes) { backlog_limit_ = bytes; }
   void set_log_bytes(uint64_t bytes) { options_.log_bytes = bytes; }
   uint64_t backlog_bytes() const { return backlog_bytes_; }
+  // Once per loop iteration. See WriterWindow.
+  bool outruns_majority(Time now);
   // The dot of the record that write() takes next. The first one gives the node a log.
   Dot next();
   // Something of it is only in the journal's batch: nothing may leave the node that could name it.
@@ -163,6 +166,7 @@ class WriterLogs final : private HeldRecords {
   void deny_void_ends();
   void note_settled();
   bool is_full() const;
+  uint64_t own_unsettled_bytes() const;
   void forget_retired();
   void look(const std::optional<Clock>& needed);
   void forget_old(const std::optional<Clock>& needed);
@@ -186,6 +190,7 @@ class WriterLogs final : private HeldRecords {
   RecordLogs logs_;
   Clock settled_;
   RecordRelocator relocator_;
+  WriterWindow window_;
   uint64_t backlog_bytes_ = 0;
   uint64_t backlog_limit_ = UINT64_MAX;
   Phase phase_ = Phase::kStarting;

@@ -326,6 +326,19 @@ BOOST_AUTO_TEST_CASE(a_backlog_that_waited_for_its_cause_also_waits_for_flushes)
   }
 }
 
+BOOST_AUTO_TEST_CASE(weak_writes_wait_only_while_earlier_ones_keep_settling) {
+  constexpr uint64_t kMib = 1 << 20;
+  WriterWindow window;
+  window.note_settled(2 * kMib);
+  BOOST_TEST(!window.is_full(2 * kMib, 4 * kMib, 0));
+  BOOST_TEST(window.is_full(3 * kMib, 4 * kMib, 999));
+  BOOST_TEST(!window.is_full(3 * kMib, 4 * kMib, 1000));
+  BOOST_TEST(!window.is_full(100 * kMib, 4 * kMib, 5000));
+  window.note_settled(4 * kMib);
+  BOOST_TEST(!window.is_full(99 * kMib, 4 * kMib, 5001));
+  BOOST_TEST(window.is_full(100 * kMib, 4 * kMib, 5002));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

@@ -1,0 +1,42 @@
+// Keeps a node's weak writes from outrunning the majority, because its STRONG commands wait until the leader has
+// applied them. Writes wait only while earlier ones keep settling, so a partition delays them for a second at most. A
+// larger backlog shrinks by half of what settles. A pure value.
+#pragma once
+
+#include <algorithm>
+#include <cstdint>
+#include <utility>
+
+namespace capstan {
+
+class WriterWindow {
+ public:
+  void note_settled(uint64_t bytes) { settled_ += bytes; }
+
+  // Once per loop iteration. The window is what has settled in the last one or two seconds, up to max_bytes.
+  bool is_full(uint64_t unsettled_bytes, uint64_t max_bytes, int64_t now_ms) {
+    constexpr uint64_t kMinBytes = 1 << 20;
+    constexpr int64_t kPeriodMs = 1000;
+    if (now_ms - period_since_ms_ >= kPeriodMs) {
+      period_since_ms_ = now_ms;
+      last_period_ = std::exchange(this_period_, 0);
+    }
+    const uint64_t settled = std::exchange(settled_, 0);
+    this_period_ += settled;
+    if (settled > 0) waits_until_ms_ = now_ms + kPeriodMs;
+    const uint64_t window = std::max(kMinBytes, std::min(last_period_ + this_period_, max_bytes));
+    limit_ = std::max(window, limit_ - std::min(limit_, settled / 2));
+    limit_ = now_ms < waits_until_ms_ ? std::min(limit_, unsettled_bytes + window) : unsettled_bytes + window;
+    return unsettled_bytes > limit_;
+  }
+
+ private:
+  uint64_t settled_ = 0;  // since the last call
+  uint64_t this_period_ = 0;
+  uint64_t last_period_ = 0;
+  uint64_t limit_ = 0;
+  int64_t period_since_ms_ = 0;
+  int64_t waits_until_ms_ = 0;
+};
+
+}  // namespace capstan
