@@ -51,7 +51,10 @@ void LogExchange::receive(std::string_view node, Holdings holdings) {
 }
 
 void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& most) {
-  peer.awaits_got = false;
+  // Messages keep their order, so these records are not on their way any more.
+  const bool has_gap =
+      std::exchange(peer.awaits_got, false) && peer.holds[records_.own_log()] < peer.pushed_before_answer;
+  peer.pushed_before_answer = pushed_;
   if (!transport_.connected(node)) return;
   Clock cut;
   std::vector<RecordRange> runs;
@@ -67,6 +70,7 @@ void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& m
       more = true;
     } else {
       runs.push_back(records_.range({id, from}, to, slice_bytes_));
+      if (has_gap && is_awaited_ && id == records_.own_log()) close_gap({id, from}, peer, runs);
       more |= runs.back().last < to;
       bytes += runs.back().bytes;
     }
@@ -76,6 +80,18 @@ void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& m
   const Asked ending = more ? Asked::kMore : Asked::kYes;
   for (const RecordRange& run : runs) transport_.send(node, run, &run == &runs.back() ? ending : Asked::kNo);
   if (!cut.empty()) transport_.send_cut(node, cut);
+}
+
+// A peer drops the pushed records behind a gap, and slices alone would never catch up with a busy writer. So a gap of
+// about one window is closed at once. Precondition: the last run begins at `first`.
+void LogExchange::close_gap(const Dot& first, Peer& peer, std::vector<RecordRange>& runs) const {
+  const uint64_t window = push_window(slice_bytes_);
+  const uint64_t record_bytes = runs.back().bytes / (runs.back().last - first.number + 1);
+  if ((pushed_ - first.number) * record_bytes > window) return;
+  for (uint64_t bytes = 0; runs.back().last < pushed_ && bytes < window; bytes += runs.back().bytes)
+    runs.push_back(records_.range({first.log, runs.back().last + 1}, pushed_, kMessageBytes));
+  peer.number = pushed_;
+  peer.bytes = pushed_bytes_;
 }
 
 void LogExchange::receive_answer(std::string_view node, bool has_more, bool usable) {

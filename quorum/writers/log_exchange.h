@@ -49,6 +49,8 @@ class LogExchange {
   void set_known_retirement(uint64_t index);
   // While paused, answers are not acknowledged, so no further ones come. Pushed records still do.
   void set_paused(bool paused) { paused_ = paused; }
+  // This node's clients wait until its records have spread.
+  void set_awaited(bool awaited) { is_awaited_ = awaited; }
 
   // --- output
   // Once per turn, when the journal was written: sends new records and requests. leader: empty if none is known.
@@ -73,6 +75,7 @@ class LogExchange {
 
  private:
   struct Peer {
+    uint64_t pushed_before_answer = 0;  // pushed_, when it was last sent what it lacked
     Clock holds;
     LogId writer;
     bool heard = false;       // since the connection was made
@@ -91,6 +94,7 @@ class LogExchange {
   const Clock& held() const { return records_.held(); }
   bool has_left(std::string_view node) const { return left_.contains(node); }
   void push();
+  void close_gap(const Dot& first, Peer& peer, std::vector<RecordRange>& runs) const;
   void announce(std::string_view node, bool at_once);
   void send_missing(std::string_view node, Peer& peer, const Clock& most);
 
@@ -102,6 +106,7 @@ class LogExchange {
   std::map<std::string, Peer, std::less<>> peers_;
   std::set<std::string, std::less<>> left_;  // nodes that were among the others and are no more
   uint64_t known_retirement_ = 0;
+  bool is_awaited_ = false;
   bool paused_ = false;
   uint64_t pushed_ = 0;             // of its own log
   uint64_t pushed_bytes_ = 0;       // since the start

@@ -73,8 +73,10 @@ uint64_t WriterLogs::own_unsettled_bytes() const {
 }
 
 bool WriterLogs::outruns_majority(Time now) {
-  return window_.is_full(own_unsettled_bytes(), LogExchange::push_window(slice_bytes_) / 4 * 3,
-                         now / consensus::kMillisecond);
+  const uint64_t usual_bytes = LogExchange::push_window(slice_bytes_) / 4 * 3;
+  const bool is_ahead = window_.is_full(own_unsettled_bytes(), usual_bytes, now / consensus::kMillisecond);
+  exchange_.set_awaited(is_ahead);
+  return is_ahead;
 }
 
 Result<> WriterLogs::write(const Record& record) {

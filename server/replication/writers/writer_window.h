@@ -13,8 +13,9 @@ class WriterWindow {
  public:
   void note_settled(uint64_t bytes) { settled_ += bytes; }
 
-  // Once per loop iteration. The window is what has settled in the last one or two seconds, up to max_bytes.
-  bool is_full(uint64_t unsettled_bytes, uint64_t max_bytes, int64_t now_ms) {
+  // Once per loop iteration. The window is what has settled in the last one or two seconds. Above usual_bytes it is
+  // half of that, and after a pause it starts there.
+  bool is_full(uint64_t unsettled_bytes, uint64_t usual_bytes, int64_t now_ms) {
     constexpr uint64_t kMinBytes = 1 << 20;
     constexpr int64_t kPeriodMs = 1000;
     if (now_ms - period_since_ms_ >= kPeriodMs) {
@@ -23,8 +24,10 @@ class WriterWindow {
     }
     const uint64_t settled = std::exchange(settled_, 0);
     this_period_ += settled;
+    if (unsettled_bytes == 0) last_period_ = std::max(last_period_, usual_bytes);
     if (settled > 0) waits_until_ms_ = now_ms + kPeriodMs;
-    const uint64_t window = std::max(kMinBytes, std::min(last_period_ + this_period_, max_bytes));
+    const uint64_t recent = last_period_ + this_period_;
+    const uint64_t window = std::max({kMinBytes, std::min(recent, usual_bytes), recent / 2});
     limit_ = std::max(window, limit_ - std::min(limit_, settled / 2));
     limit_ = now_ms < waits_until_ms_ ? std::min(limit_, unsettled_bytes + window) : unsettled_bytes + window;
     return unsettled_bytes > limit_;
