@@ -25,7 +25,7 @@ def limited(context, megabytes):
 
 
 def test_the_start_says_how_much_memory_is_needed(context):
-    for megabytes, directives, needed in ((128, CACHE, 176), (128, {"cache-memory": "80mb"}, 152), (256, CACHE, None)):
+    for megabytes, directives, needed in ((128, CACHE, 143), (128, {"cache-memory": "80mb"}, 133), (256, CACHE, None)):
         with limited(context, megabytes) as wrap, context.server(directives, wrap=wrap) as server:
             warning = f"may need {needed} MiB of memory, but has {megabytes}:"
             assert warning in server.log() if needed else "may need" not in server.log(), server.log()
@@ -37,7 +37,7 @@ def test_a_full_cache_fits_a_small_limit(context):
     with limited(context, 128) as node.wrap, contextlib.ExitStack() as stack:
         stack.callback(cluster.kill_all)
         cluster.start().wait_for_leader()
-        assert "may need 192 MiB" in node.log()
+        assert "may need 144 MiB" in node.log()
         client = stack.enter_context(node.connect(timeout=60))
         for batch in range(300):
             replies = client.pipeline([("SET", f"{batch}:{number}", b"x" * 4000) for number in range(100)])

@@ -317,6 +317,7 @@ BOOST_AUTO_TEST_CASE(a_backlog_that_waited_for_its_cause_also_waits_for_flushes)
 
   for (int flushes = 0; !node.keyspace->meta().applied().covers(last); ++flushes) {
     BOOST_REQUIRE_LT(flushes, 100);
+    node.logs->join();  // new credit causes a loop iteration
     while (node.logs->has_more_to_join()) node.logs->join();
     const uint64_t unflushed = node.keyspace->unflushed_bytes();
     node.logs->join();
