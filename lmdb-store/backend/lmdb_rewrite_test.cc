@@ -124,6 +124,17 @@ BOOST_AUTO_TEST_CASE(a_sample_finds_the_space_that_a_compaction_frees_in_half_fi
   BOOST_TEST(environment->sample_pages().value().spare_bytes < before / 20);
 }
 
+BOOST_AUTO_TEST_CASE(gaps_that_a_compaction_leaves_between_large_and_small_entries_are_not_spare) {
+  TemporaryDirectory directory;
+  const auto environment = open_environment(directory.path);
+  Entries entries = numbered_entries(3000, 1950);
+  for (auto& [key, value] : entries) value.resize(key.back() == '0' ? value.size() : 1);
+  put_all(*environment, Table::kKeys, entries);
+  BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+  BOOST_TEST(environment->size_bytes() > 300U * 4096);  // each large entry has a page of its own
+  BOOST_TEST(environment->sample_pages().value().spare_bytes < environment->size_bytes() / 20);
+}
+
 // Keys, values and headers of a leaf and of the branch above it. Whatever a look-up refuses, a walk must report.
 BOOST_AUTO_TEST_CASE(no_damaged_byte_of_a_page_gives_a_wrong_answer) {
   TemporaryDirectory directory;

@@ -27,8 +27,14 @@ uint64_t root_page(std::string_view table_record) {
   return load_le<uint64_t>(table_record.data() + kTableRootOffset);
 }
 
-// What the leaf's entries would save in pages that are filled with entries of their size.
+// What the leaf's entries would save in pages that are filled with entries of their size. A gap that is too small for
+// its largest entry does not count, because a compaction would leave such gaps again.
 uint64_t spare_leaf_bytes(std::string_view page) {
+  for (size_t i = 0; i < node_count(page); ++i) {
+    const std::optional<PageNode> node = node_at(page, i);
+    if (!node || index_end(page) + 2 + kNodeKeyOffset + node->key.size() + node->inline_bytes() > nodes_start(page))
+      return 0;
+  }
   const size_t entry_bytes = (page.size() - std::min(nodes_start(page), page.size())) / node_count(page) + 2;
   const size_t capacity = std::max((page.size() - kIndexOffset) / entry_bytes, node_count(page));
   return page.size() - page.size() * node_count(page) / capacity;
