@@ -6,17 +6,17 @@ namespace capstan {
 
 namespace {
 constexpr uint64_t kSlicesAtOnce = 4;  // in one answer, of different logs
+constexpr uint64_t kMaxPushedGapBytes = 32 << 20;
 }  // namespace
-
-uint64_t LogExchange::push_window(uint64_t slice_bytes) {
-  return std::clamp(32 * slice_bytes, kMessageBytes, 32 * kMessageBytes);
-}
 
 void LogExchange::set_others(std::vector<std::string> others) {
   if (others == others_) return;
   left_.insert(others_.begin(), others_.end());
+  for (const std::string& node : others) {
+    left_.erase(node);
+    if (std::ranges::count(others_, node) == 0) peers_[node].pushed = peers_[node].delivered = written_;
+  }
   others_ = std::move(others);
-  for (const std::string& node : others_) left_.erase(node);
 }
 
 void LogExchange::restart() {
@@ -25,7 +25,7 @@ void LogExchange::restart() {
 }
 
 void LogExchange::peer_connected(std::string_view node) {
-  peers_[std::string(node)] = {};
+  peers_[std::string(node)] = {written_, written_};
   hurry_.emplace_back(node);
 }
 
@@ -37,10 +37,6 @@ void LogExchange::set_known_retirement(uint64_t index) {
 void LogExchange::receive(std::string_view node, Holdings holdings) {
   retired_.complete(holdings.clock, holdings.known_retirement);
   Peer& peer = peers_[std::string(node)];
-  if (holdings.clock[records_.own_log()] >= peer.number) {
-    peer.number = pushed_;
-    peer.bytes = pushed_bytes_;
-  }
   peer.has_more = peer.has_more && !held().covers(holdings.clock);
   peer.holds = std::move(holdings.clock);
   peer.known_retirement = holdings.known_retirement;
@@ -51,10 +47,10 @@ void LogExchange::receive(std::string_view node, Holdings holdings) {
 }
 
 void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& most) {
-  // Messages keep their order, so these records are not on their way any more.
-  const bool has_gap =
-      std::exchange(peer.awaits_got, false) && peer.holds[records_.own_log()] < peer.pushed_before_answer;
-  peer.pushed_before_answer = pushed_;
+  const LogId own = records_.own_log();
+  if (std::exchange(peer.awaits_got, false)) peer.delivered = std::max(peer.delivered, peer.pushed_before_answer);
+  if (peer.holds[own] < peer.delivered) peer.pushed.reset();
+  std::optional<uint64_t> resumes_after = peer.holds[own];
   if (!transport_.connected(node)) return;
   Clock cut;
   std::vector<RecordRange> runs;
@@ -64,34 +60,32 @@ void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& m
     const uint64_t from = peer.holds[id] + 1;
     const uint64_t to = std::min(last, held()[id]);
     if (from > to) continue;
+    if (id == own) resumes_after.reset();
     if (from <= records_.base(id)) {
       cut.set(id, records_.base(id));
     } else if (bytes >= kSlicesAtOnce * slice_bytes_) {
       more = true;
     } else {
       runs.push_back(records_.range({id, from}, to, slice_bytes_));
-      if (has_gap && is_awaited_ && id == records_.own_log()) close_gap({id, from}, peer, runs);
-      more |= runs.back().last < to;
+      if (id == own) {
+        // Slices alone would never catch up with a busy writer. A large backlog goes at the receiver's pace.
+        const bool is_pushed = peer.pushed || (is_awaited_ && own_bytes_above(from) < kMaxPushedGapBytes);
+        if (is_pushed || runs.back().last == to) resumes_after = runs.back().last;
+      }
+      more |= runs.back().last < to && (id != own || !resumes_after);
       bytes += runs.back().bytes;
     }
   }
+  if (!peer.pushed) {
+    peer.pushed = resumes_after;
+    peer.delivered = peer.holds[own];
+  }
+  peer.pushed_before_answer = peer.pushed.value_or(0);
   peer.awaits_got = !runs.empty();
   peer.lacks_more = more;
   const Asked ending = more ? Asked::kMore : Asked::kYes;
   for (const RecordRange& run : runs) transport_.send(node, run, &run == &runs.back() ? ending : Asked::kNo);
   if (!cut.empty()) transport_.send_cut(node, cut);
-}
-
-// A peer drops the pushed records behind a gap, and slices alone would never catch up with a busy writer. So a gap of
-// about one window is closed at once. Precondition: the last run begins at `first`.
-void LogExchange::close_gap(const Dot& first, Peer& peer, std::vector<RecordRange>& runs) const {
-  const uint64_t window = push_window(slice_bytes_);
-  const uint64_t record_bytes = runs.back().bytes / (runs.back().last - first.number + 1);
-  if ((pushed_ - first.number) * record_bytes > window) return;
-  for (uint64_t bytes = 0; runs.back().last < pushed_ && bytes < window; bytes += runs.back().bytes)
-    runs.push_back(records_.range({first.log, runs.back().last + 1}, pushed_, kMessageBytes));
-  peer.number = pushed_;
-  peer.bytes = pushed_bytes_;
 }
 
 void LogExchange::receive_answer(std::string_view node, bool has_more, bool usable) {
@@ -113,24 +107,26 @@ void LogExchange::flush(std::string_view leader, int64_t now_ms) {
   for (const std::string& node : std::exchange(hurry_, {})) announce(node, true);
   for (auto& [node, peer] : peers_) {
     if (!paused_ && std::exchange(peer.ask_again, false)) announce(node, true);
+    if (peer.unconfirmed_bytes >= window_bytes_ / 4) announce(node, false);
   }
 }
 
-// Its own new records, in the order of their numbers, to everybody at once.
 void LogExchange::push() {
-  const uint64_t last = held()[records_.own_log()];
+  const LogId own = records_.own_log();
+  const uint64_t last = held()[own];
   // Records of a writer that no node claims would make the leader try to retire it.
-  if (pushed_ == 0 && last != 0) {
+  if (std::exchange(written_, last) == 0 && last != 0) {
     for (const std::string& node : others_) announce(node, false);
   }
-  while (pushed_ < last) {
-    const RecordRange run = records_.range({records_.own_log(), pushed_ + 1}, last, kMessageBytes);
-    pushed_ = run.last;
-    pushed_bytes_ += run.bytes;
-    for (const std::string& node : others_) {
-      const auto peer = peers_.find(node);
-      const bool lags = peer != peers_.end() && pushed_bytes_ - peer->second.bytes > push_window(slice_bytes_);
-      if (!lags) transport_.send(node, run, Asked::kNo);
+  for (auto& [node, peer] : peers_) {
+    if (!peer.pushed || *peer.pushed >= last || std::ranges::count(others_, node) == 0 || !transport_.connected(node))
+      continue;
+    const uint64_t lacking_bytes = own_bytes_above(std::max(peer.holds[own], peer.delivered));
+    uint64_t& pushed = peer.pushed.emplace(std::max({*peer.pushed, peer.holds[own], records_.base(own)}));
+    while (pushed < last && lacking_bytes < own_bytes_above(pushed) + window_bytes_) {
+      const RecordRange run = records_.range({own, pushed + 1}, last, kMessageBytes);
+      transport_.send(node, run, Asked::kNo);
+      pushed = run.last;
     }
   }
 }
@@ -140,6 +136,7 @@ void LogExchange::announce(std::string_view node, bool at_once) {
   Peer& peer = peers_[std::string(node)];
   const bool got = !paused_ && std::exchange(peer.owed_got, false);
   peer.has_asked = false;
+  peer.unconfirmed_bytes = 0;
   const uint64_t omitted = std::min(known_retirement_, peer.known_retirement);
   transport_.send(node,
                   Holdings{records_.own_log(), got, at_once, retired_.shorten(held(), omitted), known_retirement_});

@@ -1,6 +1,7 @@
-// Spreads writers' logs among the replicas of a shard. A node pushes its own new records at once. What was lost on the
-// way, or while a node was away, is found by what each says that it holds, some ten times a second while anything
-// changes. Only one answer per peer is on its way at a time, however large the records are and slow the link is.
+// Spreads writers' logs among the replicas of a shard. A node pushes its own new records at once, within a window for
+// each peer. What was lost on the way, or while a node was away, is found by what each says that it holds, some ten
+// times a second while anything changes. Only one answer per peer is on its way at a time, however large the records
+// are and slow the link is.
 //
 // A state machine without I/O.
 #pragma once
@@ -23,14 +24,16 @@ class LogExchange {
  public:
   // Of records that are sent together, if it is not one alone.
   static constexpr uint64_t kMessageBytes = uint64_t{1} << 20;
-  // The bytes of new records that a peer may leave unconfirmed. It gets further ones on demand.
-  static uint64_t push_window(uint64_t slice_bytes);
 
   // slice_bytes: how much of one log an answer contains.
   LogExchange(const HeldRecords& records, const RetiredWriters& retired, WriterTransport& transport,
               uint64_t slice_bytes)
       : records_(records), retired_(retired), transport_(transport), slice_bytes_(slice_bytes) {}
-  void set_slice_bytes(uint64_t bytes) { slice_bytes_ = bytes; }
+  // window_bytes: of pushed records that a peer may leave unconfirmed.
+  void set_limits(uint64_t slice_bytes, uint64_t window_bytes) {
+    slice_bytes_ = slice_bytes;
+    window_bytes_ = window_bytes;
+  }
 
   // --- input
   // The other nodes that hold the shard.
@@ -39,6 +42,8 @@ class LogExchange {
   void restart();
   void peer_connected(std::string_view node);
   void receive(std::string_view node, Holdings holdings);
+  // Records from the node were taken.
+  void note_taken(std::string_view node, uint64_t bytes) { peers_[std::string(node)].unconfirmed_bytes += bytes; }
   // The node's answer to a request has arrived. usable: its first record is held now.
   void receive_answer(std::string_view node, bool has_more, bool usable);
   // Asks the node, with the next flush(), for the records that this replica lacks.
@@ -75,7 +80,11 @@ class LogExchange {
 
  private:
   struct Peer {
-    uint64_t pushed_before_answer = 0;  // pushed_, when it was last sent what it lacked
+    // These three are numbers of this node's own log. A peer drops the records behind a gap, so none are pushed then.
+    std::optional<uint64_t> pushed;
+    uint64_t delivered = 0;  // none up to here is still on its way
+    uint64_t pushed_before_answer = 0;
+    uint64_t unconfirmed_bytes = 0;  // taken from it since this node's last announcement
     Clock holds;
     LogId writer;
     bool heard = false;       // since the connection was made
@@ -86,15 +95,12 @@ class LogExchange {
     bool has_more = false;    // its last answer left records out
     bool lacks_more = false;  // this node's last answer did
     uint64_t known_retirement = 0;
-    // Of this node's own log: a number, and how much had been pushed when that was the last one.
-    uint64_t number = 0;
-    uint64_t bytes = 0;
   };
 
   const Clock& held() const { return records_.held(); }
   bool has_left(std::string_view node) const { return left_.contains(node); }
   void push();
-  void close_gap(const Dot& first, Peer& peer, std::vector<RecordRange>& runs) const;
+  uint64_t own_bytes_above(uint64_t number) const { return records_.bytes_above({records_.own_log(), number}); }
   void announce(std::string_view node, bool at_once);
   void send_missing(std::string_view node, Peer& peer, const Clock& most);
 
@@ -102,14 +108,14 @@ class LogExchange {
   const RetiredWriters& retired_;
   WriterTransport& transport_;
   uint64_t slice_bytes_;
+  uint64_t window_bytes_ = kMessageBytes;
   std::vector<std::string> others_;
   std::map<std::string, Peer, std::less<>> peers_;
   std::set<std::string, std::less<>> left_;  // nodes that were among the others and are no more
   uint64_t known_retirement_ = 0;
   bool is_awaited_ = false;
   bool paused_ = false;
-  uint64_t pushed_ = 0;             // of its own log
-  uint64_t pushed_bytes_ = 0;       // since the start
+  uint64_t written_ = 0;            // of its own log, at the last flush()
   std::vector<std::string> hurry_;  // nodes that are asked at once for what this one lacks
   bool wanted_ = false;
   int64_t next_want_ms_ = 0;

@@ -69,6 +69,8 @@ class HeldRecords {
   virtual uint64_t base(LogId log) const = 0;
   // As many of the records from `first` to `last` as fit into max_bytes, and at least one.
   virtual RecordRange range(const Dot& first, uint64_t last, uint64_t max_bytes) const = 0;
+  // The approximate size of the retained records after this one.
+  virtual uint64_t bytes_above(const Dot& dot) const = 0;
   // What the records that cannot be joined yet wait for.
   virtual Clock missing_causes() const = 0;
 };

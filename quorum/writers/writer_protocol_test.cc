@@ -24,6 +24,7 @@ struct Node final : HeldRecords, WriterTransport {
   const Clock& held() const override { return clock; }
   const Clock& applied() const override { return clock; }
   uint64_t base(LogId log) const override { return bases[log]; }
+  uint64_t bytes_above(const Dot& dot) const override { return clock[dot.log] - dot.number; }
   Clock missing_causes() const override { return {}; }
   RecordRange range(const Dot& first, uint64_t last, uint64_t max_bytes) const override {
     const uint64_t count = std::min(last - first.number + 1, max_bytes);
@@ -33,7 +34,8 @@ struct Node final : HeldRecords, WriterTransport {
   bool connected(std::string_view /*node*/) const override { return true; }
   void send(std::string_view /*node*/, const RecordRange& records, Asked asked) override {
     outbox.emplace_back([=](Node& to) {
-      to.clock.merge(Clock{{records.log, records.last}});
+      if (to.clock[records.log] + 1 >= records.first) to.clock.merge(Clock{{records.log, records.last}});
+      to.exchange.note_taken("peer", records.bytes);
       if (asked != Asked::kNo) to.exchange.receive_answer("peer", asked == Asked::kMore, true);
     });
   }
@@ -95,6 +97,31 @@ BOOST_FIXTURE_TEST_CASE(a_backlog_comes_one_slice_per_request_and_not_while_paus
   round_trip();
   round_trip();
   BOOST_TEST((a.clock[kWriter] == 25 && !a.exchange.has_backlog("peer") && !b.exchange.has_own_backlog()));
+}
+
+BOOST_FIXTURE_TEST_CASE(a_burst_is_pushed_one_window_at_a_time_and_leaves_no_gap, Pair) {
+  connect();
+  a.writes = kWriter;
+  a.clock = {{kWriter, 3 * LogExchange::kMessageBytes}};
+  for (uint64_t windows = 1; windows <= 3; ++windows) {
+    a.deliver(b);
+    round_trip();
+    BOOST_TEST(b.clock[kWriter] == windows * LogExchange::kMessageBytes);
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_gap_is_pushed_again_if_clients_wait_for_it) {
+  for (const bool is_awaited : {false, true}) {
+    Pair nodes;
+    nodes.a.writes = kWriter;
+    nodes.a.clock = {{kWriter, 1000}};
+    nodes.a.exchange.set_awaited(is_awaited);
+    nodes.a.exchange.flush("", 0);
+    nodes.a.outbox.clear();
+    nodes.connect();
+    nodes.round_trip();
+    BOOST_TEST(nodes.b.clock[kWriter] == (is_awaited ? 1000 : kSlice));
+  }
 }
 
 BOOST_FIXTURE_TEST_CASE(a_node_that_notices_the_connection_late_still_hears_its_idle_peer, Pair) {

@@ -354,7 +354,8 @@ void GroupMember::end_turn(Time now) {
   // A follower fetches while the entries commit.
   if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
   replica_.limit_log(options_.log_bytes + large_receipts_.bytes(), now);
-  const bool is_ahead = writers_.outruns_majority(now) || (serves() && replica_.refuses_entries());
+  const bool is_ahead = writers_.outruns_majority(group().leader() != consensus::kNoPeer, now) ||
+                        (serves() && replica_.refuses_entries());
   credit().set_log_room(is_ahead ? 0 : options_.log_bytes);
   join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
@@ -460,6 +461,7 @@ bool GroupMember::holds_context_of(std::string_view record) {
 
 Result<> GroupMember::write(const Record& record) {
   Result<> done = writers_.write(record);
+  if (writers_.has_filled_window()) credit().set_log_room(0);
   rejoin_pending();
   return done;
 }

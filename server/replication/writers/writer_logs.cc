@@ -21,6 +21,8 @@ uint64_t slice_bytes_for(uint64_t log_bytes, uint64_t dirty_limit) {
   return std::min(log_bytes / 8 + 1, std::clamp(share, LogExchange::kMessageBytes / 8, LogExchange::kMessageBytes));
 }
 
+uint64_t push_window_for(uint64_t log_bytes) { return std::max(log_bytes / 4, LogExchange::kMessageBytes); }
+
 }  // namespace
 
 Clock writers_of(Clock clock) {
@@ -67,14 +69,16 @@ Dot WriterLogs::next() {
   return {identity_.log, logs_.last()[identity_.log] + 1};
 }
 
-uint64_t WriterLogs::own_unsettled_bytes() const {
-  const auto own = logs_.logs().find(identity_.log);
-  return own == logs_.logs().end() ? 0 : own->second.bytes_above(settled_[identity_.log]);
+uint64_t WriterLogs::bytes_above(const Dot& dot) const {
+  const auto log = logs_.logs().find(dot.log);
+  return log == logs_.logs().end() ? 0 : log->second.bytes_above(dot.number);
 }
 
-bool WriterLogs::outruns_majority(Time now) {
-  const uint64_t usual_bytes = LogExchange::push_window(slice_bytes_) / 4 * 3;
-  const bool is_ahead = window_.is_full(own_unsettled_bytes(), usual_bytes, now / consensus::kMillisecond);
+// An overloaded majority may settle nothing for seconds. A partition must not stop weak writes for so long.
+bool WriterLogs::outruns_majority(bool has_leader, Time now) {
+  const uint64_t usual_bytes = push_window_for(options_.log_bytes);
+  const bool is_ahead =
+      window_.is_full(own_unsettled_bytes(), usual_bytes, now / consensus::kMillisecond, has_leader ? 5000 : 1000);
   exchange_.set_awaited(is_ahead);
   return is_ahead;
 }
@@ -93,6 +97,7 @@ Result<> WriterLogs::write(const Record& record) {
                                           std::to_string(options_.record_bytes) + " bytes"};
   }
   if (Result<> done = journal(record.dot, encoded_); !done) return done;
+  window_.note_written(encoded_.size());
   // It was evaluated on the applied state, so its causes are there, and it need not be decoded again.
   lmdb_store::Keyspace& keyspace = services_.keyspace;
   CHECK(keyspace.meta().applied()[record.dot.log] + 1 == record.dot.number, "join steps 1 and 5: a log has no gap");
@@ -161,7 +166,7 @@ void WriterLogs::join() {
 // The replica takes no further records until flushes let it apply some.
 bool WriterLogs::is_full() const {
   return !services_.keyspace.credit().allows(lmdb_store::Flow::kReplication) &&
-         logs_.bytes_above(applied()) > std::min(2 * LogExchange::push_window(slice_bytes_), 4 * options_.log_bytes);
+         logs_.bytes_above(applied()) > std::min(64 * slice_bytes_, 4 * options_.log_bytes);
 }
 
 bool WriterLogs::join_context(const Clock& context, ColdRecords cold) {
@@ -299,7 +304,7 @@ void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& nee
 void WriterLogs::look(const std::optional<Clock>& needed) {
   ++paused_looks_;
   slice_bytes_ = slice_bytes_for(options_.log_bytes, services_.keyspace.memory().dirty_limit());
-  exchange_.set_slice_bytes(slice_bytes_);
+  exchange_.set_limits(slice_bytes_, push_window_for(options_.log_bytes));
   retirement_.tick();
   deny_void_ends();
   const auto absent = [this](const std::string& node) { return services_.to_node(node) == nullptr; };
@@ -376,6 +381,7 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
     ++dot.number;
   }
   received_bytes_ += taken;
+  exchange_.note_taken(node, taken);
   if (message.asked != Asked::kNo) exchange_.receive_answer(node, message.asked == Asked::kMore, dot != message.first);
   if (message.asked == Asked::kMore) fetched_bytes_ += slice_bytes_;
   return taken != 0;

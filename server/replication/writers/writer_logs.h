@@ -85,7 +85,9 @@ class WriterLogs final : private HeldRecords {
   void set_log_bytes(uint64_t bytes) { options_.log_bytes = bytes; }
   uint64_t backlog_bytes() const { return backlog_bytes_; }
   // Once per loop iteration. See WriterWindow.
-  bool outruns_majority(Time now);
+  bool outruns_majority(bool has_leader, Time now);
+  // By the writes since that call.
+  bool has_filled_window() const { return !window_.has_room(); }
   // The dot of the record that write() takes next. The first one gives the node a log.
   Dot next();
   // Something of it is only in the journal's batch: nothing may leave the node that could name it.
@@ -166,7 +168,7 @@ class WriterLogs final : private HeldRecords {
   void deny_void_ends();
   void note_settled();
   bool is_full() const;
-  uint64_t own_unsettled_bytes() const;
+  uint64_t own_unsettled_bytes() const { return bytes_above({identity_.log, settled_[identity_.log]}); }
   void forget_retired();
   void look(const std::optional<Clock>& needed);
   void forget_old(const std::optional<Clock>& needed);
@@ -177,6 +179,7 @@ class WriterLogs final : private HeldRecords {
   const Clock& applied() const override { return services_.keyspace.meta().applied(); }
   uint64_t base(LogId log) const override { return logs_.base(log); }
   RecordRange range(const Dot& first, uint64_t last, uint64_t max_bytes) const override;
+  uint64_t bytes_above(const Dot& dot) const override;
   Clock missing_causes() const override { return logs_.missing_causes(applied(), services_.retired); }
 
   const ShardId shard_;
