@@ -79,6 +79,7 @@ enum class Capability : ProtocolVersion {
   kDefaultTimeouts = 7,  // a call says whether progress restarts its timeout
   kLogHistory = 7,       // a lagging replica fetches records from the others' disks
   kReplyTurns = 7,       // a node says when it has no room for large answers
+  kTransferStreams = 7,  // state transfers keep several pieces in flight, and take turns within a data centre
   kWarmUpReports = 7,    // followers report that they are still reading their data, or short of write credit
 };
 

@@ -199,6 +199,19 @@ def reboot(bench: Bench) -> str:
     return f"{leader.label} answers after {seconds:.1f} s"
 
 
+def replace(bench: Bench) -> str:
+    """a follower loses its disk and gets a state transfer; the steady load goes on at the others"""
+    empty = next(node for node in bench.nodes if node is not bench.leader())
+    with bench.load(nodes=[node for node in bench.nodes if node is not empty]):
+        empty.machine.kill()
+        shutil.rmtree(empty.directory)
+        began = time.monotonic()
+        bench.reboot([empty])
+        wait_for(lambda: empty.info("state_transfers") == "1", "the transfer ends", 3600, 0.2)
+        seconds = time.monotonic() - began
+    return f"{empty.label} is whole after {seconds:.0f} s: {bench.size.keys * BYTES_PER_SET / seconds / 1e6:.1f} MB/s"
+
+
 def set_uniform_keys(bench: Bench, rate: int, seconds: float) -> str:
     with bench.load("--workload", "set", "--keys", bench.size.keys, "--seconds", seconds, "--rate", rate,
                     nodes=[bench.leader()]):
@@ -214,6 +227,24 @@ def writes(bench: Bench) -> str:
 def heavy(bench: Bench) -> str:
     """the same at three times the rate, for half that time"""
     return set_uniform_keys(bench, 3 * bench.size.rate, 2 * bench.seconds)
+
+
+def overload(bench: Bench) -> str:
+    """SETs of uniform keys as fast as they are taken, then offered at twice that rate; the p99 is of cached GETs"""
+    def elections() -> int:
+        return sum(int(node.info("unplanned_elections")) for node in bench.nodes)
+
+    sets = ("--workload", "set", "--keys", bench.size.keys, "--seconds", bench.seconds)
+    servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", 1)  # uses up the free memory
+    peak = servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", 2)["per_second"]
+    bench.begin_measuring()
+    before, leader = elections(), [bench.leader()]
+    with bench.load("--workload", "get", "--keys", 100, "--seconds", bench.seconds, "--rate", 500, nodes=leader), \
+            bench.load(*sets, "--rate", round(2 * peak), nodes=leader):
+        pass
+    taken = bench.loads.pop(0)
+    return (f"peak {peak:,.0f} SETs a second, then {taken['per_second']:,.0f} with {taken['errors']:,.0f} errors "
+            f"and {elections() - before} elections")
 
 
 def stop(bench: Bench) -> str:
@@ -318,7 +349,8 @@ def rdb(bench: Bench) -> str:
 
 STEPS: dict[str, Callable[[Bench], str]] = {
     step.__name__: step
-    for step in (steady, crash, reboot, writes, heavy, stop, misses, insert, tidy, scan, backup, restore, load, rdb)}
+    for step in (steady, crash, reboot, writes, heavy, overload, stop, misses, insert, tidy, scan, backup, replace,
+                 restore, load, rdb)}
 EMPTY_STEPS = {restore, load, rdb}  # they discard the data
 
 

@@ -187,7 +187,7 @@ if(CAPSTAN_TESTS)
   target_link_libraries(capstan-simulation PUBLIC capstan-server-testing)
   capstan_tests(simulation
       BATCH testing/simulation/operations_simulation_test.cc testing/simulation/forwarding_simulation_test.cc
-            testing/simulation/catch_up_simulation_test.cc
+            testing/simulation/catch_up_simulation_test.cc testing/simulation/site_transfer_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc

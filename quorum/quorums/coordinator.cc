@@ -222,10 +222,11 @@ void QuorumCoordinator::flush(int64_t now_ms) {
     if (oldest_ended) replicas_[node].catch_up.reset();
     if (replicas_[node].catch_up.due(lags_behind(node), now_ms)) host_.catch_up_from(node);
   }
-  // During a state transfer the applied clock may not cover the writes of earlier rounds.
-  if (host_.state() == ReplicaState::kTransferring) return;
-  if (wanted) send_round();
+  // A state transfer sends no rounds, except for the writes just before it.
   QuorumRound& acknowledged = replicas_[nodes_.self()].acknowledged;
+  if (host_.state() == ReplicaState::kTransferring && !(acknowledged < last_write_round_ && host_.covers_own_writes()))
+    return;
+  if (wanted) send_round();
   if (acknowledged < last_write_round_ && host_.prepare_acknowledgement()) acknowledged = round_;
 }
 

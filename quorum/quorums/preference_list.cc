@@ -33,6 +33,14 @@ std::optional<NodeIndex> PreferenceList::find(std::string_view node_name) const 
   return std::nullopt;
 }
 
+std::vector<std::string> PreferenceList::other_homes_nearby() const {
+  std::vector<std::string> names;
+  for (NodeIndex node = 0; node < homes_; ++node) {
+    if (node != self_ && members_[node].data_centre == members_[self_].data_centre) names.push_back(name(node));
+  }
+  return names;
+}
+
 uint32_t PreferenceList::homes_down() const {
   return static_cast<uint32_t>(std::count(links_.begin(), links_.begin() + homes_, Link::kDown));
 }
@@ -55,7 +63,14 @@ QuorumTally PreferenceList::tally(const Quorum& quorum, absl::FunctionRef<bool(N
 QuorumTally PreferenceList::tally_without(Part excluded, const Quorum& quorum,
                                           absl::FunctionRef<bool(NodeIndex)> counts) const {
   if (quorum.kind == Quorum::Kind::kLocalQuorum) {
-    const QuorumTally local = tally_in(members_[self_].data_centre, excluded, counts);
+    const std::string& own = members_[self_].data_centre;
+    QuorumTally local = tally_in(own, excluded, counts);
+    if (!local.met() && !tally_in(own, excluded, [this](NodeIndex node) { return !transferring_[node]; }).met()) {
+      for (const std::string& data_centre : data_centres_) {
+        const QuorumTally other = tally_in(data_centre, excluded, counts);
+        if (other.met() && local.count + other.count >= local.needed) local.count = local.needed;
+      }
+    }
     return {local.count, std::max(local.needed, 1u)};
   }
   QuorumTally total;

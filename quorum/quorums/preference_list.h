@@ -61,6 +61,8 @@ class PreferenceList {
   bool is_home(NodeIndex node) const { return node < homes_; }
   const std::string& name(NodeIndex node) const { return members_[node].name; }
   std::optional<NodeIndex> find(std::string_view node_name) const;
+  // Those in this node's data centre.
+  std::vector<std::string> other_homes_nearby() const;
 
   // A node is neither connected nor down right after this node's start, while its link is being made. This node itself
   // is always neither.
@@ -69,8 +71,10 @@ class PreferenceList {
   uint32_t homes_down() const;
   void set_connected(NodeIndex node, bool up) {
     links_[node] = up ? Link::kUp : Link::kDown;
-    failed_[node] = false;
+    failed_[node] = transferring_[node] = false;
   }
+  // If state transfers leave this data centre without a majority, that of another one meets LOCAL_QUORUM.
+  void set_transferring(NodeIndex node, bool transfers) { transferring_[node] = transfers; }
   // Gossip has declared the node dead, although its link may be up. Hints replace it without a wait.
   bool failed(NodeIndex node) const { return failed_[node]; }
   void set_failed(NodeIndex node, bool dead) { failed_[node] = dead; }
@@ -95,6 +99,7 @@ class PreferenceList {
   NodeIndex self_;
   std::vector<Link> links_;
   std::vector<bool> failed_ = std::vector<bool>(members_.size());
+  std::vector<bool> transferring_ = failed_;
   std::vector<std::string> data_centres_;  // of the home replicas, each once
 };
 

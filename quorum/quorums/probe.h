@@ -55,6 +55,8 @@ class QuorumHost {
   virtual ~QuorumHost() = default;
 
   virtual ReplicaState state() const = 0;
+  // In kTransferring: whether applied() still covers the writes that this replica has coordinated.
+  virtual bool covers_own_writes() const { return false; }
   virtual Clock applied() const = 0;
   virtual bool has_applied(const Clock& clock) const = 0;
   // The end of the Raft log, if it has unapplied entries that a leader may have acknowledged by that time. Otherwise

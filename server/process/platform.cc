@@ -34,6 +34,21 @@ class SystemPlatform final : public Platform {
     return std::unique_ptr<lmdb_store::Store>(std::move(*environment));
   }
 
+  Result<bool> keep_store(const std::string& directory) override {
+    const std::string live = directory + lmdb_store::kDataFile, kept = directory + kPreviousDataFile;
+    std::error_code error;
+    if (!size_of(kept)) {
+      std::filesystem::create_hard_link(live, kept, error);
+      if (Result<> synced = files().sync_directory(directory); !synced) return synced.error();
+    }
+    const bool is_apart = !error && !std::filesystem::equivalent(live, kept, error);
+    return error ? system_error(error.value(), "cannot link " + kept) : Result<bool>(is_apart);
+  }
+
+  Result<> restore_store(const std::string& directory) override {
+    return files().rename(directory + kPreviousDataFile, directory + lmdb_store::kDataFile);
+  }
+
   uint64_t random_word() override {
     std::random_device source;
     return uint64_t{source()} << 32 | source();

@@ -11,6 +11,8 @@
 
 namespace capstan {
 
+inline constexpr const char* kPreviousDataFile = "/previous.mdb";
+
 class Platform {
  public:
   virtual ~Platform() = default;
@@ -22,6 +24,11 @@ class Platform {
   virtual Result<lmdb_store::DirectoryLock> lock(const std::string& directory) = 0;
   // Creates the directory and the store if they do not exist.
   virtual Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) = 0;
+  // Durably gives the store's file the second name kPreviousDataFile, unless that exists. Returns whether the store has
+  // had a new file since.
+  virtual Result<bool> keep_store(const std::string& directory) = 0;
+  // The next open_store() opens that file.
+  virtual Result<> restore_store(const std::string& directory) = 0;
   virtual uint64_t random_word() = 0;
   // Changes with every boot of the system, which tells a crash of the system from a crash of the process.
   virtual std::string boot_identity() = 0;

@@ -592,7 +592,8 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .leader = [this] { return leader(); },
           .whole = [this] { return whole(); },
           .store = [this] { return services_.store(rebuilt_state()); },
-          .protocol_version = [this] { return protocol_version(); }};
+          .protocol_version = [this] { return protocol_version(); },
+          .keep_old_state = services_.keep_old_state};
 }
 
 Time GroupMember::next_deadline() const {
@@ -686,7 +687,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.catch_up = catch_up_->progress();
   status.history_bytes = history_->files().bytes();
   for (const auto& [id, log] : writers_.logs().logs()) status.writer_log_bytes += log.memory_bytes();
-  if (rebuilding()) status.rebuilt_keys = rebuilds_.keys();
+  rebuilds_.describe(status);
   for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;
     const bool own = end.log == writers_.identity().log;

@@ -77,6 +77,7 @@ class GroupMember {
     // the call, which must not call back. May be empty.
     std::function<void(const Record&)> applied = {};
     std::shared_ptr<VoteFile> vote_file = nullptr;
+    std::function<Result<>(bool)> keep_old_state = {};  // see RebuildDriver
   };
   struct Options {
     consensus::Options group;
@@ -154,6 +155,7 @@ class GroupMember {
     const bool begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
     return begun && !rebuilding() && !services_.keyspace.meta().has_newer_rows() && writers_.may_write();
   }
+  bool serves_weak_levels() const { return whole() && !rebuilds_.defers(); }
   // It is still applying records that it holds, and may become whole without another node.
   bool is_loading() const { return is_replaying() || (!rebuilding() && writers_.awaits_rows()); }
   // The replica has applied the entry that made it a member. Before that, a new disk replays states of long ago.

@@ -51,7 +51,7 @@ struct ShardLoad {
   uint64_t spanning_commands = 0;  // of them, in requests that span shards
 };
 
-// Of a replica that fetches records from another one's log history.
+// Of a replica that fetches records from another one's log history, or keys in a state transfer.
 struct CatchUpProgress {
   uint64_t received_bytes = 0;
   uint64_t bytes_left = 0;
@@ -83,6 +83,8 @@ struct ShardStatus {
   std::optional<ShardLoad> load = {};  // in the whole cluster; only a Topology has it, if a replica has reported
   std::optional<CatchUpProgress> catch_up = {};
   uint64_t history_bytes = 0;  // on disk, for other replicas
+  std::optional<CatchUpProgress> transfer = {};
+  std::string transfer_waits_for = {};
 };
 
 }  // namespace capstan

@@ -265,7 +265,7 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     ++shard_.stats.flushes;
     shard_.stats.last_flush_ms = clean_ms_ = now_ms;
     flush_soon_ = false;
-    shard_.journal->release(shard_.id, shard_.keyspace->meta().flushed_position());
+    shard_.release_journal();
   }
   end_waiting(result);
 }

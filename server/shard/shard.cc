@@ -13,9 +13,9 @@
 #include "server/shard/commands/shard_transaction.h"
 #include "server/shard/eviction/active_expiry.h"
 #include "server/shard/eviction/evictor.h"
+#include "server/shard/previous_file.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/shard/shard_recovery.h"
-#include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
 #include "server/shard/transfer/transfer_steps.h"
 
@@ -56,6 +56,7 @@ struct Shard::Impl : ShardState {
       services.completions,
       {options.journal_limit, options.flush_job_bytes, options.shards_per_journal, options.shards_on_disk}};
   StoreMaintenance maintenance{*this, flushes, services.completions};
+  PreviousFile previous_file{*this, directory, services.platform, maintenance};
   std::unique_ptr<ShardRecovery> recovery =
       std::make_unique<ShardRecovery>(*this, flushes, parts.feed);  // until start()
   std::optional<consensus::PeerId> founded_as;
@@ -68,12 +69,10 @@ struct Shard::Impl : ShardState {
 
 Result<std::unique_ptr<Shard>> Shard::open(ShardId id, const std::string& directory, Services services,
                                            const Options& options) {
-  auto store = services.platform.open_store(directory);
-  if (!store) return store.error();
-  auto keyspace = Keyspace::open(**store, options.keyspace);
-  if (!keyspace) return keyspace.error();
-  auto impl = std::make_unique<Impl>(ShardState{id, options.group.has_value(), std::move(*store), std::move(*keyspace)},
-                                     directory, std::move(services), options);
+  ShardState state{id, options.group.has_value()};
+  if (Result<> opened = PreviousFile::open(state, directory, services.platform, options.keyspace); !opened)
+    return opened.error();
+  auto impl = std::make_unique<Impl>(std::move(state), directory, std::move(services), options);
   if (options.boot.empty()) impl->options.boot = impl->services.platform.boot_identity();
   if (Result<> loaded =
           impl->recovery->load(options.recovery_window_bytes, options.group && options.group->adopts_single_node);
@@ -123,7 +122,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   shard.count_replicas();
   shard.keyspace->fetcher().attach(shard.services.read_pool, shard.services.completions);
   if (shard.keyspace->flusher().needs_flush()) shard.flushes.flush_soon();
-  journal.release(shard.id, shard.keyspace->meta().flushed_position());
+  shard.release_journal();
   return {};
 }
 
@@ -146,7 +145,7 @@ Result<> Shard::close(bool flush, int64_t deadline_ms) {
   if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position(), false, deadline_ms); !flushed)
     return flushed;
   if (shard.member) shard.member->history().close();
-  shard.journal->release(shard.id, shard.keyspace->meta().flushed_position());
+  shard.release_journal();
   return {};
 }
 
@@ -174,8 +173,9 @@ void Shard::want_events(uint32_t classes) { records_.evaluation().notifier().set
 bool Shard::serves(Level level) const {
   if (!clustered_) return true;
   const GroupMember* const member = impl_->member.get();
-  return member != nullptr && (level == Level::kStrong ? member->serves_reads()
-                                                       : impl_->coordinates && member->whole() && member->has_joined());
+  return member != nullptr &&
+         (level == Level::kStrong ? member->serves_reads()
+                                  : impl_->coordinates && member->serves_weak_levels() && member->has_joined());
 }
 
 void Shard::set_slots(SlotRange shown, SlotRange active) {
@@ -319,6 +319,12 @@ void Shard::Impl::join_group(RecoveredGroup group) {
       services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
       wall_ms,       applied};
   services_of_member.vote_file = std::make_shared<VoteFile>(services.platform.files(), directory, group.stored.self);
+  services_of_member.keep_old_state = [this](bool keeps) {
+    if (keeps) return previous_file.keep();
+    if (auto file = previous_file.drop())
+      services.flush_thread.submit([open = std::move(file)]() mutable { open.reset(); }, services.completions, [] {});
+    return Result<>();
+  };
   member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
                                          std::move(group.raft), std::move(group.writers), group.first_unapplied,
                                          services.platform.random_word(), boot_ns());
@@ -351,7 +357,7 @@ Result<> Shard::found(consensus::PeerId self, LogId log, const consensus::Config
   shard.keyspace->meta().set_group_state(stored.encode());
   // Durable before anything is promised in the group's name.
   if (Result<> flushed = shard.flushes.flush_now(shard.journal->end()); !flushed) return flushed;
-  shard.journal->release(shard.id, shard.keyspace->meta().flushed_position());
+  shard.release_journal();
   shard.log = log;
   shard.founded_as = self;
   consensus::Recovered empty{stored.hard_state, consensus::Log(stored.base), base, false, false};
@@ -365,6 +371,7 @@ void Shard::delete_replica() {
   records_.set_logs(nullptr, nullptr);
   records_.evaluation().dependencies().attach(nullptr, nullptr);
   shard.member.reset();
+  shard.previous_file.drop();
   shard.keyspace->credit().drop_proposals();
   shard.keyspace->credit().set_log_room(UINT64_MAX);
   const std::string history = shard.directory + "/history";
@@ -381,6 +388,7 @@ void Shard::set_coordinates(bool on) { impl_->coordinates = on; }
 
 Result<> Shard::set_preference_list(PreferenceList nodes) {
   Impl& shard = *impl_;
+  if (shard.member) shard.member->rebuilds().turns().set_site(nodes.name(nodes.self()), nodes.other_homes_nearby());
   if (shard.quorums) {
     shard.quorums->set_nodes(std::move(nodes));
     return {};
@@ -432,6 +440,6 @@ void Shard::set_group_limits(const GroupOptions& group) {
   impl_->member->set_log_bytes(group.log_bytes);
 }
 
-lmdb_store::Position Shard::flushed_position() const { return impl_->keyspace->meta().flushed_position(); }
+lmdb_store::Position Shard::flushed_position() const { return impl_->releasable_position(); }
 
 }  // namespace capstan

@@ -65,7 +65,12 @@ struct ShardState {
   SlotRange slots;           // that this node routes to the shard. Users' keys in other slots are hidden.
   SlotRange active_slots;    // those of them that are not being handed over, where background work may change keys
   bool in_transfer = false;  // as the source or the target, so it may have hidden keys
+  std::optional<lmdb_store::Position> kept_position = {};  // of a PreviousFile
 
+  lmdb_store::Position releasable_position() const {
+    return kept_position.value_or(keyspace->meta().flushed_position());
+  }
+  void release_journal() const { journal->release(id, releasable_position()); }
   // Of the applied state. `database` is the stored number.
   uint64_t shown_keys(Database database) const {
     return in_transfer ? keyspace->slots().keys(database, slots.first, slots.end) : keyspace->slots().keys(database);

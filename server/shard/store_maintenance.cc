@@ -313,7 +313,7 @@ void StoreMaintenance::check_pages(int64_t now_ms) {
 void StoreMaintenance::note_new_file(int64_t now_ms) {
   constexpr uint64_t kBytesPerMs = 1000;
   sampled_version_.reset();  // a running sample may be of the old file
-  is_untidy_ = false;
+  is_untidy_ = needs_new_file_ = false;
   next_sample_ms_ =
       now_ms + std::max(kSampleIntervalMs, static_cast<int64_t>(environment_->size_bytes() / kBytesPerMs));
   waste_ = {};
@@ -340,19 +340,25 @@ void StoreMaintenance::start_salvage(int64_t now_ms) {
   rewrite_task_.start(true, [this](const auto& cancelled) { return salvage_->run(cancelled); });
 }
 
+uint64_t StoreMaintenance::missing_room_for_rewrite() const {
+  if (environment_ == nullptr || rewrite_task_.active() || flushes_.is_merging()) return 0;
+  const uint64_t used = shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
+  const uint64_t needed = lmdb_store::LmdbRewrite::space_for(used) + shard_.journal->budget().reserve_bytes;
+  return needed - std::min(needed, lmdb_store::free_disk_bytes(environment_->data_path()));
+}
+
 void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
   // A merge compacts too, and keeps up with a load for which flushes in place are too slow.
   if (compactions_.running.empty() && flushes_.planner().is_hindered_by_compaction()) rewrite_task_.cancel();
   if (rewrite_task_.active() || flushes_.is_merging()) return;
   const bool requested = !compactions_.waiting.empty();
   const bool migrates = may_migrate && !environment_->has_checksums();
-  const bool due = (mostly_free_ || migrates || should_tidy(now_ms)) && now_ms >= next_compaction_ms_;
+  const bool due =
+      (mostly_free_ || migrates || needs_new_file_ || should_tidy(now_ms)) && now_ms >= next_compaction_ms_;
   if (!requested && !due) return;
   // Unless writes are refused already, tidying must not cause that.
-  const lmdb_store::DiskBudget& budget = shard_.journal->budget();
-  if (!requested && !migrates && !mostly_free_ && !budget.in_reserve &&
-      lmdb_store::free_disk_bytes(environment_->data_path()) <
-          lmdb_store::LmdbRewrite::space_for(waste_.live_bytes()) + budget.reserve_bytes) {
+  if (!requested && !migrates && !mostly_free_ && !shard_.journal->budget().in_reserve &&
+      missing_room_for_rewrite() > 0) {
     next_tidy_ms_ = now_ms + kBetweenTidiesMs;
     return;
   }

@@ -43,6 +43,10 @@ class StoreMaintenance {
   void scrub(Done done);
   // Flushes, and rewrites the file without its free pages.
   void compact(Done done);
+  // A rewrite follows, one shard at a time.
+  void set_needs_new_file(bool needs) { needs_new_file_ = needs; }
+  // The bytes that the disk lacks for a rewrite that leaves its reserve alone. 0 while one runs.
+  uint64_t missing_room_for_rewrite() const;
   // From compact() until its answer.
   bool is_compacting() const { return open_compactions_ != 0; }
   // After a split or merge. A large file waits for take_turn(), so that the replicas do not all compact at once.
@@ -105,6 +109,7 @@ class StoreMaintenance {
   uint64_t clears_seen_ = 0;
   std::optional<int64_t> reclaim_at_ms_;
   bool mostly_free_ = false;  // the file, after a clear
+  bool needs_new_file_ = false;
   WasteGauge waste_;
   bool is_untidy_ = false;
   lmdb_store::PageSample sample_;  // written by sample_task_

@@ -36,6 +36,19 @@ class SimulatedDisk final : public Platform {
     }
     return std::unique_ptr<lmdb_store::Store>(std::make_unique<OpenStore>(stores_[directory]));
   }
+  Result<bool> keep_store(const std::string& directory) override {
+    if (files().exists(directory + kPreviousDataFile)) return true;
+    copy_store(directory, directory + kPreviousDataFile);
+    if (Result<> made = replace_file(directory, kPreviousDataFile + 1, "in memory", files()); !made)
+      return made.error();
+    return false;
+  }
+  Result<> restore_store(const std::string& directory) override {
+    copy_store(directory + kPreviousDataFile, directory);
+    ++restored_stores_;
+    return {};
+  }
+  uint64_t restored_stores() const { return restored_stores_; }
   std::optional<uint64_t> size_of(const std::string& path) override {
     if (!files().exists(path)) return std::nullopt;
     const auto file = files().open(path, lmdb_store::FileSystem::Open::kExisting);
@@ -65,10 +78,28 @@ class SimulatedDisk final : public Platform {
     Store& store_;
   };
 
+  void copy_store(const std::string& from, const std::string& to) {
+    lmdb_store::MemoryStore& target = stores_[to];
+    target.fail_commits(0, ErrorCode::kFull, 0);
+    const auto source = stores_.at(from).read(), old = target.read();
+    const auto batch = target.write();
+    for (unsigned i = 0; i < lmdb_store::kTables; ++i) {
+      const auto table = static_cast<lmdb_store::Table>(i);
+      auto cursor = (*old)->cursor(table);
+      for (bool found = cursor->seek({}); found; found = cursor->next())
+        CHECK((*batch)->erase(table, cursor->key()).ok());
+      cursor = (*source)->cursor(table);
+      for (bool found = cursor->seek({}); found; found = cursor->next())
+        CHECK((*batch)->put(table, cursor->key(), cursor->value()).ok());
+    }
+    CHECK((*batch)->commit().ok());
+  }
+
   Random random_;
   lmdb_store::TestNode journals_;
   std::map<std::string, lmdb_store::MemoryStore> stores_;  // by directory
   uint64_t boots_ = 0;
+  uint64_t restored_stores_ = 0;
 };
 
 }  // namespace capstan

@@ -72,7 +72,7 @@ std::string rounded_up_megabytes(uint64_t bytes) { return absl::StrCat((bytes + 
 std::string catch_up_text(const CatchUpProgress& progress) {
   const std::string time =
       progress.seconds_left ? absl::StrCat("about ", std::ceil(*progress.seconds_left), " s") : "not gaining yet";
-  return absl::StrCat("catching up: ", rounded_up_megabytes(progress.received_bytes), " received, ",
+  return absl::StrCat(rounded_up_megabytes(progress.received_bytes), " received, ",
                       rounded_up_megabytes(progress.bytes_left), " left, ", time);
 }
 
@@ -85,14 +85,19 @@ void add_replication(const ShardStatus& shard, Rows& rows) {
   if (shard.entries_to_replay > 0)
     rows.push_back(
         activity_row("replication", shard.id, absl::StrCat("replay: ", shard.entries_to_replay, " entries left")));
-  if (shard.catch_up) rows.push_back(activity_row("replication", shard.id, catch_up_text(*shard.catch_up)));
+  if (shard.catch_up)
+    rows.push_back(activity_row("replication", shard.id, "catching up: " + catch_up_text(*shard.catch_up)));
   if (shard.history_bytes > 0)
     rows.push_back(
         activity_row("replication", shard.id,
                      "log history: " + rounded_up_megabytes(shard.history_bytes) + " on disk for lagging replicas"));
-  if (shard.rebuilt_keys)
-    rows.push_back(
-        activity_row("replication", shard.id, absl::StrCat("state transfer: ", *shard.rebuilt_keys, " keys so far")));
+  if (!shard.transfer_waits_for.empty()) {
+    rows.push_back(activity_row("replication", shard.id, "state transfer: waits, because " + shard.transfer_waits_for));
+  } else if (shard.rebuilt_keys) {
+    const std::string rest = shard.transfer ? ", " + catch_up_text(*shard.transfer) : "";
+    rows.push_back(activity_row("replication", shard.id,
+                                absl::StrCat("state transfer: ", *shard.rebuilt_keys, " keys so far", rest)));
+  }
   for (const ReplicaStatus& replica : shard.replicas) {
     if (!shard.leads || shard.commit <= replica.match + (replica.active ? kUsualLag : 0)) continue;
     const std::string text = replica.match == 0 ? replica.node + " has confirmed nothing to this leader"

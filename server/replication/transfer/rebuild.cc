@@ -1,11 +1,13 @@
 #include "server/replication/transfer/rebuild.h"
 
 #include <algorithm>
+#include <cmath>
 #include <utility>
 
 #include "base/bytes.h"
 #include "base/check.h"
 #include "server/replication/peer_message.h"
+#include "server/replication/repair_wire.h"
 
 namespace capstan {
 
@@ -17,6 +19,7 @@ namespace {
 
 constexpr int64_t kPause = 2;  // times as long as a piece took
 constexpr int64_t kLongestPauseMs = 1000;
+constexpr uint64_t kMinWindowBytes = 256 << 10;
 
 }  // namespace
 
@@ -40,9 +43,33 @@ void Rebuild::release_source(resp::OutputBuffer& out) const {
   begin(message, shard_, kAskEnd, rebuild_);
 }
 
+uint64_t Rebuild::window_bytes() const {
+  return std::min(kMinWindowBytes + static_cast<uint64_t>(stream_->recent_bytes), max_window_bytes_);
+}
+
+bool Rebuild::may_plan_batch() const {
+  if (!stream_ || question_ || !buckets_ || buckets_->is_planned()) return false;
+  return buckets_->batches().size() < std::min(2 + 2 * window_bytes() / kMinWindowBytes, kMaxOpenQuestions);
+}
+
+int64_t Rebuild::next_question_ms() const {
+  if (state_ != State::kCopying) return INT64_MAX;
+  if (may_plan_batch() || (stream_ && stream_->unconfirmed > 0)) return 0;
+  return question_ && !(buckets_ && buckets_->is_fetching()) ? ask_at_ms_ : INT64_MAX;
+}
+
 void Rebuild::go_on(int64_t now_ms, resp::OutputBuffer& out) {
-  if (!question_ || now_ms < next_question_ms()) return;
+  if (now_ms < next_question_ms()) return;
   asked_ms_ = now_ms;
+  const bool begins_stream = !stream_ && aligned_ && max_window_bytes_ != 0;
+  if (begins_stream) stream_ = Stream{now_ms, now_ms};
+  if (begins_stream || (stream_ && stream_->unconfirmed > 0)) {
+    MessageWriter message(out);
+    begin(message, shard_, kAskMore, rebuild_);
+    write_fields(message, std::exchange(stream_->unconfirmed, 0), window_bytes());
+  }
+  if (may_plan_batch()) plan_batch();
+  if (!question_ || (buckets_ && buckets_->is_fetching())) return;
   MessageWriter message(out);
   if (needs_tree()) {
     begin(message, shard_, kAskTree, rebuild_);
@@ -50,10 +77,10 @@ void Rebuild::go_on(int64_t now_ms, resp::OutputBuffer& out) {
   } else {
     begin(message, shard_, partial() ? kAskBuckets : kAsk, rebuild_);
     write_fields(message, *question_, records_.last());
-    if (partial()) message.value(buckets_ ? AscendingList{buckets_->batch()} : AscendingList());
-    if (partial()) message.number(buckets_ ? buckets_->batch_end() : 0);
+    if (partial()) message.value(buckets_ ? AscendingList{buckets_->batches().back().buckets} : AscendingList());
+    if (partial()) message.number(buckets_ ? buckets_->batches().back().end : 0);
   }
-  last_question_ = *std::exchange(question_, std::nullopt);
+  question_.reset();
 }
 
 Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_ms) try {
@@ -62,11 +89,12 @@ Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_m
   // Of a rebuild before this one.
   if (in.number<uint64_t>() != rebuild_ || state_ != State::kCopying) return in.ok() ? Result<>() : malformed();
   const int64_t work_ms = now_ms - asked_ms_ - round_trip_ms_;
-  ask_at_ms_ = now_ms + (hurry_ ? 0 : std::clamp<int64_t>(kPause * work_ms - round_trip_ms_, 1, kLongestPauseMs));
+  ask_at_ms_ =
+      now_ms + (hurry_ || stream_ ? 0 : std::clamp<int64_t>(kPause * work_ms - round_trip_ms_, 1, kLongestPauseMs));
   if (kind == kGone && begun_ && retries_left_ > 0) {
     constexpr int64_t kRetryMs = 100;
     --retries_left_;
-    question_ = last_question_;
+    question_ = awaited_from_;
     ask_at_ms_ = now_ms + kRetryMs;
     return {};
   }
@@ -74,11 +102,28 @@ Result<> Rebuild::receive(std::span<const std::string_view> words, int64_t now_m
     state_ = State::kFailed;
     return {};
   }
-  if (kind != (needs_tree() ? kTree : kPiece)) return malformed();
+  if (kind != (needs_tree() ? kTree : stream_ ? kStream : kPiece) || (stream_ && in.next() != awaited_from_)) {
+    state_ = State::kFailed;
+    return malformed();
+  }
+  if (stream_) note_streamed(wire_bytes(words), in.number<uint64_t>(), now_ms);
   return needs_tree() ? take_tree(in) : take_piece(in.rest());
 } catch (const lmdb_store::DamagedData&) {
   state_ = State::kFailed;  // it starts over after the salvage
   return {};
+}
+
+void Rebuild::note_streamed(uint64_t bytes, uint64_t done, int64_t now_ms) {
+  Stream& stream = *stream_;
+  const auto idle_ms = static_cast<double>(now_ms - std::exchange(stream.received_ms, now_ms));
+  stream.recent_bytes *= std::exp(-idle_ms / static_cast<double>(2 * round_trip_ms_ + 1));
+  stream.recent_bytes += static_cast<double>(bytes);
+  stream.bytes += bytes;
+  ++stream.unconfirmed;
+  if (done == 0) return;
+  const double rest = std::max(kAllDone / static_cast<double>(done) - 1, 0.0);
+  stream.progress = {stream.bytes, static_cast<uint64_t>(static_cast<double>(stream.bytes) * rest),
+                     static_cast<double>(now_ms - stream.began_ms) / 1000 * rest};
 }
 
 Result<> Rebuild::take_tree(WordReader& in) {
@@ -152,16 +197,24 @@ Result<> Rebuild::take_piece(std::span<const std::string_view> words) {
   return {};
 }
 
+void Rebuild::plan_batch() {
+  if (buckets_->plan_batch()) question_ = buckets_->batches().back().from;
+}
+
 void Rebuild::plan_question(std::string_view next, bool had_keys) {
-  if (next.empty() && aligned_) {
-    if (buckets_) buckets_->next_batch();
-    if (!buckets_ || buckets_->done()) {
-      state_ = State::kDone;
-      return;
-    }
+  if (!next.empty() || !aligned_) {
+    awaited_from_ = next;
+    if (!stream_) question_ = awaited_from_;
+    if (!next.empty() && !had_keys) ask_at_ms_ = 0;  // it has to keep up with what the source writes
+    return;
   }
-  question_ = next.empty() && buckets_ ? buckets_->batch_start().encode() : std::string(next);
-  if (!next.empty() && !had_keys) ask_at_ms_ = 0;  // it has to keep up with what the source writes
+  if (buckets_) buckets_->end_batch();
+  if (buckets_ && buckets_->batches().empty()) plan_batch();
+  if (buckets_ && !buckets_->batches().empty()) {
+    awaited_from_ = buckets_->batches().front().from;
+  } else {
+    state_ = State::kDone;
+  }
 }
 
 bool Rebuild::take_records(WordReader& in) {
@@ -218,7 +271,8 @@ bool Rebuild::install(std::string_view keys, std::string_view next) {
 }
 
 Rebuild::Outcome Rebuild::finish() {
-  CHECK(state_ == State::kDone && (!buckets_ || buckets_->done()), "rebuild step 2: all differing buckets are copied");
+  CHECK(state_ == State::kDone && (!buckets_ || buckets_->is_planned()),
+        "rebuild step 2: all differing buckets are copied");
   keyspace_.rebuilder().end(stamp_);
   return reached_;
 }

@@ -4,9 +4,9 @@
 // part of one state, the source's at the last piece, and with the last key all of it. The source keeps no more of its
 // log than what it has written since it was last asked, however large the state is and however long that takes.
 //
-// A piece is asked for when the one before is in place, and twice the time has passed that this one took (a second at
-// most): so a rebuild takes no more of the source than its replica can take in, and leaves both most of their time for
-// others. If the source is lost or has cut its log all the same, it starts over, without the pauses.
+// The pieces come as a stream, within a window that follows the link's speed. A repair, or a transfer in a cluster with
+// older nodes, asks for one at a time, and pauses twice as long as it took, up to a second. If the source is lost or
+// has cut its log, the transfer starts over, without the pauses.
 //
 // rebuild_source.h is the other side, and rebuild_wire.h has the messages.
 // Both sides belong to the shard's worker.
@@ -27,6 +27,7 @@
 #include "consensus/log.h"
 #include "lmdb-store/keyspace/keyspace.h"
 #include "resp/output_buffer.h"
+#include "server/replication/shard_status.h"
 #include "server/replication/transfer/rebuild_buckets.h"
 #include "server/replication/writers/record_logs.h"
 
@@ -57,6 +58,8 @@ class Rebuild {
   // As replace_only(), but for the keys that this replica has lost. Once begun, a refused request is repeated for 15
   // seconds in all, because the source may be salvaging or repairing its own file.
   void restore_lost_keys();
+  // Not for a repair.
+  void allow_stream(uint64_t max_window_bytes) { max_window_bytes_ = max_window_bytes; }
   // The source has applied every record that this replica has, so keys can be copied.
   bool aligned() const { return aligned_; }
   // Of a partial transfer: the keys that it added, removed or changed.
@@ -66,9 +69,7 @@ class Rebuild {
 
   // Asks what is to be asked next, if it is time for that; of the same clock as all times here.
   void go_on(int64_t now_ms, resp::OutputBuffer& out);
-  int64_t next_question_ms() const {
-    return question_ && !(buckets_ && buckets_->is_fetching()) ? ask_at_ms_ : INT64_MAX;
-  }
+  int64_t next_question_ms() const;
   // Takes an answer of the source. kInvalid: malformed; what is begun has failed then.
   Result<> receive(std::span<const std::string_view> words, int64_t now_ms);
   State state() const { return state_; }
@@ -76,11 +77,14 @@ class Rebuild {
   void give_up() {
     if (state_ != State::kDone) state_ = State::kFailed;
   }
-  // The source is idle during a round trip, so that time is subtracted from the pause between pieces.
-  void set_round_trip(int64_t milliseconds) { round_trip_ms_ = milliseconds; }
+  // 0: unknown. The shortest one counts, because the stream's own queue lengthens the others.
+  void set_round_trip(int64_t ms) { round_trip_ms_ = round_trip_ms_ == 0 ? ms : std::min(round_trip_ms_, ms); }
   const std::string& source() const { return source_; }  // the node's name
   // How long it has been waiting for an answer; 0: it is not.
-  int64_t waiting_ms(int64_t now_ms) const { return question_ ? 0 : now_ms - asked_ms_; }
+  int64_t waiting_ms(int64_t now_ms) const {
+    return question_ || (stream_ && stream_->unconfirmed > 0) ? 0 : now_ms - asked_ms_;
+  }
+  std::optional<CatchUpProgress> progress() const { return stream_ ? stream_->progress : std::nullopt; }
   uint64_t keys() const { return keys_; }
   // The keyspace is not what it was any more.
   bool begun() const { return begun_; }
@@ -90,6 +94,19 @@ class Rebuild {
   const RecordLogs& records() const { return records_; }
 
  private:
+  struct Stream {
+    int64_t began_ms = 0;
+    int64_t received_ms = 0;
+    uint64_t bytes = 0;
+    double recent_bytes = 0;   // of about two round trips
+    uint64_t unconfirmed = 0;  // pieces
+    std::optional<CatchUpProgress> progress = {};
+  };
+
+  uint64_t window_bytes() const;
+  bool may_plan_batch() const;
+  void plan_batch();
+  void note_streamed(uint64_t bytes, uint64_t done, int64_t now_ms);
   bool partial() const { return descent_ || named_; }
   bool needs_tree() const { return partial() && (!tree_clock_ || (descent_ && !descent_->done())); }
   Result<> take_tree(WordReader& in);
@@ -110,7 +127,9 @@ class Rebuild {
   int64_t round_trip_ms_ = 0;
   State state_ = State::kCopying;
   std::optional<std::string> question_ = "";  // the next one: for a piece from there on
-  std::string last_question_;
+  std::string awaited_from_;                  // of the next piece
+  uint64_t max_window_bytes_ = 0;
+  std::optional<Stream> stream_;
   unsigned retries_left_ = 0;
   int64_t asked_ms_ = 0;
   int64_t ask_at_ms_ = 0;

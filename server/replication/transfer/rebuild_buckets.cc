@@ -69,22 +69,30 @@ uint64_t RebuildBuckets::scan(Range range, uint64_t count, int64_t now_ms, Visit
 
 // ---- planning
 
-void RebuildBuckets::next_batch() {
-  constexpr size_t kBatchBuckets = 1024;
+void RebuildBuckets::end_batch() {
   for (const auto& [sort_key, difference] : std::exchange(erased_, {})) changed_keys_ += difference != 0 ? 1 : 0;
-  batch_.clear();
+  batches_.pop_front();
   emptied_ = {};
-  for (work_ = 0; next_ < kMerkleBuckets && work_ < kBatchKeys && batch_.size() < kBatchBuckets;) {
+}
+
+bool RebuildBuckets::plan_batch() {
+  constexpr size_t kBatchBuckets = 1024;
+  Batch batch;
+  const uint64_t start = planned_;
+  for (work_ = 0; next_ < kMerkleBuckets && work_ < kBatchKeys && batch.buckets.size() < kBatchBuckets;) {
     if (wanted_[next_] || rewound_) {
       const Range whole = Range::of_bucket(next_), rest{std::max(planned_, whole.first), whole.last};
-      planned_ = wanted_[next_] ? add_to_batch(rest) : inspect(rest);
+      planned_ = wanted_[next_] ? add_to_batch(rest, batch) : inspect(rest);
       if (planned_ <= whole.last) continue;
     }
     ++next_;
   }
-  std::vector<Range> ranges = bucket_ranges(batch_, {start_.sort_key(), end_ - 1});
+  if (batch.buckets.empty() && is_planned()) return false;
+  std::vector<Range> ranges = bucket_ranges(batch.buckets, {start, batch.end - 1});
   if (rewound_) ranges.push_back({planned_, UINT64_MAX});  // the next batch inspects these
   fetch_.start(keyspace_.fetcher(), read_ahead_ranges(keyspace_, std::move(ranges), {.keys = 2 * kBatchKeys}));
+  batches_.push_back(std::move(batch));
+  return true;
 }
 
 std::vector<lmdb_store::SortKeyRange> bucket_ranges(std::span<const MerkleBucket> buckets,
@@ -101,13 +109,14 @@ std::vector<lmdb_store::SortKeyRange> bucket_ranges(std::span<const MerkleBucket
 }
 
 // A batch holds few enough of the old keys to erase them in one turn.
-uint64_t RebuildBuckets::add_to_batch(Range rest) {
-  if (batch_.empty()) start_ = {bucket_database(next_), lmdb_store::scan_position(rest.first)};
-  batch_.push_back(next_);
+uint64_t RebuildBuckets::add_to_batch(Range rest, Batch& batch) {
+  if (batch.buckets.empty())
+    batch.from = Cursor{bucket_database(next_), lmdb_store::scan_position(rest.first)}.encode();
+  batch.buckets.push_back(next_);
   const uint64_t keys = keyspace_.slots().at(bucket_database(next_), bucket_slot(next_)).keys;
   work_ += keys;
-  end_ = keys <= kBatchKeys ? rest.last + 1 : scan(rest, kBatchKeys, lmdb_store::kEverything, [](auto&&...) {});
-  return end_;
+  batch.end = keys <= kBatchKeys ? rest.last + 1 : scan(rest, kBatchKeys, lmdb_store::kEverything, [](auto&&...) {});
+  return batch.end;
 }
 
 uint64_t RebuildBuckets::inspect(Range rest) {
@@ -208,8 +217,8 @@ void RebuildBuckets::make_way(Piece& piece, const Cursor& next) {
     if (key.flag == kFirstPart && usable_digest(key.database, key.name) == key.digest) kept_ = name;
     return kept_ == name;
   });
-  const uint64_t end = std::min(end_, next.sort_key() + (next.part ? 2 : 0));
-  for (const MerkleBucket bucket : batch_) {
+  const uint64_t end = std::min(batches_.front().end, next.sort_key() + (next.part ? 2 : 0));
+  for (const MerkleBucket bucket : batches_.front().buckets) {
     const Range whole = Range::of_bucket(bucket);
     const uint64_t from = std::max(swept_, whole.first), until = std::min(end, whole.last + 1);
     if (from < until) sweep({from, until - 1}, source_lost, restored[bucket]);

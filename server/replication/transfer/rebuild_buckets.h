@@ -11,6 +11,7 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/functional/function_ref.h>
 
+#include <deque>
 #include <span>
 #include <vector>
 
@@ -28,15 +29,20 @@ class RebuildBuckets {
   RebuildBuckets(lmdb_store::Keyspace& keyspace, std::span<const MerkleBucket> differing, bool rewound,
                  Scope scope = Scope::kAllKeys);
 
-  // Ends the current batch and prepares the next with a bounded amount of work. It may be empty although !done().
-  void next_batch();
-  const std::vector<MerkleBucket>& batch() const { return batch_; }
-  // A batch may begin and end inside a large bucket. The end is a sort key, and exclusive.
-  const rebuild_wire::Cursor& batch_start() const { return start_; }
-  uint64_t batch_end() const { return end_; }
-  // The batch's old keys are being read, for make_way().
+  // It may begin and end inside a large bucket, and may be empty.
+  struct Batch {
+    std::vector<MerkleBucket> buckets;
+    std::string from;  // a Cursor
+    uint64_t end = 0;  // a sort key; exclusive
+  };
+  // Adds a batch, with a bounded amount of work. Returns false if none is left.
+  bool plan_batch();
+  // Those that have not ended. Pieces belong to the first.
+  const std::deque<Batch>& batches() const { return batches_; }
+  void end_batch();
+  // The last batch's old keys are being read, for make_way().
   bool is_fetching() const { return fetch_.is_running(); }
-  bool done() const { return batch_.empty() && next_ == kMerkleBuckets; }
+  bool is_planned() const { return next_ == kMerkleBuckets; }
 
   // Erases the old keys up to `next`, where the piece ends. Leaves in the piece the keys to be installed.
   void make_way(rebuild_wire::Piece& piece, const rebuild_wire::Cursor& next);
@@ -50,7 +56,7 @@ class RebuildBuckets {
   // Visits at least `count` keys of a range within one bucket, if it has so many. Returns the sort key to go on from.
   uint64_t scan(Range range, uint64_t count, int64_t now_ms, Visit visit);
   // Each handles some keys at the start of the range, and returns the sort key to go on from.
-  uint64_t add_to_batch(Range rest);
+  uint64_t add_to_batch(Range rest, Batch& batch);
   uint64_t inspect(Range rest);
   bool is_ahead(Database database, std::string_view key);
   // 0 for a key that cannot be kept.
@@ -65,11 +71,9 @@ class RebuildBuckets {
   const Scope scope_;
   std::vector<bool> wanted_;  // by bucket
   MerkleBucket next_ = 0;
-  uint64_t planned_ = 0;  // the sort key that next_batch() has reached
+  uint64_t planned_ = 0;  // the sort key that plan_batch() has reached
   size_t work_ = 0;       // keys counted for this batch
-  std::vector<MerkleBucket> batch_;
-  rebuild_wire::Cursor start_;
-  uint64_t end_ = 0;
+  std::deque<Batch> batches_ = {Batch()};
   uint64_t swept_ = 0;                // the sort key that make_way() has reached
   lmdb_store::LostKeys emptied_;      // the ranges of the batch that take the source's keys
   std::optional<Range> half_copied_;  // a large collection whose last part has not come

@@ -1,4 +1,5 @@
 // Partial state transfers: only some buckets are copied, while the source takes writes and either side crashes.
+#include "server/replication/transfer/question_queue.h"
 #include "server/testing/rebuild_testing.h"
 
 namespace capstan::rebuild_testing {
@@ -186,7 +187,86 @@ bool attempt_transfer(Source& source, Replica& old, uint64_t seed, uint64_t id, 
   return true;
 }
 
+// A transfer whose pieces are in flight for a random time.
+struct StreamedTransfer : Transfer {
+  StreamedTransfer(Source& from, Replica& to, uint64_t id) : Transfer(from, to, id) {
+    rebuild.allow_stream(from.records.random().below(50'000) + 1);
+    if (id % 2 == 1) rebuild.keep_equal_buckets();
+  }
+
+  void ask_and_answer() {
+    resp::OutputBuffer asked;
+    rebuild.go_on(now_ms += 2000, asked);
+    BOOST_REQUIRE(now_ms < 100'000'000);
+    const resp::Limits limits;
+    resp::Parser parser(limits);
+    for (std::string_view rest = asked.view(); !rest.empty();) {
+      resp::Arguments words;
+      rest.remove_prefix(parser.next(rest, words).consumed);
+      BOOST_REQUIRE(questions.add(words).ok());
+    }
+    if (questions.empty() || !questions.has_room()) return;
+    RebuildSource::Has has{source.log, source.writers, source.settled, source.retired, 1};
+    has.is_streaming = questions.is_streaming();
+    BOOST_REQUIRE(source.side.answer(questions.front(), true, has, 0, in_flight.emplace_back()).ok());
+    questions.answered(source.side.piece_end(), in_flight.back().size());
+  }
+  Result<> deliver() {
+    const Message message(in_flight.front());
+    in_flight.pop_front();
+    return rebuild.receive(message.words, now_ms);
+  }
+
+  QuestionQueue questions;
+  std::deque<resp::OutputBuffer> in_flight;
+};
+
 }  // namespace
+
+BOOST_AUTO_TEST_CASE(a_stream_converges_through_writes_and_crashes) {
+  size_t most_in_flight = 0;
+  with_new_seeds(12, [&](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) {
+      Source source(seed, 2000 + Random(seed).below(30'000));
+      Random& random = source.records.random();
+      Replica old;
+      for (const bool is_missed : {false, true}) {
+        for (int i = 0; i < 3000; ++i) increment(source, "counter" + std::to_string(i));  // several batches
+        churn(source, seed, 800);
+        if (!is_missed) catch_up(source, old);
+      }
+      for (uint64_t id = random.below(2);; ++id) {
+        old.forget_rows();
+        restart(old);
+        StreamedTransfer transfer(source, old, id);
+        while (transfer.rebuild.state() == Rebuild::State::kCopying && (id > 2 || !random.chance(0.02))) {
+          churn(source, seed, 10);
+          transfer.ask_and_answer();
+          most_in_flight = std::max(most_in_flight, transfer.in_flight.size());
+          while (!transfer.in_flight.empty() && random.chance(0.3)) BOOST_REQUIRE(transfer.deliver().ok());
+        }
+        if (transfer.rebuild.state() == Rebuild::State::kCopying) continue;
+        transfer.rebuild.finish();
+        break;
+      }
+      expect_converged(source, old);
+    }
+  });
+  BOOST_TEST(most_in_flight > 1U);
+}
+
+BOOST_AUTO_TEST_CASE(a_stream_with_a_gap_fails) {
+  Source source(1, 1);
+  Replica empty;
+  for (int i = 0; i < 100; ++i) put(source, std::to_string(i), "v");
+  StreamedTransfer transfer(source, empty, 2);
+  transfer.rebuild.allow_stream(10'000);
+  transfer.ask_and_answer();
+  BOOST_REQUIRE(transfer.deliver().ok());
+  while (transfer.in_flight.size() < 2) transfer.ask_and_answer();
+  transfer.in_flight.pop_front();
+  BOOST_TEST((!transfer.deliver().ok() && transfer.rebuild.state() == Rebuild::State::kFailed));
+}
 
 BOOST_AUTO_TEST_CASE(a_lagging_replica_converges_through_writes_and_crashes) {
   with_new_seeds(16, [](uint64_t seed) {

@@ -5,9 +5,11 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/clock.h"
 #include "base/mutant.h"
 #include "server/process/log.h"
 #include "server/replication/history/log_history.h"
+#include "server/replication/peer_message.h"
 #include "server/replication/repair_wire.h"
 
 namespace capstan {
@@ -18,6 +20,7 @@ constexpr consensus::Time kRebuildRetry = 100 * consensus::kMillisecond;
 constexpr consensus::Time kRepairAlignTimeout = 10'000 * consensus::kMillisecond;
 constexpr int64_t kLeadingSourceTimeoutMs = 60'000;
 constexpr int64_t kOtherSourceTimeoutMs = 5'000;
+constexpr consensus::Time kStalledTurn = 30'000 * consensus::kMillisecond;
 
 }  // namespace
 
@@ -26,6 +29,7 @@ RebuildDriver::RebuildDriver(ShardId shard, LogId log, Services services, uint64
       log_(log),
       services_(std::move(services)),
       source_(shard, log, services_.keyspace),
+      turns_(seed / 2),
       last_id_(seed) {}
 
 bool RebuildDriver::lacks_records() const {
@@ -79,41 +83,40 @@ std::optional<Clock> RebuildDriver::needed(Time now) const {
   return source_.needed(services_.history.files().lost()[log_], now / consensus::kMillisecond);
 }
 
-// A replica asks one question at a time, so a new one replaces the last.
-Result<> RebuildDriver::take_question(std::string_view node, std::span<const std::string_view> words, Time now) {
-  questions_.erase(std::string(node));
-  Question question{{words.begin(), words.end()}};
-  if (services_.whole()) question.fetch.start(services_.keyspace.fetcher(), source_.plan_answer(words));
-  if (is_answerable(question)) return answer(node, question, now);
-  questions_.emplace(node, std::move(question));
-  return {};
-}
-
-bool RebuildDriver::is_answerable(Question& question) {
-  if (question.fetch.is_running()) return false;
-  if (!question.archived) {
-    std::optional<Clock> from =
-        RebuildSource::continues_from(std::vector<std::string_view>(question.words.begin(), question.words.end()));
-    if (!from || services_.history.is_in_memory(*from)) return true;
-    question.archived.emplace(services_.history, std::move(*from));
+bool RebuildDriver::is_answerable(Asker& asker) {
+  if (asker.questions.empty()) return false;
+  if (!asker.preparation) {
+    asker.preparation.emplace();
+    if (services_.whole())
+      asker.preparation->fetch.start(services_.keyspace.fetcher(), source_.plan_answer(asker.questions.front()));
   }
-  return question.archived->collect();
+  if (asker.preparation->fetch.is_running() || asker.paused_until != 0 || !asker.questions.has_room()) return false;
+  std::optional<RecordCollector>& archived = asker.preparation->archived;
+  if (!archived) {
+    std::optional<Clock> from = RebuildSource::continues_from(asker.questions.front());
+    if (!from || services_.history.is_in_memory(*from)) return true;
+    archived.emplace(services_.history, std::move(*from));
+  }
+  return archived->collect();
 }
 
 void RebuildDriver::answer_fetched(Time now) {
-  for (auto next = questions_.begin(); next != questions_.end();) {
-    const auto each = next++;
-    if (!is_answerable(each->second)) continue;
-    if (const Result<> done = answer(each->first, each->second, now); !done)
-      log_warning("node " + each->first + ": " + done.error().message);
-    questions_.erase(each);
+  for (auto& [node, asker] : askers_) {
+    if (now >= asker.paused_until) asker.paused_until = 0;
+    while (is_answerable(asker) && is_reachable(node)) {
+      if (const Result<> done = answer(node, asker, now); !done)
+        log_warning("node " + node + ": " + done.error().message);
+    }
   }
 }
 
-Result<> RebuildDriver::answer(std::string_view node, const Question& question, Time now) {
-  const std::vector<std::string_view> words(question.words.begin(), question.words.end());
-  resp::OutputBuffer* const out = services_.to_node(node);
-  if (out == nullptr) return {};
+// A stream leaves half of the worker's time to clients, unless it has to catch up with their writes.
+Result<> RebuildDriver::answer(std::string_view node, Asker& asker, Time now) {
+  const std::vector<std::string_view> words = asker.questions.front();
+  const std::optional<RecordCollector>& archived = asker.preparation->archived;
+  resp::OutputBuffer& out = *services_.to_node(node);
+  const size_t before = out.size();
+  const Time began = boot_ns();
   const WriterLogs& writers = services_.writers;
   // An older node would take lost keys for absent ones.
   const lmdb_store::Keyspace& keyspace = services_.keyspace;
@@ -122,18 +125,55 @@ Result<> RebuildDriver::answer(std::string_view node, const Question& question, 
                             : !keyspace.damage().damaged();
   // Two damaged replicas must not wait for each other.
   const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
-  return source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
-                        {group().log(), writers.logs(), writers.settled(), services_.retired, group().term(),
-                         question.archived ? &question.archived->batch() : nullptr},
-                        now / consensus::kMillisecond, *out);
+  Result<> done = source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
+                                 {group().log(), writers.logs(), writers.settled(), services_.retired, group().term(),
+                                  archived ? &archived->batch() : nullptr, asker.questions.is_streaming()},
+                                 now / consensus::kMillisecond, out);
+  if (asker.questions.is_streaming() && source_.piece_end())
+    asker.paused_until = source_.piece_end()->has_keys ? 2 * boot_ns() - began : now;
+  asker.questions.answered(source_.piece_end(), out.size() - before);
+  asker.preparation.reset();
+  return done;
+}
+
+bool RebuildDriver::send_state(std::string_view node, std::string_view kind, uint64_t round, Time now) const {
+  using State = SiteTurns::State;
+  State state = turns_.is_asking() ? State::kWaits : State::kServes;
+  if (rebuild_ || !services_.whole()) {
+    state = now < turn_ends_ ? State::kTransfers : State::kNoCopy;
+  } else if (services_.keyspace.damage().damaged()) {
+    state = State::kNoCopy;
+  }
+  return send_fields(services_.to_node(node), kRebuildMessage, kRebuildVersion, shard_, kind, round,
+                     static_cast<unsigned>(state), group().commit());
+}
+
+Result<> RebuildDriver::receive_turn(std::string_view node, WordReader in, Time now) {
+  const bool is_question = in.next() == "turn";
+  const auto round = in.number<uint64_t>();
+  const auto state = in.number<unsigned>();
+  const auto commit = in.number<consensus::Index>();
+  if (!in.ok() || state > static_cast<unsigned>(SiteTurns::State::kTransfers)) return rebuild_wire::malformed();
+  turns_.note(node, is_question ? 0 : round, static_cast<SiteTurns::State>(state), commit, now);
+  if (is_question) send_state(node, "turn-reply", round, now);
+  return {};
 }
 
 Result<> RebuildDriver::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
   if (services_.to_node(node) == nullptr) return {};
-  if (words.size() > 3 && words[3].starts_with("ask")) return take_question(node, words, now);
+  if (words.size() > 3 && words[3].starts_with("turn")) return receive_turn(node, WordReader(words.subspan(3)), now);
+  if (words.size() > 3 && words[3].starts_with("ask")) {
+    Asker& asker = askers_[std::string(node)];
+    const Result<bool> replaces = asker.questions.add(words);
+    if (!replaces || *replaces) asker.preparation.reset();
+    if (!replaces) return replaces.error();
+    if (*replaces) asker.paused_until = 0;
+    return is_answerable(asker) ? answer(node, asker, now) : Result<>();
+  }
   if (!wanted()) close();  // the missing records arrived before the answer
   if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
   totals_.bytes += wire_bytes(words);
+  if (has_turn_) turn_ends_ = now + kStalledTurn;
   const bool begun = rebuild_->begun();
   Result<> taken = rebuild_->receive(words, now / consensus::kMillisecond);
   if (!begun && rebuild_->begun()) {
@@ -144,7 +184,7 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
 }
 
 void RebuildDriver::peer_lost(std::string_view node) {
-  questions_.erase(std::string(node));
+  askers_.erase(std::string(node));
   if (rebuild_ && rebuild_->source() == node) rebuild_->give_up();
 }
 
@@ -161,22 +201,73 @@ bool RebuildDriver::awaits_flush() const {
 void RebuildDriver::drive(Time now) {
   answer_fetched(now);
   if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
-  if (!wanted()) return close();  // the transfer had not begun, and a new leader has the missing records
+  if (!wanted()) {
+    close();  // the transfer had not begun, and a new leader has the missing records
+    return leave_queue();
+  }
   if (!rebuild_ && now >= retry_at_ && !services_.keyspace.damage().needs_salvage()) start(now);
   if (rebuild_) advance(now);
 }
 
+// The old state outlasts failed attempts.
+void RebuildDriver::leave_queue() {
+  turns_.end_round();
+  defers_ = false;
+  waits_for_.clear();
+  if (group().rebuilding()) return;
+  has_turn_ = false;
+  if (std::exchange(keeps_old_state_, false)) static_cast<void>(services_.keep_old_state(false));
+}
+
+std::string RebuildDriver::take_turn(Time now) {
+  std::string source(is_reachable(services_.leader()) ? services_.leader() : "");
+  const bool has_copy = !group().rebuilding() && !services_.keyspace.meta().applied().empty();
+  if (!supports(services_.protocol_version(), Capability::kTransferStreams) || (!has_copy && turns_.contains(source)))
+    return source;
+  turns_.ask(now, [&](const std::string& node, uint64_t round) { return send_state(node, "turn", round, now); });
+  const SiteTurns::Survey site = turns_.survey(group().commit(), now);
+  defers_ = is_reachable(site.ahead);
+  // A replica nearby spares the link between the sites, and can be the source while that is cut.
+  if (defers_ && !turns_.contains(source) && (failures_ == 0 || source.empty())) source = site.ahead;
+  if (!site.is_complete) return {};
+  if (source.empty()) {
+    leave_queue();
+    retry_at_ = now + kRebuildRetry;
+  }
+  if (source.empty() || !has_copy) return source;
+  if (!site.first.empty() && !is_mutant(RebuildMutant::kSkipsTurn)) {
+    waits_for_ = site.first + " goes first";
+    return {};
+  }
+  keeps_old_state_ = !site.has_copy && !turns_.contains(source) && !is_mutant(RebuildMutant::kDropsLastCopy);
+  if (const Result<> kept = services_.keep_old_state(keeps_old_state_); !kept) {
+    const std::string reason = "this site's last copy must be kept meanwhile; " + kept.error().message;
+    if (!std::exchange(waits_for_, reason).ends_with(reason.substr(reason.rfind(' '))))
+      log_warning("shard " + std::to_string(shard_) + ": the state transfer waits, because " + reason);
+    retry_at_ = now + kRebuildRetry;
+    return {};
+  }
+  has_turn_ = true;
+  turn_ends_ = now + kStalledTurn;
+  waits_for_.clear();
+  return source;
+}
+
 void RebuildDriver::start(Time now) {
-  const std::string_view source = services_.leader();
-  if (services_.is_catching_up() || group().leads() || source.empty() || services_.to_node(source) == nullptr) return;
+  if (group().leads() || services_.is_catching_up()) return leave_queue();
   // The others will serve this node's clients, so they first need the writes that it took alone.
-  const bool hands_over =
-      services_.whole() && services_.writers.exchange().has_own_backlog() && !is_mutant(RebuildMutant::kKeepsBacklog);
+  const bool hands_over = !turns_.is_asking() && services_.whole() && services_.writers.exchange().has_own_backlog() &&
+                          !is_mutant(RebuildMutant::kKeepsBacklog);
   if (hands_over || !services_.replica.make_room()) {
     retry_at_ = now + kRebuildRetry;  // a transfer cannot finish on a full disk, so keep the old state readable
-    return;
+    return leave_queue();
   }
-  rebuild_.emplace(shard_, log_, ++last_id_, std::string(source), services_.keyspace, failures_ > 0);
+  const std::string source = take_turn(now);
+  if (source.empty()) return;
+  rebuild_.emplace(shard_, log_, ++last_id_, source, services_.keyspace, failures_ > 0);
+  constexpr uint64_t kMaxWindowBytes = 8 << 20;
+  if (supports(services_.protocol_version(), Capability::kTransferStreams))
+    rebuild_->allow_stream(std::min(services_.history.services().log_bytes / 4, kMaxWindowBytes));
   if (supports(services_.protocol_version(), Capability::kMerkleRepair) &&
       !services_.keyspace.slots().merkle_leaves().empty()) {
     rebuild_->keep_equal_buckets();
@@ -226,10 +317,23 @@ void RebuildDriver::finish(Time now) {
   services_.replica.rebuilt(finished_->base.index);
   log_info("shard " + std::to_string(shard_) + ": rebuilt, " + std::to_string(rebuild_->keys()) + " keys");
   close();
+  leave_queue();
+}
+
+void RebuildDriver::describe(ShardStatus& status) const {
+  if (group().rebuilding()) status.rebuilt_keys = rebuild_ ? rebuild_->keys() : 0;
+  if (rebuild_) status.transfer = rebuild_->progress();
+  status.transfer_waits_for = waits_for_;
+  if (keeps_old_state_ && group().rebuilding() && !rebuild_)
+    status.transfer_waits_for = "it has no source. Restart this node to serve its earlier state";
 }
 
 consensus::Time RebuildDriver::next_deadline(Time deadline) const {
-  const int64_t request_ms = rebuild_ && !awaits_flush() ? rebuild_->next_question_ms() : INT64_MAX;
+  for (const auto& [node, asker] : askers_) {
+    if (asker.paused_until != 0) deadline = std::min(deadline, asker.paused_until);
+  }
+  const int64_t request_ms =
+      rebuild_ && !awaits_flush() && !services_.replica.waits_for_space() ? rebuild_->next_question_ms() : INT64_MAX;
   return request_ms == INT64_MAX ? deadline : std::min(deadline, request_ms * consensus::kMillisecond);
 }
 

@@ -14,13 +14,14 @@
 #include "quorum/repair/repair_message.h"
 #include "server/replication/history/record_collector.h"
 #include "server/replication/raft/replica.h"
+#include "server/replication/transfer/question_queue.h"
 #include "server/replication/transfer/rebuild.h"
-#include "server/replication/transfer/rebuild_source.h"
+#include "server/replication/transfer/site_turns.h"
 #include "server/replication/writers/writer_logs.h"
 
 namespace capstan {
 
-enum class RebuildMutant : uint8_t { kNone, kKeepsBacklog, kForgetsOwnWrites };
+enum class RebuildMutant : uint8_t { kNone, kKeepsBacklog, kForgetsOwnWrites, kSkipsTurn, kDropsLastCopy };
 
 class RebuildDriver {
  public:
@@ -42,6 +43,8 @@ class RebuildDriver {
     // Makes the keyspace durable together with finished(). False: try again later.
     std::function<bool()> store;
     std::function<ProtocolVersion()> protocol_version;
+    // With true, PreviousFile::keep(), and otherwise drop().
+    std::function<Result<>(bool)> keep_old_state;
   };
   // Of the transfers to this replica since the process started.
   struct Totals {
@@ -59,6 +62,9 @@ class RebuildDriver {
   void set_round_trips(absl::FunctionRef<Time(const std::string& node)> round_trip_to) {
     if (rebuild_) rebuild_->set_round_trip(round_trip_to(rebuild_->source()) / consensus::kMillisecond);
   }
+  SiteTurns& turns() { return turns_; }
+  // The replica waits for a transfer, and leaves its clients to a newer one in its data centre.
+  bool defers() const { return defers_; }
   // Called once per loop iteration.
   void drive(Time now);
   // The transfer goes on only when more of its keys are flushed.
@@ -70,8 +76,7 @@ class RebuildDriver {
   std::optional<Clock> needed(Time now) const;
   // The result of a transfer that is complete but not yet durable.
   const std::optional<Rebuild::Outcome>& finished() const { return finished_; }
-  // The number of keys that the current transfer has installed.
-  uint64_t keys() const { return rebuild_ ? rebuild_->keys() : 0; }
+  void describe(ShardStatus& status) const;
 
   const Totals& totals() const { return totals_; }
 
@@ -89,17 +94,26 @@ class RebuildDriver {
     Time align_by = 0;
     uint64_t bytes_before = 0;
   };
-  // Another replica's request, while the keys or records for its answer are being fetched.
-  struct Question {
-    std::vector<std::string> words;
-    lmdb_store::PolledFetch fetch = {};
-    std::optional<RecordCollector> archived = {};  // if it first needs records that have left the memory
+  // The keys or records for an answer, while they are being fetched.
+  struct Preparation {
+    lmdb_store::PolledFetch fetch;
+    std::optional<RecordCollector> archived;  // if it first needs records that have left the memory
+  };
+  struct Asker {
+    QuestionQueue questions;
+    std::optional<Preparation> preparation;  // of the first
+    Time paused_until = 0;
   };
 
-  Result<> take_question(std::string_view node, std::span<const std::string_view> words, Time now);
-  bool is_answerable(Question& question);
-  Result<> answer(std::string_view node, const Question& question, Time now);
+  bool is_answerable(Asker& asker);
+  Result<> answer(std::string_view node, Asker& asker, Time now);
   void answer_fetched(Time now);
+  bool send_state(std::string_view node, std::string_view kind, uint64_t round, Time now) const;
+  Result<> receive_turn(std::string_view node, WordReader in, Time now);
+  // Returns the source, or nothing if the transfer has to wait.
+  std::string take_turn(Time now);
+  void leave_queue();
+  bool is_reachable(std::string_view node) const { return !node.empty() && services_.to_node(node) != nullptr; }
   consensus::Group& group() const { return services_.replica.group(); }
   bool lacks_records() const;
   bool wanted() const;
@@ -112,7 +126,13 @@ class RebuildDriver {
   const LogId log_;
   const Services services_;
   RebuildSource source_;
-  std::map<std::string, Question> questions_;  // by node
+  std::map<std::string, Asker> askers_;  // by node
+  SiteTurns turns_;
+  Time turn_ends_ = 0;  // unless the transfer advances
+  bool has_turn_ = false;
+  bool defers_ = false;
+  bool keeps_old_state_ = false;
+  std::string waits_for_;  // for the operator
   std::optional<Rebuild> rebuild_;
   std::optional<Rebuild::Outcome> finished_;
   std::optional<Repair> repair_;  // set while rebuild_ is a repair

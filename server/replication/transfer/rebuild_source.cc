@@ -21,6 +21,19 @@ constexpr size_t kRecordBytes = 1 << 20;  // of records that come together, if i
 // A source remembers who asks for longer than anybody waits for an answer (rebuild_driver.cc).
 constexpr int64_t kMemoryMs = 120'000;
 
+uint64_t done_before(const lmdb_store::SlotStatistics& slots, std::string_view from) {
+  Cursor at;
+  CHECK(Cursor::decode(from, at));
+  const auto slot = static_cast<Slot>(at.position / slot_position(1));
+  uint64_t before = slots.keys(at.database, 0, slot), all = 1;
+  before += slots.at(at.database, slot).keys * (at.position % slot_position(1) / (slot_position(1) >> 10)) >> 10;
+  for (Database database = 0; database < kDatabases; ++database) {
+    all += slots.keys(database);
+    if (database < at.database) before += slots.keys(database);
+  }
+  return before * static_cast<uint64_t>(kAllDone) / all;
+}
+
 }  // namespace
 
 lmdb_store::WantedRows RebuildSource::plan_answer(std::span<const std::string_view> words) {
@@ -53,6 +66,7 @@ Result<> RebuildSource::answer(std::span<const std::string_view> words, bool abl
   WordReader in(words.subspan(3));
   const std::string_view kind = in.next();
   const auto rebuild = in.number<uint64_t>();
+  piece_end_.reset();
   if (!in.ok() || (kind != kAsk && kind != kAskTree && kind != kAskBuckets && kind != kAskEnd)) return malformed();
   std::erase_if(helped_, [&](const Helped& helped) {
     return now_ms - helped.asked_ms > kMemoryMs || (kind == kAskEnd && helped.rebuild == rebuild);
@@ -115,6 +129,7 @@ Result<bool> RebuildSource::answer_keys(uint64_t rebuild, bool partial, WordRead
   const Clock clock = in.value<Clock>();
   const AscendingList buckets = partial ? in.value<AscendingList>() : AscendingList();
   Walk walk;
+  walk.from = from;
   if (partial) walk.end = in.number<uint64_t>();
   if (!in.ok() || !Walk::decode(from, walk) || !buckets.all_buckets() || (partial && walk.end % 2 != 0))
     return malformed();
@@ -192,8 +207,7 @@ bool RebuildSource::write_piece(Helped& helped, Walk walk, const Has& has, resp:
 }
 
 // A piece without keys, which must not be the last one.
-bool RebuildSource::write_archived(const Helped& helped, const Walk& walk, const Has& has,
-                                   resp::OutputBuffer& out) const {
+bool RebuildSource::write_archived(const Helped& helped, const Walk& walk, const Has& has, resp::OutputBuffer& out) {
   if (has.archived->runs.empty() || walk.database >= kDatabases) return false;
   MessageWriter message(out);
   write_head(helped, walk, has.archived->to, "", has, message);
@@ -207,10 +221,12 @@ bool RebuildSource::write_archived(const Helped& helped, const Walk& walk, const
 
 // The receiver uses only the last piece's term and configuration, and that piece ends within the log.
 void RebuildSource::write_head(const Helped& helped, const Walk& walk, const Clock& sent, std::string_view keys,
-                               const Has& has, MessageWriter& message) const {
+                               const Has& has, MessageWriter& message) {
   const Index index = std::max(sent[log_], has.entries.base());
-  begin(message, shard_, kPiece, helped.rebuild);
-  message.word(walk.database < kDatabases ? walk.encode() : "");
+  piece_end_ = {walk.database < kDatabases ? walk.encode() : "", sent, !keys.empty()};
+  begin(message, shard_, has.is_streaming ? kStream : kPiece, helped.rebuild);
+  if (has.is_streaming) write_fields(message, walk.from, done_before(keyspace_.slots(), walk.from));
+  message.word(piece_end_->next);
   write_fields(message, sent, has.entries.term_at(index), has.entries.configuration_at(index).encode());
   write_fields(message, has.term, keyspace_.meta().last_stamp().value, has.retired, keys, helped.has);
 }

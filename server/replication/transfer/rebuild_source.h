@@ -27,6 +27,12 @@ class RebuildSource {
     const RetiredWriters& retired;
     consensus::Term term;
     const RecordBatch* archived = nullptr;  // the records after continues_from(), if the logs no longer have them
+    bool is_streaming = false;
+  };
+  struct PieceEnd {
+    std::string next;
+    Clock clock;
+    bool has_keys = false;
   };
   // The clock whose following records a question asks for, if any.
   static std::optional<Clock> continues_from(std::span<const std::string_view> words);
@@ -35,6 +41,8 @@ class RebuildSource {
   // Answers an ask. kInvalid: malformed. able: this replica can be a source now.
   Result<> answer(std::span<const std::string_view> words, bool able, const Has& has, int64_t now_ms,
                   resp::OutputBuffer& out);
+  // Of the last answer, if that was a piece.
+  const std::optional<PieceEnd>& piece_end() const { return piece_end_; }
   // Records above this clock must not be cut, because somebody will ask for them; nothing: any may. base: of log R, as
   // who lacks what was cut has to start over. Nobody is waited for whose last question is long past.
   std::optional<Clock> needed(consensus::Index base, int64_t now_ms) const;
@@ -54,6 +62,7 @@ class RebuildSource {
     const std::vector<MerkleBucket>* only = nullptr;  // the buckets of a partial transfer
     uint64_t end = UINT64_MAX;                        // the sort key before which that stops
     TransferAudit audit;
+    std::string_view from;  // as it was asked for
 
     // The first sort key that has not been sent, not even in part.
     uint64_t reached() const { return std::min(sort_key() + (part ? 1 : 0), end); }
@@ -65,9 +74,9 @@ class RebuildSource {
   Result<bool> answer_keys(uint64_t rebuild, bool partial, WordReader& in, const Has& has, resp::OutputBuffer& out);
   // False: a value is too large for a message, or the keys are damaged.
   bool write_piece(Helped& helped, Walk walk, const Has& has, resp::OutputBuffer& out);
-  bool write_archived(const Helped& helped, const Walk& walk, const Has& has, resp::OutputBuffer& out) const;
+  bool write_archived(const Helped& helped, const Walk& walk, const Has& has, resp::OutputBuffer& out);
   void write_head(const Helped& helped, const Walk& walk, const Clock& sent, std::string_view keys, const Has& has,
-                  MessageWriter& message) const;
+                  MessageWriter& message);
   bool read_keys(Walk& walk, std::string& out);
   bool has_checked_rest(const Walk& walk, TransferLookahead& lookahead);
   void write_lost(const Walk& walk, std::string& out) const;
@@ -80,6 +89,7 @@ class RebuildSource {
   lmdb_store::Keyspace& keyspace_;
   const uint64_t piece_bytes_;
   std::vector<Helped> helped_;
+  std::optional<PieceEnd> piece_end_;
 };
 
 }  // namespace capstan

@@ -21,6 +21,11 @@
 //   rebuild 3 <shard> ask-end <rebuild>                         the source need not keep records any longer
 // Each of its pieces with keys ends with the losses in <buckets>. The first part of a large collection has the flag 3,
 // and a u64 digest of the whole key after its state.
+//
+// From protocol version 7 on, a replica can ask for a *stream*. The source then queues its questions, continues each
+// from <next> until that is empty, and takes each <clock> from its own last piece.
+//   rebuild 3 <shard> ask-more <rebuild> <pieces> <window>   confirms so many more; <window> bytes may be unconfirmed
+//   rebuild 3 <shard> stream <rebuild> <from> <done> <next> …   a piece; <done>: the millionths of keys before <from>
 #pragma once
 
 #include <optional>
@@ -49,6 +54,12 @@ inline constexpr std::string_view kAskEnd = "ask-end";
 inline constexpr std::string_view kTree = "tree";
 inline constexpr std::string_view kPiece = "piece";
 inline constexpr std::string_view kGone = "gone";
+inline constexpr std::string_view kAskMore = "ask-more";
+inline constexpr std::string_view kStream = "stream";
+inline constexpr size_t kFromWord = 5;  // of a question for keys
+inline constexpr size_t kClockWord = 6;
+inline constexpr size_t kMaxOpenQuestions = 16;
+inline constexpr double kAllDone = 1e6;
 
 enum EntryFlag : uint8_t { kWholeKey, kFurtherPart, kLostKeys, kFirstPart };
 

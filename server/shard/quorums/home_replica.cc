@@ -31,8 +31,18 @@ HomeReplica::HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal&
 // ---- the replica as the state machines see it
 
 ReplicaState HomeReplica::state() const {
-  if (!member_.whole()) return ReplicaState::kTransferring;
+  if (!member_.serves_weak_levels()) return ReplicaState::kTransferring;
   return recovering_ ? ReplicaState::kRecovering : ReplicaState::kComplete;
+}
+
+// In a state transfer, the clock from before it.
+Clock HomeReplica::applied() const {
+  return member_.retired_writers().shorten(shard_.keyspace().meta().clock_to_store());
+}
+
+bool HomeReplica::covers_own_writes() const {
+  const LogId own = member_.writers().identity().log;
+  return member_.whole() || (shard_.keyspace().meta().rebuilding() && applied()[own] == member_.writers().held()[own]);
 }
 
 // A serving leader has applied every entry that it acknowledged. A follower needs its leader's commit index from after

@@ -46,7 +46,8 @@ class HomeReplica final : private QuorumHost {
   };
 
   ReplicaState state() const override;
-  Clock applied() const override { return member_.wire_clock(); }
+  Clock applied() const override;
+  bool covers_own_writes() const override;
   bool has_applied(const Clock& clock) const override { return member_.has_applied(clock); }
   Clock raft_tail(int64_t time_ms) const override;
   bool reaches_voters() const override;

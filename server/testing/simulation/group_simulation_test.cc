@@ -29,6 +29,9 @@ void simulate(uint64_t seed, GroupSimulator::Statistics& sum, bool writers = fal
   SimulatedCluster::Options options = GroupSimulator::options_of(seed);
   // With the log history, state transfers are rare.
   if (Random(seed).chance(0.5)) options.first_protocol = first_version(Capability::kLogHistory) - 1;
+  // Each replica is then its site's last copy.
+  for (unsigned i = 0; !writers && options.nodes == options.replicas && i < options.nodes; ++i)
+    options.zones.push_back("dc" + std::to_string(i));
   GroupSimulator world(seed, std::move(options), writers, sum);
   const std::string violation = world.run(kMilliseconds);
   BOOST_REQUIRE_MESSAGE(violation.empty(), "seed " << seed << ": " << violation);

@@ -18,7 +18,6 @@ using consensus::kMillisecond;
 namespace {
 
 // The machine has no such directory, so measurements of its free space fail.
-const std::string kSimulatedDirectory = "/dev/null/data";
 
 void for_each_message(std::string_view messages,
                       absl::FunctionRef<void(SimulatedLinks::Words, std::string_view bytes)> visit) {
@@ -98,6 +97,7 @@ SimulatedCluster::SimulatedCluster(uint64_t seed, Options options, SimulationObs
     node.clock_offset = random_.between(0, 1'000'000) * kMillisecond;
     replace_disk(node);
     if (!options_.elastic || node.index < options_.founders) document.founders.push_back({node.name, node.peer});
+    if (!options_.zones.empty()) document.founders.back().zone = options_.zones[node.index];
   }
   std::ranges::sort(document.founders, {}, &cluster::Founder::node);
   note_map(std::make_shared<const cluster::ClusterMap>(cluster::first_map(
@@ -207,8 +207,10 @@ void SimulatedCluster::add_cluster(Settings& settings, const SimulatedNode& node
                             node.has_joined ? "join seed:7000" : fmt::format("replicas {}", options_.replicas)};
   for (const SimulatedNode& each : nodes_) {
     if (node.has_joined ? &each == &node : !options_.elastic || each.index < options_.founders)
-      settings.cluster_lines.push_back(fmt::format("node {} {}:{}", each.name, each.name, each.address().port));
+      settings.cluster_lines.push_back(fmt::format("node {} {}:{}", each.name, each.name, each.address().port) +
+                                       (options_.zones.empty() ? "" : " zone " + options_.zones[each.index]));
   }
+  for (const std::string& line : options_.cluster_lines) settings.cluster_lines.push_back(line);
   settings.cluster = cluster::parse_nodes(settings.cluster_lines).value();
 }
 

@@ -13,6 +13,8 @@
 
 namespace capstan {
 
+inline const std::string kSimulatedDirectory = "/dev/null/data";
+
 struct SimulatedNode {
   unsigned index = 0;
   std::string name;
@@ -77,6 +79,8 @@ class SimulatedCluster {
     int64_t link_bytes_per_ms = 0;  // of each link's ordered lane; 0: no limit
     // If there are any, the nodes take only `shards` and `io_threads` from `settings`, and CONFIG SET works.
     std::vector<std::pair<std::string, std::string>> directives = {};
+    std::vector<std::string> zones = {};  // by node, or empty
+    std::vector<std::string> cluster_lines = {};
   };
 
   // Starts the founders. The observer outlives the cluster.

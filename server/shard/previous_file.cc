@@ -1,0 +1,60 @@
+#include "server/shard/previous_file.h"
+
+#include "lmdb-store/io/fault_guard.h"
+#include "server/process/log.h"
+
+namespace capstan {
+
+// A file that came back after its journal was released would be taken for whole.
+static Result<> remove_previous_file(Platform& platform, const std::string& directory) {
+  const std::string path = directory + kPreviousDataFile;
+  const Result<> removed = platform.size_of(path) ? platform.files().unlink(path) : Result<>();
+  return removed ? platform.files().sync_directory(directory) : removed;
+}
+
+Result<> PreviousFile::open(ShardState& shard, const std::string& directory, Platform& platform,
+                            const lmdb_store::Keyspace::Options& options) {
+  for (;;) {
+    auto store = platform.open_store(directory);
+    if (!store) return store.error();
+    auto keyspace = lmdb_store::Keyspace::open(**store, options);
+    if (!keyspace) return keyspace.error();
+    if (!platform.size_of(directory + kPreviousDataFile)) {
+      shard.store = std::move(*store);
+      shard.keyspace = std::move(*keyspace);
+      return {};
+    }
+    if ((*keyspace)->meta().rebuilding()) {
+      log_warning("shard " + std::to_string(shard.id) + ": returning to the state from before an unfinished transfer");
+      if (Result<> restored = platform.restore_store(directory); !restored) return restored;
+    }
+    if (Result<> removed = remove_previous_file(platform, directory); !removed) return removed;
+  }
+}
+
+Result<> PreviousFile::keep() {
+  const uint64_t missing_bytes = maintenance_.missing_room_for_rewrite();
+  Result<bool> is_apart = false;
+  if (shard_.kept_position || missing_bytes == 0) {
+    shard_.kept_position = shard_.releasable_position();
+    is_apart = platform_.keep_store(directory_);
+  }
+  maintenance_.set_needs_new_file(is_apart && !*is_apart && missing_bytes == 0);
+  if (is_apart && *is_apart) return {};
+  if (is_apart && missing_bytes == 0) return Error{ErrorCode::kNotFound, "copying it"};
+  drop();
+  if (!is_apart) return is_apart.error();
+  return Error{ErrorCode::kFull, "that needs " + std::to_string((missing_bytes >> 20) + 1) + " MiB more disk space"};
+}
+
+std::shared_ptr<lmdb_store::File> PreviousFile::drop() {
+  if (!std::exchange(shard_.kept_position, std::nullopt)) return nullptr;
+  maintenance_.set_needs_new_file(false);
+  auto file = platform_.files().open(directory_ + kPreviousDataFile, lmdb_store::FileSystem::Open::kExisting);
+  if (const Result<> removed = remove_previous_file(platform_, directory_); !removed)
+    lmdb_store::stop_for_storage_failure(removed.error().message);
+  shard_.release_journal();
+  return file ? std::move(*file) : nullptr;
+}
+
+}  // namespace capstan

@@ -1,0 +1,34 @@
+// Keeps the state that a replica had before a state transfer, if it is the last whole copy in its data centre.
+//
+// The data file gets a second name, and a rewrite then gives the replica a new file. The journal is kept from the old
+// file's position on. So a start can put that file back, and recovers as if no flush had happened since. Belongs to the
+// shard's worker.
+#pragma once
+
+#include "server/process/platform.h"
+#include "server/shard/store_maintenance.h"
+
+namespace capstan {
+
+class PreviousFile {
+ public:
+  // The references outlive it.
+  PreviousFile(ShardState& shard, const std::string& directory, Platform& platform, StoreMaintenance& maintenance)
+      : shard_(shard), directory_(directory), platform_(platform), maintenance_(maintenance) {}
+
+  // Opens the store and the keyspace, after it has undone an unfinished transfer.
+  static Result<> open(ShardState& shard, const std::string& directory, Platform& platform,
+                       const lmdb_store::Keyspace::Options& options);
+  // Call it until it succeeds. An error says what it waits for.
+  Result<> keep();
+  // Durable. Freeing a large file takes a while, and happens when the result is closed.
+  std::shared_ptr<lmdb_store::File> drop();
+
+ private:
+  ShardState& shard_;
+  const std::string& directory_;
+  Platform& platform_;
+  StoreMaintenance& maintenance_;
+};
+
+}  // namespace capstan
