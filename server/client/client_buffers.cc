@@ -14,6 +14,7 @@ void ClientBuffers::recount(Use& use) {
   if (use.read || use.submitted != 0) use.idle_ticks = 0;
   const uint64_t counted = use.idle_ticks < kSlowTicks ? share_.counted(use.buffered + use.submitted) : 0;
   const uint64_t waiting = use.read ? counted - share_.counted(use.submitted) : 0;
+  if (node_sum_ != nullptr && counted != use.counted) *node_sum_ += counted - use.counted;
   counted_ += counted - std::exchange(use.counted, counted);
   waiting_ += waiting - std::exchange(use.waiting, waiting);
 }

@@ -6,6 +6,7 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/functional/any_invocable.h>
 
+#include <atomic>
 #include <deque>
 
 #include "server/execution/memory_share.h"
@@ -17,12 +18,12 @@ class ClientBuffers {
   // A client may always have this many bytes of requests.
   static constexpr size_t kFreeBytes = 16 << 10;
 
-  // A client is slow if it transfers less than `step_bytes` within three ticks.
-  void configure(MemoryShare share, size_t step_bytes) {
+  // A client is slow if it transfers less than `step_bytes` within three ticks. `node_sum` adds up all workers.
+  void configure(MemoryShare share, size_t step_bytes, std::atomic<uint64_t>* node_sum = nullptr) {
     share_ = share;
     step_bytes_ = step_bytes;
+    node_sum_ = node_sum;
   }
-  uint64_t counted_bytes() const { return counted_; }
   // Including those of slow clients.
   uint64_t buffered_bytes() const;
   bool is_full() const { return counted_ >= share_.bytes; }
@@ -62,6 +63,7 @@ class ClientBuffers {
 
   MemoryShare share_;
   size_t step_bytes_ = 0;
+  std::atomic<uint64_t>* node_sum_ = nullptr;
   absl::flat_hash_map<uint64_t, Use> uses_;
   uint64_t counted_ = 0;
   uint64_t waiting_ = 0;  // the part of it that only a turn can free

@@ -15,10 +15,9 @@ namespace capstan {
 namespace {
 
 bool same_resolve_rules(const Settings& before, const Settings& after) {
-  return std::equal(before.resolutions.begin(), before.resolutions.end(), after.resolutions.begin(),
-                    after.resolutions.end(), [](const ResolveRule& a, const ResolveRule& b) {
-                      return a.pattern == b.pattern && a.policy == b.policy && a.script == b.script;
-                    });
+  return std::ranges::equal(before.resolutions, after.resolutions, [](const ResolveRule& a, const ResolveRule& b) {
+    return a.pattern == b.pattern && a.policy == b.policy && a.script == b.script;
+  });
 }
 
 }  // namespace
@@ -111,7 +110,10 @@ void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
 }
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
-  if (to.worker != index()) return send_to_worker(to, reply, weight);
+  if (to.worker != index()) {
+    mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
+    return count_in_transit(to, reply.size());
+  }
   if (observer != nullptr) observer->delivered(to, reply);
   Connection* const connection = clients_.find(to.client);
   if (connection != nullptr) {
@@ -122,11 +124,6 @@ void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_
   } else if (to.client == ScriptServices::kClient) {
     scripts_.deliver(to.place, reply);
   }
-}
-
-void ClientHost::send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
-  mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
-  count_in_transit(to, reply.size());
 }
 
 void ClientHost::count_in_transit(const ReplyAddress& to, size_t bytes) {

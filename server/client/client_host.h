@@ -98,6 +98,9 @@ class ClientHost final : public ReplySink {
   void post(unsigned worker, F action) {
     mailbox_.post(worker, [&receiver = shared_.host(worker), run = std::move(action)]() mutable { run(receiver); });
   }
+  void post_to_executors(std::invocable<Executor&> auto action) {
+    for (const unsigned worker : owners_) post(worker, [action](ClientHost& other) { action(other.executor_); });
+  }
   // Handles the commands, replies and actions that other workers have sent.
   void receive_batches();
 
@@ -163,7 +166,6 @@ class ClientHost final : public ReplySink {
   [[gnu::noinline]] void sample_traffic(const CommandSpec& spec, std::span<const std::string_view> words);
   void note_positions(const Task& task);
   void count_in_transit(const ReplyAddress& to, size_t bytes);
-  void send_to_worker(const ReplyAddress& to, std::string_view reply, uint64_t weight);
   void account_notable(const CommandSpec& spec, const LoggedWords& words, const CommandCost& cost, uint64_t client,
                        unsigned client_worker);
   void log_command(CommandLogKind kind, int64_t value, const LoggedWords& words, uint64_t client,

@@ -112,10 +112,7 @@ void ClientSet::resume_connections() {
   handshakes_.begin_some();
   host_.dispatcher().stalled_reads().resume();
   shares_.resume();
-  if (resumable_.empty()) return;
-  std::vector<uint64_t> resumable;
-  resumable.swap(resumable_);
-  for (const uint64_t id : resumable) {
+  for (const uint64_t id : std::exchange(resumable_, {})) {
     Connection* const connection = find(id);
     if (connection == nullptr) continue;
     connection->resume();
@@ -146,10 +143,7 @@ void ClientSet::retire(Connection& connection) {
   reserve_.remove(connection);
   retired_.push_back(connection.session.id);
   if (!host_.settings().cluster) return;
-  for (const unsigned i : host_.owners()) {
-    host_.post(
-        i, [client = connection.session.id](ClientHost& owner) { owner.executor().sessions().client_closed(client); });
-  }
+  host_.post_to_executors([client = connection.session.id](Executor& each) { each.sessions().client_closed(client); });
 }
 
 void ClientSet::free_retired() {

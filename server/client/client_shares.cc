@@ -13,23 +13,8 @@ void ClientShares::configure() {
   const MemoryShare unsent{std::min(plan.clients / 2, kMaxUnsentBytes)};
   requests.configure({plan.clients / 2 / host_.workers()}, step_bytes);
   http.configure({plan.http / 2 / host_.workers()}, step_bytes);  // a body is copied into its command
-  replies_.configure(unsent, step_bytes);
+  replies.configure(unsent, step_bytes, &host_.shared().unsent_replies());
   host_.executor().reply_turns().configure(unsent, host_.shared().unsent_replies());
-}
-
-void ClientShares::set_unsent(uint64_t client, size_t bytes) {
-  replies_.set(client, bytes);
-  publish_unsent();
-}
-
-void ClientShares::note_sent(uint64_t client, size_t bytes) {
-  replies_.note_transfer(client, bytes);
-  publish_unsent();
-}
-
-void ClientShares::publish_unsent() {
-  const uint64_t bytes = replies_.counted_bytes();
-  if (bytes != published_) host_.shared().unsent_replies() += bytes - std::exchange(published_, bytes);
 }
 
 bool ClientShares::has_resumable() const {
@@ -42,8 +27,7 @@ void ClientShares::resume() {
 }
 
 void ClientShares::tick() {
-  for (ClientBuffers* const buffers : {&requests, &http, &replies_}) buffers->tick();
-  publish_unsent();
+  for (ClientBuffers* const buffers : {&requests, &http, &replies}) buffers->tick();
 }
 
 }  // namespace capstan

@@ -14,12 +14,13 @@ class ClientShares {
 
   ClientBuffers requests;
   ClientBuffers http;  // the bodies of requests
+  ClientBuffers replies;
 
   void configure();
   // No connection has such an id.
   uint64_t next_http_id() { return --last_http_id_; }
-  void set_unsent(uint64_t client, size_t bytes);
-  void note_sent(uint64_t client, size_t bytes);
+  void set_unsent(uint64_t client, size_t bytes) { replies.set(client, bytes); }
+  void note_sent(uint64_t client, size_t bytes) { replies.note_transfer(client, bytes); }
 
   // --- as in ClientBuffers
   bool has_resumable() const;
@@ -27,11 +28,7 @@ class ClientShares {
   void tick();
 
  private:
-  void publish_unsent();
-
   ClientHost& host_;
-  ClientBuffers replies_;
-  uint64_t published_ = 0;  // this worker's part of SharedClientState::unsent_replies()
   uint64_t last_http_id_ = UINT64_MAX;
 };
 

@@ -190,8 +190,7 @@ void Connection::give_up_waiting() {
 void Connection::announce_departure() {
   if (outstanding() == 0) return;
   host_.spanning_waits().unblock(session.id, Unblock::kAbandoned);
-  for (const unsigned i : host_.owners())
-    host_.post(i, [client = session.id](ClientHost& owner) { owner.executor().client_departed(client); });
+  host_.post_to_executors([client = session.id](Executor& each) { each.client_departed(client); });
 }
 
 void Connection::block(std::unique_ptr<BlockedCommand> command) {
@@ -269,7 +268,7 @@ void Connection::end_reply_slowly() {
     Place& added = add_place();
     added.ready = !retry.held;
     added.retry = retry;
-    keep(added, reply.view());
+    keep(next_place() - 1, reply.view());
   }
   reply.clear();
 }
@@ -283,9 +282,12 @@ void Connection::end_error() {
   end_reply_slowly();
 }
 
-void Connection::keep(Place& place, std::string_view reply) {
-  place.bytes.append(reply);
+// A Gather has its own copy of a part.
+void Connection::keep(uint64_t number, std::string_view reply) {
+  Place& target = place(number);
+  target.gather ? void(target.gathered_bytes += reply.size()) : target.bytes.append(reply);
   place_bytes_ += reply.size();
+  if (reply.size() >= ReplyWindow::kLargeReplyBytes) large_replies_end_ = std::max(large_replies_end_, number + 1);
 }
 
 // send() counts the output buffer, but a reply behind an outstanding one does not get there.
@@ -329,31 +331,28 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   if (dead_ || number < first_place_ || number >= next_place()) return;
   Place& target = place(number);
   if (target.finishing) return take_transaction_reply(*this, number, part, reply);
-  if (reply.size() >= ClientEviction::kSmallBytes && (target.gather || number != first_place_)) [[unlikely]]
-    request_earlier_turns(number);
-  if (target.gather) {
-    retryable_.answer_part(target.retry, number, reply, retry_guard());
-    if (!target.gather->add(part, reply, weight)) {
-      target.gathered_bytes += reply.size();
-      place_bytes_ += reply.size();
-      note_output_growth();
-      return;
-    }
-    place_bytes_ -= target.gathered_bytes;
-    resp::OutputBuffer joined;
-    target.gather->write(joined);
-    target.gather.reset();
-    return fill(number, joined.view());
+  if (!target.gather) return fill(number, reply);
+  retryable_.answer_part(target.retry, number, reply, retry_guard());
+  if (!target.gather->add(part, reply, weight)) {
+    keep(number, reply);
+    return note_output_growth();
   }
-  fill(number, reply);
+  place_bytes_ -= target.gathered_bytes;
+  resp::OutputBuffer joined;
+  std::exchange(target.gather, nullptr)->write(joined);
+  fill(number, joined.view());
 }
 
-// The other parts of the request may not have been sent yet, so the message takes a detour through this worker.
-void Connection::request_earlier_turns(uint64_t number) {
-  if (host_.slot_table().size() == 1) return;
-  host_.post(host_.index(), [client = session.id, number](ClientHost& host) {
-    for (const unsigned i : host.owners())
-      host.post(i, [=](ClientHost& owner) { owner.executor().grant_turns(client, number); });
+// Some parts of the request may not have been sent yet, so the message takes a detour through this worker.
+void Connection::request_first_turn() {
+  const uint64_t number = first_place_;
+  if (place(number).ready || place(number).retry.held || std::exchange(turn_requested_for_, number) == number) return;
+  host_.post(host_.index(), [client = session.id, number, step = pipeline.step_at(number)](ClientHost& host) {
+    for (const ShardId shard : host.slot_table().ids()) {
+      if (step.target == shard || step.target == RequestStep::kSeveralShards ||
+          step.stage == RequestStep::Stage::kInRun)
+        host.post(host.owner(shard), [=](ClientHost& owner) { owner.executor().grant_turn({client, shard}, number); });
+    }
   });
 }
 
@@ -374,7 +373,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   target.ready = !target.retry.held;
   if (retryable_.any_held()) host_.clients().resume_later(*this);
   if (number != first_place_ || !target.ready) {
-    if (!target.discard) keep(target, reply);
+    if (!target.discard) keep(number, reply);
   } else {
     if (std::exchange(target.begins_batch, false)) batch_.keep_from(sent_ + output_.size());
     if (!target.discard) output_.append(reply);
@@ -423,7 +422,7 @@ void Connection::release_retryable_errors() {
     if (verdict != Verdict::kReleaseAsUncertain) continue;
     const resp::OutputBuffer original = std::exchange(error.bytes, {});
     place_bytes_ -= original.size();
-    keep(error, RetryableErrors::as_uncertain(error.retry, original.view()));
+    keep(number, RetryableErrors::as_uncertain(error.retry, original.view()));
   }
   if (!places_[head_].ready) return;
   holding_timer_.stop();
@@ -444,11 +443,7 @@ void Connection::limit_holding() {
   if (!holding_timer_.is_pending())
     holding_timer_.start(left_ms + 2 * RequestDeadline::kGraceMs, [this] { release_errors_for_write(); });
   if (first.retry.pipeline_end == 0) return;
-  for (const unsigned i : host_.owners()) {
-    host_.post(i, [client = session.id, timeout_ms](ClientHost& owner) {
-      owner.executor().stop_waiting_for_replicas(client, timeout_ms);
-    });
-  }
+  host_.post_to_executors([=, id = session.id](Executor& each) { each.stop_waiting_for_replicas(id, timeout_ms); });
 }
 
 // The first place is ready and its bytes are out.
@@ -554,7 +549,7 @@ void Connection::send() {
   if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
   ClientEviction& eviction = host_.clients().eviction();
-  counted_bytes != 0 && all_sent() ? eviction.recount(*this) : eviction.count(*this);
+  counted_bytes != 0 && (all_sent() || holds_large_reply()) ? eviction.recount(*this) : eviction.count(*this);
 }
 
 void Connection::want_writes(bool wanted) {
@@ -574,8 +569,7 @@ void Connection::hold(lmdb_store::Position position) {
 }
 
 bool Connection::release(lmdb_store::Position synced) {
-  const auto waiting =
-      std::find_if(held_.begin(), held_.end(), [synced](const Held& h) { return h.position > synced; });
+  const auto waiting = std::ranges::find_if(held_, [synced](const Held& h) { return h.position > synced; });
   if (waiting == held_.begin()) return false;
   released_ = (waiting - 1)->end;
   // While something is held, no more than what was released leaves: the output may have got replies of this turn.
@@ -603,15 +597,21 @@ void Connection::check_limits() {
   notice_hangup();
   check_output_limit();
   free_empty_buffers();
+  turn_requested_for_.reset();  // the request may have moved to another node
   host_.clients().eviction().recount(*this);
 }
 
+// A client whose large replies wait for an earlier one is not slow, so they keep counting. They may fill the share, so
+// its first request needs no room: that reply leaves at once, and frees others.
 void Connection::count_in_shares(bool counts) {
   ClientShares& shares = host_.clients().shares();
   const bool counts_requests = counts && !session.blocked;
   shares.requests.set(session.id, counts_requests && !input_.empty() ? input_.capacity() : 0,
                       counts_requests ? outstanding_bytes_ : 0);
-  shares.set_unsent(session.id, counts && output_bytes() > 0 ? output_.capacity() + place_bytes_ : 0);
+  const size_t unsent = counts && output_bytes() > 0 ? output_.capacity() + place_bytes_ : 0;
+  if (unsent == 0 || writing_ || !holds_large_reply()) return shares.replies.set(session.id, unsent);
+  shares.replies.set(session.id, 0, unsent);
+  request_first_turn();
 }
 
 bool Connection::waits_for_server() const {

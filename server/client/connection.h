@@ -201,7 +201,8 @@ class Connection {
   static void on_writable(evutil_socket_t, short, void* self);
   void receive();
   bool awaits_turn_to_read();
-  void request_earlier_turns(uint64_t number);
+  void request_first_turn();
+  bool holds_large_reply() const { return large_replies_end_ > first_place_; }
   void take_held_input();
   void note_arrival();
   void receive_into_own(size_t bytes);
@@ -233,7 +234,7 @@ class Connection {
   bool waits_for_rest_of_pipeline();
   void release_retryable_errors();
   void limit_holding();
-  void keep(Place& place, std::string_view reply);
+  void keep(uint64_t number, std::string_view reply);
   void note_output_growth();
   void note_progress();
   bool waits_for_server() const;
@@ -267,7 +268,9 @@ class Connection {
   size_t head_ = 0;
   uint64_t first_place_ = 0;  // the number of places_[head_]
   size_t outstanding_bytes_ = 0;
-  size_t place_bytes_ = 0;  // of what places_ hold
+  size_t place_bytes_ = 0;                      // of what places_ hold
+  uint64_t large_replies_end_ = 0;              // behind the last place that has held a large reply or part
+  std::optional<uint64_t> turn_requested_for_;  // a place
   RetryableErrors retryable_;
   bool write_awaits_errors_ = false;
   size_t request_bytes_ = 0;  // received since replies were last sent

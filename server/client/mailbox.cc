@@ -4,6 +4,7 @@
 #include <unistd.h>
 
 #include <algorithm>
+#include <utility>
 
 #include "base/check.h"
 
@@ -37,10 +38,7 @@ Batch& Mailbox::outgoing(unsigned worker) {
 }
 
 void Mailbox::run_posted() {
-  if (posted_.empty()) return;
-  std::vector<Action> posted;
-  posted.swap(posted_);
-  for (Action& action : posted) action();
+  for (Action& action : std::exchange(posted_, {})) action();
 }
 
 void Mailbox::send(lmdb_store::Position written, bool needs_sync) {

@@ -33,6 +33,12 @@ bool is_strong_scan(const Task& task, const Shard& shard) {
          (task.level() == Level::kStrong || !shard.clustered());
 }
 
+// The high bits tell other nodes' clients from this node's, and from each other.
+uint64_t remote_client_id(unsigned node, uint64_t client) {
+  constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
+  return (client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
+}
+
 }  // namespace
 
 Executor::Executor(const ExecutorHost& host, uint64_t seed)
@@ -420,13 +426,12 @@ void Executor::stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms) {
   }
 }
 
-void Executor::grant_turns(uint64_t client, uint64_t place) {
-  if (reply_turns().is_open()) return;
-  for (const auto& shard : shards_.observe()) {
-    queues_.for_each({client, shard->id()}, [&](const Task& task) {
-      if (task.reply_to.place <= place) reply_turns().grant(task);
-    });
-    queues_.retry_soon({client, shard->id()});
+void Executor::grant_turn(const ClientShard& key, uint64_t place) {
+  if (const Task* const first = queues_.runnable_front(key); first != nullptr && first->reply_to.place <= place) {
+    reply_turns().grant(*first);
+    queues_.retry_soon(key);
+  } else if (const std::optional<unsigned> node = sessions_.called_node(key)) {
+    replies_.send_turns_message(*node, key.shard, "turn", key.client);
   }
 }
 
@@ -479,9 +484,8 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
 void Executor::prefetch(Task& task) {
   admission_.begin_read(task);
   if (!task.as<OwnedArguments>() || task.spans) return;
-  Shard& shard = shards_[task.shard];
   const Call call{.spec = task.spec, .args = task.words(), .database = task.database};
-  shard.prefetch(call, task.level());
+  shards_[task.shard].prefetch(call, task.level());
 }
 
 void Executor::run_queue(const ClientShard& key) {
@@ -519,11 +523,8 @@ void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
 
 // ---- other nodes
 
-// The high bits tell other nodes' clients from this node's, and from each other.
 void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
-  constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
-  ReplyAddress& caller = task->reply_to;
-  caller.client = (caller.client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
+  task->reply_to.client = remote_client_id(node, task->reply_to.client);
   task->remote->node = node;
   if (!task->is_internal()) task->arrived_ms = host_.turn.monotonic_now_ms();
   submit(std::move(task));
@@ -584,9 +585,20 @@ Result<> Executor::on_read_index_message(unsigned node, Shard& shard, std::span<
   return {};
 }
 
+Result<> Executor::on_window_message(unsigned node, ShardId shard, WordReader in) {
+  const std::string_view kind = in.next();
+  const auto number = in.number<uint64_t>();
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
+  if (kind == "sent") replies_.acknowledge(node, shard, number);
+  if (kind == "received") reply_window().acknowledged({node, true}, number);
+  if (kind == "full") reply_turns().set_full(node, number);
+  if (kind == "turn") grant_turn({remote_client_id(node, number), shard}, UINT64_MAX);
+  return {};
+}
+
 Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (words[0] == kCommitMessage) return follower_reads_.on_commit(shards_[shard], words.subspan(3));
-  if (words[0] == kWindowMessage) return replies_.on_window_message(node, shard, words);
+  if (words[0] == kWindowMessage) return on_window_message(node, shard, WordReader(words.subspan(3)));
   if (words[0] == kAnsweredMessage) return forwarder_.on_answered(shard, words.subspan(3));
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
   if (words[0] == kReadIndexMessage) return on_read_index_message(node, shards_[shard], words);

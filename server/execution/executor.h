@@ -61,8 +61,7 @@ class Executor {
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) || ((spec.flags & kWrite) != 0 && parked_.holds(shard))) return false;
-    if (!replies_.window().is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
-    if (!replies_.turns().is_open()) return false;
+    if (!replies_.is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
     if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
       return false;
     return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
@@ -83,7 +82,7 @@ class Executor {
   bool offers_follower_read(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency,
                             uint64_t client) {
     return follower_reads_.offers(shard, spec, consistency) && !queues_.contains({client, shard.id()}) &&
-           replies_.window().is_open() && replies_.turns().is_open();
+           replies_.is_open();
   }
   // A command from another worker.
   void run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments);
@@ -101,8 +100,8 @@ class Executor {
   void client_departed(uint64_t client);
   // The client's tasks that wait for a leader or a replica fail now, unless they have a longer timeout.
   void stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms);
-  // The client's tasks up to this place get their turns now, because a large reply waits for them.
-  void grant_turns(uint64_t client, uint64_t place);
+  // Large replies wait for the request at this place, so it gets its turn now, here or at the node that runs it.
+  void grant_turn(const ClientShard& key, uint64_t place);
 
   // --- blocking commands
   // These end the command of a local client, or another node's call, unless it has been served.
@@ -177,6 +176,7 @@ class Executor {
   TaskOutcome delay(Task& task, Shard& shard, bool forwards, resp::OutputBuffer& out);
   TaskOutcome wait_or_fail(Task& task, resp::OutputBuffer& out, std::string_view error);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  Result<> on_window_message(unsigned node, ShardId shard, WordReader in);
   std::optional<TaskOutcome> pass_gate(Task& task, resp::OutputBuffer& out);
   std::optional<TaskOutcome> read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out);
   Result<> on_read_index_message(unsigned node, Shard& shard, std::span<const std::string_view> words);

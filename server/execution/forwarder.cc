@@ -327,8 +327,7 @@ void Forwarder::lose_call(Calls::iterator sent) {
 }
 
 bool Forwarder::has_calls(ShardId shard) const {
-  return std::any_of(calls_.begin(), calls_.end(),
-                     [shard](const auto& call) { return call.second.task->shard == shard; });
+  return std::ranges::any_of(calls_, [shard](const auto& call) { return call.second.task->shard == shard; });
 }
 
 bool Forwarder::has_call_at(unsigned node, ShardId shard) const {

@@ -10,15 +10,12 @@ constexpr int64_t kTurnMemoryMs = 2000;
 
 uint64_t ReplyTurns::load(unsigned node, const Line& line) const {
   if (node == kThisNode) return reserved_ + unsent();
-  return reserved_ + (turn_.monotonic_now_ms() < line.full_until_ms ? 4 * share_.bytes : 0);
+  const size_t reported = turn_.monotonic_now_ms() < line.unsent.at_ms + kTurnMemoryMs ? line.unsent.bytes : 0;
+  return reserved_ + window_.in_transit({node, true}) * turn_.settings().io_threads + reported;
 }
 
-bool ReplyTurns::has_room(unsigned node, const Line& line) const {
-  return share_.admits(load(node, line), turn_.monotonic_now_ms() - line.last_turn_ms);
-}
-
-void ReplyTurns::set_full(unsigned node, bool is_full) {
-  lines_[node].full_until_ms = is_full ? turn_.monotonic_now_ms() + kTurnMemoryMs : 0;
+void ReplyTurns::set_full(unsigned node, uint64_t percent) {
+  lines_[node].unsent = {share_.bytes * percent / 100, turn_.monotonic_now_ms()};
 }
 
 bool ReplyTurns::may_wait(const Task& task) {
@@ -39,6 +36,7 @@ bool ReplyTurns::take_turn(Task& task) {
   Line& line = lines_[node_of(task)];
   if (is_resumed || is_urgent || (line.waiters.empty() && has_room(node_of(task), line))) {
     resumed_.reset();
+    line.last_turn_ms = turn_.monotonic_now_ms();
     grant(task);
     return true;
   }
@@ -49,11 +47,9 @@ bool ReplyTurns::take_turn(Task& task) {
 // Each worker assumes that the others reserve as much.
 void ReplyTurns::grant(const Task& task) {
   const auto expected = expected_.find(task.spec);
-  if (expected == expected_.end() || has_turn(task)) return;
-  const Size size{share_.counted(expected->second.bytes * turn_.settings().io_threads), turn_.monotonic_now_ms()};
-  turns_[{ClientShard(task), task.reply_to.place}] = size;
-  reserved_ += size.bytes;
-  lines_[node_of(task)].last_turn_ms = size.at_ms;
+  const size_t bytes = expected != expected_.end() ? expected->second.bytes : 0;
+  const Size size{share_.counted(bytes * turn_.settings().io_threads), turn_.monotonic_now_ms()};
+  if (turns_.try_emplace({ClientShard(task), task.reply_to.place}, size).second) reserved_ += size.bytes;
 }
 
 void ReplyTurns::expect_large(const Task& task) {
@@ -65,13 +61,13 @@ void ReplyTurns::end_turn(const Task& task, size_t bytes) {
   constexpr unsigned kTurnsAfterLargeReply = 4;
   const auto ended = turns_.extract({ClientShard(task), task.reply_to.place});
   if (ended) reserved_ -= ended.mapped().bytes;
-  if ((!ended && bytes < kLargeBytes) || task.is_internal()) return;
+  if ((!ended && bytes < ReplyWindow::kLargeReplyBytes) || task.is_internal()) return;
   Line& line = lines_[node_of(task)];
   const bool is_crowded = !line.waiters.empty() || load(node_of(task), line) >= share_.bytes;
   const Caller caller(task.reply_to.client, task.spec);
-  if (bytes < kLargeBytes) {
+  if (bytes < ReplyWindow::kLargeReplyBytes) {
     if (unsigned& needed = turns_needed_[caller]; needed > 0) --needed;
-  } else if (is_crowded || ended || bytes >= share_.bytes / 64) {
+  } else if (is_crowded || (ended && expected_.contains(task.spec)) || bytes >= share_.bytes / 64) {
     expected_[task.spec] = {bytes, turn_.monotonic_now_ms()};
     turns_needed_[caller] = kTurnsAfterLargeReply;
     if (line.tried_client == caller.first) line.tries_after = arrivals_;

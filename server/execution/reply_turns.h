@@ -13,13 +13,15 @@
 #include <map>
 
 #include "server/execution/memory_share.h"
+#include "server/execution/reply_window.h"
 #include "server/execution/timeouts.h"
 
 namespace capstan {
 
 class ReplyTurns {
  public:
-  ReplyTurns(TurnContext& turn, Timeouts& timeouts) : turn_(turn), timeouts_(timeouts) {}
+  ReplyTurns(TurnContext& turn, Timeouts& timeouts, const ReplyWindow& window)
+      : turn_(turn), timeouts_(timeouts), window_(window) {}
 
   // `unsent` counts the replies at all connections of the node, and outlives this object.
   void configure(MemoryShare share, const std::atomic<uint64_t>& unsent) {
@@ -31,19 +33,20 @@ class ReplyTurns {
   static bool may_wait(const Task& task);
   // False: resume() will run the task's queue.
   bool admits(Task& task) { return expected_.empty() || take_turn(task); }
-  // Gives the task a turn at once, if it needs one.
+  // Gives the task a turn at once.
   void grant(const Task& task);
   bool has_turn(const Task& task) const { return turns_.contains({ClientShard(task), task.reply_to.place}); }
   // The task's reply is likely to be large.
   void expect_large(const Task& task);
   void note_reply(const Task& task, size_t bytes) {
-    if (bytes >= kLargeBytes || !turns_.empty()) [[unlikely]]
+    if (bytes >= ReplyWindow::kLargeReplyBytes || !turns_.empty()) [[unlikely]]
       end_turn(task, bytes);
   }
 
-  // Whether this node can take another large answer from a node that has waited so long.
-  bool has_room_for_answer(int64_t waited_ms) const { return share_.admits(unsent(), waited_ms); }
-  void set_full(unsigned node, bool is_full);
+  // How much of the share this node's connections use.
+  uint64_t used_percent() const { return unsent() * 100 / share_.bytes; }
+  // Another node's used_percent(), or 0 if it has room.
+  void set_full(unsigned node, uint64_t percent);
 
   // Call it in every loop iteration.
   void resume(absl::FunctionRef<void(const ClientShard&)> run);
@@ -51,7 +54,6 @@ class ReplyTurns {
   int64_t next_resume_ms() const;
 
  private:
-  static constexpr size_t kLargeBytes = 32 << 10;
   static constexpr unsigned kThisNode = ~0u;
   static inline const std::atomic<uint64_t> kNothingUnsent{0};
 
@@ -69,7 +71,7 @@ class ReplyTurns {
   struct Line {
     std::deque<Waiter> waiters;
     int64_t last_turn_ms = 0;
-    int64_t full_until_ms = 0;
+    Size unsent;  // as another node has reported, scaled to this node's share
     bool serves_newest = false;
     uint64_t tried_client = 0;  // the last unknown one that went ahead
     uint64_t tries_after = 0;   // the last arrival before such a client got a large reply
@@ -78,7 +80,9 @@ class ReplyTurns {
   uint64_t unsent() const { return unsent_->load(std::memory_order_relaxed); }
   static unsigned node_of(const Task& task) { return task.remote ? task.remote->node : kThisNode; }
   uint64_t load(unsigned node, const Line& line) const;
-  bool has_room(unsigned node, const Line& line) const;
+  bool has_room(unsigned node, const Line& line) const {
+    return share_.admits(load(node, line), turn_.monotonic_now_ms() - line.last_turn_ms);
+  }
   bool take_turn(Task& task);
   void end_turn(const Task& task, size_t bytes);
   static ClientShard take_next(Line& line);
@@ -86,6 +90,7 @@ class ReplyTurns {
 
   TurnContext& turn_;
   Timeouts& timeouts_;
+  const ReplyWindow& window_;
   MemoryShare share_;
   const std::atomic<uint64_t>* unsent_ = &kNothingUnsent;
   absl::flat_hash_map<const CommandSpec*, Size> expected_;

@@ -7,9 +7,12 @@ namespace capstan {
 
 bool ReplyWindow::admits(const Waiter& waiter) const {
   const auto held = held_.find({waiter.key.shard, waiter.level});
-  const auto transit = in_transit_.find({waiter.to.number, waiter.to.remote});
-  return (held == held_.end() || held->second < kWindowBytes) &&
-         (transit == in_transit_.end() || transit->second.unacknowledged < kWindowBytes);
+  return (held == held_.end() || held->second < kWindowBytes) && in_transit(waiter.to) < kWindowBytes;
+}
+
+size_t ReplyWindow::in_transit(Destination to) const {
+  const auto transit = in_transit_.find({to.number, to.remote});
+  return transit != in_transit_.end() ? transit->second.unacknowledged : 0;
 }
 
 void ReplyWindow::charge(size_t& count, uint64_t client, size_t bytes) {

@@ -24,7 +24,9 @@ namespace capstan {
 // Follows a large answer to another node, which returns the total once it has read that far:
 //   window 1 <shard> sent|received <total bytes>
 // While its connections have no room for large replies, that node says so first, and takes it back later:
-//   window 1 <shard> full 1|0
+//   window 1 <shard> full <percent of the share in use>|0
+// When large replies wait for a client's first call, it asks for that call to run nevertheless:
+//   window 1 <shard> turn <client>
 inline constexpr std::string_view kWindowMessage = "window";
 
 class ReplyWindow {
@@ -69,6 +71,7 @@ class ReplyWindow {
   Hold hold(const ClientShard& key, Level level, size_t bytes);
   // Returns the total for the destination to acknowledge.
   uint64_t sent(Destination to, uint64_t client, size_t bytes);
+  size_t in_transit(Destination to) const;
   // UINT64_MAX acknowledges everything, as after a lost link.
   void acknowledged(Destination by, uint64_t total);
 

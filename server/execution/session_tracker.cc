@@ -134,6 +134,7 @@ Clock SessionTracker::seen_by_clients(Shard& shard) const {
 void SessionTracker::call_sent(Task& task, unsigned node, uint64_t id) {
   if (task.is_internal()) return;
   Client& client = count_call(task, 1);
+  client.called_node = node;
   task.ticket.follows_calls = client.strong_calls > 1;
   if (task.was_weak) client.chain = 0;
   if (!task.writes()) return;
@@ -153,6 +154,7 @@ SessionTracker::Client& SessionTracker::count_call(const Task& task, int change)
     (task.writes() ? client.weak_writes : client.weak_reads) += change;
     replica_has_forwarded_ |= !shards_.held_elsewhere(task.shard);
   }
+  if (client.strong_calls + client.weak_reads + client.weak_writes == 0) client.called_node.reset();
   return client;
 }
 

@@ -55,6 +55,8 @@ class SessionTracker {
   void call_ended(const Task& task) {
     if (!task.is_internal()) count_call(task, -1);
   }
+  // The node that got the client's last call, unless all calls are answered.
+  std::optional<unsigned> called_node(const ClientShard& key) const { return find(key).called_node; }
   // Whether a write of the task's client to its shard was sent after that call.
   bool has_later_write(const Task& task, uint64_t id) const {
     return !task.is_internal() && find(ClientShard(task)).last_write_call > id;
@@ -76,6 +78,7 @@ class SessionTracker {
     int strong_calls = 0;  // these three count the unanswered ones
     int weak_reads = 0;
     int weak_writes = 0;
+    std::optional<unsigned> called_node;
     uint64_t chain = 0;  // the call with which the weak writes began; 0: no call may follow them
     unsigned chain_node = 0;
     uint64_t last_write_call = 0;

@@ -80,33 +80,27 @@ void TaskReplies::send_window_message(unsigned node, ShardId shard, std::string_
   send_fields(&host_.peers.to_peer(node), kWindowMessage, "1", shard, kind, total);
 }
 
-Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
-  WordReader in(words.subspan(3));
-  const std::string_view kind = in.next();
-  const auto total = in.number<uint64_t>();
-  if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
-  if (kind == "sent" && !turns_.has_room_for_answer(0) &&
-      supports(host_.turn.protocol_version(), Capability::kReplyTurns)) {
-    full_since_ms_.try_emplace({node, shard}, host_.turn.monotonic_now_ms());
-    send_window_message(node, shard, "full", 1);
+void TaskReplies::send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number) {
+  if (supports(host_.turn.protocol_version(), Capability::kReplyTurns) && host_.peers.connected(node) &&
+      shards_.accepts(shard))
+    send_window_message(node, shard, kind, number);
+}
+
+void TaskReplies::acknowledge(unsigned node, ShardId shard, uint64_t total) {
+  if (const uint64_t percent = turns_.used_percent(); percent >= 100) {
+    told_full_.emplace(node, shard);
+    send_turns_message(node, shard, "full", percent);
   }
-  if (kind == "full") turns_.set_full(node, total != 0);
-  if (kind == "sent") send_window_message(node, shard, "received", total);
-  if (kind == "received") window_.acknowledged({node, true}, total);
-  return {};
+  send_window_message(node, shard, "received", total);
 }
 
 void TaskReplies::announce_room() {
-  std::erase_if(full_since_ms_, [this](const auto& told) {
-    if (!turns_.has_room_for_answer(host_.turn.monotonic_now_ms() - told.second)) return false;
-    const auto [node, shard] = told.first;
-    if (host_.peers.connected(node) && shards_.accepts(shard)) send_window_message(node, shard, "full", 0);
-    return true;
-  });
+  if (told_full_.empty() || turns_.used_percent() >= 100) return;
+  for (const auto& [node, shard] : std::exchange(told_full_, {})) send_turns_message(node, shard, "full", 0);
 }
 
 int64_t TaskReplies::next_turn_ms() const {
-  return std::min(turns_.next_resume_ms(), full_since_ms_.empty() ? INT64_MAX : host_.turn.monotonic_now_ms() + 2);
+  return std::min(turns_.next_resume_ms(), told_full_.empty() ? INT64_MAX : host_.turn.monotonic_now_ms() + 2);
 }
 
 void TaskReplies::fail(std::unique_ptr<Task> task, std::string_view message) {

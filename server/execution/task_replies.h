@@ -4,6 +4,7 @@
 #include <absl/container/flat_hash_map.h>
 
 #include <memory>
+#include <set>
 #include <string_view>
 
 #include "server/execution/reply_turns.h"
@@ -43,12 +44,14 @@ class TaskReplies {
   ReplyWindow& window() { return window_; }
   const ReplyWindow& window() const { return window_; }
   ReplyTurns& turns() { return turns_; }
-  const ReplyTurns& turns() const { return turns_; }
+  bool is_open() const { return window_.is_open() && turns_.is_open(); }
   // Tells the nodes that hold back large answers when there is room again. Call it in every loop iteration.
   void announce_room();
   // When that or ReplyTurns::resume() is due, on the monotonic clock.
   int64_t next_turn_ms() const;
-  Result<> on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
+  // These send a kWindowMessage.
+  void acknowledge(unsigned node, ShardId shard, uint64_t total);
+  void send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number);
 
  private:
   void send_commit(unsigned node, Shard& shard);
@@ -58,8 +61,8 @@ class TaskReplies {
   const ShardSet& shards_;
   Timeouts& timeouts_;
   ReplyWindow window_;
-  ReplyTurns turns_{host_.turn, timeouts_};
-  std::map<std::pair<unsigned, ShardId>, int64_t> full_since_ms_;  // by the node and shard that were told so
+  ReplyTurns turns_{host_.turn, timeouts_, window_};
+  std::set<std::pair<unsigned, ShardId>> told_full_;
   absl::flat_hash_map<std::pair<unsigned, ShardId>, consensus::Index> sent_commits_;  // by node and shard
 };
 

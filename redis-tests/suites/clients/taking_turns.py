@@ -20,6 +20,7 @@ HEAVY = [
     "readers_of_four_shards",
     "readers_in_a_cluster",
     "readers_of_four_shards_in_a_cluster",
+    "pipelines_across_nodes",
     "http_clients",
     "writers_that_wait_for_the_disk",
     "callers_of_a_large_script",
@@ -135,6 +136,20 @@ def test_readers_in_a_cluster(context):
 
 def test_readers_of_four_shards_in_a_cluster(context):
     check_readers(context, small_cluster(context, {"shards": 4, "io-threads": 1}))
+
+
+def test_pipelines_across_nodes(context):
+    """The replies of the node's own shards are ready first, and wait for those of other nodes."""
+    nodes = small_cluster(context, {"shards": 4, "io-threads": 1, "follower-reads": "no"})
+    for count, size in ((100, 50_000), (300, 10_000))[:2 if context.deep else 1]:
+        values = {"key%d" % number: b"%10d" % number * (size // 10) for number in range(count)}
+        with nodes[0].connect() as client:
+            assert all(client.call("SET", *pair).value == b"OK" for pair in values.items())
+            by_slot = sorted(values, key=lambda key: client.call("CLUSTER", "KEYSLOT", key).value)
+        for order, keys in (("mixed", values), ("by shard", by_slot[::-1])):
+            with bounded_growth(context, nodes, "%d bytes, %s" % (size, order), 150):
+                ask_together(nodes[0], 100, b"".join(encode("GET", key) for key in keys),
+                             b"".join(encode(values[key])[4:] for key in keys))
 
 
 def test_others_pass_clients_that_do_not_read(context):

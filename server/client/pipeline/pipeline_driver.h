@@ -35,6 +35,7 @@ class PipelineDriver final : private Pipeline::Host {
   void note_reply(uint64_t place, std::string_view reply);
   bool note_sending(uint64_t place);
   void note_decision(uint64_t place);
+  const RequestStep& step_at(uint64_t place) const { return state_.step(place); }
   size_t max_requests() const { return state_.max_requests(); }
   bool has_work() const { return state_.has_work(); }
   void advance() {
