@@ -231,20 +231,21 @@ def heavy(bench: Bench) -> str:
 
 def overload(bench: Bench) -> str:
     """SETs of uniform keys as fast as they are taken, then offered at twice that rate; the p99 is of cached GETs"""
-    def elections() -> int:
-        return sum(int(node.info("unplanned_elections")) for node in bench.nodes)
+    def term() -> int:
+        fields = bench.leader().command("CAPSTAN", "SHARD", 0)
+        return int(fields[fields.index(b"term") + 1])
 
     sets = ("--workload", "set", "--keys", bench.size.keys, "--seconds", bench.seconds)
     servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", 1)  # uses up the free memory
     peak = servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", 2)["per_second"]
     bench.begin_measuring()
-    before, leader = elections(), [bench.leader()]
+    before, leader = term(), [bench.leader()]
     with bench.load("--workload", "get", "--keys", 100, "--seconds", bench.seconds, "--rate", 500, nodes=leader), \
             bench.load(*sets, "--rate", round(2 * peak), nodes=leader):
         pass
     taken = bench.loads.pop(0)
     return (f"peak {peak:,.0f} SETs a second, then {taken['per_second']:,.0f} with {taken['errors']:,.0f} errors "
-            f"and {elections() - before} elections")
+            f"and {term() - before} changes of leader")
 
 
 def stop(bench: Bench) -> str:

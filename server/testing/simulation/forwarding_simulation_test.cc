@@ -507,7 +507,7 @@ std::string count_across_state_transfer(World& w, int pages, consensus::Time sta
   int forwarded = 0;
   for (int count = 1; w.caller.member()->rebuilds().totals().transfers == 0; ++count) {
     BOOST_REQUIRE(count < 3000);
-    forwarded += w.caller.member()->whole() ? 0 : 1;
+    forwarded += w.caller.member()->serves_weak_levels() ? 0 : 1;
     std::string reply = call_local(w, {"incr", w.a});
     if (reply != ":" + std::to_string(count) + "\r\n") return reply;
     w.run_for(5 * kMs);
