@@ -236,8 +236,8 @@ def overload(bench: Bench) -> str:
         return int(fields[fields.index(b"term") + 1])
 
     sets = ("--workload", "set", "--keys", bench.size.keys, "--seconds", bench.seconds)
-    servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", 1)  # uses up the free memory
-    peak = servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", 2)["per_second"]
+    for seed in range(20, 25):  # the first runs use up the free memory, so that flushes share the disk
+        peak = servers.generate(bench.leader(), *VALUES, *sets, "--pipeline", 16, "--seed", seed)["per_second"]
     bench.begin_measuring()
     before, leader = term(), [bench.leader()]
     with bench.load("--workload", "get", "--keys", 100, "--seconds", bench.seconds, "--rate", 500, nodes=leader), \

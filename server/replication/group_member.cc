@@ -354,9 +354,8 @@ void GroupMember::end_turn(Time now) {
   // A follower fetches while the entries commit.
   if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
   replica_.limit_log(options_.log_bytes + large_receipts_.bytes(), now);
-  const bool is_ahead = writers_.outruns_majority(group().leader() != consensus::kNoPeer, now) ||
-                        (serves() && replica_.refuses_entries());
-  credit().set_log_room(is_ahead ? 0 : options_.log_bytes);
+  const uint64_t room = serves() ? replica_.proposal_room(options_.log_bytes) : options_.log_bytes;
+  credit().set_log_room(writers_.outruns_majority(group().leader() != consensus::kNoPeer, now) ? 0 : room);
   join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);

@@ -185,6 +185,18 @@ void Replica::limit_log(uint64_t log_bytes, Time now) {
     group_.gate_opened(now);
 }
 
+// Lagging followers take all that waits, and then nothing until they have applied as much. Proposed writes would time
+// out meanwhile, so the others wait for their turn instead.
+uint64_t Replica::proposal_room(uint64_t log_bytes) const {
+  constexpr uint64_t kEntries = 2048;
+  if (refuses_entries_) return 0;
+  const auto keeps_up = [this](consensus::PeerId peer) { return !is_warming_up(peer) && !lost_peers_.contains(peer); };
+  if (warming_peers_.empty() || group_.configuration().has_majority(keeps_up)) return log_bytes;
+  const consensus::Log& log = group_.log();
+  if (log.last() - group_.commit() >= kEntries) return 0;
+  return std::min(log_bytes, kEntries * (log.bytes() / (log.last() - log.base() + 1) + 1));
+}
+
 // A replay goes in slices. Between them the node answers probes, and flushes save its progress.
 void Replica::apply_up_to(Index commit) {
   constexpr Index kReplaySlice = 8192;

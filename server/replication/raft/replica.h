@@ -88,7 +88,8 @@ class Replica final : private consensus::Host {
   void end_turn(consensus::Time now);
   // After end_turn(). Closes the gate while too many entries wait to be applied or synced.
   void limit_log(uint64_t log_bytes, consensus::Time now);
-  bool refuses_entries() const { return refuses_entries_; }
+  // At the leader: how many bytes of entries may wait for their commit.
+  uint64_t proposal_room(uint64_t log_bytes) const;
   // Its flushes limit the writes. As the leader it then hands over, if a majority keeps up without it.
   void set_bottleneck(bool is_bottleneck) { is_bottleneck_ = is_bottleneck; }
   void journal_advanced(consensus::Time now);
