@@ -23,8 +23,6 @@ class Tunnel {
   Tunnel(const Tunnel&) = delete;
   Tunnel& operator=(const Tunnel&) = delete;
 
-  // Either side has failed or closed its connection.
-  bool closed() const { return sockets_[0] < 0; }
   void close();
 
  private:

@@ -60,7 +60,6 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   is_export_target |= key.database == 0 && key.name == kExportStateKey;
   if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
-  filters += key.module == rdb::kFilterModule;
   payload_bytes_ = 0;
   if (is_unsupported_key(key, limits_)) return;
   shapes.insert(rdb::shape_of(key.type, key.module));

@@ -52,7 +52,6 @@ class RdbSurvey final : public rdb::FileVisitor {
 
   uint64_t keys = 0;
   uint64_t libraries = 0;
-  uint64_t filters = 0;  // Capstan's own Bloom filters
   Findings unsupported;
   MemoryEstimate memory;
   std::set<rdb::Shape> shapes;
