@@ -3,11 +3,11 @@
 #include <arpa/inet.h>
 
 #include <algorithm>
-#include <charconv>
 #include <limits>
 #include <optional>
 
 #include "base/check.h"
+#include "base/digits.h"
 #include "cluster/map/replica_placement.h"
 #include "resp/inline.h"
 
@@ -33,11 +33,8 @@ bool is_ipv6(const std::string& text) {
 }
 
 std::optional<uint16_t> parse_port(std::string_view text) {
-  uint16_t port = 0;
-  const char* const end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data(), end, port);
-  if (error != std::errc() || stop != end || port == 0) return std::nullopt;
-  return port;
+  const std::optional<uint16_t> port = parse_decimal<uint16_t>(text);
+  return port == 0 ? std::nullopt : port;
 }
 
 Error invalid(std::string why) { return Error{ErrorCode::kInvalid, std::move(why)}; }

@@ -1,10 +1,10 @@
 #include "cluster/membership/founding.h"
 
 #include <algorithm>
-#include <charconv>
 #include <utility>
 
 #include "base/check.h"
+#include "base/digits.h"
 #include "base/hash.h"
 #include "resp/output_buffer.h"
 #include "resp/writer.h"
@@ -32,13 +32,10 @@ Error corrupt(std::string_view why) {
   return Error{ErrorCode::kCorrupt, "the file of the node's identity is damaged: " + std::string(why)};
 }
 
-[[nodiscard]] bool read_number(std::string_view text, uint64_t& value) {
-  const char* const end = text.data() + text.size();
-  const auto [stop, error] = std::from_chars(text.data(), end, value);
-  return error == std::errc() && stop == end;
+[[nodiscard]] bool read_life(std::string_view text, LifeId& life) {
+  life = parse_decimal<LifeId>(text).value_or(kNoPeer);
+  return life != kNoPeer;
 }
-
-[[nodiscard]] bool read_life(std::string_view text, LifeId& life) { return read_number(text, life) && life != kNoPeer; }
 
 // Each name and each life once, in order of names.
 bool are_founders(const std::vector<Founder>& founders) {
@@ -68,19 +65,19 @@ Founder founder_at(std::string_view home) {
 }
 
 [[nodiscard]] bool read_replicas(std::string_view text, uint32_t& replicas) {
-  uint64_t count = 0;
-  if (replicas != 0 || !read_number(text, count) || count == 0 || count > kMaxNodes) return false;
+  const uint64_t count = parse_decimal<uint64_t>(text).value_or(0);
+  if (replicas != 0 || count == 0 || count > kMaxNodes) return false;
   replicas = static_cast<uint32_t>(count);
   return true;
 }
 
 Result<> read_founders(std::string_view count_text, std::span<const std::string_view> words,
                        std::vector<Founder>& founders) {
-  uint64_t count;
-  if (!read_number(count_text, count) || words.size() % 2 != 0 || count != words.size() / 2) {
+  const std::optional<uint64_t> count = parse_decimal<uint64_t>(count_text);
+  if (words.size() % 2 != 0 || count != words.size() / 2) {
     return malformed("its founders are not as many as it says");
   }
-  if (count > kMaxNodes) return malformed("it has more than 1024 founders");
+  if (*count > kMaxNodes) return malformed("it has more than 1024 founders");
   for (size_t at = 0; at < words.size(); at += 2) {
     Founder& founder = founders.emplace_back(founder_at(words[at]));
     if (!read_life(words[at + 1], founder.life)) return malformed("a founder's life is no number");
@@ -146,13 +143,7 @@ std::string encode(const Identity& disk) {
   return std::string(out.view());
 }
 
-std::string checksum_of(std::string_view body) {
-  constexpr int kDigits = 16;
-  std::string digits(kDigits, '0');
-  uint64_t hash = hash64(body);
-  for (int at = kDigits - 1; at >= 0; --at, hash >>= 4) digits[static_cast<size_t>(at)] = "0123456789abcdef"[hash & 15];
-  return digits;
-}
+std::string checksum_of(std::string_view body) { return hex_number(hash64(body)); }
 
 // Takes `word` and a space off the line's front.
 bool begins_with(std::string_view& line, std::string_view word) {

@@ -5,6 +5,7 @@
 #include <optional>
 #include <utility>
 
+#include "base/digits.h"
 #include "lmdb-store/journal/journal_old.h"
 #include "lmdb-store/journal/journal_reader.h"
 #include "lmdb-store/journal/segment.h"
@@ -20,10 +21,7 @@ std::string journal_directory(const std::string& data_directory, uint32_t worker
 namespace {
 
 std::optional<uint32_t> worker_number(const std::string& name) {
-  if (name.empty() || name.size() > 9 ||
-      !std::all_of(name.begin(), name.end(), [](char c) { return c >= '0' && c <= '9'; }))
-    return std::nullopt;
-  return static_cast<uint32_t>(std::stoul(name));
+  return name.size() > 9 ? std::nullopt : parse_decimal<uint32_t>(name);
 }
 
 class Recoverer {

@@ -5,6 +5,7 @@
 #include <chrono>
 #include <cstdio>
 
+#include "base/digits.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/paced_work.h"
 #include "lmdb-store/journal/journal_batch.h"
@@ -28,13 +29,7 @@ std::string numbered(const std::string& directory, uint32_t number, std::string_
 
 std::optional<uint32_t> number_in(std::string_view name, std::string_view suffix) {
   if (name.size() != kNumberDigits + suffix.size() || !name.ends_with(suffix)) return std::nullopt;
-  uint64_t number = 0;
-  for (const char c : name.substr(0, kNumberDigits)) {
-    if (c < '0' || c > '9') return std::nullopt;
-    number = number * 10 + static_cast<uint64_t>(c - '0');
-  }
-  if (number > UINT32_MAX) return std::nullopt;
-  return static_cast<uint32_t>(number);
+  return parse_decimal<uint32_t>(name.substr(0, kNumberDigits));
 }
 
 }  // namespace

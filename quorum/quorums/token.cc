@@ -3,30 +3,12 @@
 #include <map>
 
 #include "base/bytes.h"
+#include "base/digits.h"
 
 namespace capstan {
 namespace {
 
-constexpr char kDigits[] = "0123456789abcdef";
 constexpr char kVersion = 1;
-
-int digit_value(char c) {
-  if (c >= '0' && c <= '9') return c - '0';
-  if (c >= 'a' && c <= 'f') return c - 'a' + 10;
-  return -1;
-}
-
-std::optional<std::string> from_hex(std::string_view word) {
-  if (word.empty() || word.size() % 2 != 0) return std::nullopt;
-  std::string bytes;
-  for (size_t i = 0; i < word.size(); i += 2) {
-    const int high = digit_value(word[i]);
-    const int low = digit_value(word[i + 1]);
-    if (high < 0 || low < 0) return std::nullopt;
-    bytes.push_back(static_cast<char>(high * 16 + low));
-  }
-  return bytes;
-}
 
 }  // namespace
 
@@ -39,12 +21,7 @@ std::string encode_token(const Token& token) {
     encoder.varint(shard);
     clock.encode(encoder);
   }
-  std::string word;
-  for (const char c : bytes) {
-    word.push_back(kDigits[static_cast<uint8_t>(c) >> 4]);
-    word.push_back(kDigits[static_cast<uint8_t>(c) & 15]);
-  }
-  return word;
+  return to_hex(bytes);
 }
 
 std::optional<Token> decode_token(std::string_view word) {

@@ -5,6 +5,7 @@
 #include <charconv>
 
 #include "base/check.h"
+#include "base/digits.h"
 #include "base/random.h"
 
 namespace capstan {
@@ -17,12 +18,6 @@ uint64_t random_trace_word() {
     return seed;
   }());
   return random.next() | 1;  // ids must not be zero
-}
-
-std::string trace_word_text(uint64_t word) {
-  std::string text(16, '0');
-  for (size_t i = text.size(); i-- > 0; word >>= 4) text[i] = "0123456789abcdef"[word & 15];
-  return text;
 }
 
 }  // namespace
@@ -49,9 +44,9 @@ std::optional<TraceContext> TraceContext::parse(std::string_view text) {
 
 TraceContext TraceContext::child() const { return {trace_high, trace_low, random_trace_word(), sampled}; }
 
-std::string TraceContext::trace_id() const { return trace_word_text(trace_high) + trace_word_text(trace_low); }
+std::string TraceContext::trace_id() const { return hex_number(trace_high) + hex_number(trace_low); }
 
-std::string TraceContext::span_id() const { return trace_word_text(span); }
+std::string TraceContext::span_id() const { return hex_number(span); }
 
 std::string TraceContext::traceparent() const {
   return "00-" + trace_id() + "-" + span_id() + (sampled ? "-01" : "-00");

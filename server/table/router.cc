@@ -1,9 +1,9 @@
 #include "server/table/router.h"
 
 #include <algorithm>
-#include <charconv>
 #include <string>
 
+#include "base/digits.h"
 #include "server/process/text.h"
 #include "server/table/gather.h"
 #include "server/table/key_positions.h"
@@ -28,9 +28,7 @@ Result<Router::Route> Router::route(const CommandSpec& spec, Words words, Reach 
 
 std::optional<ShardId> Router::shard_named_by(std::string_view key) {
   if (!key.starts_with('#')) return std::nullopt;
-  ShardId id = 0;
-  const auto [end, error] = std::from_chars(key.data() + 1, key.data() + key.size(), id);
-  return error == std::errc() && end == key.data() + key.size() ? std::optional(id) : std::nullopt;
+  return parse_decimal<ShardId>(key.substr(1));
 }
 
 bool Router::patterns_stay(Words words) const {

@@ -2,21 +2,14 @@
 
 #include <iostream>
 
+#include "base/digits.h"
+
 namespace capstan::tools {
-namespace {
-
-std::string hex_digits(char byte) {
-  constexpr std::string_view kDigits = "0123456789abcdef";
-  const auto value = static_cast<unsigned char>(byte);
-  return {kDigits[value >> 4], kDigits[value & 15]};
-}
-
-}  // namespace
 
 std::string printable(std::string_view bytes) {
   std::string text;
   for (const char byte : bytes) {
-    text += byte >= ' ' && byte <= '~' && byte != '\\' ? std::string(1, byte) : "\\x" + hex_digits(byte);
+    text += byte >= ' ' && byte <= '~' && byte != '\\' ? std::string(1, byte) : "\\x" + to_hex({&byte, 1});
   }
   return text;
 }

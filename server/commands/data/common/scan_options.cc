@@ -1,7 +1,6 @@
 #include "server/commands/data/common/scan_options.h"
 
-#include <charconv>
-
+#include "base/digits.h"
 #include "resp/glob.h"
 #include "resp/number.h"
 #include "server/process/text.h"
@@ -12,10 +11,8 @@ std::optional<uint64_t> parse_cursor(std::string_view text) {
   if (text.empty()) return 0;
   const bool negative = text.front() == '-';
   if (negative || text.front() == '+') text.remove_prefix(1);
-  uint64_t cursor = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), cursor);
-  if (error != std::errc() || end != text.data() + text.size()) return std::nullopt;
-  return negative ? -cursor : cursor;
+  const std::optional<uint64_t> cursor = parse_decimal<uint64_t>(text);
+  return cursor && negative ? std::optional(-*cursor) : cursor;
 }
 
 bool KeyFilter::matches(std::string_view key, ElementKind kind) const {

@@ -2,13 +2,13 @@
 
 #include <algorithm>
 
+#include "base/digits.h"
 #include "base/hash.h"
 #include "quorum/model/contribution_folding.h"
 
 namespace capstan {
 namespace {
 
-constexpr std::string_view kContextDigits = "0123456789abcdef";
 constexpr size_t kMaxContextText = size_t{64} << 10;
 
 uint32_t context_checksum(std::string_view bytes, std::string_view key, std::string_view field) {
@@ -39,23 +39,15 @@ std::string SiblingContext::encode(std::string_view key, std::string_view field)
   clock.encode(out);
   if (table_epoch != SlotTable::kFirstEpoch) out.varint(table_epoch);
   out.u32(context_checksum(bytes, key, field));
-  std::string text;
-  for (const char byte : bytes) {
-    text += kContextDigits[static_cast<uint8_t>(byte) >> 4];
-    text += kContextDigits[static_cast<uint8_t>(byte) & 0xf];
-  }
-  return text;
+  return to_hex(bytes);
 }
 
 std::optional<SiblingContext> SiblingContext::decode(std::string_view text, std::string_view key,
                                                      std::string_view field) {
-  if (text.size() > kMaxContextText || text.find_first_not_of(kContextDigits) != std::string_view::npos)
-    return std::nullopt;
-  std::string bytes;
-  for (size_t i = 0; i + 1 < text.size(); i += 2) {
-    bytes += static_cast<char>(kContextDigits.find(text[i]) << 4 | kContextDigits.find(text[i + 1]));
-  }
-  Decoder in(bytes);
+  if (text.size() > kMaxContextText) return std::nullopt;
+  const std::optional<std::string> bytes = from_hex(text);
+  if (!bytes) return std::nullopt;
+  Decoder in(*bytes);
   SiblingContext context;
   context.kind = static_cast<ElementKind>(in.u8());
   context.clock = Clock::decode(in);

@@ -1,5 +1,7 @@
 #include "server/commands/data/streams/stream_arguments.h"
 
+#include "base/digits.h"
+
 namespace capstan {
 namespace {
 
@@ -7,9 +9,7 @@ namespace {
 std::optional<uint64_t> parse_id_part(std::string_view text) {
   text.remove_prefix(std::min(text.find_first_not_of(" \t\n\v\f\r"), text.size()));
   if (text.starts_with('+')) text.remove_prefix(1);
-  uint64_t number = 0;
-  const auto [end, error] = std::from_chars(text.data(), text.data() + text.size(), number);
-  return error == std::errc() && end == text.data() + text.size() ? std::optional(number) : std::nullopt;
+  return parse_decimal<uint64_t>(text);
 }
 
 std::optional<StreamId> interval_bound(Call& call, std::string_view text, bool is_end) {
