@@ -152,14 +152,7 @@ Outcome shutdown(Call& call) {
 }
 
 constexpr CommandSpec kSubcommands[] = {
-    {.name = "help",
-     .arity = 2,
-     .flags = kLoading | kStale,
-     .run = help,
-     .group = "server",
-     .since = "5.0.0",
-     .complexity = "O(1)",
-     .summary = "Lists the subcommands"},
+    help_row(help, "server", "5.0.0"),
     {.name = "list",
      .arity = 2,
      .flags = kAdmin | kNoscript,

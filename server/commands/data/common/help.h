@@ -19,6 +19,19 @@ inline Outcome reply_help(Call& call, std::string_view command, std::initializer
   return Outcome::kDone;
 }
 
+constexpr CommandSpec help_row(CommandFunction run, std::string_view group, std::string_view since,
+                               std::string_view categories = {}) {
+  return {.name = "help",
+          .arity = 2,
+          .flags = kLoading | kStale,
+          .run = run,
+          .categories = categories,
+          .group = group,
+          .since = since,
+          .complexity = "O(1)",
+          .summary = "Lists the subcommands"};
+}
+
 // What Redis answers to a number of arguments that it only notices in the subcommand.
 inline Outcome reply_wrong_subcommand(Call& call, std::string_view command) {
   constexpr size_t kMaxQuoted = 128;

@@ -3,6 +3,7 @@
 
 #include "resp/number.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/commands/data/common/help.h"
 
 namespace capstan {
 namespace {
@@ -101,22 +102,17 @@ Outcome freq(Call& call) {
 }
 
 Outcome help(Call& call) {
-  constexpr std::string_view kLines[] = {
-      "OBJECT <subcommand> [<arg> [value] [opt] ...]. Subcommands are:",
-      "ENCODING <key>",
-      "    The name of the form in which Redis would hold the value.",
-      "FREQ <key>",
-      "    How often the key is used; needs an LFU policy.",
-      "IDLETIME <key>",
-      "    Seconds since the key was last used.",
-      "REFCOUNT <key>",
-      "    How many keys share the value in Redis.",
-      "HELP",
-      "    This text.",
-  };
-  call.reply().array(std::size(kLines));
-  for (const std::string_view line : kLines) call.reply().simple(line);
-  return Outcome::kDone;
+  return reply_help(call, "OBJECT",
+                    {
+                        "ENCODING <key>",
+                        "    The name of the form in which Redis would hold the value.",
+                        "FREQ <key>",
+                        "    How often the key is used; needs an LFU policy.",
+                        "IDLETIME <key>",
+                        "    Seconds since the key was last used.",
+                        "REFCOUNT <key>",
+                        "    How many keys share the value in Redis.",
+                    });
 }
 
 constexpr KeyPositions kKey = {2, 2, 1};
@@ -150,16 +146,7 @@ constexpr CommandSpec kSubcommands[] = {
      .summary = "Replies the key's logarithmic counter of uses, under an LFU policy",
      .syntax = "<key:key>",
      .tips = "nondeterministic_output"},
-    {.name = "help",
-     .arity = 2,
-     .flags = kLoading | kStale,
-     .scope = Scope::kConnection,
-     .run = help,
-     .categories = "keyspace",
-     .group = "generic",
-     .since = "6.2.0",
-     .complexity = "O(1)",
-     .summary = "Lists the subcommands"},
+    help_row(help, "generic", "6.2.0", "keyspace"),
     {.name = "idletime",
      .arity = 3,
      .flags = kReadonly,
