@@ -48,13 +48,6 @@ bool read_field_block(Call& call, size_t& index, size_t per_field, std::string_v
   return true;
 }
 
-bool* condition_named(std::string_view word, ExpireOptions& options) {
-  if (same_word(word, "nx")) return &options.if_missing;
-  if (same_word(word, "xx")) return &options.if_exists;
-  if (same_word(word, "gt")) return &options.if_greater;
-  return same_word(word, "lt") ? &options.if_less : nullptr;
-}
-
 std::optional<FieldAccessRequest> parse_field_access(Call& call, bool sets) {
   using Condition = FieldAccessRequest::Condition;
   const std::string_view flag = sets ? "KEEPTTL" : "PERSIST";
@@ -105,7 +98,7 @@ std::optional<FieldExpireRequest> parse_field_expire(Call& call, TimeForm form) 
   FieldExpireRequest request{*at_ms};
   unsigned conditions = 0;
   for (size_t i = 3; i < call.args.size(); ++i) {
-    if (bool* const condition = condition_named(call.args[i], request.condition)) {
+    if (bool* const condition = request.condition.flag_named(call.args[i])) {
       conditions += !std::exchange(*condition, true);
       continue;
     }

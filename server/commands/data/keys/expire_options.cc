@@ -14,18 +14,19 @@ bool ExpireOptions::allow(int64_t old_ms, int64_t new_ms) const {
   return true;
 }
 
+bool* ExpireOptions::flag_named(std::string_view word) {
+  if (same_word(word, "nx")) return &if_missing;
+  if (same_word(word, "xx")) return &if_exists;
+  if (same_word(word, "gt")) return &if_greater;
+  return same_word(word, "lt") ? &if_less : nullptr;
+}
+
 ExpireOptions parse_expire_options(std::span<const std::string_view> words) {
   using Refusal = ExpireOptions::Refusal;
   ExpireOptions options;
   for (const std::string_view word : words) {
-    if (same_word(word, "nx")) {
-      options.if_missing = true;
-    } else if (same_word(word, "xx")) {
-      options.if_exists = true;
-    } else if (same_word(word, "gt")) {
-      options.if_greater = true;
-    } else if (same_word(word, "lt")) {
-      options.if_less = true;
+    if (bool* const flag = options.flag_named(word)) {
+      *flag = true;
     } else {
       options.refusal = Refusal::kUnknown;
       options.unknown = word;

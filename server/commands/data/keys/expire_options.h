@@ -24,6 +24,8 @@ struct ExpireOptions {
 
   // Whether a key that expires at old_ms (or kNeverExpires) may expire at new_ms instead.
   bool allow(int64_t old_ms, int64_t new_ms) const;
+  // The condition that this option sets; nullptr for any other word.
+  bool* flag_named(std::string_view word);
 };
 
 ExpireOptions parse_expire_options(std::span<const std::string_view> words);

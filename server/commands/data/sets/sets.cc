@@ -225,25 +225,13 @@ Outcome reply_combined(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr std::string_view store_event(Operation operation) {
-  switch (operation) {
-    case Operation::kUnion:
-      return "sunionstore";
-    case Operation::kIntersection:
-      return "sinterstore";
-    case Operation::kDifference:
-      return "sdiffstore";
-  }
-  return {};
-}
-
 template <Operation operation>
 Outcome store_combined(Call& call) {
   Outcome outcome = Outcome::kDone;
   const std::optional<SlicedInput> input = read_sets(call, operation, 2, call.args.size(), outcome);
   if (!input) return outcome;
   for (size_t i = 2; i < call.args.size(); ++i) call.eval().keys().notify_if_missing(call.key(i));
-  return store_result(call, *input, call.key(1), kMember, store_event(operation), [&](Slice slice) {
+  return store_result(call, *input, call.key(1), kMember, call.spec->name, [&](Slice slice) {
     std::vector<Element> elements;
     for (const std::string_view member : combine(call, operation, *input, slice)) elements.push_back({member, {}});
     return elements;

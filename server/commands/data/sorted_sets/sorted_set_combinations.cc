@@ -278,18 +278,6 @@ Outcome reply_combined(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr std::string_view store_event(Operation operation) {
-  switch (operation) {
-    case Operation::kUnion:
-      return "zunionstore";
-    case Operation::kIntersection:
-      return "zinterstore";
-    case Operation::kDifference:
-      return "zdiffstore";
-  }
-  return {};
-}
-
 template <Operation operation>
 Outcome store_combined(Call& call) {
   Outcome outcome = Outcome::kDone;
@@ -299,7 +287,7 @@ Outcome store_combined(Call& call) {
   if (!read_options(call, 3 + sources.size(), operation, true, sources, options)) return Outcome::kDone;
   for (const Source& source : sources) call.eval().keys().notify_if_missing(source.key);
   const SlicedInput input = input_of(operation, sources);
-  return store_result(call, input, call.key(1), ElementKind::kScore, store_event(operation), [&](Slice slice) {
+  return store_result(call, input, call.key(1), ElementKind::kScore, call.spec->name, [&](Slice slice) {
     std::vector<Element> elements;
     for (const ScoredMember& member : combine(call, operation, sources, options.aggregate, slice))
       elements.push_back({member.member, keep_score(call, member.score)});

@@ -277,18 +277,6 @@ Outcome zcount(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr std::string_view removal_event(By by) {
-  switch (by) {
-    case By::kRank:
-      return "zremrangebyrank";
-    case By::kScore:
-      return "zremrangebyscore";
-    case By::kMember:
-      return "zremrangebylex";
-  }
-  return {};
-}
-
 template <By by>
 Outcome zremrange(Call& call) {
   Range range = {.by = by};
@@ -298,7 +286,7 @@ Outcome zremrange(Call& call) {
   if (!is_usable(lookup)) return refuse(call, lookup);
   const RankRange ranks = ranks_in(call, key, size, range);
   const Outcome outcome =
-      ranks.count == 0 ? Outcome::kDone : remove_ranges(call, key, kKind, {&ranks, 1}, removal_event(by));
+      ranks.count == 0 ? Outcome::kDone : remove_ranges(call, key, kKind, {&ranks, 1}, call.spec->name);
   if (outcome == Outcome::kDone) call.reply().integer(static_cast<int64_t>(ranks.count));
   return outcome;
 }
