@@ -3,6 +3,7 @@
 
 #include "resp/number.h"
 #include "server/acl/user.h"
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/commands/cluster/presentation.h"
 #include "server/client/client_name.h"
 #include "server/client/login_error.h"
@@ -99,25 +100,18 @@ void write_hello(const Session& session, resp::Writer writer) {
   const bool sentinel = session.listener == ListenerKind::kSentinel;
   const std::string zone = session.host.settings().reported_zone();
   writer.map((sentinel ? 6U : 7U) + (zone.empty() ? 0U : 1U));
-  writer.bulk("server");
-  writer.bulk("redis");
-  writer.bulk("version");
-  writer.bulk(kRedisVersion);
-  writer.bulk("proto");
-  writer.integer(static_cast<int64_t>(session.protocol));
-  writer.bulk("id");
-  writer.integer(static_cast<int64_t>(session.public_id));
-  writer.bulk("mode");
-  writer.bulk(sentinel ? "sentinel" : hello_reports_cluster(session) ? "cluster" : "standalone");
+  write_entry(writer, "server", "redis");
+  write_entry(writer, "version", kRedisVersion);
+  write_entry(writer, "proto", static_cast<int64_t>(session.protocol));
+  write_entry(writer, "id", session.public_id);
+  write_entry(writer, "mode", sentinel ? "sentinel" : hello_reports_cluster(session) ? "cluster" : "standalone");
   if (!sentinel) {
-    writer.bulk("role");
-    writer.bulk("master");  // also of a node that leads nothing: it takes every command
+    write_entry(writer, "role", "master");  // also of a node that leads nothing: it takes every command
   }
   writer.bulk("modules");
   writer.array(0);
   if (zone.empty()) return;
-  writer.bulk("availability_zone");
-  writer.bulk(zone);
+  write_entry(writer, "availability_zone", zone);
 }
 
 Outcome hello(Call& call) {

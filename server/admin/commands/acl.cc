@@ -96,15 +96,10 @@ Outcome acl_save(Call& call) {
 
 // ---- reports
 
-void write_acl_field(resp::Writer& writer, std::string_view name, std::string_view value) {
-  writer.bulk(name);
-  writer.bulk(value);
-}
-
 void write_selector(resp::Writer& writer, const acl::Selector& selector) {
-  write_acl_field(writer, "commands", selector.describe_commands());
-  write_acl_field(writer, "keys", selector.describe_keys());
-  write_acl_field(writer, "channels", selector.describe_channels());
+  write_entry(writer, "commands", selector.describe_commands());
+  write_entry(writer, "keys", selector.describe_keys());
+  write_entry(writer, "channels", selector.describe_channels());
 }
 
 void write_user(resp::Writer& writer, const acl::User& user) {
@@ -112,9 +107,7 @@ void write_user(resp::Writer& writer, const acl::User& user) {
   writer.bulk("flags");
   writer.set(user.flags().size());
   for (const std::string_view flag : user.flags()) writer.bulk(flag);
-  writer.bulk("passwords");
-  writer.array(user.password_hashes().size());
-  for (const std::string& hash : user.password_hashes()) writer.bulk(hash);
+  write_entry(writer, "passwords", user.password_hashes());
   write_selector(writer, user.selectors()[0]);
   writer.bulk("selectors");
   writer.array(user.selectors().size() - 1);
@@ -122,7 +115,7 @@ void write_user(resp::Writer& writer, const acl::User& user) {
     writer.map(3);
     write_selector(writer, selector);
   }
-  if (user.level() != nullptr) write_acl_field(writer, "consistency", user.level_text());
+  if (user.level() != nullptr) write_entry(writer, "consistency", user.level_text());
 }
 
 Outcome acl_getuser(Call& call) {
@@ -188,21 +181,17 @@ Outcome acl_dryrun(Call& call) {
 
 void write_denial(resp::Writer& writer, const acl::DenialLog::Entry& entry) {
   writer.map(10);
-  writer.bulk("count");
-  writer.integer(entry.count);
-  write_acl_field(writer, "reason", entry.reason);
-  write_acl_field(writer, "context", entry.context);
-  write_acl_field(writer, "object", entry.object);
-  write_acl_field(writer, "username", entry.username);
+  write_entry(writer, "count", entry.count);
+  write_entry(writer, "reason", entry.reason);
+  write_entry(writer, "context", entry.context);
+  write_entry(writer, "object", entry.object);
+  write_entry(writer, "username", entry.username);
   writer.bulk("age-seconds");
   writer.real(static_cast<double>(monotonic_ms() - entry.time_ms) / 1000);
-  write_acl_field(writer, "client-info", entry.client_info);
-  writer.bulk("entry-id");
-  writer.integer(static_cast<int64_t>(entry.id));
-  writer.bulk("timestamp-created");
-  writer.integer(entry.created_ms);
-  writer.bulk("timestamp-last-updated");
-  writer.integer(entry.updated_ms);
+  write_entry(writer, "client-info", entry.client_info);
+  write_entry(writer, "entry-id", entry.id);
+  write_entry(writer, "timestamp-created", entry.created_ms);
+  write_entry(writer, "timestamp-last-updated", entry.updated_ms);
 }
 
 Outcome acl_log(Call& call) {

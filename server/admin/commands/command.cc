@@ -4,9 +4,11 @@
 #include <utility>
 
 #include "resp/glob.h"
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/commands/command_docs.h"
 #include "server/commands/data/common/help.h"
 #include "server/process/text.h"
+#include "server/table/arity.h"
 #include "server/table/command_info.h"
 #include "server/table/level.h"
 #include "server/table/modules.h"
@@ -21,14 +23,10 @@ void write_search(resp::Writer& writer, std::string_view name, std::string_view 
                   std::initializer_list<std::pair<std::string_view, int>> numbers, std::string_view keyword = {}) {
   writer.bulk(name);
   writer.map(2);
-  writer.bulk("type");
-  writer.bulk(type);
+  write_entry(writer, "type", type);
   writer.bulk("spec");
   writer.map(numbers.size() + size_t{!keyword.empty()});
-  if (!keyword.empty()) {
-    writer.bulk("keyword");
-    writer.bulk(keyword);
-  }
+  if (!keyword.empty()) write_entry(writer, "keyword", keyword);
   for (const auto& [field, number] : numbers) {
     writer.bulk(field);
     writer.integer(number);
@@ -162,13 +160,12 @@ std::span<const std::string_view> without_level(std::span<const std::string_view
 // nullptr: the error is replied.
 const CommandSpec* command_with_keys(Call& call, std::span<const std::string_view> words) {
   const CommandSpec* const spec = find_command_line(words);
-  const int count = static_cast<int>(words.size());
   std::string_view error;
   if (spec == nullptr) {
     error = "ERR Invalid command specified";
   } else if (!has_keys(*spec)) {
     error = "ERR The command has no key arguments";
-  } else if (spec->arity > 0 ? count != spec->arity : count < -spec->arity) {
+  } else if (!arity_fits(*spec, words.size())) {
     error = "ERR Invalid number of arguments specified for command";
   }
   if (error.empty()) return spec;

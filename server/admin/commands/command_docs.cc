@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/table/command_info.h"
 #include "server/table/syntax.h"
 
@@ -31,14 +32,13 @@ class ArgumentWriter {
     const bool has_flags = argument.optional || argument.multiple;
     const bool has_arguments = !argument.arguments.empty();
     writer_.map(size_t{2} + is_key + has_token + has_flags + has_arguments);
-    field("name", argument.name);
-    field("type", argument.type);
+    write_entry(writer_, "name", argument.name);
+    write_entry(writer_, "type", argument.type);
     if (is_key) {
-      writer_.bulk("key_spec_index");
-      writer_.integer(static_cast<int64_t>(makes_keys ? kOfPatterns : std::min(keys_, specifications_ - 1)));
+      write_entry(writer_, "key_spec_index", makes_keys ? kOfPatterns : std::min(keys_, specifications_ - 1));
       keys_ = makes_keys ? kOfPatterns + 1 : keys_ + 1;
     }
-    if (has_token) field("token", argument.token);
+    if (has_token) write_entry(writer_, "token", argument.token);
     if (has_flags) {
       writer_.bulk("flags");
       writer_.set(size_t{argument.optional} + size_t{argument.multiple});
@@ -51,11 +51,6 @@ class ArgumentWriter {
     }
   }
 
-  void field(std::string_view name, std::string_view value) {
-    writer_.bulk(name);
-    writer_.bulk(value);
-  }
-
   // SORT's patterns share the specification behind that of its key.
   static constexpr size_t kOfPatterns = 1;
 
@@ -66,17 +61,13 @@ class ArgumentWriter {
 };
 
 void write_docs(resp::Writer& writer, const CommandSpec& spec) {
-  const auto field = [&writer](std::string_view name, std::string_view value) {
-    writer.bulk(name);
-    writer.bulk(value);
-  };
   const std::vector<Argument> arguments = parse_syntax(spec.syntax).value();
   writer.bulk(command_full_name(spec));
   writer.map(4 + size_t{!arguments.empty()} + size_t{!spec.subcommands.empty()});
-  field("summary", spec.summary);
-  field("since", spec.since);
-  field("group", spec.group);
-  field("complexity", spec.complexity);
+  write_entry(writer, "summary", spec.summary);
+  write_entry(writer, "since", spec.since);
+  write_entry(writer, "group", spec.group);
+  write_entry(writer, "complexity", spec.complexity);
   if (!arguments.empty()) {
     writer.bulk("arguments");
     ArgumentWriter(writer, key_specifications(spec)).write(arguments);

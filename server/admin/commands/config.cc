@@ -32,10 +32,7 @@ constexpr uint32_t kFlags = kAdmin | kNoscript | kLoading | kStale;
 Outcome get(Call& call) {
   const auto found = matching_values(call.session->host.settings(), call.args.subspan(2));
   call.reply().map(found.size());
-  for (const auto& [name, value] : found) {
-    call.reply().bulk(name);
-    call.reply().bulk(value);
-  }
+  for (const auto& [name, value] : found) write_entry(call.reply(), name, value);
   return Outcome::kDone;
 }
 

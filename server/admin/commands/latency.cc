@@ -4,6 +4,7 @@
 #include <memory>
 #include <set>
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/every_worker.h"
 #include "server/admin/node_report.h"
 #include "server/commands/data/common/help.h"
@@ -160,8 +161,7 @@ std::vector<const CommandSpec*> chosen_commands(std::span<const std::string_view
 void write_histogram(resp::Writer& writer, const CommandSpec& spec, const CommandReport& command) {
   writer.bulk(command_full_name(spec));
   writer.map(2);
-  writer.bulk("calls");
-  writer.integer(static_cast<int64_t>(command.calls));
+  write_entry(writer, "calls", command.calls);
   writer.bulk("histogram_usec");
   const size_t position = writer.position();
   size_t buckets = 0;

@@ -3,6 +3,7 @@
 #include <string>
 
 #include "resp/number.h"
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/commands/key_sizes.h"
 #include "server/admin/node_report.h"
 #include "server/commands/data/common/arguments.h"
@@ -67,29 +68,25 @@ DataSize data_size(const NodeReport& report) {
 
 void write_memory_stats(resp::Writer& writer, const NodeReport& report, const MemoryUse& use) {
   const DataSize data = data_size(report);
-  const auto integer = [&writer](std::string_view name, uint64_t value) {
-    writer.bulk(name);
-    writer.integer(static_cast<int64_t>(value));
-  };
   const auto real = [&writer](std::string_view name, double value) {
     writer.bulk(name);
     writer.real(value);
   };
   const uint64_t overhead = use.used_bytes - std::min(use.used_bytes, data.bytes);
   writer.map(16);
-  integer("peak.allocated", use.peak_bytes);
-  integer("total.allocated", use.used_bytes);
-  integer("startup.allocated", use.startup_bytes);
-  integer("clients.normal", total(report, &WorkerReport::client_memory_bytes));
-  integer("overhead.total", overhead);
-  integer("keys.count", data.keys);
-  integer("keys.bytes-per-key", data.keys == 0 ? 0 : data.bytes / data.keys);
-  integer("dataset.bytes", data.bytes);
+  write_entry(writer, "peak.allocated", use.peak_bytes);
+  write_entry(writer, "total.allocated", use.used_bytes);
+  write_entry(writer, "startup.allocated", use.startup_bytes);
+  write_entry(writer, "clients.normal", total(report, &WorkerReport::client_memory_bytes));
+  write_entry(writer, "overhead.total", overhead);
+  write_entry(writer, "keys.count", data.keys);
+  write_entry(writer, "keys.bytes-per-key", data.keys == 0 ? 0 : data.bytes / data.keys);
+  write_entry(writer, "dataset.bytes", data.bytes);
   real("dataset.percentage", 100 * byte_ratio(data.bytes, use.used_bytes));
   real("peak.percentage", 100 * byte_ratio(use.used_bytes, use.peak_bytes));
-  integer("allocator.allocated", use.used_bytes);
-  integer("allocator.active", use.active_bytes);
-  integer("allocator.resident", use.mapped_bytes);
+  write_entry(writer, "allocator.allocated", use.used_bytes);
+  write_entry(writer, "allocator.active", use.active_bytes);
+  write_entry(writer, "allocator.resident", use.mapped_bytes);
   real("allocator-fragmentation.ratio", byte_ratio(use.active_bytes, use.used_bytes));
   real("rss-overhead.ratio", byte_ratio(use.resident_bytes, use.mapped_bytes));
   real("fragmentation", byte_ratio(use.resident_bytes, use.used_bytes));

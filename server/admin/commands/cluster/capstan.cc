@@ -1,6 +1,7 @@
 // CAPSTAN: about the cluster in its own words, for people.
 #include "server/admin/commands/cluster/cluster_changes.h"
 #include "server/admin/commands/cluster/maintenance.h"
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/commands/cluster/promotion.h"
 #include "server/admin/commands/cluster/repair.h"
 #include "server/admin/commands/cluster/replica_view.h"
@@ -44,15 +45,10 @@ Outcome hints(Call& call) {
     for (const ShardStatus& status : topology.shards()) {
       if (!has_hints(status)) continue;
       writer.map(4);
-      writer.bulk("shard");
-      writer.integer(status.id);
-      writer.bulk("records");
-      writer.integer(static_cast<int64_t>(status.quorums.hints));
-      writer.bulk("bytes");
-      writer.integer(static_cast<int64_t>(status.quorums.hint_bytes));
-      writer.bulk("waiting-for");
-      writer.array(status.quorums.hints_wait_for.size());
-      for (const std::string& node : status.quorums.hints_wait_for) writer.bulk(node);
+      write_entry(writer, "shard", status.id);
+      write_entry(writer, "records", status.quorums.hints);
+      write_entry(writer, "bytes", status.quorums.hint_bytes);
+      write_entry(writer, "waiting-for", status.quorums.hints_wait_for);
     }
   });
 }

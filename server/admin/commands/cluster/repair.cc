@@ -3,6 +3,7 @@
 #include <memory>
 #include <utility>
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
@@ -40,10 +41,7 @@ void send_repair_reply(const RepairCommand& command) {
         encode_error("TRYAGAIN shard " + std::to_string(command.shards[command.finished - 1]) + ": " + total.error));
   command.later.compose([&](resp::Writer& writer) {
     writer.map(std::size(fields));
-    for (const auto& [name, value] : fields) {
-      writer.bulk(name);
-      writer.integer(static_cast<int64_t>(value));
-    }
+    for (const auto& [name, value] : fields) write_entry(writer, name, value);
   });
 }
 

@@ -1,5 +1,6 @@
 // SENTINEL: master discovery and manual failover for clients of Redis Sentinel.
 #include "resp/glob.h"
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/commands/cluster/topology_reply.h"
 #include "server/admin/node_report.h"
 #include "server/admin/sentinel_view.h"
@@ -73,10 +74,7 @@ Outcome sentinel_config(Call& call) {
     });
   });
   call.reply().map(options.size());
-  for (const auto& [name, value] : options) {
-    call.reply().bulk(name);
-    call.reply().bulk(value);
-  }
+  for (const auto& [name, value] : options) write_entry(call.reply(), name, value);
   return Outcome::kDone;
 }
 

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/node_report.h"
 #include "server/client/session.h"
 
@@ -12,17 +13,11 @@ void write_transaction_entry(const TransactionEntry& entry, resp::Writer& writer
   writer.map(6);
   writer.bulk("id");
   entry.id.empty() ? writer.null() : writer.bulk(entry.id);
-  writer.bulk("role");
-  writer.bulk(entry.role);
-  writer.bulk("shard");
-  writer.integer(entry.shard);
-  writer.bulk("state");
-  writer.bulk(entry.state);
-  writer.bulk("age-ms");
-  writer.integer(entry.age_ms);
-  writer.bulk("waiting-for");
-  writer.array(entry.waiting_for.size());
-  for (const std::string& awaited : entry.waiting_for) writer.bulk(awaited);
+  write_entry(writer, "role", entry.role);
+  write_entry(writer, "shard", entry.shard);
+  write_entry(writer, "state", entry.state);
+  write_entry(writer, "age-ms", entry.age_ms);
+  write_entry(writer, "waiting-for", entry.waiting_for);
 }
 
 }  // namespace
