@@ -6,48 +6,11 @@
 #include "base/text_file.h"
 #include "cluster/map/placement_policy.h"
 #include "server/config/directives.h"
+#include "server/config/value_text.h"
 #include "server/process/text.h"
 
 namespace capstan {
 namespace {
-
-void append_quoted(std::string& line, std::string_view word) {
-  line += '"';
-  for (const char c : word) {
-    switch (c) {
-      case '\\':
-        line += "\\\\";
-        break;
-      case '"':
-        line += "\\\"";
-        break;
-      case '\n':
-        line += "\\n";
-        break;
-      case '\r':
-        line += "\\r";
-        break;
-      case '\t':
-        line += "\\t";
-        break;
-      case '\a':
-        line += "\\a";
-        break;
-      case '\b':
-        line += "\\b";
-        break;
-      default:
-        if (c >= ' ' && c <= '~') {
-          line += c;
-        } else {
-          char escaped[5];
-          std::snprintf(escaped, sizeof escaped, "\\x%02x", static_cast<unsigned char>(c));
-          line += escaped;
-        }
-    }
-  }
-  line += '"';
-}
 
 // The functions below show only arguments that they recognise, so that a typing error exposes no password.
 using ShownArguments = std::span<std::string_view>;
@@ -109,7 +72,7 @@ std::string monitor_line(int64_t now_us, Database database, std::string_view add
   line.append(" [").append(std::to_string(database)).append(" ").append(address).append("]");
   for (const std::string_view word : words) {
     line += ' ';
-    append_quoted(line, word);
+    append_quoted(line, word, "\n\r\t\a\b");
   }
   return line.append("\r\n");
 }

@@ -1,9 +1,9 @@
 #include "server/config/value_text.h"
 
 #include <charconv>
-#include <cstdio>
 #include <functional>
 
+#include "base/digits.h"
 #include "quorum/model/resolve.h"
 #include "resp/inline.h"
 #include "server/process/text.h"
@@ -33,35 +33,6 @@ bool is_bare(std::string_view word) {
   return true;
 }
 
-void append_escaped(std::string& text, char c) {
-  switch (c) {
-    case '\\':
-      text += "\\\\";
-      return;
-    case '"':
-      text += "\\\"";
-      return;
-    case '\n':
-      text += "\\n";
-      return;
-    case '\r':
-      text += "\\r";
-      return;
-    case '\t':
-      text += "\\t";
-      return;
-    default:
-      break;
-  }
-  if (c >= ' ' && c <= '~') {
-    text += c;
-    return;
-  }
-  char escaped[5];
-  std::snprintf(escaped, sizeof escaped, "\\x%02x", static_cast<unsigned char>(c));
-  text += escaped;
-}
-
 }  // namespace
 
 std::optional<uint64_t> parse_memory(std::string_view text) {
@@ -77,11 +48,27 @@ std::optional<uint64_t> parse_memory(std::string_view text) {
   return std::nullopt;
 }
 
+void append_quoted(std::string& text, std::string_view word, std::string_view by_letter) {
+  constexpr std::string_view kLetters = "abtnvfr";  // from \a to \r
+  text += '"';
+  for (const char c : word) {
+    if (c == '"' || c == '\\') text += '\\';
+    if (c >= ' ' && c <= '~') {
+      text += c;
+    } else if (by_letter.find(c) != by_letter.npos) {
+      text += {'\\', kLetters.at(c - '\a')};
+    } else {
+      text += "\\x" + to_hex({&c, 1});
+    }
+  }
+  text += '"';
+}
+
 std::string quote_word(std::string_view word) {
   if (is_bare(word)) return std::string(word);
-  std::string text = "\"";
-  for (const char c : word) append_escaped(text, c);
-  return text + "\"";
+  std::string text;
+  append_quoted(text, word, "\n\r\t");
+  return text;
 }
 
 std::string join_words(std::span<const std::string_view> words) {

@@ -13,6 +13,8 @@ namespace capstan {
 // Bytes, with an optional unit in any case: b; k, m, g (powers of 1000); kb, mb, gb (powers of 1024). No sign.
 std::optional<uint64_t> parse_memory(std::string_view text);
 
+// In double quotes. The control characters in `by_letter` are escaped as in C, other unprintable bytes as \xHH.
+void append_quoted(std::string& text, std::string_view word, std::string_view by_letter);
 // The word as a file or an inline command would hold it: bare where that is possible, else in double quotes.
 std::string quote_word(std::string_view word);
 std::string join_words(std::span<const std::string_view> words);
