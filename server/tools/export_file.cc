@@ -80,9 +80,7 @@ class FileExport {
   }
 
   Report report(bool ok, Json fields, const std::string& outcome) const {
-    Json& rows = fields["unsupported"] = Json::array();
-    for (const auto& [what, found] : downloaded_.unsupported.kinds)
-      rows.push_back({{"unsupported", what}, {"count", found.count}, {"first-keys", found.first_keys}});
+    const Json rows = fields["unsupported"] = findings_rows(downloaded_.unsupported, "unsupported");
     return {ok, fields, table(rows, {"unsupported", "count", "first-keys"}) + outcome};
   }
 

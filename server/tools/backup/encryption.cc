@@ -9,6 +9,7 @@
 #include <optional>
 
 #include "base/bytes.h"
+#include "base/digits.h"
 #include "base/hash.h"
 #include "base/text_file.h"
 
@@ -204,13 +205,6 @@ std::string read_key_file(const std::string& path) {
   return std::move(*text);
 }
 
-// Precondition: the text has only pairs of hexadecimal digits.
-std::string bytes_of_hex(const std::string& text) {
-  std::string bytes;
-  for (size_t i = 0; i < text.size(); i += 2) bytes += static_cast<char>(std::stoi(text.substr(i, 2), nullptr, 16));
-  return bytes;
-}
-
 }  // namespace
 
 std::string hmac_sha256(std::string_view key, std::string_view text) {
@@ -229,7 +223,7 @@ Keyring::Keyring(std::string path) : path_(std::move(path)) {
     const bool is_key = line.size() == 2 * kKeyBytes && std::all_of(line.begin(), line.end(), absl::ascii_isxdigit);
     if (!is_key && line != "none")
       throw std::runtime_error("line " + std::to_string(number) + " of " + path_ + " is not a key" + advice);
-    keys_.push_back(is_key ? bytes_of_hex(line) : "");
+    keys_.push_back(is_key ? from_hex(absl::AsciiStrToLower(line)).value() : "");
   }
   if (keys_.empty()) throw std::runtime_error(path_ + " holds no key" + advice);
 }
