@@ -295,13 +295,7 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "acl",
-     .arity = -2,
-     .group = "server",
-     .since = "6.0.0",
-     .complexity = "Depends on the subcommand",
-     .summary = "Users and their permissions",
-     .subcommands = kSubcommands},
+    container_row("acl", kSubcommands, "server", "6.0.0", "Users and their permissions"),
 };
 
 }  // namespace

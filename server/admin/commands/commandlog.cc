@@ -192,20 +192,9 @@ constexpr CommandSpec kCommandlogSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "commandlog",
-     .arity = -2,
-     .group = "server",
-     .since = "8.1.0",
-     .complexity = "Depends on the subcommand",
-     .summary = "The logs of slow commands, large requests and large replies",
-     .subcommands = kCommandlogSubcommands},
-    {.name = "slowlog",
-     .arity = -2,
-     .group = "server",
-     .since = "2.2.12",
-     .complexity = "Depends on the subcommand",
-     .summary = "The log of slow commands",
-     .subcommands = kSubcommands},
+    container_row("commandlog", kCommandlogSubcommands, "server", "8.1.0",
+                  "The logs of slow commands, large requests and large replies"),
+    container_row("slowlog", kSubcommands, "server", "2.2.12", "The log of slow commands"),
 };
 
 }  // namespace

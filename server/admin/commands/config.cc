@@ -226,13 +226,7 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "config",
-     .arity = -2,
-     .group = "server",
-     .since = "2.0.0",
-     .complexity = "Depends on the subcommand",
-     .summary = "The server's directives",
-     .subcommands = kSubcommands},
+    container_row("config", kSubcommands, "server", "2.0.0", "The server's directives"),
 };
 
 }  // namespace

@@ -279,13 +279,7 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "latency",
-     .arity = -2,
-     .group = "server",
-     .since = "2.8.13",
-     .complexity = "Depends on the subcommand",
-     .summary = "What was slow",
-     .subcommands = kSubcommands},
+    container_row("latency", kSubcommands, "server", "2.8.13", "What was slow"),
 };
 
 }  // namespace

@@ -215,26 +215,16 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "memory",
-     .arity = -2,
-     .group = "server",
-     .since = "4.0.0",
-     .complexity = "Depends on the subcommand",
-     .summary = "What the memory is used for",
-     .subcommands = kSubcommands},
+    container_row("memory", kSubcommands, "server", "4.0.0", "What the memory is used for"),
     {.name = "rdb.usage",
      .arity = 1,
      .flags = kAdmin | kNoscript | kNoMulti,
-     .keys = {},
      .scope = Scope::kEveryShard,
      .run = rdb_usage,
-     .categories = "",
-     .key_use = "",
      .group = "server",
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Internal to capstan-admin: reports the memory limit and the size of every shard",
-     .syntax = "",
      .join = Join::kConcat},
 };
 

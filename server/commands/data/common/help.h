@@ -1,4 +1,4 @@
-// The HELP of commands that have subcommands.
+// The HELP and the common table rows of commands that have subcommands.
 #pragma once
 
 #include <initializer_list>
@@ -17,6 +17,17 @@ inline Outcome reply_help(Call& call, std::string_view command, std::initializer
   call.reply().simple("HELP");
   call.reply().simple("    This text.");
   return Outcome::kDone;
+}
+
+constexpr CommandSpec container_row(std::string_view name, std::span<const CommandSpec> subcommands,
+                                    std::string_view group, std::string_view since, std::string_view summary) {
+  return {.name = name,
+          .arity = -2,
+          .group = group,
+          .since = since,
+          .complexity = "Depends on the subcommand",
+          .summary = summary,
+          .subcommands = subcommands};
 }
 
 constexpr CommandSpec help_row(CommandFunction run, std::string_view group, std::string_view since,

@@ -94,7 +94,6 @@ constexpr CommandSpec stream_import_row(std::string_view name, CommandFunction r
           .keys = {1, 1, 1},
           .scope = Scope::kShard,
           .run = run,
-          .categories = "",
           .key_use = "RW UPDATE",
           .group = "server",
           .since = "capstan",

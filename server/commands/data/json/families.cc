@@ -24,13 +24,8 @@ constexpr CommandSpec kJsonDebugSubcommands[] = {
                                   json::kKeyAndOptionalPath, {2, 2, 1}),
 };
 
-constexpr CommandSpec kJsonDebug = {.name = "json.debug",
-                                    .arity = -2,
-                                    .group = "json",
-                                    .since = "8.0.0",
-                                    .complexity = "Depends on the subcommand",
-                                    .summary = "Examines JSON documents",
-                                    .subcommands = kJsonDebugSubcommands};
+constexpr CommandSpec kJsonDebug =
+    container_row("json.debug", kJsonDebugSubcommands, "json", "8.0.0", "Examines JSON documents");
 
 }  // namespace
 

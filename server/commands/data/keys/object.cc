@@ -144,13 +144,7 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "object",
-     .arity = -2,
-     .group = "generic",
-     .since = "2.2.3",
-     .complexity = "Depends on the subcommand",
-     .summary = "How a key is stored",
-     .subcommands = kSubcommands},
+    container_row("object", kSubcommands, "generic", "2.2.3", "How a key is stored"),
 };
 
 }  // namespace

@@ -140,13 +140,7 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "xgroup",
-     .arity = -2,
-     .group = "stream",
-     .since = "5.0.0",
-     .complexity = "Depends on the subcommand",
-     .summary = "Manages consumer groups",
-     .subcommands = kSubcommands},
+    container_row("xgroup", kSubcommands, "stream", "5.0.0", "Manages consumer groups"),
 };
 
 }  // namespace

@@ -311,13 +311,7 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    {.name = "xinfo",
-     .arity = -2,
-     .group = "stream",
-     .since = "5.0.0",
-     .complexity = "Depends on the subcommand",
-     .summary = "Describes streams, consumer groups and consumers",
-     .subcommands = kSubcommands},
+    container_row("xinfo", kSubcommands, "stream", "5.0.0", "Describes streams, consumer groups and consumers"),
     collection_row("stream", "xpending", -3, kReadonly, {1, 1, 1}, xpending, "RO ACCESS", "5.0.0",
                    "O(M log N) for M examined entries, or listed consumers",
                    "Summarises or lists a group's pending entries",
