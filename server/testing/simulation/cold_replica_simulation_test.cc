@@ -75,6 +75,28 @@ BOOST_FIXTURE_TEST_CASE(a_follower_that_cannot_apply_takes_no_further_entries, W
   BOOST_TEST(catches_up());
 }
 
+BOOST_FIXTURE_TEST_CASE(writes_wait_for_a_majority_that_reads_slowly_and_do_not_time_out, World) {
+  constexpr unsigned kWrites = 24'000;
+  cluster.crash(*cluster.homes()[2]);
+  cool_follower();
+  write(2100);
+  unsigned answered = 0;
+  unsigned failed = 0;
+  for (unsigned i = 0; i < kWrites; ++i) {
+    cluster.enter(leader).submit({2 + i / 500, {}, {{"set", std::to_string(++keys), "v"}}}, [&](const auto& reply) {
+      ++answered;
+      failed += reply.bytes != "+OK\r\n" ? 1 : 0;
+    });
+  }
+  for (int batches = 0; answered < kWrites; ++batches) {
+    BOOST_REQUIRE(batches < 1000);
+    run_for(lmdb_store::RowFetcher::kBatchRows * kSecond / 1500);
+    read_batch();
+    BOOST_REQUIRE(leader.member()->group().log().last() - leader.member()->group().commit() < kWrites / 4);
+  }
+  BOOST_TEST(failed == 0U);
+}
+
 BOOST_FIXTURE_TEST_CASE(a_lagging_follower_is_as_recent_as_its_applied_entries, World) {
   cool_follower();
   write(1);
