@@ -65,7 +65,9 @@ QuorumTally PreferenceList::tally_without(Part excluded, const Quorum& quorum,
   if (quorum.kind == Quorum::Kind::kLocalQuorum) {
     const std::string& own = members_[self_].data_centre;
     QuorumTally local = tally_in(own, excluded, counts);
-    if (!local.met() && !tally_in(own, excluded, [this](NodeIndex node) { return !transferring_[node]; }).met()) {
+    const auto transfers = [this](NodeIndex node) -> bool { return transferring_[node]; };
+    const auto serves = [this](NodeIndex node) { return !transferring_[node] && !down(node) && !failed(node); };
+    if (!local.met() && tally_in(own, excluded, transfers).count > 0 && !tally_in(own, excluded, serves).met()) {
       for (const std::string& data_centre : data_centres_) {
         const QuorumTally other = tally_in(data_centre, excluded, counts);
         if (other.met() && local.count + other.count >= local.needed) local.count = local.needed;

@@ -188,7 +188,13 @@ Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
       shard.quorums()->coordinator().check_read(task.freshness.read_ticket, task.consistency.read);
   if (status.state == QuorumStatus::State::kMet) return {};
   task.restart_long_read();  // a long read must not keep its key locked while it waits
-  if (status.state == QuorumStatus::State::kWaiting) return wait_or_forward(task);
+  if (status.state == QuorumStatus::State::kWaiting) {
+    // The records that the read needs may be minutes away.
+    constexpr int64_t kPatienceMs = 20;
+    const bool gives_way = shard.replica().fetches_history() && task.level() == Level::kEventual && !task.remote &&
+                           !task.writes() && timeouts_.stalled_ms(task) >= kPatienceMs;
+    return gives_way ? Verdict{VerdictKind::kForward} : wait_or_forward(task);
+  }
   shard.quorums()->count_failure();
   return refused(read_quorum_error(status.tally) + "; the others are down or still catching up after a crash");
 }

@@ -46,7 +46,9 @@ std::optional<unsigned> Forwarder::nearest_replica(ShardId shard) const {
     if (!host_.peers.connected(node)) return cluster::Reach::kDown;
     if (stopping_.contains(node) || shards_[shard].quorums()->is_silent(host_.nodes().all[node].name))
       return cluster::Reach::kSilent;
-    return silent_.contains(node) ? cluster::Reach::kSuspect : cluster::Reach::kAnswering;
+    const auto silent = silent_.find(node);
+    return silent != silent_.end() && host_.turn.monotonic_now_ms() < silent->second ? cluster::Reach::kSuspect
+                                                                                     : cluster::Reach::kAnswering;
   });
 }
 
@@ -185,7 +187,8 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
     return queues_.wake();
   }
   if (answer.outcome == Answer::Outcome::kRefused) {
-    if (task->level() != Level::kStrong) silent_.insert(node);  // another replica is asked next
+    constexpr int64_t kRefusalMs = 1000;  // for so long, farther replicas are asked first
+    if (task->level() != Level::kStrong) silent_[node] = host_.turn.monotonic_now_ms() + kRefusalMs;
     return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
   }
   sessions_.call_answered(*task, node, answer.seen);
@@ -294,7 +297,7 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
 void Forwarder::check_deadlines() {
   lose_calls([this](const SentTask& sent) {
     if (!is_overdue(sent)) return false;
-    silent_.insert(sent.node);
+    silent_[sent.node] = INT64_MAX;
     return true;
   });
 }

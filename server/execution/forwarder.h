@@ -111,7 +111,8 @@ class Forwarder {
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
   absl::flat_hash_set<unsigned> stopping_;
   absl::flat_hash_set<std::pair<unsigned, ShardId>> stepped_down_;
-  absl::flat_hash_set<unsigned> silent_;  // nodes that missed a deadline and have not answered since
+  absl::flat_hash_map<unsigned, int64_t>
+      silent_;  // nodes that have refused or not answered, and until when that counts
   absl::flat_hash_map<std::tuple<unsigned, unsigned, ShardId>, uint64_t> last_refused_;  // by node, worker and shard
   absl::flat_hash_map<ShardId, Answered> answered_;
   const uint64_t incarnation_;

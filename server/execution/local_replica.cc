@@ -66,8 +66,9 @@ Clock LocalReplica::last_served() const {
   Clock served = last_served_;
   if (shard_.replica().exists() && !shard_.coordinates())
     served.set(shard_.log(), std::max(served[shard_.log()], shard_.replica().applied_index()));
-  // During a state transfer, forwarded commands follow the writes that this replica took before it.
-  if (shard_.coordinates() && !shard_.serves(Level::kLocal) && !is_mutant(RebuildMutant::kForgetsOwnWrites)) {
+  // While this replica catches up, forwarded commands follow the writes that it has taken.
+  const bool forwards = !shard_.serves(Level::kLocal) || shard_.replica().fetches_history();
+  if (shard_.coordinates() && forwards && !is_mutant(RebuildMutant::kForgetsOwnWrites)) {
     if (const std::optional<Dot> own = shard_.clocks().unsettled_own_write()) served.merge({*own});
   }
   return served;

@@ -161,6 +161,8 @@ void GroupMember::peer_lost(std::string_view node, Time now) {
   catch_up_->link_changed(node);
 }
 
+bool GroupMember::is_catching_up() const { return catch_up_->is_active(); }
+
 std::string_view GroupMember::leader() const { return node_of(group().leader()); }
 
 // ---- leading
@@ -586,7 +588,7 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .writers = writers_,
           .retired = retired_writers_,
           .history = *history_,
-          .is_catching_up = [this] { return catch_up_->is_active(); },
+          .is_catching_up = [this] { return is_catching_up(); },
           .to_node = services_.to_node,
           .leader = [this] { return leader(); },
           .whole = [this] { return whole(); },

@@ -217,6 +217,8 @@ class GroupMember {
   // A message about writer logs, the log history, a state transfer, a repair or lost keys. kInvalid: malformed.
   Result<> receive(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   AntiEntropy& anti_entropy() { return *anti_entropy_; }
+  // From another replica's log history.
+  bool is_catching_up() const;
   bool rebuilding() const { return group().rebuilding(); }
   // The link to a node was made, or lost with what was on its way.
   void peer_connected(std::string_view node, consensus::Time now);

@@ -2,6 +2,7 @@
 
 #include "lmdb-store/io/fault_guard.h"
 #include "server/process/log.h"
+#include "server/shard/quorums/loss_marker.h"
 
 namespace capstan {
 
@@ -24,6 +25,8 @@ Result<> PreviousFile::open(ShardState& shard, const std::string& directory, Pla
       shard.keyspace = std::move(*keyspace);
       return {};
     }
+    // The old state lacks the quorum writes that were forwarded meanwhile. A full disk must not prevent the start.
+    static_cast<void>(LossMarker(platform.files(), directory).set());
     if ((*keyspace)->meta().rebuilding()) {
       log_warning("shard " + std::to_string(shard.id) + ": returning to the state from before an unfinished transfer");
       if (Result<> restored = platform.restore_store(directory); !restored) return restored;

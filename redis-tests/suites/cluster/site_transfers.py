@@ -133,7 +133,9 @@ def test_a_last_copy_returns_to_its_old_state(context):
     assert previous_files(west)
     wait_for_log(west.start(), "returning to the state from before")
     sites.expect(b"old")
+    assert west.call("CONSISTENCY", "EVENTUAL", "TIMEOUT", 200, "GET", "own").is_error
     sites.fail_over()
+    sites.expect(b"old", "EVENTUAL")
     assert report(context, west, "export", Path(west.directory).with_name("west.rdb"))["ok"]
 
 

@@ -106,6 +106,8 @@ def test_a_slow_follower(context):
                    for row in report(context, trio.leader, "status")["replication"])
 
     wait_for(shows_progress, "status shows the remaining time", DEADLINE_S)
+    assert trio.laggard.call("CONSISTENCY", "EVENTUAL", "GET", trio.keys - 1).value == VALUE
+    assert trio.laggard.call(*local("EXISTS", trio.keys - 1)).value == 0
     trio.rules[trio.laggard].unlink()
     trio.expect_all_keys(transfers=0)
 

@@ -324,8 +324,10 @@ void RebuildDriver::describe(ShardStatus& status) const {
   if (group().rebuilding()) status.rebuilt_keys = rebuild_ ? rebuild_->keys() : 0;
   if (rebuild_) status.transfer = rebuild_->progress();
   status.transfer_waits_for = waits_for_;
-  if (keeps_old_state_ && group().rebuilding() && !rebuild_)
-    status.transfer_waits_for = "it has no source. Restart this node to serve its earlier state";
+  const bool has_source = rebuild_ && rebuild_->waiting_ms(boot_ns() / consensus::kMillisecond) < kOtherSourceTimeoutMs;
+  if (has_source || !group().rebuilding()) return;
+  status.transfer_waits_for = "no source answers";
+  if (keeps_old_state_) status.transfer_waits_for += ". Restart this node to serve its earlier state";
 }
 
 consensus::Time RebuildDriver::next_deadline(Time deadline) const {

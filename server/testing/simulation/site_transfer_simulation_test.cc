@@ -180,6 +180,17 @@ BOOST_AUTO_TEST_CASE(replicas_take_turns_and_their_clients_get_no_error) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(the_other_site_stands_in_while_one_replica_is_down_and_one_transfers) {
+  Sites sites(1, kTwoSites);
+  sites.cluster.crash(*sites.west.back());
+  sites.west.pop_back();
+  sites.cluster.heal();
+  sites.await([&] {
+    for (const SimulatedNode* const node : sites.west) BOOST_REQUIRE(sites.increment(*node).starts_with(':'));
+    return sites.has_transferred();
+  });
+}
+
 BOOST_AUTO_TEST_CASE(both_rules_are_needed) {
   for (const RebuildMutant mutant : {RebuildMutant::kSkipsTurn, RebuildMutant::kDropsLastCopy}) {
     Sites sites(1, mutant == RebuildMutant::kSkipsTurn ? kTwoSites : kTwoMachines);
