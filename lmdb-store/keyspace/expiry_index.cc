@@ -177,7 +177,7 @@ bool ExpiryIndex::visit_between(int64_t from_ms, int64_t end_ms, KeyFilter take)
 }
 
 int64_t ExpiryIndex::take_unflushed(int64_t now_ms, KeyFilter take) {
-  for (auto it = unflushed_.begin(); it != unflushed_.end();) {
+  for (auto it = unflushed_.lower_bound({floor_ms_, 0}); it != unflushed_.end();) {
     if (it->first >= now_ms) return it->first;
     bool due = false;
     bool refused = false;
@@ -234,6 +234,7 @@ bool ExpiryIndex::is_fetched(std::string_view entry_key, int64_t now_ms) {
 int64_t ExpiryIndex::take_stored(int64_t now_ms, size_t max_entries, KeyFilter take) {
   const std::unique_ptr<ReadView> view = rows_.open_view();
   const auto cursor = view->cursor(Table::kExpiry);
+  if (floor_ms_ > 0) position_ = std::max(position_, word_prefix(static_cast<uint64_t>(floor_ms_)));
   for (bool more = cursor->seek(position_); more; more = cursor->next(), --max_entries) {
     const Result<StoredRow> entry = decode_row(cursor->key(), cursor->value());
     CHECK(entry.ok(), entry.error().message);

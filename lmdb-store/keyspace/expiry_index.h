@@ -40,6 +40,8 @@ class ExpiryIndex {
   // The search of LMDB's table cannot go on until its next rows are in the page cache.
   bool is_fetching() const { return fetch_.is_running(); }
   void rewind() { position_.clear(); }
+  // Searches leave out the entries before this time. Call rewind() after lowering it.
+  void set_floor(int64_t at_ms) { floor_ms_ = at_ms; }
   // A lower bound of the TTLs that expired_keys() has yet to report; INT64_MAX only if there are none.
   int64_t next_expiry_ms(int64_t now_ms);
   // Passes on the keys with an entry at or after from_ms and before end_ms, until `take` refuses one. Returns whether
@@ -94,6 +96,7 @@ class ExpiryIndex {
   std::array<std::unique_ptr<BucketTimes>, kDatabases> deferred_;
   int64_t first_deferred_ms_ = INT64_MAX;
   std::string position_;  // where the search of LMDB's table continues
+  int64_t floor_ms_ = INT64_MIN;
   PolledFetch fetch_;
   // The first and the last entry whose rows were fetched. A running fetch owns it.
   std::shared_ptr<std::pair<std::string, std::string>> fetched_;

@@ -60,6 +60,7 @@ class PreferenceList {
   NodeIndex self() const { return self_; }
   bool is_home(NodeIndex node) const { return node < homes_; }
   const std::string& name(NodeIndex node) const { return members_[node].name; }
+  const std::string& data_centre(NodeIndex node) const { return members_[node].data_centre; }
   std::optional<NodeIndex> find(std::string_view node_name) const;
   // Those in this node's data centre.
   std::vector<std::string> other_homes_nearby() const;

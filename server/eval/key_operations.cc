@@ -67,7 +67,13 @@ uint32_t KeyOperations::idle_s(const KeyRef& key) {
 
 bool KeyOperations::remove(const KeyRef& key) {
   try {
-    if (!exists(key)) return false;
+    if (const LoadedKey& loaded = state_.view.load(key); !loaded.exists) {
+      // Another site may have renewed the expired key, and a deletion has to beat that.
+      if (!loaded.hidden || state_.writes.strong) return false;
+      state_.view.remove_expired(key);
+      state_.view.invalidate();
+      return false;
+    }
   } catch (const lmdb_store::DamagedData&) {
     // A damaged key counts as existing.
   }

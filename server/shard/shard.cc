@@ -210,6 +210,7 @@ bool Shard::Impl::remove_keys(int64_t now_ms) {
   if (std::exchange(may_evict_first, false) && evict()) return true;
   const uint64_t records = stats.records;
   expiry.spare_keys_since(participant.table().oldest_time_ms());
+  if (member && quorums) expiry.renewals().watch(quorums->nodes(), now_ms);
   const bool more = expiry.turn(now_ms, evictor.needs_room());
   if (stats.records == records) return (expiry.caught_up() && evict()) || more;
   may_evict_first = expiry.caught_up() && evictor.due();

@@ -23,6 +23,12 @@ void LogHistory::note_position(std::string_view node, Clock clock) {
   review_at_ = 0;
 }
 
+Clock LogHistory::position_of(const std::string& node) const {
+  Clock position = has_heard(node) ? positions_.at(node) : Clock();
+  services_.retired.complete(position);
+  return position;
+}
+
 void LogHistory::drive(Time now) {
   constexpr uint64_t kReserves = 4;  // below that, the journal starts to save space
   files_.drive(kReserves * std::max(services_.journal.budget().reserve_bytes, lmdb_store::kNearlyFullBytes), now);
@@ -61,8 +67,7 @@ void LogHistory::review() {
   has_absentee_ = false;
   const bool can_ask = supports(services_.protocol_version, Capability::kLogHistory);
   for (const std::string& node : can_ask ? services_.others() : std::vector<std::string>()) {
-    Clock position = has_heard(node) ? positions_.at(node) : Clock();
-    services_.retired.complete(position);
+    Clock position = position_of(node);
     if (!position.covers(files_.lost())) continue;
     has_absentee_ |= services_.to_node(node) == nullptr;
     if (needed_) position.intersect(*needed_);

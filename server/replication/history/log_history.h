@@ -41,6 +41,7 @@ class LogHistory {
   // The node has durably applied this clock, which omits retired writers.
   void note_position(std::string_view node, Clock clock);
   bool has_heard(const std::string& node) const { return positions_.contains(node); }
+  Clock position_of(const std::string& node) const;
   // Another replica can use the records above this clock; nullopt: none can use any.
   const std::optional<Clock>& needed() const { return needed_; }
 

@@ -13,6 +13,12 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   const int64_t time_ms = shard_.clock.time(now_ms);
   searched_ms_ = std::min(searched_ms_, time_ms);  // the system's clock may have been set back
   forget_finished_slices();
+  if (needs_room || shard_.lacks_space()) renewals_.give_up();
+  if (has_spared_ && !(renewals_.is_active() && leads())) {
+    has_spared_ = false;
+    shard_.keyspace->expiry().set_floor(INT64_MIN);
+    shard_.keyspace->expiry().rewind();
+  }
   const uint64_t new_ttls =
       shard_.keyspace->expiry().ttl_writes() - std::exchange(ttl_writes_, shard_.keyspace->expiry().ttl_writes());
   const bool active = (enabled_ || needs_room) && !paused() && leads() && records_.has_room();
@@ -59,6 +65,7 @@ size_t ActiveExpiry::slice_keys() const {
 bool ActiveExpiry::is_busy(Database database, std::string_view name) {
   if (database != kSessionDatabase && !shard_.may_change(name)) return true;
   if (records_.guard().is_in_transaction(KeyRef(database, name))) return skipped_locked_key_ = true;
+  if (renewals_.is_active() && renewals_.spares(KeyRef(database, name), cutoff_ms_)) return has_spared_ = true;
   const PendingKey* const pending = ReplicaView(shard_).pending_key(database, name);
   if (pending == nullptr) return false;
   ChangedCollection* const hash = pending->collection();
@@ -80,6 +87,9 @@ void ActiveExpiry::remove_slice(int64_t now_ms, bool needs_room) {
     behind_ = false;  // without room they expire later; readers do not see them
     shard_.keyspace->expiry().rewind();
   }
+  // Later searches need not step over the spared keys. The margin is for writes that are on their way.
+  if (has_spared_ && caught_up_ && !skipped_locked_key_)
+    shard_.keyspace->expiry().set_floor(cutoff_ms_ - 5 * kIntervalMs);
   if (!behind_ && std::exchange(skipped_locked_key_, false)) shard_.keyspace->expiry().rewind();
   if (!behind_ && !needs_room) remove_postponed(now_ms);
 }

@@ -7,6 +7,7 @@
 
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/eviction/key_catalog.h"
+#include "server/shard/eviction/renewal_guard.h"
 
 namespace capstan {
 
@@ -27,6 +28,8 @@ class ActiveExpiry {
 
   // Keys that were live at this time stay for now, so that a transaction of that time need not run again.
   void spare_keys_since(int64_t time_ms) { spared_since_ms_ = time_ms; }
+
+  RenewalGuard& renewals() { return renewals_; }
 
   // Once per loop iteration. With `needs_room` it does not wait for the interval. Returns true if the next slice can
   // follow at once.
@@ -58,6 +61,8 @@ class ActiveExpiry {
   ShardState& shard_;
   RecordCommitter& records_;
   KeyCatalog& catalog_;
+  RenewalGuard renewals_{shard_};
+  bool has_spared_ = false;
   bool enabled_ = true;
   bool paused_ = false;
   bool led_ = false;

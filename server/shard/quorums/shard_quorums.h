@@ -28,6 +28,7 @@ class ShardQuorums {
   void configure(const QuorumSettings& settings) { settings_ = settings; }
   // Open reads and writes go on with the new list. This node's own role should change only while there are none.
   void set_nodes(PreferenceList nodes);
+  const PreferenceList& nodes() const { return links_.nodes; }
 
   // --- writes
   // Returns the round that covers the writes evaluated so far.

@@ -1,0 +1,88 @@
+#include "server/shard/eviction/renewal_guard.h"
+
+#include "base/clock.h"
+#include "base/mutant.h"
+#include "server/replication/history/log_history.h"
+
+namespace capstan {
+
+std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, size_t& count) const {
+  const consensus::Group& group = shard_.member->group();
+  std::map<std::string_view, Clock> sites;
+  std::set<std::string_view> present{nodes.data_centre(nodes.self())};
+  for (const consensus::Member& replica : group.configuration().members()) {
+    const std::optional<NodeIndex> node = nodes.find(replica.node);
+    if (!node) continue;
+    const consensus::Progress* const progress = group.progress(replica.id);
+    const bool is_silent = progress != nullptr && boot_ns() - progress->silent_since() > group.election_timeout_max();
+    if (nodes.connected(*node) && !nodes.failed(*node) && !is_silent) present.insert(nodes.data_centre(*node));
+    Clock& held = sites[nodes.data_centre(*node)];
+    held.merge(shard_.member->history().position_of(replica.node));
+    held.merge(shard_.member->writers().held_by(replica.node));
+    if (progress != nullptr) held.set(shard_.log, std::max(held[shard_.log], progress->match()));
+  }
+  std::optional<Clock> shared;
+  for (auto& [site, clock] : sites) {
+    if (present.contains(site)) continue;
+    if (shared) clock.intersect(*shared);
+    shared = clock;
+    ++count;
+  }
+  return shared;
+}
+
+// Older nodes write nothing for a DEL of an expired key, so a renewal would undo it.
+void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
+  constexpr int64_t kIntervalMs = 50;
+  constexpr int64_t kReportsMs = 3000;  // for the links to return, and the replicas to say what they hold
+  if ((!nodes.spans_data_centres() && !cut_) || std::abs(now_ms - watched_ms_) < kIntervalMs) return;
+  watched_ms_ = now_ms;
+  const GroupMember& member = *shard_.member;
+  size_t absent = 0;
+  if (const std::optional<Clock> shared = absent_sites(nodes, absent)) {
+    if (!cut_) has_given_up_ = is_mutant(RenewalMutant::kSparesNothing);
+    Cut& cut = cut_ ? *cut_ : cut_.emplace(Cut{now_ms, *shared, now_ms});
+    if (cut.healed_ms) cut = {cut.began_ms, cut.shared, now_ms, cut.absent_sites};
+    if (std::exchange(cut.absent_sites, absent) != absent) cut.shared.intersect(*shared);
+  } else if (cut_ && !cut_->healed_ms) {
+    cut_->healed_ms = now_ms;
+  } else if (cut_ && !cut_->backlog && std::abs(now_ms - *cut_->healed_ms) >= kReportsMs) {
+    Clock& backlog = cut_->backlog.emplace();
+    for (NodeIndex node = 0; node < nodes.homes(); ++node) {
+      if (nodes.connected(node)) backlog.merge(member.writers().held_by(nodes.name(node)));
+    }
+  }
+  if (cut_ && cut_->backlog && member.has_applied(*cut_->backlog)) cut_.reset();
+  is_active_ = cut_ && !has_given_up_ && now_ms - cut_->began_ms < kLongestMs &&
+               supports(member.protocol_version(), Capability::kLogHistory);
+}
+
+// A site that creates the key anew removes only what it has. So any other value must go now, or it would come back,
+// unless it is a string that the new one outlives.
+bool RenewalGuard::spares(const KeyRef& key, int64_t now_ms) const try {
+  if (!is_active_ || !cut_ || key.database >= kUserDatabases) return false;
+  lmdb_store::Keyspace& keyspace = *shard_.keyspace;
+  const lmdb_store::TableRow* const row = keyspace.rows().find(key.database, key.name, key.hash, true).row;
+  if (row == nullptr || !has_passed(keyspace.reader().info(*row, now_ms).expire_at_ms, now_ms)) return false;
+  const auto is_weak = [](const Versions& ttl) { return !ttl[winner(ttl)].dot.log.agreed(); };
+  const auto is_shared = [&shared = cut_->shared](const Dot& dot) { return shared.covers(dot); };
+  if (lmdb_store::StringForm form; parse_string_form(row->payload(), form)) {
+    const bool is_outlived = !form.has(lmdb_store::kShapeAmended) && form.hlc.ms() <= cut_->last_lost_ms;
+    return !keyspace.logs().at(form.ttl_dot.log).agreed() &&
+           (is_outlived || is_shared({keyspace.logs().at(form.dot.log), form.dot.number}));
+  }
+  if (lmdb_store::CollectionForm form; parse_collection_form(row->payload(), form)) {
+    return form.has_ttl && is_weak(versions_of(form.ttl, keyspace.logs())) &&
+           (form.covered_by(cut_->shared, keyspace.logs()) || is_mutant(RenewalMutant::kSparesUnseenElements));
+  }
+  KeyState state;
+  keyspace.reader().decode_now(*row, state);
+  return std::ranges::all_of(state.elements(), [&](const ElementState& each) {
+    return each.kind == ElementKind::kTtl ? is_weak(each.versions)
+                                          : std::ranges::all_of(each.versions, is_shared, &Version::dot);
+  });
+} catch (const lmdb_store::DamagedData&) {
+  return false;
+}
+
+}  // namespace capstan
