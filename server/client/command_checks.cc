@@ -8,6 +8,7 @@
 #include "server/commands/data/common/scan_options.h"
 #include "server/process/text.h"
 #include "server/table/arity.h"
+#include "server/table/key_positions.h"
 
 namespace capstan {
 namespace {
@@ -70,6 +71,16 @@ std::optional<size_t> find_misspelt_level(const CommandSpec& spec, std::span<con
     if (spec.arity > 0 || !may_be_data) return i;
   }
   return std::nullopt;
+}
+
+// A rate limiter opens its window with the value 0. Redlock's script takes only a hexadecimal token and a TTL.
+bool looks_like_lock(const CommandSpec& spec, std::span<const std::string_view> words) {
+  const auto is_nx = [](std::string_view word) { return same_word(word, "nx"); };
+  if (spec.name == "setnx" || (spec.name == "set" && words.size() > 3 && std::ranges::any_of(words.subspan(3), is_nx)))
+    return words[2] != "0";
+  if ((spec.flags & kScripting) == 0 || words.size() != counted_keys(spec, words) + 5) return false;
+  const std::string_view token = words[words.size() - 2];
+  return token.size() == 32 && token.find_first_not_of("0123456789abcdef") == std::string_view::npos;
 }
 
 }  // namespace
@@ -261,6 +272,27 @@ Consistency CommandChecks::level_of_transaction(const Session& session, const Re
     if (match != nullptr && match->level < level.level) rules_.strengthen(level, *match);
   }
   return level;
+}
+
+void CommandChecks::note_weak_use(const Session& session, const CommandSpec& spec,
+                                  std::span<const std::string_view> words, Level level) {
+  if (spec.is(kRunsTransaction) && !session.queue_named_level) {
+    for (const TransactionCommand& queued : session.queue)
+      note_weak_use(session, *queued.spec, queued.arguments.words(), level);
+  }
+  const bool blocks = may_block(spec, words) && !session.has(kInMulti);
+  if (!blocks && ((spec.flags & kWrite) == 0 || !looks_like_lock(spec, words))) return;
+  if (session.has(kOwnLevel) || !host_.settings().cluster) return;
+  ClientMistakes& mistakes = host_.shared().mistakes();
+  if (session.user_level != nullptr && session.user_level->level == level)
+    return mistakes.note_weak_use("login", session.user->name(), blocks);
+  const LevelPolicy& policy = host_.settings().levels;
+  for_each_key(spec, words, [&](size_t key) {
+    const LevelPolicy::Rule* const rule = policy.patterns().match(words[key]);
+    if ((rule != nullptr ? rule->consistency : policy.fallback()).level != level) return;
+    if (rule != nullptr) return mistakes.note_weak_use("pattern", rule->pattern, blocks);
+    mistakes.note_weak_use("default level", level_name(level), blocks);
+  });
 }
 
 void CommandChecks::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {

@@ -34,6 +34,9 @@ class CommandChecks {
   std::optional<Next> redirect(Connection& connection, const Request& request);
   // Queues the command if the connection is inside MULTI.
   Next queue(Connection& connection, const Request& request);
+  // Reports a lock or a blocking command to ClientMistakes. `level` is weak, and the request does not name it.
+  void note_weak_use(const Session& session, const CommandSpec& spec, std::span<const std::string_view> words,
+                     Level level);
   // Replies an error, counts it, and makes an open transaction fail.
   void reject(Connection& connection, std::string_view message, const CommandSpec* spec = nullptr);
 

@@ -195,6 +195,8 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   if (consistency.is_ordered_by_key) connection.pipeline.describe_keys(step_, spec, parsed.command);
   if (connection.pipeline.may_wait(step_)) [[unlikely]]
     return run_slowly(connection);
+  if (consistency.level != Level::kStrong && (spec.flags & (kWrite | kBlocking)) != 0 && !parsed.level)
+    checks_.note_weak_use(connection.session, spec, parsed.command, consistency.level);
   if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
       consistency.read.is_set()) [[unlikely]] {
     return run_not_at_once(connection, parsed, consistency);
@@ -428,6 +430,8 @@ bool Dispatcher::route(Connection& connection, Request& request) {
       found && found->spans && std::exchange(request.consistency.level, Level::kStrong) != Level::kStrong;
   if (!admit(connection, request, found ? &*found : nullptr)) return false;
   if (is_promoted) host_.count_weak_transaction();
+  if (request.consistency.level != Level::kStrong && !request.own_level)
+    checks_.note_weak_use(session, spec, request.words, request.consistency.level);
   note_write(session, spec, request.consistency.level);
   host_.note_command(session, session.database, spec, request.words);
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);

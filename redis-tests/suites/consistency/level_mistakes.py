@@ -4,7 +4,7 @@ import shlex
 import time
 
 from suites.cluster.admin_tool import admin, report, until_ok
-from suites.consistency.login_levels import run
+from suites.consistency.login_levels import run, send, set_level
 from suites.monitoring.unsafe_setups import ANY_DISK
 from testbed.cluster import CALM, error_word, local
 from testbed.surveys import survey
@@ -57,6 +57,49 @@ def test_a_level_that_is_stored_as_data(context):
                 run(client, lines)
                 assert "SADD" in str(survey(asked, "HEALTH", "ADVICE")["entries"]).upper(), lines
         assert node.log().count("as data") == 1 and "private" not in node.log()
+
+
+def advice_after(node, lines):
+    with node.connect() as client:
+        run(client, "CONFIG RESETSTAT")
+        send(client, lines)
+    entries = survey(node, "HEALTH", "ADVICE")["entries"]
+    return [entry["message"] for entry in entries if "consistency=strong" in entry["remedy"]]
+
+
+def test_a_login_with_weak_locks_or_queues(context):
+    cluster, server = shared["cluster"], shared["server"]
+    node, login = cluster["n3"], "AUTH cache secret; "
+    set_level(cluster.nodes, "cache", "local")
+    set_level([server], "cache", "local")
+    assert advice_after(server, login + "SETNX private 1") == []
+    for lines in ("SET w 0 EX 9 NX", "SETNX w 0", "SET nx nx", "XREAD STREAMS x 0", "MULTI; BLPOP jobs 1; EXEC",
+                  "CONSISTENCY LOCAL SETNX w 1", "CONSISTENCY LOCAL; SETNX w 1", "CONSISTENCY STRONG SETNX w 1",
+                  "EVAL return 9 a b"):
+        assert advice_after(node, login + lines) == [], lines
+    for lines, word in (("SET private 1 nx PX 9", "locks"), ("SETNX private 1; SETNX other 1", "locks"),
+                        ("MULTI; SETNX private 1; EXEC", "locks"), (f"EVAL return 1 private {'a1' * 16} 9", "locks"),
+                        ("BZPOPMIN private 1", "refused"), ("XREAD BLOCK 1 STREAMS private 0", "refused")):
+        logged = node.log().count('login "cache"')
+        (message,) = advice_after(node, login + lines)
+        assert 'login "cache"' in message and word in message, lines
+        assert node.log().count('login "cache"') == logged + 1 and "private" not in node.log()
+    (advice,) = until_ok(context, cluster["n1"], "status", "--strict")["advice"]
+    assert (advice["nodes"], advice["message"]) == (["n3"], message)
+
+
+def test_patterns_with_weak_locks(context):
+    node = shared["cluster"]["n3"]
+    names = [f"\x1b{number}:{'x' * 100}" for number in range(30)]
+    rules = "local ; lock:* strong" + "".join(f" ; {name}* eventual" for name in names)
+    assert not node.call("CONFIG", "SET", "consistency", rules).is_error
+    try:
+        assert advice_after(node, "SETNX lock:x 1") == []
+        messages = advice_after(node, ";".join(f"SETNX {name} 1" for name in names))
+        assert len(messages) == 16 and all('pattern "\\x1b' in text and "x" * 64 not in text for text in messages)
+        assert "\x1b" not in node.log()
+    finally:
+        node.call("CONFIG", "SET", "consistency", "strong")
 
 
 def test_options_as_in_the_configuration(context):

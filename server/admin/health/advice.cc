@@ -82,6 +82,7 @@ Rows advice_rows(ClientHost& host) {
   Rows rows = link_rows(*host.shared().node());
   if (const std::string mistake = host.shared().mistakes().misplaced_level(); !mistake.empty())
     rows.emplace_back().set("misplaced-level", mistake);
+  for (const auto& use : host.shared().mistakes().weak_uses()) rows.emplace_back().set("weak-use", use.first);
   for (size_t number = 0; number < host.settings().values.size(); ++number) {
     if (const Directive& directive = all_directives()[number]; directive.is_shared())
       rows.emplace_back().set("setting", directive.name).set("value", host.settings().values[number]);
@@ -91,13 +92,16 @@ Rows advice_rows(ClientHost& host) {
 
 Rows merge_advice(const Rows& reported, ClientHost& host) {
   NodesByText mistakes;
+  NodesByText weak_uses;
   std::map<std::string, NodesByText> settings;
   for (const Row& row : reported) {
     if (!row.text("misplaced-level").empty()) mistakes[row.text("misplaced-level")].insert(row.text("node"));
+    if (!row.text("weak-use").empty()) weak_uses[row.text("weak-use")].insert(row.text("node"));
     if (!row.text("setting").empty()) settings[row.text("setting")][row.text("value")].insert(row.text("node"));
   }
   Rows entries;
   for (const auto& [mistake, nodes] : mistakes) entries.push_back(advice_entry(nodes, mistake, kMisplacedLevelRemedy));
+  for (const auto& [use, nodes] : weak_uses) entries.push_back(advice_entry(nodes, use, kWeakUseRemedy));
   for (const auto& [name, by_value] : settings) {
     if (by_value.size() > 1) entries.push_back(differing_setting(name, by_value));
   }
