@@ -272,10 +272,12 @@ def test_two_machines(context):
     cut_and_lose(context, layout, [west], [east], WEAK)
     layout.run("FLUSHALL")
     fail_over_and_back(context, layout, east_survives=True)
-    layout.run(quoted('lock:* strong"'))
-    wait_for(lambda: b"lock:*" in west.call("CONFIG", "GET", "consistency").raw, "the west has the setting")
+    layout.run(quoted("consistency=local"))
+    wait_for(lambda: b"nearby" in west.call("ACL", "USERS").raw, "the west has the login")
     east.kill()
-    assert west.call("INCR", "visits").value == 1
+    with west.connect() as client:
+        client.call("AUTH", "nearby", "secret")
+        assert client.call("INCR", "visits").value == 1
 
 
 def test_two_sites(context):
