@@ -44,6 +44,12 @@ config:
 # the cluster overrides `config` until CAPSTAN CONFIG UNSET. Empty: a new cluster gets `cluster`, and others keep theirs.
 commandScope: ""
 
+# The level that a pod must serve to get clients: strong, eventual or local. With a weak level, a pod that is cut off or
+# catching up can be ready. It then gets STRONG clients too, and the disruption budget counts it as available.
+readiness: strong
+# Pods report their zone to clients as eu-west-1a instead of eu-west-1/eu-west-1a, as for valkey-glide's clientAz.
+reportMachineZone: false
+
 auth:
   # A Secret with the keys `password` and `cluster-secret`. Empty: they are generated once.
   existingSecret: ""

@@ -12,7 +12,7 @@ test_libraries=(libboost-test-dev libhiredis-dev)
 # With nodejs and npm besides, unless `node` and `npm` are there already.
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
   python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
-  openapi-specification python3-jsonschema python3-yaml spin python3-django-redis)
+  openapi-specification python3-jsonschema python3-yaml spin python3-django-redis haproxy)
 # shellcheck disable=SC2034  # ./capstan uses these
 {
   lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)

@@ -5,6 +5,7 @@
 
 #include "resp/number.h"
 #include "server/client/client_host.h"
+#include "server/http/data_api.h"
 
 namespace capstan::http {
 namespace {
@@ -77,30 +78,57 @@ ApiResult describe_leader(const Json& status, const Json& shard) {
   return api_error(503, "CLUSTERDOWN", "no leader for shard " + shard.at("id").dump());
 }
 
+// The probes that a problem fails. It is kStrict if a tool has to reach a node to end the problem, because the tool may
+// connect through the load balancer that asks.
+enum class FailedProbes : uint8_t { kStrong, kWeak, kStrict };
+
 struct Unready {
   std::string_view problem;
   std::string_view code;
-  // A tool has to reach a node to end the problem, and it may connect through the load balancer that asks.
-  bool only_if_strict;
+  FailedProbes fails;
 };
 
 constexpr Unready kUnreadyProblems[] = {
-    {"no-leader", "CLUSTERDOWN", false},     {"replica-catching-up", "STALE", false},
-    {"restore-incomplete", "LOADING", true}, {"import-unfinished", "LOADING", true},
-    {"data-damaged", "CORRUPT", true},       {"disk-full", "MISCONF", true},
+    {"no-leader", "CLUSTERDOWN", FailedProbes::kStrong},     {"replica-catching-up", "STALE", FailedProbes::kStrong},
+    {"too-few-replicas", "NOREPLICAS", FailedProbes::kWeak}, {"restore-incomplete", "LOADING", FailedProbes::kStrict},
+    {"import-unfinished", "LOADING", FailedProbes::kStrict}, {"data-damaged", "CORRUPT", FailedProbes::kStrict},
+    {"disk-full", "MISCONF", FailedProbes::kStrict},
 };
 
-// Takes the entries of CAPSTAN HEALTH. The caller has not logged in, and so gets no message that could name a file.
-ApiResult readiness(const Json& problems, bool is_strict) {
+// Adds a read of one key in each shard. It takes the path of a client's command, with forwarding and quorums.
+// MEMORY USAGE returns no data, and counts neither as a cache miss nor as a use of the key.
+void add_trial_reads(Exchange& exchange, const Router& router, Level level, Quorum quorum) {
+  RequestLevel request;
+  request.is_given = true;
+  request.consistency.level = level;
+  request.consistency.read = quorum;
+  request.consistency.timeout_ms = 1000;
+  std::set<ShardId> covered;
+  for (size_t number = 0; covered.size() < router.table().size(); ++number) {
+    const std::string key = "capstan:ready:" + std::to_string(number);
+    if (covered.insert(router.shard_of(key)).second) exchange.add({"MEMORY", "USAGE", key}, request.prefix());
+  }
+}
+
+// Takes the replies of CAPSTAN HEALTH and of the trial reads. The caller has not logged in, and so gets no message that
+// could name a file.
+ApiResult readiness(const Json& replies, FailedProbes probe, bool is_strict) {
+  if (is_error(replies.at(0))) return api_error(replies.at(0));
   ApiResult result{200, {{"status", "ready"}}};
+  for (const Json& reply : replies) {
+    if (!is_error(reply)) continue;
+    const std::string code = api_error(reply).body.at("code");
+    if (is_strict || code != "LOADING") result = api_error(503, code, "a read (MEMORY USAGE) fails at this level");
+  }
   std::set<std::string> names;
-  for (const Json& problem : problems) {
+  for (const Json& problem : replies.at(0).at("entries")) {
     const std::string name = problem.at("problem");
     names.insert(name);
     const Unready* const rule = std::ranges::find(kUnreadyProblems, name, &Unready::problem);
-    if (result.status != 200 || rule == std::end(kUnreadyProblems) || (rule->only_if_strict && !is_strict)) continue;
-    result = api_error(503, rule->code,
-                       rule->only_if_strict ? "see CAPSTAN HEALTH: " + name : problem.at("message").get<std::string>());
+    if (result.status != 200 || rule == std::end(kUnreadyProblems)) continue;
+    if (rule->fails == probe) result = api_error(503, rule->code, problem.at("message").get<std::string>());
+    if (rule->fails == FailedProbes::kStrict && is_strict)
+      result = api_error(503, rule->code, "see CAPSTAN HEALTH: " + name);
   }
   if (!names.empty()) result.body["problems"] = names;
   return result;
@@ -138,11 +166,22 @@ Exchange get_health(ApiCall&) {
 Exchange get_ready(ApiCall& call) {
   const std::string strict = call.parameters.take("strict").value_or("false");
   if (strict != "true" && strict != "false") throw Refusal("strict must be true or false");
+  const std::optional<Level> level = parse_level(call.parameters.take("consistency").value_or("strong"));
+  if (!level) throw Refusal("'consistency' must be strong, eventual or local");
+  const FailedProbes probe = level == Level::kStrong ? FailedProbes::kStrong : FailedProbes::kWeak;
   Exchange exchange;
-  exchange.add({"CAPSTAN", "HEALTH", "LOCAL"});
-  exchange.respond = [is_strict = strict == "true"](Json& replies) {
-    return (is_error(replies.at(0)) ? api_error(replies.at(0)) : readiness(replies.at(0).at("entries"), is_strict))
-        .response();
+  exchange.add({"CAPSTAN", "HEALTH", "LOCAL"});  // first, so that a reserve connection may run the reads
+  if (probe == FailedProbes::kWeak) {
+    const Router& router = call.session.host.router();
+    const Settings& settings = call.session.host.settings();
+    const std::optional<Quorum> quorum = take_quorum(call.parameters, "r");
+    add_trial_reads(exchange, router, *level, quorum.value_or(Quorum()));
+    // A probe must not write, so it reads from as many replicas as a write needs.
+    if (level == Level::kEventual && !quorum && settings.eventual_write_quorum != settings.eventual_read_quorum)
+      add_trial_reads(exchange, router, *level, settings.eventual_write_quorum);
+  }
+  exchange.respond = [probe, is_strict = strict == "true"](Json& replies) {
+    return readiness(replies, probe, is_strict).response();
   };
   return exchange;
 }

@@ -10,13 +10,6 @@ namespace {
 
 std::string take_string(Json& json) { return std::move(json.get_ref<std::string&>()); }
 
-std::optional<Quorum> take_quorum(Parameters& parameters, std::string_view name) {
-  const std::optional<std::string> text = parameters.take(name);
-  if (!text) return std::nullopt;
-  if (const std::optional<Quorum> quorum = parse_quorum(*text)) return quorum;
-  throw Refusal(in_quotes(name) + " must be a number from 1, quorum, all, local_quorum or each_quorum");
-}
-
 Exchange exchange_for(KeyOperation::Type type, ApiCall& call) {
   static constexpr char kRawType[] = "application/octet-stream";
   KeyOperation operation(type, call.parameters);
@@ -122,6 +115,13 @@ Words RequestLevel::prefix(std::string_view token) const {
   Words words = absl::StrSplit("CONSISTENCY " + named.to_string(), ' ');
   if (!token.empty()) words.insert(words.end(), {"ONCE", std::string(token)});
   return words;
+}
+
+std::optional<Quorum> take_quorum(Parameters& parameters, std::string_view name) {
+  const std::optional<std::string> text = parameters.take(name);
+  if (!text) return std::nullopt;
+  if (const std::optional<Quorum> quorum = parse_quorum(*text)) return quorum;
+  throw Refusal(in_quotes(name) + " must be a number from 1, quorum, all, local_quorum or each_quorum");
 }
 
 RequestLevel take_request_level(ApiCall& call, std::span<const std::string> keys) {

@@ -33,6 +33,7 @@ struct RequestLevel {
   std::string key;        // the Idempotency-Key; empty if it cannot be used
 };
 
+std::optional<Quorum> take_quorum(Parameters& parameters, std::string_view name);
 // Takes consistency, w, r and timeout. Options without a level amend the level that the directives give these keys.
 RequestLevel take_request_level(ApiCall& call, std::span<const std::string> keys);
 // The same as a prefix, for a request that is one command or transaction on keys.

@@ -278,6 +278,14 @@ paths:
       operationId: ready
       summary: Succeeds while this node is ready for clients. See docs/monitoring.md.
       parameters:
+        - name: consistency
+          in: query
+          description: The level that the node must serve. The default is strong.
+          schema: {type: string, enum: [strong, eventual, local], example: eventual}
+        - name: r
+          in: query
+          description: With a weak level, the replicas that must answer, in place of the default quorums.
+          schema: {type: string, example: local_quorum}
         - name: strict
           in: query
           description: Also fail for an incomplete restore or import, damaged data and a full disk.
@@ -434,8 +442,8 @@ components:
     Problems:
       type: array
       description: >
-        The ids of this node's problems, from /ready. Its 503 has the code CLUSTERDOWN or STALE, and with `strict` also
-        LOADING, CORRUPT or MISCONF.
+        The ids of this node's problems, from /ready. Its 503 has the code CLUSTERDOWN or STALE, at a weak level
+        that of a refused command, and with `strict` also LOADING, CORRUPT or MISCONF.
       items: {type: string}
     Sibling:
       type: object

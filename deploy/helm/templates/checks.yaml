@@ -31,10 +31,14 @@
     {{- if regexMatch $pattern $directive }}{{ fail (printf "config.%s is not allowed: %s" $directive $reason) }}{{ end }}
   {{- end }}
 {{- end }}
+{{- if and .Values.reportMachineZone (hasKey .Values.config "availability-zone") }}
+  {{- fail "set only one of reportMachineZone and config.availability-zone" }}
+{{- end }}
 {{- $needed := splitList " " "acl auth capstan changefeed client config consistency dbsize hello info ping select" }}
+{{- if ne (.Values.readiness | default "strong") "strong" }}{{ $needed = append $needed "memory" }}{{ end }}
 {{- range regexSplit `[\s",\[\]]+` (get .Values.config "rename-command" | toJson | lower) -1 }}
   {{- if has . $needed }}
-    {{- fail (printf "config.rename-command must not change %s, which the manager or the backups need: restrict users with ACL SETUSER" (upper .)) }}
+    {{- fail (printf "config.rename-command must not change %s, which the manager, the probes or the backups need: restrict users with ACL SETUSER" (upper .)) }}
   {{- end }}
 {{- end }}
 {{- $tls := include "capstan.tlsSecret" . }}

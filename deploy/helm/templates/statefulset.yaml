@@ -65,6 +65,11 @@ spec:
             - name: NODE_ZONE
               valueFrom:
                 fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+            {{- if .Values.reportMachineZone }}
+            - name: CAPSTAN_AVAILABILITY_ZONE
+              valueFrom:
+                fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}
+            {{- end }}
             - {name: CAPSTAN_REQUIREPASS_FILE, value: /run/secrets/capstan/password}
             - {name: CAPSTAN_CLUSTER_SECRET_FILE, value: /run/secrets/capstan/cluster-secret}
             {{- if .Values.auth.acceptOtherClusterSecret }}
@@ -100,8 +105,10 @@ spec:
             httpGet: {path: /health, port: http{{ $scheme }}}
             timeoutSeconds: 10
             failureThreshold: 6
+          {{- $level := .Values.readiness | default "strong" }}
+          {{- $ready := eq $level "strong" | ternary "/ready" (print "/ready?consistency=" $level) }}
           readinessProbe:
-            httpGet: {path: /ready, port: http{{ $scheme }}}
+            httpGet: {path: {{ $ready | quote }}, port: http{{ $scheme }}}
             periodSeconds: 5
             timeoutSeconds: 5
           # Keeps accepting connections until the service has stopped sending them.

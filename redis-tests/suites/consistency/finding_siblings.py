@@ -8,6 +8,7 @@ from testbed.http_client import Api
 from suites.clients.cluster_clients import run_node
 from suites.cluster.admin_tool import admin
 
+HEAVY = ["glide_reads_in_its_zone_where_every_node_leads"]
 ZONES = {"n1": "east/a", "n2": "west", "n3": "north", "n4": "south"}
 PAIRS = [number for number in range(7000) for _ in range(2)]
 DOCUMENT = "{%s}" % ",".join('"m%d":{"x":0,"y":0}' % number for number in range(2500))
@@ -150,3 +151,17 @@ def test_glide_reads_in_its_zone(context):
     for node in cluster.nodes:
         expect_zone(node, "use1-az1" if node is near else ZONES[node.name])
     assert b"cmdstat_strlen:calls=20," in near.call("INFO", "commandstats").value
+
+
+def test_glide_reads_in_its_zone_where_every_node_leads(context):
+    zones = ["a", "b", "c"]
+    directives = {**CALM, "shards": 3, "consistency": "near:* local"}
+    cluster = context.cluster(3, directives, network="loopback", zones=zones, start=False)
+    for node in cluster.nodes:
+        node.directives["redirect-port"] = free_port()
+    cluster.start().place_leaders()
+    wait_for(lambda: not any(node.is_catching_up() for node in cluster.nodes), "all replicas serve", DEADLINE_S)
+    assert {node.role() for node in cluster.nodes} == {"master"}
+    run_node(cluster, "glide_shards.mjs", first_arguments=[",".join(zones)])
+    for node, reads in zip(cluster.nodes, (10, 20, 30)):
+        assert b"cmdstat_strlen:calls=%d," % reads in node.call("INFO", "commandstats").value

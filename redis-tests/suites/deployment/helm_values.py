@@ -16,7 +16,7 @@ S3 = {"url": "s3://bucket/prefix", "existingSecret": "keys"}
 EVERYTHING = {
     "image": {"repository": "registry.example.com:5000/db/capstan", "tag": "1.10", "pullSecrets": ["123"]},
     "replicas": 6, "shards": 2, "storage": {"size": "1Ti", "storageClass": "true"}, "config": {"maxmemory": "1gb"},
-    "commandScope": "node",
+    "commandScope": "node", "minReadySeconds": 47,
     "auth": {"existingSecret": "456", "acceptOtherClusterSecret": True}, "tls": {"existingSecret": "no"},
     "backup": {"schedule": "*/5 * * * *", "keep": 1000000, "existingKeySecret": "null",
                "s3": S3 | {"endpoint": "https://s3.example.com", "region": "on"}},
@@ -47,7 +47,11 @@ USUAL = FOR_ALL_PODS | {
                "extraVolumes": [{"name": "ca", "configMap": {"name": "my-ca"}}],
                "extraVolumeMounts": [{"name": "ca", "mountPath": "/ca"}]},
 }
+FOR_SITES = {"readiness": "local", "reportMachineZone": True}
 REFUSED = [
+    ({"readiness": "weak"}, "readiness"),
+    (FOR_SITES | {"config": {"availability-zone": "a"}}, "only one of"),
+    (FOR_SITES | {"config": {"rename-command": ["MEMORY", ""]}}, "must not change MEMORY"),
     *(({"storage": {"size": size}}, "size") for size in ("0.0Gi", "1.Gi", "20", "1,5Ti")),
     ({"podLabels": {"app.kubernetes.io/name": "a"}}, "podLabels"),
     ({"commonLabels": {"app.kubernetes.io/instance": "a"}}, "commonLabels"),
@@ -114,7 +118,8 @@ def test_the_chart_passes_lint_and_packages(context):
 
 
 def test_values_arrive_as_they_are(context):
-    assert {*EVERYTHING, *USUAL, "nameOverride"} >= yaml.safe_load((CHART / "values.yaml").read_text()).keys()
+    tested = {*EVERYTHING, *USUAL, *FOR_SITES, "nameOverride"}
+    assert tested >= yaml.safe_load((CHART / "values.yaml").read_text()).keys()
     found = leaves(render(EVERYTHING))
     parts_of_others = [*EVERYTHING["image"].values(), 6, 2, "1gb", 1000000, "db.example.com", "required"]
     assert [leaf for leaf in leaves(EVERYTHING) if leaf not in found and leaf not in parts_of_others] == []
@@ -143,6 +148,14 @@ def test_the_usual_values_add_to_the_charts_own(context):
     assert [term["topologyKey"] for term in terms] == ["rack", "kubernetes.io/hostname"]
     assert [each.get("minDomains") for each in pods[0]["spec"]["topologySpreadConstraints"]] == [3, None]
     assert "tier" not in owners[0]["spec"]["selector"]["matchLabels"]
+
+
+def test_the_probed_level_and_the_reported_zone(context):
+    for values, path in (({}, "/ready"), ({"readiness": None}, "/ready"), (FOR_SITES, "/ready?consistency=local")):
+        container = render(values)["StatefulSet/capstan"]["spec"]["template"]["spec"]["containers"][0]
+        sources = {each["name"]: each.get("valueFrom") for each in container["env"]}
+        assert container["readinessProbe"]["httpGet"]["path"] == path
+        assert sources.get("CAPSTAN_AVAILABILITY_ZONE") == (sources["NODE_ZONE"] if values is FOR_SITES else None)
 
 
 def test_a_role_needs_no_keys_and_its_change_restarts_the_archiver(context):

@@ -170,6 +170,8 @@ def test_a_killed_restore(context):
         expect_problem(context, target, "restore-incomplete", "incomplete")
         assert api.expect(503, "GET /ready?strict=true")["code"] == "LOADING"
         api.expect(200, "GET /ready")
+        assert api.expect(503, "GET /ready?consistency=local&strict=true")["code"] == "LOADING"
+        api.expect(200, "GET /ready?consistency=local")
         assert [entry["kind"] for entry in survey(target, "ACTIVITY")["entries"]] == ["restore"]
         assert restore(context, place, target)["ok"]
     expect_end(target, "restore-incomplete")
@@ -252,6 +254,7 @@ def test_a_follower_whose_disk_fills(context):
         assert not any("delete keys" in problem["remedy"] for problem in problems(leader).values())
         expect_problem(context, node, "replica-catching-up", "shard 0")
         assert Api(node).expect(503, "GET /ready")["code"] == "STALE"
+        Api(node).eventually(200, "GET /ready?consistency=local")
         assert "n3 has a full disk" in report(context, leader, "safe-to-stop", "--wait", "1")["error"]
         free(node)
         expect_end(node, "disk-low", "disk-full", "replica-catching-up")

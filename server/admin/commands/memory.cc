@@ -1,4 +1,6 @@
 // MEMORY, and RDB.USAGE, which tells a tool that loads data whether the keys fit maxmemory.
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 #include <string>
 
@@ -37,6 +39,7 @@ Outcome usage(Call& call) {
   if (!parse_samples(call)) return Outcome::kDone;
   Evaluation& evaluation = call.eval();
   evaluation.lookups().without_use();
+  const absl::Cleanup forget_lookups = [&] { evaluation.lookups().take(); };  // no hit or miss, as in Redis
   const KeyRef key = call.key(2);
   const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) {

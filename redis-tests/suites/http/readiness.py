@@ -1,0 +1,58 @@
+"""/ready at the weak levels agrees with what commands get."""
+
+import time
+
+from testbed.cluster import local
+from testbed.harness import info
+from testbed.http_client import Api, http_cluster, http_server
+
+HEAVY = ["a_cut_off_replica", "a_node_that_forwards"]
+LOCAL, EVENTUAL = "GET /ready?consistency=local", "GET /ready?consistency=eventual"
+
+
+def test_a_probe_needs_no_login_or_free_connection_and_is_no_cache_miss(context):
+    server, api = http_server(context, {"shards": 3})
+    with server.connect() as client:
+        assert client.call("CONFIG", "SET", "requirepass", "secret", "maxclients", 1).value == b"OK"
+        for line in (LOCAL, EVENTUAL, EVENTUAL + "&r=local_quorum", "GET /ready?consistency=strong"):
+            assert api.expect(200, line)["status"] == "ready"
+        for line in (LOCAL + "ly", LOCAL + "&r=0", LOCAL + "&timeout=1h", "GET /ready?r=1"):
+            api.expect(400, line)
+        assert int(info(client)["keyspace_misses"]) == 0
+
+
+def test_a_cut_off_replica(context):
+    cluster = http_cluster(context, 3, {"min-replicas-max-lag": 1})
+    node, api = cluster["n1"], Api(cluster["n1"])
+    api.eventually(200, EVENTUAL)
+    cluster.isolate(node)
+    api.eventually(503, "GET /ready")
+    assert "no-leader" in api.expect(200, LOCAL)["problems"]
+    assert api.expect(503, EVENTUAL)["code"] == "NOREPLICAS"
+    api.eventually(200, EVENTUAL + "&r=1")
+    for setting, status in (("eventual-read-quorum", 503), ("eventual-write-quorum", 200)):
+        assert node.call("CONFIG", "SET", setting, 1).value == b"OK"
+        api.expect(status, EVENTUAL)
+        assert node.call("CONSISTENCY", "EVENTUAL", "TIMEOUT", 500, "SET", "k", "v").is_error == (status == 503)
+    node.call("CONFIG", "SET", "min-replicas-to-write", 1)
+    assert api.eventually(503, LOCAL)["code"] == "NOREPLICAS"
+    assert node.call(*local("SET", "k", "v")).is_error
+    cluster.heal()
+    api.eventually(200, LOCAL)
+
+
+def test_a_node_that_forwards(context):
+    cluster = http_cluster(context, 4, {"shards": 8})
+    held = Api(cluster["n1"]).expect(200, "GET /cluster/status")["shards"][-1]["replicas"]
+    (node,) = cluster.others(*(cluster[name] for name in held))
+    api = Api(node)
+    for line in (LOCAL, EVENTUAL):
+        api.eventually(200, line)
+    cluster.isolate(node)
+    for line in (EVENTUAL, LOCAL):
+        start = time.monotonic()
+        api.expect(503, line)
+        assert time.monotonic() - start < 6, "the shards' timeouts must overlap"
+    assert node.call(*local("TIMEOUT", 100, "DBSIZE")).is_error
+    cluster.heal()
+    api.eventually(200, LOCAL)
