@@ -48,6 +48,7 @@ Outcome scan_collection(Call& call, ElementKind kind) {
   }
   const ScanOptions options = parse_scan_options(call.args.subspan(3), kind);
   if (options.refusal != ScanOptions::Refusal::kNone) return reply_error(call, refusal_text(options.refusal));
+  if (options.ids_only) call.eval().conflicts().ignore_values();
 
   const bool packed =
       (call.eval().collections().encoding_flags(key) & (lmdb_store::kMetLong | lmdb_store::kMetMany)) == 0;
