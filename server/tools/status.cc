@@ -35,6 +35,19 @@ Json current_moves(ServerConnection& server) {
   }
 }
 
+// The voters are null without a cluster map, or without the permission to read it.
+void add_voters(ServerConnection& server, Json& shards) try {
+  const Json map = to_object(server.call({"CAPSTAN", "MAP"}));
+  std::map<int, Json> voters;
+  for (const Json& row : map.at("shards")) {
+    const Json placement = to_object(row);
+    voters[placement.at("shard").get<int>()] = placement.at("voters");
+  }
+  for (Json& shard : shards) shard["voters"] = voters[shard.at("id").get<int>()];
+} catch (const ReplyError&) {
+  for (Json& shard : shards) shard["voters"] = nullptr;
+}
+
 Json replication_rows(const Json& activity) {
   Json rows = Json::array();
   for (const Json& entry : activity) {
@@ -126,7 +139,7 @@ std::string status_tables(const Json& nodes, const Json& shards, const Json& mov
   std::vector<std::string> move_columns{"shard", "phase", "from", "to", "keys-copied", "keys", "waiting-for"};
   if (!moves.empty() && is_transfer(moves.back())) move_columns.insert(move_columns.end(), {"kind", "into", "slots"});
   return table(nodes, {"name", "address", "zone", "health", "rtt-ms", "leads", "follows", "version"}) +
-         table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "keys", "bytes",
+         table(with_readable_bytes(shards), {"id", "slots", "leader", "term", "replicas", "voters", "keys", "bytes",
                                              "commands-per-second", "spanning-percent"}) +
          table(moves, move_columns) + table(exports, {"export-to", "lag-seconds"});
 }
@@ -136,7 +149,8 @@ Report status(const GlobalOptions& options, bool is_strict, Json& setup) {
   ServerConnection server(options.server);
   Json nodes = server.call_for_rows({"CAPSTAN", "NODES"});
   add_round_trips(server, nodes);
-  const Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
+  Json shards = server.call_for_rows({"CAPSTAN", "SHARDS"});
+  add_voters(server, shards);
   const Json moves = current_moves(server);
   const Json activity = optional_survey(server, {"CAPSTAN", "ACTIVITY"});
   const Json exports = current_exports(activity);

@@ -49,6 +49,7 @@ def test_status_self_test_and_repair(context):
     first, _, last = cluster.nodes
     status = until_ok(context, first, "status")
     assert [node["name"] for node in status["nodes"]] == ["n1", "n2", "n3"] and len(status["shards"]) == 2
+    assert [sorted(shard["voters"]) for shard in status["shards"]] == [["n1", "n2", "n3"]] * 2
     assert len(until_ok(context, first, "self-test")["checks"]) == 9
     cluster.insist(first, "SET", "k", "v")
     cluster.wait_converged()
