@@ -1,11 +1,13 @@
 """The console's views Cluster, Commands and Diagnosis, and its view of replicas, in Chromium."""
 
 import contextlib
+import re
 import threading
 
+from suites.cluster.admin_tool import admin
 from testbed.browser import ENTER, ESCAPE, MARKUP, TAB, UP, open_console
-from testbed.cluster import DEADLINE_S, local
-from testbed.harness import info, wait_for
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import free_port, info, wait_for
 from testbed.http_client import Api, http_cluster, http_server
 from testbed.load import Load
 
@@ -63,6 +65,53 @@ def test_follows_a_node_failure_and_a_split(context):
         console.wait_for("#nodes", "does not answer")
 
 
+def test_during_and_after_a_cut_between_sites(context):
+    with open_console(context) as console:
+        cluster = context.elastic_cluster(4, CALM, "voter-dcs east", replicas=4, shards=1, network="proxies",
+                                          zones=["east/a", "east/b", "west/a", "west/b"], start=False)
+        east, west = cluster.nodes[:2], cluster.nodes[2:]
+        west[0].directives["http-port"] = free_port()
+        cluster.launch().wait_for_moves()
+        cluster.insist(east[0], "HSET", "large", *range(3000))
+        cluster.insist(east[0], "CONSISTENCY", "STRONG", "W", "ALL", "HSET", "cart", "owner", "Ada")
+        cluster.partition(east, west)
+        for node, value in ((east[0], "apple"), (west[0], "plum")):
+            cluster.insist(node, *local("HSET", "cart", "fruit", value, b"\xff", value))
+        console.visit(west[0], "cluster")
+        console.wait_for("#problems", "has no leader")
+        console.wait_for("#problems .bad", "Do not delete its data")
+        console.wait_for_all("#problems .bad b", ["This node cannot reach east (n1, n2)."])
+        console.wait_for("#problems .warn", "no-fault-tolerance")
+        console.wait_for("#shards td", "|n1 n2 n3 n4 |n1 n2 |")
+        console.check_layout("cut")
+        assert re.search(r"replicas +voters .*\n0 .* n[12],n[12] ", admin(context, west[0], "status").stdout)
+        console.visit(west[0], "keys", key="cart")
+        console.wait_for("#key-list", "large")
+        console.wait_for("#elements", "plum")
+        console.wait_for("#fallback:not([hidden])")
+        console.check_layout("cut-keys")
+        console.click("Delete")
+        console.submit("Delete", error="CLUSTERDOWN")
+        cluster.heal()
+        console.wait_for("#key-state", "conflict in 2 fields")
+        cluster.wait_until_serves(west[0])
+        cluster.insist(east[0], "CAPSTAN", "CONFIG", "SET", "resolve", "cart manual")
+        wait_for(lambda: west[0].call(*local("HGET", "cart", "fruit")).is_error, "the rule applies", DEADLINE_S)
+        console.visit(west[0], "keys", key="cart")
+        console.wait_until("#conflicts code", lambda names: sorted(names) == [r"\xff", "fruit"], "has both fields")
+        console.click(r"\xff", "#conflicts")
+        console.check_layout("field-conflicts")
+        console.click("Keep", ".sibling", "apple")
+        console.submit("Keep")
+        console.wait_for_all("#conflicts code", ["fruit"])
+        console.click("large", "#key-list")
+        console.wait_for("#key-state", "only 1000 fields checked")
+        assert console.texts("#key-state .good") == []
+        east[1].kill()
+        console.click("Cluster")
+        console.wait_for("#problems b", "Node n2 has failed")
+
+
 def test_shows_and_resolves_siblings(context):
     with open_console(context) as console:
         cluster = http_cluster(context, 3, network="proxies")
@@ -72,8 +121,10 @@ def test_shows_and_resolves_siblings(context):
                             ["HSET", "cart:9", "f", value]):
                 cluster[node].call(*local(*command))
         console.visit(cluster["n3"], "keys", key="cart:7")
-        console.wait_for("#content", "LOCAL needs only one replica")
+        console.wait_for("#value", "apple, plum")
+        console.wait_for("#fallback:not([hidden])")
         console.enter("Level", "LOCAL")
+        console.wait_for("#fallback[hidden]")
         console.wait_for("#value", "apple, plum")
         cluster.heal()
         console.wait_for("#key-state", "conflict: 2 siblings")
@@ -115,14 +166,16 @@ def test_shows_siblings_of_every_type(context):
                 assert not cluster[node].call(*local(*line.split())).is_error
         cluster.heal()
         cluster.wait_until_serves(cluster["n1"])
+        console.visit(cluster["n1"], "keys", key="z")
+        console.wait_for_all("#conflicts code", ["m"])
         for node in cluster.nodes:
-            assert not node.call("CONFIG", "SET", "resolve", "j manual").is_error
+            assert not node.call("CONFIG", "SET", "resolve", "[jz] manual").is_error
         wait_for(lambda: cluster["n1"].call("JSON.GET", "j").raw.startswith(b"-CONFLICT"), "siblings", DEADLINE_S)
         console.visit(cluster["n1"], "keys", key="j")
         console.wait_for("#content", '(members: "a")')
         for key, name, values, read in (("z", "m", ["-inf", "0"], "ZSCORE"), ("j", "a", ["[1.0]", "{}"], "JSON.GET")):
             console.visit(cluster["n1"], "keys", key=key)
-            console.wait_for("#key-state", "3 replicas agree")
+            console.wait_for("#key-state", "conflict in 1 member" if key == "j" else "not checked: CONFLICT")
             console.enter("Field or member", name + ENTER)
             console.wait_until("#element-siblings code", lambda texts: sorted(texts) == values, "has both")
             console.click("Keep", "#element-siblings .sibling", values[0])

@@ -380,7 +380,7 @@ def test_a_read_only_user_changes_nothing(context):
             for line in ("FLUSHALL", "CAPSTAN SPLIT 0", "ACL SETUSER viewer +@all"):
                 assert "NOPERM" in console.run(line, "Run")
             console.click("Diagnosis")
-            console.wait_for_all(".notice b", ["No permission. "] * 2)
+            console.wait_for_all(".notice b", ["No permission. "] * 4)
             console.check_layout("no-permission")
             console.click("Cluster")
             console.wait_for("#nodes", "local")

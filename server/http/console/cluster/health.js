@@ -1,9 +1,10 @@
-// The verdict in the header and the list of problems. Both come only from CAPSTAN HEALTH.
-import { call, poll } from "../common/api.js";
+// The verdict in the header and the list of problems. Both come from CAPSTAN HEALTH.
+import { call, getJson, poll } from "../common/api.js";
 import { badge, element, errorState, missingNodes, refill } from "../common/dom.js";
 import { duration, plural, sentence } from "../common/format.js";
 
 const REFRESH_MS = 2000;
+const EFFECTS_OF_A_CUT = ["no-leader", "writes-unsettled", "hints-undelivered"];
 
 export const problemList = element("div#problems.stack");
 
@@ -24,6 +25,31 @@ function problemNode(problem) {
   );
 }
 
+// Finds the data centres in which no node answers, and separates the effects of that from the other problems.
+async function findCut({ entries, missing, upgrading }) {
+  if (!entries.some(({ problem }) => problem === "node-down")) return null;
+  const { nodes } = await getJson("/cluster/status").catch(() => ({ nodes: [] }));
+  const siteOf = (node) => node.zone?.split("/")[0];
+  const reached = nodes.filter((node) => node.state !== "down" && (upgrading || !missing.includes(node.id)));
+  const lost = nodes.filter((node) => siteOf(node) && !reached.map(siteOf).includes(siteOf(node)));
+  const names = lost.map((node) => node.id);
+  const effects = entries.filter(({ problem }) => EFFECTS_OF_A_CUT.includes(problem));
+  const isOfLostNode = ({ problem, message }) => problem === "node-down" && names.includes(message.split(" ")[1]);
+  const others = entries.filter((entry) => !effects.includes(entry) && !isOfLostNode(entry));
+  return lost.length > 0 ? { sites: [...new Set(lost.map(siteOf))].join(" and "), names, effects, others } : null;
+}
+
+const cutNode = ({ sites, names, effects }) =>
+  element(
+    "div.notice.bad",
+    element("b", `This node cannot reach ${sites} (${names.join(", ")}).`),
+    element("p", "Check the link and the nodes there, which may still serve. For a lost site, see docs/regions.md."),
+    [...new Set(effects.map(({ remedy }) => remedy))].map((remedy) => {
+      const messages = effects.filter((effect) => effect.remedy === remedy).map(({ message }) => message);
+      return element("p", element("small", [...messages, remedy].map(sentence).join(" ")));
+    }),
+  );
+
 export const adviceNode = ({ message, remedy, nodes }) =>
   element(
     "div.notice.plain",
@@ -40,8 +66,10 @@ export function watchHealth(header) {
     try {
       const health = await call(["CAPSTAN", "HEALTH"]);
       const problems = health.entries.sort((a, b) => isCritical(b) - isCritical(a));
-      refill(header, verdict(health));
-      refill(problemList, problems.length > 0 ? problems.map(problemNode) : missingNodes(health));
+      const cut = await findCut(health);
+      refill(header, cut ? badge("bad", "Site unreachable") : verdict(health));
+      if (cut) refill(problemList, cutNode(cut), cut.others.map(problemNode));
+      else refill(problemList, problems.length > 0 ? problems.map(problemNode) : missingNodes(health));
     } catch (error) {
       refill(header, error.code === "UNREACHABLE" ? badge("bad", "No answer") : badge("plain", "Health unknown"));
       refill(problemList, errorState(error, "The health of the cluster is unknown."));

@@ -1,4 +1,4 @@
-// Nodes, shards and slots, from /cluster/status and CAPSTAN MOVES.
+// Nodes, shards and slots, from /cluster/status, CAPSTAN MAP and CAPSTAN MOVES.
 import { badge, element, emptyState, table } from "../common/dom.js";
 import { count, duration, plural, size } from "../common/format.js";
 import { colourOf, nodeLabel } from "./colours.js";
@@ -60,18 +60,20 @@ export function slotMap({ nodes, shards }, moves) {
   ];
 }
 
-export function shardTable({ nodes, shards }) {
+export function shardTable({ nodes, shards }, map) {
   const replica = (name) => [
     nodes.some((node) => node.id === name && isUp(node)) ? name : element("s.bad", { title: "down" }, name),
     " ",
   ];
+  const votersOf = ({ id }) => map?.shards.find((placed) => placed.shard === id)?.voters;
   return table(
-    ["Shard", "Slots", "Leader", "Replicas", ">Term", ">Keys", ">Size", ">Commands/s"],
+    ["Shard", "Slots", "Leader", "Replicas", "Voters", ">Term", ">Keys", ">Size", ">Commands/s"],
     bySlots(shards).map((shard) => [
       shard.id,
       shard.slots,
       leaderOf(shard, nodes) ? nodeLabel(shard.leader) : badge("bad", "none"),
-      [shard.replicas.sort().map(replica), shard.catching_up && badge("warn", "catching up")],
+      [shard.replicas.sort().map(replica), shard.catching_up && leaderOf(shard, nodes) && badge("warn", "catching up")],
+      votersOf(shard)?.sort().map(replica) ?? "–",
       shard.term,
       count(shard.keys),
       size(shard.bytes),

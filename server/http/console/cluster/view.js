@@ -56,7 +56,7 @@ function refreshTopology(parts) {
     showLoaded(parts.nodes, () => status.then(nodeTable)),
     showLoaded(parts.shards, async () => [
       slotMap(await status, await moves.catch(() => [])),
-      shardTable(await status),
+      shardTable(await status, await call(["CAPSTAN", "MAP"]).catch(() => null)),
     ]),
     showLoaded(parts.moves, () => moves.then(moveList)),
   ]);

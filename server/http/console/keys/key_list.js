@@ -72,7 +72,7 @@ export class KeyList {
         await scan.step();
       }
     } catch (error) {
-      fill(this.#problem, errorState(error, this.store.adviceFor(error)));
+      fill(this.#problem, errorState(error));
     }
     this.#stepsLeft = -1;
     if (!this.signal.aborted) await this.draw();

@@ -52,10 +52,7 @@ export class KeyPage {
   }
 
   errorState(error) {
-    return errorState(
-      error,
-      error.code === "CONFLICT" ? "The siblings are under Replicas." : this.store.adviceFor(error),
-    );
+    return errorState(error, error.code === "CONFLICT" && "The siblings are under Replicas.");
   }
 
   // makeEdit gets the values of the fields. Like confirm(), this resolves to whether the edit was applied.

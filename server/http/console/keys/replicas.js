@@ -1,6 +1,6 @@
 // Shows a key as each of its replicas has it, and resolves the siblings of a string, a field or a score.
 import { call, poll } from "../common/api.js";
-import { isBytes, unescaped } from "../common/bytes.js";
+import { escaped, isBytes, unescaped } from "../common/bytes.js";
 import {
   badge,
   button,
@@ -13,14 +13,16 @@ import {
   refill,
   textInput,
 } from "../common/dom.js";
-import { dateTime, timeToLive } from "../common/format.js";
+import { dateTime, plural, timeToLive } from "../common/format.js";
 import { joinWords } from "../common/words.js";
+import { findConflicts } from "./conflicts.js";
 import { bytesField } from "./fields.js";
 import { scoreText, typeBadge } from "./types.js";
 
 const REFRESH_MS = 2000;
 const SHOWN_CHARACTERS = 120;
 const MAX_POLLED_CHARACTERS = 100000;
+const MAX_POLLED_ELEMENTS = 100;
 const WRITERS_MS = 10000;
 
 const writerNames = new Map([["strong", "strong"]]);
@@ -81,12 +83,14 @@ function replicaCard(page, replica) {
   );
 }
 
-function verdict(replicas) {
+function verdict(replicas, { names, unit, gap }) {
   const answering = replicas.filter((replica) => !replica.error);
   if (answering.length === 0) return badge("bad", "no replica answers");
   if (new Set(answering.map((replica) => replica.version)).size > 1) return badge("warn", "replicas differ");
   if (answering[0].siblings?.length > 1) return badge("warn", `conflict: ${answering[0].siblings.length} siblings`);
-  return badge("good", answering.length > 1 ? `${answering.length} replicas agree` : "1 replica answers");
+  if (names.length > 0) return badge("warn", `conflict in ${plural(names.length, unit)}`);
+  const tone = gap || answering.length < replicas.length ? "plain" : "good";
+  return badge(tone, answering.length > 1 ? `${answering.length} replicas agree` : "1 replica answers");
 }
 
 function elementSiblings(page) {
@@ -101,28 +105,41 @@ function elementSiblings(page) {
       : emptyState("There is no such field or member.");
   }
   const show = async () => fill(found, await load().catch(errorState));
+  const conflicts = element("div#conflicts.bar");
+  function choose(name) {
+    input.value = escaped(name);
+    show();
+  }
+  const link = (name) => button(bytesNode(name, 30), () => choose(name), { title: escaped(name) });
+  const list = (names) => refill(conflicts, names.length > 0 && element("small", "In conflict:"), names.map(link));
   const node = element(
     "div.stack",
     { hidden: true },
+    conflicts,
     form("form.bar", show, input, element("button", "Show siblings")),
     found,
   );
-  return { node, refresh: () => found.hasChildNodes() && show() };
+  return { node, list, refresh: () => found.hasChildNodes() && show() };
 }
 
 // `page` is a KeyPage.
 export function replicaPanel(page, signal) {
   const [state, cards, elements] = [element("span#key-state"), element("div#replicas"), elementSiblings(page)];
-  let isLarge = false; // every replica sends a string whole, so a large one is compared only on request
+  let isLarge = false; // values are read whole, so a large key is compared only on request
   let hasSiblings = false;
   async function compare() {
     try {
       const replicas = await call(["CAPSTAN", "KEY", page.key], { db: page.store.db });
-      isLarge = JSON.stringify(replicas).length > MAX_POLLED_CHARACTERS;
-      hasSiblings = replicas.some(({ siblings }) => siblings?.length > 1);
+      const conflicts = await findConflicts(page, replicas.find(({ version }) => version)?.type);
+      const { names, gap, replies } = conflicts;
+      isLarge = JSON.stringify([replicas, replies]).length > MAX_POLLED_CHARACTERS;
+      isLarge ||= Boolean(gap) || replies.length > MAX_POLLED_ELEMENTS;
+      hasSiblings = names.length > 0 || replicas.some(({ siblings }) => siblings?.length > 1);
+      elements.list(names);
       await learnWriters(replicas.flatMap(({ siblings }) => siblings ?? []));
       elements.node.hidden = !replicas.some(({ type }) => ["hash", "zset", "ReJSON-RL", "conflict"].includes(type));
-      refill(state, verdict(replicas), " ", isLarge && button("Compare again", compare));
+      const again = isLarge && button("Compare again", compare);
+      refill(state, verdict(replicas, conflicts), " ", gap && element("small.warn", gap, " "), again);
       refill(
         cards,
         replicas.map((replica) => replicaCard(page, replica)),

@@ -1,30 +1,40 @@
 // Reads and edits of the key browser, in one database and at one level.
-import { call, callAll, callEach } from "../common/api.js";
+import { call, callAll, callEach, failed } from "../common/api.js";
 import { scriptFor } from "./edit_script.js";
 
 const TIMEOUT = "4s"; // the configured one may be longer than the page waits
 const CHANGED =
   "Another client has changed this since it was loaded, so nothing was written. Cancel to see the current data.";
+const NO_MAJORITY = ["NOREPLICAS", "CLUSTERDOWN", "STALE"];
+const RETRY_MAJORITY_MS = 10000;
+
+let majorityFailedAt = -Infinity;
 
 export class Store {
+  // onRead(lacksMajority) follows each read.
+  constructor(db = "0", level = "strong", onRead) {
+    Object.assign(this, { db, onRead, writing: { db, consistency: level, timeout: TIMEOUT } });
+  }
+
+  async read(command) {
+    const [result] = await this.readEach([command]);
+    if (failed(result)) throw result;
+    return result;
+  }
+
   // Reads are never STRONG, because a STRONG read discards the losing siblings that the user may have come to see.
-  constructor(db = "0", level = "strong") {
-    this.db = db;
-    this.writing = { db, consistency: level, timeout: TIMEOUT };
-    this.reading = level === "local" ? this.writing : { ...this.writing, consistency: "eventual", r: "quorum" };
-  }
-
-  read(command) {
-    return call(command, this.reading);
-  }
-
-  readEach(commands) {
-    return callEach(commands, this.reading);
-  }
-
-  adviceFor(error) {
-    const needsQuorum = this.reading.r && ["NOREPLICAS", "CLUSTERDOWN", "STALE"].includes(error.code);
-    return needsQuorum ? "The level LOCAL needs only one replica." : "";
+  // Without a majority, they use one replica for a while. Edits always keep their level.
+  async readEach(commands) {
+    const wantsMajority = this.writing.consistency !== "local";
+    const usesMajority = wantsMajority && performance.now() > majorityFailedAt + RETRY_MAJORITY_MS;
+    const level = usesMajority ? { consistency: "eventual", r: "quorum" } : { consistency: "local" };
+    const results = await callEach(commands, { ...this.writing, ...level });
+    if (usesMajority && results.some((result) => failed(result) && NO_MAJORITY.includes(result.code))) {
+      majorityFailedAt = performance.now();
+      return this.readEach(commands);
+    }
+    this.onRead(wantsMajority && !usesMajority);
+    return results;
   }
 
   // An edit has:

@@ -10,6 +10,8 @@ import { Store } from "./store.js";
 import { TYPES } from "./types.js";
 
 const LEVELS = { strong: "STRONG", eventual: "EVENTUAL", local: "LOCAL" };
+const ONE_REPLICA =
+  "No majority answered, so these data are from one replica and may be stale. Edits keep their level.";
 
 function breadcrumbs(prefix = "") {
   const parts = prefix.match(/[^:]*:|[^:]+/g) ?? [];
@@ -49,6 +51,7 @@ class KeyBrowser {
     placeholder: "Name, or user:*:cart",
   });
   #selectors = element("div.bar");
+  #fallback = element("p#fallback.notice.warn", { hidden: true }, ONE_REPLICA);
   #left = element("section#browser.stack");
   #right = element("div#key.stack");
   node = element(
@@ -61,6 +64,7 @@ class KeyBrowser {
       this.#selectors,
       button("New key", () => this.#create(), { class: "primary" }),
     ),
+    this.#fallback,
     element("div.panes", this.#left, this.#right),
   );
 
@@ -70,7 +74,8 @@ class KeyBrowser {
 
   show(parameters) {
     const { db, level, prefix, filter, type, siblings, key } = parameters;
-    Object.assign(this, { parameters, store: new Store(db, level) });
+    this.parameters = parameters;
+    this.store = new Store(db, level, (lacksMajority) => (this.#fallback.hidden = !lacksMajority));
     this.#filter.value = filter ?? "";
     this.node.classList.toggle("has-key", key !== undefined);
     fill(
