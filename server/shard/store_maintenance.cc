@@ -326,6 +326,7 @@ bool StoreMaintenance::should_tidy(int64_t now_ms) const {
   if (now_ms < next_tidy_ms_ || is_compacting() || awaits_turn_ || shard_.in_transfer ||
       shard_.keyspace->meta().rebuilding())
     return false;
+  if (shard_.member && shard_.member->rebuilds().needed(boot_ns())) return false;  // a state transfer reads the file
   return is_untidy_ || (flushes_.idle() && flusher.progress() == 0 &&
                         WasteGauge::is_worth_compacting(environment_->size_bytes(), waste_.live_bytes()));
 }
