@@ -14,12 +14,16 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
     const std::optional<NodeIndex> node = nodes.find(replica.node);
     if (!node) continue;
     const consensus::Progress* const progress = group.progress(replica.id);
-    const bool is_silent = progress != nullptr && boot_ns() - progress->silent_since() > group.election_timeout_max();
+    const bool is_silent =
+        group.leads() && !shard_.member->has_heard(replica.id, boot_ns() - group.election_timeout_min());
     if (nodes.connected(*node) && !nodes.failed(*node) && !is_silent) present.insert(nodes.data_centre(*node));
     Clock& held = sites[nodes.data_centre(*node)];
     held.merge(shard_.member->history().position_of(replica.node));
     held.merge(shard_.member->writers().held_by(replica.node));
     if (progress != nullptr) held.set(shard_.log, std::max(held[shard_.log], progress->match()));
+    for (const Dot& end : shard_.member->writers().held().without_retired()) {
+      if (shard_.member->writers().exchange().node_of(end.log) == replica.node) held.set(end.log, INT64_MAX);
+    }
   }
   std::optional<Clock> shared;
   for (auto& [site, clock] : sites) {
@@ -35,9 +39,11 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
 void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
   constexpr int64_t kIntervalMs = 50;
   constexpr int64_t kReportsMs = 3000;  // for the links to return, and the replicas to say what they hold
-  if ((!nodes.spans_data_centres() && !cut_) || std::abs(now_ms - watched_ms_) < kIntervalMs) return;
-  watched_ms_ = now_ms;
   const GroupMember& member = *shard_.member;
+  if (!nodes.spans_data_centres() && !cut_) return;
+  if (std::exchange(has_led_, member.serves()) == member.serves() && std::abs(now_ms - watched_ms_) < kIntervalMs)
+    return;
+  watched_ms_ = now_ms;
   size_t absent = 0;
   if (const std::optional<Clock> shared = absent_sites(nodes, absent)) {
     if (!cut_) has_given_up_ = is_mutant(RenewalMutant::kSparesNothing);
@@ -65,15 +71,17 @@ bool RenewalGuard::spares(const KeyRef& key, int64_t now_ms) const try {
   const lmdb_store::TableRow* const row = keyspace.rows().find(key.database, key.name, key.hash, true).row;
   if (row == nullptr || !has_passed(keyspace.reader().info(*row, now_ms).expire_at_ms, now_ms)) return false;
   const auto is_weak = [](const Versions& ttl) { return !ttl[winner(ttl)].dot.log.agreed(); };
-  const auto is_shared = [&shared = cut_->shared](const Dot& dot) { return shared.covers(dot); };
+  const auto is_shared = [&shared = cut_->shared](const Dot& dot) {
+    return shared.covers(dot) || is_mutant(RenewalMutant::kSparesUnseenElements);
+  };
   if (lmdb_store::StringForm form; parse_string_form(row->payload(), form)) {
     const bool is_outlived = !form.has(lmdb_store::kShapeAmended) && form.hlc.ms() <= cut_->last_lost_ms;
     return !keyspace.logs().at(form.ttl_dot.log).agreed() &&
            (is_outlived || is_shared({keyspace.logs().at(form.dot.log), form.dot.number}));
   }
-  if (lmdb_store::CollectionForm form; parse_collection_form(row->payload(), form)) {
+  if (lmdb_store::CollectionForm form; parse_collection_form(row->payload(), form) && form.large) {
     return form.has_ttl && is_weak(versions_of(form.ttl, keyspace.logs())) &&
-           (form.covered_by(cut_->shared, keyspace.logs()) || is_mutant(RenewalMutant::kSparesUnseenElements));
+           form.covered_by(cut_->shared, keyspace.logs());
   }
   KeyState state;
   keyspace.reader().decode_now(*row, state);

@@ -44,6 +44,7 @@ class RenewalGuard {
   std::optional<Cut> cut_;
   bool is_active_ = false;
   bool has_given_up_ = false;
+  bool has_led_ = false;
   int64_t watched_ms_ = 0;
 };
 

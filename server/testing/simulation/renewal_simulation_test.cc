@@ -15,7 +15,15 @@ BOOST_AUTO_TEST_SUITE(renewal_simulation_test)
 
 namespace {
 
-enum class East : uint8_t { kIdle, kDeletesLiveKey, kDeletesExpiredKey, kReadsAtStrong, kAddsField, kCount };
+enum class East : uint8_t {
+  kIdle,
+  kRenewsFirst,
+  kDeletesLiveKey,
+  kDeletesExpiredKey,
+  kReadsAtStrong,
+  kAddsField,
+  kCount
+};
 enum class West : uint8_t { kIdle, kRenews, kCreatesAnew, kCount };
 
 struct Session {
@@ -30,20 +38,22 @@ struct Session {
   }
   CommandWords read() const { return {is_hash ? "hkeys" : "get", key}; }
   std::string expected() const {
-    const bool is_renewed = west == West::kRenews && east == East::kIdle && level != Level::kStrong;
+    const bool is_renewed = west == West::kRenews && east <= East::kRenewsFirst && level != Level::kStrong;
     if (!is_renewed && west != West::kCreatesAnew) return is_hash ? "*0\r\n" : "$-1\r\n";
     return std::string(is_hash ? "*1\r\n" : "") + (is_renewed ? "$3\r\nold\r\n" : "$3\r\nnew\r\n");
   }
 };
 
 struct CutSites : SimulationObserver {
-  static SimulatedCluster::Options options(const std::string& last_zone) {
+  static SimulatedCluster::Options options(const std::string& last_zone, const std::string& leader_zone) {
     SimulatedCluster::Options options{.nodes = 5, .replicas = 5, .log_bytes = 1 << 20, .link_delays = 0};
     options.zones = {"east", "east", "east", "east", last_zone};
+    options.failure_detection = 0;
+    options.cluster_lines = {"leader-zone " + leader_zone};
     return options;
   }
-  explicit CutSites(uint64_t seed, const std::string& last_zone = "west")
-      : random(seed), cluster(seed, options(last_zone), *this) {
+  explicit CutSites(uint64_t seed, const std::string& last_zone = "west", const std::string& leader_zone = "east")
+      : random(seed), cluster(seed, options(last_zone, leader_zone), *this) {
     run_ms(5000);
   }
 
@@ -78,6 +88,10 @@ struct CutSites : SimulationObserver {
   size_t run() {
     log_in();
     cluster.isolate(west);
+    for (const Session& each : sessions) {
+      if (each.east == East::kRenewsFirst && each.level != Level::kStrong) call(east, {"expire", each.key, "7"});
+    }
+    run_ms(10);
     for (const Session& each : sessions) {
       if (each.west == West::kRenews) call(west, {"expire", each.key, "1000"});
       if (each.east == East::kDeletesLiveKey) call(east, {"del", each.key});
@@ -115,6 +129,20 @@ struct CutSites : SimulationObserver {
 BOOST_AUTO_TEST_CASE(a_renewal_beats_the_expiry_and_loses_to_a_deletion) {
   for (uint64_t seed = 1; seed <= test_size({.sanitized = 1, .usual = 6, .deep = 60}); ++seed)
     BOOST_TEST(CutSites(seed).run() == 0U, "seed " << seed);
+}
+
+BOOST_AUTO_TEST_CASE(a_new_leader_spares_the_keys_that_expired_during_its_election) {
+  CutSites sites(1, "west", "west");
+  BOOST_REQUIRE(sites.cluster.step_until([&] { return sites.west.member()->serves(); }));
+  sites.call(sites.west, {"hset", "key", "field", "value"});
+  sites.call(sites.west, {"pexpire", "key", "100"});
+  sites.run_ms(20);
+  sites.cluster.isolate(sites.west);
+  BOOST_REQUIRE(sites.call(sites.west, {"expire", "key", "1000"}) == ":1\r\n");
+  sites.run_ms(8000);
+  sites.cluster.heal();
+  sites.run_ms(5000);
+  BOOST_TEST(sites.call(sites.east, {"exists", "key"}) == ":1\r\n");
 }
 
 BOOST_AUTO_TEST_CASE(both_rules_are_needed) {
