@@ -48,7 +48,7 @@ void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
   if (const std::optional<Clock> shared = absent_sites(nodes, absent)) {
     if (!cut_) has_given_up_ = is_mutant(RenewalMutant::kSparesNothing);
     Cut& cut = cut_ ? *cut_ : cut_.emplace(Cut{now_ms, *shared, now_ms});
-    if (cut.healed_ms) cut = {cut.began_ms, cut.shared, now_ms, cut.absent_sites};
+    if (cut.healed_ms) cut = {cut.began_ms, *shared, now_ms};
     if (std::exchange(cut.absent_sites, absent) != absent) cut.shared.intersect(*shared);
   } else if (cut_ && !cut_->healed_ms) {
     cut_->healed_ms = now_ms;

@@ -86,6 +86,11 @@ struct CutSites : SimulationObserver {
   }
   // Returns the number of keys that end wrong.
   size_t run() {
+    if (random.chance(0.5)) {  // the link has just flapped
+      cluster.isolate(west);
+      run_ms(600);
+      cluster.heal();
+    }
     log_in();
     cluster.isolate(west);
     for (const Session& each : sessions) {
