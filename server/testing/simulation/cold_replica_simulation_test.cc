@@ -88,13 +88,12 @@ BOOST_FIXTURE_TEST_CASE(writes_wait_for_a_majority_that_reads_slowly_and_do_not_
       failed += reply.bytes != "+OK\r\n" ? 1 : 0;
     });
   }
-  for (int batches = 0; answered < kWrites; ++batches) {
-    BOOST_REQUIRE(batches < 1000);
+  for (int batches = 0; batches < 1000 && answered < kWrites; ++batches) {
     run_for(lmdb_store::RowFetcher::kBatchRows * kSecond / 1500);
     read_batch();
     BOOST_REQUIRE(leader.member()->group().log().last() - leader.member()->group().commit() < kWrites / 4);
   }
-  BOOST_TEST(failed == 0U);
+  BOOST_TEST(answered - failed == kWrites);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_lagging_follower_is_as_recent_as_its_applied_entries, World) {
