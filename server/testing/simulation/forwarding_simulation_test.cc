@@ -504,15 +504,18 @@ std::string count_across_state_transfer(World& w, int pages, consensus::Time sta
   w.cut_logs(&w.caller);
   w.cluster.heal();
   w.cluster.stall(w.caller, w.other, stall);
-  int forwarded = 0;
+  const auto forwarded = [&w] {
+    const std::string info = w.cluster.call(w.caller, {++w.clients, {}, {{"info", "stats"}}, true});
+    return std::stoi(info.substr(info.find(':', info.find("forwarded_commands:")) + 1));
+  };
+  const int before = forwarded();
   for (int count = 1; w.caller.member()->rebuilds().totals().transfers == 0; ++count) {
     BOOST_REQUIRE(count < 3000);
-    forwarded += w.caller.member()->serves_weak_levels() ? 0 : 1;
     std::string reply = call_local(w, {"incr", w.a});
     if (reply != ":" + std::to_string(count) + "\r\n") return reply;
     w.run_for(5 * kMs);
   }
-  return forwarded > 0 ? "exact" : "none was forwarded";
+  return forwarded() > before ? "exact" : "none was forwarded";
 }
 
 constexpr Setup kDistant{.log_bytes = 64 << 10, .fixed_delay = 10 * kMs};
