@@ -44,6 +44,16 @@ BOOST_AUTO_TEST_CASE(version_2_the_lowest_limit_upwards_counts) {
   BOOST_TEST(!fake.limit("0::/elsewhere\n"));
 }
 
+BOOST_AUTO_TEST_CASE(version_2_the_throttling_limit_counts_too) {
+  const FakeHierarchy fake;
+  fake.write("a/memory.max", "2000000\n");
+  fake.write("a/memory.high", "max\n");
+  fake.write("a/b/memory.high", "1000000\n");
+  fake.write("a/c/memory.high", "3000000\n");
+  BOOST_TEST((fake.limit("0::/a/b\n") == 1000000));
+  BOOST_TEST((fake.limit("0::/a/c\n") == 2000000));
+}
+
 BOOST_AUTO_TEST_CASE(version_1_has_a_hierarchy_for_memory) {
   const FakeHierarchy fake;
   fake.write("memory/memory.limit_in_bytes", "9223372036854771712\n");
