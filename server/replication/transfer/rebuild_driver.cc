@@ -209,7 +209,7 @@ void RebuildDriver::drive(Time now) {
   if (rebuild_) advance(now);
 }
 
-// The old state outlasts failed attempts.
+// Stops waiting for a turn. The old data file is dropped only if the current one is whole.
 void RebuildDriver::leave_queue() {
   turns_.end_round();
   defers_ = false;
@@ -242,6 +242,7 @@ std::string RebuildDriver::take_turn(Time now) {
   keeps_old_state_ = !site.has_copy && !turns_.contains(source) && !is_mutant(RebuildMutant::kDropsLastCopy);
   if (const Result<> kept = services_.keep_old_state(keeps_old_state_); !kept) {
     const std::string reason = "this site's last copy must be kept meanwhile; " + kept.error().message;
+    // Logs each kind of reason once. Its last word tells the kind, because the missing space keeps changing.
     if (!std::exchange(waits_for_, reason).ends_with(reason.substr(reason.rfind(' '))))
       log_warning("shard " + std::to_string(shard_) + ": the state transfer waits, because " + reason);
     retry_at_ = now + kRebuildRetry;

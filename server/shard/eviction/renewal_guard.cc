@@ -35,7 +35,6 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
   return shared;
 }
 
-// Older nodes write nothing for a DEL of an expired key, so a renewal would undo it.
 void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
   constexpr int64_t kIntervalMs = 50;
   constexpr int64_t kReportsMs = 3000;  // for the links to return, and the replicas to say what they hold
@@ -59,6 +58,7 @@ void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
     }
   }
   if (cut_ && cut_->backlog && member.has_applied(*cut_->backlog)) cut_.reset();
+  // Older nodes write nothing for a DEL of an expired key, so a renewal would undo it.
   is_active_ = cut_ && !has_given_up_ && now_ms - cut_->began_ms < kLongestMs &&
                supports(member.protocol_version(), Capability::kLogHistory);
 }
