@@ -3,6 +3,7 @@
 Each archive holds the nodes' directories and expected.json, which describes every key as the released server itself
 reads it after a restart. From 0.5 on, replies.json lists requests with a STRONG ID and their first replies.
 From 0.6 on, tokens.json has the time of writing, and such a list for ONCE tokens.
+From 0.7 on, the journals have large receipts, and released_replicas.py adds further archives.
 The backup archive holds a backup with archived changes instead of the directories. Only an encrypted backup has users.
 It does not compress, so it has an archive of its own with few keys.
 Run this once per release; never regenerate the archives of an earlier one.
@@ -23,7 +24,7 @@ import time
 import types
 
 from testbed.backup_tools import LIBRARY, Tool, address, succeed, wait_archived
-from testbed.cluster import CALM, DEADLINE_S, Cluster, NotNow, local, wait_until_right
+from testbed.cluster import CALM, DEADLINE_S, Cluster, Node, NotNow, local, wait_until_right
 from testbed.export_tools import exporting
 from testbed.harness import Server, info, wait_for
 from testbed.resharding import merge, split
@@ -136,6 +137,11 @@ def json_compactions(prefix):
     yield "JSON.NUMINCRBY", prefix + "json:compacted", "$.a.number", 1
     yield "JSON.SET", prefix + "json:cut", "$", json.dumps({"list": [n % 10 for n in range(LARGE)]})
     yield "JSON.ARRTRIM", prefix + "json:cut", "$.list", 101, 105
+
+
+def large_replies() -> list[tuple[str, ...]]:
+    """When a follower forwards these commands, the second one's Raft entry gets a large receipt."""
+    return [("SET", "receipt", "large reply " * 6000), ("GETSET", "receipt", "short")]
 
 
 def identified_requests(prefix, tokens):
@@ -264,10 +270,14 @@ def write_conflicts(cluster, prefix):
     write(cluster.nodes[0], "LOCAL", conflicts(prefix, "the majority"))
 
 
+def wait_for_protocol(nodes: list[Node], least: int) -> None:
+    wait_for(lambda: all(int(info(node)["cluster_protocol_version"]) >= least for node in nodes),
+             "the nodes use protocol version %d" % least, DEADLINE_S)
+
+
 def write_compacted_json(nodes, prefix):
     if len(nodes) > 1:
-        wait_for(lambda: all(int(info(node)["cluster_protocol_version"]) >= TOKEN_PROTOCOL for node in nodes),
-                 "the nodes may compact JSON and take tokens", DEADLINE_S)
+        wait_for_protocol(nodes, TOKEN_PROTOCOL)
     write(nodes[0], "STRONG", json_compactions(prefix))
 
 
@@ -297,6 +307,8 @@ def populate(system, nodes):
     write_compacted_json(nodes, "late:")
     remembered += remember_replies(nodes[0], "late:")
     tokens += remember_replies(nodes[0], "late:token:", tokens=True)
+    for node in nodes:
+        write(node, "STRONG", large_replies())
     wait_until_equal(nodes)
     if len(nodes) > 1:
         write_conflicts(system, "unsettled:")
@@ -339,6 +351,8 @@ def save_backup(program, archive):
             write(node, "STRONG", changes("strong:", "released"))
             write_compacted_json(cluster.nodes, "late:")
             remember_replies(node, "token:", tokens=True)
+            for each in cluster.nodes:
+                write(each, "STRONG", large_replies())
             write_conflicts(cluster, "siblings:")
             cluster.heal()
             wait_until_equal(cluster.nodes)
@@ -386,6 +400,10 @@ def save_json(staging, name, value):
 
 def pack(staging, node, archive):
     save_json(staging, "expected.json", describe(node, "LOCAL"))
+    compress(staging, archive)
+
+
+def compress(staging: str, archive: str) -> None:
     owner = ["--owner=0", "--group=0", "--numeric-owner"]
     subprocess.run(["tar", "-I", "xz -9e", "--sparse", *owner, "-cf", archive, "-C", staging, "."], check=True)
 

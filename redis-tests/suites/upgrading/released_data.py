@@ -11,15 +11,20 @@ import time
 import types
 
 from testbed.backup_tools import address, succeed
-from testbed.cluster import local, wait_until_right
+from testbed.cluster import DEADLINE_S, local, wait_until_right
 from testbed.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
+from testbed.harness import info, wait_for
 from testbed.programs import skewed_clock
 from testbed.released_data import (
     ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, describe_users, differences,
     directives, expect_first_replies, exported_keys, write,
 )
+from testbed.released_replicas import DIRECTIVES, LAYOUTS, shard_files
 from testbed.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
 from testbed.resharding import merge, split
+
+from suites.cluster.cluster_membership import fails_to_start
+from suites.cluster.site_failover import flag, wait_for_log
 
 PREFIXES = ("strong:", "local:")
 
@@ -34,6 +39,10 @@ def tests(context):
             yield release + "_backup_with_users", functools.partial(users_are_restored, release)
         if os.path.exists(os.path.join(ARCHIVES, release, "export.rdb")):
             yield release + "_export", functools.partial(export_is_finished, release)
+        if os.path.exists(os.path.join(ARCHIVES, release, "log_history.tar.xz")):
+            yield release + "_log_history", functools.partial(a_replica_catches_up_from_the_history, release)
+            yield release + "_kept_copy", functools.partial(a_replica_returns_to_its_kept_copy, release)
+            yield release + "_removed_node", functools.partial(a_removed_node_keeps_its_keys, release)
         for scenario in SCENARIOS:
             if context.deep or (scenario == "one_node_killed" and not FIRST.startswith(release)):
                 yield "%s_%s_splits" % (release, scenario), functools.partial(splits_and_merges, release, scenario)
@@ -149,6 +158,43 @@ def test_an_export_continues_through_an_upgrade(context):
         source.start().call("SET", "later", 1, "EX", 9000)
         assert exporter.cut_over()["keys"] == 0
     assert_exported(source, target)
+
+
+def unpack_replicas(context, release, scenario):
+    """Returns a stopped cluster with the directories of released_replicas.py, and the expected keys."""
+    cluster = context.cluster(directives=DIRECTIVES, start=False, network="loopback", **LAYOUTS[scenario])
+    with tempfile.TemporaryDirectory() as staging:
+        expected = extract(release, scenario, staging)
+        for name in cluster.members.keys() & os.listdir(staging):
+            os.rename(os.path.join(staging, name), cluster[name].directory)
+    return cluster, expected
+
+
+def a_replica_catches_up_from_the_history(release, context):
+    cluster, expected = unpack_replicas(context, release, "log_history")
+    laggard = cluster.start()["n3"]
+    wait_for(lambda: not any(shard_files(node, "0/history/*") for node in cluster.nodes), "no history is needed",
+             DEADLINE_S)
+    wait_for(lambda: not laggard.is_catching_up(), "the replica has caught up", DEADLINE_S)
+    wait_until_holds(cluster.nodes, "LOCAL", expected)
+    assert info(laggard)["state_transfers"] == "0"
+
+
+def a_replica_returns_to_its_kept_copy(release, context):
+    cluster, expected = unpack_replicas(context, release, "kept_copy")
+    node = cluster["n2"].start()
+    wait_for_log(node, "returning to the state from before")
+    wait_until_holds([node], "LOCAL", expected)
+    with flag(node, "--force-new-cluster=n2"):
+        wait_until_holds([node.start()], "STRONG", expected)
+    cluster.wait_until_serves(node)
+
+
+def a_removed_node_keeps_its_keys(release, context):
+    cluster, expected = unpack_replicas(context, release, "removed_node")
+    fails_to_start(cluster["n1"], "To export its keys")
+    with flag(cluster["n1"]) as node:
+        wait_until_holds([node.start()], "STRONG", expected)
 
 
 def after_changes(context):

@@ -1,4 +1,4 @@
-"""A cluster of 0.6 is upgraded under all three levels and transactions, and then uses protocol version 7."""
+"""A cluster of 0.6 or 0.7 is upgraded under all three levels and transactions, and then uses the newest protocol."""
 
 import itertools
 
@@ -7,7 +7,7 @@ from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, outcome
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.mixed_load import MixedLoad
-from testbed.released_server import SIXTH, needs_release, released_server
+from testbed.released_server import SEVENTH, SIXTH, needs_release, released_server
 
 from suites.monitoring.unsafe_setups import wait_for_versions
 from suites.recovery.catching_up import Trio
@@ -48,8 +48,8 @@ class Transactions(Load):
             assert cluster.insist(cluster.nodes[0], "MGET", *keys).plain() in allowed[fate], (keys, fate)
 
 
-def upgrade_under_every_load(context, stop):
-    cluster = released_cluster(context, SIXTH, 3)
+def upgrade_under_every_load(context, release, stop):
+    cluster = released_cluster(context, release, 3)
     nodes = cluster.nodes
     cluster.place_leaders()
     open_accounts(nodes[0])
@@ -65,7 +65,7 @@ def upgrade_under_every_load(context, stop):
         for node in context.random.sample(nodes, 3):
             make_progress()
             for each in nodes:
-                expect_version_of(SIXTH, cluster, each)
+                expect_version_of(release, cluster, each)
             upgrade(context, cluster, node, stop)
         wait_for_version(cluster)
         make_progress()
@@ -80,12 +80,22 @@ def upgrade_under_every_load(context, stop):
 
 @needs_release(SIXTH)
 def test_under_load_with_clean_stops(context):
-    upgrade_under_every_load(context, "terminate")
+    upgrade_under_every_load(context, SIXTH, "terminate")
 
 
 @needs_release(SIXTH)
 def test_under_load_with_kills(context):
-    upgrade_under_every_load(context, "kill")
+    upgrade_under_every_load(context, SIXTH, "kill")
+
+
+@needs_release(SEVENTH)
+def test_from_0_7_under_load_with_clean_stops(context):
+    upgrade_under_every_load(context, SEVENTH, "terminate")
+
+
+@needs_release(SEVENTH)
+def test_from_0_7_under_load_with_kills(context):
+    upgrade_under_every_load(context, SEVENTH, "kill")
 
 
 def trio_with_an_old_laggard(context):
