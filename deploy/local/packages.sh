@@ -12,7 +12,7 @@ test_libraries=(libboost-test-dev libhiredis-dev)
 # With nodejs and npm besides, unless `node` and `npm` are there already.
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
   python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
-  openapi-specification python3-jsonschema python3-yaml spin python3-django-redis haproxy)
+  openapi-specification python3-jsonschema python3-yaml spin python3-django-redis haproxy python3-seccomp)
 # shellcheck disable=SC2034  # ./capstan uses these
 {
   lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)
@@ -40,7 +40,7 @@ has_header() { printf '#if !__has_include(<%s>)\n#error\n#endif\n' "$1" | "${CXX
 can_do_without() {  # package
   case $1 in
     ccache | mold | iproute2 | libclang-rt-dev | chromium* | python3-selenium | btrfs-progs | xfsprogs) ;;
-    e2fsprogs | debootstrap | mmdebstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates | lintian | jq) ;;
+    e2fsprogs | debootstrap | mmdebstrap | buildah | clang-[0-9]* | qemu-* | ca-certificates | lintian | jq | systemd) ;;
     dpkg-dev) ! has_program apt-get ;;
     g++) has_program "${CXX:-c++}" ;;
     openapi-specification) [[ -d /usr/share/$1 ]] ;;
@@ -104,10 +104,12 @@ install_packages() {
 }
 
 install_test_packages() {
-  local node=()
+  local node=() systemd=()
   if ! command -v node >/dev/null || ! command -v npm >/dev/null; then node=(nodejs npm); fi
+  # For systemd-analyze. The package does not replace the init system, but apt would remove elogind for it.
+  if [[ -n $(missing elogind) ]]; then systemd=(systemd); fi
   install_packages "${build_packages[@]}" "${packaging_packages[@]}" "${test_libraries[@]}" "${test_packages[@]}" \
-    "${node[@]}"
+    "${node[@]}" "${systemd[@]}"
 }
 
 # All of these are optional, so those that this system does not offer are left out. Of Clang it takes the newest.

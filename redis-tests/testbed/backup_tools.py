@@ -32,13 +32,13 @@ def address(*nodes):
 class Tool:
     """A running capstan-admin. It inherits no credentials or proxy, and its S3 endpoint is always on loopback."""
 
-    def __init__(self, context, *arguments, timeout_s=60, as_json=True, **variables):
+    def __init__(self, context, *arguments, timeout_s=60, as_json=True, wrap=(), **variables):
         context.require_capstan()
         program = os.path.join(os.path.dirname(context.program), "capstan-admin")
         environment = {name: value for name, value in os.environ.items() if name.endswith("SAN_OPTIONS")}
         environment.update(AWS_ENDPOINT_URL="http://127.0.0.1:%d" % free_port(), AWS_SHARED_CREDENTIALS_FILE=os.devnull)
         self._log = tempfile.TemporaryFile()
-        line = [program, *["--json"] * as_json, "--timeout", str(timeout_s), *map(str, arguments)]
+        line = [*wrap, program, *["--json"] * as_json, "--timeout", str(timeout_s), *map(str, arguments)]
         self.process = subprocess.Popen(line, stdout=subprocess.PIPE, stderr=self._log, env=environment | variables)
 
     def __enter__(self):

@@ -9,7 +9,7 @@ from testbed.programs import DEPLOY, output, require, scratch_folder
 UNITS = DEPLOY / "debian"
 
 
-def start_unit(context, name, **changes):
+def start_unit(context, name, wrap=(), variables=(), **changes):
     """As in systemd, ${NAME} is one word, and $NAME any number of words."""
     settings = dict(re.findall(r"(?m)^(\w+)=(.*)", (UNITS / "capstan-admin.default").read_text())) | changes
     line, = re.findall(r"ExecStart=/usr/bin/capstan-admin (.*)", (UNITS / f"capstan-{name}.service").read_text())
@@ -19,7 +19,7 @@ def start_unit(context, name, **changes):
             return [settings[word[2:-1]]]
         return settings[word[1:]].split() if word.startswith("$") else [word]
 
-    return Tool(context, *(part for word in line.split() for part in expand(word)))
+    return Tool(context, *(part for word in line.split() for part in expand(word)), wrap=wrap, **dict(variables))
 
 
 def test_systemd_accepts_the_units(context):
