@@ -12,13 +12,7 @@ PREVIOUS = list(PROTOCOL_VERSIONS)[-1]
 # These folders of suites test the release's own scripts, manual, manifests and testbed.
 ABOUT_THE_TREE = ("deployment", "development", "start")
 # The tests that fail on purpose, with the reason why no program breaks. A new release empties this list.
-INTENDED_DIFFERENCES = {
-    "client_memory/the_sum_is_bounded_by_default": "clients take turns for large replies, so fewer are closed",
-    "health/every_problem_is_documented_and_tested": "the old manual lacks the new warning many-scripts",
-    "monitoring/metrics_of_the_process": "the old manual lacks the new metrics",
-    "once/a_refused_transaction_stays_refused": "a repetition after OOM now runs, like that after any other refusal",
-    "once_tokens/http_takes_an_idempotency_key": "a request that cannot use its key runs as in 0.5, instead of failing",
-}
+INTENDED_DIFFERENCES: dict[str, str] = {}
 
 
 def main() -> int:
