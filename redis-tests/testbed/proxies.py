@@ -20,6 +20,32 @@ CHUNK = 65536
 CHUNKS_UNDER_WAY = 64
 # What a lost packet costs a connection: the time until it is sent again.
 RETRANSMISSION_S = 0.2
+THIN_CHUNK = 16384
+ETHERNET_SEGMENT = 1460
+
+
+class ThinLink:
+    """One direction of a link whose bandwidth all its connections share. `mbit` may change; 0 lifts the limit."""
+
+    BURST_S = 0.01  # makes up for timers that fire late
+
+    def __init__(self, mbit: float = 0) -> None:
+        self.mbit = mbit
+        self._free_at = 0.0
+
+    def reserve(self, size: int, now: float) -> float:
+        """Returns the time at which `size` more bytes have crossed."""
+        mbit = self.mbit
+        if not mbit:
+            return now
+        self._free_at = max(self._free_at, now - self.BURST_S) + size * 8 / (mbit * 1e6)
+        return self._free_at
+
+
+def shrink_buffers(endpoint: socket.socket) -> None:
+    """With the large segments of loopback, the kernel would queue megabytes in front of a thin link."""
+    endpoint.setsockopt(socket.IPPROTO_TCP, socket.TCP_MAXSEG, ETHERNET_SEGMENT)
+    endpoint.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, CHUNK)
 
 
 class Loopback:
@@ -62,6 +88,9 @@ class Proxies(Loopback):
         self._random = random.Random()
         self.tap = None  # is called with each piece, in the proxies' thread
         self.rewrite = None  # is called with each piece, and returns the bytes to deliver instead
+        self.carried_bytes = 0  # between all nodes, in both directions
+        self._thin_links = {}  # by (from, to)
+        self._listeners = {}
         self._proxy_ports = {}
         self._changed = asyncio.Event()
         self._tasks = set()  # a loop alone does not keep its tasks alive
@@ -100,6 +129,12 @@ class Proxies(Loopback):
         self._random.seed(seed)
         self.distant = dict.fromkeys(pairs, (delay_ms, percent))
 
+    def route(self, pairs: set[tuple[str, str]], link: ThinLink) -> None:
+        """Sends these directions over one link. Call it before the nodes connect."""
+        for pair in pairs:
+            self._thin_links[pair] = link
+            shrink_buffers(self._listeners[pair])
+
     def loss(self, percent):
         """So many of the pieces between nodes come late, as if they had been lost and sent again."""
         self.percent = percent
@@ -130,7 +165,7 @@ class Proxies(Loopback):
 
     async def _listen(self):
         for pair in [(source, target) for source in self.names for target in self.names if source != target]:
-            listener = socket.create_server((HOST, free_port()))
+            listener = self._listeners[pair] = socket.create_server((HOST, free_port()))
             self._proxy_ports[pair] = listener.getsockname()[1]
             listener.setblocking(False)
             self._go(self._accept(listener, pair))
@@ -143,13 +178,14 @@ class Proxies(Loopback):
 
     async def _serve(self, connection, source, target):
         there, back = (source, target), (target, source)
+        connection.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         reader, writer = await asyncio.open_connection(sock=connection)
         try:
             if there in self.cuts or back in self.cuts:
                 await self._open_again(there, back)
                 return  # the attempts that were made while it was cut have failed
             try:
-                peer_reader, peer_writer = await asyncio.open_connection(HOST, self._peer_ports[target])
+                peer_reader, peer_writer = await self._connect(target, back in self._thin_links)
             except OSError:
                 return
             with contextlib.closing(peer_writer.transport):
@@ -158,6 +194,18 @@ class Proxies(Loopback):
                 )
         finally:
             writer.transport.abort()
+
+    async def _connect(self, target, is_thin):
+        endpoint = socket.socket(proto=socket.IPPROTO_TCP)  # asyncio sets TCP_NODELAY only with this protocol number
+        try:
+            endpoint.setblocking(False)
+            if is_thin:
+                shrink_buffers(endpoint)
+            await self._loop.sock_connect(endpoint, (HOST, self._peer_ports[target]))
+        except BaseException:
+            endpoint.close()
+            raise
+        return await asyncio.open_connection(sock=endpoint)
 
     async def _open_again(self, *ways):
         while not self.cuts.isdisjoint(ways):
@@ -174,6 +222,7 @@ class Proxies(Loopback):
                 await self._open_again(way)
                 if not data:
                     break
+                self.carried_bytes += len(data)
                 if self.tap:
                     self.tap(data)
                 try:
@@ -187,12 +236,15 @@ class Proxies(Loopback):
             writer.close()
 
     async def _feed(self, reader, pieces, way):
+        link = self._thin_links.get(way)
         data = b"the first"
         while data:
             try:
-                data = await reader.read(CHUNK)
+                data = await reader.read(THIN_CHUNK if link and link.mbit else CHUNK)
             except OSError:
                 data = b""
+            if link:
+                await self._wait_until(link.reserve(len(data), self._loop.time()))
             delay_ms, percent = self.distant.get(way, (self.delay_ms, self.percent))
             late = RETRANSMISSION_S if self._random.random() * 100 < percent else 0.0
             await pieces.put((self._loop.time() + delay_ms / 1000 + late, data))
