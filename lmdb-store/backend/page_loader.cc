@@ -2,6 +2,7 @@
 
 #include <fcntl.h>
 #include <sys/mman.h>
+#include <sys/resource.h>
 #include <unistd.h>
 
 #include <array>
@@ -21,6 +22,20 @@ namespace {
 
 // Enough to keep a disk busy, and few enough that other reads wait only milliseconds behind them.
 constexpr size_t kParallelReads = 32;
+constexpr uint64_t kRequestPieceBytes = 128 << 10;  // the kernel may ignore the rest of a longer one
+
+uint64_t kernel_page_bytes() {
+  static const auto bytes = static_cast<uint64_t>(::sysconf(_SC_PAGESIZE));
+  return bytes;
+}
+
+// The bytes that the calling thread has requested from disks, including reads that have not ended.
+uint64_t thread_bytes_read() {
+  constexpr uint64_t kBlockBytes = 512;
+  rusage usage{};
+  ::getrusage(RUSAGE_THREAD, &usage);
+  return static_cast<uint64_t>(usage.ru_inblock) * kBlockBytes;
+}
 
 uint64_t root_page(std::string_view table_record) {
   if (table_record.size() != kTableRecordBytes) return UINT64_MAX;
@@ -46,20 +61,30 @@ uint64_t PageLoader::cost() const { return std::max(requests_, requested_bytes_ 
 
 // ---- requests
 
+// A sandbox may refuse mincore(). The thread's count of blocks read then shows whether the advice went to the disk.
+uint64_t PageLoader::request_piece(uint64_t offset, uint64_t bytes) const {
+  const auto advise = [&] {
+    ::posix_fadvise(descriptor_, static_cast<off_t>(offset), static_cast<off_t>(bytes), POSIX_FADV_WILLNEED);
+  };
+  std::array<unsigned char, kRequestPieceBytes / 4096> cached{};
+  const auto flags = std::span(cached).first((bytes + kernel_page_bytes() - 1) / kernel_page_bytes());
+  if (::mincore(const_cast<char*>(map_.data()) + offset, bytes, flags.data()) != 0) {
+    const uint64_t before = thread_bytes_read();
+    advise();
+    return thread_bytes_read() - before;
+  }
+  const auto missing = std::ranges::count_if(flags, [](unsigned char flag) { return (flag & 1U) == 0; });
+  if (missing != 0) advise();
+  return static_cast<uint64_t>(missing) * kernel_page_bytes();
+}
+
 void PageLoader::request_bytes(uint64_t offset, uint64_t bytes) {
-  constexpr uint64_t kPieceBytes = 128 << 10;  // the kernel may ignore the rest of a longer one
-  static const auto kernel_page = static_cast<uint64_t>(::sysconf(_SC_PAGESIZE));
-  std::array<unsigned char, kPieceBytes / 4096> cached{};
   const uint64_t end = std::min<uint64_t>(offset + bytes, map_.size());
-  for (offset -= offset % kernel_page; offset < end; offset += kPieceBytes) {
-    const uint64_t size = std::min(kPieceBytes, end - offset);
-    const auto flags = std::span(cached).first((size + kernel_page - 1) / kernel_page);
-    if (::mincore(const_cast<char*>(map_.data()) + offset, size, flags.data()) != 0) cached.fill(0);
-    const auto missing = std::ranges::count_if(flags, [](unsigned char flag) { return (flag & 1U) == 0; });
-    if (missing == 0) continue;
-    ::posix_fadvise(descriptor_, static_cast<off_t>(offset), static_cast<off_t>(size), POSIX_FADV_WILLNEED);
+  for (offset -= offset % kernel_page_bytes(); offset < end; offset += kRequestPieceBytes) {
+    const uint64_t missing_bytes = request_piece(offset, std::min(kRequestPieceBytes, end - offset));
+    if (missing_bytes == 0) continue;
     ++requests_;
-    requested_bytes_ += static_cast<uint64_t>(missing) * kernel_page;
+    requested_bytes_ += missing_bytes;
   }
 }
 

@@ -58,6 +58,8 @@ class PageLoader {
   void load_paths(uint64_t root, std::span<const std::string> keys);
   void request(std::span<Run> runs);
   void request_bytes(uint64_t offset, uint64_t bytes);
+  // Returns how many of the bytes were not in the page cache.
+  uint64_t request_piece(uint64_t offset, uint64_t bytes) const;
 
   const int descriptor_;
   const std::string_view map_;
