@@ -118,6 +118,13 @@ BOOST_AUTO_TEST_CASE(the_default_shares_leave_a_quarter_of_the_memory_free) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(a_large_dirty_memory_raises_an_automatic_cache_memory) {
+  const Result<Settings> settings = settings_of_words({"--dirty-memory", "5gb"});
+  BOOST_REQUIRE(settings.ok());
+  BOOST_TEST(settings->cache_memory == 5 * kGibibyte);
+  BOOST_TEST(plan_memory(*settings).total() > settings->machine_memory);  // so the start warns
+}
+
 // What is not flushed is in memory after a start.
 BOOST_AUTO_TEST_CASE(the_journals_of_a_clusters_node_fit_into_memory) {
   const Result<Settings> settings =

@@ -25,8 +25,8 @@ MemoryPlan plan_memory(const Settings& settings) {
   // A quarter stays for the page cache, the allocator's free pages, and the journal that a start reads.
   const uint64_t left = memory - std::min(memory, memory / 4 + plan.total());
   const uint64_t automatic = std::max(std::min(memory / 2, left / (kRowsPerFilter + 1) * kRowsPerFilter), kMinRowBytes);
-  // Earlier releases accepted a dirty-memory of up to half the memory beside an automatic cache-memory.
-  const uint64_t for_dirty = std::min(2 * settings.dirty_memory, memory / 2);
+  // An automatic cache-memory makes room for an explicit dirty-memory. If that exceeds the memory, the start warns.
+  const uint64_t for_dirty = std::max(std::min(2 * settings.dirty_memory, memory / 2), settings.dirty_memory);
   const uint64_t cache = settings.cache_memory != 0 ? settings.cache_memory : std::max(automatic, for_dirty);
   plan.rows = settings.cache_memory != 0 ? std::max(cache, 2 * settings.dirty_memory) : cache;
   plan.filter = cache / kRowsPerFilter;

@@ -112,10 +112,12 @@ std::optional<std::string> memory_warning(const Settings& settings) {
   const uint64_t rest = plan_memory(settings).total() - settings.cache_memory;
   const uint64_t needed = settings.cache_memory + index + rest;
   if (needed <= settings.machine_memory) return std::nullopt;
-  return absl::StrCat("with small keys this node may need ", needed >> 20, " MiB of memory, but has ",
-                      settings.machine_memory >> 20, ": ", settings.cache_memory >> 20, " for cache-memory, up to ",
-                      index >> 20, " to index the keys within maxmemory, and ", rest >> 20,
-                      " for flushes, logs and buffers. Give it more, or lower cache-memory or maxmemory");
+  return absl::StrCat(
+      "with small keys this node may need ", needed >> 20, " MiB of memory, but has ", settings.machine_memory >> 20,
+      ": ", settings.cache_memory >> 20, " for cache-memory, up to ", index >> 20,
+      " to index the keys within maxmemory, and ", rest >> 20,
+      " for flushes, logs and buffers. Give it more, or lower cache-memory or maxmemory",
+      2 * settings.dirty_memory > settings.cache_memory ? ", and dirty-memory, which counts twice" : "");
 }
 
 // Reads the configuration and the files that it names. The error has a line for each mistake.
