@@ -46,18 +46,19 @@ capstan_batch(capstan-server-admin node node/membership node/sentinel admin/heal
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
     backup)
+capstan_batch(capstan-server eval)
+capstan_batch(capstan-server table acl stats traffic)
+capstan_batch(${commands_target} scripting scripting/lua)
+capstan_batch(capstan-server commands/data/common commands/data/strings)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
     execution/lost_calls.cc execution/receipt_writer.cc execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
+    execution/admission.cc
     execution/local_replica.cc execution/timeouts.cc replication/transfer/rebuild_driver.cc shard/eviction/renewal_guard.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
     execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
-capstan_batch(capstan-server eval)
-capstan_batch(capstan-server table acl stats traffic)
-capstan_batch(${commands_target} scripting scripting/lua)
-capstan_batch(capstan-server commands/data/common commands/data/strings)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
 capstan_batch(${commands_target} commands/data/sorted_sets)
@@ -188,7 +189,7 @@ if(CAPSTAN_TESTS)
   capstan_tests(simulation
       BATCH testing/simulation/operations_simulation_test.cc testing/simulation/forwarding_simulation_test.cc
             testing/simulation/catch_up_simulation_test.cc testing/simulation/site_transfer_simulation_test.cc
-            testing/simulation/renewal_simulation_test.cc
+            testing/simulation/renewal_simulation_test.cc testing/simulation/backlog_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc

@@ -40,6 +40,11 @@ bool WriteCredit::allows(Flow flow) const {
   return is_recovering_ ? limits_.flushes_fail || memory_load() < 1 + kReserve : has_room(flow, 0);
 }
 
+// Proposed entries count only so far that a flush alone can make room.
+bool WriteCredit::allows_weak_writes() const {
+  return has_room(Flow::kClients, std::min({proposed_bytes_, memory_.dirty_limit() / 2, limits_.unflushed_bytes / 4}));
+}
+
 // With seven parts to the clients' one, replication keeps up with up to seven other nodes that write as fast as they
 // can.
 void WriteCredit::note_applied(Flow flow, uint64_t entry_bytes) {

@@ -38,6 +38,8 @@ class WriteCredit {
       : rows_(rows), memory_(memory), flusher_(flusher) {}
 
   bool allows(Flow flow) const;
+  // As allows(Flow::kClients), but it never waits for a commit, which depends on other nodes.
+  bool allows_weak_writes() const;
   // The flush should hurry.
   bool is_low() const { return std::max(load(), entry_load()) > 0.625; }
   // As of the last update(): it was low within ten seconds.
@@ -48,7 +50,7 @@ class WriteCredit {
   // --- the replica's side
   // After a record is applied. entry_bytes: its size, if it is a Raft entry.
   void note_applied(Flow flow, uint64_t entry_bytes);
-  // A leader's entries count from their proposal on. Clients wait while they fill the log's room.
+  // A leader's entries count from their proposal on. STRONG writes wait while they fill the log's room.
   void note_proposed(uint64_t bytes) { proposed_bytes_ += bytes; }
   void set_log_room(uint64_t bytes) { log_room_ = bytes; }
   void drop_proposals() { proposed_bytes_ = 0; }

@@ -6,7 +6,6 @@ namespace capstan {
 
 namespace {
 constexpr uint64_t kSlicesAtOnce = 4;  // in one answer, of different logs
-constexpr uint64_t kMaxPushedGapBytes = 32 << 20;
 }  // namespace
 
 void LogExchange::set_others(std::vector<std::string> others) {
@@ -29,6 +28,10 @@ void LogExchange::peer_connected(std::string_view node) {
   hurry_.emplace_back(node);
 }
 
+void LogExchange::set_round_trip(std::string_view node, int64_t round_trip_ms) {
+  if (const auto peer = peers_.find(node); peer != peers_.end()) peer->second.round_trip_ms = round_trip_ms;
+}
+
 void LogExchange::set_known_retirement(uint64_t index) {
   known_retirement_ = index;
   announced_.reset();
@@ -43,19 +46,31 @@ void LogExchange::receive(std::string_view node, Holdings holdings) {
   peer.writer = holdings.writer;
   peer.heard = true;
   peer.has_asked |= holdings.at_once;
+  if (holdings.got) peer.answer_window.end_sample(now_ms_, peer.round_trip_ms);
+  if (peer.holds[records_.own_log()] >= peer.sampled_push) peer.push_window.end_sample(now_ms_, peer.round_trip_ms);
   if (holdings.got || !peer.awaits_got) send_missing(node, peer, holdings.at_once ? held() : older_);
 }
 
+// A gap in this node's own log is filled slice by slice, at the receiver's pace. But slices would never catch up with a
+// busy writer, so the rest is then pushed.
+bool LogExchange::outpaces_answers(const Peer& peer, const RecordRange& slice) const {
+  return peer.lacks_more && 2 * own_bytes_above(peer.written_before_answer) >= slice.bytes;
+}
+
+// Records that were pushed are not sent again, because on a slow link they are still on their way. The confirmation of
+// the answer, which follows them and may be empty, shows whether they were lost.
 void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& most) {
   const LogId own = records_.own_log();
   if (std::exchange(peer.awaits_got, false)) peer.delivered = std::max(peer.delivered, peer.pushed_before_answer);
   if (peer.holds[own] < peer.delivered) peer.pushed.reset();
   std::optional<uint64_t> resumes_after = peer.holds[own];
   if (!transport_.connected(node)) return;
+  const uint64_t slice_bytes = std::min(slice_bytes_, peer.answer_window.bytes());
   Clock cut;
   std::vector<RecordRange> runs;
   uint64_t bytes = 0;
   bool more = false;
+  bool lacks_pushed = false;
   for (const auto& [id, last] : most.ahead_of(peer.holds)) {
     const uint64_t from = peer.holds[id] + 1;
     const uint64_t to = std::min(last, held()[id]);
@@ -63,24 +78,27 @@ void LogExchange::send_missing(std::string_view node, Peer& peer, const Clock& m
     if (id == own) resumes_after.reset();
     if (from <= records_.base(id)) {
       cut.set(id, records_.base(id));
-    } else if (bytes >= kSlicesAtOnce * slice_bytes_) {
+    } else if (id == own && peer.pushed) {
+      lacks_pushed = true;
+    } else if (bytes >= kSlicesAtOnce * slice_bytes) {
       more = true;
     } else {
-      runs.push_back(records_.range({id, from}, to, slice_bytes_));
-      if (id == own) {
-        // Slices alone would never catch up with a busy writer. A large backlog goes at the receiver's pace.
-        const bool is_pushed = peer.pushed || (is_awaited_ && own_bytes_above(from) < kMaxPushedGapBytes);
-        if (is_pushed || runs.back().last == to) resumes_after = runs.back().last;
-      }
+      runs.push_back(records_.range({id, from}, to, slice_bytes));
+      if (id == own && (runs.back().last == to || outpaces_answers(peer, runs.back())))
+        resumes_after = runs.back().last;
       more |= runs.back().last < to && (id != own || !resumes_after);
       bytes += runs.back().bytes;
     }
   }
+  // The window applies to each log.
+  if (!runs.empty()) peer.answer_window.begin_sample(std::ranges::max(runs, {}, &RecordRange::bytes).bytes, now_ms_);
+  if (runs.empty() && lacks_pushed) runs.push_back(empty_range());
   if (!peer.pushed) {
     peer.pushed = resumes_after;
     peer.delivered = peer.holds[own];
   }
   peer.pushed_before_answer = peer.pushed.value_or(0);
+  peer.written_before_answer = held()[own];
   peer.awaits_got = !runs.empty();
   peer.lacks_more = more;
   const Asked ending = more ? Asked::kMore : Asked::kYes;
@@ -98,6 +116,7 @@ void LogExchange::receive_answer(std::string_view node, bool has_more, bool usab
 
 void LogExchange::flush(std::string_view leader, int64_t now_ms) {
   constexpr int64_t kWantIntervalMs = 10;
+  now_ms_ = now_ms;
   push();
   if (wanted_ && !leader.empty() && now_ms >= next_want_ms_) {
     wanted_ = false;
@@ -107,7 +126,7 @@ void LogExchange::flush(std::string_view leader, int64_t now_ms) {
   for (const std::string& node : std::exchange(hurry_, {})) announce(node, true);
   for (auto& [node, peer] : peers_) {
     if (!paused_ && std::exchange(peer.ask_again, false)) announce(node, true);
-    if (peer.unconfirmed_bytes >= window_bytes_ / 4) announce(node, false);
+    if (peer.wants_confirmation || peer.unconfirmed_bytes >= window_bytes_ / 4) announce(node, false);
   }
 }
 
@@ -119,23 +138,36 @@ void LogExchange::push() {
     for (const std::string& node : others_) announce(node, false);
   }
   for (auto& [node, peer] : peers_) {
-    if (!peer.pushed || *peer.pushed >= last || std::ranges::count(others_, node) == 0 || !transport_.connected(node))
-      continue;
-    const uint64_t lacking_bytes = own_bytes_above(std::max(peer.holds[own], peer.delivered));
-    uint64_t& pushed = peer.pushed.emplace(std::max({*peer.pushed, peer.holds[own], records_.base(own)}));
-    while (pushed < last && lacking_bytes < own_bytes_above(pushed) + window_bytes_) {
-      const RecordRange run = records_.range({own, pushed + 1}, last, kMessageBytes);
-      transport_.send(node, run, Asked::kNo);
-      pushed = run.last;
-    }
+    if (peer.pushed && *peer.pushed < last && std::ranges::count(others_, node) != 0 && transport_.connected(node))
+      push_to(node, peer);
   }
+}
+
+void LogExchange::push_to(std::string_view node, Peer& peer) {
+  const LogId own = records_.own_log();
+  const uint64_t lacking_bytes = own_bytes_above(std::max(peer.holds[own], peer.delivered));
+  const uint64_t before = std::max({peer.pushed.value_or(0), peer.holds[own], records_.base(own)});
+  const uint64_t limit = push_limit(peer);
+  uint64_t& pushed = peer.pushed.emplace(before);
+  const auto in_flight = [&] { return lacking_bytes - std::min(lacking_bytes, own_bytes_above(pushed)); };
+  while (pushed < written_ && in_flight() < limit) {
+    const RecordRange run = records_.range({own, pushed + 1}, written_, std::min(limit - in_flight(), kMessageBytes));
+    transport_.send(node, run, Asked::kNo);
+    pushed = run.last;
+  }
+  // The peer's periodic reports are enough while most of the window is free.
+  if (pushed == before || in_flight() < limit / 2) return;
+  transport_.send(node, empty_range(), Asked::kNo);
+  if (peer.push_window.is_sampling()) return;
+  peer.push_window.begin_sample(in_flight(), now_ms_);
+  peer.sampled_push = pushed;
 }
 
 void LogExchange::announce(std::string_view node, bool at_once) {
   if (!transport_.connected(node)) return;
   Peer& peer = peers_[std::string(node)];
   const bool got = !paused_ && std::exchange(peer.owed_got, false);
-  peer.has_asked = false;
+  peer.has_asked = peer.wants_confirmation = false;
   peer.unconfirmed_bytes = 0;
   const uint64_t omitted = std::min(known_retirement_, peer.known_retirement);
   transport_.send(node,
@@ -171,6 +203,17 @@ Clock LogExchange::held_by(std::string_view node) const {
   return peer == peers_.end() ? Clock() : peer->second.holds;
 }
 
+uint64_t LogExchange::lag_bytes(std::string_view node) const {
+  const auto found = peers_.find(node);
+  const Peer unheard;
+  const Peer& peer = found == peers_.end() ? unheard : found->second;
+  uint64_t bytes = 0;
+  for (const Dot& end : held().ahead_of(peer.holds)) {
+    if (end.log != peer.writer) bytes += records_.bytes_above({end.log, peer.holds[end.log]});
+  }
+  return bytes - std::min(bytes, push_limit(peer));
+}
+
 std::string_view LogExchange::node_of(LogId writer) const {
   const auto peer = std::find_if(peers_.begin(), peers_.end(),
                                  [&](const auto& p) { return p.second.writer == writer && !has_left(p.first); });
@@ -189,8 +232,13 @@ bool LogExchange::has_backlog(std::string_view node) const {
 }
 
 bool LogExchange::has_own_backlog() const {
-  const auto behind = std::count_if(peers_.begin(), peers_.end(),
-                                    [this](const auto& p) { return p.second.lacks_more && !has_left(p.first); });
+  constexpr uint64_t kManyWindows = 4;
+  const auto behind = std::ranges::count_if(peers_, [this](const auto& entry) {
+    const auto& [node, peer] = entry;
+    const bool awaits_pushes =
+        peer.pushed && own_bytes_above(*peer.pushed) > kManyWindows * push_limit(peer) && transport_.connected(node);
+    return (peer.lacks_more || awaits_pushes) && !has_left(node);
+  });
   return 2 * static_cast<size_t>(behind) > others_.size();
 }
 

@@ -17,6 +17,8 @@ class Settler {
   Settler(LogId log, const Clock& applied) : log_(log), applied_(applied) {}
 
   const UnsettledKeys& unsettled() const { return unsettled_; }
+  void set_memory(uint64_t bytes) { unsettled_.set_memory(bytes); }
+  void set_backlog(bool is_backlog) { unsettled_.set_backlog(is_backlog); }
   // The least context of the record at that index, which follows the log's last one.
   Clock context_for(uint64_t index) const {
     Clock context = context_;

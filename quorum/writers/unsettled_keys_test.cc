@@ -58,7 +58,7 @@ BOOST_AUTO_TEST_CASE(what_is_old_settles_alone) {
 BOOST_AUTO_TEST_CASE(where_there_are_too_many_all_count) {
   UnsettledKeys keys;
   Record record;
-  std::vector<std::string> names(100'001);
+  std::vector<std::string> names(2 * LastWriteIndex::kMinCapacity);
   for (size_t i = 0; i < names.size(); ++i) names[i] = std::to_string(i);
   for (const std::string& name : names)
     record.keys.push_back({.database = 0, .remove = false, .key = name, .elements = {}});

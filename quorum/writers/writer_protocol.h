@@ -9,7 +9,8 @@
 
 namespace capstan {
 
-// Consecutive records of one log that go in one message.
+// Consecutive records of one log that go in one message. An empty range, with `last` below `first`, only asks the
+// receiver to say what it holds.
 struct RecordRange {
   LogId log;
   uint64_t first = 0;

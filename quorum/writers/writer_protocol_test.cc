@@ -33,9 +33,11 @@ struct Node final : HeldRecords, WriterTransport {
 
   bool connected(std::string_view /*node*/) const override { return true; }
   void send(std::string_view /*node*/, const RecordRange& records, Asked asked) override {
+    sent_bytes += records.bytes;
     outbox.emplace_back([=](Node& to) {
       if (to.clock[records.log] + 1 >= records.first) to.clock.merge(Clock{{records.log, records.last}});
       to.exchange.note_taken("peer", records.bytes);
+      if (asked == Asked::kNo && records.bytes == 0) to.exchange.confirm_soon("peer");
       if (asked != Asked::kNo) to.exchange.receive_answer("peer", asked == Asked::kMore, true);
     });
   }
@@ -57,6 +59,7 @@ struct Node final : HeldRecords, WriterTransport {
   }
 
   LogId writes;
+  uint64_t sent_bytes = 0;
   Clock clock, bases, announced, reported_cut;
   RetiredWriters retired;
   std::deque<std::function<void(Node&)>> outbox;
@@ -99,28 +102,64 @@ BOOST_FIXTURE_TEST_CASE(a_backlog_comes_one_slice_per_request_and_not_while_paus
   BOOST_TEST((a.clock[kWriter] == 25 && !a.exchange.has_backlog("peer") && !b.exchange.has_own_backlog()));
 }
 
-BOOST_FIXTURE_TEST_CASE(a_burst_is_pushed_one_window_at_a_time_and_leaves_no_gap, Pair) {
+BOOST_FIXTURE_TEST_CASE(a_burst_is_pushed_one_growing_window_at_a_time_and_leaves_no_gap, Pair) {
   connect();
   a.writes = kWriter;
   a.clock = {{kWriter, 3 * LogExchange::kMessageBytes}};
-  for (uint64_t windows = 1; windows <= 3; ++windows) {
+  for (const uint64_t window_kib : {64, 258, 1024, 1024}) {
+    const uint64_t before = b.clock[kWriter];
     a.deliver(b);
     round_trip();
-    BOOST_TEST(b.clock[kWriter] == windows * LogExchange::kMessageBytes);
+    BOOST_TEST((b.clock[kWriter] - before) >> 10 == window_kib);
   }
 }
 
-BOOST_AUTO_TEST_CASE(a_gap_is_pushed_again_if_clients_wait_for_it) {
-  for (const bool is_awaited : {false, true}) {
+BOOST_AUTO_TEST_CASE(a_send_window_holds_a_short_time_of_any_link) {
+  for (const int64_t bytes_per_ms : {500, 2500, 100'000}) {
+    for (const int64_t round_trip_ms : {0, 80, 300}) {
+      SendWindow window;
+      int64_t delay_ms = 0;
+      for (int sample = 0; sample < 30; ++sample) {
+        const int64_t speed = sample < 10 ? 10 * bytes_per_ms : bytes_per_ms;  // the link slows down
+        delay_ms = round_trip_ms + static_cast<int64_t>(window.bytes()) / speed;
+        window.begin_sample(window.bytes(), 0);
+        window.end_sample(delay_ms, round_trip_ms);
+      }
+      BOOST_TEST(std::abs(delay_ms - 250 - 2 * round_trip_ms) < 10);
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(pushed_records_are_sent_again_only_if_they_were_lost) {
+  for (const bool is_lost : {false, true}) {
+    Pair nodes;
+    nodes.connect();
+    nodes.a.writes = kWriter;
+    nodes.a.clock = {{kWriter, 5}};
+    nodes.a.exchange.flush("", 0);
+    if (is_lost) nodes.a.outbox.clear();
+    for (int round = 0; round < 3; ++round) {
+      nodes.b.exchange.request_missing("peer");
+      nodes.b.deliver(nodes.a);
+      nodes.a.deliver(nodes.b);
+    }
+    BOOST_TEST(nodes.b.clock[kWriter] == 5U);
+    BOOST_TEST(nodes.a.sent_bytes == (is_lost ? 10U : 5U));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_gap_is_pushed_if_the_writer_outpaces_the_slices) {
+  for (const bool is_busy : {false, true}) {
     Pair nodes;
     nodes.a.writes = kWriter;
     nodes.a.clock = {{kWriter, 1000}};
-    nodes.a.exchange.set_awaited(is_awaited);
     nodes.a.exchange.flush("", 0);
     nodes.a.outbox.clear();
     nodes.connect();
+    nodes.a.clock = {{kWriter, is_busy ? 1000 + kSlice : 1001}};
     nodes.round_trip();
-    BOOST_TEST(nodes.b.clock[kWriter] == (is_awaited ? 1000 : kSlice));
+    nodes.round_trip();
+    BOOST_TEST(nodes.b.clock[kWriter] == (is_busy ? 1000 + kSlice : 2 * kSlice));
   }
 }
 

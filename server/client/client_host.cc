@@ -178,7 +178,7 @@ void ClientHost::finish_branch_request(std::unique_ptr<Task> task, std::string_v
   });
 }
 
-void ClientHost::collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) {
+void ClientHost::collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) {
   // Only this worker touches it.
   struct Collection {
     size_t awaited;
@@ -186,10 +186,13 @@ void ClientHost::collect_unsettled_writes(uint64_t client, bool session, absl::A
     absl::AnyInvocable<void(ShardClocks)> done;
   };
   const auto collection = std::make_shared<Collection>(Collection{owners_.size(), {}, std::move(done)});
+  const uint64_t client = task.reply_to.client;
+  const bool session = task.consistency.session;
+  const TaskKeys keys = TaskKeys::of(task);
   for (const unsigned worker : owners_) {
-    post(worker, [client, session, collection, asker = index()](ClientHost& other) {
-      other.post(asker, [collection,
-                         writes = other.executor_.sessions().unsettled_writes(client, session)](ClientHost&) mutable {
+    post(worker, [client, session, keys, collection, asker = index()](ClientHost& other) {
+      other.post(asker, [collection, writes = other.executor_.sessions().unsettled_writes(client, session, keys)](
+                            ClientHost&) mutable {
         collection->writes.merge(writes);
         if (--collection->awaited == 0) std::exchange(collection->done, nullptr)(std::move(collection->writes));
       });

@@ -110,7 +110,7 @@ class ClientHost final : public ReplySink {
   void submit_to_owner(std::unique_ptr<Task> task) override;
   void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
-  void collect_unsettled_writes(uint64_t client, bool session, absl::AnyInvocable<void(ShardClocks)> done) override;
+  void collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) override;
   void count_weak_transaction() override;
   std::string_view leader_of(ShardId shard) const override { return redirector_.leader_of(shard); }
   bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }

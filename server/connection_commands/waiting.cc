@@ -219,7 +219,7 @@ class WaitForSettling : public Waiting {
   // Runs on the shard's worker, which knows the client's weak writes.
   static void submit_if_unsettled(ClientHost& owner, std::unique_ptr<Task> task) {
     if (owner.executor().shard(task->shard) != nullptr)
-      task->freshness.seen = owner.executor().sessions().unsettled_writes(ClientShard(*task));
+      task->freshness.seen = owner.executor().sessions().unsettled_writes(*task);
     if (!task->freshness.seen) return owner.finish_task(std::move(task), {});
     owner.executor().submit(std::move(task));
   }

@@ -66,6 +66,8 @@ class Dependencies {
   void add_all_keys() {
     if (unsettled_ != nullptr) cover_unsettled();
   }
+  // Whether add_all_keys() would hold up the Raft log. If not, it is a cheap substitute for many calls of add_key().
+  bool has_backlog() const { return unsettled_ != nullptr && unsettled_->is_backlog(); }
 
  private:
   void cover_unsettled();

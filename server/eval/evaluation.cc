@@ -65,12 +65,13 @@ void Evaluation::resume(WriteSet writes, Dot dot, const Clock& context) {
   writes.saw_pending |= writes.saw_unsettled;  // a pending record may have settled them since
   Record& record = writes.effects.record();
   record.context = context;
-  const bool covers_all_keys =
-      std::exchange(writes.saw_unsettled, false) || !record.clears.empty() || record.keys.size() > kCheckedKeys;
+  const bool covers_all_keys = std::exchange(writes.saw_unsettled, false) || !record.clears.empty();
+  const bool has_many_keys = record.keys.size() > kCheckedKeys;
   state_.writes = std::move(writes);
   set_protocol_version(protocol_version());  // it may have changed meanwhile
   start();
-  if (covers_all_keys) return state_.dependencies.add_all_keys();
+  if (covers_all_keys || (has_many_keys && !state_.dependencies.has_backlog()))
+    return state_.dependencies.add_all_keys();
   for (const KeyEffect& effect : effects().record().keys) state_.dependencies.add_key({effect.database, effect.key});
 }
 

@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/identity_tag.h"
+#include "base/mutant.h"
 #include "quorum/quorums/token.h"
 #include "server/commands/data/keys/siblings.h"
 #include "server/execution/max_age.h"
@@ -62,10 +63,16 @@ bool has_applied_token(const Task& task, const Shard& shard) {
   return clock && shard.clocks().has_applied(*clock);
 }
 
-// WAITSETTLED asks for the digests of no keys. Other commands go on without writes that are lost for good.
+// A Raft entry that named the leader's backlog would hold up all later entries, so the task waits outside the log. Work
+// in slices goes on, because it holds locks.
+bool waits_for_backlog(const Task& task, const Shard& shard) {
+  return shard.replica().leads_with_backlog() && (!task.state || task.has_blocked()) &&
+         depends_on_unsettled_writes(task, shard) && !is_mutant(BacklogMutant::kProposesBacklog);
+}
+
+// Commands other than WAITSETTLED go on without writes that are lost for good.
 bool settles_lost_writes(const Task& task, Shard& shard) {
-  const DigestRequest* const request = task.as<DigestRequest>();
-  return request != nullptr && request->keys.empty() && task.freshness.seen &&
+  return task.awaits_settling() && task.freshness.seen &&
          !shard.keyspace().meta().applied().covers(*task.freshness.seen);
 }
 
@@ -90,6 +97,7 @@ bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency
                                uint64_t client) const {
   if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.is(kResolvesSiblings)) return false;
   if (consistency.level != Level::kStrong && (spec.flags & kBlocking) != 0) return false;
+  if (consistency.level == Level::kStrong && shard.replica().leads_with_backlog()) return false;
   if (consistency.level == Level::kLocal && sessions_.expects_commit(shard, client)) return false;
   return (!uses_quorums(consistency) || has_quorums(shard)) &&
          sessions_.may_run_here(shard, client, consistency, spec.flags);
@@ -114,7 +122,7 @@ Admission::Verdict Admission::check(Task& task) {
   }
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
   begin_read(task);
-  if (!recent_enough(task, shard)) return wait_or_forward(task);
+  if (!recent_enough(task, shard) || waits_for_backlog(task, shard)) return wait_or_forward(task);
   if (settles_lost_writes(task, shard)) return refused(kLostWritesError);
   return task.freshness.read_ticket ? check_read_quorum(task, shard) : Verdict{};
 }
@@ -225,6 +233,8 @@ std::string Admission::timeout_error(Task& task, bool is_overloaded) const {
     if (led && (!asked.after.empty() || asked.session || asked.max_age_ms >= 0)) return std::string(kNotRecentError);
     const std::string name = "shard " + std::to_string(task.shard);
     if (!led) return "CLUSTERDOWN no leader for " + name;
+    if (waits_for_backlog(task, shard))
+      return "CLUSTERDOWN the command needs weak writes that have not reached a majority of " + name + " yet";
     if (is_overloaded) return "OVERLOADED earlier writes wait for memory or the disk";
     return "CLUSTERDOWN the leader of " + name + " could not run the command in time";
   }

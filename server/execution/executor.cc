@@ -201,7 +201,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   // An earlier request may have timed out while this one was queued. One that still has to wait gets its own error.
   if (timeouts_.is_too_late(task) && task.consistency.has_default_timeout && !task.state &&
       timeouts_.left_ms(task) < 0 && verdict.kind != Kind::kWait && !admission_.lacks_replica(task) &&
-      !parked_.holds(shard)) [[unlikely]]
+      !parked_.holds(shard, task.level())) [[unlikely]]
     return refuse_as_late(task, out);
   if (is_delayed) return delay(task, shard, verdict.kind == Kind::kForward, out);
   if (const std::optional<TaskOutcome> outcome = admit(task, shard, out)) return *outcome;
@@ -250,7 +250,7 @@ TaskOutcome Executor::delay(Task& task, Shard& shard, bool forwards, resp::Outpu
     const bool ends_early = restarts && queues_.contains(key) && queues_.back(key) != &task;
     const int64_t left_ms = ends_early ? timeouts_.lock_time_left_ms(task) : timeouts_.left_ms(task);
     if (left_ms < 0 && !(restarts && sessions_.has_unanswered(key, kAnyUnanswered)))
-      return refuse_task(task, out, admission_.timeout_error(task, parked_.holds(shard)));
+      return refuse_task(task, out, admission_.timeout_error(task, parked_.holds(shard, task.level())));
   }
   if (forwards) return TaskOutcome::kForward;
   if (task.level() != Level::kStrong && !task.remote && sessions_.lacks_commit(shard, task.reply_to.client))
@@ -316,7 +316,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   if (!reply_turns().admits(task)) [[unlikely]]
     return TaskOutcome::kWait;
   // A transaction's branches wait at their own shards.
-  if (parked_.holds(shard) && task.writes() && (!task.spans || shard.serves(task.level()))) [[unlikely]] {
+  if (parked_.holds(shard, task.level()) && task.writes() && (!task.spans || shard.serves(task.level()))) [[unlikely]] {
     if (const std::optional<TaskOutcome> outcome = await_credit(task, out)) return outcome;
   }
   // A long read that has begun holds a lock on its key, so it goes on.
@@ -333,7 +333,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
 // Returns nullopt if it is the task's turn. Here overload-timeout takes the place of a default timeout.
 std::optional<TaskOutcome> Executor::await_credit(Task& task, resp::OutputBuffer& out) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), now_ms);
+  const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), task.level(), now_ms);
   if (!moved_ms) return std::nullopt;
   if (task.branch_request() != nullptr) task.branch_request()->was_parked = task.consistency.has_default_timeout;
   if (task.consistency.has_default_timeout || task.state) timeouts_.note_progress(task, now_ms);
@@ -474,7 +474,7 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
   Task& task = *queues_.runnable_front(key);
   queues_.begin_fetch(key);
   if (!lacks_earlier_writes(task)) return shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
-  host_.sink.collect_unsettled_writes(key.client, task.consistency.session, [this, key, &task](ShardClocks writes) {
+  host_.sink.collect_unsettled_writes(task, [this, key, &task](ShardClocks writes) {
     task.spanning.edit().earlier_writes = std::make_unique<ShardClocks>(std::move(writes));
     queues_.end_fetch(key);
   });

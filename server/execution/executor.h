@@ -60,7 +60,9 @@ class Executor {
 
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
-    if (queues_.contains({client, shard.id()}) || ((spec.flags & kWrite) != 0 && parked_.holds(shard))) return false;
+    if (queues_.contains({client, shard.id()}) ||
+        ((spec.flags & kWrite) != 0 && parked_.holds(shard, consistency.level)))
+      return false;
     if (!replies_.is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
     if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
       return false;
@@ -72,7 +74,9 @@ class Executor {
     blocking_.serve();
     shard.notices().set_caller(client, consistency.level);
     call.client = client;
-    return runner_.run(shard, call, consistency);
+    CommandResult result = runner_.run(shard, call, consistency);
+    if (consistency.level != Level::kStrong) SessionTracker::ran_here(shard, client, result);
+    return result;
   }
   void hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view reply,
             CommandResult&& result) {
@@ -166,7 +170,9 @@ class Executor {
   bool finish_handover();
 
   // Some shard has no memory for writes: they wait, and reads go on.
-  bool writes_parked() const { return std::ranges::any_of(shards_.observe(), &Shard::overloaded); }
+  bool writes_parked() const {
+    return std::ranges::any_of(shards_.observe(), [](const auto& shard) { return shard->overloaded(); });
+  }
   size_t waiting_tasks() const { return queues_.tasks(); }
 
  private:

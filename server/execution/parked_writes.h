@@ -1,9 +1,11 @@
 // The queues whose first task is a write that waits for its shard's credit (Shard::overloaded). They take turns, one
-// write each, and new writes of that shard wait behind them. Belongs to the worker.
+// write each, and new writes of that shard wait behind them. Weak writes have a line of their own, because STRONG
+// writes may be waiting for other nodes. Belongs to the worker.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>
 
+#include <array>
 #include <deque>
 #include <map>
 
@@ -16,12 +18,15 @@ class ParkedWrites {
  public:
   explicit ParkedWrites(ShardSet& shards) : shards_(shards) {}
 
-  bool holds(const Shard& shard) const {
-    return shard.overloaded() || (!lines_.empty() && lines_.contains(shard.id()));
+  bool holds(const Shard& shard, Level level) const {
+    if (shard.overloaded(level)) return true;
+    if (lines_.empty()) return false;
+    const auto found = lines_.find(shard.id());
+    return found != lines_.end() && found->second.lines[line_of(level)].moved_ms.has_value();
   }
   // Precondition: holds(). Returns nullopt if it is the queue's turn. Otherwise the queue is parked, and this returns
-  // since when the shard has taken no write.
-  std::optional<int64_t> park(const ClientShard& key, int64_t now_ms);
+  // since when its line has not moved.
+  std::optional<int64_t> park(const ClientShard& key, Level level, int64_t now_ms);
   bool empty() const { return lines_.empty(); }
   bool can_resume() const;
   // Runs the queues whose turn it is, and from time to time all others, for their timeouts.
@@ -30,13 +35,22 @@ class ParkedWrites {
 
  private:
   struct Line {
-    std::deque<ClientShard> order;
-    absl::flat_hash_set<ClientShard> members;
-    int64_t moved_ms = 0;
+    Level level;
+    std::deque<ClientShard> order = {};
+    absl::flat_hash_set<ClientShard> members = {};
+    std::optional<int64_t> moved_ms = {};  // nullopt: the line is closed, and new writes pass it
+  };
+  struct ShardLines {
+    std::array<Line, 2> lines{Line{Level::kStrong}, Line{Level::kLocal}};
+    size_t last_served = 0;
   };
 
+  static size_t line_of(Level level) { return level == Level::kStrong ? 0 : 1; }
+  // Returns the line whose turn it is; nullopt if none can advance. The lines alternate.
+  std::optional<size_t> next_line(ShardId shard, const ShardLines& parked) const;
+
   ShardSet& shards_;
-  std::map<ShardId, Line> lines_;
+  std::map<ShardId, ShardLines> lines_;
   std::optional<ClientShard> turn_;
   int64_t next_check_ms_ = 0;
 };

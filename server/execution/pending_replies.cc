@@ -197,6 +197,7 @@ void PendingReplies::release_acknowledged(Shard& shard, QuorumQueue& queue) {
     const QuorumRound round = queue.replies.front().round;
     const QuorumStatus status = quorum_status(shard, queue.replies.front());
     if (status.state == QuorumStatus::State::kWaiting) return;
+    if (status.tally.met()) queue.acknowledged_ms = host_.turn.monotonic_now_ms();
     for (; !queue.replies.empty() && queue.replies.front().round == round; queue.replies.pop_front()) {
       finish_quorum(shard, queue.replies.front(), status.tally);
     }
@@ -287,7 +288,7 @@ void PendingReplies::check_deadlines() {
     if (held == nullptr) continue;
     expire_uncommitted(shards_[id], held->for_commit);
     expire_uncommitted(shards_[id], held->for_read_index);
-    for (QuorumQueue& queue : held->for_quorum) expire_unacknowledged(shards_[id], queue.replies);
+    for (QuorumQueue& queue : held->for_quorum) expire_unacknowledged(shards_[id], queue);
   }
 }
 
@@ -310,13 +311,17 @@ void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue) 
   }
 }
 
-void PendingReplies::expire_unacknowledged(Shard& shard, std::deque<Reply>& queue) {
+// While the replicas keep acknowledging earlier writes, they are only overloaded, and a default timeout does not end.
+void PendingReplies::expire_unacknowledged(Shard& shard, QuorumQueue& queue) {
+  const int64_t now_ms = host_.turn.monotonic_now_ms();
   std::vector<Reply> overdue;
-  for (Reply& reply : queue) {
-    if (is_overdue(shard, reply)) overdue.push_back(std::exchange(reply, Reply()));
+  for (Reply& reply : queue.replies) {
+    const bool makes_progress = queue.level != Level::kStrong && reply.consistency.has_default_timeout &&
+                                !(reply.task && reply.task->remote) && queue.acknowledged_ms &&
+                                now_ms - *queue.acknowledged_ms < reply.consistency.timeout_ms;
+    if (!makes_progress && is_overdue(shard, reply)) overdue.push_back(std::exchange(reply, Reply()));
   }
-  std::erase_if(queue,
-                std::mem_fn(&Reply::only_events));  // the emptied ones; this queue has no others without a client
+  std::erase_if(queue.replies, std::mem_fn(&Reply::only_events));  // only the emptied ones have no client
   for (Reply& reply : overdue) finish_quorum(shard, reply, quorum_status(shard, reply).tally);
 }
 

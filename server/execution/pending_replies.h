@@ -84,6 +84,7 @@ class PendingReplies {
     Quorum write;
     Level level;
     std::deque<Reply> replies;
+    std::optional<int64_t> acknowledged_ms = {};  // when a reply last met the quorum
   };
   struct StrongCommands {
     uint32_t all = 0;
@@ -113,7 +114,7 @@ class PendingReplies {
   void release_acknowledged(Shard& shard, QuorumQueue& queue);
   bool is_overdue(const Shard& shard, const Reply& reply) const { return timeouts_.left_ms(reply.timed(shard)) < 0; }
   void expire_uncommitted(Shard& shard, std::deque<Reply>& queue);
-  void expire_unacknowledged(Shard& shard, std::deque<Reply>& queue);
+  void expire_unacknowledged(Shard& shard, QuorumQueue& queue);
   static QuorumStatus quorum_status(Shard& shard, const Reply& reply);
   void finish_quorum(Shard& shard, Reply& reply, const QuorumTally& tally);
   Publications publish(std::span<const Event> events);

@@ -88,7 +88,7 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
   const RequestPath path = is_chained ? RequestPath::kChained : RequestPath::kForwarded;
   if (has_unanswered(key, must_follow(path, task.consistency, writes))) return false;
   if (is_strong) {
-    task.freshness.seen = unsettled_writes(key, task.consistency.session);
+    task.freshness.seen = unsettled_writes(task);
     return true;
   }
   if (is_chained) task.freshness.chain = client.chain;
@@ -97,20 +97,40 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
   return true;
 }
 
-// The writes of all local clients are in one log, and are not told apart.
-std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key, bool session) const {
+// A STRONG request normally follows all weak writes of its node, because a pool may write on one connection and read on
+// another. Behind a backlog, it follows only those of its own connection and those to its keys.
+std::optional<Dot> SessionTracker::needed_own_write(Shard& shard, uint64_t client,
+                                                    absl::FunctionRef<TaskKeys()> get_keys) {
+  const std::optional<Dot> latest = shard.clocks().unsettled_own_write();
+  if (!latest || !shard.replica().has_own_backlog() || is_mutant(BacklogMutant::kAwaitsWholeNode)) return latest;
+  const TaskKeys keys = is_mutant(BacklogMutant::kIgnoresKeys) ? TaskKeys() : get_keys();
+  if (keys.uses_all_keys || keys.has_script) return latest;
+  const LastWriteIndex& writes = shard.control().own_writes();
+  uint64_t number = is_mutant(BacklogMutant::kIgnoresClient) ? 0 : writes.find(hash_of_client(client));
+  for (const uint64_t key : keys.hashes) number = std::max(number, writes.find(key));
+  if (number == 0) return std::nullopt;
+  return Dot{latest->log, number};
+}
+
+std::optional<Clock> SessionTracker::unsettled_writes(const ClientShard& key, bool session,
+                                                      absl::FunctionRef<TaskKeys()> get_keys) const {
   Clock written = find(key).unsettled;
-  if (const std::optional<Dot> own = shards_[key.shard].clocks().unsettled_own_write())
-    written.set(own->log, own->number);
+  if (const std::optional<Dot> own = needed_own_write(shards_[key.shard], key.client, get_keys))
+    written.set(own->log, std::max(written[own->log], own->number));
   if (session) written.merge(seen_by_clients(shards_[key.shard]));
   if (written.empty()) return std::nullopt;
   return written;
 }
 
-ShardClocks SessionTracker::unsettled_writes(uint64_t client, bool session) const {
+std::optional<Clock> SessionTracker::unsettled_writes(const Task& task) const {
+  return unsettled_writes(ClientShard(task), task.consistency.session, [&task] { return TaskKeys::of(task); });
+}
+
+ShardClocks SessionTracker::unsettled_writes(uint64_t client, bool session, const TaskKeys& keys) const {
   ShardClocks all;
   for (const auto& shard : shards_) {
-    if (std::optional<Clock> written = unsettled_writes(ClientShard(client, shard->id()), session))
+    if (std::optional<Clock> written =
+            unsettled_writes(ClientShard(client, shard->id()), session, [&keys] { return keys; }))
       all[shard->id()] = std::move(*written);
   }
   return all;

@@ -9,10 +9,12 @@
 
 #include "server/execution/pending_replies.h"
 #include "server/execution/request_order.h"
+#include "server/execution/task_keys.h"
 
 namespace capstan {
 
 enum class LocalReadMutant : uint8_t { kNone, kIgnoresCommits, kNeverWaits, kWaitsWhenCutOff };
+enum class BacklogMutant : uint8_t { kNone, kAwaitsWholeNode, kIgnoresKeys, kIgnoresClient, kProposesBacklog };
 
 class SessionTracker {
  public:
@@ -42,11 +44,11 @@ class SessionTracker {
   bool fix_session(Task& task) const;
   // Sets task.freshness.seen to what another node must have applied. Returns false if that is not known yet.
   bool prepare_forwarding(Task& task, unsigned node) const;
-  // Covers the client's weak writes that may be unsettled; nullopt if there are none. With `session`, it covers
+  // Covers the unsettled weak writes that a STRONG task must see; nullopt if there are none. With SESSION, it covers
   // seen_by_clients() too.
-  std::optional<Clock> unsettled_writes(const ClientShard& key, bool session = false) const;
+  std::optional<Clock> unsettled_writes(const Task& task) const;
   // The same for all shards of this worker.
-  ShardClocks unsettled_writes(uint64_t client, bool session) const;
+  ShardClocks unsettled_writes(uint64_t client, bool session, const TaskKeys& keys) const;
   // All that this node's clients can have seen of the shard.
   Clock seen_by_clients(Shard& shard) const;
 
@@ -66,6 +68,11 @@ class SessionTracker {
   // A transaction of the client has read or written the shard at that record of log R.
   void transaction_ended(const ClientShard& key, const Dot& position, bool may_have_swapped = false);
   void wrote_blindly(const Task& task, const Dot& dot);
+  // A command of the client has ended on this node's replica.
+  static void ran_here(Shard& shard, uint64_t client, const CommandResult& result) {
+    if (result.record != nullptr && !result.record->dot.log.agreed())
+      shard.control().own_writes().add(hash_of_client(client), result.record->dot.number);
+  }
 
   void forget_shard(ShardId shard);
   void client_closed(uint64_t client);
@@ -89,6 +96,11 @@ class SessionTracker {
     std::optional<unsigned> last_writer;  // the node that took it; nullopt: this one, as a blind write
   };
 
+  // A client is one more key in the index of this node's writes.
+  static uint64_t hash_of_client(uint64_t client) { return mix64(client, 1); }
+  static std::optional<Dot> needed_own_write(Shard& shard, uint64_t client, absl::FunctionRef<TaskKeys()> get_keys);
+  std::optional<Clock> unsettled_writes(const ClientShard& key, bool session,
+                                        absl::FunctionRef<TaskKeys()> get_keys) const;
   const Client& find(const ClientShard& key) const;
   bool has_applied_earlier_commands(Shard& shard, uint64_t client, const BasicConsistency& consistency,
                                     bool writes) const;

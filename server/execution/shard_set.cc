@@ -369,8 +369,9 @@ bool ShardSet::advance_group(Shard& shard, consensus::Time now, const Listener& 
   if (shard.driver().awaits_sync()) activity_.await_sync(shard.id());
   const consensus::Group& group = shard.replica().raft();
   GroupView& view = by_id_[shard.id()].group;
-  const GroupView before = std::exchange(view, {group.leader(), group.term(), shard.serves(Level::kStrong),
-                                                shard.keyspace().meta().applied(), group.heard_at()});
+  const GroupView before =
+      std::exchange(view, {group.leader(), group.term(), shard.serves(Level::kStrong),
+                           shard.keyspace().meta().applied(), group.heard_at(), shard.replica().leads_with_backlog()});
   const bool new_term = view.term != before.term;
   if (new_term || (before.serves && !view.serves)) listener.stopped_serving(shard.id());
   if (view.leader != consensus::kNoPeer && (view.leader != before.leader || new_term)) {

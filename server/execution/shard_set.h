@@ -145,6 +145,7 @@ class ShardSet {
     bool serves = false;
     Clock applied;
     consensus::Time heard_at = 0;  // from a leader
+    bool has_backlog = false;
     bool operator==(const GroupView&) const = default;
   };
   struct Entry {

@@ -252,6 +252,8 @@ struct Task : RequestOrigin {
   }
   // It comes from a BranchClient, and belongs to no client's session.
   bool is_internal() const { return branch_request() != nullptr || as<TransferStep>() != nullptr; }
+  // WAITSETTLED asks for the digests of no keys.
+  bool awaits_settling() const { return as<DigestRequest>() != nullptr && watched_keys().empty(); }
   // Precondition: the payload is a single command.
   std::span<const std::string_view> words() const { return as<OwnedArguments>()->words(); }
 

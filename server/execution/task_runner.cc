@@ -62,6 +62,7 @@ CommandResult TaskRunner::run(Task& task, Shard& shard, resp::OutputBuffer& out)
     shard.records().set_receipt_source(&source);
   CommandResult result = run_payload(task, shard, out);
   shard.records().set_receipt_source(nullptr);
+  if (task.level() != Level::kStrong) SessionTracker::ran_here(shard, task.reply_to.client, result);
   const bool answers_peer = task.remote && task.level() != Level::kStrong && result.outcome == TaskOutcome::kDone;
   if (answers_peer && shard.clocks().has_buffered_writes()) {
     result.outcome = TaskOutcome::kHeld;
@@ -123,7 +124,8 @@ CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer
   const Outcome outcome = trial.run(call);
   trial.discard();
   if (outcome != Outcome::kDone) return outcome;
-  if ((task.spec->flags & kWrite) == 0 || out.view().starts_with('-')) return shard.records().confirm(Level::kStrong);
+  if ((task.spec->flags & kWrite) == 0 || out.view().starts_with('-'))
+    return shard.records().confirm(Level::kStrong, depends_on_unsettled_writes(task, shard));
   out.clear();
   writer.ok();
   return Outcome::kDone;
@@ -164,7 +166,7 @@ CommandResult TaskRunner::end_unblocked(Task& task, Shard& shard, resp::OutputBu
   if (task.is_ticketed_call()) task.ticket.since = shard.replica().applied_index();
   if (!task.remembers_unblock()) {
     write_unblocked(task.blocking->unblock, task.protocol, out);
-    return shard.records().confirm(task.level());
+    return shard.records().confirm(task.level(), depends_on_unsettled_writes(task, shard));
   }
   resp::Writer writer = task.reply_writer(out);
   const CommandSpec& ending = task.blocking->unblock == Unblock::kWithError ? kEndWithError : kEndAsTimeout;
@@ -192,7 +194,7 @@ CommandResult TaskRunner::read_digests(Task& task, Shard& shard) {
     key.digest = digest.value_or(0);
   }
   if (!complete) return Outcome::kFetch;
-  return shard.records().confirm(task.level());
+  return shard.records().confirm(task.level(), depends_on_unsettled_writes(task, shard));
 }
 
 void TaskRunner::count_holders(HoldersRequest& request, Shard& shard) {

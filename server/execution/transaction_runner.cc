@@ -1,6 +1,7 @@
 #include "server/execution/transaction_runner.h"
 
 #include "base/check.h"
+#include "server/execution/task_keys.h"
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
@@ -58,7 +59,8 @@ CommandResult TransactionRunner::run() {
   if (!unchanged) return Outcome::kFetch;
   if (!*unchanged && !has_id) {
     transaction_.aborted = true;
-    return shard_.records().confirm(task_.level());  // the change may not have committed yet
+    // The change may not have committed yet.
+    return shard_.records().confirm(task_.level(), depends_on_unsettled_writes(task_, shard_));
   }
   if (const std::optional<Outcome> outcome = obstacle()) return *outcome;
   const uint32_t flags = task_.flags();

@@ -356,8 +356,7 @@ void GroupMember::end_turn(Time now) {
   // A follower fetches while the entries commit.
   if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
   replica_.limit_log(options_.log_bytes + large_receipts_.bytes(), now);
-  const uint64_t room = serves() ? replica_.proposal_room(options_.log_bytes) : options_.log_bytes;
-  credit().set_log_room(writers_.outruns_majority(group().leader() != consensus::kNoPeer, now) ? 0 : room);
+  credit().set_log_room(serves() ? replica_.proposal_room(options_.log_bytes) : options_.log_bytes);
   join_writers();
   if (replica_.applied() < inherited_) consider_read_only(now);
   settle_in_time(now);
@@ -462,7 +461,6 @@ bool GroupMember::holds_context_of(std::string_view record) {
 
 Result<> GroupMember::write(const Record& record) {
   Result<> done = writers_.write(record);
-  if (writers_.has_filled_window()) credit().set_log_room(0);
   rejoin_pending();
   return done;
 }
@@ -514,9 +512,20 @@ void GroupMember::settle_all(Time now) {
   if (serves()) static_cast<void>(propose(blank_record(next_number()), now));
 }
 
-// What nobody at STRONG has asked for settles by itself. Not before a majority holds it: log R would wait for that.
+// Whether no majority can soon have the weak writes that this replica holds.
+bool GroupMember::majority_lags() const {
+  const uint64_t threshold = writers_.backlog_threshold();
+  return writers_.backlog_bytes() > threshold && !group().configuration().has_majority([&](PeerId peer) {
+    return peer == group().self() || writers_.exchange().lag_bytes(node_of(peer)) <= threshold;
+  });
+}
+
+// Settles the weak writes that no STRONG command has asked for. It waits until a majority holds them, because the Raft
+// log would otherwise wait. Only the slices of a catch-up, which are small, settle at once.
 void GroupMember::settle_in_time(Time now) {
-  if (writers_.pace_catch_up(serves()) && settle(now)) return;
+  settler_.set_memory(writers_.index_bytes());
+  settler_.set_backlog(!unsettled().empty() && serves() && majority_lags());
+  if (writers_.pace_catch_up(serves()) && !writers_.has_own_backlog() && settle(now)) return;
   if (!serves()) return;
   settler_.tick(now / consensus::kMillisecond, [&](const Clock& clock) {
     const auto holds = [&](PeerId peer) {
@@ -567,7 +576,7 @@ bool GroupMember::is_warming_up() const {
 }
 
 void GroupMember::retire_writers(Time now) {
-  if (!serves() || group().configuration().joint()) return;
+  if (!serves() || group().configuration().joint() || unsettled().is_backlog()) return;
   const std::optional<Dot> end = writers_.find_end(now);
   if (!end) return;
   if (supports(protocol_version_, Capability::kFoldedWriters) && !retired_writers_.contains(kFoldedLog)) {

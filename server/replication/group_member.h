@@ -260,6 +260,7 @@ class GroupMember {
   void rejoin_pending();
   void note_joined(const Record& record);
   void observe(Hlc stamp);
+  bool majority_lags() const;
   void settle_in_time(consensus::Time now);
   bool ready_to_lead(consensus::PeerId peer) const;
   void retire_writers(consensus::Time now);

@@ -119,8 +119,11 @@ class Shard {
   // Whether commands of that level can be evaluated here now.
   bool serves(Level level) const;
   // Clients' writes must wait: for credit, for eviction or expiry, or for the journal's next segment.
-  bool overloaded() const {
-    return awaits_removals_ || !state_.keyspace->credit().allows(lmdb_store::Flow::kClients) || journal().starved();
+  bool overloaded(Level level = Level::kStrong) const {
+    const lmdb_store::WriteCredit& credit = state_.keyspace->credit();
+    const bool has_credit =
+        level == Level::kStrong ? credit.allows(lmdb_store::Flow::kClients) : credit.allows_weak_writes();
+    return awaits_removals_ || !has_credit || journal().starved();
   }
   // It waits for something that does not wake it, or has proposed something that is not sent yet.
   bool must_be_polled() const;

@@ -133,6 +133,16 @@ def weak_writes_do_not_starve_the_strong_commands_of_their_node(machines):
     cluster = machines.start({"dirty-memory": "8mb", **DEFAULT_TIMEOUTS})
     gateway, other = cluster.followers
     cluster.slow_down(20, cluster.leader, other)
+    count_beside_weak_writes(gateway)
+
+
+def weak_writes_at_the_leader_do_not_starve_strong_commands(machines):
+    cluster = machines.start({"dirty-memory": "8mb", **DEFAULT_TIMEOUTS})
+    cluster.slow_down(20, *cluster.followers)
+    count_beside_weak_writes(cluster.leader)
+
+
+def count_beside_weak_writes(gateway):
     numbers = itertools.count()
     with Load().client([gateway], lambda connection: write(connection, itertools.islice(numbers, 10), local()),
                        timeout=DEADLINE_S):
@@ -210,7 +220,8 @@ def tests(context):
     cases = [a_load_only_slows_down, a_slow_follower_lags_within_its_share, a_hung_follower_takes_no_memory,
              a_node_with_slow_syncs_answers_among_weak_writes, a_hung_leader_of_several_shards_causes_no_error,
              a_write_waits_only_for_its_shard_and_its_timeout,
-             weak_writes_do_not_starve_the_strong_commands_of_their_node]
+             weak_writes_do_not_starve_the_strong_commands_of_their_node,
+             weak_writes_at_the_leader_do_not_starve_strong_commands]
     for case in cases:
         yield case.__name__, functools.partial(run_case, case, None)
     for limit_mib in (256, 1024) if context.deep else ():

@@ -74,15 +74,6 @@ uint64_t WriterLogs::bytes_above(const Dot& dot) const {
   return log == logs_.logs().end() ? 0 : log->second.bytes_above(dot.number);
 }
 
-// An overloaded majority may settle nothing for seconds. A partition must not stop weak writes for so long.
-bool WriterLogs::outruns_majority(bool has_leader, Time now) {
-  const uint64_t usual_bytes = push_window_for(options_.log_bytes);
-  const bool is_ahead =
-      window_.is_full(own_unsettled_bytes(), usual_bytes, now / consensus::kMillisecond, has_leader ? 5000 : 1000);
-  exchange_.set_awaited(is_ahead);
-  return is_ahead;
-}
-
 Result<> WriterLogs::write(const Record& record) {
   CHECK(record.dot == next() && may_write());
   if (backlog_bytes_ >= backlog_limit_) {
@@ -97,7 +88,7 @@ Result<> WriterLogs::write(const Record& record) {
                                           std::to_string(options_.record_bytes) + " bytes"};
   }
   if (Result<> done = journal(record.dot, encoded_); !done) return done;
-  window_.note_written(encoded_.size());
+  own_writes_.add(record, record.dot.number);
   // It was evaluated on the applied state, so its causes are there, and it need not be decoded again.
   lmdb_store::Keyspace& keyspace = services_.keyspace;
   CHECK(keyspace.meta().applied()[record.dot.log] + 1 == record.dot.number, "join steps 1 and 5: a log has no gap");
@@ -185,18 +176,19 @@ void WriterLogs::forget_retired() {
 void WriterLogs::settle(const Clock& context) {
   if (context.names_only_agreed()) return;
   bool moved = false;
-  const uint64_t own_bytes = own_unsettled_bytes();
   for (const Dot& end : context.ahead_of(settled_)) {
     if (end.log.agreed()) continue;
     settled_.set(end.log, end.number);
     moved = true;
   }
   if (!moved) return;
-  window_.note_settled(own_bytes - own_unsettled_bytes());
+  const uint64_t bytes_before = backlog_bytes_;
   note_settled();
+  settling_rate_.add(bytes_before - std::min(bytes_before, backlog_bytes_));
 }
 
 void WriterLogs::note_settled() {
+  own_writes_.settle(settled_[identity_.log]);
   logs_.seal_settled(settled_);
   backlog_bytes_ = logs_.bytes_above(settled_);
 }
@@ -285,6 +277,7 @@ uint64_t WriterLogs::read_records(LogId log, uint64_t first, uint64_t max_bytes,
 }
 
 void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& needed, Time now) {
+  settling_rate_.advance_to(now / consensus::kMillisecond);
   const bool looks = now >= next_look_;
   if (looks) exchange_.set_others(services_.others());
   // Without room it asks for no records, which would be sent again and again.
@@ -305,6 +298,7 @@ void WriterLogs::look(const std::optional<Clock>& needed) {
   ++paused_looks_;
   slice_bytes_ = slice_bytes_for(options_.log_bytes, services_.keyspace.memory().dirty_limit());
   exchange_.set_limits(slice_bytes_, push_window_for(options_.log_bytes));
+  own_writes_.set_memory(index_bytes());
   retirement_.tick();
   deny_void_ends();
   const auto absent = [this](const std::string& node) { return services_.to_node(node) == nullptr; };
@@ -367,8 +361,10 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   const LogId log = message.first.log;
   Dot dot = message.first;
   uint64_t taken = 0;
+  uint64_t message_bytes = 0;
   const bool full = is_full();
   for (const std::string_view bytes : message.records) {
+    message_bytes += bytes.size();
     Decoder record_in(bytes);
     if (!decode_record_into(log, record_in, record_, kUnpackedElements) || !record_in.done() || record_.dot != dot) {
       return Error{ErrorCode::kInvalid, "a malformed record of a writer's log"};
@@ -382,8 +378,9 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
   }
   received_bytes_ += taken;
   exchange_.note_taken(node, taken);
+  if (message.asked == Asked::kNo && message.records.empty()) exchange_.confirm_soon(node);
   if (message.asked != Asked::kNo) exchange_.receive_answer(node, message.asked == Asked::kMore, dot != message.first);
-  if (message.asked == Asked::kMore) fetched_bytes_ += slice_bytes_;
+  if (message.asked == Asked::kMore) fetched_bytes_ += std::min(message_bytes, slice_bytes_);
   return taken != 0;
 }
 

@@ -31,13 +31,14 @@
 #include "consensus/types.h"
 #include "lmdb-store/journal/journal.h"
 #include "lmdb-store/keyspace/keyspace.h"
+#include "quorum/writers/last_write_index.h"
+#include "quorum/writers/settling_rate.h"
 #include "quorum/writers/writer_retirement.h"
 #include "resp/output_buffer.h"
 #include "server/replication/writers/record_logs.h"
 #include "server/replication/writers/record_relocator.h"
 #include "server/replication/writers/writer_messages.h"
 #include "server/replication/writers/writer_recovery.h"
-#include "server/replication/writers/writer_window.h"
 
 namespace capstan {
 
@@ -84,10 +85,14 @@ class WriterLogs final : private HeldRecords {
   void set_backlog_limit(uint64_t bytes) { backlog_limit_ = bytes; }
   void set_log_bytes(uint64_t bytes) { options_.log_bytes = bytes; }
   uint64_t backlog_bytes() const { return backlog_bytes_; }
-  // Once per loop iteration. See WriterWindow.
-  bool outruns_majority(bool has_leader, Time now);
-  // By the writes since that call.
-  bool has_filled_window() const { return !window_.has_room(); }
+  // So many unsettled bytes settle within about two seconds. More are a backlog, for which a STRONG command waits only
+  // if it needs those writes.
+  uint64_t backlog_threshold() const { return slice_bytes_ + settling_rate_.bytes_per_period(); }
+  bool has_own_backlog() const { return bytes_above({identity_.log, settled_[identity_.log]}) > backlog_threshold(); }
+  // The numbers of this node's unsettled records, by key. SessionTracker adds their clients.
+  LastWriteIndex& own_writes() { return own_writes_; }
+  // The memory for such an index.
+  uint64_t index_bytes() const { return options_.log_bytes / 4; }
   // The dot of the record that write() takes next. The first one gives the node a log.
   Dot next();
   // Something of it is only in the journal's batch: nothing may leave the node that could name it.
@@ -130,6 +135,9 @@ class WriterLogs final : private HeldRecords {
   Result<bool> receive(std::string_view node, std::span<const std::string_view> words, bool from_leader);
   Result<bool> take_records(std::string_view node, const ReceivedRecords& message);
   void peer_connected(std::string_view node) { exchange_.peer_connected(node); }
+  void set_round_trip(std::string_view node, Time time) {
+    exchange_.set_round_trip(node, time / consensus::kMillisecond);
+  }
   void restart_exchange() {
     exchange_.set_others(services_.others());
     exchange_.restart();
@@ -168,7 +176,6 @@ class WriterLogs final : private HeldRecords {
   void deny_void_ends();
   void note_settled();
   bool is_full() const;
-  uint64_t own_unsettled_bytes() const { return bytes_above({identity_.log, settled_[identity_.log]}); }
   void forget_retired();
   void look(const std::optional<Clock>& needed);
   void forget_old(const std::optional<Clock>& needed);
@@ -193,7 +200,8 @@ class WriterLogs final : private HeldRecords {
   RecordLogs logs_;
   Clock settled_;
   RecordRelocator relocator_;
-  WriterWindow window_;
+  SettlingRate settling_rate_;
+  LastWriteIndex own_writes_;
   uint64_t backlog_bytes_ = 0;
   uint64_t backlog_limit_ = UINT64_MAX;
   Phase phase_ = Phase::kStarting;

@@ -131,9 +131,9 @@ BOOST_AUTO_TEST_CASE(what_is_on_its_way_is_not_sent_again) {
   Node node;
   node.write(std::string(50'000, 'x'));
   node.turn();
-  node.sent();
-  node.hear({}, false);
   BOOST_TEST(node.sent() > 50'000u);
+  node.hear({}, false);
+  BOOST_TEST(node.sent() < 100u);  // an empty answer, which follows the pushed record
   for (const bool at_once : {true, false, true}) {
     node.hear({}, false, at_once);
     BOOST_TEST(node.sent() == 0u);
@@ -325,19 +325,6 @@ BOOST_AUTO_TEST_CASE(a_backlog_that_waited_for_its_cause_also_waits_for_flushes)
     BOOST_TEST(unflushed < 3 * node.keyspace->memory().dirty_limit());
     node.flush_and_release();
   }
-}
-
-BOOST_AUTO_TEST_CASE(weak_writes_wait_only_while_earlier_ones_keep_settling) {
-  constexpr uint64_t kMib = 1 << 20;
-  WriterWindow window;
-  window.note_settled(2 * kMib);
-  BOOST_TEST(!window.is_full(2 * kMib, 4 * kMib, 0));
-  BOOST_TEST(window.is_full(3 * kMib, 4 * kMib, 999));
-  BOOST_TEST(!window.is_full(3 * kMib, 4 * kMib, 1000));
-  BOOST_TEST(!window.is_full(100 * kMib, 4 * kMib, 5000));
-  window.note_settled(4 * kMib);
-  BOOST_TEST(!window.is_full(99 * kMib, 4 * kMib, 5001));
-  BOOST_TEST(window.is_full(100 * kMib, 4 * kMib, 5002));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

@@ -107,10 +107,10 @@ bool RecordCommitter::commit_in_background(OpenRecord record) {
   return true;
 }
 
-CommandResult RecordCommitter::confirm(Level level) {
+CommandResult RecordCommitter::confirm(Level level, bool saw_unsettled) {
   CommandResult result(TaskOutcome::kDone);
   if (shard_.member && level == Level::kStrong)
-    await(result, strong_log_->completion(false, {.pending = true, .unsettled = !shard_.member->unsettled().empty()}));
+    await(result, strong_log_->completion(false, {.pending = true, .unsettled = saw_unsettled}));
   return result;
 }
 

@@ -96,7 +96,8 @@ class RecordCommitter {
   // --- replies
   // For a reply that reports the current state without a record, such as a timeout of BLPOP. At STRONG in a cluster it
   // has to wait until this node's leadership is confirmed and all pending records have committed.
-  CommandResult confirm(Level level);
+  // With `saw_unsettled`, it also settles the weak writes.
+  CommandResult confirm(Level level, bool saw_unsettled);
   ReplyFate fate(const Completion& completion) const;
 
  private:

@@ -14,8 +14,14 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   searched_ms_ = std::min(searched_ms_, time_ms);  // the system's clock may have been set back
   forget_finished_slices();
   if (needs_room || shard_.lacks_space()) renewals_.give_up();
+  const bool has_backlog = ReplicaView(shard_).leads_with_backlog();
   if (has_spared_ && !(renewals_.is_active() && leads())) {
     has_spared_ = false;
+    shard_.keyspace->expiry().set_floor(INT64_MIN);
+    shard_.keyspace->expiry().rewind();
+  }
+  if (backlog_retry_ms_ && (!has_backlog || (!behind_ && time_ms >= *backlog_retry_ms_))) {
+    backlog_retry_ms_.reset();
     shard_.keyspace->expiry().set_floor(INT64_MIN);
     shard_.keyspace->expiry().rewind();
   }
@@ -27,7 +33,7 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   caught_up_ = false;
   if (active && may_propose() && (behind_ || needs_room || time_ms - searched_ms_ >= kIntervalMs))
     remove_slice(now_ms, needs_room);
-  holds_writes_ = behind_ && debt_ > 2 * kMaxSliceKeys && time_ms - searched_ms_ < kMaxHoldMs;
+  holds_writes_ = behind_ && !has_backlog && debt_ > 2 * kMaxSliceKeys && time_ms - searched_ms_ < kMaxHoldMs;
   return behind_ && may_propose();
 }
 
@@ -66,6 +72,11 @@ bool ActiveExpiry::is_busy(Database database, std::string_view name) {
   if (database != kSessionDatabase && !shard_.may_change(name)) return true;
   if (records_.guard().is_in_transaction(KeyRef(database, name))) return skipped_locked_key_ = true;
   if (renewals_.is_active() && renewals_.spares(KeyRef(database, name), cutoff_ms_)) return has_spared_ = true;
+  if (ReplicaView(shard_).is_in_backlog(hash64(name))) {
+    constexpr int64_t kRetryAfterMs = 5000;
+    if (!backlog_retry_ms_) backlog_retry_ms_ = searched_ms_ + kRetryAfterMs;
+    return true;
+  }
   const PendingKey* const pending = ReplicaView(shard_).pending_key(database, name);
   if (pending == nullptr) return false;
   ChangedCollection* const hash = pending->collection();
@@ -88,7 +99,7 @@ void ActiveExpiry::remove_slice(int64_t now_ms, bool needs_room) {
     shard_.keyspace->expiry().rewind();
   }
   // Later searches need not step over the spared keys. The margin is for writes that are on their way.
-  if (has_spared_ && caught_up_ && !skipped_locked_key_)
+  if ((has_spared_ || backlog_retry_ms_) && caught_up_ && !skipped_locked_key_)
     shard_.keyspace->expiry().set_floor(cutoff_ms_ - 5 * kIntervalMs);
   if (!behind_ && std::exchange(skipped_locked_key_, false)) shard_.keyspace->expiry().rewind();
   if (!behind_ && !needs_room) remove_postponed(now_ms);
@@ -147,7 +158,8 @@ bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& 
   const uint64_t max_fields = std::min(kFieldsPerKey * slice_keys(), max_slice_keys());
   const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   Evaluation& evaluation = records_.evaluation();
-  evaluation.dependencies().add_all_keys();
+  // is_busy() has left out the keys of a backlog.
+  if (!evaluation.dependencies().has_backlog()) evaluation.dependencies().add_all_keys();
   evaluation.lookups().without_use();
   Slice slice{evaluation.effects().record().dot};
   uint64_t removed_fields = 0;

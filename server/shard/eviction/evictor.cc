@@ -39,7 +39,7 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
   refresh_next_expiry(shard_.clock.time(now_ms));
   publish_usage();
   update_limit(shard_.clock.time(now_ms));
-  watch_leader();
+  watch_progress();
   return more;
 }
 
@@ -151,12 +151,17 @@ bool Evictor::exceeds_slack(uint64_t bytes) const {
 bool Evictor::lags() const { return exceeds_slack(catalog_.backlog_bytes()) && (leads() || catalog_.complete()); }
 
 // A follower's writes wait only for a leader that evicts. A stall lasts until the excess is gone, so they do not wait
-// while the leader catches up either.
-void Evictor::watch_leader() {
+// while the leader catches up either. A leader's writes do not wait for a majority that is slow.
+void Evictor::watch_progress() {
   // After this long, the leader has no majority or a higher limit.
   constexpr int64_t kPatienceMs = 1000;
   if (leads() || !lags()) kept_up_ms_ = monotonic_ms_;
-  if (leads() || !shard_.member || !exceeds_slack(catalog_.excess_bytes())) return catalog_.set_stalled(false);
+  if (!shard_.member || !exceeds_slack(catalog_.excess_bytes())) return catalog_.set_stalled(false);
+  if (leads()) {
+    if (slice_in_flight() && monotonic_ms_ - proposed_ms_ > kPatienceMs) overdue_ms_ = monotonic_ms_;
+    const bool commits_slowly = monotonic_ms_ - overdue_ms_ < 2 * kPatienceMs;
+    return catalog_.set_stalled(commits_slowly || ReplicaView(shard_).leads_with_backlog());
+  }
   if (!catalog_.complete() || monotonic_ms_ - kept_up_ms_ > kPatienceMs || to_node_(shard_.member->leader()) == nullptr)
     catalog_.set_stalled(true);
 }
@@ -174,7 +179,7 @@ bool Evictor::evict_slice(int64_t now_ms) {
   Evaluation& evaluation = records_.evaluation();
   const auto is_applied = [&](const KeyRef& key) {
     return shard_.may_change(key.name) && !ReplicaView(shard_).has_pending_write(key.database, key.name) &&
-           !records_.guard().is_in_transaction(key);
+           !records_.guard().is_in_transaction(key) && !ReplicaView(shard_).is_in_backlog(key.hash);
   };
   std::vector<KeyCatalog::Victim> victims = catalog_.choose_victims(
       [&](const KeyRef& key) { return is_applied(key) && !evaluation.locks().delays_write(key); });
@@ -183,13 +188,14 @@ bool Evictor::evict_slice(int64_t now_ms) {
   catalog_.drop_candidates();
   if (victims.empty()) return false;
   const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
-  evaluation.dependencies().add_all_keys();
+  if (!evaluation.dependencies().has_backlog()) evaluation.dependencies().add_all_keys();  // no victim is in a backlog
   for (const auto& [database, name] : victims) {
     evaluation.effects().remove(database, evaluation.keep(name));
     evaluation.notifier().notify(EventClass::kEvicted, "evicted", KeyRef(database, name));
   }
   if (!records_.commit_in_background(record)) return false;
   last_slice_ = evaluation.effects().record().dot;
+  proposed_ms_ = monotonic_ms_;
   shard_.stats.evicted_keys += victims.size();
   publish_usage();
   return true;

@@ -53,7 +53,7 @@ class Evictor {
   bool indexes_moved_keys() const { return shard_.active_slots.size() < indexed_slots_; }
   bool exceeds_slack(uint64_t bytes) const;
   bool lags() const;
-  void watch_leader();
+  void watch_progress();
   bool slice_in_flight() const;
   void publish_usage();
   void refresh_next_expiry(int64_t time_ms);
@@ -88,6 +88,8 @@ class Evictor {
   int64_t full_ms_ = INT32_MIN;  // when the node was last full of live keys
   int64_t reported_ms_ = 0;
   int64_t kept_up_ms_ = 0;
+  int64_t proposed_ms_ = 0;         // of last_slice_
+  int64_t overdue_ms_ = INT32_MIN;  // when a slice had last waited too long for its commit
   int64_t shared_ms_ = 0;
 };
 

@@ -21,7 +21,7 @@ void ReplicaControl::drive_move(cluster::MovePhase phase, const std::string& nod
 }
 
 std::optional<consensus::Index> ReplicaControl::settle_applied(Time now) {
-  if (!member_.settle(now)) return std::nullopt;
+  if (member_.unsettled().is_backlog() || !member_.settle(now)) return std::nullopt;
   return member_.unsettled().empty() ? member_.applied() : member_.group().log().last();
 }
 

@@ -43,8 +43,9 @@ class ReplicaControl {
   void note_settled(const Clock& clock) { member_.note_settled(clock); }
 
   // --- weak writes and repair
+  LastWriteIndex& own_writes() { return member_.writers().own_writes(); }
   // On the leader: returns a Raft index whose commit implies that all applied records have committed or settled. It may
-  // have to propose an entry for that, and returns nullopt if it cannot.
+  // have to propose an entry for that, and returns nullopt if it cannot, or if the entry would hold up the log.
   std::optional<consensus::Index> settle_applied(Time now);
   // The pause between background comparisons; 0 turns them off.
   void set_repair_interval(int64_t interval_ms);

@@ -29,6 +29,7 @@ void ReplicaDriver::set_round_trips(absl::FunctionRef<Time(const std::string&)> 
   member_->rebuilds().set_round_trips(round_trip_to);
   Time longest = 0;
   for (const consensus::Member& peer : configuration.members()) {
+    member_->writers().set_round_trip(peer.node, round_trip_to(peer.node));
     if (configuration.is_voter(peer.id)) longest = std::max(longest, round_trip_to(peer.node));
   }
   member_->group().set_round_trip(longest);

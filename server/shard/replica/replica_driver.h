@@ -31,7 +31,7 @@ class ReplicaDriver {
   void suspect_leader(std::string_view node, Time now);
   // The silence of these nodes up to now does not count towards an election or a step-down.
   void excuse_silence(absl::FunctionRef<bool(const std::string& node)> is_excused, Time now);
-  // Adapts the timeouts to the most distant voter.
+  // Adapts the timeouts to the most distant voter, and the send windows to each peer.
   void set_round_trips(absl::FunctionRef<Time(const std::string& node)> round_trip_to);
   void avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, Time now) {
     if (member_ != nullptr) member_->avoid_lossy_links(quality_of, now);

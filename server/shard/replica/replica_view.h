@@ -48,6 +48,15 @@ class ReplicaView {
     return exists() && !member_->pending().empty() ? member_->pending().find(database, key) : nullptr;
   }
 
+  // --- backlogs of weak writes (docs/model.md, "Backlogs")
+  // This node has written more than will settle soon.
+  bool has_own_backlog() const { return exists() && member_->writers().has_own_backlog(); }
+  // The replica leads, and a majority lacks many of the weak writes that it has applied.
+  bool leads_with_backlog() const { return exists() && member_->unsettled().is_backlog(); }
+  // On a leader. `hash` is the hash64 of a key.
+  bool is_unsettled(uint64_t hash) const { return exists() && member_->unsettled().contains(hash); }
+  bool is_in_backlog(uint64_t hash) const { return leads_with_backlog() && is_unsettled(hash); }
+
   // --- the Raft log. Precondition: exists().
   const consensus::Group& raft() const { return member_->group(); }
   consensus::Index applied_index() const { return member_->applied(); }

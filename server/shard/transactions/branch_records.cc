@@ -101,7 +101,7 @@ BranchRecords::Step BranchRecords::end_committed(Branch& branch, const OpenRecor
 }
 
 BranchRecords::Step BranchRecords::confirmed(BranchReply::Status status) {
-  Step step{{.status = status}, records_.confirm(Level::kStrong)};
+  Step step{{.status = status}, records_.confirm(Level::kStrong, false)};
   const uint64_t applied = shard_.keyspace->meta().applied()[shard_.log];
   step.reply.position = {shard_.log, std::max(applied, step.result.completion.gate.point.index)};
   return step;

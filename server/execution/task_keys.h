@@ -1,0 +1,25 @@
+// The keys that a STRONG task may read or change, for deciding which unsettled weak writes it has to wait for.
+#pragma once
+
+#include <absl/container/inlined_vector.h>
+
+#include <cstdint>
+
+namespace capstan {
+
+class Shard;
+struct Task;
+
+struct TaskKeys {
+  static TaskKeys of(const Task& task);
+
+  absl::InlinedVector<uint64_t, 4> hashes;  // hash64 of the keys that it names or watches
+  bool uses_all_keys = false;               // as a scan or a flush does
+  bool has_script = false;                  // which may use keys that it does not name
+};
+
+// On the shard's leader: whether the task's reply depends on an unsettled weak write. A script counts with the keys
+// that it names.
+bool depends_on_unsettled_writes(const Task& task, const Shard& shard);
+
+}  // namespace capstan
