@@ -53,7 +53,7 @@ capstan_batch(capstan-server commands/data/common commands/data/strings)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
     execution/lost_calls.cc execution/receipt_writer.cc execution/request_order.cc execution/session_tracker.cc
     execution/follower_reads.cc execution/forwarder.cc execution/max_age.cc execution/read_grants.cc
-    execution/admission.cc
+    execution/admission.cc table/expired_removal.cc
     execution/local_replica.cc execution/timeouts.cc replication/transfer/rebuild_driver.cc shard/eviction/renewal_guard.cc
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc

@@ -15,6 +15,11 @@ static bool is_slow_to_join(const KeyEffect& effect) {
 
 void ChangedKeys::add(const KeyRef& key, const ElementEffect& effect) {
   if (conflicts_.refused()) return;
+  if (writes_.before_expiry && effect.action == ElementEffect::Action::kPut && !effect.stamp) [[unlikely]] {
+    ElementEffect backdated = effect;
+    backdated.stamp = writes_.before_expiry;
+    return add(key, backdated);
+  }
   note_change(key);
   Effects& effects = writes_.effects;
   const auto cached = cache_.empty() ? cache_.end() : cache_.find({key.database, key.name});

@@ -61,7 +61,7 @@ std::optional<std::string_view> CollectionOperations::element(const KeyRef& key,
 std::optional<Element> CollectionOperations::field(const KeyRef& key, std::string_view id) {
   ElementView found;
   if (!state_.view.load(key).exists || !find_live(key, id, found)) return std::nullopt;
-  return Element{id, resolve(key, found, ElementKind::kField), found.deadline.at_ms};
+  return Element{id, resolve(key, found, ElementKind::kField), state_.writes.visible_expiry(found.deadline.at_ms)};
 }
 
 ElementPeek CollectionOperations::peek(const KeyRef& key, std::string_view id) {
@@ -372,6 +372,7 @@ bool CollectionOperations::amend_deadline(const KeyRef& key, const ElementView& 
 
 // An amendment keeps concurrent increments, and does not undo a concurrent HSET or HDEL as a put would.
 void CollectionOperations::set_deadline(const KeyRef& key, std::string_view id, int64_t expire_at_ms) {
+  if (state_.writes.before_expiry) return;
   ElementView found;
   CHECK(state_.view.load(key).exists && state_.view.elements().find(id, found));
   ElementEffect amendment{.action = ElementEffect::Action::kExpire, .kind = ElementKind::kField, .id = id};

@@ -118,7 +118,7 @@ class CollectionOperations {
   std::string_view resolve(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   std::string_view resolve_general(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   Element show(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
-  int64_t field_time_ms() const { return std::min(as_of_ms_, state_.writes.now_ms); }
+  int64_t field_time_ms() const { return state_.writes.before_expiry ? 0 : std::min(as_of_ms_, state_.writes.now_ms); }
   bool find_live(const KeyRef& key, std::string_view id, lmdb_store::ElementView& out);
   void depend_on_expired(const KeyRef& key, std::string_view id);
   void depend_on_all_expired(const KeyRef& key);

@@ -91,6 +91,13 @@ class Evaluation {
   Effects& effects() { return state_.writes.effects; }
   std::vector<Event>& events() { return state_.writes.events; }
   ExpiredCounts& expired() { return state_.writes.expired; }
+  // Whether the record is a weak write in a cluster.
+  bool is_weak() const { return !state_.writes.strong && state_.dependencies.replicated(); }
+  // See WriteSet::before_expiry.
+  void show_expired(std::optional<Hlc> before_expiry) {
+    state_.writes.before_expiry = before_expiry;
+    state_.view.invalidate();
+  }
   bool saw_pending() const { return state_.writes.saw_pending; }
   bool saw_unsettled() const { return state_.writes.saw_unsettled; }
   Damage damage() const { return state_.writes.damage; }

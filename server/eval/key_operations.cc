@@ -48,7 +48,7 @@ int64_t KeyOperations::expire_at_ms(const KeyRef& key) {
       loaded.state->find(ElementKind::kTtl) != nullptr) {
     state_.conflicts.read_string(key, *loaded.state, loaded.expire_at_ms, resolved_);
   }
-  return loaded.exists ? loaded.expire_at_ms : kNeverExpires;
+  return loaded.exists ? state_.writes.visible_expiry(loaded.expire_at_ms) : kNeverExpires;
 }
 
 uint64_t KeyOperations::digest(const KeyRef& key) {
@@ -84,6 +84,7 @@ bool KeyOperations::remove(const KeyRef& key) {
 
 void KeyOperations::set_expiry(const KeyRef& key, int64_t expire_at_ms) {
   constexpr int64_t kLongestDelayMs = 10'000;
+  if (state_.writes.before_expiry) return;
   const ElementEffect* const text = state_.writes.effects.find(key.database, key.name, ElementKind::kString, {});
   const bool written_now =
       text != nullptr && text->action == ElementEffect::Action::kPut && !text->has_over && !text->stamp;

@@ -155,6 +155,10 @@ void KeyView::hide_if_expired(const KeyRef& key, bool expired) {
     if (key_.is_decoded) hide_outlived(key);
     return;
   }
+  if (writes_.before_expiry) {
+    if (key_.is_decoded) hide_outlived(key);
+    return;
+  }
   key_.exists = false;
   key_.hidden = !removes_expired();
   if (!key_.hidden) remove_expired(key);

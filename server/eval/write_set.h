@@ -34,12 +34,19 @@ struct WriteSet {
   bool strong = true;
   bool saw_pending = false;    // a read depends on an uncommitted Raft entry
   bool saw_unsettled = false;  // the context was extended to cover unsettled weak writes
+  // While it is set, expired keys and fields read as live, and TTLs cannot change (table/expired_removal.h). New
+  // versions get this timestamp, because a version from after the TTL would revive the key.
+  std::optional<Hlc> before_expiry;
   Damage damage = Damage::kNone;
   std::optional<DatabaseMap> databases;    // after its SWAPDBs, if it has any
   std::unique_ptr<ChangeHistory> history;  // a cache, built on demand
 
   void saw_deadline(int64_t at_ms) {
     if (at_ms != kNeverExpires) first_deadline_ms = std::min(first_deadline_ms, at_ms);
+  }
+  // The TTL as a command's condition sees it.
+  int64_t visible_expiry(int64_t at_ms) const {
+    return before_expiry && at_ms != kNeverExpires ? std::max(at_ms, now_ms + 1) : at_ms;
   }
   const Dot& dot() const { return effects.record().dot; }
   RecordHead head() const {

@@ -116,6 +116,8 @@ enum CommandTrait : uint64_t {
   kRunsDuringImport = 1ul << 4,  // although the shard's data is incomplete
   kChangesImportMarks = 1ul << 5,
   kUsesOnlyTtl = 1ul << 34,
+  // It may remove its one key or elements of it, and is no pop or move. See expired_removal.h.
+  kRemovesData = 1ul << 35,
   kSpansDatabases = 1ul << 6,  // with kSpansKeyspace: of all databases
   kSwapsDatabases = 1ul << 7,  // it runs only as a transaction with locks, so at STRONG, even on one shard
 
@@ -266,6 +268,8 @@ struct Call {
 using CommandFunction = Outcome (*)(Call&);
 // args[0] is the command's name, and the arity fits.
 using ArgumentTest = bool (*)(std::span<const std::string_view> args);
+// Returns the Unix time in ms that the arguments set as a TTL; INT64_MAX if they set none.
+using ExpiryArgument = int64_t (*)(std::span<const std::string_view> args, int64_t now_ms);
 
 struct CommandSpec {
   std::string_view name;  // lower case; of a subcommand only its own word
@@ -304,6 +308,8 @@ struct CommandSpec {
   ArgumentTest is_conditional = nullptr;
   // With VARIABLE_FLAGS in key_use: returns the key's use for these arguments.
   std::string_view (*exact_key_use)(std::span<const std::string_view> args) = nullptr;
+  // Only of a write that changes nothing but TTLs.
+  ExpiryArgument new_expiry = nullptr;
 
   // Whether the command has any of these traits.
   constexpr bool is(uint64_t any_of) const { return (traits & any_of) != 0; }
@@ -313,6 +319,11 @@ struct CommandSpec {
 constexpr CommandSpec with_traits(uint64_t traits, CommandSpec row, ArgumentTest is_conditional = nullptr) {
   row.traits |= traits;
   row.is_conditional = is_conditional;
+  return row;
+}
+
+constexpr CommandSpec with_new_expiry(ExpiryArgument new_expiry, CommandSpec row) {
+  row.new_expiry = new_expiry;
   return row;
 }
 

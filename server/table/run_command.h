@@ -3,6 +3,7 @@
 
 #include "server/eval/version_editor.h"
 #include "server/table/command.h"
+#include "server/table/expired_removal.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {
@@ -19,7 +20,8 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
     call.eval().lookups().without_use();
   const size_t reply_start = call.reply().position();
   try {
-    const Outcome outcome = spec.run(call);
+    const Outcome outcome =
+        spec.is(kRemovesData) && call.eval().is_weak() ? run_weak_removal(spec, call) : spec.run(call);
     if (call.reply().over_limit() && outcome == Outcome::kDone) [[unlikely]] {
       call.reply().out().truncate(reply_start);
       call.reply().raw(kReplyOverLimit);

@@ -3,6 +3,7 @@
 #include <limits>
 #include <string>
 
+#include "server/commands/data/common/arguments.h"
 #include "server/process/text.h"
 
 namespace capstan {
@@ -17,6 +18,11 @@ std::optional<int64_t> expiry_at_ms(int64_t amount, TimeForm form, int64_t now_m
 std::optional<int64_t> positive_expiry_at_ms(int64_t amount, TimeForm form, int64_t now_ms) {
   if (amount <= 0) return std::nullopt;
   return expiry_at_ms(amount, form, now_ms);
+}
+
+int64_t expiry_after_key(std::span<const std::string_view> args, TimeForm form, int64_t now_ms) {
+  const std::optional<int64_t> amount = resp::parse_integer(args[2]);
+  return amount ? expiry_at_ms(*amount, form, now_ms).value_or(INT64_MAX) : INT64_MAX;
 }
 
 Outcome reply_invalid_expiry(Call& call) {

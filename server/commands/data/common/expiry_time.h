@@ -19,6 +19,14 @@ std::optional<int64_t> expiry_at_ms(int64_t amount, TimeForm form, int64_t now_m
 // The same for SET and its relatives, which take only what is above 0.
 std::optional<int64_t> positive_expiry_at_ms(int64_t amount, TimeForm form, int64_t now_ms);
 
+// For CommandSpec::new_expiry. The time follows the key. An invalid one sets nothing, because the command fails.
+int64_t expiry_after_key(std::span<const std::string_view> args, TimeForm form, int64_t now_ms);
+template <bool seconds, bool absolute>
+int64_t expiry_argument(std::span<const std::string_view> args, int64_t now_ms) {
+  return expiry_after_key(args, {seconds, absolute}, now_ms);
+}
+inline int64_t no_expiry(std::span<const std::string_view> /*args*/, int64_t /*now_ms*/) { return INT64_MAX; }
+
 // -ERR invalid expire time in '<the command's name>' command
 Outcome reply_invalid_expiry(Call& call);
 

@@ -180,20 +180,26 @@ constexpr CommandSpec field_row(std::string_view name, int arity, uint32_t flags
                         key_use, since, "O(log N) per field", summary, syntax, tips);
 }
 
+template <bool seconds, bool absolute>
+constexpr CommandSpec hexpire_row(std::string_view name, std::string_view summary, std::string_view syntax) {
+  const CommandSpec row =
+      field_row<hexpire<seconds, absolute>>(name, -6, kWrite, "RW UPDATE", "7.4.0", summary, syntax);
+  return with_traits(kRemovesData, with_new_expiry(expiry_argument<seconds, absolute>, row));
+}
+
 constexpr std::string_view kFieldListSyntax = "<key:key> FIELDS <numfields:integer> <field:string>…";
 
 constexpr CommandSpec kFieldCommands[] = {
-    field_row<hexpire<true, false>>(
-        "hexpire", -6, kWrite, "RW UPDATE", "7.4.0", "Gives fields a TTL in seconds",
-        "<key:key> <seconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    field_row<hexpire<true, true>>(
-        "hexpireat", -6, kWrite, "RW UPDATE", "7.4.0", "Makes fields expire at a Unix time in seconds",
+    hexpire_row<true, false>("hexpire", "Gives fields a TTL in seconds",
+                             "<key:key> <seconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
+    hexpire_row<true, true>(
+        "hexpireat", "Makes fields expire at a Unix time in seconds",
         "<key:key> <unix-time-seconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    field_row<hexpire<false, false>>(
-        "hpexpire", -6, kWrite, "RW UPDATE", "7.4.0", "Gives fields a TTL in milliseconds",
+    hexpire_row<false, false>(
+        "hpexpire", "Gives fields a TTL in milliseconds",
         "<key:key> <milliseconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    field_row<hexpire<false, true>>(
-        "hpexpireat", -6, kWrite, "RW UPDATE", "7.4.0", "Makes fields expire at a Unix time in milliseconds",
+    hexpire_row<false, true>(
+        "hpexpireat", "Makes fields expire at a Unix time in milliseconds",
         "<key:key> <unix-time-milliseconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
     field_row<httl<true, false>>("httl", -5, kReadonly, "RO ACCESS", "7.4.0", "The seconds until fields expire",
                                  kFieldListSyntax, "nondeterministic_output"),
@@ -203,13 +209,17 @@ constexpr CommandSpec kFieldCommands[] = {
                                 "The Unix time in seconds at which fields expire", kFieldListSyntax),
     field_row<httl<false, true>>("hpexpiretime", -5, kReadonly, "RO ACCESS", "7.4.0",
                                  "The Unix time in milliseconds at which fields expire", kFieldListSyntax),
-    field_row<hpersist>("hpersist", -5, kWrite, "RW UPDATE", "7.4.0", "Removes the TTL of fields", kFieldListSyntax),
-    field_row<hgetdel>("hgetdel", -5, kWrite, "RW ACCESS DELETE", "8.0.0",
-                       "Replies the values of fields, and removes the fields", kFieldListSyntax),
-    field_row<hgetex>(
-        "hgetex", -5, kWrite, "RW ACCESS UPDATE", "8.0.0", "Replies the values of fields, and changes their TTL",
-        "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
-        "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…"),
+    with_new_expiry(no_expiry, field_row<hpersist>("hpersist", -5, kWrite, "RW UPDATE", "7.4.0",
+                                                   "Removes the TTL of fields", kFieldListSyntax)),
+    with_traits(kRemovesData,
+                field_row<hgetdel>("hgetdel", -5, kWrite, "RW ACCESS DELETE", "8.0.0",
+                                   "Replies the values of fields, and removes the fields", kFieldListSyntax)),
+    with_traits(
+        kRemovesData,
+        field_row<hgetex>(
+            "hgetex", -5, kWrite, "RW ACCESS UPDATE", "8.0.0", "Replies the values of fields, and changes their TTL",
+            "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
+            "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…")),
     with_traits(
         kBlindWrite,
         collection_row(

@@ -177,9 +177,10 @@ Outcome hrandfield(Call& call) {
 constexpr KeyPositions kFirst = {1, 1, 1};
 
 constexpr CommandSpec kCommands[] = {
-    collection_row("hash", "hdel", -3, kWrite | kFast, kFirst, on_collection<kField, hdel>, "RW DELETE", "2.0.0",
-                   "O(1) per field", "Removes fields from a hash, and replies how many were there",
-                   "<key:key> <field:string>…"),
+    with_traits(kRemovesData,
+                collection_row("hash", "hdel", -3, kWrite | kFast, kFirst, on_collection<kField, hdel>, "RW DELETE",
+                               "2.0.0", "O(1) per field", "Removes fields from a hash, and replies how many were there",
+                               "<key:key> <field:string>…")),
     collection_row("hash", "hexists", 3, kReadonly | kFast, kFirst, on_collection<kField, reply_whether_there>, "RO",
                    "2.0.0", "O(1)", "Whether a hash has a field", "<key:key> <field:string>"),
     collection_row("hash", "hget", 3, kReadonly | kFast, kFirst, on_collection<kField, hget>, "RO ACCESS", "2.0.0",

@@ -177,8 +177,10 @@ bool clear_values(Request& request) {
 constexpr CommandSpec kWrites[] = {
     row<clear_values>("json.clear", -2, kWrite, "RW ACCESS DELETE",
                       "Empties JSON arrays and objects, and sets numbers to 0", kKeyAndOptionalPath),
-    row<delete_values>("json.del", -2, kWrite, "RW ACCESS DELETE", "Removes JSON values", kKeyAndOptionalPath),
-    row<delete_values>("json.forget", -2, kWrite, "RW ACCESS DELETE", "Another name for JSON.DEL", kKeyAndOptionalPath),
+    with_traits(kRemovesData, row<delete_values>("json.del", -2, kWrite, "RW ACCESS DELETE", "Removes JSON values",
+                                                 kKeyAndOptionalPath)),
+    with_traits(kRemovesData, row<delete_values>("json.forget", -2, kWrite, "RW ACCESS DELETE",
+                                                 "Another name for JSON.DEL", kKeyAndOptionalPath)),
     row<merge_value>("json.merge", -4, kWrite | kDenyOom, "RW ACCESS UPDATE", "Applies a merge patch to JSON values",
                      "<key:key> <path:string> <value:string> [FORMAT <format:string>]"),
     with_traits(kSetsPairs, row<set_values>("json.mset", -4, kWrite | kDenyOom, "RW ACCESS UPDATE",

@@ -37,13 +37,10 @@ Outcome expire_in_form(Call& call, TimeForm form) {
   return Outcome::kDone;
 }
 
-Outcome expire(Call& call) { return expire_in_form(call, {.seconds = true, .absolute = false}); }
-
-Outcome pexpire(Call& call) { return expire_in_form(call, {.seconds = false, .absolute = false}); }
-
-Outcome expireat(Call& call) { return expire_in_form(call, {.seconds = true, .absolute = true}); }
-
-Outcome pexpireat(Call& call) { return expire_in_form(call, {.seconds = false, .absolute = true}); }
+template <bool seconds, bool absolute>
+Outcome expire(Call& call) {
+  return expire_in_form(call, {seconds, absolute});
+}
 
 // Rounded to the nearest second.
 int64_t to_seconds(int64_t time_ms) { return static_cast<int64_t>((static_cast<uint64_t>(time_ms) + 500) / 1000); }
@@ -83,22 +80,24 @@ Outcome persist_key(Call& call) {
 
 constexpr KeyPositions kOneKey = {1, 1, 1};
 
-constexpr CommandSpec expire_row(std::string_view name, CommandFunction run, std::string_view since,
-                                 std::string_view summary, std::string_view syntax) {
+template <bool seconds, bool absolute>
+constexpr CommandSpec expire_row(std::string_view name, std::string_view since, std::string_view summary,
+                                 std::string_view syntax) {
   return {.name = name,
           .arity = -3,
           .flags = kWrite | kFast | kTrailingLevel,
-          .traits = kUsesOnlyTtl,
+          .traits = kUsesOnlyTtl | kRemovesData,
           .keys = kOneKey,
           .scope = Scope::kShard,
-          .run = run,
+          .run = expire<seconds, absolute>,
           .categories = "keyspace",
           .key_use = "RW UPDATE",
           .group = "generic",
           .since = since,
           .complexity = "O(1)",
           .summary = summary,
-          .syntax = syntax};
+          .syntax = syntax,
+          .new_expiry = expiry_argument<seconds, absolute>};
 }
 
 constexpr CommandSpec ttl_row(std::string_view name, CommandFunction run, std::string_view since,
@@ -121,14 +120,14 @@ constexpr CommandSpec ttl_row(std::string_view name, CommandFunction run, std::s
 }
 
 constexpr CommandSpec kCommands[] = {
-    expire_row("expire", expire, "1.0.0", "Lets a key expire in some seconds",
-               "<key:key> <seconds:integer> [NX|XX|GT|LT]"),
-    expire_row("pexpire", pexpire, "2.6.0", "Lets a key expire in some milliseconds",
-               "<key:key> <milliseconds:integer> [NX|XX|GT|LT]"),
-    expire_row("expireat", expireat, "1.2.0", "Lets a key expire at a Unix time in seconds",
-               "<key:key> <unix-time-seconds:unix-time> [NX|XX|GT|LT]"),
-    expire_row("pexpireat", pexpireat, "2.6.0", "Lets a key expire at a Unix time in milliseconds",
-               "<key:key> <unix-time-milliseconds:unix-time> [NX|XX|GT|LT]"),
+    expire_row<true, false>("expire", "1.0.0", "Lets a key expire in some seconds",
+                            "<key:key> <seconds:integer> [NX|XX|GT|LT]"),
+    expire_row<false, false>("pexpire", "2.6.0", "Lets a key expire in some milliseconds",
+                             "<key:key> <milliseconds:integer> [NX|XX|GT|LT]"),
+    expire_row<true, true>("expireat", "1.2.0", "Lets a key expire at a Unix time in seconds",
+                           "<key:key> <unix-time-seconds:unix-time> [NX|XX|GT|LT]"),
+    expire_row<false, true>("pexpireat", "2.6.0", "Lets a key expire at a Unix time in milliseconds",
+                            "<key:key> <unix-time-milliseconds:unix-time> [NX|XX|GT|LT]"),
     ttl_row("ttl", ttl, "1.0.0", "Replies in how many seconds a key expires", "nondeterministic_output"),
     ttl_row("pttl", pttl, "2.6.0", "Replies in how many milliseconds a key expires", "nondeterministic_output"),
     ttl_row("expiretime", expiretime, "7.0.0", "Replies the Unix time in seconds at which a key expires"),
@@ -146,7 +145,8 @@ constexpr CommandSpec kCommands[] = {
      .since = "2.2.0",
      .complexity = "O(1)",
      .summary = "Removes a key's TTL",
-     .syntax = "<key:key>"},
+     .syntax = "<key:key>",
+     .new_expiry = no_expiry},
 };
 
 }  // namespace

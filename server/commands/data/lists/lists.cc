@@ -291,14 +291,17 @@ constexpr CommandSpec kCommands[] = {
     collection_row("list", "lrange", 4, kReadonly, kFirst, lrange, "RO ACCESS", "1.0.0",
                    "O(log(N) + M) for M elements replied", "The elements from one index to another, both included",
                    "<key:key> <start:integer> <stop:integer>"),
-    collection_row("list", "lrem", 4, kWrite, kFirst, lrem, "RW DELETE", "1.0.0", "O(N)",
-                   "Removes elements equal to one: the first ones, with a negative count the last ones, with 0 all",
-                   "<key:key> <count:integer> <element:string>"),
+    with_traits(
+        kRemovesData,
+        collection_row("list", "lrem", 4, kWrite, kFirst, lrem, "RW DELETE", "1.0.0", "O(N)",
+                       "Removes elements equal to one: the first ones, with a negative count the last ones, with 0 all",
+                       "<key:key> <count:integer> <element:string>")),
     collection_row("list", "lset", 4, kWrite | kDenyOom, kFirst, on_collection<kPosition, lset>, "RW UPDATE", "1.0.0",
                    "O(log(N))", "Replaces the element at an index", "<key:key> <index:integer> <element:string>"),
-    collection_row("list", "ltrim", 4, kWrite, kFirst, ltrim, "RW DELETE", "1.0.0", "O(M) for M elements removed",
-                   "Removes all elements but those from one index to another",
-                   "<key:key> <start:integer> <stop:integer>"),
+    with_traits(kRemovesData, collection_row("list", "ltrim", 4, kWrite, kFirst, ltrim, "RW DELETE", "1.0.0",
+                                             "O(M) for M elements removed",
+                                             "Removes all elements but those from one index to another",
+                                             "<key:key> <start:integer> <stop:integer>")),
 };
 
 }  // namespace

@@ -310,7 +310,8 @@ constexpr CommandSpec count_row(std::string_view name, CommandFunction run, std:
 
 constexpr CommandSpec removal_row(std::string_view name, CommandFunction run, std::string_view since,
                                   std::string_view summary, std::string_view syntax) {
-  return collection_row("sorted-set", name, 4, kWrite, kFirst, run, "RW DELETE", since, kRemoving, summary, syntax);
+  return with_traits(kRemovesData, collection_row("sorted-set", name, 4, kWrite, kFirst, run, "RW DELETE", since,
+                                                  kRemoving, summary, syntax));
 }
 
 constexpr CommandSpec kCommands[] = {

@@ -106,10 +106,11 @@ constexpr CommandSpec kCommands[] = {
                    "RW UPDATE DELETE", "8.2.0", "O(log N) per ID, and per group with DELREF or ACKED",
                    "Acknowledges pending entries and deletes them",
                    "<key:key> <group:string> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…"),
-    collection_row("stream", "xdelex", -5, kWrite | kFast, {1, 1, 1}, on_stream<delete_entries<false>>, "RW DELETE",
-                   "8.2.0", "O(log N) per ID, and per group with DELREF or ACKED",
-                   "Deletes entries, with a choice of what happens to pending ones",
-                   "<key:key> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…"),
+    with_traits(kRemovesData,
+                collection_row("stream", "xdelex", -5, kWrite | kFast, {1, 1, 1}, on_stream<delete_entries<false>>,
+                               "RW DELETE", "8.2.0", "O(log N) per ID, and per group with DELREF or ACKED",
+                               "Deletes entries, with a choice of what happens to pending ones",
+                               "<key:key> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…")),
 };
 
 }  // namespace

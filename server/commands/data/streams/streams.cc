@@ -274,8 +274,9 @@ constexpr CommandSpec kCommands[] = {
                    "[(MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]] "
                    "<id:string> (<field:string> <value:string>)…",
                    "nondeterministic_output"),
-    collection_row("stream", "xdel", -3, kWrite | kFast, kOneKey, on_stream<xdel>, "RW DELETE", "5.0.0",
-                   "O(log N) per ID", "Deletes entries by ID", "<key:key> <id:string>…"),
+    with_traits(kRemovesData,
+                collection_row("stream", "xdel", -3, kWrite | kFast, kOneKey, on_stream<xdel>, "RW DELETE", "5.0.0",
+                               "O(log N) per ID", "Deletes entries by ID", "<key:key> <id:string>…")),
     collection_row("stream", "xlen", 2, kReadonly | kFast, kOneKey, on_stream<xlen>, "RO", "5.0.0", "O(log N)",
                    "Returns the number of entries", "<key:key>"),
     collection_row("stream", "xrange", -4, kReadonly | kTrailingLevel, kOneKey, xrange<false>, "RO ACCESS", "5.0.0",
@@ -287,10 +288,12 @@ constexpr CommandSpec kCommands[] = {
     collection_row("stream", "xsetid", -3, kWrite | kDenyOom | kFast, kOneKey, xsetid, "RW UPDATE", "5.0.0", "O(log N)",
                    "Sets a stream's last ID and counters",
                    "<key:key> <last-id:string> [ENTRIESADDED <count:integer>] [MAXDELETEDID <id:string>]"),
-    collection_row("stream", "xtrim", -4, kWrite, kOneKey, xtrim, "RW DELETE", "5.0.0", "O(M) for M trimmed entries",
-                   "Deletes the oldest entries",
-                   "<key:key> (MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>] [KEEPREF|DELREF|ACKED]",
-                   "nondeterministic_output"),
+    with_traits(kRemovesData,
+                collection_row(
+                    "stream", "xtrim", -4, kWrite, kOneKey, xtrim, "RW DELETE", "5.0.0", "O(M) for M trimmed entries",
+                    "Deletes the oldest entries",
+                    "<key:key> (MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>] [KEEPREF|DELREF|ACKED]",
+                    "nondeterministic_output")),
 };
 
 }  // namespace

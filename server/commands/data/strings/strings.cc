@@ -311,12 +311,14 @@ constexpr CommandSpec kCommands[] = {
                 kBlindWrite),
     one_key_row("getset", 3, kWrite | kDenyOom | kFast, getset, "RW ACCESS UPDATE", "1.0.0",
                 "Sets a string and replies the one it replaces", "<key:key> <value:string>"),
-    one_key_row("getdel", 2, kWrite | kFast, getdel, "RW ACCESS DELETE", "6.2.0",
-                "Replies the string at a key and removes the key", "<key:key>"),
-    one_key_row("getex", -2, kWrite | kFast, getex, "RW ACCESS UPDATE", "6.2.0",
-                "Replies the string at a key and sets or removes the key's TTL",
-                "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
-                "PXAT <unix-time-milliseconds:unix-time>|PERSIST]"),
+    with_traits(kRemovesData, one_key_row("getdel", 2, kWrite | kFast, getdel, "RW ACCESS DELETE", "6.2.0",
+                                          "Replies the string at a key and removes the key", "<key:key>")),
+    with_traits(
+        kRemovesData,
+        one_key_row("getex", -2, kWrite | kFast, getex, "RW ACCESS UPDATE", "6.2.0",
+                    "Replies the string at a key and sets or removes the key's TTL",
+                    "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
+                    "PXAT <unix-time-milliseconds:unix-time>|PERSIST]")),
     {.name = "mget",
      .arity = -2,
      .flags = kReadonly | kFast,
