@@ -5,7 +5,9 @@
 #include "base/hash.h"
 #include "base/mutant.h"
 #include "server/config/memory_plan.h"
+#include "server/execution/forwarding.h"
 #include "server/shard/shard.h"
+#include "server/table/command_info.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -17,7 +19,6 @@ constexpr size_t kMaxReadReplyBytes = 64;
 constexpr size_t kMaxLargeReplyBytes = (1 << 20) + (64 << 10);  // a value of 1 MiB, with its key and framing
 constexpr size_t kMaxUnloggedBytes = 256 << 10;
 // Limits on large replies without an effect.
-constexpr size_t kBudgetBytesPerSecond = 2 << 20;
 constexpr size_t kMaxCarriedBytes = 4 << 20;  // by one record
 constexpr size_t kMaxKeptBytes = 8 << 20;     // by the worker, and at most twice as much
 constexpr ptrdiff_t kKeptPastRecord = 32;     // replies of a connection; each of its writes visits them
@@ -44,6 +45,14 @@ void hash_keys(const CommandSpec& spec, std::span<const std::string_view> words,
   for_each_key(spec, words, [&](size_t position) { hashes.push_back(hash64(words[position])); });
 }
 
+// Leaves out the sources of commands such as COPY and SUNIONSTORE.
+void hash_changed_keys(const CommandSpec& spec, std::span<const std::string_view> words, KeyHashes& hashes) {
+  if (spec.key_use.find("RO") == std::string_view::npos) return hash_keys(spec, words, hashes);
+  for (const UsedKey& key : used_keys(spec, words)) {
+    if (std::ranges::count(key.use, "RO") == 0) hashes.push_back(hash64(key.name));
+  }
+}
+
 bool publishes_messages(Evaluation& evaluation) {
   const auto is_message = [](const Event& event) { return event.event_class >= EventClass::kMessage; };
   return std::ranges::any_of(evaluation.events(), is_message) && !is_mutant(ReceiptMutant::kPublishesWithoutRecord);
@@ -56,37 +65,52 @@ bool is_for_other_term(const Task& task, const Shard& shard) {
          !is_mutant(ReceiptMutant::kIgnoresTerms);
 }
 
-// The keys that a task's writes name. They are collected at the first use.
+// The keys whose values a task's writes may change. They are collected at the first use.
 class ReceiptWriter::WrittenKeys {
  public:
-  explicit WrittenKeys(const Task& task) : task_(&task) {}
+  WrittenKeys(const Task& task, int64_t now_ms) : task_(task), now_ms_(now_ms) {}
 
-  bool has_any(const KeyHashes& keys) {
-    if (const Task* const task = std::exchange(task_, nullptr)) {
-      task->for_each_command([this](const CommandSpec& spec, Database, auto words) {
-        if ((spec.flags & kWrite) != 0 && !is_mutant(ReceiptMutant::kIgnoresWrittenKeys)) hash_keys(spec, words, keys_);
-      });
-      std::ranges::sort(keys_);
-    }
-    return std::ranges::any_of(keys, [this](uint64_t key) { return std::ranges::binary_search(keys_, key); });
+  bool has_any(std::span<const uint64_t> keys) {
+    collect();
+    if (is_mutant(ReceiptMutant::kIgnoresWrittenKeys)) return false;
+    return has_all_keys_ ||
+           std::ranges::any_of(keys, [this](uint64_t key) { return std::ranges::binary_search(keys_, key); });
+  }
+  bool only_renews() {
+    collect();
+    return only_renews_;
   }
 
  private:
-  const Task* task_;
+  // A TTL that may end before a failover does counts as a deletion.
+  bool is_renewal(const CommandSpec& spec, std::span<const std::string_view> words) const {
+    constexpr int64_t kMinRenewalMs = 10'000;
+    if (spec.new_expiry == nullptr) return false;
+    return spec.new_expiry(words, now_ms_) >= now_ms_ + kMinRenewalMs ||
+           is_mutant(ReceiptMutant::kTakesAnyTtlForRenewal);
+  }
+
+  void collect() {
+    if (std::exchange(is_collected_, true)) return;
+    task_.for_each_command([this](const CommandSpec& spec, Database, std::span<const std::string_view> words) {
+      if ((spec.flags & kWrite) == 0 || is_renewal(spec, words)) return;
+      only_renews_ = false;
+      has_all_keys_ |= spec.is(kSpansKeyspace);
+      hash_changed_keys(spec, words, keys_);
+    });
+    std::ranges::sort(keys_);
+  }
+
+  const Task& task_;
+  const int64_t now_ms_;
+  bool is_collected_ = false;
+  bool only_renews_ = true;
+  bool has_all_keys_ = false;
   KeyHashes keys_;
 };
 
-// A connection may spend only as much as is left, so busy connections leave a share for quiet ones.
-bool ReceiptWriter::spend_budget(uint64_t caller, size_t bytes) {
-  if (const int64_t second = host_.turn.monotonic_now_ms() / 1000; std::exchange(budget_second_, second) != second) {
-    spent_bytes_ = 0;
-    spent_by_caller_.clear();
-  }
-  size_t& own = spent_by_caller_[caller];
-  if (own + bytes > kBudgetBytesPerSecond - spent_bytes_) return false;
-  own += bytes;
-  spent_bytes_ += bytes;
-  return true;
+bool ReceiptWriter::should_log(WrittenKeys& written, std::span<const uint64_t> read_keys, size_t bytes) {
+  return written.has_any(read_keys) || budget_.spend(bytes, !written.only_renews());
 }
 
 void ReceiptWriter::append_unlogged(const Task& task, WrittenKeys& written, std::string& out) {
@@ -96,17 +120,10 @@ void ReceiptWriter::append_unlogged(const Task& task, WrittenKeys& written, std:
   Unlogged& unlogged = found->second;
   out.append(unlogged.older).append(unlogged.newer);
   const size_t limit = out.size() + kMaxCarriedBytes;
-  size_t refused_bytes = SIZE_MAX;  // the budget has no room for a receipt of this size
   // The newest answers are the least likely to have arrived.
   for (auto each = unlogged.large.rbegin(); each != unlogged.large.rend(); ++each) {
-    const size_t bytes = each->receipt.size();
-    each->is_logged = out.size() < limit && (written.has_any(each->keys) ||
-                                             (bytes < refused_bytes && spend_budget(task.ticket.caller, bytes)));
-    if (each->is_logged) {
-      out += each->receipt;
-    } else {
-      refused_bytes = std::min(refused_bytes, bytes);
-    }
+    each->is_logged = out.size() < limit && should_log(written, each->keys, each->receipt.size());
+    if (each->is_logged) out += each->receipt;
   }
 }
 
@@ -116,7 +133,7 @@ void ReceiptWriter::append_run(const Task& task, WrittenKeys& written, const Rec
   const auto is_worth_logging = [&](const TransactionCommand& read, size_t bytes) {
     KeyHashes keys;
     hash_keys(*read.spec, read.arguments.words(), keys);
-    return written.has_any(keys) || spend_budget(whole.caller, bytes);
+    return should_log(written, keys, bytes);
   };
   Receipt receipt = whole;
   size_t short_bytes = 0;
@@ -158,7 +175,8 @@ std::string_view ReceiptWriter::for_record(const Task& task, std::string_view re
   }
   if ((evaluation.effects().empty() && !publishes_messages(evaluation)) || !task.gets_receipt()) return {};
   encoded_.clear();
-  WrittenKeys written(task);
+  budget_.begin_record(forwarded_bytes(task), host_.turn.monotonic_now_ms());
+  WrittenKeys written(task, host_.turn.now_ms());
   append_unlogged(task, written, encoded_);
   Encoder out(encoded_);
   append_write(receipt_of(task, reply), out);
@@ -169,7 +187,8 @@ std::string_view ReceiptWriter::for_record(const Task& task, std::string_view re
 
 void ReceiptWriter::for_decision(const Task& task, const Remembered& result, const TransactionId& id,
                                  std::vector<ShardId> shards, std::string& out) {
-  WrittenKeys written(task);
+  budget_.begin_record(forwarded_bytes(task), host_.turn.monotonic_now_ms());
+  WrittenKeys written(task, host_.turn.now_ms());
   append_unlogged(task, written, out);
   Encoder encoder(out);
   Receipt receipt{

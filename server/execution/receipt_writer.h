@@ -2,12 +2,13 @@
 // until the connection's next record can carry it. Belongs to the worker.
 //
 // Logging all large replies without an effect would make reads as expensive as writes. A record carries those whose
-// keys its request writes, because they cannot be read again, and the others within a budget per second.
+// values its request may change, because they cannot be read again, and the others within a ReadReplyBudget.
 #pragma once
 
 #include <absl/container/inlined_vector.h>
 
 #include "server/execution/executor_host.h"
+#include "server/execution/read_reply_budget.h"
 #include "server/execution/receipts.h"
 
 namespace capstan {
@@ -55,7 +56,7 @@ class ReceiptWriter {
 
   void append_unlogged(const Task& task, WrittenKeys& written, std::string& out);
   void append_run(const Task& task, WrittenKeys& written, const Receipt& whole, Encoder& out);
-  bool spend_budget(uint64_t caller, size_t bytes);
+  bool should_log(WrittenKeys& written, std::span<const uint64_t> read_keys, size_t bytes);
   void keep_large(const Task& task, std::string_view reply, Unlogged& unlogged);
   void forget_logged(const Task& task);
 
@@ -63,9 +64,7 @@ class ReceiptWriter {
   absl::flat_hash_map<ClientShard, Unlogged> unlogged_;
   std::string encoded_;
   uint64_t kept_bytes_ = 0;  // of all large replies so far
-  int64_t budget_second_ = 0;
-  size_t spent_bytes_ = 0;
-  absl::flat_hash_map<uint64_t, size_t> spent_by_caller_;
+  ReadReplyBudget budget_;
 };
 
 }  // namespace capstan

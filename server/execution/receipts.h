@@ -32,6 +32,7 @@ enum class ReceiptMutant : uint8_t {
   kDropsMessages,
   kRepeatsMessages,
   kIgnoresWrittenKeys,
+  kTakesAnyTtlForRenewal,
 };
 
 // A receipt has this in place of a write's large reply.

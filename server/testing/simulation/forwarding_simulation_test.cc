@@ -95,6 +95,13 @@ struct World : SimulationObserver {
     cluster.crash(leader);
     return replies();
   }
+  // The size of the leader's entries from that index on.
+  uint64_t logged_bytes(consensus::Index first) const {
+    const consensus::Log& log = leader.member()->group().log();
+    uint64_t bytes = 0;
+    for (consensus::Index index = first; index <= log.last(); ++index) bytes += log.bytes_at(index);
+    return bytes;
+  }
   // Afterwards no replica but `absent` has the entries from before.
   void cut_logs(const SimulatedNode* absent = nullptr) {
     const consensus::Index last = leader.member()->applied();
@@ -369,7 +376,7 @@ BOOST_AUTO_TEST_CASE(large_receipts_push_only_older_large_receipts_out_of_the_lo
 }
 
 BOOST_AUTO_TEST_CASE(a_read_gets_its_reply_although_the_data_has_changed) {
-  for (const size_t size : {60UL, 1UL << 20}) {
+  for (const size_t size : {60UL, 10'000UL, 1UL << 20}) {
     for (const bool by_other_client : {false, true}) {
       World w;
       const std::string element(size, 'x');
@@ -377,7 +384,13 @@ BOOST_AUTO_TEST_CASE(a_read_gets_its_reply_although_the_data_has_changed) {
       w.hold_answers();
       w.send({{"incr", w.c}, {"lrange", w.a, "0", "-1"}, {"del", by_other_client ? w.c : w.a}});
       w.ask({"del", w.a});
-      BOOST_TEST((w.across_crash({}) == ":1\r\n*1\r\n" + bulk_reply(element) + ":1\r\n"));
+      const std::string replies = w.across_crash({});
+      if (by_other_client && size > 10'000) {
+        BOOST_TEST((replies.starts_with(std::string(":1\r\n") + kLostRead) && replies.ends_with(":1\r\n")),
+                   replies.substr(0, 200));
+      } else {
+        BOOST_TEST((replies == ":1\r\n*1\r\n" + bulk_reply(element) + ":1\r\n"));
+      }
     }
   }
 }
@@ -404,20 +417,62 @@ BOOST_AUTO_TEST_CASE(beyond_the_budget_only_reads_of_written_keys_are_logged) {
   const std::string value(500'000, 'x');
   expect_rule(ReceiptMutant::kIgnoresWrittenKeys, bulk_reply(value), [&value](World& w) {
     w.ask({"set", w.a, value});
-    w.pause = 0;
-    // Spends the budget twice, so that the rest happens early in a second.
-    for (const bool until_logged : {false, true, false}) {
-      for (bool is_logged = !until_logged; is_logged != until_logged;) {
-        if (until_logged) w.run_for(100 * kMs);
-        const uint64_t before = w.leader.member()->group().log().bytes();
-        w.send({{"get", w.a}, {"incr", w.c}});
-        w.replies();
-        is_logged = w.leader.member()->group().log().bytes() > before + value.size();
-      }
-    }
-    w.pause = 150 * kMs;
     return w.across_crash({{"get", w.a}, {"incr", w.c}, {"del", w.a}});
   });
+}
+
+BOOST_AUTO_TEST_CASE(a_large_read_is_logged_only_before_a_write_that_can_change_its_value) {
+  const std::string value(50'000, 'x');
+  for (size_t form = 0; form < 13; ++form) {
+    World w;
+    const std::string tomorrow = std::to_string(w.cluster.true_wall_ms() / 1000 + 86'400);
+    const std::pair<CommandWords, bool> writes[] = {
+        {{"expire", w.a, "60"}, false},
+        {{"pexpire", w.a, "60000", "xx"}, false},
+        {{"expireat", w.a, tomorrow}, false},
+        {{"persist", w.a}, false},
+        {{"hexpire", w.a, "60", "fields", "1", "f"}, false},
+        {{"incr", w.c}, false},
+        {{"expire", w.a, "0"}, true},
+        {{"pexpire", w.a, "60"}, true},
+        {{"pexpireat", w.a, tomorrow}, true},
+        {{"hpexpire", w.a, "60", "fields", "1", "f"}, true},
+        {{"hset", w.a, "f", "v"}, true},
+        {{"del", w.a}, true},
+        {{"copy", w.a, w.c}, true}};  // the record has the value, but no receipt has
+    w.ask({"hset", w.a, "f", value});
+    w.ask({"expire", w.a, "1000"});
+    const consensus::Index first = w.leader.member()->next_number();
+    w.hold_answers();
+    w.send({{"hget", w.a, "f"}, writes[form].first});
+    const uint64_t copies = w.logged_bytes(first) / value.size();
+    BOOST_TEST(copies == (writes[form].second ? 1U : 0U), "form " << form);
+    const std::string replies = w.across_crash({});
+    BOOST_TEST(replies.starts_with(bulk_reply(value)), "form " << form << ": " << replies.substr(0, 200));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_short_ttl_counts_as_a_deletion) {
+  const std::string value(50'000, 'x');
+  expect_rule(ReceiptMutant::kTakesAnyTtlForRenewal, bulk_reply(value), [&value](World& w) {
+    w.ask({"set", w.a, value});
+    return w.across_crash({{"get", w.a}, {"pexpire", w.a, "100"}});
+  });
+}
+
+BOOST_FIXTURE_TEST_CASE(a_small_read_before_an_unlock_survives_although_renewals_have_spent_the_budget, World) {
+  const std::string value(1000, 'x');
+  ask({"mset", a, value, c, "locked"});
+  const consensus::Index first = leader.member()->next_number();
+  pause = 0;
+  for (int i = 0; i < 1000; ++i) send({{"get", a}, {"expire", a, "60"}});
+  replies();
+  BOOST_TEST(logged_bytes(first) < 400'000U);
+  pause = 150 * kMs;
+  hold_answers();
+  send({{"get", a}, {"del", c}});
+  ask({"set", a, "of the next holder"});
+  BOOST_TEST((across_crash({}) == bulk_reply(value) + ":1\r\n"));
 }
 
 BOOST_FIXTURE_TEST_CASE(a_write_with_a_very_large_reply_says_that_it_was_executed, World) {
