@@ -10,7 +10,7 @@ namespace capstan {
 using ProtocolVersion = uint32_t;
 
 inline constexpr ProtocolVersion kOldestProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kNewestProtocol = 7;
+inline constexpr ProtocolVersion kNewestProtocol = 8;
 
 // The value is the version that introduced the capability.
 enum class Capability : ProtocolVersion {
@@ -81,6 +81,8 @@ enum class Capability : ProtocolVersion {
   kReplyTurns = 7,       // a node says when it has no room for large answers
   kTransferStreams = 7,  // state transfers keep several pieces in flight, and take turns within a data centre
   kWarmUpReports = 7,    // followers report that they are still reading their data, or short of write credit
+
+  kStopNotices = 8,  // a replica that shuts down says which weak writes it has
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -106,6 +106,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} may hold the only copy of some writes."
 
+      - alert: CapstanExpiryDelayed
+        expr: kvstore_problem{problem="expiry-delayed"} == 1
+        for: 5m
+        annotations:
+          summary: "{{ $labels.instance }} delays the expiry of keys for a data centre that is away."
+
       - alert: CapstanHintsUndelivered
         expr: kvstore_problem{problem="hints-undelivered"} == 1
         for: 14m

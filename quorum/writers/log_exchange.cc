@@ -203,6 +203,13 @@ Clock LogExchange::held_by(std::string_view node) const {
   return peer == peers_.end() ? Clock() : peer->second.holds;
 }
 
+bool LogExchange::has_stopped_cleanly(std::string_view node) const {
+  const auto peer = peers_.find(node);
+  if (peer == peers_.end()) return false;
+  const std::optional<Clock>& held_at_stop = peer->second.held_at_stop;
+  return held_at_stop && records_.applied().covers(retired_.read(*held_at_stop));
+}
+
 uint64_t LogExchange::lag_bytes(std::string_view node) const {
   const auto found = peers_.find(node);
   const Peer unheard;

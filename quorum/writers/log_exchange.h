@@ -44,6 +44,8 @@ class LogExchange {
   void peer_connected(std::string_view node);
   void set_round_trip(std::string_view node, int64_t round_trip_ms);
   void receive(std::string_view node, Holdings holdings);
+  // The node shuts down, and holds these records.
+  void receive_stop(std::string_view node, Clock held) { peers_[std::string(node)].held_at_stop = std::move(held); }
   // Records from the node were taken.
   void note_taken(std::string_view node, uint64_t bytes) { peers_[std::string(node)].unconfirmed_bytes += bytes; }
   // The node has sent an empty range.
@@ -73,6 +75,8 @@ class LogExchange {
   bool all_heard() const;
   // What another node holds, as far as it has said.
   Clock held_by(std::string_view node) const;
+  // The node has announced its shutdown on its last link, and this replica has applied all records that it held.
+  bool has_stopped_cleanly(std::string_view node) const;
   // The size of the records that the node lacks, beyond one window of pushed records.
   uint64_t lag_bytes(std::string_view node) const;
   // Another node that says that it writes this log; empty: none does.
@@ -105,6 +109,7 @@ class LogExchange {
     SendWindow push_window = {};
     SendWindow answer_window = {};
     int64_t round_trip_ms = 0;
+    std::optional<Clock> held_at_stop = {};
   };
 
   const Clock& held() const { return records_.held(); }

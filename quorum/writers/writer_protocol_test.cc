@@ -163,6 +163,17 @@ BOOST_AUTO_TEST_CASE(a_gap_is_pushed_if_the_writer_outpaces_the_slices) {
   }
 }
 
+BOOST_FIXTURE_TEST_CASE(a_stop_is_clean_once_the_peers_records_are_applied, Pair) {
+  connect();
+  BOOST_TEST(!a.exchange.has_stopped_cleanly("peer"));
+  a.exchange.receive_stop("peer", {{kWriter, 3}});
+  BOOST_TEST(!a.exchange.has_stopped_cleanly("peer"));
+  a.clock = {{kWriter, 3}};
+  BOOST_TEST(a.exchange.has_stopped_cleanly("peer"));
+  connect();
+  BOOST_TEST(!a.exchange.has_stopped_cleanly("peer"));
+}
+
 BOOST_FIXTURE_TEST_CASE(a_node_that_notices_the_connection_late_still_hears_its_idle_peer, Pair) {
   for (Node* const node : {&a, &b}) {
     node->exchange.peer_connected("peer");

@@ -437,6 +437,7 @@ constexpr Directive kDirectives[] = {
     with(integer("read-threads", "8", 1, 64, [](S& s, V v) { s.read_threads = number_of<unsigned>(v); }), kFixed),
     with(integer("redirect-port", "0", 0, 65535, [](S& s, V v) { s.redirect_port = number_of<uint16_t>(v); }), kFixed),
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
+    integer("renewal-timeout", "86400000", 0, kMaxInt, [](S& s, V v) { s.renewal_timeout_ms = number_of<int64_t>(v); }),
     choice("reported-primary", "auto", "auto self leader", [](S& s, V v) { s.reported_primary = primary_of(v); }),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated | kByPattern),

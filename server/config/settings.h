@@ -87,6 +87,7 @@ struct Settings {
   unsigned io_threads = 1;
   uint32_t shards = 1;
   uint64_t backlog_limit = 4ull << 30;
+  int64_t renewal_timeout_ms = 86'400'000;
   uint64_t disk_reserve = 64 << 20;
   uint64_t journal_limit = 4ull << 30;
   uint64_t journal_min_segment_bytes = 1ull << 20;

@@ -736,7 +736,11 @@ void Executor::fail_waiting_tasks(std::string_view error) {
 bool Executor::finish_handover() {
   const bool is_done = shutdown_barrier_.advance() && !queues_.any_ready() && parked_.empty() && pending_.empty() &&
                        forwarder_.idle() && transactions_->idle();
-  return is_done || shutdown_barrier_.has_timed_out();
+  if (!is_done && !shutdown_barrier_.has_timed_out()) return false;
+  for (const auto& shard : shards_) {
+    if (shard->replica().exists()) shard->control().announce_stop();
+  }
+  return true;
 }
 
 }  // namespace capstan

@@ -210,7 +210,7 @@ bool Shard::Impl::remove_keys(int64_t now_ms) {
   if (std::exchange(may_evict_first, false) && evict()) return true;
   const uint64_t records = stats.records;
   expiry.spare_keys_since(participant.table().oldest_time_ms());
-  if (member && quorums) expiry.renewals().watch(quorums->nodes(), now_ms);
+  if (member && quorums) expiry.renewals().watch(quorums->nodes(), options.group->renewal_timeout_ms, now_ms);
   const bool more = expiry.turn(now_ms, evictor.needs_room());
   if (stats.records == records) return (expiry.caught_up() && evict()) || more;
   may_evict_first = expiry.caught_up() && evictor.due();
@@ -427,6 +427,7 @@ ShardStatus Shard::status() const {
   status.leads = status.serves = !impl_->options.group;
   if (impl_->member) impl_->member->describe(status, boot_ns());
   if (impl_->quorums) status.quorums = impl_->quorums->report();
+  status.expiry_awaits_site = impl_->expiry.awaits_site();
   return status;
 }
 
@@ -436,6 +437,7 @@ void Shard::set_group_limits(const GroupOptions& group) {
   if (!impl_->options.group) return;
   impl_->options.group->backlog_limit = group.backlog_limit;
   impl_->options.group->log_bytes = group.log_bytes;
+  impl_->options.group->renewal_timeout_ms = group.renewal_timeout_ms;
   if (!impl_->member) return;
   impl_->member->writers().set_backlog_limit(group.backlog_limit);
   impl_->member->set_log_bytes(group.log_bytes);

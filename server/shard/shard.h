@@ -63,6 +63,7 @@ class Shard {
     uint64_t pinned_bytes = UINT64_MAX;  // Replica::Services
     int64_t max_clock_skew_ms = 500;     // GroupMember::Options
     uint64_t backlog_limit = UINT64_MAX;
+    int64_t renewal_timeout_ms = INT64_MAX;
     bool adopts_single_node = false;  // found() may continue the data of a single node
   };
   struct Options {
@@ -179,7 +180,7 @@ class Shard {
   // --- settings
   // Call it when appendfsync changes.
   void set_tail_may_be_lost(bool may_be_lost);
-  // Takes this shard's shares of the node's limits from it: backlog_limit and log_bytes.
+  // Takes the options that may change at run time: backlog_limit, log_bytes and renewal_timeout_ms.
   void set_group_limits(const GroupOptions& group);
   void configure_eviction(const EvictionOptions& options);
   void configure_min_replicas(const MinReplicasOptions& options);

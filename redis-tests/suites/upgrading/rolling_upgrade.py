@@ -29,7 +29,7 @@ from suites.transactions.pipeline_runs import counted, keys, run_without_errors,
 from suites.types.module_types import module_value
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
-NEWEST_VERSION = 7
+NEWEST_VERSION = 8
 NEEDS_VERSION_2 = [
     ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
     ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),

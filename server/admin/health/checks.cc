@@ -126,6 +126,18 @@ void find_unsettled_writes(const Facts& facts, Findings& findings) {
   }
 }
 
+void find_delayed_expiry(const Facts& facts, Findings& findings) {
+  for (const ShardStatus& shard : facts.topology.shards()) {
+    if (!shard.expiry_awaits_site) continue;
+    report_own(
+        facts, findings,
+        StrCat(
+            "keeps expired keys in {shards} that an absent data centre may have renewed, for up to renewal-timeout (",
+            facts.settings->renewal_timeout_ms, " ms)"),
+        shard.id);
+  }
+}
+
 void find_hints(const Facts& facts, Findings& findings) {
   for (const ShardStatus& shard : facts.topology.shards()) {
     if (shard.quorums.hints > 0) report_own(facts, findings, "has undelivered hints for {shards}", shard.id);
@@ -501,6 +513,9 @@ constexpr Check kChecks[] = {
      "Stop no other node until it has caught up. If that does not end, check its disk and network."},
     {"writes-unsettled", kWarning, find_unsettled_writes,
      "Reconnect the node to a majority. Do not delete its data: it may hold the only copy of these writes."},
+    {"expiry-delayed", kWarning, find_delayed_expiry,
+     "Bring that data centre back. If its nodes are down and not just cut off, CAPSTAN CONFIG SET renewal-timeout 0 "
+     "removes the keys and sends their `expired` events now."},
     {"hints-undelivered", kWarning, find_hints,
      "Bring back the replicas that CAPSTAN HINTS names. Do not delete this node's data until then.", true},
     {"no-fault-tolerance", kWarning, find_small_groups,

@@ -56,6 +56,7 @@ std::optional<Shard::GroupOptions> group_options(const Settings& settings, const
   if (!table.contains(id)) options.log_bytes = std::min(options.log_bytes, kSpareLogBytes);
   options.pinned_bytes = std::max(settings.journal_limit / 2, 2 * shards * JournalRepeats::kMostBytes);
   options.backlog_limit = settings.backlog_limit / shards;
+  options.renewal_timeout_ms = settings.renewal_timeout_ms;
   options.adopts_single_node = settings.cluster->all.size() == 1 && settings.cluster->seeds.empty();
   options.max_clock_skew_ms = settings.max_clock_skew_ms;
   return options;

@@ -294,6 +294,11 @@ void WriterLogs::spread(std::string_view leader, const std::optional<Clock>& nee
   relocator_.step();
 }
 
+void WriterLogs::announce_stop() {
+  const StopNotice notice{services_.retired.shorten(held())};
+  for (const std::string& node : exchange_.others()) sender_.send_stop(node, notice);
+}
+
 void WriterLogs::look(const std::optional<Clock>& needed) {
   ++paused_looks_;
   slice_bytes_ = slice_bytes_for(options_.log_bytes, services_.keyspace.memory().dirty_limit());
@@ -349,6 +354,8 @@ Result<bool> WriterLogs::receive(std::string_view node, std::span<const std::str
     exchange_.receive(node, std::move(*holdings));
   } else if (auto* const cut = std::get_if<ReceivedCut>(&*message)) {
     if (from_leader) cut_ = std::move(cut->clock);
+  } else if (auto* const stop = std::get_if<StopNotice>(&*message)) {
+    exchange_.receive_stop(node, std::move(stop->held));
   } else if (const auto* const answer = std::get_if<EndAnswer>(&*message)) {
     retirement_.receive(node, *answer);
   } else if (!services_.keyspace.meta().rebuilding()) {

@@ -144,6 +144,8 @@ class WriterLogs final : private HeldRecords {
   }
   // Once per turn, when the journal was written: what is new leaves. needed: LogHistory::needed().
   void spread(std::string_view leader, const std::optional<Clock>& needed, Time now);
+  // At the end of a shutdown, when the node takes no more writes.
+  void announce_stop();
   // Asks the node, at the end of this turn, for the records that this replica lacks.
   void request_missing(std::string_view node) { exchange_.request_missing(node); }
   // Visits a log's encoded records from number `first` on, until they reach max_bytes. Returns how many were visited:

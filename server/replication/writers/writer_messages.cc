@@ -11,6 +11,7 @@ constexpr std::string_view kHolds = "holds";
 constexpr std::string_view kCut = "cut";
 constexpr std::string_view kEnd = "end";
 constexpr std::string_view kEnds = "ends";
+constexpr std::string_view kStops = "stops";
 
 }  // namespace
 
@@ -40,6 +41,8 @@ Result<WriterMessage> decode_writer_message(std::span<const std::string_view> wo
     message = EndQuestion{number(), number(), dot()};
   } else if (kind == kEnds) {
     message = EndAnswer{number(), dot(), number() != 0};
+  } else if (kind == kStops) {
+    message = StopNotice{in.value<Clock>()};
   } else {
     return Error{ErrorCode::kNotFound, "a newer message about writers' logs"};
   }
@@ -74,5 +77,9 @@ void WriterMessageSender::send(std::string_view node, const EndAnswer& answer) {
 }
 
 void WriterMessageSender::send_cut(std::string_view node, const Clock& cut) { write(node, kCut, cut); }
+
+void WriterMessageSender::send_stop(std::string_view node, const StopNotice& notice) {
+  write(node, kStops, notice.held);
+}
 
 }  // namespace capstan

@@ -6,6 +6,8 @@
 //   writers 1 <shard> cut <clock>                                   up to there, only my state has what you lack
 //   writers 1 <shard> end <round> <round before> <log> <number>     a writer is gone: take no more of it
 //   writers 1 <shard> ends <round> <log> <number> <still: 0 or 1>   number: what I hold
+//   writers 1 <shard> stops <clock>                                 I shut down, and hold this
+//   (Capability::kStopNotices)
 //
 // <asked>: 0, records that have just been written; 1, the last of those that you lack; 2, the same, and there are more.
 // Nothing more that you lack comes before you have got these, which you say with <got>: so little is on its way,
@@ -39,7 +41,10 @@ struct ReceivedRecords {
 struct ReceivedCut {
   Clock clock;
 };
-using WriterMessage = std::variant<ReceivedRecords, Holdings, ReceivedCut, EndQuestion, EndAnswer>;
+struct StopNotice {
+  Clock held;
+};
+using WriterMessage = std::variant<ReceivedRecords, Holdings, ReceivedCut, EndQuestion, EndAnswer, StopNotice>;
 
 // words: the whole message. kInvalid: malformed. kNotFound: of a newer version.
 Result<WriterMessage> decode_writer_message(std::span<const std::string_view> words);
@@ -58,6 +63,7 @@ class WriterMessageSender final : public WriterTransport {
   void send(std::string_view node, const EndQuestion& question) override;
   void send(std::string_view node, const EndAnswer& answer) override;
   void send_cut(std::string_view node, const Clock& cut) override;
+  void send_stop(std::string_view node, const StopNotice& notice);
 
  private:
   void write(std::string_view node, std::string_view kind, const auto&... fields) const;

@@ -36,6 +36,8 @@ class ActiveExpiry {
   bool turn(int64_t now_ms, bool needs_room = false);
   // The last turn has proposed the removal of all keys that had expired.
   bool caught_up() const { return caught_up_; }
+  // Expired keys wait for a site that is away.
+  bool awaits_site() const { return has_spared_ && renewals_.awaits_site(); }
   bool holds_writes() const { return holds_writes_; }
 
  private:

@@ -10,6 +10,7 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
   const consensus::Group& group = shard_.member->group();
   std::map<std::string_view, Clock> sites;
   std::set<std::string_view> present{nodes.data_centre(nodes.self())};
+  std::set<std::string_view> may_have_renewals;
   for (const consensus::Member& replica : group.configuration().members()) {
     const std::optional<NodeIndex> node = nodes.find(replica.node);
     if (!node) continue;
@@ -17,6 +18,9 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
     const bool is_silent =
         group.leads() && !shard_.member->has_heard(replica.id, boot_ns() - group.election_timeout_min());
     if (nodes.connected(*node) && !nodes.failed(*node) && !is_silent) present.insert(nodes.data_centre(*node));
+    if (!shard_.member->writers().exchange().has_stopped_cleanly(replica.node) ||
+        is_mutant(RenewalMutant::kIgnoresStops))
+      may_have_renewals.insert(nodes.data_centre(*node));
     Clock& held = sites[nodes.data_centre(*node)];
     held.merge(shard_.member->history().position_of(replica.node));
     held.merge(shard_.member->writers().held_by(replica.node));
@@ -27,7 +31,7 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
   }
   std::optional<Clock> shared;
   for (auto& [site, clock] : sites) {
-    if (present.contains(site)) continue;
+    if (present.contains(site) || !may_have_renewals.contains(site)) continue;
     if (shared) clock.intersect(*shared);
     shared = clock;
     ++count;
@@ -35,7 +39,7 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
   return shared;
 }
 
-void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
+void RenewalGuard::watch(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms) {
   constexpr int64_t kIntervalMs = 50;
   constexpr int64_t kReportsMs = 3000;  // for the links to return, and the replicas to say what they hold
   const GroupMember& member = *shard_.member;
@@ -59,7 +63,7 @@ void RenewalGuard::watch(const PreferenceList& nodes, int64_t now_ms) {
   }
   if (cut_ && cut_->backlog && member.has_applied(*cut_->backlog)) cut_.reset();
   // Older nodes write nothing for a DEL of an expired key, so a renewal would undo it.
-  is_active_ = cut_ && !has_given_up_ && now_ms - cut_->began_ms < kLongestMs &&
+  is_active_ = cut_ && !has_given_up_ && std::max<int64_t>(now_ms - cut_->began_ms, 0) < timeout_ms &&
                supports(member.protocol_version(), Capability::kLogHistory);
 }
 

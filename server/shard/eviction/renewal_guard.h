@@ -1,6 +1,7 @@
 // A data centre that is cut off may renew TTLs, and the removal of those keys would undo that. So the background expiry
 // spares them until that site's writes are applied (docs/model.md, "Expiry"). Every replica follows the cut, because it
-// may become the leader. Belongs to the shard's worker.
+// may become the leader. A site whose nodes have shut down renews nothing, so it does not count as cut off. Belongs to
+// the shard's worker.
 #pragma once
 
 #include "quorum/quorums/preference_list.h"
@@ -9,22 +10,22 @@
 
 namespace capstan {
 
-enum class RenewalMutant : uint8_t { kNone, kSparesNothing, kSparesUnseenElements };
+enum class RenewalMutant : uint8_t { kNone, kSparesNothing, kSparesUnseenElements, kIgnoresStops };
 
 class RenewalGuard {
  public:
-  static constexpr int64_t kLongestMs = int64_t{24} * 3600 * 1000;
-
   explicit RenewalGuard(ShardState& shard) : shard_(shard) {}
 
-  // Once per loop iteration. Precondition: the node has a replica.
-  void watch(const PreferenceList& nodes, int64_t now_ms);
+  // Once per loop iteration. `timeout_ms` is renewal-timeout. Precondition: the node has a replica.
+  void watch(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms);
   // Spares no key for the rest of this cut.
   void give_up() {
     is_active_ = false;
     has_given_up_ = cut_.has_value();
   }
   bool is_active() const { return is_active_; }
+  // Keys are spared, and the site has not returned yet.
+  bool awaits_site() const { return is_active_ && cut_ && !cut_->healed_ms; }
   bool spares(const KeyRef& key, int64_t now_ms) const;
 
  private:

@@ -1,12 +1,15 @@
 // Keys whose TTL passes during a cut between two sites. Each key gets a random type and a random pair of actions, and
 // must end as docs/conflicts.md says.
 
+#include <absl/strings/str_split.h>
+
 #include <boost/test/unit_test.hpp>
 #include <string>
 
 #include "base/mutant.h"
 #include "base/random_testing.h"
 #include "server/shard/eviction/renewal_guard.h"
+#include "server/table/expired_removal.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -80,7 +83,7 @@ struct CutSites : SimulationObserver {
   }
   void change_leader() {
     for (SimulatedNode& node : cluster.nodes()) {
-      if (node.member()->serves()) cluster.mute(node, 0, 2000 * consensus::kMillisecond);
+      if (node.process && node.member()->serves()) cluster.mute(node, 0, 2000 * consensus::kMillisecond);
     }
     run_ms(3000);
   }
@@ -129,7 +132,134 @@ struct CutSites : SimulationObserver {
   std::vector<Session> sessions;
 };
 
+// A command line has no key; with_key() inserts it after the name.
+struct RemovalsOfType {
+  std::vector<std::string> setup;
+  std::string read;
+  std::vector<std::string> commands;
+};
+
+CommandWords with_key(const std::string& line, const std::string& key) {
+  CommandWords words = absl::StrSplit(line, ' ');
+  words.insert(words.begin() + 1, key);
+  return words;
+}
+
+// Among the commands are renewals and failing conditions.
+const RemovalsOfType kRemovals[] = {
+    {{"set v"},
+     "get",
+     {"getdel", "getex pxat 1", "getex ex 900", "getex persist", "delex ifeq v", "delex ifeq w", "delifeq v",
+      "delifeq w", "expire 0", "pexpire -1 xx", "expireat 1 lt", "expire 0 nx", "expire 0 gt", "expire 900",
+      "persist"}},
+    {{"hset a 1 b 2 c 3"},
+     "hmget a b c",
+     {"hdel a", "hdel a b c", "hdel x", "hgetdel fields 1 b", "hexpire 0 fields 1 c", "hexpire 0 xx fields 1 c",
+      "hexpire 900 fields 1 a", "hgetex pxat 1 fields 1 a", "hgetex ex 900 fields 1 b"}},
+    {{"sadd a b c"}, "smismember a b c", {"srem a", "srem b c", "srem x"}},
+    {{"zadd 1 a 2 b 3 c"},
+     "zrange 0 -1",
+     {"zrem a", "zremrangebyscore 2 2", "zremrangebyrank 0 0", "zremrangebylex - +"}},
+    {{"rpush a b a c"}, "lrange 0 -1", {"lrem 1 a", "ltrim 1 -1", "ltrim 1 0"}},
+    {{"xadd 1-1 f v", "xadd 2-1 f v", "xadd 3-1 f v"}, "xrange - +", {"xdel 2-1", "xdel 3-1", "xtrim maxlen 1"}},
+    {{R"(json.set $ {"a":{"x":1,"y":2},"b":[1,2],"c":3})"},
+     "json.get",
+     {"json.del $.c", "json.del $.a.x", "json.forget $.b[0]", "json.del"}},
+};
+
+// The cut-off site runs random removals on keys that have expired there, and on live twins. The other site has renewed
+// the keys. Returns the commands after which a key and its twin differ.
+std::string removals_that_differ(uint64_t seed) {
+  CutSites sites(seed);
+  std::vector<std::pair<const RemovalsOfType*, std::string>> keys;  // each is named after its first command
+  for (const RemovalsOfType& type : kRemovals) {
+    for (const std::string& command : type.commands) keys.emplace_back(&type, command);
+  }
+  for (const auto& [type, key] : keys) {
+    for (const std::string& name : {key, "twin " + key}) {
+      for (const std::string& line : type->setup) sites.call(sites.east, with_key(line, name), Level::kStrong);
+      sites.call(sites.east, {"expire", name, name == key ? "15" : "900"}, Level::kStrong);
+    }
+  }
+  sites.run_ms(500);
+  sites.cluster.isolate(sites.west);
+  for (const auto& [type, key] : keys) BOOST_REQUIRE(sites.call(sites.east, {"expire", key, "900"}) == ":1\r\n");
+  sites.run_ms(15'000);
+  for (const auto& [type, key] : keys) {
+    std::vector<std::string> lines{key};
+    // A live key without a TTL or with new deadlines would meet other conditions.
+    const bool renews = key.find("persist") != std::string::npos || key.find("900") != std::string::npos;
+    if (seed > 1 && !renews) lines.push_back(type->commands[sites.random.below(type->commands.size())]);
+    for (const std::string& line : lines) {
+      BOOST_TEST(sites.call(sites.west, with_key(line, key)) == sites.call(sites.west, with_key(line, "missing")),
+                 line);
+      BOOST_TEST(sites.call(sites.west, {"exists", key}) == ":0\r\n", line);
+      sites.call(sites.west, with_key(line, "twin " + key));
+    }
+  }
+  sites.cluster.heal();
+  sites.run_ms(3000);
+  std::string wrong;
+  for (const auto& [type, key] : keys) {
+    for (const SimulatedNode* const node : {&sites.east, &sites.west}) {
+      if (sites.call(*node, with_key(type->read, key)) != sites.call(*node, with_key(type->read, "twin " + key)))
+        wrong += key + "; ";
+    }
+  }
+  return wrong;
+}
+
+// Returns whether the east removes its expired keys after the west has announced its stop.
+bool expires_after_stop(bool returns_and_is_cut_off) {
+  CutSites sites(1);
+  sites.log_in();
+  sites.cluster.interrupt(sites.west).shard().control().announce_stop();
+  sites.run_ms(100);
+  sites.cluster.crash(sites.west);
+  if (returns_and_is_cut_off) {
+    sites.cluster.start(sites.west);
+    sites.run_ms(1000);
+    sites.cluster.isolate(sites.west);
+  }
+  sites.change_leader();
+  sites.run_ms(7000);
+  return sites.east.keyspace().slots().keys(0) == 0;
+}
+
 }  // namespace
+
+BOOST_AUTO_TEST_CASE(a_removal_from_an_expired_key_holds_after_a_renewal) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 1, .usual = 3, .deep = 30}); ++seed)
+    BOOST_TEST(removals_that_differ(seed) == "");
+  const ActiveMutant mutant(ExpiredRemovalMutant::kRemovesNothing);
+  BOOST_TEST(removals_that_differ(1) != "");
+}
+
+BOOST_AUTO_TEST_CASE(a_pop_of_an_expired_key_loses_no_element_and_an_expired_field_can_be_deleted) {
+  CutSites sites(1);
+  sites.call(sites.east, {"rpush", "queue", "job"});
+  sites.call(sites.east, {"expire", "queue", "3"});
+  sites.call(sites.east, {"hsetex", "hash", "ex", "3", "fields", "2", "a", "1", "b", "2"});
+  sites.run_ms(500);
+  sites.cluster.isolate(sites.west);
+  sites.call(sites.east, {"persist", "queue"});
+  sites.call(sites.east, {"hpersist", "hash", "fields", "2", "a", "b"});
+  sites.run_ms(3000);
+  BOOST_TEST(sites.call(sites.west, {"lpop", "queue"}) == "$-1\r\n");
+  BOOST_TEST(sites.call(sites.west, {"hdel", "hash", "a"}) == ":0\r\n");
+  sites.call(sites.west, {"hexpire", "hash", "0", "gt", "fields", "1", "b"});
+  sites.cluster.heal();
+  sites.run_ms(3000);
+  BOOST_TEST(sites.call(sites.west, {"llen", "queue"}) == ":1\r\n");
+  BOOST_TEST(sites.call(sites.east, {"hkeys", "hash"}) == "*1\r\n$1\r\nb\r\n");
+}
+
+BOOST_AUTO_TEST_CASE(a_site_delays_no_expiry_from_its_announced_stop_until_it_returns) {
+  BOOST_TEST(expires_after_stop(false));
+  BOOST_TEST(!expires_after_stop(true));
+  const ActiveMutant mutant(RenewalMutant::kIgnoresStops);
+  BOOST_TEST(!expires_after_stop(false));
+}
 
 BOOST_AUTO_TEST_CASE(a_renewal_beats_the_expiry_and_loses_to_a_deletion) {
   for (uint64_t seed = 1; seed <= test_size({.sanitized = 1, .usual = 6, .deep = 60}); ++seed)
@@ -164,7 +294,7 @@ BOOST_AUTO_TEST_CASE(keys_are_spared_only_for_another_site_and_for_a_day) {
     sites.cluster.isolate(sites.west);
     sites.run_ms(10'000);
     BOOST_TEST((sites.east.keyspace().slots().keys(0) > 0) == (zone == "west"));
-    for (SimulatedNode& node : sites.cluster.nodes()) node.wall_offset_ms = RenewalGuard::kLongestMs;
+    for (SimulatedNode& node : sites.cluster.nodes()) node.wall_offset_ms = int64_t{24} * 3600 * 1000;
     sites.run_ms(2000);
     BOOST_TEST(sites.east.keyspace().slots().keys(0) == 0U);
   }

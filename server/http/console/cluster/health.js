@@ -4,7 +4,7 @@ import { badge, element, errorState, missingNodes, refill } from "../common/dom.
 import { duration, plural, sentence } from "../common/format.js";
 
 const REFRESH_MS = 2000;
-const EFFECTS_OF_A_CUT = ["no-leader", "writes-unsettled", "hints-undelivered"];
+const EFFECTS_OF_A_CUT = ["no-leader", "writes-unsettled", "hints-undelivered", "expiry-delayed"];
 
 export const problemList = element("div#problems.stack");
 
