@@ -12,7 +12,7 @@ EVENTUAL_AT_LEADER = Login("EVENTUAL", LEADER)
 EVENTUAL_AT_FOLLOWER = Login("EVENTUAL", FOLLOWER)
 LOCAL_AT_LEADER = Login("LOCAL", LEADER)
 LOCAL_AT_FOLLOWER = Login("LOCAL", FOLLOWER)
-IMPATIENT_AT_FOLLOWER = Login("LOCAL TIMEOUT 200", FOLLOWER)  # turns a wait for other nodes into an error
+IMPATIENT_AT_FOLLOWER = Login("LOCAL TIMEOUT 500", FOLLOWER)  # turns a wait for other nodes into an error
 
 
 @dataclasses.dataclass
