@@ -98,13 +98,14 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
 }
 
 // A STRONG request normally follows all weak writes of its node, because a pool may write on one connection and read on
-// another. Behind a backlog, it follows only those of its own connection and those to its keys.
+// another. Behind a backlog, it follows only those of its own connection and those to its keys. A script that
+// declares keys is trusted to name all that it needs, or locks and job queues would stop during every bulk load.
 std::optional<Dot> SessionTracker::needed_own_write(Shard& shard, uint64_t client,
                                                     absl::FunctionRef<TaskKeys()> get_keys) {
   const std::optional<Dot> latest = shard.clocks().unsettled_own_write();
   if (!latest || !shard.replica().has_own_backlog() || is_mutant(BacklogMutant::kAwaitsWholeNode)) return latest;
   const TaskKeys keys = is_mutant(BacklogMutant::kIgnoresKeys) ? TaskKeys() : get_keys();
-  if (keys.uses_all_keys || keys.has_script) return latest;
+  if (keys.uses_all_keys || keys.has_keyless_script) return latest;
   const LastWriteIndex& writes = shard.control().own_writes();
   uint64_t number = is_mutant(BacklogMutant::kIgnoresClient) ? 0 : writes.find(hash_of_client(client));
   for (const uint64_t key : keys.hashes) number = std::max(number, writes.find(key));

@@ -50,6 +50,7 @@ def other_clients_go_on(name, shards, context):
         assert error_word(node.call(*strong(200, "STRLEN", f"load:{KEYS - 1}"))) in ("CLUSTERDOWN", "TRYAGAIN")
         expect_no_error(client.pipeline([("MULTI",), *increments, ("EXEC",)]))
         expect_no_error(client.pipeline([("CONSISTENCY", "STRONG", "ONCE", "token", "SET", "lock", "v", "PX", 1)]))
+        assert client.call("EVAL", "return redis.call('GET', KEYS[#KEYS])", shards, *counters).value == b"1"
         assert client.call("MGET", *counters).plain() == [b"1"] * shards
         assert client.call("WAITSETTLED", 1000).value == 1
     assert backlog_bytes(node) > len(VALUE) * KEYS / 4

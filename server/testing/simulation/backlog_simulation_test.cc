@@ -91,8 +91,11 @@ consensus::Time wait_of_bystander(bool at_leader) {
   world.call(node, kLoader, kLocal, {"set", "unsettled", "v", "px", "100"});
   world.send(node, kPatient, {"strlen", "large:250"});
   world.send(node, kPatient, {"keys", "large:250"});
-  const std::vector<CommandWords> commands{
-      {"incr", "counter"}, {"get", "earlier"}, {"watch", "counter"}, {"blpop", "queue", "0.01"}};
+  const std::vector<CommandWords> commands{{"incr", "counter"},
+                                           {"get", "earlier"},
+                                           {"watch", "counter"},
+                                           {"blpop", "queue", "0.01"},
+                                           {"eval", "return redis.call('incr', KEYS[1])", "1", "counter"}};
   for (const consensus::Time end = world.cluster.now() + 4000 * kMs; world.cluster.now() < end;) {
     for (const CommandWords& words : commands)
       BOOST_TEST(!world.call(node, kBystander, kPatient, words).starts_with('-'));
@@ -116,12 +119,14 @@ unsigned missed_writes(uint64_t seed) {
     world.load(world.follower, random.between(2'000'000, 3'000'000));
     const CommandWords writes[] = {{"set", key, "v"}, {"eval", "redis.call('set', ARGV[1], 'v')", "0", key}};
     world.call(world.follower, kBystander, kLocal, writes[random.below(2)]);
-    const CommandWords reads[] = {{"get", key}, {"eval", "return redis.call('get', ARGV[1])", "0", key}};
+    const CommandWords reads[] = {{"get", key},
+                                  {"eval", "return redis.call('get', ARGV[1])", "1", "other", key},
+                                  {"eval", "return redis.call('get', '" + key + "')", "0"}};
     // After a STRONG write of the same connection, the clients of all nodes see the weak write.
-    const bool via_other_key = round % 3 == 2;
+    const bool via_other_key = round >= 3;
     if (via_other_key) world.call(world.follower, kBystander, kPatient, {"incr", "other"});
     const std::string reply =
-        world.call(via_other_key ? world.leader : world.follower, ++world.clients, kPatient, reads[round % 2]);
+        world.call(via_other_key ? world.leader : world.follower, ++world.clients, kPatient, reads[round % 3]);
     missed += reply != "$1\r\nv\r\n" ? 1 : 0;
     world.run_for(1000 * kMs);
   }
