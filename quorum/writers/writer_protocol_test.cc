@@ -110,7 +110,7 @@ BOOST_FIXTURE_TEST_CASE(a_burst_is_pushed_one_growing_window_at_a_time_and_leave
     const uint64_t before = b.clock[kWriter];
     a.deliver(b);
     round_trip();
-    BOOST_TEST((b.clock[kWriter] - before) >> 10 == window_kib);
+    BOOST_TEST((b.clock[kWriter] - before) / 1024 == window_kib);
   }
 }
 
