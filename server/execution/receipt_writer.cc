@@ -42,7 +42,7 @@ void append_write(Receipt receipt, Encoder& out) {
 using KeyHashes = absl::InlinedVector<uint64_t, 2>;
 
 void hash_keys(const CommandSpec& spec, std::span<const std::string_view> words, KeyHashes& hashes) {
-  for_each_key(spec, words, [&](size_t position) { hashes.push_back(hash64(words[position])); });
+  for_each_possible_key(spec, words, [&](size_t position) { hashes.push_back(hash64(words[position])); });
 }
 
 // Leaves out the sources of commands such as COPY and SUNIONSTORE.
@@ -68,7 +68,9 @@ bool is_for_other_term(const Task& task, const Shard& shard) {
 // The keys whose values a task's writes may change. They are collected at the first use.
 class ReceiptWriter::WrittenKeys {
  public:
-  WrittenKeys(const Task& task, int64_t now_ms) : task_(task), now_ms_(now_ms) {}
+  // `record` has the keys whose names a script has computed. A transaction with locks has no single record.
+  WrittenKeys(const Task& task, int64_t now_ms, const Record* record = nullptr)
+      : task_(task), now_ms_(now_ms), record_(record) {}
 
   bool has_any(std::span<const uint64_t> keys) {
     collect();
@@ -98,11 +100,16 @@ class ReceiptWriter::WrittenKeys {
       has_all_keys_ |= spec.is(kSpansKeyspace);
       hash_changed_keys(spec, words, keys_);
     });
+    if (record_ != nullptr && task_.invokes_script()) {
+      for (const KeyEffect& effect : record_->keys) keys_.push_back(hash64(effect.key));
+      has_all_keys_ |= !record_->clears.empty();
+    }
     std::ranges::sort(keys_);
   }
 
   const Task& task_;
   const int64_t now_ms_;
+  const Record* const record_;
   bool is_collected_ = false;
   bool only_renews_ = true;
   bool has_all_keys_ = false;
@@ -176,7 +183,7 @@ std::string_view ReceiptWriter::for_record(const Task& task, std::string_view re
   if ((evaluation.effects().empty() && !publishes_messages(evaluation)) || !task.gets_receipt()) return {};
   encoded_.clear();
   budget_.begin_record(forwarded_bytes(task), host_.turn.monotonic_now_ms());
-  WrittenKeys written(task, host_.turn.now_ms());
+  WrittenKeys written(task, host_.turn.now_ms(), &evaluation.effects().record());
   append_unlogged(task, written, encoded_);
   Encoder out(encoded_);
   append_write(receipt_of(task, reply), out);

@@ -13,10 +13,8 @@ TaskKeys TaskKeys::of(const Task& task) {
   TaskKeys keys;
   const auto add = [&keys](const CommandSpec& spec, Database, std::span<const std::string_view> words) {
     keys.uses_all_keys |= spec.is(kSpansKeyspace | kReadsPatterns) || (spec.flags & kChangeFeed) != 0;
-    const auto add_word = [&](size_t position) { keys.hashes.push_back(hash64(words[position])); };
-    if (!spec.is(kInvokesScript)) return for_each_key(spec, words, add_word);
-    keys.has_keyless_script |= counted_keys(spec, words) == 0;
-    for (size_t i = static_cast<size_t>(spec.keys.numkeys) + 1; i < words.size(); ++i) add_word(i);
+    keys.has_keyless_script |= spec.is(kInvokesScript) && counted_keys(spec, words) == 0;
+    for_each_possible_key(spec, words, [&](size_t position) { keys.hashes.push_back(hash64(words[position])); });
   };
   task.for_each_command(add);
   if (const BranchRequest* const request = task.branch_request()) {

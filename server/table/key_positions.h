@@ -68,4 +68,11 @@ void for_each_key(const CommandSpec& spec, std::span<const std::string_view> wor
   }
 }
 
+// As for_each_key(), but all arguments of a script count, because scripts often get names of keys in ARGV.
+template <typename F>
+void for_each_possible_key(const CommandSpec& spec, std::span<const std::string_view> words, F f) {
+  if (!spec.is(kInvokesScript)) return for_each_key(spec, words, f);
+  for (size_t i = static_cast<size_t>(spec.keys.numkeys) + 1; i < words.size(); ++i) f(i);
+}
+
 }  // namespace capstan
