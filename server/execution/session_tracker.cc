@@ -77,7 +77,12 @@ bool SessionTracker::prepare_forwarding(Task& task, unsigned node) const {
   task.freshness.chain = 0;
   if (task.is_internal()) return true;
   const bool is_strong = task.level() == Level::kStrong;
-  if (!is_strong && task.consistency.session) return fix_session(task);
+  if (!is_strong && task.consistency.session) {
+    if (!fix_session(task) || !task.freshness.seen) return false;
+    // The clock may date from a time when this replica still served, and then lacks the writes that it took.
+    task.freshness.seen->merge(shards_.last_served(task.shard));
+    return true;
+  }
   const bool writes = !is_strong && task.writes();  // it matters only to weak requests
   if (!is_ordered(task.level(), writes)) return true;
   const ClientShard key(task);

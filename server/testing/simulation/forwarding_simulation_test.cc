@@ -423,7 +423,7 @@ BOOST_AUTO_TEST_CASE(beyond_the_budget_only_reads_of_written_keys_are_logged) {
 
 BOOST_AUTO_TEST_CASE(a_large_read_is_logged_only_before_a_write_that_can_change_its_value) {
   const std::string value(50'000, 'x');
-  for (size_t form = 0; form < 13; ++form) {
+  for (size_t form = 0; form < 16; ++form) {
     World w;
     const std::string tomorrow = std::to_string(w.cluster.true_wall_ms() / 1000 + 86'400);
     const std::pair<CommandWords, bool> writes[] = {
@@ -439,6 +439,9 @@ BOOST_AUTO_TEST_CASE(a_large_read_is_logged_only_before_a_write_that_can_change_
         {{"hpexpire", w.a, "60", "fields", "1", "f"}, true},
         {{"hset", w.a, "f", "v"}, true},
         {{"del", w.a}, true},
+        {{"eval", "redis.call('incr', KEYS[1])", "1", w.c}, false},
+        {{"eval", "redis.call('del', ARGV[1])", "1", w.c, w.a}, true},
+        {{"eval", "redis.call('del', '" + w.a + "')", "1", w.c}, true},
         {{"copy", w.a, w.c}, true}};  // the record has the value, but no receipt has
     w.ask({"hset", w.a, "f", value});
     w.ask({"expire", w.a, "1000"});
@@ -548,9 +551,8 @@ std::string call_local(World& w, const CommandWords& words) {
   return w.cluster.call(w.caller, {++w.clients, {{Level::kLocal}}, {words}, true});
 }
 
-// The caller takes `pages` writes alone, while the others compact their logs. It then counts at LOCAL until its state
-// transfer has ended. Returns the first wrong reply.
-std::string count_across_state_transfer(World& w, int pages, consensus::Time stall) {
+// The caller takes `pages` writes alone, while the others compact their logs. Then its links return.
+void fall_behind_with_writes(World& w, int pages, consensus::Time stall) {
   w.cluster.isolate(w.caller);
   for (int i = 0; i < pages; ++i) call_local(w, {"set", w.c, std::string(4000, 'x')});
   call_local(w, {"set", w.a, "0"});
@@ -559,6 +561,11 @@ std::string count_across_state_transfer(World& w, int pages, consensus::Time sta
   w.cut_logs(&w.caller);
   w.cluster.heal();
   w.cluster.stall(w.caller, w.other, stall);
+}
+
+// The caller then counts at LOCAL until its state transfer has ended. Returns the first wrong reply.
+std::string count_across_state_transfer(World& w, int pages, consensus::Time stall) {
+  fall_behind_with_writes(w, pages, stall);
   const auto forwarded = [&w] {
     const std::string info = w.cluster.call(w.caller, {++w.clients, {}, {{"info", "stats"}}, true});
     return std::stoi(info.substr(info.find(':', info.find("forwarded_commands:")) + 1));
@@ -589,6 +596,22 @@ BOOST_AUTO_TEST_CASE(commands_during_a_state_transfer_follow_the_replicas_own_wr
   expect_rule(
       RebuildMutant::kForgetsOwnWrites, "exact", [](World& w) { return count_across_state_transfer(w, 40, kForGood); },
       setup);
+}
+
+BOOST_AUTO_TEST_CASE(a_session_read_that_began_before_a_state_transfer_follows_the_replicas_own_writes) {
+  Setup setup = kDistant;
+  setup.protocol = first_version(Capability::kLogHistory) - 1;
+  World w(setup);
+  fall_behind_with_writes(w, 40, kForGood);
+  Task read;
+  read.consistency.level = Level::kLocal;
+  read.consistency.session = true;
+  const SessionTracker& sessions = w.cluster.enter(w.caller).executors()[0]->sessions();
+  BOOST_REQUIRE(sessions.fix_session(read));
+  w.await([&w] { return w.caller.member()->rebuilding(); });
+  BOOST_REQUIRE(sessions.prepare_forwarding(read, w.leader.index));
+  const Dot last_write{w.caller.member()->writers().identity().log, 41};
+  BOOST_TEST((read.freshness.seen && read.freshness.seen->covers(last_write)));
 }
 
 BOOST_AUTO_TEST_CASE(a_replaced_disk_shows_no_state_from_before_it_joined) {
