@@ -28,16 +28,24 @@ BOOST_AUTO_TEST_CASE(answers_are_exact_within_the_capacity_and_never_too_low_bey
       BOOST_REQUIRE(index.find(asked) >= right && index.find(asked) <= position);
       is_exact &= index.find(asked) == right;
     }
-    BOOST_TEST(is_exact == (backlog < LastWriteIndex::kMinCapacity));
+    BOOST_TEST(is_exact == (backlog < LastWriteIndex::kExactKeys));
   }
 }
 
-BOOST_AUTO_TEST_CASE(more_memory_holds_more_keys) {
-  LastWriteIndex index;
-  index.set_memory(16 << 20);
-  for (uint64_t key = 1; key <= 700'000; ++key) index.add(key, key);
-  BOOST_TEST(index.find(0) == 0U);
-  BOOST_TEST(index.find(5) == 5U);
+BOOST_AUTO_TEST_CASE(few_other_keys_count_beside_a_large_backlog) {
+  const std::pair<uint64_t, uint64_t> loads[] = {{1'000'000, 1'000'000}, {5'000'000, 500'000}};
+  for (const auto& [writes, backlog] : loads) {
+    Random random(1);
+    LastWriteIndex index;
+    index.set_memory(2 << 20);
+    for (uint64_t position = 1; position <= writes; ++position) {
+      index.add(random.next(), position);
+      if (position > backlog && position % 1000 == 0) index.settle(position - backlog);
+    }
+    unsigned false_positives = 0;
+    for (int i = 0; i < 10'000; ++i) false_positives += index.find(random.next()) != 0 ? 1 : 0;
+    BOOST_TEST(false_positives < 150U);
+  }
 }
 
 BOOST_AUTO_TEST_SUITE_END()

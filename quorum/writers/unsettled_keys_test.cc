@@ -55,18 +55,18 @@ BOOST_AUTO_TEST_CASE(what_is_old_settles_alone) {
   BOOST_TEST(keys.unproposed());
 }
 
-BOOST_AUTO_TEST_CASE(where_there_are_too_many_all_count) {
+BOOST_AUTO_TEST_CASE(many_keys_count_until_they_settle_and_a_clear_counts_for_all) {
   UnsettledKeys keys;
   Record record;
-  std::vector<std::string> names(2 * LastWriteIndex::kMinCapacity);
+  std::vector<std::string> names(2 * LastWriteIndex::kExactKeys);
   for (size_t i = 0; i < names.size(); ++i) names[i] = std::to_string(i);
   for (const std::string& name : names)
     record.keys.push_back({.database = 0, .remove = false, .key = name, .elements = {}});
   keys.add(record);
-  BOOST_TEST(keys.contains(hash64("another")));
+  BOOST_TEST(std::ranges::all_of(names, [&keys](const std::string& name) { return keys.contains(hash64(name)); }));
   keys.proposed(1, false);
   keys.committed(1);
-  BOOST_TEST(!keys.contains(hash64("another")));
+  BOOST_TEST(!keys.contains(hash64(names[0])));
   Record clear;
   clear.clears.push_back(3);
   keys.add(clear);
