@@ -14,7 +14,7 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   searched_ms_ = std::min(searched_ms_, time_ms);  // the system's clock may have been set back
   forget_finished_slices();
   if (needs_room || shard_.lacks_space()) renewals_.give_up();
-  const bool has_backlog = ReplicaView(shard_).leads_with_backlog();
+  const bool has_backlog = ReplicaView(shard_).leads_with_backlog() || renewals_.lags();
   if (has_spared_ && !(renewals_.is_active() && leads())) {
     has_spared_ = false;
     shard_.keyspace->expiry().set_floor(INT64_MIN);
@@ -72,7 +72,7 @@ bool ActiveExpiry::is_busy(Database database, std::string_view name) {
   if (database != kSessionDatabase && !shard_.may_change(name)) return true;
   if (records_.guard().is_in_transaction(KeyRef(database, name))) return skipped_locked_key_ = true;
   if (renewals_.is_active() && renewals_.spares(KeyRef(database, name), cutoff_ms_)) return has_spared_ = true;
-  if (ReplicaView(shard_).is_in_backlog(hash64(name))) {
+  if (ReplicaView(shard_).is_in_backlog(hash64(name)) || renewals_.awaits_backlog(KeyRef(database, name), cutoff_ms_)) {
     constexpr int64_t kRetryAfterMs = 5000;
     if (!backlog_retry_ms_) backlog_retry_ms_ = searched_ms_ + kRetryAfterMs;
     return true;

@@ -65,7 +65,7 @@ class ActiveExpiry {
   KeyCatalog& catalog_;
   RenewalGuard renewals_{shard_};
   bool has_spared_ = false;
-  std::optional<int64_t> backlog_retry_ms_;  // when to look again at expired keys that were in the leader's backlog
+  std::optional<int64_t> backlog_retry_ms_;  // when to look again at expired keys that wait for a backlog
   bool enabled_ = true;
   bool paused_ = false;
   bool led_ = false;

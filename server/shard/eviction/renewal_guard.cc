@@ -6,6 +6,9 @@
 
 namespace capstan {
 
+// Weak writes, and the reports of them, may take this long to arrive without any backlog.
+constexpr int64_t kUsualLagMs = 1000;
+
 std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, size_t& count) const {
   const consensus::Group& group = shard_.member->group();
   std::map<std::string_view, Clock> sites;
@@ -41,12 +44,33 @@ std::optional<Clock> RenewalGuard::absent_sites(const PreferenceList& nodes, siz
 
 void RenewalGuard::watch(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms) {
   constexpr int64_t kIntervalMs = 50;
+  const bool leads = shard_.member->serves();
+  if (std::exchange(has_led_, leads) == leads && std::abs(now_ms - watched_ms_) < kIntervalMs) return;
+  watched_ms_ = now_ms;
+  watch_backlogs(nodes, timeout_ms, now_ms);
+  if (nodes.spans_data_centres() || cut_) watch_cut(nodes, timeout_ms, now_ms);
+}
+
+void RenewalGuard::watch_backlogs(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms) {
+  const GroupMember& member = *shard_.member;
+  Clock held;
+  for (NodeIndex node = 0; node < nodes.homes(); ++node) {
+    if (nodes.connected(node) && !nodes.failed(node)) held.merge(member.writers().held_by(nodes.name(node)));
+  }
+  held = held.ahead_of(shard_.keyspace->meta().applied());
+  reported_.intersect(held);
+  if (member.has_applied(reported_)) {
+    applied_ms_ = member.has_applied(held) ? now_ms : reported_ms_;
+    reported_ = std::move(held);
+    reported_ms_ = now_ms;
+  }
+  applied_ms_ = std::max(applied_ms_, now_ms - timeout_ms);
+  lags_ = now_ms - applied_ms_ > kUsualLagMs && !is_mutant(RenewalMutant::kIgnoresBacklogs);
+}
+
+void RenewalGuard::watch_cut(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms) {
   constexpr int64_t kReportsMs = 3000;  // for the links to return, and the replicas to say what they hold
   const GroupMember& member = *shard_.member;
-  if (!nodes.spans_data_centres() && !cut_) return;
-  if (std::exchange(has_led_, member.serves()) == member.serves() && std::abs(now_ms - watched_ms_) < kIntervalMs)
-    return;
-  watched_ms_ = now_ms;
   size_t absent = 0;
   if (const std::optional<Clock> shared = absent_sites(nodes, absent)) {
     if (!cut_) has_given_up_ = is_mutant(RenewalMutant::kSparesNothing);
@@ -67,25 +91,36 @@ void RenewalGuard::watch(const PreferenceList& nodes, int64_t timeout_ms, int64_
                supports(member.protocol_version(), Capability::kLogHistory);
 }
 
+bool RenewalGuard::spares(const KeyRef& key, int64_t now_ms) const {
+  return is_active_ && cut_ && may_be_renewed(key, *cut_, INT64_MIN, now_ms);
+}
+
+// A connected replica gets all of this one's records.
+bool RenewalGuard::awaits_backlog(const KeyRef& key, int64_t now_ms) const {
+  return lags_ && may_be_renewed(key, {.shared = shard_.keyspace->meta().applied()}, applied_ms_ - kUsualLagMs, now_ms);
+}
+
 // A site that creates the key anew removes only what it has. So any other value must go now, or it would come back,
 // unless it is a string that the new one outlives.
-bool RenewalGuard::spares(const KeyRef& key, int64_t now_ms) const try {
-  if (!is_active_ || !cut_ || key.database >= kUserDatabases) return false;
+bool RenewalGuard::may_be_renewed(const KeyRef& key, const Cut& cut, int64_t since_ms, int64_t now_ms) const try {
+  if (key.database >= kUserDatabases) return false;
   lmdb_store::Keyspace& keyspace = *shard_.keyspace;
   const lmdb_store::TableRow* const row = keyspace.rows().find(key.database, key.name, key.hash, true).row;
-  if (row == nullptr || !has_passed(keyspace.reader().info(*row, now_ms).expire_at_ms, now_ms)) return false;
+  if (row == nullptr) return false;
+  const int64_t expire_at_ms = keyspace.reader().info(*row, now_ms).expire_at_ms;
+  if (!has_passed(expire_at_ms, now_ms) || expire_at_ms < since_ms) return false;
   const auto is_weak = [](const Versions& ttl) { return !ttl[winner(ttl)].dot.log.agreed(); };
-  const auto is_shared = [&shared = cut_->shared](const Dot& dot) {
+  const auto is_shared = [&shared = cut.shared](const Dot& dot) {
     return shared.covers(dot) || is_mutant(RenewalMutant::kSparesUnseenElements);
   };
   if (lmdb_store::StringForm form; parse_string_form(row->payload(), form)) {
-    const bool is_outlived = !form.has(lmdb_store::kShapeAmended) && form.hlc.ms() <= cut_->last_lost_ms;
+    const bool is_outlived = !form.has(lmdb_store::kShapeAmended) && form.hlc.ms() <= cut.last_lost_ms;
     return !keyspace.logs().at(form.ttl_dot.log).agreed() &&
            (is_outlived || is_shared({keyspace.logs().at(form.dot.log), form.dot.number}));
   }
   if (lmdb_store::CollectionForm form; parse_collection_form(row->payload(), form) && form.large) {
     return form.has_ttl && is_weak(versions_of(form.ttl, keyspace.logs())) &&
-           form.covered_by(cut_->shared, keyspace.logs());
+           form.covered_by(cut.shared, keyspace.logs());
   }
   KeyState state;
   keyspace.reader().decode_now(*row, state);

@@ -2,6 +2,9 @@
 // spares them until that site's writes are applied (docs/model.md, "Expiry"). Every replica follows the cut, because it
 // may become the leader. A site whose nodes have shut down renews nothing, so it does not count as cut off. Belongs to
 // the shard's worker.
+//
+// A renewal may also be in the backlog of a connected replica. So the guard tracks up to which time this replica has
+// applied the others' writes.
 #pragma once
 
 #include "quorum/quorums/preference_list.h"
@@ -10,7 +13,7 @@
 
 namespace capstan {
 
-enum class RenewalMutant : uint8_t { kNone, kSparesNothing, kSparesUnseenElements, kIgnoresStops };
+enum class RenewalMutant : uint8_t { kNone, kSparesNothing, kSparesUnseenElements, kIgnoresStops, kIgnoresBacklogs };
 
 class RenewalGuard {
  public:
@@ -20,13 +23,17 @@ class RenewalGuard {
   void watch(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms);
   // Spares no key for the rest of this cut.
   void give_up() {
-    is_active_ = false;
+    is_active_ = lags_ = false;
     has_given_up_ = cut_.has_value();
   }
   bool is_active() const { return is_active_; }
   // Keys are spared, and the site has not returned yet.
   bool awaits_site() const { return is_active_ && cut_ && !cut_->healed_ms; }
   bool spares(const KeyRef& key, int64_t now_ms) const;
+  // This replica lacks writes that a connected one has had for some time.
+  bool lags() const { return lags_; }
+  // Whether those writes may renew the key, which has expired.
+  bool awaits_backlog(const KeyRef& key, int64_t now_ms) const;
 
  private:
   struct Cut {
@@ -38,6 +45,10 @@ class RenewalGuard {
     std::optional<Clock> backlog = {};
   };
 
+  void watch_backlogs(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms);
+  void watch_cut(const PreferenceList& nodes, int64_t timeout_ms, int64_t now_ms);
+  // Whether the key has a weakly written TTL that ended between the two times, and can be kept during that cut.
+  bool may_be_renewed(const KeyRef& key, const Cut& cut, int64_t since_ms, int64_t now_ms) const;
   // What the unreachable sites have; nullopt if there are none.
   std::optional<Clock> absent_sites(const PreferenceList& nodes, size_t& count) const;
 
@@ -47,6 +58,10 @@ class RenewalGuard {
   bool has_given_up_ = false;
   bool has_led_ = false;
   int64_t watched_ms_ = 0;
+  Clock reported_;  // what the connected replicas held at reported_ms_
+  int64_t reported_ms_ = 0;
+  int64_t applied_ms_ = 0;  // all that they held at this time is applied
+  bool lags_ = false;
 };
 
 }  // namespace capstan

@@ -8,6 +8,7 @@
 
 #include "base/mutant.h"
 #include "base/random_testing.h"
+#include "server/shard/eviction/renewal_guard.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -133,6 +134,29 @@ unsigned missed_writes(uint64_t seed) {
   return missed;
 }
 
+// Returns how many keys have expired although their renewals lay behind a backlog.
+unsigned lost_renewals(uint64_t seed) {
+  constexpr unsigned kSessions = 20;
+  Random random(seed);
+  SlowLinks world(seed, kThinLinkBytesPerMs << random.below(2));
+  for (unsigned i = 0; i < kSessions; ++i) {
+    const std::string key = std::to_string(i);
+    const SimulatedNode& node = random.chance(0.5) ? world.leader : world.follower;
+    world.call(node, kLoader, kLocal, {random.chance(0.5) ? "set" : "sadd", key, "v"});
+    world.call(node, kLoader, kLocal, {"pexpire", key, std::to_string(random.between(4000, 9000))});
+  }
+  world.run_for(500 * kMs);
+  world.load(world.follower, 6'000'000);
+  for (unsigned i = 0; i < kSessions; i += 2)
+    BOOST_REQUIRE(world.call(world.follower, kLoader, kLocal, {"expire", std::to_string(i), "900"}) == ":1\r\n");
+  world.run_for(15'000 * kMs);
+  unsigned lost = 0;
+  for (unsigned i = 0; i < kSessions; i += 2)
+    lost += world.call(world.leader, kBystander, {}, {"exists", std::to_string(i)}) == ":0\r\n" ? 1 : 0;
+  BOOST_TEST(world.leader.process->shard().stats().expired_keys == kSessions / 2 + lost);
+  return lost;
+}
+
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(local_writes_never_wait_for_other_nodes_or_links) {
@@ -146,9 +170,10 @@ BOOST_AUTO_TEST_CASE(local_writes_never_wait_for_other_nodes_or_links) {
       node.flush_chance = random.chance(0.5) ? 0 : 0.01;
     }
     writer.flush_chance = 1;
-    // Uncommitted entries fill the leader's log, and another node's weak writes fill the links.
+    // Uncommitted entries fill the leader's log, and another node's weak writes fill the links. Further STRONG writes
+    // would fill the node's own memory for requests, for which large requests take turns.
     for (unsigned round = 0; round < 30; ++round) {
-      world.send(world.leader, kPatient, world.large_write(200'000));
+      if (round < 22) world.send(world.leader, kPatient, world.large_write(200'000));
       world.send(*world.cluster.homes()[2], kLocal, world.large_write());
       world.load(writer, 200'000);
       world.run_for(static_cast<consensus::Time>(random.below(100)) * kMs);
@@ -188,6 +213,13 @@ BOOST_AUTO_TEST_CASE(a_backlog_crosses_at_the_speed_of_the_link_while_writes_go_
   BOOST_TEST(world.longest_wait < 100 * kMs);
   BOOST_TEST(world.follower.member()->writers().backlog_bytes() < 300'000U);
   BOOST_TEST(world.converges());
+}
+
+BOOST_AUTO_TEST_CASE(a_renewal_behind_a_backlog_beats_the_expiry) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 1, .usual = 3, .deep = 30}); ++seed)
+    BOOST_TEST(lost_renewals(seed) == 0U, "seed " << seed);
+  const ActiveMutant mutant(RenewalMutant::kIgnoresBacklogs);
+  BOOST_TEST(lost_renewals(1) > 0U);
 }
 
 BOOST_AUTO_TEST_CASE(a_crowd_of_quorum_writes_does_not_time_out_while_the_replicas_advance) {
