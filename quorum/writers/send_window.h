@@ -13,8 +13,6 @@ namespace capstan {
 
 class SendWindow {
  public:
-  static constexpr uint64_t kMinBytes = 64 << 10;
-
   uint64_t bytes() const { return bytes_; }
   bool is_sampling() const { return sample_.has_value(); }
 
@@ -31,6 +29,8 @@ class SendWindow {
   }
 
  private:
+  static constexpr uint64_t kInitialBytes = 64 << 10;
+  static constexpr uint64_t kMinBytes = 8 << 10;   // many shards and peers may share one thin link
   static constexpr int64_t kQueueMs = 250;         // a peer may take 100 ms of this to confirm
   static constexpr int64_t kMaxRoundTripMs = 400;  // a longer measurement is probably that of a queue
   static constexpr int64_t kMaxGrowth = 4;         // a traffic shaper passes a short burst at any speed
@@ -40,7 +40,7 @@ class SendWindow {
     int64_t sent_ms;
   };
 
-  uint64_t bytes_ = kMinBytes;
+  uint64_t bytes_ = kInitialBytes;
   std::optional<Sample> sample_;
 };
 

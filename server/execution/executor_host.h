@@ -192,6 +192,8 @@ class PeerTransport {
   // Messages appended here leave in order at the end of the loop iteration, and are lost if the link is down.
   virtual MessageBuffer& buffer_for(unsigned node) = 0;
   resp::OutputBuffer& to_peer(unsigned node) { return buffer_for(node).messages(); }
+  // The same for small messages that may overtake the others.
+  virtual resp::OutputBuffer& to_peer_urgently(unsigned node) = 0;
 
  protected:
   ~PeerTransport() = default;

@@ -286,6 +286,11 @@ resp::OutputBuffer* ShardSet::to_node(std::string_view name) const {
   return node && host_.peers.connected(*node) ? &host_.peers.to_peer(*node) : nullptr;
 }
 
+resp::OutputBuffer* ShardSet::to_node_urgently(std::string_view name) const {
+  const std::optional<unsigned> node = host_.find_node(name);
+  return node && host_.peers.connected(*node) ? &host_.peers.to_peer_urgently(*node) : nullptr;
+}
+
 // The time is read here: after the message came (consensus/group.h).
 void ShardSet::receive_raft(unsigned node, ShardId id, const consensus::Message& message) {
   if (find(id) != nullptr) (*this)[id].driver().receive(host_.nodes().all[node].name, message, boot_ns());

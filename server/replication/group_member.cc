@@ -67,6 +67,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](const RecordLog& records, uint64_t to, uint64_t excess) {
                      return history_->archive(records, to, excess);
                    },
+                   services_.to_node_urgently,
                },
                {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
       settler_(stored.log, services_.keyspace.meta().applied()),

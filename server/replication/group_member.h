@@ -78,6 +78,8 @@ class GroupMember {
     std::function<void(const Record&)> applied = {};
     std::shared_ptr<VoteFile> vote_file = nullptr;
     std::function<Result<>(bool)> keep_old_state = {};  // see RebuildDriver
+    // As `to_node`, for small messages that may overtake the others.
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
   };
   struct Options {
     consensus::Options group;

@@ -91,6 +91,8 @@ class Shard {
     // Returns the buffer for messages to that node, or nullptr if it is not connected.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node = {};
     Platform& platform = current_platform();
+    // As `to_node`, for small messages that may overtake the others.
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
   };
 
   // --- starting and stopping

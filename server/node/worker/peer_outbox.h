@@ -25,6 +25,7 @@ class PeerOutbox final : public PeerTransport {
 
   bool connected(unsigned node) const override { return peers_.connected(node); }
   MessageBuffer& buffer_for(unsigned node) override { return buffer(node, Lane::kOrdered); }
+  resp::OutputBuffer& to_peer_urgently(unsigned node) override { return buffer(node, Lane::kUrgent).messages(); }
 
   void send_raft(std::string_view to, ShardId shard, const consensus::Message& message,
                  ProtocolVersion version = kOldestProtocol);

@@ -100,6 +100,7 @@ Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
   Shard::Services services{resources_.read_pool, resources_.flush_thread, completions_,
                            [this, id](const consensus::Message& message) { send_raft_(id, message); },
                            [&executor](std::string_view node) { return executor.shards().to_node(node); }};
+  services.to_node_urgently = [&executor](std::string_view node) { return executor.shards().to_node_urgently(node); };
   const std::string directory = host_.settings().directory + "/shards/" + std::to_string(id);
   Result<std::unique_ptr<Shard>> opened = Shard::open(id, directory, std::move(services), options_of(id));
   if (!opened) return opened;

@@ -46,7 +46,7 @@ WriterLogs::WriterLogs(ShardId shard, Services services, Options options, Writer
       relocator_(shard, services_.journal, logs_, options.pinned_bytes),
       begun_(services_.journal.end()),
       void_ends_(std::move(recovery.cut_short_)),
-      sender_(shard, logs_, services_.to_node),
+      sender_(shard, logs_, services_.to_node, services_.to_node_urgently),
       exchange_(*this, services_.retired, sender_, slice_bytes_),
       retirement_(*this, services_.retired, exchange_, sender_, random_.next()) {
   logs_.set_source({&services_.journal, shard_});

@@ -61,6 +61,8 @@ class WriterLogs final : private HeldRecords {
     // Gets settled records before they are cut for lack of room, and returns how far they may be (LogHistory::archive).
     std::function<uint64_t(const RecordLog&, uint64_t to, uint64_t excess_bytes)> archive =
         [](const RecordLog&, uint64_t to, uint64_t) { return to; };
+    // As `to_node`, for small messages that may overtake the others.
+    std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
   };
   struct Options {
     // Of settled records that are kept for those who lag. Unsettled ones take a quarter of it in memory at most.
@@ -91,7 +93,7 @@ class WriterLogs final : private HeldRecords {
   bool has_own_backlog() const { return bytes_above({identity_.log, settled_[identity_.log]}) > backlog_threshold(); }
   // The numbers of this node's unsettled records, by key. SessionTracker adds their clients.
   LastWriteIndex& own_writes() { return own_writes_; }
-  // The memory for such an index.
+  // The memory for such an index's filters.
   uint64_t index_bytes() const { return options_.log_bytes / 4; }
   // The dot of the record that write() takes next. The first one gives the node a log.
   Dot next();

@@ -64,8 +64,11 @@ void WriterMessageSender::send(std::string_view node, const RecordRange& records
   for (uint64_t number = records.first; number <= records.last; ++number) message.word(log.at(number));
 }
 
+// A confirmation that queued behind this node's own data would shrink the peer's window, although that direction is
+// free.
 void WriterMessageSender::send(std::string_view node, const Holdings& holdings) {
-  write(node, kHolds, holdings.writer.value, holdings.got, holdings.at_once, holdings.clock, holdings.known_retirement);
+  send_fields(to_node_urgently_(node), kWritersMessage, kWritersVersion, shard_, kHolds, holdings.writer.value,
+              holdings.got, holdings.at_once, holdings.clock, holdings.known_retirement);
 }
 
 void WriterMessageSender::send(std::string_view node, const EndQuestion& question) {

@@ -54,8 +54,8 @@ class WriterMessageSender final : public WriterTransport {
   // Where messages for a node of that name are appended, whole; nullptr: it is not connected.
   using ToNode = std::function<resp::OutputBuffer*(std::string_view node)>;
 
-  WriterMessageSender(ShardId shard, const RecordLogs& logs, ToNode to_node)
-      : shard_(shard), logs_(logs), to_node_(std::move(to_node)) {}
+  WriterMessageSender(ShardId shard, const RecordLogs& logs, ToNode to_node, ToNode to_node_urgently)
+      : shard_(shard), logs_(logs), to_node_(std::move(to_node)), to_node_urgently_(std::move(to_node_urgently)) {}
 
   bool connected(std::string_view node) const override { return to_node_(node) != nullptr; }
   void send(std::string_view node, const RecordRange& records, Asked asked) override;
@@ -71,6 +71,7 @@ class WriterMessageSender final : public WriterTransport {
   const ShardId shard_;
   const RecordLogs& logs_;
   const ToNode to_node_;
+  const ToNode to_node_urgently_;
 };
 
 }  // namespace capstan
