@@ -82,6 +82,7 @@ BOOST_FIXTURE_TEST_CASE(the_logs_stay_small_and_the_replica_stays_whole, World) 
     BOOST_TEST(node->member()->writers().logs().bytes_above({}) < 2 * kLogBytes);
   }
   cluster.start(laggard);
+  await([&] { return laggard.member()->whole(); });  // the first batches may arrive while it replays its journal
   await([&] { return status(laggard).catch_up && status(laggard).catch_up->seconds_left; });
   await([&] {
     BOOST_REQUIRE(laggard.member()->whole() && laggard.member()->writers().backlog_bytes() < 2 * kLogBytes);
