@@ -114,6 +114,7 @@ std::string initial_value(const Directive& directive) {
 // Where the value said "auto", the number is 0 so far.
 Result<> choose_memory(Settings& settings, uint64_t machine_memory_bytes) {
   settings.machine_memory = machine_memory_bytes;
+  settings.request_limit = RequestLimit::of_node(machine_memory_bytes, !settings.cluster_lines.empty());
   settings.client_memory = client_memory_limits(settings);
   if (settings.cache_memory == 0) settings.cache_memory = plan_memory(settings).rows;
   if (settings.dirty_memory == 0) {

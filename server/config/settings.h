@@ -22,6 +22,7 @@
 #include "server/config/sentinel_options.h"
 #include "server/eval/resolve_rule.h"
 #include "server/process/log.h"
+#include "server/process/request_limit.h"
 #include "server/stats/command_log.h"
 #include "server/table/level.h"
 
@@ -130,6 +131,7 @@ struct Settings {
   uint64_t dirty_memory = 0;  // of these, bytes of changed rows from which a flush starts; 0: the same
   bool background_purge = true;
   uint64_t machine_memory = 0;  // bytes that the process may use; 0: not known
+  RequestLimit request_limit;   // follows from it
   EvictionOptions eviction;
   MinReplicasOptions min_replicas;
   uint64_t tracking_table_max_keys = 1'000'000;  // 0: no limit
