@@ -2,6 +2,7 @@
 
 #include <algorithm>
 #include <cstring>
+#include <utility>
 
 #include "resp/header.h"
 #include "resp/inline.h"
@@ -47,10 +48,13 @@ Parsed Parser::next(std::string_view input, Arguments& arguments) {
     return {Outcome::kError, 0};
   if (text_.capacity() > kKeptTextBytes) [[unlikely]]
     std::string().swap(text_);
-  if (authenticated_ && expected_ == 0 && searched_ == 0) [[likely]] {
+  if (authenticated_ && expected_ == 0 && searched_ == 0 && !is_discarding_) [[likely]] {
     if (const size_t size = parse_whole_array(input, *limits_, arguments)) return {Outcome::kCommand, size};
     arguments.clear();
   }
+  if (is_discarding_) [[unlikely]]
+    return go_on_discarding(input);
+  if (expected_ == 0) argument_bytes_ = arguments_ = 0;
   size_t skipped = 0;
   while (skipped < input.size()) {
     const std::string_view command = input.substr(skipped);
@@ -65,6 +69,39 @@ Parsed Parser::next(std::string_view input, Arguments& arguments) {
   }
   needed_ = 1;
   return {Outcome::kIncomplete, skipped};
+}
+
+void Parser::discard() {
+  const bool is_in_argument = length_ != kNoLength;
+  argument_bytes_ = announced().bytes;
+  bytes_to_drop_ = at_ + (is_in_argument ? static_cast<uint64_t>(length_) + kLineEnd.size() : 0);
+  expected_ -= static_cast<uint32_t>(pending_.size()) + (is_in_argument ? 1 : 0);
+  std::vector<Range>().swap(pending_);
+  length_ = kNoLength;
+  at_ = searched_ = 0;
+  needed_ = 1;
+  is_discarding_ = true;
+}
+
+Parsed Parser::go_on_discarding(std::string_view input) {
+  for (size_t consumed = 0;;) {
+    const size_t dropped = std::min<uint64_t>(bytes_to_drop_, input.size() - consumed);
+    consumed += dropped;
+    bytes_to_drop_ -= dropped;
+    if (bytes_to_drop_ > 0) return {Outcome::kIncomplete, consumed};
+    if (expected_ == 0) {
+      is_discarding_ = false;
+      return {Outcome::kDiscarded, consumed};
+    }
+    const Step step = begin_argument(input.substr(consumed));
+    if (step == Step::kError) return {Outcome::kError, 0};
+    if (step == Step::kIncomplete) return {Outcome::kIncomplete, consumed};
+    const auto length = static_cast<uint64_t>(std::exchange(length_, kNoLength));
+    argument_bytes_ += length;
+    bytes_to_drop_ = at_ + length + kLineEnd.size();
+    at_ = searched_ = 0;
+    --expected_;
+  }
 }
 
 Parser::Step Parser::parse_array(std::string_view input, Arguments& arguments) {
@@ -131,7 +168,7 @@ Parser::Step Parser::begin_array(std::string_view input) {
   if (count > kMaxUnauthenticatedArguments && !authenticated_) [[unlikely]]
     return fail("unauthenticated multibulk length");
   at_ = behind;
-  expected_ = static_cast<uint32_t>(std::max<int64_t>(count, 0));
+  expected_ = arguments_ = static_cast<uint32_t>(std::max<int64_t>(count, 0));
   return Step::kDone;
 }
 
@@ -197,8 +234,10 @@ Parser::Step Parser::fail(std::string_view reason) {
 
 // Keeps what this call has found, for the call that completes the command.
 void Parser::suspend(std::string_view input, const Arguments& arguments) {
-  for (const std::string_view argument : arguments)
+  for (const std::string_view argument : arguments) {
     pending_.push_back({static_cast<size_t>(argument.data() - input.data()), argument.size()});
+    argument_bytes_ += argument.size();
+  }
 }
 
 // Puts what earlier calls have found before what this one has.
@@ -215,7 +254,7 @@ void Parser::restart() {
   finish();
   length_ = kNoLength;
   needed_ = 1;
-  failed_ = false;
+  failed_ = is_discarding_ = false;
   pending_.clear();
 }
 

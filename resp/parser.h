@@ -28,6 +28,7 @@ using Arguments = std::vector<std::string_view>;
 enum class Outcome {
   kCommand,     // `arguments` holds a command of at least one argument
   kIncomplete,  // more bytes are needed
+  kDiscarded,   // the command that discard() was called for has ended
   kError,       // the stream is not RESP: answer error() and close the connection
 };
 
@@ -60,6 +61,18 @@ class Parser {
   // it once and receive in place.
   size_t needed() const { return needed_; }
 
+  // After kIncomplete: the size of the command in progress, as far as it has been announced. After kDiscarded: its
+  // whole size. The bytes are those of its arguments.
+  struct Size {
+    uint64_t bytes = 0;
+    uint32_t arguments = 0;
+  };
+  Size announced() const { return {argument_bytes_ + static_cast<uint64_t>(length_ > 0 ? length_ : 0), arguments_}; }
+  // After kIncomplete, if announced() has arguments: further calls drop the command's bytes as they arrive, so that a
+  // command which is too large takes no memory, and the commands behind it are still understood.
+  void discard();
+  bool is_discarding() const { return is_discarding_; }
+
   // After kError: the error to reply, without the leading '-' and the line end; may contain any byte of the input.
   std::string_view error() const { return text_; }
 
@@ -78,6 +91,7 @@ class Parser {
   };
   enum class Step { kDone, kIncomplete, kError };
 
+  Parsed go_on_discarding(std::string_view input);
   Step parse_array(std::string_view input, Arguments& arguments);
   Step parse_arguments(std::string_view input, Arguments& arguments);
   Step parse_inline(std::string_view input, Arguments& arguments);
@@ -93,11 +107,15 @@ class Parser {
   static constexpr int64_t kNoLength = -1;
 
   const Limits* limits_;
-  size_t at_ = 0;               // what is parsed next, as an offset from the first byte of the command in progress
-  size_t searched_ = 0;         // up to here, no line end is after at_
-  size_t needed_ = 1;           // see needed()
-  int64_t length_ = kNoLength;  // of the argument that begins at at_, once its header has been read
-  uint32_t expected_ = 0;       // arguments of the command in progress; 0 before its header has been read
+  size_t at_ = 0;                // what is parsed next, as an offset from the first byte of the command in progress
+  size_t searched_ = 0;          // up to here, no line end is after at_
+  size_t needed_ = 1;            // see needed()
+  int64_t length_ = kNoLength;   // of the argument that begins at at_, once its header has been read
+  uint32_t expected_ = 0;        // arguments of the command in progress; 0 before its header has been read
+  uint32_t arguments_ = 0;       // for announced()
+  uint64_t argument_bytes_ = 0;  // of the arguments in pending_, or of the discarded ones
+  uint64_t bytes_to_drop_ = 0;   // before the next header; expected_ then counts the headers that are left
+  bool is_discarding_ = false;
   bool authenticated_ = true;
   bool failed_ = false;
   std::vector<Range> pending_;  // arguments found by earlier calls

@@ -322,6 +322,44 @@ BOOST_AUTO_TEST_CASE(an_announced_count_takes_no_memory) {
   BOOST_TEST(parser.memory() + arguments.capacity() <= 64u);
 }
 
+BOOST_AUTO_TEST_CASE(a_discarded_command_is_measured_and_the_next_one_is_understood) {
+  const std::string large = request({"MSET", "a", std::string(100, 'v'), "", "$3\r\nb", std::string(1000, '*')});
+  const std::string stream = large + request({"PING"});
+  for (size_t cut = 4; cut < large.size(); ++cut) {
+    for (const size_t piece : {size_t{1}, size_t{7}, stream.size()}) {
+      Parser parser(kDefaults);
+      Arguments arguments;
+      std::string buffer = stream.substr(0, cut);
+      BOOST_REQUIRE((parser.next(buffer, arguments).outcome == Outcome::kIncomplete));
+      BOOST_REQUIRE(parser.announced().arguments == 6u);
+      parser.discard();
+      size_t sent = cut;
+      Parsed parsed{};
+      while ((parsed = parser.next(buffer, arguments)).outcome == Outcome::kIncomplete) {
+        buffer.erase(0, parsed.consumed);
+        BOOST_REQUIRE(buffer.size() < 8u);  // at most a part of a header
+        buffer += stream.substr(sent, piece);
+        sent = std::min(sent + piece, stream.size());
+      }
+      BOOST_REQUIRE((parsed.outcome == Outcome::kDiscarded));
+      BOOST_REQUIRE((parser.announced().bytes == 1110 && parser.announced().arguments == 6));
+      buffer = buffer.substr(parsed.consumed) + stream.substr(sent);
+      BOOST_REQUIRE((parser.next(buffer, arguments).outcome == Outcome::kCommand));
+      BOOST_REQUIRE(arguments == Arguments{"PING"});
+    }
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_discarded_command_must_still_be_well_formed) {
+  Parser parser(kDefaults);
+  Arguments arguments;
+  const std::string_view stream = "*2\r\n$1\r\na\r\n:1\r\n";
+  BOOST_TEST((parser.next(stream.substr(0, 9), arguments).outcome == Outcome::kIncomplete));
+  parser.discard();
+  BOOST_TEST((parser.next(stream, arguments).outcome == Outcome::kError));
+  BOOST_TEST(parser.error() == "ERR Protocol error: expected '$', got ':'");
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::resp
