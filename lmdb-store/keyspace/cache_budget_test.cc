@@ -32,6 +32,22 @@ BOOST_FIXTURE_TEST_CASE(eviction_stops_at_the_limit, Fixture) {
   BOOST_TEST((memory.used_bytes() <= limit && keyspace->rows().size() == 50));
 }
 
+BOOST_FIXTURE_TEST_CASE(a_scale_lowers_both_limits_until_it_is_taken_back, Fixture) {
+  for (int i = 0; i < 1000; ++i) set("key" + std::to_string(i), std::string(1000, 'v'));
+  flush();
+  CacheBudget& memory = keyspace->memory();
+  const uint64_t limit = memory.used_bytes();
+  memory.set_limits(limit, limit / 4);
+  memory.set_scale(0.75);
+  BOOST_TEST(memory.dirty_limit() == limit / 4);
+  memory.set_scale(0.25);
+  memory.evict_excess();
+  BOOST_TEST((memory.used_bytes() <= limit / 4 && memory.used_bytes() > limit / 8));
+  BOOST_TEST((memory.dirty_limit() == limit / 8 && memory.cache_limit() == limit));
+  memory.set_scale(1);
+  BOOST_TEST(memory.dirty_limit() == limit / 4);
+}
+
 BOOST_FIXTURE_TEST_CASE(eviction_waits_until_a_finished_flush_has_marked_its_rows, Fixture) {
   set("clean", "value");
   flush();
