@@ -39,7 +39,7 @@ MAY_INCLUDE = {
 
 # Subfolders, lowest layer first. Production code includes only its own subfolder and earlier ones.
 LAYERS = {
-    "server": ["process", "stats", "json", "rdb", "eval", "table", "acl", "traffic", "commands/data", "scripting",
+    "server": ["process", "stats", "memory", "json", "rdb", "eval", "table", "acl", "traffic", "commands/data", "scripting",
                "config", "replication", "inspect", "backup", "shard", "execution", "client", "http", "node", "admin",
                "admin/commands", "connection_commands", "startup", "tools/connection", "tools/import", "tools/backup",
                "tools/export", "tools/compare", "tools/rdb_export", "tools/init", "tools", "testing"],

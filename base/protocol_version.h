@@ -83,6 +83,7 @@ enum class Capability : ProtocolVersion {
   kWarmUpReports = 7,    // followers report that they are still reading their data, or short of write credit
 
   kStopNotices = 8,  // a replica that shuts down says which weak writes it has
+  kFairParts = 8,    // a node names the clients that read too slowly, and says how large a request it can take
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -47,7 +47,7 @@ capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster c
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
     backup)
 capstan_batch(capstan-server eval)
-capstan_batch(capstan-server table acl stats traffic)
+capstan_batch(capstan-server table acl stats traffic memory)
 capstan_batch(${commands_target} scripting scripting/lua)
 capstan_batch(capstan-server commands/data/common commands/data/strings)
 capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipeline/order_rule.cc client/pipeline/pipeline.cc
@@ -151,7 +151,8 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           commands/data/strings/set_options_test.cc commands/data/keys/slot_walk_test.cc
           commands/data/common/slicing_test.cc commands/data/common/version_text_test.cc eval/event_test.cc
           eval/field_deadlines_test.cc execution/batch_test.cc execution/shard_activity_test.cc process/machine_memory_test.cc
-          process/progress_pacer_test.cc
+          process/progress_pacer_test.cc memory/memory_ledger_test.cc memory/request_turns_test.cc
+          memory/waiting_line_test.cc
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
           eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc

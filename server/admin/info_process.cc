@@ -5,7 +5,6 @@
 
 #include <filesystem>
 
-#include "lmdb-store/backend/lmdb_environment.h"
 #include "server/admin/info_sections.h"
 #include "server/config/memory_plan.h"
 #include "server/node/node.h"
@@ -44,23 +43,29 @@ void write_allocator(InfoText& text, const MemoryUse& use) {
 
 // Those besides cache-memory.
 void write_memory_shares(InfoText& text, const InfoContext& context) {
-  const auto share = [&text](const std::string& name, uint64_t planned, uint64_t used) {
-    text.field(name + "_memory", planned);
-    text.field(name + "_memory_used", used);
+  MemoryCharges charges;
+  for (const WorkerReport& worker : context.report) charges += worker.charges;
+  const auto share = [&](const std::string& name, std::optional<uint64_t> planned, MemoryShare used) {
+    if (planned) text.field(name + "_memory", *planned);
+    text.field(name + "_memory_used", charges[used]);
   };
-  uint64_t logs = 0;
-  for (const WorkerReport& worker : context.report) {
-    for (const ShardReport& shard : worker.shards) logs += shard.status.log_bytes + shard.status.writer_log_bytes;
-  }
   const MemoryPlan plan = plan_memory(context.settings);
-  share("filter", plan.filter, total(context.report, &ShardStats::filter_bytes));
-  share("flushes", plan.flushes, lmdb_store::LmdbEnvironment::retained_bytes_of_all());
-  share("logs", plan.logs, logs);
-  share("links", plan.links, context.node.peers() != nullptr ? context.node.peers()->backlog_bytes() : 0);
-  share("receipts", plan.receipts, total(context.report, &WorkerReport::receipt_bytes));
-  share("scripts", plan.scripts, total(context.report, &WorkerReport::lua_bytes));
-  share("http", plan.http, total(context.report, &WorkerReport::http_bytes));
-  share("clients", plan.clients, total(context.report, &WorkerReport::client_memory_bytes));
+  share("filter", plan.filter, MemoryShare::kFilter);
+  share("flushes", plan.flushes, MemoryShare::kFlushes);
+  share("logs", plan.logs, MemoryShare::kLogs);
+  share("links", plan.links, MemoryShare::kLinks);
+  share("receipts", plan.receipts, MemoryShare::kReceipts);
+  share("scripts", plan.scripts, MemoryShare::kScripts);
+  share("http", plan.http, MemoryShare::kHttp);
+  share("clients", plan.clients, MemoryShare::kClients);
+  share("tracking", tracking_memory(context.settings), MemoryShare::kTracking);
+  share("commands", std::nullopt, MemoryShare::kTasks);
+  share("indexes", std::nullopt, MemoryShare::kIndexes);
+  const uint64_t allocated = context.memory.used_bytes;
+  text.field("charged_memory", charges.total());
+  text.field("uncharged_memory", allocated - std::min(allocated, charges.total()));
+  const uint64_t request_limit = context.report[0].request_limit_bytes;
+  text.field("request_memory_limit", request_limit == UINT64_MAX ? 0 : request_limit);
 }
 
 }  // namespace

@@ -58,6 +58,7 @@ void write_clients(InfoText& text, const InfoContext& context) {
   text.field("clients_in_timeout_table", 0);
   text.field("parked_commands", total(context.report, &WorkerReport::waiting_tasks));
   text.field("writes_parked", largest(context.report, &WorkerReport::writes_parked));
+  text.field("clients_waiting_for_memory", total(context.report, &WorkerReport::clients_waiting_for_memory));
 }
 
 struct Traffic {

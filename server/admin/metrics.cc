@@ -109,6 +109,8 @@ constexpr InfoMetric kInfoMetrics[] = {
     {"available_memory", "memory_limit_bytes", "Memory of the machine or its control group."},
     {"cache_memory_used", "memory_cache_bytes", "Rows in memory."},
     {"dirty_memory_used", "memory_dirty_bytes", "Rows that wait for a flush."},
+    {"charged_memory", "memory_charged_bytes", "Memory of rows, logs, buffers and tables."},
+    {"clients_waiting_for_memory", "connections_waiting_for_memory", "Clients that wait for a turn to take memory."},
     {"connected_clients", "connections", "Open client connections."},
     {"maxclients", "connections_limit", "The value of maxclients."},
     {"total_connections_received", "connections_accepted_total", "Client connections accepted."},

@@ -9,6 +9,7 @@
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker_charges.h"
 
 namespace capstan {
 namespace {
@@ -91,8 +92,7 @@ WorkerReport report_worker(Worker& worker) {
   report.disk_waits = lmdb_store::thread_disk_waits();
   report.waiting_tasks = worker.executor().waiting_tasks();
   report.lua_bytes = worker.host().turn().scripts().lua_bytes();
-  report.http_bytes = worker.clients().shares().http.buffered_bytes();
-  report.receipt_bytes = worker.executor().receipts().memory_bytes();
+  report.clients_waiting_for_memory = worker.clients().shares().waiting_clients();
   report.writes_parked = worker.executor().writes_parked();
   worker.clients().for_each([&report](Connection& connection) {
     report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());
@@ -102,6 +102,8 @@ WorkerReport report_worker(Worker& worker) {
     report.largest_output_bytes = std::max<uint64_t>(report.largest_output_bytes, connection.output_bytes());
     report.client_memory_bytes += connection.memory_bytes();
   });
+  report.charges = measure_charges(worker, report.client_memory_bytes);
+  report.request_limit_bytes = worker.host().request_limit().bytes;
   report.rates = worker.stats().rates();
   report.errors = worker.stats().errors();
   for (const auto& shard : worker.executor().shards()) {

@@ -11,6 +11,7 @@
 #include "base/ids.h"
 #include "server/admin/topology.h"
 #include "server/admin/transaction_report.h"
+#include "server/memory/memory_ledger.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan {
@@ -80,8 +81,9 @@ struct WorkerReport {
   bool writes_parked = false;
   uint64_t largest_input_bytes = 0;
   uint64_t lua_bytes = 0;
-  uint64_t http_bytes = 0;
-  uint64_t receipt_bytes = 0;
+  uint64_t clients_waiting_for_memory = 0;
+  uint64_t request_limit_bytes = 0;
+  MemoryCharges charges;
   uint64_t largest_output_bytes = 0;
   uint64_t client_memory_bytes = 0;
   Rates rates;

@@ -20,6 +20,7 @@ class ClientEviction {
       recount(connection);
   }
   void recount(Connection& connection);
+  uint64_t counted_bytes() const { return own_bytes_; }
 
   // The rest frees buffers, so no command may be running.
   void after_commands(Connection& connection) {

@@ -54,6 +54,7 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   executor_.shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
   limits_.max_inline_bytes = settings_->proto_inline_max_bytes;
+  set_peer_request_limit(peer_request_bytes_);
   const auto bound = [](const OutputLimit& limit) {
     return std::min<size_t>(limit.hard_bytes == 0 ? SIZE_MAX : limit.hard_bytes, resp::Writer::kNoLimit);
   };
@@ -68,6 +69,12 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
     stats_.command_log(kind).trim(settings_->command_log(kind).max_entries);
   stats_.set_thresholds(settings_->slow_log.threshold, settings_->latency_threshold_ms);
   stats_.set_size_thresholds(settings_->large_request_log.threshold, settings_->large_reply_log.threshold);
+}
+
+void ClientHost::set_peer_request_limit(uint64_t bytes) {
+  peer_request_bytes_ = bytes;
+  request_limit_ = settings_->request_limit;
+  request_limit_.bytes = std::min(request_limit_.bytes, bytes);
 }
 
 // The source stops reporting changes of the keys that have moved. Until it erases them, it may still serve a LOCAL read

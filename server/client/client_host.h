@@ -19,6 +19,7 @@
 #include "server/client/pipeline/run_policy.h"
 #include "server/client/pubsub/pubsub.h"
 #include "server/client/redirector.h"
+#include "server/client/row_room.h"
 #include "server/client/script_services.h"
 #include "server/client/shared_client_state.h"
 #include "server/client/spanning_waits.h"
@@ -76,6 +77,7 @@ class ClientHost final : public ReplySink {
   SpanningWaits& spanning_waits() { return spanning_waits_; }
   RunHomes& run_homes() { return run_homes_; }
   WritePause& write_pause() { return write_pause_; }
+  RowRoom& row_room() { return row_room_; }
   ClientSet& clients() { return clients_; }
   uint64_t random() { return random_.next(); }
 
@@ -85,10 +87,16 @@ class ClientHost final : public ReplySink {
   void adopt_layout(cluster::LayoutSnapshot layout);
   const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
+  // The lowest limit of this node and of the others that hold replicas.
+  const RequestLimit& request_limit() const { return request_limit_; }
+  // The lowest limit of those others, in bytes.
+  void set_peer_request_limit(uint64_t bytes);
   // The lower of the hard limits of client-output-buffer-limit and maxmemory-clients; resp::Writer::kNoLimit: none.
   size_t hard_output_bytes(const Session& session) const {
     return hard_output_bytes_[session.no_evict][session.has(kSubscribed)];
   }
+  // The same for any kind of connection.
+  size_t lowest_output_limit() const { return std::min(hard_output_bytes_[0][0], hard_output_bytes_[0][1]); }
   uint32_t flags() const { return flags_; }
   void set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : flags_ & ~flag; }
 
@@ -118,6 +126,7 @@ class ClientHost final : public ReplySink {
   void share_end(uint64_t client, const RequestEnd& end) override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
+  void expect_memory(uint64_t bytes) override { row_room_.expect(bytes); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
   std::shared_ptr<const bool> publish_events(std::span<const Event> events) override;
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
@@ -176,6 +185,8 @@ class ClientHost final : public ReplySink {
   SettingsSnapshot settings_;
   TurnContext turn_;
   resp::Limits limits_;
+  RequestLimit request_limit_;
+  uint64_t peer_request_bytes_ = UINT64_MAX;
   std::array<std::array<size_t, 2>, 2> hard_output_bytes_ = {};  // by NO-EVICT, then by "is subscribed"
   uint32_t flags_ = 0;
   std::vector<unsigned> owners_;
@@ -195,6 +206,7 @@ class ClientHost final : public ReplySink {
   SpanningWaits spanning_waits_{*this};
   RunHomes run_homes_;
   WritePause write_pause_{*this};
+  RowRoom row_room_{*this};
   ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
 };
 

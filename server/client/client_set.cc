@@ -82,8 +82,7 @@ Connection* ClientSet::find_by_public_id(uint64_t id) {
 
 std::span<char> ClientSet::receive_room() {
   if (receive_buffer_.size() - received_bytes_ < kReceiveRoom) process_received();
-  return std::span(receive_buffer_)
-      .subspan(received_bytes_, shares_.requests.is_full() ? ClientBuffers::kFreeBytes : kReceiveRoom);
+  return std::span(receive_buffer_).subspan(received_bytes_, kReceiveRoom);
 }
 
 void ClientSet::add_received(Connection& connection, size_t bytes) {
@@ -104,8 +103,8 @@ void ClientSet::process_received() {
 void ClientSet::resume_later(Connection& connection) { resumable_.push_back(connection.session.id); }
 
 bool ClientSet::has_work() const {
-  return !resumable_.empty() || !with_output_.empty() || !handshakes_.empty() || shares_.has_resumable() ||
-         host_.dispatcher().stalled_reads().has_resumable();
+  return !resumable_.empty() || !with_output_.empty() || !handshakes_.empty() ||
+         host_.pubsub().fan_out().has_waiting() || host_.dispatcher().stalled_reads().has_resumable();
 }
 
 void ClientSet::resume_connections() {
@@ -133,12 +132,12 @@ void ClientSet::send(lmdb_store::Position written, bool needs_sync) {
   }
   with_output_.clear();
   eviction_.enforce_hard_limit();
+  host_.pubsub().fan_out().begin_turn();
 }
 
 void ClientSet::retire(Connection& connection) {
   host_.monitors().remove(connection);
   eviction_.recount(connection);
-  shares_.requests.stop_waiting(connection.session.id);
   // At once: clients that come in this turn may have its place.
   reserve_.remove(connection);
   retired_.push_back(connection.session.id);
@@ -200,7 +199,12 @@ void ClientSet::tick(int64_t now_ms) {
   shares_.tick();
   if (now_ms - last_check_ms_ < 1000) return;
   last_check_ms_ = now_ms;
-  for_each([](Connection& connection) { connection.check_limits(); });
+  uint64_t small_bytes = 0;
+  for_each([&small_bytes](Connection& connection) {
+    connection.check_limits();
+    if (connection.counted_bytes == 0) small_bytes += connection.memory_bytes();
+  });
+  uncounted_bytes_ = small_bytes;
   eviction_.close_stalled_clients();
   reserve_.tick();
 }

@@ -62,6 +62,8 @@ class ClientSet {
   ClientShares& shares() { return shares_; }
   ClientReserve& reserve() { return reserve_; }
   HandshakeQueue& handshakes() { return handshakes_; }
+  // Of all connections. The figure for small ones is up to a second old.
+  uint64_t memory_bytes() const { return eviction_.counted_bytes() + uncounted_bytes_; }
   // For one reply at a time that cannot be written in place.
   resp::OutputBuffer& reply_scratch() { return reply_scratch_; }
 
@@ -98,6 +100,7 @@ class ClientSet {
   std::vector<uint64_t> resumable_;
   std::vector<uint64_t> retired_;
   std::vector<Connection*> holding_;  // have output that waits for a sync
+  uint64_t uncounted_bytes_ = 0;      // of the connections that ClientEviction does not count
   int64_t last_check_ms_ = 0;
   int64_t paused_until_ms_ = 0;
 };

@@ -5,29 +5,56 @@
 
 namespace capstan {
 
-// The more memory a node has, the faster a client must be for others to wait for it.
+ClientShares::ClientShares(ClientHost& host)
+    : requests(host.shared().counters().requests),
+      weak_requests(host.shared().counters().weak_requests),
+      http(host.shared().counters().http),
+      replies(host.shared().counters().replies),
+      host_(host) {}
+
+// The more memory a node has, the faster a client must be for others to wait for it. Clients with a backlog are paused
+// at half the point where all large replies take turns, so they alone cannot make other clients wait.
 void ClientShares::configure() {
-  constexpr uint64_t kMaxUnsentBytes = 64 << 20;
+  constexpr uint64_t kMaxBacklogBytes = 64 << 20;
   const MemoryPlan plan = plan_memory(host_.settings());
   const size_t step_bytes = plan.clients / 256;
-  const MemoryShare unsent{std::min(plan.clients / 2, kMaxUnsentBytes)};
-  requests.configure({plan.clients / 2 / host_.workers()}, step_bytes);
-  http.configure({plan.http / 2 / host_.workers()}, step_bytes);  // a body is copied into its command
-  replies.configure(unsent, step_bytes, &host_.shared().unsent_replies());
-  host_.executor().reply_turns().configure(unsent, host_.shared().unsent_replies());
+  const uint64_t backlog_bytes = std::min(plan.clients / 2, kMaxBacklogBytes);
+  requests.configure(plan.clients / 2, step_bytes, host_.workers());
+  weak_requests.configure(plan.clients / 2, step_bytes, host_.workers());
+  http.configure(plan.http / 2, step_bytes, host_.workers());  // a body is copied into its command
+  replies.configure(backlog_bytes, step_bytes);
+  host_.executor().reply_turns().configure(2 * backlog_bytes, host_.shared().counters().replies);
 }
 
-bool ClientShares::has_resumable() const {
-  const int64_t now_ms = host_.turn().monotonic_now_ms();
-  return requests.has_resumable(now_ms) || http.has_resumable(now_ms);
+void ClientShares::set_paused(uint64_t client, bool is_paused) {
+  is_paused ? void(paused_.insert(client)) : void(paused_.erase(client));
+}
+
+size_t ClientShares::waiting_clients() const {
+  return requests.waiting_clients() + weak_requests.waiting_clients() + http.waiting_clients() + paused_.size() +
+         host_.executor().reply_turns().waiting_clients();
+}
+
+// Other workers free memory without a message.
+int64_t ClientShares::next_turn_ms() const {
+  constexpr int64_t kPollMs = 2;
+  const int64_t due_ms = std::min({requests.next_turn_ms(), weak_requests.next_turn_ms(), http.next_turn_ms()});
+  return due_ms == INT64_MAX ? due_ms : std::min(due_ms, host_.turn().monotonic_now_ms() + kPollMs);
 }
 
 void ClientShares::resume() {
-  for (ClientBuffers* const buffers : {&requests, &http}) buffers->resume(host_.turn().monotonic_now_ms());
+  for (RequestTurns* const turns : {&requests, &weak_requests, &http}) {
+    if (turns->waiting_clients() > 0) turns->resume(host_.turn().monotonic_now_ms());
+  }
 }
 
+// A paused client may have become slow, or the others may have read their replies.
 void ClientShares::tick() {
-  for (ClientBuffers* const buffers : {&requests, &http, &replies}) buffers->tick();
+  for (RequestTurns* const turns : {&requests, &weak_requests, &http}) turns->tick();
+  replies.tick();
+  for (const uint64_t client : std::vector(paused_.begin(), paused_.end())) {
+    if (Connection* const connection = host_.clients().find(client)) connection->check_backlog();
+  }
 }
 
 }  // namespace capstan

@@ -1,8 +1,10 @@
-// One worker's use of the clients' and HTTP's shares of memory (config/memory_plan.h). Requests and replies each have
-// half of the clients' share, so that neither waits for the other.
+// One worker's use of the clients' and HTTP's shares of memory (config/memory_plan.h). Requests and replies are counted
+// apart, so that neither waits for the other.
 #pragma once
 
-#include "server/client/client_buffers.h"
+#include <absl/container/btree_set.h>
+
+#include "server/memory/request_turns.h"
 
 namespace capstan {
 
@@ -10,25 +12,29 @@ class ClientHost;
 
 class ClientShares {
  public:
-  explicit ClientShares(ClientHost& host) : host_(host) {}
+  explicit ClientShares(ClientHost& host);
 
-  ClientBuffers requests;
-  ClientBuffers http;  // the bodies of requests
+  RequestTurns requests;
+  RequestTurns weak_requests;  // of the connections that write at EVENTUAL or LOCAL
+  RequestTurns http;           // the bodies of requests
   ClientBuffers replies;
 
   void configure();
   // No connection has such an id.
   uint64_t next_http_id() { return --last_http_id_; }
-  void set_unsent(uint64_t client, size_t bytes) { replies.set(client, bytes); }
-  void note_sent(uint64_t client, size_t bytes) { replies.note_transfer(client, bytes); }
+  // See ReplyBacklog.
+  void set_paused(uint64_t client, bool is_paused);
+  // Those that wait for a turn, at their connection or at this worker's shards, or are paused.
+  size_t waiting_clients() const;
 
-  // --- as in ClientBuffers
-  bool has_resumable() const;
+  // --- as in RequestTurns
+  int64_t next_turn_ms() const;
   void resume();
   void tick();
 
  private:
   ClientHost& host_;
+  absl::btree_set<uint64_t> paused_;
   uint64_t last_http_id_ = UINT64_MAX;
 };
 

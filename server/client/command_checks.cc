@@ -83,7 +83,31 @@ bool looks_like_lock(const CommandSpec& spec, std::span<const std::string_view> 
   return token.size() == 32 && token.find_first_not_of("0123456789abcdef") == std::string_view::npos;
 }
 
+// Adds the commands of an open transaction.
+RequestSize with_queue(const Session& session, const RequestSize& size) {
+  const RequestSize& queued = session.queue_size;
+  return {queued.bytes + size.bytes, queued.arguments + size.arguments, queued.commands + size.commands};
+}
+
 }  // namespace
+
+bool CommandChecks::fits_in_memory(const Session& session, const RequestSize& size) {
+  const uint64_t cost = host_.request_limit().cost(with_queue(session, size));
+  if (cost > host_.request_limit().bytes) return false;
+  host_.row_room().expect(cost);
+  return true;
+}
+
+// The transaction can no longer run, so its commands are freed now.
+void CommandChecks::reject_as_too_large(Connection& connection, const RequestSize& size) {
+  Session& session = connection.session;
+  const std::string error = host_.request_limit().error(with_queue(session, size));
+  session.drop_queue();
+  const bool was_skipping = session.has(kReplySkip);
+  session.begin_skipped_reply();
+  reject(connection, error);
+  session.set(kReplySkip, was_skipping);
+}
 
 CommandChecks::Next CommandChecks::validate(Connection& connection, Request& request) {
   const bool answered =
@@ -231,8 +255,15 @@ CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& 
     if (!strongest) strongest = level;
     if (*strongest != level) rules_.strengthen(*strongest, level);
   }
-  session.queue.push_back({request.spec, session.database, OwnedArguments(request.words)});
-  session.queue_bytes += sizeof(TransactionCommand) + session.queue.back().arguments.bytes();
+  OwnedArguments arguments(request.words);
+  const RequestSize size{arguments.bytes(), request.words.size()};
+  if (!fits_in_memory(session, size)) {
+    reject_as_too_large(connection, size);
+    return Next::kAnswered;
+  }
+  session.queue.push_back({request.spec, session.database, std::move(arguments)});
+  session.queue_bytes += sizeof(TransactionCommand) + size.bytes;
+  session.queue_size = with_queue(session, size);
   // As in newer versions of Redis.
   if (session.queue_bytes > host_.settings().query_buffer_limit) {
     host_.stats().counters().query_buffer_disconnections.add();

@@ -48,6 +48,13 @@ class CommandChecks {
     return (flags_of(session, spec) & flags) != 0;
   }
 
+  // --- the limit for one request. Inside MULTI, `size` is added to that of the queued commands.
+  // A single command of fewer bytes is within the limit of any node.
+  static constexpr size_t kLargeRequestBytes = 128 << 10;
+  // If it returns true, the node makes room for the request.
+  bool fits_in_memory(const Session& session, const RequestSize& size);
+  void reject_as_too_large(Connection& connection, const RequestSize& size);
+
  private:
   Next strip_prefix(Connection& connection, Request& request);
   Next strip_trailing(Connection& connection, Request& request);

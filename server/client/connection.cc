@@ -60,33 +60,32 @@ void Connection::attach(Gateway& gateway) {
 void Connection::on_readable(evutil_socket_t, short, void* self) { static_cast<Connection*>(self)->receive(); }
 
 void Connection::receive() {
-  if (dead_ || (host_.clients().shares().requests.is_full() && awaits_turn_to_read())) return;
+  if (dead_ || (read_turn_.is_contended() && awaits_turn_to_read())) return;
   if (!input_.empty() || !takes_commands()) return receive_into_own(parser.needed());
   const std::span<char> room = host_.clients().receive_room();
-  const ssize_t bytes = channel_.receive(room);
+  const ssize_t bytes = channel_.receive(read_turn_.is_contended() ? room.first(RequestTurns::kFreeBytes) : room);
   if (received(bytes)) host_.clients().add_received(*this, static_cast<size_t>(bytes));
 }
 
 // A blocked client is always read, so that its departure is noticed.
 bool Connection::awaits_turn_to_read() {
-  ClientBuffers& requests = host_.clients().shares().requests;
-  if (input_.size() + outstanding_bytes_ < ClientBuffers::kFreeBytes || session.blocked || session.no_evict ||
-      requests.may_read(session.id))
-    return false;
+  if (session.blocked || session.no_evict) return false;
+  const size_t other_bytes = submitted_bytes() + session.queue_bytes + parser.memory();
+  if (read_turn_.admit(input_.size() + parser.needed(), other_bytes, [this] { take_turn_to_read(); })) return false;
   if (input_.size() <= kReadAhead && input_.capacity() > 2 * input_.size()) {
     const resp::OutputBuffer oversized = std::exchange(input_, {});
     input_.append(oversized.view());
   }
   host_.clients().eviction().recount(*this);
-  awaits_turn_ = has_unread_input_ = true;
+  has_unread_input_ = true;
   want_reads(false);
-  requests.wait(session.id, [this] {
-    awaits_turn_ = false;
-    want_reads(!ended_);
-    if (!ended_) receive_into_own(parser.needed());
-    if (!reading_ || !takes_commands() || input_.empty()) host_.clients().shares().requests.end_turn(session.id);
-  });
   return true;
+}
+
+void Connection::take_turn_to_read() {
+  want_reads(!ended_);
+  if (!ended_) receive_into_own(parser.needed());
+  if (!reading_ || !takes_commands() || (input_.empty() && session.queue.empty())) read_turn_.end_turn();
 }
 
 // Appends to the bytes that wait already: the rest of a command, in place however large it is, or what comes while no
@@ -100,10 +99,10 @@ void Connection::receive_into_own(size_t wanted) {
   }
   const size_t room = std::max(wanted, kReadAhead);
   const ssize_t bytes = channel_.receive({input_.prepare(room), room});
-  if (!received(bytes)) return;
+  if (wanted > 1) read_turn_.note_room(input_.size() + wanted);
+  if (!received(bytes)) return host_.clients().eviction().count(*this);
   note_arrival();
   input_.commit(static_cast<size_t>(bytes));
-  host_.clients().shares().requests.note_transfer(session.id, static_cast<size_t>(bytes));
   if (input_.size() > host_.settings().query_buffer_limit) {
     host_.stats().counters().query_buffer_disconnections.add();
     return close_now();
@@ -136,6 +135,7 @@ bool Connection::received(ssize_t result) {
   if (result > 0) [[likely]] {
     host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
     request_bytes_ += static_cast<size_t>(result);
+    if (counted_bytes != 0) read_turn_.note_received(static_cast<size_t>(result));
     batch_.note_input();
     note_progress();
     return true;
@@ -209,10 +209,22 @@ void Connection::notice_hangup() {
   if (has_hung_up_) give_up_waiting();
 }
 
+// Returns how many bytes are done with. The commands of a transaction count as one request.
+size_t Connection::dispatch(std::string_view input) {
+  constexpr size_t kLeastRequests = 16;
+  const bool has_room = session.no_evict || !read_turn_.is_contended();
+  fair_requests_ = has_room ? SIZE_MAX : std::max(read_turn_.fair_part() / kBytesPerRequest, kLeastRequests);
+  const size_t queued_bytes = session.queue_bytes;
+  const size_t done = host_.dispatcher().process(*this, input);
+  if (done > 0) read_turn_.note_consumed();
+  if ((done > 0 && session.queue_bytes <= queued_bytes) || !takes_commands()) read_turn_.end_turn();
+  return done;
+}
+
 void Connection::process(std::string_view bytes) {
   if (dead_) return;
   note_arrival();
-  const size_t done = host_.dispatcher().process(*this, bytes);
+  const size_t done = dispatch(bytes);
   if (done < bytes.size() && (session.flags & kClosing) == 0) input_.append(bytes.substr(done));
   pipeline.advance();
   receive_held_input();
@@ -232,9 +244,8 @@ void Connection::resume() {
 void Connection::take_held_input() {
   want_reads(!ended_);
   if (!input_.empty()) {
-    const size_t done = host_.dispatcher().process(*this, input_.view());
+    const size_t done = dispatch(input_.view());
     input_.consume((session.flags & kClosing) != 0 ? input_.size() : done);
-    if (done > 0 || !takes_commands()) host_.clients().shares().requests.end_turn(session.id);
   }
   if (!ended_) return;
   if (!takes_commands()) return give_up_waiting();
@@ -290,10 +301,12 @@ void Connection::keep(uint64_t number, std::string_view reply) {
   if (reply.size() >= ReplyWindow::kLargeReplyBytes) large_replies_end_ = std::max(large_replies_end_, number + 1);
 }
 
-// send() counts the output buffer, but a reply behind an outstanding one does not get there.
-void Connection::note_output_growth() {
-  if (output_bytes() > host_.hard_output_bytes(session)) check_output_limit();
-  if (place_bytes_ >= ClientEviction::kSmallBytes) host_.clients().eviction().count(*this);
+// One loop iteration can add much to the output, so it is counted before send().
+bool Connection::note_output_growth() {
+  const size_t bytes = output_bytes();
+  if (bytes > host_.hard_output_bytes(session)) check_output_limit();
+  if (bytes >= counted_replies_ + ClientEviction::kSmallBytes) host_.clients().eviction().recount(*this);
+  return !dead_;
 }
 
 Connection::Place& Connection::add_place() {
@@ -335,25 +348,13 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   retryable_.answer_part(target.retry, number, reply, retry_guard());
   if (!target.gather->add(part, reply, weight)) {
     keep(number, reply);
-    return note_output_growth();
+    note_output_growth();
+    return;
   }
   place_bytes_ -= target.gathered_bytes;
   resp::OutputBuffer joined;
   std::exchange(target.gather, nullptr)->write(joined);
   fill(number, joined.view());
-}
-
-// Some parts of the request may not have been sent yet, so the message takes a detour through this worker.
-void Connection::request_first_turn() {
-  const uint64_t number = first_place_;
-  if (place(number).ready || place(number).retry.held || std::exchange(turn_requested_for_, number) == number) return;
-  host_.post(host_.index(), [client = session.id, number, step = pipeline.step_at(number)](ClientHost& host) {
-    for (const ShardId shard : host.slot_table().ids()) {
-      if (step.target == shard || step.target == RequestStep::kSeveralShards ||
-          step.stage == RequestStep::Stage::kInRun)
-        host.post(host.owner(shard), [=](ClientHost& owner) { owner.executor().grant_turn({client, shard}, number); });
-    }
-  });
 }
 
 void Connection::fill(uint64_t number, std::string_view reply) {
@@ -535,7 +536,7 @@ void Connection::send() {
     if (bytes > 0) {
       output_.consume(static_cast<size_t>(bytes));
       note_progress();
-      if (counted_bytes != 0) host_.clients().shares().note_sent(session.id, static_cast<size_t>(bytes));
+      if (counted_bytes != 0) host_.clients().shares().replies.note_transfer(session.id, static_cast<size_t>(bytes));
       request_bytes_ = 0;
       sent_ += static_cast<uint64_t>(bytes);
       left -= static_cast<size_t>(bytes);
@@ -549,7 +550,7 @@ void Connection::send() {
   if (session.has(kClosing) && all_sent()) return close_now();
   if (left > 0) check_output_limit();
   ClientEviction& eviction = host_.clients().eviction();
-  counted_bytes != 0 && (all_sent() || holds_large_reply()) ? eviction.recount(*this) : eviction.count(*this);
+  counted_bytes != 0 ? eviction.recount(*this) : eviction.count(*this);
 }
 
 void Connection::want_writes(bool wanted) {
@@ -597,25 +598,34 @@ void Connection::check_limits() {
   notice_hangup();
   check_output_limit();
   free_empty_buffers();
-  turn_requested_for_.reset();  // the request may have moved to another node
+  backlog_.renew();
   host_.clients().eviction().recount(*this);
 }
 
-// A client whose large replies wait for an earlier one is not slow, so they keep counting. They may fill the share, so
-// its first request needs no room: that reply leaves at once, and frees others.
+// Turns cannot slow the messages that are pushed to a client, so these do not make other clients wait.
 void Connection::count_in_shares(bool counts) {
-  ClientShares& shares = host_.clients().shares();
   const bool counts_requests = counts && !session.blocked;
-  shares.requests.set(session.id, counts_requests && !input_.empty() ? input_.capacity() : 0,
-                      counts_requests ? outstanding_bytes_ : 0);
-  const size_t unsent = counts && output_bytes() > 0 ? output_.capacity() + place_bytes_ : 0;
-  if (unsent == 0 || writing_ || !holds_large_reply()) return shares.replies.set(session.id, unsent);
-  shares.replies.set(session.id, 0, unsent);
-  request_first_turn();
+  const size_t buffered = (input_.empty() ? 0 : input_.capacity() + parser.memory()) + session.queue_bytes;
+  read_turn_.count(counts_requests ? buffered : 0, counts_requests ? submitted_bytes() : 0);
+  const bool counts_replies = counts && output_bytes() > 0 && (session.flags & (kSubscribed | kMonitoring)) == 0;
+  const size_t unsent = counts_replies ? output_.capacity() + place_bytes_ : 0;
+  const bool is_held_up = !writing_ && place_bytes_ > 0 && (holds_large_reply() || session.has(kAwaitsReader));
+  counted_replies_ = counts ? output_bytes() : 0;
+  backlog_.count(unsent, writing_ || !(is_held_up || holding()));
+  if (unsent != 0 && is_held_up && !places_[head_].ready && !places_[head_].retry.held)
+    backlog_.request_first_turn(first_place_);
+}
+
+// A socket signals only when much of its buffer is free, so sending finds the progress of the reader sooner.
+void Connection::check_backlog() {
+  backlog_.renew();
+  host_.clients().eviction().recount(*this);
+  if (writing_) host_.clients().list_output(*this);
 }
 
 bool Connection::waits_for_server() const {
-  return outstanding() > 0 || holding() || awaits_turn_ || (session.flags & (kPostponed | kAwaitsReadIndex)) != 0;
+  return outstanding() > 0 || holding() || read_turn_.is_waiting() ||
+         (session.flags & (kPostponed | kAwaitsReadIndex)) != 0;
 }
 
 bool Connection::is_idle_too_long() const {
@@ -711,6 +721,7 @@ void Connection::close_now() {
   session.blocked.reset();
   if (gateway_ != nullptr) std::exchange(gateway_, nullptr)->on_closed();
   host_.clients().retire(*this);
+  read_turn_.leave();
 }
 
 void Connection::close_for_tls(const Error& error) {

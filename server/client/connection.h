@@ -23,6 +23,8 @@
 #include "server/client/gateway.h"
 #include "server/client/handshake_queue.h"
 #include "server/client/pipeline/pipeline_driver.h"
+#include "server/client/read_turn.h"
+#include "server/client/reply_backlog.h"
 #include "server/client/reply_batch.h"
 #include "server/client/retryable_errors.h"
 #include "server/client/session.h"
@@ -105,8 +107,8 @@ class Connection {
   // Takes commands up again after something kept it from that.
   void resume();
   bool takes_commands() const {
-    return (session.flags & (kStalled | kPostponed | kAwaitsReadIndex | kAwaitsQueue | kClosing)) == 0 &&
-           !too_much_outstanding();
+    constexpr uint32_t kWaits = kStalled | kPostponed | kAwaitsReadIndex | kAwaitsQueue | kAwaitsReader | kClosing;
+    return (session.flags & kWaits) == 0 && !too_much_outstanding();
   }
   size_t input_bytes() const { return input_.size(); }
   // When the input arrived. A backlog has the time of its first request.
@@ -139,12 +141,16 @@ class Connection {
   bool gateway_limits_replies() const;
   // The field tot-mem of CLIENT LIST.
   size_t memory_bytes() const {
-    const size_t requests = input_.capacity() + parser.memory() + outstanding_bytes_;
+    const size_t requests = input_.capacity() + parser.memory() + submitted_bytes();
     const size_t replies = output_.capacity() + places_.capacity() * sizeof(Place) + place_bytes_;
     return sizeof(Connection) + requests + replies + session.memory_bytes() + pipeline.memory_bytes();
   }
   // Tells ClientShares the size of its requests and replies, or that they do not count.
   void count_in_shares(bool counts);
+  // Counts new output, and enforces the hard limit for it. Returns false if the connection has closed.
+  bool note_output_growth();
+  // Called ten times a second while the connection is paused by ReplyBacklog.
+  void check_backlog();
   // Whether the client has for seconds neither read its replies nor continued its unfinished request.
   bool is_stalled() const;
   // Closes the connection because of maxmemory-clients.
@@ -190,6 +196,7 @@ class Connection {
     uint64_t end;  // in bytes ever put out
   };
   static constexpr size_t kMaxOutstandingBytes = 1 << 20;
+  static constexpr size_t kBytesPerRequest = 768;     // of its task or held reply, besides the arguments
   static constexpr size_t kMaxBatchBytes = 64 << 10;  // of replies that wait for the rest of their batch
   static constexpr size_t kMaxSentBytes = 512 << 10;  // per turn
   // While no command is taken, this much input is read nevertheless: a client that goes is noticed at once.
@@ -201,7 +208,8 @@ class Connection {
   static void on_writable(evutil_socket_t, short, void* self);
   void receive();
   bool awaits_turn_to_read();
-  void request_first_turn();
+  void take_turn_to_read();
+  size_t dispatch(std::string_view input);
   bool holds_large_reply() const { return large_replies_end_ > first_place_; }
   void take_held_input();
   void note_arrival();
@@ -219,8 +227,10 @@ class Connection {
   void want_reads(bool wanted);
   void want_writes(bool wanted);
   bool too_much_outstanding() const {
-    return outstanding() >= pipeline.max_requests() || outstanding_bytes_ >= kMaxOutstandingBytes;
+    return outstanding() >= std::min(pipeline.max_requests(), fair_requests_) ||
+           outstanding_bytes_ >= kMaxOutstandingBytes;
   }
+  size_t submitted_bytes() const { return outstanding_bytes_ + outstanding() * kBytesPerRequest; }
   resp::OutputBuffer& begin_reply_slowly();
   void end_reply_slowly();
   void end_error();
@@ -235,7 +245,6 @@ class Connection {
   void release_retryable_errors();
   void limit_holding();
   void keep(uint64_t number, std::string_view reply);
-  void note_output_growth();
   void note_progress();
   bool waits_for_server() const;
   bool is_idle_too_long() const;
@@ -251,10 +260,11 @@ class Connection {
   Timer pipeline_timer_;
   Timer holding_timer_;  // for a held error at the first place
   ReplyBatch batch_;
+  ReadTurn read_turn_{session};
+  ReplyBacklog backlog_{session};
   bool reading_ = false;
   bool ended_ = false;  // the client sends no more
   bool has_hung_up_ = false;
-  bool awaits_turn_ = false;  // to be read
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped
   bool writing_ = false;
   bool dead_ = false;
@@ -268,9 +278,10 @@ class Connection {
   size_t head_ = 0;
   uint64_t first_place_ = 0;  // the number of places_[head_]
   size_t outstanding_bytes_ = 0;
-  size_t place_bytes_ = 0;                      // of what places_ hold
-  uint64_t large_replies_end_ = 0;              // behind the last place that has held a large reply or part
-  std::optional<uint64_t> turn_requested_for_;  // a place
+  size_t fair_requests_ = SIZE_MAX;  // how many may be outstanding while requests fill their share
+  size_t place_bytes_ = 0;           // of what places_ hold
+  size_t counted_replies_ = 0;       // output_bytes() at the last count_in_shares()
+  uint64_t large_replies_end_ = 0;   // behind the last place that has held a large reply or part
   RetryableErrors retryable_;
   bool write_awaits_errors_ = false;
   size_t request_bytes_ = 0;  // received since replies were last sent

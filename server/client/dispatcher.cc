@@ -75,8 +75,13 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
   batch_size_ = count;
   look_ahead(count);
   if (connection.session.listener != ListenerKind::kPlain) limit_fast_path(connection.session.listener, count);
+  const size_t notable_output_bytes = std::min(ClientEviction::kSmallBytes, host_.lowest_output_limit());
   for (size_t i = 0; i < count; ++i) {
     arguments_ = ahead_[i].words;
+    if (ahead_[i].end - done >= CommandChecks::kLargeRequestBytes && refuses_for_size(connection)) [[unlikely]] {
+      done = ahead_[i].end;
+      continue;
+    }
     const bool fast = runs_fast(connection.session, ahead_[i]) &&
                       AccessControl::allows_fast(connection.session, *ahead_[i].spec, ahead_[i].command);
     if (fast ? !run_fast(connection, ahead_[i]) : !connection.takes_commands() || !run_slowly(connection)) {
@@ -84,21 +89,40 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
       return false;
     }
     done = ahead_[i].end;
-    if (connection.output_bytes() > host_.hard_output_bytes(connection.session)) [[unlikely]] {
-      connection.check_output_limit();
+    if (connection.output_bytes() > notable_output_bytes && !connection.note_output_growth()) [[unlikely]]
       return false;
-    }
   }
-  if (parsed.outcome == resp::Outcome::kError) {
-    if (connection.takes_commands()) {
-      reply_protocol_error(connection);
-    } else {
-      connection.parser.restart();
-      return false;
-    }
+  if (parsed.outcome == resp::Outcome::kError && !connection.takes_commands()) {
+    connection.parser.restart();
+    return false;
   }
   done = at;
-  return parsed.outcome == resp::Outcome::kCommand;
+  return parsed.outcome == resp::Outcome::kCommand || take_unfinished(connection, parsed.outcome);
+}
+
+// A gateway passes a whole command at once, and the last bytes of any other may take it over the limit.
+bool Dispatcher::refuses_for_size(Connection& connection) {
+  const RequestSize size{size_of_words(arguments_), arguments_.size()};
+  if (!connection.takes_commands() || checks_.fits_in_memory(connection.session, size)) return false;
+  checks_.reject_as_too_large(connection, size);
+  return true;
+}
+
+// Returns true if the parser has more to do with the same input.
+bool Dispatcher::take_unfinished(Connection& connection, resp::Outcome outcome) {
+  if (outcome == resp::Outcome::kError) {
+    reply_protocol_error(connection);
+    return false;
+  }
+  resp::Parser& parser = connection.parser;
+  const RequestSize size{parser.announced().bytes, parser.announced().arguments};
+  if (outcome == resp::Outcome::kDiscarded) {
+    checks_.reject_as_too_large(connection, size);
+    return true;
+  }
+  if (parser.is_discarding() || size.arguments == 0 || checks_.fits_in_memory(connection.session, size)) return false;
+  parser.discard();
+  return true;
 }
 
 void Dispatcher::prefetch(std::span<const Received> received) {
@@ -382,10 +406,7 @@ bool Dispatcher::run_slowly(Connection& connection) {
   StalledReads::drop_ticket(session);
   Request request;
   request.words = arguments_;
-  if (session.has(kReplySkipNext)) {
-    session.set(kReplySkipNext, false);
-    session.set(kReplySkip);
-  }
+  session.begin_skipped_reply();
   if (checks_.validate(connection, request) == Next::kGoOn) {
     const std::optional<Next> next =
         checks_.postponed(connection, request) ? std::nullopt : checks_.redirect(connection, request);

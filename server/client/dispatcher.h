@@ -85,6 +85,8 @@ class Dispatcher {
   static constexpr size_t kMaxPrefetchedKeys = 64;
 
   bool take_batch(Connection& connection, std::string_view input, size_t& done);
+  bool refuses_for_size(Connection& connection);
+  bool take_unfinished(Connection& connection, resp::Outcome outcome);
   void look_ahead(size_t commands);
   void classify(Parsed& parsed);
   void take_level_prefix(Parsed& parsed);

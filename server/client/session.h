@@ -20,6 +20,7 @@
 #include "server/client/watched_keys.h"
 #include "server/config/listener.h"
 #include "server/execution/task.h"
+#include "server/process/request_cost.h"
 #include "server/table/command.h"
 #include "server/table/level.h"
 
@@ -35,6 +36,7 @@ enum SessionFlag : uint32_t {
   kReplyOff = 1u << 2,       // CLIENT REPLY OFF
   kReplySkipNext = 1u << 3,  // CLIENT REPLY SKIP was just executed
   kReplySkip = 1u << 4,      // … and this is the command it meant
+  kAwaitsReader = 1u << 5,   // no command is taken before the client has read more replies (ReplyBacklog)
   kStalled = 1u << 6,        // no command is taken before all replies are out
   kPostponed = 1u << 7,      // no command is taken before CLIENT PAUSE ends, or a redirect has a leader to name
   kMonitoring = 1u << 8,
@@ -73,6 +75,10 @@ class Session {
   uint32_t flags = 0;
   bool has(SessionFlag flag) const { return (flags & flag) != 0; }
   void set(SessionFlag flag, bool on = true) { flags = on ? flags | flag : flags & ~flag; }
+  // Call it before a command. The one behind CLIENT REPLY SKIP gets no reply.
+  void begin_skipped_reply() {
+    if (has(kReplySkipNext)) flags = (flags & ~kReplySkipNext) | kReplySkip;
+  }
 
   bool restricted = false;  // `user` lacks some permission
   // It has written at another level than STRONG: that it was answered does not say that a majority has it.
@@ -132,7 +138,8 @@ class Session {
 
   // MULTI … EXEC.
   std::vector<TransactionCommand> queue;
-  size_t queue_bytes = 0;
+  size_t queue_bytes = 0;  // of memory
+  RequestSize queue_size = {.commands = 0};
   std::string exec_spelling;  // of the running EXEC, for MONITOR
   size_t exec_commands = 0;   // the command that runs is one of so many of an EXEC; 0: it is not part of any
   bool queue_failed = false;  // a command was refused: EXEC answers EXECABORT
@@ -141,19 +148,24 @@ class Session {
   std::optional<Consistency> queue_named_level;
   std::optional<Consistency> queue_default_level;
   bool multi_named_level = false;
-  void leave_multi() {
+  void drop_queue() {
     queue.clear();
+    queue_bytes = 0;
+    queue_size = {.commands = 0};
+  }
+  void leave_multi() {
+    drop_queue();
     queue_named_level.reset();
     queue_default_level.reset();
     multi_named_level = false;
-    queue_bytes = 0;
     queue_failed = false;
     set(kInMulti, false);
   }
 
   // The heap memory that a client can make grow.
   size_t memory_bytes() const {
-    return queue_bytes + (queue.capacity() - queue.size()) * sizeof(TransactionCommand) + watched.memory_bytes() +
+    return queue_bytes + queue_size.arguments * sizeof(std::string_view) +
+           (queue.capacity() - queue.size()) * sizeof(TransactionCommand) + watched.memory_bytes() +
            (subscriber ? subscriber->memory_bytes() : 0) + name.size() + library_name.size() + library_version.size();
   }
 

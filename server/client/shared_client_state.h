@@ -12,6 +12,8 @@
 #include "server/acl/denial_log.h"
 #include "server/client/audit_log.h"
 #include "server/client/client_mistakes.h"
+#include "server/memory/client_buffers.h"
+#include "server/memory/memory_ledger.h"
 #include "server/stats/command_log.h"
 
 namespace capstan {
@@ -58,8 +60,15 @@ class SharedClientState {
   // The sum that maxmemory-clients bounds. A negative change wraps around.
   uint64_t client_memory() const { return client_memory_.load(std::memory_order_relaxed); }
   void add_client_memory(uint64_t change) { client_memory_.fetch_add(change, std::memory_order_relaxed); }
-  // The sum that ReplyTurns bounds.
-  std::atomic<uint64_t>& unsent_replies() { return unsent_replies_; }
+  // The sums over the ClientShares of all workers.
+  struct Counters {
+    ShareCounters requests;
+    ShareCounters weak_requests;
+    ShareCounters http;
+    ShareCounters replies;
+  };
+  Counters& counters() { return counters_; }
+  MemoryLedger& ledger() { return ledger_; }
 
   // How many workers have subscribers. It is counted before a subscription is answered: whoever publishes after that
   // answer finds it.
@@ -83,7 +92,8 @@ class SharedClientState {
   std::array<std::atomic<uint64_t>, kCommandLogKinds> next_log_ids_{};
   std::atomic<uint32_t> clients_{0};
   std::atomic<uint64_t> client_memory_{0};
-  alignas(64) std::atomic<uint64_t> unsent_replies_{0};  // every command reads it
+  Counters counters_;
+  MemoryLedger ledger_;
   // Every PUBLISH looks at it: not beside what changes all the time.
   alignas(64) std::atomic<uint32_t> subscribed_workers_{0};
   std::atomic<uint32_t> tracking_clients_{0};

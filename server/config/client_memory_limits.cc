@@ -23,12 +23,14 @@ Result<std::string> parse_client_memory(std::span<const std::string_view> words,
 }
 
 // Earlier releases ignored the directive, so a value below the automatic one must not close a client that makes
-// progress. One client may exceed the clients' quarter of the memory, to leave room for the largest argument.
+// progress. One client may exceed the clients' quarter of the memory, to leave room for the largest argument, if
+// the node can afford that.
 ClientMemoryLimits client_memory_limits(const Settings& settings) {
   const std::string_view value = settings.max_client_memory;
   if (value == "0") return {};
   const uint64_t quarter = settings.machine_memory == 0 ? UINT64_MAX : settings.machine_memory / 4;
-  const uint64_t automatic = std::max(quarter, 2 * settings.proto_max_bulk_bytes);
+  const uint64_t automatic =
+      std::max(quarter, std::min(2 * settings.proto_max_bulk_bytes, settings.request_limit.bytes / 4 * 3));
   uint64_t bytes = number_of<uint64_t>(value);
   if (value.ends_with('%')) bytes *= settings.eviction.max_bytes / 100;
   return {.stalled_bytes = bytes == 0 ? automatic : bytes,

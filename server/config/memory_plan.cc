@@ -5,12 +5,21 @@
 #include "server/config/settings.h"
 
 namespace capstan {
+namespace {
+
+uint64_t memory_of(const Settings& settings) {
+  constexpr uint64_t kPlentyBytes = uint64_t{16} << 30;
+  return settings.machine_memory != 0 ? settings.machine_memory : kPlentyBytes;
+}
+
+}  // namespace
+
+uint64_t tracking_memory(const Settings& settings) { return memory_of(settings) / 8; }
 
 MemoryPlan plan_memory(const Settings& settings) {
-  constexpr uint64_t kPlentyBytes = uint64_t{16} << 30;
   constexpr uint64_t kMinRowBytes = 16 << 20;
   constexpr uint64_t kRowsPerFilter = 16;
-  const uint64_t memory = settings.machine_memory != 0 ? settings.machine_memory : kPlentyBytes;
+  const uint64_t memory = memory_of(settings);
   const auto share = [memory](uint64_t divisor, uint64_t max_mib) { return std::min(memory / divisor, max_mib << 20); };
   const bool is_clustered = settings.cluster || !settings.cluster_lines.empty();
   MemoryPlan plan;
@@ -30,6 +39,9 @@ MemoryPlan plan_memory(const Settings& settings) {
   const uint64_t cache = settings.cache_memory != 0 ? settings.cache_memory : std::max(automatic, for_dirty);
   plan.rows = settings.cache_memory != 0 ? std::max(cache, 2 * settings.dirty_memory) : cache;
   plan.filter = cache / kRowsPerFilter;
+  // Explicit settings may take half of that last quarter.
+  const uint64_t with_program = std::clamp(plan.total(), memory / 4 * 3, memory / 8 * 7);
+  plan.chargeable = with_program - std::min(with_program, plan.program);
   return plan;
 }
 

@@ -1,5 +1,5 @@
 // Divides a node's memory among its uses (docs/storage.md, "Memory"). Work slows down or takes turns when its share is
-// full. A single request may exceed a share.
+// full. A single request may exceed a share, and rows then give way (client/row_room.h).
 #pragma once
 
 #include <cstdint>
@@ -24,6 +24,9 @@ struct MemoryPlan {
   uint64_t http = 0;
   uint64_t clients = 0;  // requests and replies
 
+  // What all the charges of the ledger together may take. The program is not charged.
+  uint64_t chargeable = 0;
+
   uint64_t total() const {
     return program + rows + filter + flushes + logs + links + receipts + scripts + http + clients;
   }
@@ -31,5 +34,8 @@ struct MemoryPlan {
 
 // While settings.cache_memory is 0, `rows` is its automatic value. An unknown machine_memory counts as plenty.
 MemoryPlan plan_memory(const Settings& settings);
+
+// The limit for the names that CLIENT TRACKING remembers. Few nodes use any, so it is taken from the rows only then.
+uint64_t tracking_memory(const Settings& settings);
 
 }  // namespace capstan

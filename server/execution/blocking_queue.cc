@@ -10,6 +10,7 @@
 namespace capstan {
 
 void BlockingQueue::block(std::unique_ptr<Task> task, const CommandResult& result) {
+  replies_.turns().release(*task);
   if (task->remote && !host_.peers.connected(task->remote->node)) return;
   // A read-only leader may have inherited a push, which wakes nobody when it commits.
   Shard& shard = shards_[task->shard];
@@ -67,6 +68,12 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
       shard.lock_gate().expect_later_retry(host_.turn.now_ms());
       continue;
     }
+    if (key.kind == ElementKind::kEntry && !has_room_for_reply(*task)) {
+      const ClientShard queue(*task);
+      queues_.put_back(blocked_.take(turn), host_.turn.monotonic_now_ms());
+      queues_.retry_soon(queue);
+      continue;
+    }
     Awaited& state = task->awaited();
     state.woken_by = key.name;
     reply_.clear();
@@ -74,12 +81,21 @@ void BlockingQueue::serve(const BlockedTasks::Key& key) {
     state.woken_by.reset();  // the task may outlive `key`
     if (result.outcome == TaskOutcome::kWait) defer_behind_lock(key, shard);
     if (result.outcome == TaskOutcome::kBlock) blocked_.schedule_claim(*task, key, host_.turn.monotonic_now_ms());
-    if (result.outcome == TaskOutcome::kBlock || result.outcome == TaskOutcome::kWait) continue;
+    if (result.outcome == TaskOutcome::kBlock || result.outcome == TaskOutcome::kWait) {
+      replies_.turns().release(*task);
+      continue;
+    }
     std::unique_ptr<Task> served = blocked_.take(turn);
     woke_probe |= competes && served->blocking->probe_waited_ms && !reply_.view().starts_with('-');
     rerun_copies(*served);
     reply(std::move(served), std::move(result));
   }
+}
+
+// Every reader of a stream gets its own copy of a new entry. A reader that has to wait for memory becomes an ordinary
+// queued task, and reads later from where it had begun to wait.
+bool BlockingQueue::has_room_for_reply(Task& task) {
+  return replies_.window().admits(task) && replies_.turns().admits(task);
 }
 
 // A bulk write has already taken effect, so the clients that it wakes come before any later write to the key.

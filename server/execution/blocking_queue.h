@@ -41,6 +41,7 @@ class BlockingQueue {
  private:
   void serve(const BlockedTasks::Key& key);
   void end(std::unique_ptr<Task> task, Unblock how);
+  bool has_room_for_reply(Task& task);
   void defer_behind_lock(const BlockedTasks::Key& key, Shard& shard);
   void fail_abandoned_requests(const Task& task);
   void rerun_copies(const Task& ended);

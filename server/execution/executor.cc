@@ -33,6 +33,16 @@ bool is_strong_scan(const Task& task, const Shard& shard) {
          (task.level() == Level::kStrong || !shard.clustered());
 }
 
+RequestSize request_size(const Task& task) {
+  RequestSize size{.commands = 0};
+  task.for_each_command([&size](const CommandSpec&, Database, std::span<const std::string_view> words) {
+    for (const std::string_view word : words) size.bytes += word.size();
+    size.arguments += words.size();
+    ++size.commands;
+  });
+  return size;
+}
+
 // The high bits tell other nodes' clients from this node's, and from each other.
 uint64_t remote_client_id(unsigned node, uint64_t client) {
   constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
@@ -313,6 +323,12 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     task.restart_long_read();
     return wait_or_fail(task, out, "LOADING the standby is installing a new copy");
   }
+  if (task.remote && !task.remote->batched && !fits_in_memory(task)) [[unlikely]]
+    return refuse_task(task, out, host_.turn.settings().request_limit.error(request_size(task)));
+  if (task.client_departed && has_left_while_waiting(task)) [[unlikely]] {
+    write_unblocked(Unblock::kAbandoned, task.protocol, out);
+    return TaskOutcome::kDone;
+  }
   if (!reply_turns().admits(task)) [[unlikely]]
     return TaskOutcome::kWait;
   // A transaction's branches wait at their own shards.
@@ -320,7 +336,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     if (const std::optional<TaskOutcome> outcome = await_credit(task, out)) return outcome;
   }
   // A long read that has begun holds a lock on its key, so it goes on.
-  if (!reply_window().admits(task) && !task.state) [[unlikely]]
+  if (!reply_window().admits(task) && (!task.state || task.has_blocked())) [[unlikely]]
     return throttle(task, out);
   if (task.spans) return TaskOutcome::kSpan;
   if (is_strong_scan(task, shard) && shard.participant().table().delays_scan(task.freshness.prepared_before))
@@ -330,10 +346,25 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   return std::nullopt;
 }
 
+// The client's node has checked the size too, unless it is of release 0.7 or has not heard this node's limit yet. The
+// receipt of a lost call has been looked for by now, and a transaction's branch is never refused.
+bool Executor::fits_in_memory(const Task& task) {
+  const RequestLimit& limit = host_.turn.settings().request_limit;
+  const uint64_t cost = task.state ? 0 : limit.cost(request_size(task));
+  if (cost <= limit.bytes) host_.sink.expect_memory(cost);
+  return cost <= limit.bytes;
+}
+
+// A blocking command that has waited for its turn must not take an element for a client that has gone meanwhile.
+bool Executor::has_left_while_waiting(const Task& task) {
+  return task.as<OwnedArguments>() != nullptr && may_block(*task.spec, task.words()) && reply_turns().has_waited(task);
+}
+
 // Returns nullopt if it is the task's turn. Here overload-timeout takes the place of a default timeout.
 std::optional<TaskOutcome> Executor::await_credit(Task& task, resp::OutputBuffer& out) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), task.level(), now_ms);
+  const uint64_t bytes = task.argument_bytes != 0 ? task.argument_bytes : forwarded_bytes(task);
+  const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), task.level(), bytes, now_ms);
   if (!moved_ms) return std::nullopt;
   if (task.branch_request() != nullptr) task.branch_request()->was_parked = task.consistency.has_default_timeout;
   if (task.consistency.has_default_timeout || task.state) timeouts_.note_progress(task, now_ms);
@@ -399,9 +430,9 @@ void Executor::span(std::unique_ptr<Task> task) {
   queues_.retry_soon(key);
 }
 
-// A calling node gives up after the timeout.
+// A calling node gives up after the timeout, unless the command has blocked.
 TaskOutcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
-  if (task.remote && timeouts_.left_ms(task) < 0)
+  if (task.remote && !task.has_blocked() && timeouts_.left_ms(task) < 0)
     return refuse_task(task, out, "OVERLOADED earlier replies are still on their way to the client's node");
   reply_window().wait(task);
   return TaskOutcome::kWait;
@@ -433,6 +464,22 @@ void Executor::grant_turn(const ClientShard& key, uint64_t place) {
   } else if (const std::optional<unsigned> node = sessions_.called_node(key)) {
     replies_.send_turns_message(*node, key.shard, "turn", key.client);
   }
+}
+
+void Executor::pause_client(uint64_t client) {
+  PausedClients& paused = reply_turns().paused();
+  paused.pause(client, host_.turn.monotonic_now_ms());
+  for (const auto& shard : shards_.observe()) {
+    const std::optional<unsigned> node = sessions_.called_node({client, shard->id()});
+    if (!node) continue;
+    paused.add_receiver(client, {*node, shard->id()});
+    replies_.send_turns_message(*node, shard->id(), "pause", client, Capability::kFairParts);
+  }
+}
+
+void Executor::resume_client(uint64_t client) {
+  for (const auto& [node, shard] : reply_turns().paused().resume(client))
+    replies_.send_turns_message(node, shard, "resume", client, Capability::kFairParts);
 }
 
 void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply) {
@@ -526,6 +573,9 @@ void Executor::unblock(uint64_t client, ShardId shard, Unblock how) {
 void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
   task->reply_to.client = remote_client_id(node, task->reply_to.client);
   task->remote->node = node;
+  const uint64_t bytes = sizeof(Task) + forwarded_bytes(*task);
+  call_bytes_ += bytes;
+  task->remote->memory = CountedBytes(&call_bytes_, {bytes});
   if (!task->is_internal()) task->arrived_ms = host_.turn.monotonic_now_ms();
   submit(std::move(task));
 }
@@ -591,6 +641,9 @@ Result<> Executor::on_window_message(unsigned node, ShardId shard, WordReader in
   if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
   if (kind == "sent") replies_.acknowledge(node, shard, number);
   if (kind == "received") reply_window().acknowledged({node, true}, number);
+  if (kind == "holders") reply_turns().set_holders(node, number);
+  if (kind == "pause") reply_turns().paused().pause(remote_client_id(node, number), host_.turn.monotonic_now_ms());
+  if (kind == "resume") reply_turns().paused().resume(remote_client_id(node, number));
   if (kind == "full") reply_turns().set_full(node, number);
   if (kind == "turn") grant_turn({remote_client_id(node, number), shard}, UINT64_MAX);
   return {};

@@ -106,6 +106,9 @@ class Executor {
   void stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms);
   // Large replies wait for the request at this place, so it gets its turn now, here or at the node that runs it.
   void grant_turn(const ClientShard& key, uint64_t place);
+  // A local client's requests wait from the one call to the other, also at other nodes. See PausedClients.
+  void pause_client(uint64_t client);
+  void resume_client(uint64_t client);
 
   // --- blocking commands
   // These end the command of a local client, or another node's call, unless it has been served.
@@ -174,6 +177,8 @@ class Executor {
     return std::ranges::any_of(shards_.observe(), [](const auto& shard) { return shard->overloaded(); });
   }
   size_t waiting_tasks() const { return queues_.tasks(); }
+  // Of other nodes' calls, and of the large replies that are held or in transit.
+  uint64_t memory_bytes() const { return call_bytes_ + replies_.window().bytes(); }
 
  private:
   TaskOutcome refuse_as_late(Task& task, resp::OutputBuffer& out);
@@ -190,6 +195,8 @@ class Executor {
   void reroute(std::unique_ptr<Task> task);
   std::optional<cluster::TransferReport> report_on_transfer();
   std::optional<TaskOutcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
+  bool fits_in_memory(const Task& task);
+  bool has_left_while_waiting(const Task& task);
   std::optional<TaskOutcome> await_credit(Task& task, resp::OutputBuffer& out);
   TaskOutcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
   bool lets_waiters_pass(Task& task, Shard& shard);
@@ -204,6 +211,7 @@ class Executor {
   void run_queue(const ClientShard& key);
 
   const ExecutorHost host_;
+  uint64_t call_bytes_ = 0;  // outlives the tasks
   TimerQueue timers_;
   ShardSet shards_;
   SlotGate gate_;

@@ -161,6 +161,8 @@ class ReplySink {
   // The same for a command of a transaction, wherever its client is.
   virtual void account_queued(const CommandSpec&, std::span<const std::string_view> /*words*/, int64_t /*elapsed_ns*/,
                               std::string_view /*reply*/, uint64_t /*client*/, unsigned /*client_worker*/) {}
+  // A request is about to need this much memory, so cached rows may have to be evicted.
+  virtual void expect_memory(uint64_t /*bytes*/) {}
   virtual void count_forwarded() = 0;
   // A request at a weak level runs at STRONG, because it needs a transaction.
   virtual void count_weak_transaction() {}

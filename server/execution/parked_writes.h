@@ -3,14 +3,12 @@
 // writes may be waiting for other nodes. Belongs to the worker.
 #pragma once
 
-#include <absl/container/flat_hash_set.h>
-
 #include <array>
-#include <deque>
 #include <map>
 
 #include "server/execution/shard_set.h"
 #include "server/execution/task.h"
+#include "server/memory/waiting_line.h"
 
 namespace capstan {
 
@@ -26,7 +24,7 @@ class ParkedWrites {
   }
   // Precondition: holds(). Returns nullopt if it is the queue's turn. Otherwise the queue is parked, and this returns
   // since when its line has not moved.
-  std::optional<int64_t> park(const ClientShard& key, Level level, int64_t now_ms);
+  std::optional<int64_t> park(const ClientShard& key, Level level, uint64_t bytes, int64_t now_ms);
   bool empty() const { return lines_.empty(); }
   bool can_resume() const;
   // Runs the queues whose turn it is, and from time to time all others, for their timeouts.
@@ -36,8 +34,7 @@ class ParkedWrites {
  private:
   struct Line {
     Level level;
-    std::deque<ClientShard> order = {};
-    absl::flat_hash_set<ClientShard> members = {};
+    WaitingLine<ClientShard> waiters = {};
     std::optional<int64_t> moved_ms = {};  // nullopt: the line is closed, and new writes pass it
   };
   struct ShardLines {
@@ -51,7 +48,6 @@ class ParkedWrites {
 
   ShardSet& shards_;
   std::map<ShardId, ShardLines> lines_;
-  std::optional<ClientShard> turn_;
   int64_t next_check_ms_ = 0;
 };
 

@@ -3,126 +3,150 @@
 namespace capstan {
 namespace {
 
-// How long an expected size, a reservation and another node's notice last.
+// How long an expected size, a reservation, a pause and another node's report last.
 constexpr int64_t kTurnMemoryMs = 2000;
 
 }  // namespace
 
-uint64_t ReplyTurns::load(unsigned node, const Line& line) const {
-  if (node == kThisNode) return reserved_ + unsent();
-  const size_t reported = turn_.monotonic_now_ms() < line.unsent.at_ms + kTurnMemoryMs ? line.unsent.bytes : 0;
-  return reserved_ + window_.in_transit({node, true}) * turn_.settings().io_threads + reported;
+// Each worker assumes that the others have as many turns, and as much in transit. A client may hold its part twice:
+// on the way, and at its connection.
+ShareState ReplyTurns::state_of(unsigned node, const Destination& destination) const {
+  const uint64_t workers = turn_.settings().io_threads;
+  ShareState share{limit_, reserved_, turns_.size() * workers};
+  if (node == kThisNode) {
+    share.used += unsent_bytes();
+    share.holders += 2 * holders();
+    return share;
+  }
+  share.used += window_.in_transit({node, true}) * workers;
+  if (destination.unsent_bytes != 0 && turn_.monotonic_now_ms() < destination.reported_ms + kTurnMemoryMs) {
+    share.used += destination.unsent_bytes;
+    share.holders += 2 * destination.holders;
+  }
+  return share;
 }
 
 void ReplyTurns::set_full(unsigned node, uint64_t percent) {
-  lines_[node].unsent = {share_.bytes * percent / 100, turn_.monotonic_now_ms()};
+  Destination& destination = destinations_[node];
+  destination.unsent_bytes = limit_ * percent / 100;
+  destination.reported_ms = turn_.monotonic_now_ms();
 }
 
+// Other states may hold locks.
 bool ReplyTurns::may_wait(const Task& task) {
-  if (task.is_internal() || (task.flags() & kBlocking) != 0) return false;
-  return !task.state || task.invokes_script();  // other states may hold locks
+  return !task.is_internal() && (!task.state || task.has_blocked() || task.invokes_script());
 }
 
-// The wait does not count towards a default timeout, and takes at most half of an explicit one.
+bool ReplyTurns::has_waited(const Task& task) const {
+  const auto destination = destinations_.find(node_of(task));
+  return destination != destinations_.end() && destination->second.turns.line().wanted_by(ClientShard(task)) != 0;
+}
+
 bool ReplyTurns::take_turn(Task& task) {
-  if (!expected_.contains(task.spec) || !may_wait(task) || has_turn(task)) return true;
   const ClientShard key(task);
-  const auto needed = turns_needed_.find(Caller(key.client, task.spec));
-  if (needed != turns_needed_.end() && needed->second == 0) return true;
-  const bool is_resumed = resumed_ == key;
-  if (task.consistency.has_default_timeout && (is_resumed || listed_.contains(key)))
-    timeouts_.note_progress(task, turn_.monotonic_now_ms());
-  const bool is_urgent = turn_.settings().cluster && timeouts_.left_ms(task) < task.deadline.timeout_ms / 2;
-  Line& line = lines_[node_of(task)];
-  if (is_resumed || is_urgent || (line.waiters.empty() && has_room(node_of(task), line))) {
-    resumed_.reset();
-    line.last_turn_ms = turn_.monotonic_now_ms();
-    grant(task);
-    return true;
+  const bool is_paused = paused_.contains(key.client);
+  if ((!is_paused && !sizes_.follows(task.spec)) || !may_wait(task) || turns_.contains(turn_key(task))) return true;
+  const unsigned node = node_of(task);
+  Destination& destination = destinations_[node];
+  const uint64_t listed_bytes = destination.turns.line().wanted_by(key);
+  const uint64_t expected = std::max(sizes_.expected(key.client, task.spec), listed_bytes);
+  if (!is_paused && expected < ReplyWindow::kLargeReplyBytes) return true;
+  bool goes = is_running_out_of_time(task, is_paused || listed_bytes != 0);
+  if (goes || is_paused) {
+    destination.turns.leave(key);
+    if (!goes) paused_.wait(key);
+  } else {
+    const uint64_t wanted = expected + (listed_bytes == 0 ? window_.bytes_of(key.client) : 0);
+    goes = destination.turns.admit(key, wanted, state_of(node, destination), turn_.monotonic_now_ms());
   }
-  if (listed_.insert(key).second) line.waiters.push_back({key, needed != turns_needed_.end(), ++arrivals_});
-  return false;
+  if (goes) reserve(task, expected);
+  count_waiting();
+  return goes;
 }
 
-// Each worker assumes that the others reserve as much.
-void ReplyTurns::grant(const Task& task) {
-  const auto expected = expected_.find(task.spec);
-  const size_t bytes = expected != expected_.end() ? expected->second.bytes : 0;
-  const Size size{share_.counted(bytes * turn_.settings().io_threads), turn_.monotonic_now_ms()};
-  if (turns_.try_emplace({ClientShard(task), task.reply_to.place}, size).second) reserved_ += size.bytes;
+// The wait does not count towards a default timeout, and takes at most half of an explicit one. A command that has
+// blocked has no timeout while it waits.
+bool ReplyTurns::is_running_out_of_time(Task& task, bool has_waited) {
+  if (task.consistency.has_default_timeout && has_waited) timeouts_.note_progress(task, turn_.monotonic_now_ms());
+  return turn_.settings().cluster && !task.has_blocked() && timeouts_.left_ms(task) < task.deadline.timeout_ms / 2;
 }
 
-void ReplyTurns::expect_large(const Task& task) {
-  expected_.try_emplace(task.spec, Size{share_.bytes / 4 / turn_.settings().io_threads, turn_.monotonic_now_ms()});
-  if (!has_turn(task)) turns_needed_.erase(Caller(task.reply_to.client, task.spec));
+void ReplyTurns::reserve(const Task& task, uint64_t bytes) {
+  Turn& turn = turns_[turn_key(task)];
+  const uint64_t on_all_workers = std::max(turn.bytes, bytes * turn_.settings().io_threads);
+  reserved_ += on_all_workers - turn.bytes;
+  turn = {on_all_workers, turn_.monotonic_now_ms()};
 }
 
+uint64_t ReplyTurns::release(const Task& task) {
+  const auto ended = turns_.extract(turn_key(task));
+  const uint64_t bytes = ended ? ended.mapped().bytes : 0;
+  reserved_ -= bytes;
+  return bytes;
+}
+
+// Until a reply shows the real size, four such tasks fill the share.
+bool ReplyTurns::expect_large(const Task& task) {
+  const auto turn = turns_.find(turn_key(task));
+  if (turn != turns_.end() && turn->second.bytes >= ReplyWindow::kLargeReplyBytes) return false;
+  release(task);
+  if (sizes_.expected(task.reply_to.client, task.spec) < ReplyWindow::kLargeReplyBytes)
+    note_large(task, limit_ / 4 / turn_.settings().io_threads, state_of(node_of(task), destinations_[node_of(task)]));
+  return true;
+}
+
+// Sizes are followed only once replies are a notable part of the share, so that other traffic does not pay for it.
 void ReplyTurns::end_turn(const Task& task, size_t bytes) {
-  constexpr unsigned kTurnsAfterLargeReply = 4;
-  const auto ended = turns_.extract({ClientShard(task), task.reply_to.place});
-  if (ended) reserved_ -= ended.mapped().bytes;
-  if ((!ended && bytes < ReplyWindow::kLargeReplyBytes) || task.is_internal()) return;
-  Line& line = lines_[node_of(task)];
-  const bool is_crowded = !line.waiters.empty() || load(node_of(task), line) >= share_.bytes;
-  const Caller caller(task.reply_to.client, task.spec);
-  if (bytes < ReplyWindow::kLargeReplyBytes) {
-    if (unsigned& needed = turns_needed_[caller]; needed > 0) --needed;
-  } else if (is_crowded || (ended && expected_.contains(task.spec)) || bytes >= share_.bytes / 64) {
-    expected_[task.spec] = {bytes, turn_.monotonic_now_ms()};
-    turns_needed_[caller] = kTurnsAfterLargeReply;
-    if (line.tried_client == caller.first) line.tries_after = arrivals_;
-  }
+  if (!turns_.empty()) release(task);
+  if (task.is_internal()) return;
+  if (bytes < ReplyWindow::kLargeReplyBytes) return sizes_.note_small(task.reply_to.client, task.spec, bytes);
+  const unsigned node = node_of(task);
+  const ShareState share = state_of(node, destinations_[node]);
+  if (sizes_.follows(task.spec) || share.is_full() || bytes >= limit_ / 128) note_large(task, bytes, share);
 }
 
-// Every second turn goes to a recent arrival, so that it need not wait for a crowd that may not read. Unknown clients
-// come first, because their replies may be small. Once such a reply is large, those who came with it keep their order.
-ClientShard ReplyTurns::take_next(Line& line) {
-  auto& waiters = line.waiters;
-  auto newest = waiters.rend();
-  line.serves_newest = !line.serves_newest;
-  if (line.serves_newest) {
-    newest = std::find_if(waiters.rbegin(), waiters.rend(),
-                          [&](const Waiter& each) { return !each.is_known && each.arrival > line.tries_after; });
-    line.tried_client = newest != waiters.rend() ? newest->key.client : 0;
-    if (newest == waiters.rend()) newest = std::find_if(waiters.rbegin(), newest, std::mem_fn(&Waiter::is_known));
-  }
-  const auto next = newest != waiters.rend() ? std::prev(newest.base()) : waiters.begin();
-  const ClientShard key = next->key;
-  waiters.erase(next);
-  return key;
+void ReplyTurns::note_large(const Task& task, uint64_t bytes, const ShareState& share) {
+  const uint64_t client = task.reply_to.client;
+  // Clients that were expected to get little are overfilling the share.
+  if (share.used > 2 * limit_ && bytes > share.fair_part() && sizes_.expected(client, task.spec) < share.fair_part())
+    sizes_.forget_clients(task.spec);
+  sizes_.note_large(client, task.spec, bytes, turn_.monotonic_now_ms());
+}
+
+void ReplyTurns::count_waiting() {
+  waiting_ = 0;
+  for (const auto& [node, destination] : destinations_) waiting_ += destination.turns.line().size();
 }
 
 void ReplyTurns::resume(absl::FunctionRef<void(const ClientShard&)> run) {
-  if (expected_.empty() && turns_.empty()) return;
-  for (auto& [node, line] : lines_) {
-    for (size_t left = line.waiters.size(); left > 0 && has_room(node, line); --left) {
-      const ClientShard key = take_next(line);
-      listed_.erase(key);
-      resumed_ = key;
-      run(key);
-      resumed_.reset();
-    }
-  }
+  if (sizes_.empty() && turns_.empty() && paused_.empty() && !paused_.has_resumed()) return;
   if (turn_.monotonic_now_ms() >= next_check_ms_) forget_old();
+  for (const ClientShard& key : paused_.take_resumed()) run(key);
+  if (waiting_ == 0) return;
+  for (auto& each : destinations_)
+    each.second.turns.resume([&] { return state_of(each.first, each.second); }, turn_.monotonic_now_ms(), run);
+  count_waiting();
 }
 
 // A task may wait for a lock or a majority with its turn, or leave this worker without a reply.
 void ReplyTurns::forget_old() {
-  constexpr size_t kMaxCallers = 65536;
-  const int64_t now_ms = turn_.monotonic_now_ms();
-  next_check_ms_ = now_ms + kTurnMemoryMs / 10;
-  const auto is_old = [now_ms](const auto& each) { return now_ms - each.second.at_ms > kTurnMemoryMs; };
-  if (listed_.empty()) absl::erase_if(expected_, is_old);
-  absl::erase_if(turns_, is_old);
+  const int64_t oldest_ms = turn_.monotonic_now_ms() - kTurnMemoryMs;
+  next_check_ms_ = turn_.monotonic_now_ms() + kTurnMemoryMs / 10;
+  if (waiting_ == 0) sizes_.forget_before(oldest_ms);
+  paused_.end_pauses_before(oldest_ms);
+  absl::erase_if(turns_, [oldest_ms](const auto& each) { return each.second.at_ms < oldest_ms; });
   reserved_ = 0;
-  for (const auto& [task, size] : turns_) reserved_ += size.bytes;
-  if (expected_.empty() || turns_needed_.size() > kMaxCallers) turns_needed_.clear();
+  for (const auto& [task, turn] : turns_) reserved_ += turn.bytes;
 }
 
 int64_t ReplyTurns::next_resume_ms() const {
-  if (listed_.empty()) return INT64_MAX;
-  const auto is_due = [this](const auto& at) { return !at.second.waiters.empty() && has_room(at.first, at.second); };
-  return std::ranges::any_of(lines_, is_due) ? 0 : turn_.monotonic_now_ms() + 2;
+  constexpr int64_t kPollMs = 2;
+  if (paused_.has_resumed()) return 0;
+  if (waiting_ == 0) return INT64_MAX;
+  int64_t due_ms = turn_.monotonic_now_ms() + kPollMs;
+  for (const auto& [node, destination] : destinations_)
+    due_ms = std::min(due_ms, destination.turns.next_turn_ms(state_of(node, destination)));
+  return due_ms;
 }
 
 }  // namespace capstan

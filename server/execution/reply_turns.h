@@ -1,20 +1,16 @@
-// Makes requests take turns while large replies fill their share of memory (docs/clients.md, "Taking turns").
-//
-// The size of a reply is unknown beforehand. So a request needs a turn if its command has lately had a large reply,
-// unless its client's replies to that command were small. A turn reserves the expected size until the reply reaches
-// the ReplyWindow or the connection. A request waits only before it starts, so it holds no locks. Belongs to the
-// worker.
+// Makes requests take turns while large replies fill the share of their clients' node (docs/clients.md, "Taking
+// turns"). A turn reserves the expected size of the reply until that reaches the ReplyWindow or the connection. A
+// request waits only before it starts, so it holds no locks. Belongs to the worker.
 #pragma once
 
-#include <absl/container/flat_hash_set.h>
-
-#include <atomic>
-#include <deque>
 #include <map>
 
-#include "server/execution/memory_share.h"
+#include "server/execution/paused_clients.h"
+#include "server/execution/reply_sizes.h"
 #include "server/execution/reply_window.h"
 #include "server/execution/timeouts.h"
+#include "server/memory/client_buffers.h"
+#include "server/memory/share_turns.h"
 
 namespace capstan {
 
@@ -24,28 +20,35 @@ class ReplyTurns {
       : turn_(turn), timeouts_(timeouts), window_(window) {}
 
   // `unsent` counts the replies at all connections of the node, and outlives this object.
-  void configure(MemoryShare share, const std::atomic<uint64_t>& unsent) {
-    share_ = share;
+  void configure(uint64_t limit, const ShareCounters& unsent) {
+    limit_ = limit;
     unsent_ = &unsent;
   }
-  // Whether commands may run without asking admits().
-  bool is_open() const { return listed_.empty() && reserved_ + unsent() < share_.bytes; }
+  // Whether commands may run without asking admits(). The few that are still on their way from a paused client may too.
+  bool is_open() const { return waiting_ == 0 && reserved_ + unsent_bytes() < limit_; }
+  size_t waiting_clients() const { return waiting_; }
   static bool may_wait(const Task& task);
   // False: resume() will run the task's queue.
-  bool admits(Task& task) { return expected_.empty() || take_turn(task); }
+  bool admits(Task& task) { return (sizes_.empty() && paused_.empty()) || take_turn(task); }
+  // The task is in the line, or is being run for its turn.
+  bool has_waited(const Task& task) const;
   // Gives the task a turn at once.
-  void grant(const Task& task);
-  bool has_turn(const Task& task) const { return turns_.contains({ClientShard(task), task.reply_to.place}); }
-  // The task's reply is likely to be large.
-  void expect_large(const Task& task);
+  void grant(const Task& task) { reserve(task, sizes_.expected(task.reply_to.client, task.spec)); }
+  // The task's reply is likely to be large. Returns false if the task has a turn for such a reply already.
+  bool expect_large(const Task& task);
   void note_reply(const Task& task, size_t bytes) {
-    if (bytes >= ReplyWindow::kLargeReplyBytes || !turns_.empty()) [[unlikely]]
+    if (bytes >= ReplyWindow::kLargeReplyBytes || !sizes_.empty() || !turns_.empty()) [[unlikely]]
       end_turn(task, bytes);
   }
+  // Ends the task's turn without a reply. Returns what it had reserved.
+  uint64_t release(const Task& task);
+  PausedClients& paused() { return paused_; }
 
-  // How much of the share this node's connections use.
-  uint64_t used_percent() const { return unsent() * 100 / share_.bytes; }
-  // Another node's used_percent(), or 0 if it has room.
+  // --- for other nodes, which know of this node's connections only what it reports
+  uint64_t used_percent() const { return unsent_bytes() * 100 / limit_; }
+  uint64_t holders() const { return unsent_->holders.load(std::memory_order_relaxed); }
+  // These take another node's figures. It sends its holders first, and 0 percent when it has room.
+  void set_holders(unsigned node, uint64_t holders) { destinations_[node].holders = holders; }
   void set_full(unsigned node, uint64_t percent);
 
   // Call it in every loop iteration.
@@ -55,52 +58,48 @@ class ReplyTurns {
 
  private:
   static constexpr unsigned kThisNode = ~0u;
-  static inline const std::atomic<uint64_t> kNothingUnsent{0};
+  // A node of release 0.7 does not report its holders, so no large reply is within its fair part.
+  static constexpr uint64_t kUnknownHolders = 1 << 20;
+  static inline const ShareCounters kNothingUnsent;
 
-  using Caller = std::pair<uint64_t, const CommandSpec*>;  // a client and a command
-  struct Size {
-    size_t bytes = 0;
+  struct Turn {
+    uint64_t bytes = 0;
     int64_t at_ms = 0;
   };
-  struct Waiter {
-    ClientShard key;
-    bool is_known;  // its client has had a large reply
-    uint64_t arrival;
-  };
-  // The waiting clients of one node.
-  struct Line {
-    std::deque<Waiter> waiters;
-    int64_t last_turn_ms = 0;
-    Size unsent;  // as another node has reported, scaled to this node's share
-    bool serves_newest = false;
-    uint64_t tried_client = 0;  // the last unknown one that went ahead
-    uint64_t tries_after = 0;   // the last arrival before such a client got a large reply
+  // The clients of one node.
+  struct Destination {
+    ShareTurns<ClientShard> turns;
+    // The last report of another node, with the bytes scaled to this node's share.
+    uint64_t unsent_bytes = 0;
+    uint64_t holders = kUnknownHolders;
+    int64_t reported_ms = 0;
   };
 
-  uint64_t unsent() const { return unsent_->load(std::memory_order_relaxed); }
+  uint64_t unsent_bytes() const { return unsent_->bytes.load(std::memory_order_relaxed); }
   static unsigned node_of(const Task& task) { return task.remote ? task.remote->node : kThisNode; }
-  uint64_t load(unsigned node, const Line& line) const;
-  bool has_room(unsigned node, const Line& line) const {
-    return share_.admits(load(node, line), turn_.monotonic_now_ms() - line.last_turn_ms);
+  static std::pair<ClientShard, uint64_t> turn_key(const Task& task) {
+    return {ClientShard(task), task.reply_to.place};
   }
+  ShareState state_of(unsigned node, const Destination& destination) const;
   bool take_turn(Task& task);
+  bool is_running_out_of_time(Task& task, bool has_waited);
+  void reserve(const Task& task, uint64_t bytes);
   void end_turn(const Task& task, size_t bytes);
-  static ClientShard take_next(Line& line);
+  void note_large(const Task& task, uint64_t bytes, const ShareState& share);
+  void count_waiting();
   void forget_old();
 
   TurnContext& turn_;
   Timeouts& timeouts_;
   const ReplyWindow& window_;
-  MemoryShare share_;
-  const std::atomic<uint64_t>* unsent_ = &kNothingUnsent;
-  absl::flat_hash_map<const CommandSpec*, Size> expected_;
-  absl::flat_hash_map<Caller, unsigned> turns_needed_;                 // small replies until the caller needs no turn
-  absl::flat_hash_map<std::pair<ClientShard, uint64_t>, Size> turns_;  // by queue and place
+  uint64_t limit_ = uint64_t{1} << 40;
+  const ShareCounters* unsent_ = &kNothingUnsent;
+  ReplySizes sizes_;
+  PausedClients paused_;
+  absl::flat_hash_map<std::pair<ClientShard, uint64_t>, Turn> turns_;  // by queue and place
   uint64_t reserved_ = 0;                                              // by turns_
-  std::map<unsigned, Line> lines_;
-  absl::flat_hash_set<ClientShard> listed_;  // in lines_
-  std::optional<ClientShard> resumed_;
-  uint64_t arrivals_ = 0;
+  std::map<unsigned, Destination> destinations_;
+  size_t waiting_ = 0;  // in the lines of destinations_
   int64_t next_check_ms_ = 0;
 };
 

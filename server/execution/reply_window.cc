@@ -5,46 +5,57 @@
 
 namespace capstan {
 
-bool ReplyWindow::admits(const Waiter& waiter) const {
-  const auto held = held_.find({waiter.key.shard, waiter.level});
-  return (held == held_.end() || held->second < kWindowBytes) && in_transit(waiter.to) < kWindowBytes;
+bool ReplyWindow::is_held_full(const Task& task) const {
+  const auto held = held_.find({task.shard, task.level()});
+  return held != held_.end() && held->second.bytes >= kWindowBytes;
 }
 
 size_t ReplyWindow::in_transit(Destination to) const {
   const auto transit = in_transit_.find({to.number, to.remote});
-  return transit != in_transit_.end() ? transit->second.unacknowledged : 0;
+  return transit != in_transit_.end() ? transit->second.unacknowledged.bytes : 0;
+}
+
+size_t ReplyWindow::bytes_of(uint64_t client) const {
+  const auto use = clients_.find(client);
+  return use != clients_.end() ? use->second.bytes : 0;
 }
 
 void ReplyWindow::charge(size_t& count, uint64_t client, size_t bytes) {
-  constexpr size_t kMaxHeavyClients = 65536;
-  if ((total_ == 0 && listed_.empty()) || heavy_clients_.size() == kMaxHeavyClients) heavy_clients_.clear();
-  heavy_clients_.insert(client);
+  if (total_ == 0 && !has_waiters_) clients_.clear();
+  ClientUse& use = clients_[client];
+  use = {use.bytes + bytes, bytes};
   count += bytes;
   total_ += bytes;
 }
 
-void ReplyWindow::release(size_t& count, size_t bytes) {
+void ReplyWindow::release(size_t& count, uint64_t client, size_t bytes) {
+  constexpr size_t kMaxClients = 65536;
+  const auto use = clients_.find(client);
+  if (use != clients_.end()) use->second.bytes -= bytes;
+  if (use != clients_.end() && use->second.bytes == 0 && clients_.size() > kMaxClients) clients_.erase(use);
   count -= bytes;
   total_ -= bytes;
   released_ = true;
 }
 
 ReplyWindow::Hold ReplyWindow::hold(const ClientShard& key, Level level, size_t bytes) {
-  size_t& held = held_[{key.shard, level}];
+  size_t& held = held_[{key.shard, level}].bytes;
   charge(held, key.client, bytes);
-  return {&held, Release{this, bytes}};
+  return {&held, Release{this, key.client, bytes}};
 }
 
 uint64_t ReplyWindow::sent(Destination to, uint64_t client, size_t bytes) {
   Transit& transit = in_transit_[{to.number, to.remote}];
-  charge(transit.unacknowledged, client, bytes);
-  return transit.sent += bytes;
+  charge(transit.unacknowledged.bytes, client, bytes);
+  transit.sent += bytes;
+  transit.replies.push_back({transit.sent, client, bytes});
+  return transit.sent;
 }
 
 void ReplyWindow::acknowledged(Destination by, uint64_t total) {
   Transit& transit = in_transit_[{by.number, by.remote}];
-  const uint64_t left = transit.sent - std::min(total, transit.sent);
-  if (left < transit.unacknowledged) release(transit.unacknowledged, transit.unacknowledged - left);
+  for (; !transit.replies.empty() && transit.replies.front().total <= total; transit.replies.pop_front())
+    release(transit.unacknowledged.bytes, transit.replies.front().client, transit.replies.front().bytes);
   for (; !transit.entries.empty() && transit.entries.front().first < total; transit.entries.pop_front())
     released_ = true;
 }
@@ -77,25 +88,25 @@ void ReplyWindow::age_paces() {
   absl::erase_if(paces_, [](const auto& each) { return each.second.under_way + each.second.arrived_lately == 0; });
 }
 
+// A task that exceeds its pace waits for its link too, because acknowledgements end its wait.
 void ReplyWindow::wait(const Task& task) {
-  const Waiter waiter(task);
-  if (!listed_.insert(waiter.key).second) return;
-  heavy_clients_.contains(waiter.key.client) ? waiting_.push_back(waiter) : waiting_.push_front(waiter);
+  const Destination to = destination_of(task);
+  Count& count =
+      is_held_full(task) ? held_[{task.shard, task.level()}] : in_transit_[{to.number, to.remote}].unacknowledged;
+  const auto use = clients_.find(task.reply_to.client);
+  count.waiters.add(ClientShard(task), use != clients_.end() ? use->second.last_reply_bytes : 0);
+  has_waiters_ = true;
 }
 
-// A queue that fills the window again goes behind those that have not had their turn.
 void ReplyWindow::resume(absl::FunctionRef<void(const ClientShard&)> run) {
   released_ = false;
-  std::deque<Waiter> passed_over;
-  for (const Waiter& waiter : std::exchange(waiting_, {})) {
-    if (admits(waiter)) {
-      listed_.erase(waiter.key);
-      run(waiter.key);
-    } else {
-      passed_over.push_back(waiter);
-    }
-  }
-  waiting_.insert(waiting_.begin(), passed_over.begin(), passed_over.end());
+  const auto for_each_count = [this](auto visit) {
+    for (auto& [key, count] : held_) visit(count);
+    for (auto& [key, transit] : in_transit_) visit(transit.unacknowledged);
+  };
+  for_each_count([run](Count& count) { count.waiters.serve([&count] { return count.bytes < kWindowBytes; }, run); });
+  has_waiters_ = false;
+  for_each_count([this](const Count& count) { has_waiters_ |= !count.waiters.empty(); });
 }
 
 }  // namespace capstan

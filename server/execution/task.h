@@ -172,12 +172,20 @@ struct FreshnessPart {
   DatabaseMap probed_databases;    // by which read_ticket names its keys
 };
 
+// Adds bytes to a sum until it is destroyed.
+struct SubtractBytes {
+  uint64_t bytes = 0;
+  void operator()(uint64_t* sum) const { *sum -= bytes; }
+};
+using CountedBytes = std::unique_ptr<uint64_t, SubtractBytes>;
+
 // The part of a task that another node has sent (forwarding.h). The reply goes to that node instead of a worker.
 struct RemotePart {
   unsigned node = 0;
   bool batched = false;        // the call came in a batch, so its node can read the answer in one (call_batches.h)
   bool has_options = false;    // that batch had options
   std::optional<Clock> shown;  // the applied clock right after a weak write was evaluated
+  CountedBytes memory = {};    // a local task counts towards its connection instead
 };
 
 // Identifies a forwarded STRONG task in the Raft log, however often it is sent (docs/model.md, "Lost calls").

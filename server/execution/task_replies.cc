@@ -80,15 +80,16 @@ void TaskReplies::send_window_message(unsigned node, ShardId shard, std::string_
   send_fields(&host_.peers.to_peer(node), kWindowMessage, "1", shard, kind, total);
 }
 
-void TaskReplies::send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number) {
-  if (supports(host_.turn.protocol_version(), Capability::kReplyTurns) && host_.peers.connected(node) &&
-      shards_.accepts(shard))
+void TaskReplies::send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number,
+                                     Capability needed) {
+  if (supports(host_.turn.protocol_version(), needed) && host_.peers.connected(node) && shards_.accepts(shard))
     send_window_message(node, shard, kind, number);
 }
 
 void TaskReplies::acknowledge(unsigned node, ShardId shard, uint64_t total) {
   if (const uint64_t percent = turns_.used_percent(); percent >= 100) {
     told_full_.emplace(node, shard);
+    send_turns_message(node, shard, "holders", turns_.holders(), Capability::kFairParts);
     send_turns_message(node, shard, "full", percent);
   }
   send_window_message(node, shard, "received", total);

@@ -51,7 +51,8 @@ class TaskReplies {
   int64_t next_turn_ms() const;
   // These send a kWindowMessage.
   void acknowledge(unsigned node, ShardId shard, uint64_t total);
-  void send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number);
+  void send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number,
+                          Capability needed = Capability::kReplyTurns);
 
  private:
   void send_commit(unsigned node, Shard& shard);

@@ -75,8 +75,8 @@ Transport::~Transport() {
   notify_close(stream_);
   evbuffer_remove_cb(bufferevent_get_input(stream_), on_input, this);
   evbuffer_remove_cb(bufferevent_get_output(stream_), on_output, this);
-  shares_.http.stop_waiting(id_);
-  shares_.set_unsent(id_, 0);
+  shares_.http.remove(id_);
+  shares_.replies.set(id_, 0);
   set_buffered(0);
   // After a network error, evhttp leaves an unanswered request to its user.
   if (request_ != nullptr && evhttp_request_get_connection(request_) == nullptr) evhttp_request_free(request_);
@@ -89,7 +89,7 @@ void Transport::restrict_to_one_request() { last_request_ = true; }
 Request Transport::receive(evhttp_request* request) {
   request_ = request;
   awaits_turn_ = false;
-  shares_.http.stop_waiting(id_);
+  shares_.http.remove(id_);
   set_buffered(buffered_bytes_);
   Request received{method_name(evhttp_request_get_command(request)), evhttp_request_get_uri(request)};
   for (evkeyval* header = evhttp_request_get_input_headers(request)->tqh_first; header; header = header->next.tqe_next)
@@ -139,21 +139,21 @@ void Transport::on_input(evbuffer* input, const evbuffer_cb_info* change, void* 
     transport.host_.stats().counters().query_buffer_disconnections.add();
     transport.close_soon();
   }
-  transport.shares_.http.note_transfer(transport.id_, change->n_added);
-  if (transport.buffered_bytes_ > kMaxHeaderBytes && transport.request_ == nullptr &&
-      !transport.shares_.http.may_read(transport.id_))
-    transport.await_turn();
+  transport.shares_.http.buffers().note_transfer(transport.id_, change->n_added);
+  if (transport.request_ == nullptr && transport.shares_.http.is_contended()) transport.ask_for_turn();
 }
 
 // The wait does not count towards http-timeout.
-void Transport::await_turn() {
+void Transport::ask_for_turn() {
+  const int64_t now_ms = host_.turn().monotonic_now_ms();
+  auto read = [this, now_ms] {
+    awaits_turn_ = false;
+    waiting_since_ms_ += host_.turn().monotonic_now_ms() - now_ms;
+    bufferevent_enable(stream_, EV_READ);
+  };
+  if (awaits_turn_ || shares_.http.admit(id_, buffered_bytes_, now_ms, read)) return;
   awaits_turn_ = true;
   bufferevent_disable(stream_, EV_READ);
-  shares_.http.wait(id_, [this, since_ms = host_.turn().monotonic_now_ms()] {
-    awaits_turn_ = false;
-    waiting_since_ms_ += host_.turn().monotonic_now_ms() - since_ms;
-    bufferevent_enable(stream_, EV_READ);
-  });
 }
 
 // Output without a request comes from evhttp itself. It is sent in the next loop iteration, after on_deferred().
@@ -163,8 +163,8 @@ void Transport::on_output(evbuffer* output, const evbuffer_cb_info* change, void
   // A response is one block, which is freed when all of it has been sent.
   const size_t unsent = evbuffer_get_length(output);
   if (unsent == 0 || change->n_added >= ClientEviction::kSmallBytes)
-    transport.shares_.set_unsent(transport.id_, unsent);
-  transport.shares_.note_sent(transport.id_, change->n_deleted);
+    transport.shares_.replies.set(transport.id_, unsent);
+  transport.shares_.replies.note_transfer(transport.id_, change->n_deleted);
   if (change->n_added > 0 && transport.request_ == nullptr) event_active(transport.deferred_.get(), 0, 0);
 }
 
@@ -228,7 +228,8 @@ void Transport::check_timeout() {
 void Transport::set_buffered(uint64_t bytes) {
   all_buffered_bytes_ += bytes - std::exchange(buffered_bytes_, bytes);
   const uint64_t counted = bytes > kMaxHeaderBytes ? bytes : 0;
-  request_ == nullptr ? shares_.http.set(id_, counted) : shares_.http.set(id_, 0, counted);
+  ClientBuffers& bodies = shares_.http.buffers();
+  request_ == nullptr ? bodies.set(id_, counted) : bodies.set(id_, 0, counted);
 }
 
 void Transport::restart_timeout() { waiting_since_ms_ = host_.turn().monotonic_now_ms(); }

@@ -37,7 +37,7 @@ class Transport {
   static void on_end_after_error(bufferevent*, short, void* self);
   void replace_error_page();
   void set_buffered(uint64_t bytes);
-  void await_turn();
+  void ask_for_turn();
   void restart_timeout();
   uint64_t max_body_bytes() const;
 

@@ -138,7 +138,7 @@ def test_the_sum_is_bounded_by_default(context):
             for request in (READS * 50, encode("MGET", *["big"] * 100)):
                 client = slow_client(stack, server)
                 client.send_raw(request)
-                assert client.is_closed()
+                wait_for(lambda: not listed(server, client), "a client that does not read is closed", DEADLINE_S)
             assert server.peak_rss_bytes() - before < 200 * MB
             assert statistic(server, "client_output_buffer_limit_disconnections") == 0
             server.call("CONFIG", "SET", "maxmemory-clients", 0)

@@ -31,13 +31,19 @@ class EncodedMessage {
   EncodedMessage(const Publication& publication, const Topic* pattern) : publication_(publication), pattern_(pattern) {}
 
   const Topic* pattern() const { return pattern_; }
-  std::string_view in(resp::Protocol protocol) {
-    resp::OutputBuffer& bytes = forms_[protocol == resp::Protocol::kResp3];
-    if (bytes.empty()) write(resp::Writer(bytes, protocol));
-    return bytes.view();
+  void push_to(Connection& connection, FanOut& fan_out) {
+    const resp::Protocol protocol = connection.session.protocol;
+    Form& form = forms_[protocol == resp::Protocol::kResp3];
+    if (form.bytes.empty()) write(resp::Writer(form.bytes, protocol));
+    fan_out.push(connection, form.bytes.view(), form.kept);
   }
 
  private:
+  struct Form {
+    resp::OutputBuffer bytes;
+    std::shared_ptr<const std::string> kept;  // see FanOut::push()
+  };
+
   void write(resp::Writer writer) const {
     writer.push(pattern_ != nullptr ? 4 : 3);
     writer.bulk(pattern_ != nullptr ? "pmessage" : publication_.sharded ? "smessage" : "message");
@@ -48,7 +54,7 @@ class EncodedMessage {
 
   const Publication& publication_;
   const Topic* pattern_;
-  std::array<resp::OutputBuffer, 2> forms_;
+  std::array<Form, 2> forms_;
 };
 
 bool may_receive(const Session& session, const Publication& publication, const Topic* pattern) {
@@ -153,11 +159,11 @@ void PubSub::ask_relay(size_t bytes, PendingDelivery& delivery, Request request)
   });
 }
 
-// On worker 0, which calls the relay directly.
-void PubSub::await_relay(const PendingDelivery& remote, size_t bytes, PendingDelivery& delivery) {
-  if (!remote) return;
+// Adds another delivery of this worker to `delivery`, and counts its bytes as unconfirmed until it ends.
+void PubSub::await_delivery(const PendingDelivery& other, size_t bytes, PendingDelivery& delivery) {
+  if (!other) return;
   unconfirmed_bytes_ += bytes;
-  remote->on_done = [this, bytes, awaiting = await_confirmation(delivery)](size_t) {
+  other->on_done = [this, bytes, awaiting = await_confirmation(delivery)](size_t) {
     release(bytes);
     awaiting->confirm();
   };
@@ -186,6 +192,7 @@ PendingDelivery PubSub::announce() {
 
 bool PubSub::unsubscribe(Connection& connection, TopicKind kind, std::string_view name) {
   Session& session = connection.session;
+  fan_out_.flush(connection);
   const bool removed = session.subscriber && subscriptions_.remove(*session.subscriber, kind, name);
   if (removed) note_change(session, kind, name, false);
   note_subscriptions(session);
@@ -196,6 +203,7 @@ bool PubSub::unsubscribe(Connection& connection, TopicKind kind, std::string_vie
 std::vector<std::string> PubSub::unsubscribe_all(Connection& connection, TopicKind kind) {
   Session& session = connection.session;
   if (!session.subscriber) return {};
+  fan_out_.flush(connection);
   std::vector<std::string> names = subscriptions_.remove_all(*session.subscriber, kind);
   for (const std::string& name : names) note_change(session, kind, name, false);
   note_subscriptions(session);
@@ -245,7 +253,7 @@ void PubSub::disconnect_all_for_overflow() {
 // ---- flow control
 
 bool PubSub::admit_publisher(Connection& connection, size_t message_bytes) {
-  if (is_in_publisher_window(unconfirmed_bytes_, host_.settings())) return true;
+  if (is_in_publisher_window(unconfirmed_bytes_ + fan_out_.memory_bytes(), host_.settings())) return true;
   // A connection with outstanding replies resumes when it has them.
   if (connection.outstanding() == 0) {
     if (message_bytes <= kSmallMessageBytes) return true;
@@ -270,7 +278,7 @@ void PubSub::release(size_t bytes) {
 
 bool PubSub::others_subscribe() const { return host_.shared().subscribed_workers() > (has_subscribers() ? 1u : 0u); }
 
-size_t PubSub::publish_here(std::span<const Publication> publications) {
+PubSub::Published PubSub::publish_here(std::span<const Publication> publications) {
   size_t messages = 0;
   for (const Publication& publication : publications) {
     if (publication.only_node || subscriptions_.empty() || !duplicates_.passes(publication.id)) continue;
@@ -281,15 +289,20 @@ size_t PubSub::publish_here(std::span<const Publication> publications) {
       ++messages;
       if (publication.count_only) return;
       if (!encoded || encoded->pattern() != pattern) encoded.emplace(publication, pattern);
-      connection.push(encoded->in(connection.session.protocol));
+      encoded->push_to(connection, fan_out_);
     };
     subscriptions_.for_each_receiver(publication.channel, publication.sharded, give);
   }
-  return messages;
+  Published published{messages, nullptr};
+  if (!fan_out_.has_waiting()) return published;
+  PendingDelivery handed_out;
+  fan_out_.confirm_later(handed_out);
+  await_delivery(handed_out, size_of(publications), published.pending);
+  return published;
 }
 
 PubSub::Published PubSub::publish(std::span<const Publication> publications, Reach reach) {
-  Published published{publish_here(publications), nullptr};
+  Published published = publish_here(publications);
   RemoteSubscribers* const relay = reach == Reach::kCluster ? host_.shared().remote_subscribers() : nullptr;
   std::shared_ptr<const Batch> batch;
   const auto copy = [&]() -> const auto& {
@@ -300,7 +313,7 @@ PubSub::Published PubSub::publish(std::span<const Publication> publications, Rea
       send_to_worker(i, copy(), published.pending);
   }
   if (relay != nullptr && host_.index() == 0) {
-    await_relay(relay->send(publications), size_of(publications), published.pending);
+    await_delivery(relay->send(publications), size_of(publications), published.pending);
   } else if (relay != nullptr) {
     ask_relay(size_of(publications), published.pending,
               [kept = copy()](RemoteSubscribers& remote) { return remote.send(kept->publications()); });
@@ -322,11 +335,14 @@ void PubSub::send_to_worker(unsigned worker, const std::shared_ptr<const Batch>&
   backlog.bytes += batch->bytes();
   unconfirmed_bytes_ += batch->bytes();
   host_.post(worker, [batch, awaiting = await_confirmation(delivery), self = host_.index()](ClientHost& receiver) {
-    const size_t messages = receiver.pubsub().publish_here(batch->publications());
-    receiver.post(self, [awaiting, messages, bytes = batch->bytes(), from = receiver.index()](ClientHost& origin) {
+    const Published published = receiver.pubsub().publish_here(batch->publications());
+    const auto confirm = [awaiting, messages = published.receivers, bytes = batch->bytes(),
+                          from = receiver.index()](ClientHost& origin) {
       origin.pubsub().end_backlog(from, bytes);
       awaiting->confirm(messages);
-    });
+    };
+    if (!published.pending) return receiver.post(self, confirm);
+    published.pending->on_done = [&receiver, self, confirm](size_t) { receiver.post(self, confirm); };
   });
 }
 

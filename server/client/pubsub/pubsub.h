@@ -13,6 +13,7 @@
 
 #include "server/client/pubsub/delivery.h"
 #include "server/client/pubsub/duplicate_filter.h"
+#include "server/client/pubsub/fan_out.h"
 #include "server/client/pubsub/subscriptions.h"
 #include "server/client/session.h"
 #include "server/eval/event.h"
@@ -76,6 +77,7 @@ class PubSub {
   // Takes another node's notify-keyspace-events.
   void set_peer_events(unsigned node, uint32_t flags);
   uint32_t wanted_event_classes() const;
+  FanOut& fan_out() { return fan_out_; }
 
  private:
   class Batch;
@@ -89,17 +91,18 @@ class PubSub {
   void note_change(const Session& session, TopicKind kind, std::string_view name, bool added);
   void note_subscriptions(Session& session);
   void disconnect_all_for_overflow();
-  size_t publish_here(std::span<const Publication> publications);
+  Published publish_here(std::span<const Publication> publications);
   void send_to_worker(unsigned worker, const std::shared_ptr<const Batch>& batch, PendingDelivery& delivery);
   void end_backlog(unsigned worker, size_t bytes);
   template <typename Request>
   void ask_relay(size_t bytes, PendingDelivery& delivery, Request request);
-  void await_relay(const PendingDelivery& remote, size_t bytes, PendingDelivery& delivery);
+  void await_delivery(const PendingDelivery& other, size_t bytes, PendingDelivery& delivery);
   void release(size_t bytes);
 
   ClientHost& host_;
   Subscriptions subscriptions_;
   DuplicateFilter duplicates_;
+  FanOut fan_out_{host_};
   std::vector<TopicChange> changes_;          // not announced yet
   std::map<unsigned, uint32_t> peer_events_;  // by node
   std::vector<Backlog> backlogs_;             // by worker

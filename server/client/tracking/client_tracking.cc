@@ -1,6 +1,7 @@
 #include "server/client/tracking/client_tracking.h"
 
 #include "server/client/client_host.h"
+#include "server/config/memory_plan.h"
 #include "server/process/text.h"
 #include "server/table/key_positions.h"
 
@@ -192,21 +193,25 @@ void ClientTracking::end_turn() {
   });
 }
 
-// The limit is the node's. A worker gives up only the keys above its even share.
+// The limits are the node's. A worker gives up only the keys above its even part.
 void ClientTracking::limit_table() {
   publish_totals();
-  const uint64_t limit = host_.settings().tracking_table_max_keys;
-  const uint64_t share = limit / host_.workers();
-  if (limit == 0 || table_.keys() <= share) return;
-  for (uint64_t keys = node_totals().keys; keys > limit && table_.keys() > share; --keys)
+  const uint64_t max_keys = host_.settings().tracking_table_max_keys;
+  const uint64_t max_bytes = tracking_memory(host_.settings());
+  const auto exceeds = [this](uint64_t own, uint64_t Totals::*figure, uint64_t limit) {
+    return limit != 0 && own > limit / host_.workers() && node_totals().*figure > limit;
+  };
+  while (exceeds(table_.keys(), &Totals::keys, max_keys) || exceeds(table_.memory_bytes(), &Totals::bytes, max_bytes)) {
     invalidate_readers({ChangeNotice::Kind::kChanged, kAllReaders, 0, table_.next_victim()});
-  publish_totals();
+    publish_totals();
+  }
 }
 
 void ClientTracking::publish_totals() {
   key_count_.set(table_.keys());
   item_count_.set(table_.items());
   prefix_count_.set(prefixes_.size());
+  byte_count_.set(table_.memory_bytes());
 }
 
 ClientTracking::Totals ClientTracking::node_totals() const {
@@ -216,6 +221,7 @@ ClientTracking::Totals ClientTracking::node_totals() const {
     totals.keys += worker.key_count_.get();
     totals.items += worker.item_count_.get();
     totals.prefixes += worker.prefix_count_.get();
+    totals.bytes += worker.byte_count_.get();
   }
   return totals;
 }

@@ -51,6 +51,7 @@ class ClientTracking {
     uint64_t keys = 0;
     uint64_t items = 0;
     uint64_t prefixes = 0;
+    uint64_t bytes = 0;
   };
 
   // The references outlive the object.
@@ -60,6 +61,7 @@ class ClientTracking {
   // Any thread may call these two.
   bool has_clients() const { return has_clients_.load(); }
   Totals node_totals() const;
+  size_t memory_bytes() const { return table_.memory_bytes(); }
 
   // Replaces the options and adds the prefixes. Every worker's relay must poll before the session's next read.
   void enable(Session& session, const TrackingOptions& options, const std::vector<std::string>& prefixes);
@@ -97,6 +99,7 @@ class ClientTracking {
   Counter key_count_;
   Counter item_count_;
   Counter prefix_count_;
+  Counter byte_count_;
 };
 
 }  // namespace capstan

@@ -306,9 +306,8 @@ void TransactionManager::announce_decision(const Requests& runs) {
 
 // The requests of a batch that was too large must not all start again at once.
 bool TransactionManager::needs_turn(const Task& task, const Coordinator& coordinator) {
-  if (coordinator.error() != kBatchTooLarge || task.ticket.is_lost || replies_.turns().has_turn(task)) return false;
-  replies_.turns().expect_large(task);
-  return ReplyTurns::may_wait(task);
+  if (coordinator.error() != kBatchTooLarge || task.ticket.is_lost) return false;
+  return replies_.turns().expect_large(task) && ReplyTurns::may_wait(task);
 }
 
 // After a failure in a batch, each run is tried alone, because the cause may lie with another one.

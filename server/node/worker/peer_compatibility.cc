@@ -69,6 +69,7 @@ std::string PeerCompatibility::announcement() const {
   resp::OutputBuffer out;
   send_fields(&out, cluster::kVersionMessage, supported_, version());
   if (supports(version(), Capability::kPolicyDigests)) send_fields(&out, kPoliciesMessage, "1", own_policies_);
+  if (supports(version(), Capability::kFairParts)) send_fields(&out, kRequestLimitMessage, "1", own_request_limit_);
   return std::string(out.view());
 }
 
@@ -94,9 +95,30 @@ Result<> PeerCompatibility::receive_policies(unsigned node, std::span<const std:
   return {};
 }
 
+Result<> PeerCompatibility::receive_request_limit(unsigned node, std::span<const std::string_view> words) {
+  WordReader in(words.subspan(2));
+  const auto bytes = in.number<uint64_t>();
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed request-limit message"};
+  request_limits_[node] = bytes;
+  return {};
+}
+
+// A node that is down still counts, because it has to apply the entries when it returns.
+uint64_t PeerCompatibility::lowest_request_limit(const cluster::ClusterMap& map) const {
+  uint64_t lowest = UINT64_MAX;
+  for (const auto& [node, bytes] : request_limits_) {
+    const auto has_replica = [name = peers_.names()[node]](const auto& shard) {
+      return shard.second.find(name) != nullptr;
+    };
+    if (bytes < lowest && std::ranges::any_of(map.shards, has_replica)) lowest = bytes;
+  }
+  return lowest;
+}
+
 void PeerCompatibility::peer_lost(unsigned node) { peer_policies_[node].reset(); }
 
 bool PeerCompatibility::refresh(const Settings& settings) {
+  own_request_limit_ = settings.request_limit.bytes;
   const uint64_t policies = digest_of_policies(settings);
   const bool new_policies = std::exchange(own_policies_, policies) != policies;
   for (size_t node = 0; node < peers_.names().size(); ++node) {

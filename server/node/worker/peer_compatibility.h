@@ -1,11 +1,14 @@
 // What this node and its peers must agree on: the protocol version (cluster/membership/version_negotiation.h), which is
 // stored in the data directory, and the `resolve` policies, which are compared and reported:
 //   policies 1 <digest>
+// Every replica has to apply a write, so the nodes also tell each other how much memory one request may need:
+//   request-limit 1 <bytes>
 //
 // Belongs to worker 0, except for the methods marked for any thread.
 #pragma once
 
 #include <atomic>
+#include <map>
 #include <optional>
 #include <span>
 #include <string>
@@ -13,6 +16,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "cluster/map/cluster_map.h"
 #include "cluster/membership/version_negotiation.h"
 #include "server/config/settings.h"
 #include "server/node/worker/peer_states.h"
@@ -20,6 +24,7 @@
 namespace capstan {
 
 inline constexpr std::string_view kPoliciesMessage = "policies";
+inline constexpr std::string_view kRequestLimitMessage = "request-limit";
 
 class PeerCompatibility {
  public:
@@ -41,6 +46,9 @@ class PeerCompatibility {
   // Takes a version message, or the first message of a link. After an error the link must be closed.
   Result<> receive_version(unsigned node, std::span<const std::string_view> words);
   Result<> receive_policies(unsigned node, std::span<const std::string_view> words);
+  Result<> receive_request_limit(unsigned node, std::span<const std::string_view> words);
+  // Among the other nodes that hold replicas; UINT64_MAX if none has stated one.
+  uint64_t lowest_request_limit(const cluster::ClusterMap& map) const;
   void peer_lost(unsigned node);
   // The cluster is known to use at least this version.
   void require(ProtocolVersion least) { CHECK(negotiation_.receive(self_, supported_, least)); }
@@ -55,6 +63,8 @@ class PeerCompatibility {
   cluster::VersionNegotiation negotiation_;
   std::atomic<ProtocolVersion> version_;
   uint64_t own_policies_ = 0;
+  uint64_t own_request_limit_ = UINT64_MAX;
+  std::map<unsigned, uint64_t> request_limits_;         // by node
   std::vector<std::optional<uint64_t>> peer_policies_;  // by node
   std::vector<std::atomic<bool>> policies_differ_;      // by node
 };

@@ -154,6 +154,7 @@ Result<> take_role(In in) { return in.worker.leader_watch().roles().receive(in.s
 Result<> take_gossip(In in) { return in.peers().gossip().receive(in.sender(), in.words); }
 Result<> take_load(In in) { return in.worker.node().layouts().loads().receive(in.sender(), in.words); }
 Result<> take_policies(In in) { return in.peers().compatibility().receive_policies(in.node, in.words); }
+Result<> take_request_limit(In in) { return in.peers().compatibility().receive_request_limit(in.node, in.words); }
 
 // ---- the table
 
@@ -209,6 +210,7 @@ constexpr MessageType kTypes[] = {
     {kGossipMessage, "1", kFirstWorker, take_gossip},
     {kLoadMessage, "1", kFirstWorker, take_load},
     {kPoliciesMessage, "1", kFirstWorker, take_policies},
+    {kRequestLimitMessage, "1", kFirstWorker, take_request_limit},
 };
 
 Result<> dispatch(const MessageType& type, Message in) {

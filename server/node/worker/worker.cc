@@ -10,6 +10,7 @@
 #include "server/node/node.h"
 #include "server/node/sentinel/client_address.h"
 #include "server/node/worker/deadline_timer.h"
+#include "server/node/worker/worker_charges.h"
 #include "server/process/log.h"
 #include "server/process/memory_use.h"
 #include "server/shard/store_maintenance.h"
@@ -108,7 +109,7 @@ int64_t Worker::end_turn() {
 // In a cluster the loop runs at least once per heartbeat. After a longer gap a Raft group assumes that the process was
 // suspended, and does not campaign (Group::tick).
 int64_t Worker::next_deadline() {
-  const int64_t timeout_ms = executor().next_timeout_ms();
+  const int64_t timeout_ms = std::min(executor().next_timeout_ms(), clients().shares().next_turn_ms());
   if (node_.peers() == nullptr && timeout_ms == INT64_MAX) return INT64_MAX;
   int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
   if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
@@ -148,6 +149,7 @@ void Worker::tick() {
       node_.peers()->look_at_backlogs();
       publication_relay_.tick();
       node_.peers()->refresh_compatibility();
+      share_request_limit();
     }
   }
   for (const auto& shard : executor().shards()) {
@@ -165,6 +167,15 @@ void Worker::tick() {
   disk_watch_.tick();
   stats().sample_rates(now);
   clients().tick(now);
+  host_.shared().ledger().update(charges_, measure_charges(*this, clients().memory_bytes()));
+  host_.row_room().adjust();
+}
+
+void Worker::share_request_limit() {
+  const cluster::ClusterMap* const map = executor().shards().placement();
+  const uint64_t bytes = map != nullptr ? node_.peers()->compatibility().lowest_request_limit(*map) : UINT64_MAX;
+  if (std::exchange(peer_request_bytes_, bytes) != bytes)
+    post_to_all([bytes](Worker& worker) { worker.host().set_peer_request_limit(bytes); });
 }
 
 // ---- durability

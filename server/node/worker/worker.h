@@ -121,6 +121,7 @@ class Worker {
   void groups_written();
   int64_t next_deadline();
   void mend_groups();
+  void share_request_limit();
   void flush_to_peers();
   void release_held();
   void serve_sync_waiters();
@@ -147,6 +148,8 @@ class Worker {
   Callback retired_groups_;
 
   DiskWatch disk_watch_;
+  MemoryCharges charges_;  // as the ledger has them
+  uint64_t peer_request_bytes_ = UINT64_MAX;
   bool more_to_do_ = false;
   bool finishing_ = false;
   int64_t last_sync_request_ms_ = 0;

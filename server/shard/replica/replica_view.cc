@@ -10,4 +10,11 @@ std::optional<std::vector<std::string>> ReplicaView::applied_voters() const {
   return nodes;
 }
 
+uint64_t ReplicaView::log_memory_bytes() const {
+  if (!exists()) return 0;
+  uint64_t bytes = raft().log().bytes();
+  for (const auto& [id, log] : member_->writers().logs().logs()) bytes += log.memory_bytes();
+  return bytes;
+}
+
 }  // namespace capstan

@@ -57,6 +57,9 @@ class ReplicaView {
   bool is_unsettled(uint64_t hash) const { return exists() && member_->unsettled().contains(hash); }
   bool is_in_backlog(uint64_t hash) const { return leads_with_backlog() && is_unsettled(hash); }
 
+  // Of the Raft entries and weak writes that are in memory.
+  uint64_t log_memory_bytes() const;
+
   // --- the Raft log. Precondition: exists().
   const consensus::Group& raft() const { return member_->group(); }
   consensus::Index applied_index() const { return member_->applied(); }

@@ -1,0 +1,35 @@
+// Gives the rows of a worker's shards the memory that the node's other charges leave (memory/memory_ledger.h). While
+// that is less than cache-memory, cached rows are evicted, and changed rows are flushed earlier. Belongs to the worker.
+#pragma once
+
+#include <cstdint>
+
+namespace capstan {
+
+class ClientHost;
+
+class RowRoom {
+ public:
+  // Smaller requests fit in the memory that the plan leaves free.
+  static constexpr uint64_t kNotableBytes = 4 << 20;
+
+  explicit RowRoom(ClientHost& host) : host_(host) {}
+
+  // A request is about to need this much memory, so all workers make room for it in their next loop iteration.
+  void expect(uint64_t bytes) {
+    if (bytes >= kNotableBytes) [[unlikely]]
+      announce(bytes);
+  }
+  // Follows the ledger. Precondition: no command is running.
+  void adjust();
+
+ private:
+  void announce(uint64_t bytes);
+
+  ClientHost& host_;
+  double scale_ = 1;  // of the shards' limits
+  uint64_t announced_bytes_ = 0;
+  int64_t announced_ms_ = 0;
+};
+
+}  // namespace capstan

@@ -1,0 +1,39 @@
+#include "server/memory/memory_ledger.h"
+
+#include <algorithm>
+#include <numeric>
+
+namespace capstan {
+
+uint64_t MemoryCharges::total() const { return std::accumulate(bytes_.begin(), bytes_.end(), uint64_t{0}); }
+
+MemoryCharges& MemoryCharges::operator+=(const MemoryCharges& other) {
+  for (size_t i = 0; i < kMemoryShares; ++i) bytes_[i] += other.bytes_[i];
+  return *this;
+}
+
+void MemoryLedger::update(MemoryCharges& charged, const MemoryCharges& now) {
+  const std::lock_guard lock(mutex_);
+  besides_rows_ -= charged.total() - charged[MemoryShare::kRows];
+  besides_rows_ += now.total() - now[MemoryShare::kRows];
+  charged = now;
+}
+
+// A series of requests of about the same size keeps the figure, so that the cache does not grow and shrink by turns.
+bool MemoryLedger::expect(uint64_t bytes, int64_t now_ms) {
+  constexpr int64_t kExpectedForMs = 3000;
+  const std::lock_guard lock(mutex_);
+  if (now_ms >= expected_until_ms_) expected_ = 0;
+  if (bytes >= expected_ - expected_ / 4) expected_until_ms_ = now_ms + kExpectedForMs;
+  if (bytes <= expected_) return false;
+  expected_ = bytes;
+  return true;
+}
+
+uint64_t MemoryLedger::room_for_rows(uint64_t total_bytes, int64_t now_ms) const {
+  const std::lock_guard lock(mutex_);
+  const uint64_t taken = besides_rows_ + (now_ms < expected_until_ms_ ? expected_ : 0);
+  return total_bytes - std::min(total_bytes, taken);
+}
+
+}  // namespace capstan
