@@ -2,12 +2,15 @@
 #pragma once
 
 #include <cstdint>
+#include <span>
 #include <string_view>
 
 namespace capstan {
 
 uint64_t hash64(std::string_view bytes);
 uint64_t hash64(std::string_view bytes, uint64_t seed);
+// Equals hash64() of the concatenated pieces.
+uint64_t hash64_of_pieces(std::span<const std::string_view> pieces, uint64_t seed);
 
 struct Hash128 {
   uint64_t high = 0;
