@@ -162,7 +162,8 @@ class Group {
 
   // --- the leader's
   // Appends an entry. nullopt: not the leader, or it hands over its leadership: nothing happened.
-  std::optional<Index> propose(std::string_view record, Time now);
+  // `shared`: see Entry.
+  std::optional<Index> propose(std::string_view record, Time now, const SharedBytes* shared = nullptr);
   // Moves the group to these voters and learners: through a joint configuration if voters change, which the group
   // leaves by itself. Voters that go stay as learners; learners that go are dropped at once. kInvalid with the reason
   // if it cannot be done now.
@@ -284,7 +285,7 @@ class Group {
   void append_entry(const Entry& entry);
   void begin_term();
   bool term_begun() const { return log_.last() >= term_start_; }
-  void append_own(std::string_view record, const std::string& configuration);
+  void append_own(std::string_view record, const std::string& configuration, const SharedBytes* shared = nullptr);
   void truncate_from(Index index);
   uint64_t promised() const { return static_cast<uint64_t>(options_.lease); }
   void acknowledge(std::vector<Message>& out);

@@ -21,15 +21,15 @@ constexpr Time kCheckAfterHeartbeats = 2;
 
 // --- proposals
 
-std::optional<Index> Group::propose(std::string_view record, Time now) {
+std::optional<Index> Group::propose(std::string_view record, Time now, const SharedBytes* shared) {
   take_time(now);
   if (!leads() || transfer_to_ != kNoPeer || !term_begun()) return std::nullopt;
-  append_own(record, {});
+  append_own(record, {}, shared);
   return log_.last();
 }
 
-void Group::append_own(std::string_view record, const std::string& configuration) {
-  append_entry({term(), record, configuration});
+void Group::append_own(std::string_view record, const std::string& configuration, const SharedBytes* shared) {
+  append_entry({term(), record, configuration, shared});
   if (timed_index_ == 0) {
     timed_index_ = log_.last();
     timed_since_ = now_;

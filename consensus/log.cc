@@ -29,7 +29,13 @@ bool Log::matches(Index index, Term term) const {
 
 Entry Log::entry(Index index) const {
   const Slot& at = slot(index);
-  return {at.term, {at.bytes, at.record_size}, {at.bytes + at.record_size, at.configuration_size}};
+  const SharedBytes* const shared = at.record_size >= kLargeBytes ? shared_record(index) : nullptr;
+  return {at.term, {at.bytes, at.record_size}, {at.bytes + at.record_size, at.configuration_size}, shared};
+}
+
+[[gnu::noinline]] const SharedBytes* Log::shared_record(Index index) const {
+  const Block& block = *std::ranges::lower_bound(blocks_, index, {}, &Block::last);
+  return block.shared.empty() ? nullptr : &block.shared;
 }
 
 size_t Log::bytes_at(Index index) const {
@@ -37,8 +43,9 @@ size_t Log::bytes_at(Index index) const {
   return at.record_size + at.configuration_size;
 }
 
-char* Log::allocate(size_t size) {
-  if (blocks_.empty() || blocks_.back().size - blocks_.back().used < size) {
+const char* Log::copy_to_block(const Entry& entry) {
+  const size_t size = entry.record.size() + entry.configuration.size();
+  if (blocks_.empty() || !blocks_.back().bytes || blocks_.back().size - blocks_.back().used < size) {
     const size_t block_size = std::max(size, kBlockBytes);
     blocks_.push_back({std::make_unique_for_overwrite<char[]>(block_size), block_size, 0, 0});
     bytes_ += block_size;
@@ -46,17 +53,27 @@ char* Log::allocate(size_t size) {
   Block& block = blocks_.back();
   char* const at = block.bytes.get() + block.used;
   block.used += size;
-  entry_bytes_ += size;
   block.last = last() + 1;
+  std::copy(entry.record.begin(), entry.record.end(), at);
+  std::copy(entry.configuration.begin(), entry.configuration.end(), at + entry.record.size());
   return at;
+}
+
+[[gnu::noinline]] const char* Log::add_shared_block(const Entry& entry) {
+  const size_t size = entry.record.size();
+  SharedBytes record = entry.shared != nullptr ? *entry.shared : SharedBytes(std::string(entry.record));
+  blocks_.push_back({nullptr, size, size, last() + 1, std::move(record)});
+  bytes_ += size;
+  shared_bytes_ += size;
+  return blocks_.back().shared.view().data();
 }
 
 void Log::append(const Entry& entry) {
   CHECK(entry.term >= last_term(), "terms of a log never fall");
   CHECK(entry.record.size() <= UINT32_MAX && entry.configuration.size() <= UINT32_MAX);
-  char* const at = allocate(entry.record.size() + entry.configuration.size());
-  std::copy(entry.record.begin(), entry.record.end(), at);
-  std::copy(entry.configuration.begin(), entry.configuration.end(), at + entry.record.size());
+  const bool is_shared = entry.record.size() >= kLargeBytes && entry.configuration.empty();
+  const char* const at = is_shared ? add_shared_block(entry) : copy_to_block(entry);
+  entry_bytes_ += entry.record.size() + entry.configuration.size();
   slots_.push_back(
       {entry.term, at, static_cast<uint32_t>(entry.record.size()), static_cast<uint32_t>(entry.configuration.size())});
   ++last_;
@@ -95,6 +112,7 @@ void Log::cut_to(Index index) {
   base_ = {index, term, configurations_.front().second};
   while (!blocks_.empty() && blocks_.front().last <= index) {
     bytes_ -= blocks_.front().size;
+    shared_bytes_ -= blocks_.front().shared.size();
     blocks_.pop_front();
   }
 }
@@ -113,6 +131,7 @@ void Log::shorten(std::span<const Shortened> entries) {
       slots_[index - first()].record_size = static_cast<uint32_t>(record.size());
     }
     bytes_ -= block->size - packed.size();
+    shared_bytes_ -= block->shared.size();
     *block = {std::make_unique_for_overwrite<char[]>(packed.size()), packed.size(), packed.size(), block->last};
     char* at = block->bytes.get();
     std::ranges::copy(packed, at);

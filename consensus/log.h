@@ -47,7 +47,8 @@ class Log {
   // Bytes of the entry's record and configuration.
   size_t bytes_at(Index index) const;
 
-  // Copies the entry's bytes. Preconditions: terms never fall; a configuration decodes.
+  // Copies the entry's bytes, unless they are large and shared. Preconditions: terms never fall; a configuration
+  // decodes.
   void append(const Entry& entry);
   // Drops `index` and all behind it. Precondition: first() ≤ index.
   void truncate_from(Index index);
@@ -69,6 +70,8 @@ class Log {
 
   // Memory that entries take.
   uint64_t bytes() const { return bytes_ + slots_.size() * sizeof(Slot); }
+  // The part of bytes() that SharedBytes::total_bytes() counts too.
+  uint64_t shared_bytes() const { return shared_bytes_; }
   // The first index, up to `most`, behind which the entries take at most `kept_bytes`. Unlike bytes(), this does not
   // count the unused parts of blocks, which a cut cannot free.
   Index cut_point(uint64_t kept_bytes, Index most) const;
@@ -84,11 +87,14 @@ class Log {
     std::unique_ptr<char[]> bytes;
     size_t size;
     size_t used;
-    Index last;  // the last entry in it
+    Index last;               // the last entry in it
+    SharedBytes shared = {};  // instead of `bytes`, if the block is one large record
   };
 
   const Slot& slot(Index index) const;
-  char* allocate(size_t size);
+  const SharedBytes* shared_record(Index index) const;
+  const char* copy_to_block(const Entry& entry);
+  const char* add_shared_block(const Entry& entry);
 
   Base base_;
   Index last_;  // the size of a deque is slow to compute
@@ -96,6 +102,7 @@ class Log {
   std::deque<Block> blocks_;
   std::vector<std::pair<Index, Configuration>> configurations_;  // ascending; the first is in force at the base
   uint64_t bytes_ = 0;                                           // of the blocks
+  uint64_t shared_bytes_ = 0;
   uint64_t entry_bytes_ = 0;
 };
 

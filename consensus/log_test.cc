@@ -214,6 +214,23 @@ BOOST_AUTO_TEST_CASE(random_operations_do_what_a_vector_does) {
   }
 }
 
+BOOST_AUTO_TEST_CASE(a_large_record_is_shared_and_outlives_its_entry) {
+  Log log = log_of_terms({1});
+  const SharedBytes large(std::string(kLargeBytes, 'x'));
+  log.append({.term = 1, .record = large.view(), .shared = &large});
+  log.append({.term = 1, .record = ""});
+  log.append({.term = 1, .record = std::string(kLargeBytes, 'y')});
+  BOOST_TEST((log.entry(2).record.data() == large.view().data()));
+  BOOST_TEST((log.entry(1).shared == nullptr && log.entry(3).shared == nullptr));
+  BOOST_TEST(log.shared_bytes() == 2 * kLargeBytes);
+  log.truncate_from(4);
+  log.append({.term = 2, .record = std::string(kLargeBytes, 'z')});
+  const SharedBytes kept = *log.entry(4).shared;
+  log.cut_to(4);
+  BOOST_TEST((log.bytes() == 0 && log.shared_bytes() == 0));
+  BOOST_TEST((kept.view() == std::string(kLargeBytes, 'z')));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::consensus

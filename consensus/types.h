@@ -6,6 +6,7 @@
 #include <string_view>
 #include <vector>
 
+#include "base/shared_bytes.h"
 #include "consensus/configuration.h"
 
 namespace capstan::consensus {
@@ -27,6 +28,8 @@ struct Entry {
   Term term = 0;
   std::string_view record;
   std::string_view configuration;  // encoded; empty for all other entries
+  // If set, it is a buffer with exactly `record`, which can be kept without a copy. It is valid as long as the views.
+  const SharedBytes* shared = nullptr;
 };
 
 // What must survive every crash, before anything that was promised by it leaves the node (thesis §3.8).
