@@ -55,11 +55,16 @@ Result<> Journal::start() {
   return {};
 }
 
-Result<Position> Journal::end_entry_slowly() {
-  Result<> possible = failure_.failed() ? Result<>(failure_.error()) : make_room(batch_.payload_bytes());
-  if (possible) return batch_.end_entry();
-  batch_.drop_entry();
-  return possible.error();
+Result<Position> Journal::end_entry_slowly(std::string_view rest) {
+  Result<> possible = failure_.failed() ? Result<>(failure_.error()) : make_room(batch_.payload_bytes() + rest.size());
+  if (!possible) {
+    batch_.drop_entry();
+    return possible.error();
+  }
+  // If one of these writes fails, the next write() reports it.
+  return batch_.place_entry(rest, [this] {
+    if (batch_.size() >= options_.batch_bytes) write_batch(Frames::kSoFar);
+  });
 }
 
 // Segments that were taken for an entry are not given back if it fails. So a large entry takes none, unless it leaves
@@ -116,20 +121,23 @@ Result<> Journal::take_segment() {
 Result<Position> Journal::write() {
   if (failure_.failed()) return failure_.error();
   if (batch_.empty()) return written_;
-  batch_.finish(synced());
-  for (JournalBatch::Run& run : batch_.runs()) {
-    if (Result<> done = write_run(run); !done) {
-      failure_.fail(done.error());
-      return failure_.error();
-    }
-  }
-  batch_.reset();
+  write_batch(Frames::kAll);
+  if (failure_.failed()) return failure_.error();
   written_ = batch_.end();
   if (!closed_.empty()) retire_released();
   return written_;
 }
 
-Result<> Journal::write_run(JournalBatch::Run& run) {
+void Journal::write_batch(Frames frames) {
+  batch_.finish(synced());
+  for (JournalBatch::Run& run : batch_.runs()) {
+    if (failure_.failed()) break;
+    if (Result<> done = write_run(run, frames); !done) failure_.fail(done.error());
+  }
+  batch_.reset();
+}
+
+Result<> Journal::write_run(JournalBatch::Run& run, Frames frames) {
   if (run.begin == run.end) return {};  // what comes before the journal's first segment
   if (run.segment != current_.number) {
     CHECK(!taken_.empty() && taken_.front().number == run.segment);
@@ -138,7 +146,8 @@ Result<> Journal::write_run(JournalBatch::Run& run) {
   }
   const std::string_view bytes = batch_.bytes(run);
   if (Result<> done = current_.file->overwrite(bytes, run.offset); !done) return done;
-  syncer_.wrote(current_.file, position_of(run.segment, run.offset + bytes.size()));
+  // The frames so far may end within an entry, which no sync must claim.
+  syncer_.wrote(current_.file, frames == Frames::kAll ? position_of(run.segment, run.offset + bytes.size()) : written_);
   if (&run != &batch_.runs().back())
     closed_.push_back({{current_.number, nullptr, current_.bytes}, std::move(run.last)});
   return {};

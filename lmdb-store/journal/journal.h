@@ -1,7 +1,8 @@
 // The journal: one write-ahead log per worker, for all its shards. A worker appends entries to a batch in memory while
 // it evaluates commands, hands the batch to the operating system with one write() at the end of its loop turn, and
 // makes it durable with sync() or request_sync(). What a crash takes is always a suffix: an entry is recovered only
-// together with every entry of the same journal before it.
+// together with every entry of the same journal before it. A batch that grows large is written frame by frame, so the
+// journal holds no copy of a large entry. written() and synced() advance only after write() all the same.
 //
 // A journal lives for one start of the node. A start first recovers what earlier ones left (journal_recovery.h), then
 // opens new journals, with segment numbers above all old ones; nothing is ever appended to an old one.
@@ -23,6 +24,7 @@
 
 #include "base/ids.h"
 #include "base/result.h"
+#include "base/shared_bytes.h"
 #include "lmdb-store/io/file.h"
 #include "lmdb-store/journal/disk_budget.h"
 #include "lmdb-store/journal/journal_batch.h"
@@ -56,16 +58,25 @@ class Journal {
   // was before begin_entry.
   Result<Position> end_entry() {
     if (failure_.failed() || !batch_.fits_in_frame()) [[unlikely]]
-      return end_entry_slowly();
+      return end_entry_slowly({});
     return batch_.end_entry();
+  }
+  // The same for a payload that continues with `rest`, which must not lie in the batch.
+  Result<Position> end_entry(std::string_view rest) {
+    if (rest.size() >= kLargeBytes) [[unlikely]]
+      return end_entry_slowly(rest);
+    batch_.extend_entry(rest);
+    return end_entry();
   }
   void drop_entry() { batch_.drop_entry(); }
   Result<Position> append(uint8_t type, ShardId shard, std::string_view payload) {
-    begin_entry(type, shard).append(payload);
-    return end_entry();
+    begin_entry(type, shard);
+    return end_entry(payload);
   }
   // All entries so far lie below it, all later ones at or above it.
   Position end() const { return batch_.end(); }
+  // Of the batch.
+  size_t memory_bytes() const { return batch_.memory_bytes(); }
 
   // Hands the batch to the operating system; returns written(). From then on the entries survive a crash of the
   // process. Nothing is done for an empty batch.
@@ -160,10 +171,12 @@ class Journal {
   Journal(FileSystem& files, const std::string& directory, const SegmentHeader& header, const JournalOptions& options,
           std::shared_ptr<OldJournals> old);
   Result<> start();
-  Result<Position> end_entry_slowly();
+  Result<Position> end_entry_slowly(std::string_view rest);
   Result<> make_room(uint64_t payload_bytes);
   Result<> take_segment();
-  Result<> write_run(JournalBatch::Run& run);
+  enum class Frames : bool { kSoFar, kAll };
+  void write_batch(Frames frames);
+  Result<> write_run(JournalBatch::Run& run, Frames frames);
   void retire_released();
   void erase_released(LastEntries& entries) const;
   uint64_t linear_offset(Position position) const;

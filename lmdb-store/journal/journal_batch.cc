@@ -92,41 +92,62 @@ void JournalBatch::next_segment() {
   runs_.push_back({run.segment + 1, kSegmentHeaderBytes, buffer_.size()});
 }
 
-void JournalBatch::put(const EntryHeader& header, std::string_view payload) {
+// Appends a part with the next header.bytes bytes of `first` and then `second`, and removes these from the views.
+void JournalBatch::put(const EntryHeader& header, std::string_view& first, std::string_view& second) {
   char bytes[kEntryHeaderBytes];
   store_entry_header(bytes, header);
   buffer_.append(bytes, sizeof bytes);
-  buffer_.append(payload);
+  size_t left = header.bytes;
+  for (std::string_view* const source : {&first, &second}) {
+    const std::string_view piece = source->substr(0, left);
+    buffer_.append(piece);
+    source->remove_prefix(piece.size());
+    left -= piece.size();
+  }
 }
 
-// Takes the entry out again and lays it into the frames that follow, in parts if it must be.
-Position JournalBatch::place_entry() {
-  const std::string payload = buffer_.substr(entry_begin_ + kEntryHeaderBytes);
+// Removes the open entry from the buffer. Returns a string with its payload, and sets `begin` to the payload's offset.
+// It copies either the entry or the bytes before it, whichever is shorter.
+std::string JournalBatch::take_entry(size_t& begin) {
+  std::string taken;
+  if (payload_bytes() > std::max<size_t>(entry_begin_, geometry_.frame_bytes)) {
+    begin = entry_begin_ + kEntryHeaderBytes;
+    taken = std::exchange(buffer_, buffer_.substr(0, entry_begin_));
+  } else {
+    begin = 0;
+    taken = buffer_.substr(entry_begin_ + kEntryHeaderBytes);
+  }
+  drop_entry();
+  return taken;
+}
+
+Position JournalBatch::place_entry(std::string_view rest, absl::FunctionRef<void()> after_frame) {
   EntryHeader header = load_entry_header(buffer_.data() + entry_begin_);
-  buffer_.resize(entry_begin_);
-  in_entry_ = false;
-  std::string_view rest = payload;
+  size_t begin = 0;
+  const std::string taken = take_entry(begin);
+  std::string_view encoded = std::string_view(taken).substr(begin);
   Position position = 0;
   for (;;) {
+    const uint64_t left = encoded.size() + rest.size();
     const uint64_t frame_left = frame_limit_ > buffer_.size() ? frame_limit_ - buffer_.size() : 0;
-    const bool fits = kEntryHeaderBytes + rest.size() <= frame_left;
-    const uint64_t in_new_frame = kFrameHeaderBytes + kEntryHeaderBytes + rest.size();
+    const bool fits = kEntryHeaderBytes + left <= frame_left;
+    const uint64_t in_new_frame = kFrameHeaderBytes + kEntryHeaderBytes + left;
     const bool fits_in_new_frame = !frame_is_empty() && in_new_frame <= geometry_.frame_bytes &&
                                    in_new_frame + kFrameAlignment <= segment_left(buffer_.size());
     const bool split = !fits && !fits_in_new_frame && frame_left >= kEntryHeaderBytes + kMinFragmentBytes;
     if (fits || split) {
-      if (position == 0) position = position_at(buffer_.size());
-      header.bytes = static_cast<uint32_t>(fits ? rest.size() : frame_left - kEntryHeaderBytes);
-      const bool first = rest.size() == payload.size();
+      const bool first = position == 0;
+      if (first) position = position_at(buffer_.size());
+      header.bytes = static_cast<uint32_t>(fits ? left : frame_left - kEntryHeaderBytes);
       header.part = fits ? (first ? Part::kWhole : Part::kLast) : (first ? Part::kFirst : Part::kMiddle);
-      put(header, rest.substr(0, header.bytes));
-      rest.remove_prefix(header.bytes);
+      put(header, encoded, rest);
       note_last(header.shard, position);
       if (fits) return position;
     }
     close_frame();
     if (segment_left(buffer_.size()) < kFrameOverhead + kMinFragmentBytes) next_segment();
     open_frame();
+    after_frame();
   }
 }
 

@@ -3,6 +3,8 @@
 // pwrite per segment. Pure: no files, no threads. FORMAT.md explains the layout.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <cstdint>
 #include <deque>
 #include <string>
@@ -49,6 +51,7 @@ class JournalBatch {
     buffer_.append(header, sizeof header);
     return buffer_;
   }
+  void extend_entry(std::string_view bytes) { buffer_.append(bytes); }
   void drop_entry() {
     buffer_.resize(entry_begin_);
     in_entry_ = false;
@@ -59,13 +62,16 @@ class JournalBatch {
   bool fits_in_frame() const { return buffer_.size() <= frame_limit_; }
   // The position of the entry. Needs segments added when room() does not cover entry_cost.
   Position end_entry() {
-    if (!fits_in_frame()) return place_entry();
+    if (!fits_in_frame()) return place_entry({}, [] {});
     const Position position = position_at(entry_begin_);
     store_le(buffer_.data() + entry_begin_, static_cast<uint32_t>(payload_bytes()));
     note_last(entry_shard_, position);
     in_entry_ = false;
     return position;
   }
+  // As end_entry(), for a payload that continues with `rest`. It lays the entry into the frames that follow, in parts
+  // if necessary. It calls `after_frame` between frames, which may finish(), write and reset() the batch.
+  Position place_entry(std::string_view rest, absl::FunctionRef<void()> after_frame);
 
   // The segment after the last one known may be used too.
   void add_segment(uint64_t bytes);
@@ -79,6 +85,8 @@ class JournalBatch {
   LastEntries last_entries() const;
 
   bool empty() const { return frames_.size() == 1 && frame_is_empty(); }
+  size_t size() const { return buffer_.size(); }
+  size_t memory_bytes() const { return buffer_.capacity(); }
   // Position after the last entry: all entries that end later lie at or above it.
   Position end() const {
     return empty() ? position_of(runs_[0].segment, runs_[0].offset) : position_at(buffer_.size());
@@ -111,8 +119,8 @@ class JournalBatch {
       last_.resize(shard + 1, 0);
     last_[shard] = position;
   }
-  Position place_entry();
-  void put(const EntryHeader& header, std::string_view payload);
+  std::string take_entry(size_t& begin);
+  void put(const EntryHeader& header, std::string_view& first, std::string_view& second);
   void open_frame();
   void close_frame();
   void next_segment();

@@ -22,6 +22,7 @@ Result<> JournalEntryReader::read(std::span<const Position> positions, const Ent
 
 Result<JournalEntry> JournalEntryReader::entry_at(Position position) {
   parts_.clear();
+  bool has_reserved = false;
   for (Position at = position;;) {
     const Result<std::string_view> head = bytes_at(at, kEntryHeaderBytes);
     if (!head) return head.error();
@@ -32,10 +33,28 @@ Result<JournalEntry> JournalEntryReader::entry_at(Position position) {
     if (!payload) return payload.error();
     if (header.part == Part::kWhole) return JournalEntry{header.type, header.shard, position, *payload};
     parts_.append(*payload);
+    if (header.part == Part::kMiddle && parts_.size() >= kMaxFrameBytes && !std::exchange(has_reserved, true))
+      parts_.reserve(parts_.size() + bytes_behind(at + kEntryHeaderBytes + header.bytes));
     if (header.part == Part::kLast) return JournalEntry{header.type, header.shard, position, parts_};
     const Result<Position> next = next_part(at + kEntryHeaderBytes + header.bytes);
     if (!next) return next.error();
     at = *next;
+  }
+}
+
+// Returns the size of the entry's remaining parts, so that their buffer need not grow by copying. The caller meets and
+// reports any error itself.
+uint64_t JournalEntryReader::bytes_behind(Position end_of_part) {
+  for (uint64_t bytes = 0;;) {
+    const Result<Position> at = next_part(end_of_part);
+    if (!at) return bytes;
+    const Result<std::string_view> head = bytes_at(*at, kEntryHeaderBytes);
+    if (!head) return bytes;
+    const EntryHeader header = load_entry_header(head->data());
+    if (header.bytes > kMaxFrameBytes) return bytes;
+    bytes += header.bytes;
+    if (header.part != Part::kMiddle) return bytes;
+    end_of_part = *at + kEntryHeaderBytes + header.bytes;
   }
 }
 

@@ -24,6 +24,7 @@ class JournalEntryReader {
 
  private:
   Result<JournalEntry> entry_at(Position position);
+  uint64_t bytes_behind(Position end_of_part);
   Result<Position> next_part(Position end_of_part);
   // The view is valid until the next call.
   Result<std::string_view> bytes_at(Position position, size_t size);

@@ -259,6 +259,74 @@ BOOST_AUTO_TEST_CASE(a_64_mib_entry_is_split_and_comes_back_whole) {
   std::filesystem::remove_all(directory);
 }
 
+BOOST_AUTO_TEST_CASE(a_large_entry_passes_through_a_small_batch) {
+  TestNode node;
+  node.options.batch_bytes = 1000;
+  BOOST_REQUIRE(node.start().ok());
+  Journal& journal = node.journal();
+  const Position before = journal.written();
+  const std::string large(kLargeBytes + 1, 'x');
+  BOOST_REQUIRE(node.put("first").ok());
+  journal.begin_entry(1, 0).append("head");
+  const Position position = journal.end_entry(large).value();
+  journal.begin_entry(1, 0).append(large);
+  BOOST_REQUIRE(journal.end_entry("tail").ok());
+  BOOST_TEST(journal.memory_bytes() < 8000u);
+  BOOST_REQUIRE(journal.sync().ok());
+  BOOST_TEST((journal.written() == before && journal.synced() <= before));
+  const auto is_whole = [&](const JournalEntry& entry) {
+    BOOST_TEST((entry.payload == "head" + large));
+    return Result<>();
+  };
+  BOOST_REQUIRE(journal.read(0, {&position, 1}, is_whole).ok());
+  BOOST_REQUIRE(journal.write().ok() && journal.sync().ok());
+  node.stop();
+  node.files.lose_power();
+  BOOST_REQUIRE(node.recover().ok());
+  BOOST_TEST((node.payloads() == Strings{"first", "head" + large, large + "tail"}));
+}
+
+BOOST_AUTO_TEST_CASE(early_writes_move_no_entry) {
+  std::vector<TestEntry> recovered[2];
+  for (const bool writes_early : {false, true}) {
+    TestNode node;
+    if (writes_early) node.options.batch_bytes = 1;
+    BOOST_REQUIRE(node.start().ok());
+    for (size_t size = 0; size < 20'000; size += 97)
+      BOOST_REQUIRE(node.put(std::string(size, 'x'), static_cast<ShardId>(size % 3)).ok());
+    BOOST_REQUIRE(node.journal().write().ok());
+    node.stop();
+    BOOST_REQUIRE(node.recover().ok());
+    recovered[writes_early] = node.recovered;
+  }
+  BOOST_TEST((recovered[0] == recovered[1]));
+}
+
+BOOST_AUTO_TEST_CASE(an_entry_that_was_written_in_part_is_a_torn_tail) {
+  for (uint64_t seed = 1; seed <= 40; ++seed) {
+    TestNode node(seed);
+    node.options.batch_bytes = 1000;
+    BOOST_REQUIRE(node.start().ok());
+    BOOST_REQUIRE(node.put("durable").ok() && node.journal().write().ok() && node.journal().sync().ok());
+    BOOST_REQUIRE(node.put(std::string(20'000 + 100 * seed, 'x')).ok());
+    if (seed % 2 == 0) BOOST_REQUIRE(node.journal().sync().ok());
+    node.stop();
+    node.files.lose_power();
+    BOOST_REQUIRE(node.start().ok());
+    BOOST_TEST((node.payloads() == Strings{"durable"}));
+  }
+}
+
+BOOST_AUTO_TEST_CASE(the_next_write_reports_that_an_early_one_has_failed) {
+  TestNode node;
+  node.options.batch_bytes = 1000;
+  BOOST_REQUIRE(node.start().ok());
+  node.files.fail_pwrite(1);
+  static_cast<void>(node.put(std::string(3900, 'x')));
+  BOOST_TEST(node.journal().failed());
+  BOOST_TEST(!node.journal().write().ok());
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store

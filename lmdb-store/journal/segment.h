@@ -27,6 +27,8 @@ struct JournalOptions {
   uint64_t min_segment_bytes = UINT64_MAX;
   // Of the largest frame; a multiple of 8, at most kMaxFrameBytes. Longer entries are split.
   uint32_t frame_bytes = kMaxFrameBytes;
+  // A batch that has reached this size is written at the end of its frame, without waiting for Journal::write().
+  uint64_t batch_bytes = kMaxFrameBytes;
   // Kept ready beyond the one that is being written.
   uint32_t prepared_segments = 2;
   // No longer needed ones that are kept for use again rather than deleted.

@@ -23,8 +23,7 @@ Result<> append_entries(uint8_t type, Index first, Index last, const Log& log, S
     out.varint(index);
     out.varint(entry.term);
     out.bytes(entry.configuration);
-    out.raw(entry.record);
-    if (Result<lmdb_store::Position> position = journal.end_entry(); !position) return position.error();
+    if (Result<lmdb_store::Position> position = journal.end_entry(entry.record); !position) return position.error();
   }
   return {};
 }

@@ -83,8 +83,7 @@ uint64_t RecordRelocator::write_piece() {
   Encoder out(journal_.begin_entry(next > last ? kWriterRecordsEntry : kWriterPieceEntry, shard_));
   out.u64(id.value);
   out.varint(copy_->last() + 1);
-  out.raw(records);
-  const Result<Position> position = journal_.end_entry();
+  const Result<Position> position = journal_.end_entry(records);
   if (!position) return 0;
   for (Decoder in(records); in.remaining() > 0;) copy_->add(in.bytes(), *position);
   copy_->evict_above(0);
