@@ -328,10 +328,8 @@ Result<> FlushJob::write_bucket(size_t index) {
   while (next_collection_ < collections.size() && collections[next_collection_].bucket == first_bucket + index) {
     if (Result<> done = write_pages(collections[next_collection_++]); !done) return done;
   }
-  for (const TableRow* row : in_stored_order(bucket.elements, row_keys_)) {
-    const std::string_view id = row->key().substr(8);
-    const RowKey key = row_keys_.row_key(row->sort_key, id);
-    if (Result<> done = put_payload(Table::kElements, key, id, row->payload()); !done) return done;
+  if (!bucket.elements.empty()) {
+    if (Result<> done = write_chunks(in_stored_order(bucket.elements, row_keys_)); !done) return done;
   }
   const DirtySet::Rows keys = in_stored_order(bucket.keys, row_keys_);
   for (size_t i = 0; i < keys.size(); ++i) {
@@ -345,6 +343,60 @@ Result<> FlushJob::write_bucket(size_t index) {
   }
   for (size_t i = first_collection_; i < next_collection_; ++i) {
     if (Result<> done = forget_pages(collections[i]); !done) return done;
+  }
+  return {};
+}
+
+// Leaves the transaction open for the bucket's key rows. `rows` are in stored order, so by generation.
+Result<> FlushJob::write_chunks(const DirtySet::Rows& rows) {
+  std::vector<uint64_t> written_ahead;
+  DirtySet::Rows with_keys;
+  for (auto first = rows.begin(); first != rows.end();) {
+    const uint64_t generation = (*first)->sort_key;
+    const auto end = std::find_if(first, rows.end(), [&](const TableRow* row) { return row->sort_key != generation; });
+    if (may_write_ahead({first, end})) {
+      if (Result<> done = write_ahead({first, end}); !done) return done;
+      written_ahead.push_back(generation);
+    } else {
+      with_keys.insert(with_keys.end(), first, end);
+    }
+    first = end;
+  }
+  for (const uint64_t generation : written_ahead) {
+    if (Result<> done = batch_->erase(Table::kMeta, mark_key(kBuilding, generation)); !done) return done;
+  }
+  for (const TableRow* const row : with_keys) {
+    if (Result<> done = put_chunk(*row); !done) return done;
+  }
+  return {};
+}
+
+Result<> FlushJob::put_chunk(const TableRow& row) {
+  const std::string_view id = row.key().substr(8);
+  return put_payload(Table::kElements, row_keys_.row_key(row.sort_key, id), id, row.payload());
+}
+
+// LMDB holds a transaction's pages in memory, so one transaction would be another copy of the string. If LMDB has no
+// chunk of the generation, no stored key row names it. Chunks that went ahead must not fill the disk.
+bool FlushJob::may_write_ahead(std::span<TableRow* const> chunks) {
+  constexpr uint64_t kPageBytes = 4096;
+  constexpr uint64_t kSpareBytes = 16 << 20;
+  uint64_t string_bytes = 0;
+  for (const TableRow* const row : chunks) string_bytes += row->payload().size();
+  if (string_bytes / kPageBytes <= batch_pages_) return false;
+  const uint64_t generation = chunks.front()->sort_key;
+  const auto cursor = batch_->cursor(Table::kElements);
+  const bool is_stored =
+      cursor->seek(chunks.front()->key().substr(0, sizeof generation)) && load_be64(cursor->key().data()) == generation;
+  return !is_stored && room_for_pages(store_) >= 2 * string_bytes + kSpareBytes;
+}
+
+// The mark lets a later flush erase the chunks, if this one never commits their key row.
+Result<> FlushJob::write_ahead(std::span<TableRow* const> chunks) {
+  if (Result<> done = batch_->put(Table::kMeta, mark_key(kBuilding, chunks.front()->sort_key), {}); !done) return done;
+  for (const TableRow* const row : chunks) {
+    if (Result<> done = put_chunk(*row); !done) return done;
+    if (Result<> done = next_batch_if_full(); !done) return done;
   }
   return {};
 }

@@ -10,7 +10,8 @@
 // crash at any point, several transactions per job and giving up a round harmless. Slot statistics and the expiry index
 // are changed in the transaction that changes the rows, so they always fit the rows; what rows may refer to (logs,
 // generations, the newest records) comes with the first transaction of a job. Chunks of long strings and the key rows
-// that name them must go together: a bucket with chunks is written in one transaction.
+// that name them must go together: a bucket with chunks is written in one transaction. Only the chunks of a large new
+// string go ahead, marked as the pages of a new collection are.
 //
 // A transaction is committed when it has copied batch_pages pages, which bounds its memory, or a burst's worth for the
 // disk. A job with a whole round may merge into a new file instead (flush_merge.h).
@@ -150,6 +151,10 @@ class FlushJob {
   Result<> name_generation(uint64_t generation);
   Result<> clear_database(Database database);
   Result<> write_bucket(size_t index);
+  Result<> write_chunks(const DirtySet::Rows& rows);
+  Result<> put_chunk(const TableRow& row);
+  bool may_write_ahead(std::span<TableRow* const> chunks);
+  Result<> write_ahead(std::span<TableRow* const> chunks);
   Result<> erase_orphans();
   Result<> write_pages(const CollectionJob& collection);
   Result<> forget_pages(const CollectionJob& collection);

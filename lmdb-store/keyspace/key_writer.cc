@@ -4,6 +4,7 @@
 #include <cstring>
 #include <utility>
 
+#include "base/shared_bytes.h"
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/stored_string.h"
 #include "lmdb-store/rows/outline_form.h"
@@ -124,6 +125,7 @@ void KeyWriter::store_payload(KeyTarget& target, const RowStanding& before, cons
   const uint64_t sort = target.sort();
   rows_.write_key(target, sort, payload_.size());
   std::memcpy(target.row->payload_data(), payload_.data(), payload_.size());
+  if (payload_.capacity() > kLargeBytes) std::string().swap(payload_);
   account(target, sort, before, after);
 }
 

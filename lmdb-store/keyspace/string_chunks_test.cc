@@ -42,6 +42,35 @@ BOOST_FIXTURE_TEST_CASE(a_short_chunk_is_damage, Fixture) {
   BOOST_TEST(store.damaged());
 }
 
+BOOST_AUTO_TEST_CASE(a_flush_of_a_new_long_string_may_stop_anywhere) {
+  constexpr uint64_t kChunks = 6;
+  const std::string spliced(kChunkBytes, 's');
+  int stops_with_chunks_ahead = 0;
+  for (uint64_t attempt = 0; attempt < 8 * kChunks; ++attempt) {
+    Fixture world;
+    world.set("{a}old", std::string(kChunks * kChunkBytes, 'o'));
+    world.flush();
+    world.amend(0, "{a}old", {.action = ElementEffect::Action::kSplice, .value = spliced, .offset = 1});
+    world.put(0, "{a}new", std::string(kChunks * kChunkBytes, 'n'));
+    world.commit();
+    world.store.fail_commits(attempt / 4, ErrorCode::kFull);
+    world.flush();
+    {
+      const auto view = world.store.read();
+      const auto cursor = (*view)->cursor(Table::kMeta);
+      stops_with_chunks_ahead += cursor->seek("building") && cursor->key().starts_with("building") ? 1 : 0;
+    }
+    if (attempt % 2 == 0) world.crash();
+    if (attempt % 4 < 2) {
+      world.flush();
+      world.crash();
+      world.check();
+    }
+    world.check_nothing_stays();
+  }
+  BOOST_TEST(stops_with_chunks_ahead > 4);
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store
