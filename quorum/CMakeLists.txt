@@ -7,7 +7,7 @@ capstan_tests(quorum model/resolve_test.cc model/allocation_test.cc model/join_t
     BATCH model/clock_test.cc quorums/coordinator_test.cc quorums/hints_test.cc model/hyperloglog_test.cc
           repair/merkle_tree_test.cc model/number_test.cc model/position_test.cc writers/retirement_test.cc
           quorums/token_test.cc writers/unsettled_keys_test.cc quorums/preference_list_test.cc
-          writers/writer_protocol_test.cc writers/last_write_index_test.cc
+          writers/writer_protocol_test.cc writers/last_write_index_test.cc model/dot_list_test.cc
     BATCH model/key_state_test.cc repair/repair_coordinator_test.cc model/effects_test.cc)
 
 if(CAPSTAN_TESTS)

@@ -61,8 +61,8 @@ bool lies_in(const std::vector<std::string_view>& ranges, std::string_view bytes
   return after != ranges.begin() && std::less<>()(bytes.data(), after[-1].data() + after[-1].size());
 }
 
-void replace_dot(std::vector<Dot>& dots, Dot from, Dot to) {
-  if (std::erase(dots, from) != 0) add_dots(dots, {to});
+void replace_dot(DotList& dots, Dot from, Dot to) {
+  if (dots.erase(from)) add_dots(dots, {to});
 }
 
 }  // namespace
@@ -81,7 +81,16 @@ void Effects::remove(Database database, std::string_view name) {
   if (!mutant(Mutant::kNoNetEffect)) drop_elements(static_cast<size_t>(&effect - record_.keys.data()));
 }
 
+// Call it after an entry was added, while no reference into the list is held.
+template <typename List>
+void Effects::grow_once(List& list) const {
+  constexpr size_t kManyEntries = 1024;
+  if (list.size() == list.capacity() && list.size() >= kManyEntries && expected_arguments_ > list.size()) [[unlikely]]
+    list.reserve(list.size() + expected_arguments_);
+}
+
 [[gnu::flatten]] void Effects::element(Database database, std::string_view name, const ElementEffect& effect) {
+  added_bytes_ += sizeof effect + effect.value.size();
   KeyEffect& target = key(database, name);
   const auto index = static_cast<size_t>(&target - record_.keys.data());
   const ptrdiff_t earlier = element_index(index, effect.kind, effect.id);
@@ -91,10 +100,12 @@ void Effects::remove(Database database, std::string_view name) {
   }
   ElementEffect& added = target.elements.emplace_back(effect);
   make_own(added);
+  ++added_elements_;
   if (target.elements.size() == kScanned + 1) {
     index_elements(index);
   } else if (target.elements.size() > kScanned) {
     elements_.add(record_, index, target.elements.size() - 1);
+    grow_once(target.elements);
   }
 }
 
@@ -106,9 +117,9 @@ void Effects::extend_by_dot(ElementEffect& earlier, const ElementEffect& effect)
     add_dots(earlier.over, effect.over);
     if (!effect.binds.empty()) earlier.binds = effect.binds;
   }
-  const bool removes_own_put = std::erase(earlier.over, record_.dot) != 0;
+  const bool removes_own_put = earlier.over.erase(record_.dot);
   if (effect.action != Action::kPut && !removes_own_put) return;
-  std::erase(earlier.binds, record_.dot);
+  earlier.binds.erase(record_.dot);
   replace_action(earlier, effect);
 }
 
@@ -229,11 +240,13 @@ void Effects::own_bytes() {
   };
   for (KeyEffect& key : record_.keys) {
     own(key.key);
+    added_elements_ += key.elements.size();
     for (ElementEffect& element : key.elements) {
       own(element.id);
       if (element.amended == 0) own(element.value);
     }
   }
+  added_bytes_ += added_elements_ * sizeof(ElementEffect) + kept_.bytes();
   rebuild_indexes();
 }
 
@@ -285,6 +298,16 @@ std::string& Effects::own_value(ElementEffect& effect) {
   record_.context.clear();
   record_.evaluated.reset();
   record_.clears.clear();
+  drop_keys();
+}
+
+size_t Effects::memory_bytes() const {
+  return record_.keys.capacity() * sizeof(KeyEffect) + keys_.capacity() * (sizeof(decltype(keys_)::value_type) + 1) +
+         added_elements_ * sizeof(ElementEffect) + elements_.memory_bytes() + kept_.bytes();
+}
+
+[[gnu::flatten]] void Effects::drop_keys() {
+  added_elements_ = added_bytes_ = 0;
   record_.keys.clear();
   if (record_.keys.capacity() > kKeptKeys) record_.keys.shrink_to_fit();
   if (!keys_.empty()) keys_.clear();
@@ -349,8 +372,9 @@ KeyEffect& Effects::key(Database database, std::string_view name) {
     for (size_t i = 0; i <= kScanned; ++i) keys_.emplace(std::pair(record_.keys[i].database, record_.keys[i].key), i);
   } else if (record_.keys.size() > kScanned) {
     index_key(record_.keys.size() - 1);
+    grow_once(record_.keys);
   }
-  return added;
+  return record_.keys.back();
 }
 
 ptrdiff_t Effects::key_index(Database database, std::string_view name) const {

@@ -84,10 +84,21 @@ class Effects {
   const Record& record() const { return record_; }
   void reset();
 
+  // Call it before each command. If a list of keys or elements then grows large, it takes room for one entry per
+  // argument at once. Doubling would hold the list twice.
+  void expect_arguments(size_t count) { expected_arguments_ = count; }
+  // An estimate, without the bytes that it borrows.
+  size_t memory_bytes() const;
+  // Whether the effects, or copies of their values, may take so much memory that it should not wait for reset().
+  bool is_large() const { return added_bytes_ + record_.keys.size() * sizeof(KeyEffect) >= kMaxKeptBytes; }
+  // Frees the keys' effects and the kept bytes. The record's head stays.
+  void drop_keys();
+
  private:
   // Up to here, looking through all is faster than an index; beyond, the maps hold every key, and every element of a
   // key that has more.
   static constexpr size_t kScanned = 16;
+  static constexpr size_t kMaxKeptBytes = 1 << 20;
 
   KeyEffect& key(Database database, std::string_view key);
   ptrdiff_t key_index(Database database, std::string_view key) const;
@@ -97,6 +108,8 @@ class Effects {
   void index_elements(size_t key);
   void unindex_elements(size_t key);
   void drop_elements(size_t key);
+  template <typename List>
+  void grow_once(List& list) const;
   void extend(ElementEffect& earlier, const ElementEffect& effect);
   void extend_by_dot(ElementEffect& earlier, const ElementEffect& effect) const;
   bool extends(const ElementEffect& earlier, const ElementEffect& amend) const;
@@ -126,6 +139,9 @@ class Effects {
 
   Record record_;
   bool splice_lists_ = false;
+  size_t expected_arguments_ = 0;
+  size_t added_elements_ = 0;
+  size_t added_bytes_ = 0;  // of all elements that were passed in, with their values
   absl::flat_hash_map<std::pair<Database, std::string_view>, size_t> keys_;
   ElementIndex elements_;
   Arena kept_;

@@ -25,6 +25,7 @@ class ElementIndex {
     return found == entries_.end() ? -1 : static_cast<ptrdiff_t>(found->position);
   }
 
+  size_t memory_bytes() const { return entries_.capacity() * (sizeof(Entry) + 1); }
   void clear() {
     if (!entries_.empty()) entries_.clear();
   }

@@ -26,6 +26,7 @@ bool join_removal(Versions& versions, const Clock& context);
 
 // Adds dots to a list, which ends up ascending and without duplicates.
 void add_dots(std::vector<Dot>& dots, const std::vector<Dot>& more);
+inline void add_dots(DotList& dots, const std::vector<Dot>& more) { add_dots(dots.edit(), more); }
 
 // splice: value with bytes written at offset, padded with zero bytes up to there.
 void splice(std::string& value, uint64_t offset, std::string_view bytes);

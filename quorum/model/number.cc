@@ -18,7 +18,7 @@ constexpr int64_t kExponentLimit = 1 << 20;
 
 Number Number::integer(int64_t value) {
   Number number;
-  number.integer_ = value;
+  std::memcpy(number.words_, &value, sizeof value);
   return number;
 }
 
@@ -26,7 +26,7 @@ Number Number::real(long double value) {
   CHECK(!std::isnan(value));
   Number number;
   number.real_ = true;
-  number.float_ = value;
+  std::memcpy(number.words_, &value, sizeof value);
   return number;
 }
 
@@ -38,9 +38,9 @@ std::optional<Number> Number::parse(std::string_view text) {
 
 void Number::append_to(std::string& out) const {
   if (real_) {
-    append_long_double(out, float_);
+    append_long_double(out, as_real());
   } else {
-    append_integer(out, integer_);
+    append_integer(out, as_integer());
   }
 }
 
@@ -50,15 +50,16 @@ Number operator+(const Number& a, const Number& b) {
     return Number::real(std::isnan(sum) ? 0 : sum);
   }
   int64_t sum;
-  if (__builtin_add_overflow(a.integer_, b.integer_, &sum)) {
-    sum = b.integer_ > 0 ? std::numeric_limits<int64_t>::max() : std::numeric_limits<int64_t>::min();
+  if (__builtin_add_overflow(a.as_integer(), b.as_integer(), &sum)) {
+    sum = b.as_integer() > 0 ? std::numeric_limits<int64_t>::max() : std::numeric_limits<int64_t>::min();
   }
   return Number::integer(sum);
 }
 
 bool operator==(const Number& a, const Number& b) {
   if (a.real_ != b.real_) return false;
-  return a.real_ ? a.float_ == b.float_ && std::signbit(a.float_) == std::signbit(b.float_) : a.integer_ == b.integer_;
+  return a.real_ ? a.as_real() == b.as_real() && std::signbit(a.as_real()) == std::signbit(b.as_real())
+                 : a.as_integer() == b.as_integer();
 }
 
 Number Number::decode(Decoder& in) {

@@ -5,6 +5,7 @@
 #include <bit>
 #include <cmath>
 #include <cstdint>
+#include <cstring>
 #include <optional>
 #include <string>
 #include <string_view>
@@ -20,8 +21,8 @@ class Number {
   static Number real(long double value);
 
   bool is_real() const { return real_; }
-  int64_t as_integer() const { return integer_; }
-  long double as_real() const { return real_ ? float_ : static_cast<long double>(integer_); }
+  int64_t as_integer() const { return real_ ? 0 : load<int64_t>(); }
+  long double as_real() const { return real_ ? load<long double>() : static_cast<long double>(load<int64_t>()); }
 
   // The number that a value is: an integer if INCRBY would accept it, else a float if INCRBYFLOAT would.
   static std::optional<Number> parse(std::string_view text);
@@ -41,25 +42,34 @@ class Number {
  private:
   enum Tag : uint8_t { kInteger, kPositive, kNegative, kPositiveInfinity, kNegativeInfinity };
 
+  template <typename T>
+  T load() const {
+    T value;
+    std::memcpy(&value, words_, sizeof value);
+    return value;
+  }
+
+  // The integer or the float. A member of type long double would align every effect and amendment to 16 bytes.
+  uint64_t words_[2] = {};
   bool real_ = false;
-  int64_t integer_ = 0;
-  long double float_ = 0;
+  static_assert(sizeof(long double) <= sizeof words_);
 };
 
 template <typename Out>
 void Number::encode(Out& out) const {
   if (!real_) {
     out.u8(kInteger);
-    out.signed_varint(integer_);
+    out.signed_varint(as_integer());
     return;
   }
-  const bool negative = std::signbit(float_);
-  if (std::isinf(float_)) {
+  const long double value = as_real();
+  const bool negative = std::signbit(value);
+  if (std::isinf(value)) {
     out.u8(negative ? kNegativeInfinity : kPositiveInfinity);
     return;
   }
   int exponent;
-  const long double fraction = std::frexp(std::fabs(float_), &exponent);
+  const long double fraction = std::frexp(std::fabs(value), &exponent);
   auto mantissa = static_cast<uint64_t>(std::ldexp(fraction, 64));
   const int zeros = mantissa == 0 ? 0 : std::countr_zero(mantissa);
   mantissa >>= zeros;

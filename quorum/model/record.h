@@ -18,6 +18,7 @@
 #include "base/ids.h"
 #include "base/result.h"
 #include "quorum/model/clock.h"
+#include "quorum/model/dot_list.h"
 #include "quorum/model/element_kind.h"
 #include "quorum/model/number.h"
 #include "quorum/model/packed_elements.h"
@@ -76,13 +77,13 @@ struct ElementEffect {
   // put: an increment of an absent element made it. Only kinds that hold numbers.
   bool additive = false;
   // put: the stamp of the version that it repeats (a TTL put again with its key, model "Expiry"); else the record's.
-  std::optional<Hlc> stamp;
+  [[no_unique_address]] std::optional<Hlc> stamp;
   // put, remove: removes exactly these dots instead of those that the context covers. amend: also removes these dots.
   // Ascending, each once; empty with has_over is legal.
   bool has_over = false;
-  std::vector<Dot> over;
+  DotList over;
   // With has_over: binds these versions, so that removing one removes all (Version::bound). Ascending, each once.
-  std::vector<Dot> binds = {};
+  DotList binds = {};
   // amend: the dot of the version that is changed.
   Dot anchor;
   // add: what is added. Only kinds that hold numbers. From R the value changes in place, from a writer its log's
@@ -137,6 +138,12 @@ struct Record {
   std::optional<EarlierEvaluation> evaluated;
 
   bool has_effect() const { return !clears.empty() || !keys.empty(); }
+  // For a record that is reused as scratch: frees the keys if they were decoded from so many bytes that they are large.
+  void free_large_keys(size_t encoded_bytes) {
+    constexpr size_t kMaxKeptBytes = 16 << 10;
+    if (encoded_bytes > kMaxKeptBytes) [[unlikely]]
+      keys = std::vector<KeyEffect>();
+  }
   Hlc version_timestamp() const { return evaluated ? evaluated->hlc : hlc; }
   // Turns the record's context into the clock of the versions that its effects replace.
   void limit_to_seen(Clock& clock) const {
@@ -149,7 +156,8 @@ struct Record {
 // "Records and versions"). A context that covers exactly
 // the own log up to number − 1 costs one byte. Canonical: equal records, equal bytes.
 // context: in place of its own, the same in another form (RetiredWriters::shorten).
-void encode_record(const Record& record, const Clock& context, Encoder& out);
+// trailer: bytes to append behind the record. The output of a large record grows only once.
+void encode_record(const Record& record, const Clock& context, Encoder& out, std::string_view trailer = {});
 inline void encode_record(const Record& record, Encoder& out) { encode_record(record, record.context, out); }
 // A list of dots, ascending and each once. Any other list fails the decoder.
 void encode_dots(const std::vector<Dot>& dots, Encoder& out);
@@ -165,6 +173,17 @@ Result<Record> decode_record(LogId log, Decoder& in);
 inline constexpr size_t kUnpackedElements = 8192;
 // All but its keys, which stay what they were.
 [[nodiscard]] bool decode_record_head_into(LogId log, Decoder& in, Record& out);
+// One key's part of an encoded record.
+struct EncodedKeyEffect {
+  Database database = 0;
+  std::string_view key;
+  std::string_view bytes;
+
+  // Reads it without storing its elements. After the record's head come the number of keys, as a varint, and these.
+  static EncodedKeyEffect skip(LogId log, Decoder& in);
+  // Precondition: the bytes are well-formed. The result views them.
+  static KeyEffect decode(LogId log, std::string_view bytes);
+};
 // A hint for prefetching: the first key of an encoded record, or empty.
 std::string_view peek_first_key(std::string_view record);
 

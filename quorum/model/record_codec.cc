@@ -3,6 +3,7 @@
 #include <utility>
 
 #include "base/check.h"
+#include "base/shared_bytes.h"
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/record.h"
@@ -76,12 +77,41 @@ bool is_amend(const ElementEffect& effect, LogId log) {
   return fits && log.agreed() && effect.kind == ElementKind::kString;
 }
 
+// At least the size of the encoding, unless the record has a very long context or many lists of dots.
+size_t expected_bytes(const Record& record) {
+  constexpr size_t kHeadBytes = 4096;
+  constexpr size_t kFramingBytes = 16;  // of a key or a plain element
+  constexpr size_t kOptionBytes = 48;   // further ones of any other element
+  size_t bytes = kHeadBytes;
+  for (const KeyEffect& key : record.keys) {
+    bytes += kFramingBytes + key.key.size() + key.packed.bytes.size();
+    for (const ElementEffect& element : key.elements) {
+      const bool has_options = element.amends() || element.stamp || element.has_over || !element.deadline.is_default();
+      bytes += kFramingBytes + element.id.size() + element.value.size() + (has_options ? kOptionBytes : 0);
+    }
+  }
+  return bytes;
+}
+
+// Makes room for a whole record as soon as it turns out to be large. Growing step by step would hold it twice.
+struct Reservation {
+  const Record* record = nullptr;  // nullptr: there is nothing more to reserve
+  size_t begin = 0;                // of the record in the output
+  size_t trailer_bytes = 0;
+
+  [[gnu::noinline]] void before_append(std::string& out, size_t bytes) {
+    if (record == nullptr || out.size() + bytes - begin < kLargeBytes) return;
+    out.reserve(begin + expected_bytes(*std::exchange(record, nullptr)) + trailer_bytes);
+  }
+};
+
 // Gathers what is small, so that a record of one SET costs one append.
 class Writer {
  public:
   // The buffer is a separate object, so that the compiler can keep the position in a register.
   using Buffer = char[192];
-  Writer(std::string& out, Buffer& buffer) : out_(out), buffer_(buffer) {}
+  Writer(std::string& out, Buffer& buffer, Reservation* reservation = nullptr)
+      : out_(out), buffer_(buffer), reservation_(reservation) {}
   ~Writer() { flush(); }
 
   void u8(uint8_t value) {
@@ -100,10 +130,13 @@ class Writer {
   void signed_varint(int64_t value) { varint(zigzag(value)); }
   void bytes(std::string_view bytes) {
     varint(bytes.size());
+    raw(bytes);
+  }
+  void raw(std::string_view bytes) {
     if (bytes.size() <= static_cast<size_t>(std::end(buffer_) - at_)) {
       at_ = std::copy(bytes.begin(), bytes.end(), at_);
     } else {
-      flush();
+      flush_for(bytes.size());
       out_.append(bytes);
     }
   }
@@ -116,8 +149,13 @@ class Writer {
  private:
   void reserve(size_t size) {
     if (static_cast<size_t>(std::end(buffer_) - at_) < size) [[unlikely]] {
-      flush();
+      flush_for(size);
     }
+  }
+  void flush_for(size_t next_bytes) {
+    flush();
+    if (out_.capacity() - out_.size() < next_bytes + sizeof buffer_ && reservation_ != nullptr) [[unlikely]]
+      reservation_->before_append(out_, next_bytes);
   }
   void flush() {
     out_.append(buffer_, static_cast<size_t>(at_ - buffer_));
@@ -126,6 +164,7 @@ class Writer {
 
   std::string& out_;
   Buffer& buffer_;
+  Reservation* const reservation_;
   char* at_ = buffer_;
 };
 
@@ -222,7 +261,7 @@ void encode_key(const KeyEffect& key, LogId log, Writer& out) {
   out.bytes(key.key);
   if (short_count == kCountFollows) out.varint(count);
   for (const ElementEffect& effect : key.elements) encode_element(effect, log, out);
-  if (key.packed.count != 0) out.encoder().raw(key.packed.bytes);
+  if (key.packed.count != 0) out.raw(key.packed.bytes);
 }
 
 // Everything of the own log before this record, and nothing else.
@@ -243,7 +282,7 @@ void decode_put(Decoder& in, uint8_t head, ElementEffect& effect) {
   effect.additive = (head & kAdditiveFlag) != 0;
   if ((head & kStamped) != 0) effect.stamp = Hlc{in.u64()};
   effect.has_over = (head & kOver) != 0;
-  if (effect.has_over) decode_dots(in, effect.over);
+  if (effect.has_over) decode_dots(in, effect.over.edit());
   effect.value = in.bytes();
   if (!is_put(effect)) in.fail();
 }
@@ -304,8 +343,8 @@ void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
   const uint8_t flags = in.u8();
   effect.origin = static_cast<Origin>(flags & kExtensionOrigin);
   effect.has_over = (flags & kExtensionOver) != 0;
-  if (effect.has_over) decode_dots(in, effect.over);
-  if ((flags & kExtensionBinds) != 0) decode_dots(in, effect.binds);
+  if (effect.has_over) decode_dots(in, effect.over.edit());
+  if ((flags & kExtensionBinds) != 0) decode_dots(in, effect.binds.edit());
   if ((flags & kExtensionDeadline) != 0) effect.deadline = decode_deadline(in);
   decode_mutation(in, in.u8(), flags, log, effect);
   if (flags == 0 || flags != extension_flags(effect) || is_plain_set(effect) || !has_valid_deadline(effect)) in.fail();
@@ -326,8 +365,8 @@ void decode_element(Decoder& in, LogId log, ElementEffect& effect) {
   return true;
 }
 
-void decode_key(Decoder& in, LogId log, size_t unpacked, KeyEffect& key) {
-  constexpr size_t kLeastElementBytes = 8;  // of most elements
+// Returns the number of elements that follow.
+[[gnu::always_inline]] inline uint64_t decode_key_head(Decoder& in, KeyEffect& key) {
   const uint8_t head = in.u8();
   key.database = head & kDatabaseBits;
   key.remove = (head & kRemovesKey) != 0;
@@ -338,6 +377,12 @@ void decode_key(Decoder& in, LogId log, size_t unpacked, KeyEffect& key) {
     if (count < kCountFollows) in.fail();
   }
   if (key.database >= kDatabases || (count == 0 && !key.remove)) in.fail();
+  return count;
+}
+
+void decode_key(Decoder& in, LogId log, size_t unpacked, KeyEffect& key) {
+  constexpr size_t kLeastElementBytes = 4;  // of nearly all elements
+  uint64_t count = decode_key_head(in, key);
   key.elements.clear();
   key.packed = {};
   // The remaining bytes bound the count of a malformed record.
@@ -447,10 +492,12 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
   }
 }
 
-[[gnu::flatten]] void encode_record(const Record& record, const Clock& context, Encoder& encoder) {
+[[gnu::flatten]] void encode_record(const Record& record, const Clock& context, Encoder& encoder,
+                                    std::string_view trailer) {
   CHECK(names_a_record(record.dot));
   Writer::Buffer buffer;
-  Writer out(encoder.out(), buffer);
+  Reservation reservation{&record, encoder.out().size(), trailer.size()};
+  Writer out(encoder.out(), buffer, &reservation);
   const bool own = is_own(context, record.dot.log, record.dot.number);
   out.varint(record.dot.number);
   out.u64(record.hlc.value);
@@ -472,6 +519,7 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
   if (record.evaluated) encode_evaluation(*record.evaluated, out.encoder());
   out.varint(record.keys.size());
   for (const KeyEffect& key : record.keys) encode_key(key, record.dot.log, out);
+  if (!trailer.empty()) out.raw(trailer);
 }
 
 bool decode_record_head_into(LogId log, Decoder& in, Record& out) {
@@ -492,6 +540,9 @@ bool decode_record_head_into(LogId log, Decoder& in, Record& out) {
 bool decode_record_into(LogId log, Decoder& in, Record& out, size_t unpacked) {
   if (!decode_record_head_into(log, in, out)) return false;
   const uint64_t count = in.varint();
+  constexpr size_t kLeastKeyBytes = 4;  // of nearly all keys
+  if (count > out.keys.capacity()) [[unlikely]]
+    out.keys.reserve(std::min<uint64_t>(count, in.remaining() / kLeastKeyBytes));
   size_t read = 0;  // entries that are there already keep their memory
   for (; read < count && in.ok(); ++read) {
     if (read == out.keys.size()) out.keys.emplace_back();
@@ -499,6 +550,24 @@ bool decode_record_into(LogId log, Decoder& in, Record& out, size_t unpacked) {
   }
   out.keys.resize(read);
   return in.ok();
+}
+
+EncodedKeyEffect EncodedKeyEffect::skip(LogId log, Decoder& in) {
+  const std::string_view rest = Decoder(in).rest();
+  KeyEffect head;
+  for (uint64_t left = decode_key_head(in, head); left != 0 && in.ok(); --left) {
+    ElementEffect element;
+    decode_element(in, log, element);
+  }
+  return {head.database, head.key, rest.substr(0, rest.size() - in.remaining())};
+}
+
+KeyEffect EncodedKeyEffect::decode(LogId log, std::string_view bytes) {
+  Decoder in(bytes);
+  KeyEffect effect;
+  decode_key(in, log, SIZE_MAX, effect);
+  CHECK(in.done(), "a key's effect is well-formed");
+  return effect;
 }
 
 std::string_view peek_first_key(std::string_view record) {

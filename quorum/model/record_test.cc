@@ -4,6 +4,7 @@
 #include <string>
 
 #include "base/random_testing.h"
+#include "base/shared_bytes.h"
 #include "quorum/testing/random_record.h"
 
 namespace capstan {
@@ -206,6 +207,18 @@ BOOST_AUTO_TEST_CASE(an_earlier_evaluation_is_of_log_r_and_names_writers_in_orde
   }
   record.evaluated->seen = {{LogId(), 1}};
   BOOST_TEST(!decodes(kR, encoded(record)));
+}
+
+BOOST_AUTO_TEST_CASE(a_large_record_gets_its_room_at_once) {
+  const std::string value(kLargeBytes, 'x');
+  Record record{.dot = {LogId{5}, 1}};
+  for (const std::string_view key : {"a", "b", "c", "d", "e"})
+    record.keys.push_back({.remove = true, .key = key, .elements = {ElementEffect{.value = value}}});
+  std::string bytes;
+  Encoder out(bytes);
+  encode_record(record, record.context, out, value);
+  BOOST_TEST((bytes.ends_with(value) && bytes.size() > 6 * kLargeBytes));
+  BOOST_TEST(bytes.capacity() < bytes.size() + 8192);
 }
 
 BOOST_AUTO_TEST_SUITE_END()

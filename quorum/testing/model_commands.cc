@@ -287,7 +287,7 @@ class Evaluator {
     ElementEffect effect;
     effect.value = command.value;
     effect.has_over = true;
-    effect.over.assign(command.over.begin(), command.over.end());
+    effect.over.edit().assign(command.over.begin(), command.over.end());
     emit(effect);
     return "OK";
   }

@@ -87,11 +87,19 @@ CommandResult RecordCommitter::finish(const OpenRecord& record) {
   if (record.proposed) result.record = &evaluation_.effects().record();
   if (!evaluation_.events().empty()) [[unlikely]]
     result.events.swap(evaluation_.events());
+  if (evaluation_.effects().is_large()) [[unlikely]]
+    free_effects();
   if (!shard_.member) return result;  // a single node's log has no conditions
   // Messages follow the client's earlier writes even if no record carries them, as when a script only publishes.
   const bool follows_pending = evaluation_.saw_pending() || !result.events.empty();
   await(result, record.log->completion(record.proposed, {follows_pending, evaluation_.saw_unsettled()}));
   return result;
+}
+
+// Otherwise they would stay until the shard's next command, and so while a replica decodes and applies the record.
+void RecordCommitter::free_effects() {
+  evaluation_.drop_caches();
+  evaluation_.effects().drop_keys();
 }
 
 void RecordCommitter::discard() {

@@ -82,7 +82,8 @@ class RecordCommitter {
   // Hands the effects to the log, if there are any. After an error nothing has taken effect, and the events are gone.
   // Errors: kFull; kInvalid if the record is too large or a key is damaged.
   Result<> propose(OpenRecord& record);
-  // The outcome is kHeld if the reply has to wait for the completion, else kDone.
+  // The outcome is kHeld if the reply has to wait for the completion, else kDone. Of a large record, only the head
+  // remains afterwards.
   CommandResult finish(const OpenRecord& record);
   // Instead of propose() and finish().
   void discard();
@@ -106,6 +107,7 @@ class RecordCommitter {
 
   void await(CommandResult& result, const Completion& completion) const;
   bool is_still_closing() const;
+  void free_effects();
 
   ShardState& shard_;
   const backup::ChangeFeed& feed_;
