@@ -18,6 +18,7 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   conflicts.begin_command(call.resolve_rules);
   if (call.no_touch) [[unlikely]]
     call.eval().lookups().without_use();
+  call.eval().effects().expect_arguments(call.args.size());
   const size_t reply_start = call.reply().position();
   try {
     const Outcome outcome =
