@@ -93,6 +93,7 @@ Result<> ShardRecovery::apply_batch() {
     CHECK(decode_record_into(shard_.log, in, record_));
     if (Result<> applied = apply_record(position); !applied) return applied;
   }
+  record_ = {};  // a large record must not stay decoded after the start
   return {};
 }
 
