@@ -9,7 +9,8 @@ namespace capstan::resp {
 
 namespace {
 constexpr size_t kFirstBytes = 512;
-}
+constexpr size_t kLargeConsumedBytes = 1 << 20;
+}  // namespace
 
 OutputBuffer::~OutputBuffer() { std::free(data_); }
 
@@ -25,7 +26,15 @@ void OutputBuffer::insert(size_t position, std::string_view bytes) {
 void OutputBuffer::consume(size_t bytes) {
   CHECK(bytes <= size());
   begin_ += bytes;
-  if (begin_ != end_) return;
+  if (begin_ != end_) {
+    // The start of the next request must not keep the buffer of a large one alive.
+    if (begin_ >= kLargeConsumedBytes && size() <= begin_ / 8) [[unlikely]] {
+      OutputBuffer rest;
+      rest.append(view());
+      swap(rest);
+    }
+    return;
+  }
   begin_ = end_ = 0;
   if (capacity_ <= kKeptBytes) return;
   std::free(data_);
@@ -34,7 +43,7 @@ void OutputBuffer::consume(size_t bytes) {
 }
 
 // Slides the content to the front, and sees to it that as much room is behind it as was moved, so that each byte is
-// moved a bounded number of times. Growing copies no large blocks: their pages get other addresses (mremap).
+// moved a bounded number of times. Growing may copy the content, so reserve the room for a large message at once.
 void OutputBuffer::make_room(size_t bytes) {
   const size_t held = size();
   if (begin_ > 0 && held > 0) std::memmove(data_, data_ + begin_, held);

@@ -4,6 +4,7 @@
 
 #include <algorithm>
 #include <cerrno>
+#include <charconv>
 #include <optional>
 
 #include "base/check.h"
@@ -24,6 +25,13 @@ constexpr std::string_view kEncodedKeepalive = "*1\r\n$5\r\nalive\r\n";
 constexpr std::string_view kEncodedComputing = "*3\r\n$5\r\nalive\r\n$9\r\ncomputing\r\n$1\r\n0\r\n";
 constexpr int64_t kPingIntervalMs = 250;
 constexpr int64_t kHandshakeRoundTrips = 12;  // four with TLS, and retransmissions
+
+struct ParsedMessage {
+  std::string_view view() const { return bytes.view(); }
+
+  resp::OutputBuffer bytes;
+  resp::Arguments words;
+};
 
 Error protocol_error(std::string what) { return Error{ErrorCode::kInvalid, std::move(what)}; }
 
@@ -169,7 +177,7 @@ void Link::send_alive(std::initializer_list<std::string_view> arguments) {
 
 void Link::announce_secrets() { send_alive({"knows", handshake_.current_proofs()}); }
 
-void Link::take_alive(const resp::Arguments& words) {
+void Link::take_alive(std::span<const std::string_view> words) {
   if (words.size() == 3 && words[1] == "knows") {
     handshake_.take_proofs(words[2]);
     return owner_.on_secrets(*this);
@@ -229,7 +237,7 @@ size_t Link::read_channel(std::span<char> room) {
   return 0;
 }
 
-// Takes the messages that are complete; returns how many bytes they are.
+// Takes the messages that are complete. Returns how many bytes the caller has to drop from the input.
 size_t Link::process(Stream& stream, std::string_view input) {
   size_t done = 0;
   while (!dead() && done < input.size()) {
@@ -246,7 +254,10 @@ size_t Link::process(Stream& stream, std::string_view input) {
       if (rest.size() + stream.parser.needed() > max_bytes()) close(protocol_error("its message is too large"));
       if (!proven()) handshake_bytes_ += parsed.consumed;  // arrays without words
       break;
-    } else if (!take(stream, parsed.consumed)) {
+    } else if (parsed.consumed >= kLargeBytes && &stream == &pieced_) [[unlikely]] {
+      take_large(std::exchange(done, 0), parsed.consumed);
+      input = pieced_.input.view();
+    } else if (!take(stream, stream.words, parsed.consumed)) {
       break;
     }
   }
@@ -254,25 +265,51 @@ size_t Link::process(Stream& stream, std::string_view input) {
 }
 
 // The words of a message of so many bytes. False: the link is dead.
-bool Link::take(Stream& stream, size_t bytes) {
+bool Link::take(const Stream& stream, std::span<const std::string_view> words, size_t bytes) {
   if (bytes > max_bytes()) {
     close(protocol_error("its message is too large"));
   } else if (!proven()) {
     advance_handshake(bytes);
-  } else if (&stream == &received_ && !stream.words.empty() && stream.words[0] == SendQueue::kPartMessage) {
-    take_part(stream.words);
-  } else if (!stream.words.empty() && stream.words[0] == kAliveMessage) {
-    take_alive(stream.words);
+  } else if (&stream == &received_ && !words.empty() && words[0] == SendQueue::kPartMessage) {
+    take_part(words);
+  } else if (!words.empty() && words[0] == kAliveMessage) {
+    take_alive(words);
   } else {
-    owner_.on_message(*this, stream.words);
+    owner_.on_message(*this, words);
   }
   return !dead();
 }
 
-void Link::take_part(const resp::Arguments& words) {
+// Gives the buffer of pieced_ away with its message, which ends at offset `end`. A new buffer gets the bytes behind it.
+void Link::take_large(size_t end, size_t bytes) {
+  ParsedMessage message{std::exchange(pieced_.input, {}), std::exchange(pieced_.words, {})};
+  pieced_.input.append(message.view().substr(end));
+  announced_bytes_ = 0;
+  const std::span<const std::string_view> words = message.words;
+  owner_.large_message = SharedBytes::adopt(std::move(message));
+  take(pieced_, words, bytes);
+  owner_.large_message = {};
+}
+
+void Link::take_part(std::span<const std::string_view> words) {
   if (words.size() != 2) return close(protocol_error("it sent a malformed part"));
   pieced_.input.append(words[1]);
   pieced_.input.consume(process(pieced_, pieced_.input.view()));
+  if (!dead() && !pieced_.input.empty()) expect_rest();
+}
+
+// Makes room for a long word at once, because growing step by step would hold its bytes twice.
+void Link::expect_rest() {
+  constexpr uint64_t kAnnouncedStepBytes = 1 << 20;
+  const std::string_view begun = pieced_.input.view();
+  const size_t needed = pieced_.parser.needed();
+  if (begun.size() + needed >= announced_bytes_ + kAnnouncedStepBytes) {
+    announced_bytes_ = begun.size() + needed;
+    ArrivingMessage message{announced_bytes_};
+    std::from_chars(begun.data() + 1, begun.data() + begun.size(), message.words);
+    owner_.on_arriving(*this, message);
+  }
+  if (needed >= kLargeBytes) pieced_.input.reserve(needed + SendQueue::kPartBytes);
 }
 
 // Of the message that comes.
@@ -286,7 +323,7 @@ resp::OutputBuffer* Link::begin(Lane lane) {
   CHECK(proven());
   end();
   if (overflowed_) return nullptr;
-  return lane == Lane::kUrgent ? &staged_.urgent : &staged_.ordered;
+  return lane == Lane::kUrgent ? &staged_.urgent : &staged_.ordered.tail();
 }
 
 void Link::end() {
@@ -302,6 +339,21 @@ void Link::append(std::span<const std::string> words) {
   resp::Writer writer(*out, resp::Protocol::kResp2);
   writer.array(words.size());
   for (const std::string& word : words) writer.bulk(word);
+}
+
+void Link::append(Lanes& messages) {
+  CHECK(proven());
+  end();
+  const std::lock_guard lock(queue_mutex_);
+  enqueue(messages);
+  needs_owner_ = true;
+}
+
+size_t Link::memory_bytes() const {
+  const std::lock_guard queue_lock(queue_mutex_);
+  const std::lock_guard channel_lock(channel_mutex_);
+  return received_.memory_bytes() + pieced_.memory_bytes() + staged_.memory_bytes() + queue_.memory_bytes() +
+         output_.capacity() + channel_.unsent();
 }
 
 size_t Link::backlog() const {

@@ -64,6 +64,12 @@ struct LinkLimits {
   int64_t freeze_ms = 0;
 };
 
+// What is known of a large message while it arrives. RESP announces the size of each word only just before that word.
+struct ArrivingMessage {
+  uint64_t bytes = 0;  // so far, and the rest of the current word
+  uint64_t words = 0;  // of the whole message
+};
+
 class Link {
  public:
   class Owner {
@@ -75,6 +81,8 @@ class Link {
     virtual void on_proven(Link& link) = 0;
     // The words live during the call. It may close the link.
     virtual void on_message(Link& link, std::span<const std::string_view> words) = 0;
+    // A large message is arriving. Called before the link allocates that size, and again for each further MiB.
+    virtual void on_arriving(Link&, const ArrivingMessage&) {}
     // The link is dead, its socket closed; also by close().
     virtual void on_broken(Link& link, const Error& why) = 0;
     // The peer's keepalives have stopped. Called once per silence; the link stays open.
@@ -87,6 +95,8 @@ class Link {
     virtual void on_sample(Link&, const TcpSample&) {}
 
     Congestion congestion;
+    // During on_message() for a large message, it owns the words and their bytes. The owner may take it.
+    SharedBytes large_message;
   };
   enum class State : uint8_t { kConnecting, kConnected };
   enum class Lane : uint8_t { kOrdered, kUrgent };
@@ -108,6 +118,8 @@ class Link {
   resp::OutputBuffer* begin(Lane lane = Lane::kOrdered);
   // Appends one message to the ordered lane.
   void append(std::span<const std::string> words);
+  // Appends and empties `messages`. Precondition: proven().
+  void append(Lanes& messages);
   // Sends what the socket takes.
   void send();
   // Moves what was appended since begin() to the queue, so that it precedes the messages of a later send_now().
@@ -133,6 +145,8 @@ class Link {
   uint64_t peer_process() const { return handshake_.peer_process(); }
   const std::string& where() const { return where_; }
   size_t backlog() const;
+  // Of its input and output buffers, without those that SharedBytes::total_bytes() counts.
+  size_t memory_bytes() const;
   // More waits than a peer that keeps up leaves: what may be left out should be, before that breaks the link.
   bool crowded() const;
   // The other side has sent at least a byte.
@@ -141,6 +155,8 @@ class Link {
  private:
   struct Stream {
     explicit Stream(const resp::Limits& limits) : parser(limits) {}
+    size_t memory_bytes() const { return parser.memory() + words.capacity() * sizeof(words[0]) + input.capacity(); }
+
     resp::Parser parser;
     resp::Arguments words;
     resp::OutputBuffer input;  // a message that is not complete
@@ -153,15 +169,17 @@ class Link {
   void look_for_life();
   void schedule_look();
   void send_alive(std::initializer_list<std::string_view> arguments);
-  void take_alive(const resp::Arguments& words);
+  void take_alive(std::span<const std::string_view> words);
   void finish_connecting();
   void receive();
   void receive_into_own();
   size_t read_channel(std::span<char> room);
   bool write_channel();
   size_t process(Stream& stream, std::string_view input);
-  bool take(Stream& stream, size_t bytes);
-  void take_part(const resp::Arguments& words);
+  bool take(const Stream& stream, std::span<const std::string_view> words, size_t bytes);
+  void take_large(size_t end, size_t bytes);
+  void take_part(std::span<const std::string_view> words);
+  void expect_rest();
   void advance_handshake(size_t bytes);
   uint64_t max_bytes() const;
   void enqueue(Lanes& messages);
@@ -172,7 +190,7 @@ class Link {
   Owner& owner_;
   const LinkLimits& limits_;
   // Guards what keep_alive() uses: I/O on channel_, output_ and the two flags. Never held during a call to the owner.
-  std::mutex channel_mutex_;
+  mutable std::mutex channel_mutex_;
   bool handshake_queued_ = false;  // its last message has reached output_, so that keepalives may follow
   bool sent_recently_ = false;
   Channel channel_;  // closed: dead
@@ -192,10 +210,11 @@ class Link {
   LinkHealth health_;
 
   resp::Limits parser_limits_;
-  Stream received_;            // from the socket
-  Stream pieced_;              // from parts
-  resp::OutputBuffer output_;  // what the socket gets next, whole messages at its end
-  Lanes staged_;               // the owner's latest messages
+  Stream received_;               // from the socket
+  Stream pieced_;                 // from parts
+  resp::OutputBuffer output_;     // what the socket gets next, whole messages at its end
+  uint64_t announced_bytes_ = 0;  // to on_arriving(), of the message in pieced_
+  Lanes staged_;                  // the owner's latest messages
 
   // Taken before channel_mutex_. It is a lock of its own so that copying a large message delays no keepalive.
   mutable std::mutex queue_mutex_;

@@ -151,6 +151,12 @@ resp::OutputBuffer* Links::begin(std::string_view node, Link::Lane lane) {
   return peer == nullptr || peer->link == nullptr ? nullptr : peer->link->begin(lane);
 }
 
+void Links::append(std::string_view node, Lanes& messages) {
+  Peer* const peer = find(node);
+  if (peer == nullptr || peer->link == nullptr) return messages.clear();
+  peer->link->append(messages);
+}
+
 void Links::share(std::string_view node) {
   if (!connected(node)) return;
   Link& link = *find(node)->link;
@@ -167,6 +173,12 @@ bool Links::send_now(std::string_view node, Lanes& messages) {
 }
 
 size_t Links::backlog(std::string_view node) const { return connected(node) ? find(node)->link->backlog() : 0; }
+
+size_t Links::memory_bytes() const {
+  size_t bytes = 0;
+  for (const Peer& peer : peers_) bytes += peer.link != nullptr ? peer.link->memory_bytes() : 0;
+  return bytes;
+}
 
 bool Links::crowded(std::string_view node) const { return connected(node) && find(node)->link->crowded(); }
 

@@ -76,6 +76,7 @@ class Links final : public PeerLinks, private Link::Owner {
             std::function<void(const GuestReply&)> done) override;
   bool connected(std::string_view node) const override;
   resp::OutputBuffer* begin(std::string_view node, Link::Lane lane = Link::Lane::kOrdered) override;
+  void append(std::string_view node, Lanes& messages) override;
   void flush() override;
   void share(std::string_view node) override;
   bool send_now(std::string_view node, Lanes& messages) override;
@@ -86,6 +87,8 @@ class Links final : public PeerLinks, private Link::Owner {
   uint64_t own_process() const override { return process_; }
   // Bytes that wait to be sent; 0 if not connected. Who has much to send holds back while it is high.
   size_t backlog(std::string_view node) const override;
+  size_t memory_bytes() const override;
+  SharedBytes take_large_message() override { return std::exchange(large_message, {}); }
 
  private:
   friend struct LinksProbe;
@@ -141,6 +144,7 @@ class Links final : public PeerLinks, private Link::Owner {
   void on_broken(Link& link, const Error& why) override;
   void on_frozen(Link& link) override;
   void on_computing(Link& link) override { notify(callbacks_.computing, link.peer()); }
+  void on_arriving(Link&, const ArrivingMessage& message) override { notify(callbacks_.arriving, message); }
   void on_secrets(Link& link) override;
   void on_sample(Link& link, const TcpSample& tcp) override;
 

@@ -84,7 +84,8 @@ struct Member {
             .guest =
                 [](const Guest& guest, std::span<const std::string_view> request) {
                   return std::vector<std::string>{guest.name, std::string(request[0])};
-                }};
+                },
+            .arriving = [this](const ArrivingMessage& message) { arrivals.push_back(message); }};
   }
 
   // False: not connected, or it does not read.
@@ -107,6 +108,7 @@ struct Member {
   std::vector<std::string> events;
   std::vector<std::string> messages;
   std::vector<std::string> reports;
+  std::vector<ArrivingMessage> arrivals;
   std::function<void(const std::string&)> on_up;
   std::function<void(const std::string&)> on_down;
   std::function<void(const std::string&, std::span<const std::string_view>)> on_message;
@@ -220,7 +222,7 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(other_threads_send_in_order_on_a_shared_connection
   const auto send = [&links](const std::string& sender, int count) {
     for (int i = 0; i < count; ++i) {
       Lanes messages;
-      resp::Writer writer(messages.ordered, resp::Protocol::kResp2);
+      resp::Writer writer(messages.ordered.tail(), resp::Protocol::kResp2);
       writer.array(3);
       for (const std::string& word : {sender, std::to_string(i), std::string(i % 50 == 9 ? 1 << 20 : 1, 'x')})
         writer.bulk(word);
@@ -722,6 +724,25 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(each_lane_keeps_its_order, World, Worlds) {
       for (const int lane : {0, 1}) BOOST_TEST((direction.received[lane] == direction.sent[lane]), "seed " << seed);
     }
   });
+}
+
+BOOST_AUTO_TEST_CASE_TEMPLATE(a_large_message_is_announced_and_handed_over, World, Worlds) {
+  World world;
+  world.two_nodes();
+  Member& receiver = world["n2"];
+  std::vector<std::pair<SharedBytes, std::span<const std::string_view>>> taken;
+  receiver.on_message = [&](const std::string&, std::span<const std::string_view> words) {
+    taken.emplace_back(receiver.links.take_large_message(), words);
+  };
+  const std::string large(8 << 20, 'x');
+  for (const std::string_view word : std::vector<std::string_view>{"small", large, large, "small"})
+    BOOST_TEST_REQUIRE(world["n1"].send("n2", {"message", word}));
+  BOOST_TEST_REQUIRE(world.loop.until([&] { return taken.size() == 4; }));
+  BOOST_TEST((taken[0].first.empty() && taken[3].first.empty()));
+  BOOST_TEST((taken[1].second[1] == large && taken[2].second[1] == large));
+  BOOST_TEST_REQUIRE(receiver.arrivals.size() == 2u);
+  BOOST_TEST((receiver.arrivals[1].bytes > large.size() && receiver.arrivals[1].words == 2));
+  BOOST_TEST(receiver.links.memory_bytes() + world["n1"].links.memory_bytes() < large.size() / 8);
 }
 
 BOOST_AUTO_TEST_CASE_TEMPLATE(keepalives_damage_neither_handshakes_nor_partly_sent_messages, World, Worlds) {

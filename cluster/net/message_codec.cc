@@ -145,13 +145,12 @@ Result<> read_fields(WordReader& in, Message& message) {
 }
 static_assert(kFieldCount <= 32);
 
-}  // namespace
-
-void encode_message(ShardId shard, const Message& message, resp::OutputBuffer& out) {
+// `sharing`, unless it is nullptr, has `out` as its tail.
+void write_message(ShardId shard, const Message& message, resp::OutputBuffer& out, OutgoingBytes* sharing) {
   const Present present = present_fields(message);
   const size_t entries = message.entries.size();
   const size_t words = kHeadWords + 2 * present.count + (entries == 0 ? 0 : 2 + kWordsPerEntry * entries);
-  out.reserve((words + 1) * kBytesPerWord + record_bytes(message));
+  if (const size_t bytes = record_bytes(message); bytes < kLargeBytes) out.reserve((words + 1) * kBytesPerWord + bytes);
   resp::Writer writer(out, resp::Protocol::kResp2);
   writer.array(words);
   writer.bulk(kRaftMessage);
@@ -170,9 +169,23 @@ void encode_message(ShardId shard, const Message& message, resp::OutputBuffer& o
   write_number(writer, entries);
   for (const Entry& entry : message.entries) {
     write_number(writer, entry.term);
-    writer.bulk(entry.record);
+    if (sharing != nullptr && entry.shared != nullptr) {
+      sharing->append_bulk(*entry.shared);
+    } else {
+      writer.bulk(entry.record);
+    }
     writer.bulk(entry.configuration);
   }
+}
+
+}  // namespace
+
+void encode_message(ShardId shard, const Message& message, resp::OutputBuffer& out) {
+  write_message(shard, message, out, nullptr);
+}
+
+void encode_message(ShardId shard, const Message& message, OutgoingBytes& out) {
+  write_message(shard, message, out.tail(), &out);
 }
 
 Result<> decode_message(std::span<const std::string_view> words, ShardMessage& decoded) {

@@ -22,6 +22,7 @@
 #include "base/bytes.h"
 #include "base/ids.h"
 #include "base/result.h"
+#include "cluster/net/outgoing_bytes.h"
 #include "consensus/types.h"
 #include "resp/output_buffer.h"
 
@@ -38,6 +39,8 @@ inline constexpr std::string_view kRaftBatchMessage = "rafts";
 
 // Appends the message to `out`.
 void encode_message(ShardId shard, const consensus::Message& message, resp::OutputBuffer& out);
+// The same, without copying shared records.
+void encode_message(ShardId shard, const consensus::Message& message, OutgoingBytes& out);
 
 // Reads the words of such an array into `decoded`, whose vector of entries is used again. Entries point into the words'
 // bytes and live as long as those.

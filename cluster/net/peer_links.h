@@ -36,6 +36,8 @@ class PeerLinks {
     std::function<void(const std::string& node)> frozen;
     // The node reports a long computation (LinksOptions::computing). Repeated while that lasts. May be empty.
     std::function<void(const std::string& node)> computing;
+    // See Link::Owner::on_arriving(). May be empty.
+    std::function<void(const ArrivingMessage& message)> arriving;
   };
 
   virtual ~PeerLinks() = default;
@@ -74,6 +76,8 @@ class PeerLinks {
   // connected, or more waits than may (the next flush() breaks that connection). Urgent ones may overtake others
   // (link.h).
   virtual resp::OutputBuffer* begin(std::string_view node, Link::Lane lane = Link::Lane::kOrdered) = 0;
+  // Appends and empties `messages`. They are lost where begin() would return nullptr.
+  virtual void append(std::string_view node, Lanes& messages) = 0;
   // Sends what was appended: once per turn of the loop, after every turn, also for what links do by themselves.
   virtual void flush() = 0;
   // Allows send_now() on the node's current connection, behind all that was appended so far.
@@ -83,6 +87,11 @@ class PeerLinks {
   virtual bool send_now(std::string_view node, Lanes& messages) = 0;
   // Bytes that wait to be sent.
   virtual size_t backlog(std::string_view node) const = 0;
+  // The sum of Link::memory_bytes() over the connected nodes.
+  virtual size_t memory_bytes() const = 0;
+  // During Callbacks::message: returns the owner of the words, if the message is large; otherwise an empty buffer. The
+  // words then live exactly as long as the result.
+  virtual SharedBytes take_large_message() = 0;
   // Whether messages that may be left out should be, before the backlog breaks the link.
   virtual bool crowded(std::string_view node) const = 0;
   // 0 if the node is not connected or the round trip has not been measured.

@@ -3,6 +3,7 @@
 
 #include <string_view>
 
+#include "cluster/net/outgoing_bytes.h"
 #include "resp/output_buffer.h"
 
 namespace capstan::cluster {
@@ -10,9 +11,10 @@ namespace capstan::cluster {
 // Whole messages for one node.
 struct Lanes {
   resp::OutputBuffer urgent;
-  resp::OutputBuffer ordered;
+  OutgoingBytes ordered;
 
   size_t size() const { return urgent.size() + ordered.size(); }
+  size_t memory_bytes() const { return urgent.capacity() + ordered.memory_bytes(); }
   void clear() {
     urgent.clear();
     ordered.clear();
@@ -33,6 +35,7 @@ class SendQueue {
   void set_unsent(size_t bytes);
 
   size_t size() const { return unsent_ + lanes_.size(); }
+  size_t memory_bytes() const { return lanes_.memory_bytes(); }
   // The largest frame does not count, so that one message may be larger than the limit.
   bool exceeds(size_t limit) const { return size() > limit + largest_frame_bytes_; }
   bool sends_bulk() const { return in_parts_ > 0 || unsent_ > 0; }

@@ -20,6 +20,8 @@ class MessageWriter {
  public:
   explicit MessageWriter(resp::OutputBuffer& out)
       : writer_(out, resp::Protocol::kResp2), position_(writer_.position()) {}
+  // `further_words`: so many will be appended after its end.
+  MessageWriter(resp::OutputBuffer& out, size_t further_words) : MessageWriter(out) { words_ = further_words; }
   ~MessageWriter() { writer_.array_at(position_, words_); }
   MessageWriter(const MessageWriter&) = delete;
   MessageWriter& operator=(const MessageWriter&) = delete;

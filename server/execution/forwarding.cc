@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <string>
 
+#include "base/shared_bytes.h"
 #include "server/acl/users.h"
 #include "server/replication/peer_message.h"
 #include "server/table/arity.h"
@@ -378,6 +379,7 @@ uint64_t forwarded_bytes(const Task& task) {
 }
 
 void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuffer& out) {
+  if (task.argument_bytes >= kLargeBytes) out.reserve(task.argument_bytes);  // growing would hold the call twice
   MessageWriter message(out);
   write_fields(message, kCallMessage, kVersion, id, task.reply_to.client, task.shard,
                level_name(task.consistency.level), static_cast<uint64_t>(task.protocol),
@@ -387,8 +389,11 @@ void encode_call(uint64_t id, const Task& task, int64_t now_ms, resp::OutputBuff
   if (task.ticket.number != 0) write_ticket(message, task);
   if (task.caller) write_caller(message, *task.caller);
   if (const BranchRequest* const request = task.branch_request()) {
-    message.word(kBranch);
-    return message.value(*request);
+    std::string bytes;
+    if (task.argument_bytes >= kLargeBytes) bytes.reserve(task.argument_bytes + kLargeBytes);
+    Encoder encoder(bytes);
+    request->encode(encoder);
+    return write_fields(message, kBranch, bytes);
   }
   if (const TransferStep* const step = task.as<TransferStep>()) {
     write_fields(message, kTransferStep, step->imports ? 1 : 0);

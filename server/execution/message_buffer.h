@@ -8,6 +8,7 @@
 #include <string>
 #include <string_view>
 
+#include "cluster/net/outgoing_bytes.h"
 #include "cluster/net/words.h"
 
 namespace capstan {
@@ -15,10 +16,12 @@ namespace capstan {
 class MessageBuffer {
  public:
   // Ends the open batch, so that whatever is appended follows its items.
-  resp::OutputBuffer& messages() {
+  cluster::OutgoingBytes& outgoing() {
     if (!items_.empty()) end_batch();
     return messages_;
   }
+  resp::OutputBuffer& messages() { return outgoing().tail(); }
+  size_t memory_bytes() const { return messages_.memory_bytes() + items_.capacity(); }
 
   // Returns the encoder for one more item. `type` is a constant.
   template <typename WriteHead>
@@ -39,7 +42,7 @@ class MessageBuffer {
   static constexpr size_t kBatchBytes = 16 << 10;
 
   void end_batch() {
-    MessageWriter message(messages_);
+    MessageWriter message(messages_.tail());
     message.word(type_);
     message.word("1");
     message.number(target_);
@@ -48,7 +51,7 @@ class MessageBuffer {
     items_.clear();
   }
 
-  resp::OutputBuffer messages_;
+  cluster::OutgoingBytes messages_;
   std::string_view type_;
   uint64_t target_ = 0;
   std::string head_;

@@ -22,6 +22,8 @@ struct Message {
   unsigned node;
   std::span<const std::string_view> words;
   uint64_t target = 0;  // the third word, if the route depends on it
+  // The owner of the words of a large message, if this worker has taken it from the link.
+  const SharedBytes* storage = nullptr;
 
   ShardId shard() const { return static_cast<ShardId>(target); }
   const std::string& sender() const { return worker.node().peer_states().names()[node]; }
@@ -31,11 +33,22 @@ struct Message {
 using In = const Message&;
 using Handler = Result<> (*)(In);
 
+void run_posted(Handler handler, In in) {
+  const Result<> taken = handler(in);
+  if (taken) return;
+  in.worker.post(
+      0, [node = in.node, error = taken.error()](Worker& first) { first.node().peers()->reject_message(node, error); });
+}
+
 void post_to(unsigned index, Handler handler, In in) {
+  if (in.storage != nullptr) [[unlikely]] {
+    return in.worker.post(
+        index, [handler, node = in.node, words = in.words, target = in.target, storage = *in.storage](Worker& worker) {
+          run_posted(handler, {worker, node, words, target, &storage});
+        });
+  }
   in.worker.post(index, [handler, node = in.node, target = in.target, kept = OwnedArguments(in.words)](Worker& worker) {
-    if (const Result<> taken = handler({worker, node, kept.words(), target}); !taken)
-      worker.post(0,
-                  [node, error = taken.error()](Worker& first) { first.node().peers()->reject_message(node, error); });
+    run_posted(handler, {worker, node, kept.words(), target});
   });
 }
 
@@ -51,8 +64,16 @@ Result<> pass_to(uint64_t index, Handler handler, In in) {
 Result<> take_raft(In in) {
   cluster::ShardMessage decoded;
   Result<> done = cluster::decode_message(in.words, decoded);
-  if (done) in.worker.executor().shards().receive_raft(in.node, decoded.shard, decoded.message);
-  return done;
+  if (!done) return done;
+  // The Raft log keeps a large entry in the buffer in which it has arrived. No other entry shares its message.
+  SharedBytes record;
+  if (in.storage != nullptr && decoded.message.entries.size() == 1) {
+    consensus::Entry& entry = decoded.message.entries.front();
+    record = in.storage->slice(entry.record);
+    entry.shared = &record;
+  }
+  in.worker.executor().shards().receive_raft(in.node, decoded.shard, decoded.message);
+  return {};
 }
 
 // Worker 0 passes the items of other workers on, each as a batch of its own.
@@ -76,7 +97,7 @@ Result<> take_raft_items(In in) {
 
 Result<> take_raft_batch(In in) { return in.words.size() == 5 ? take_raft_items(in) : in.malformed(); }
 
-// A call may be large, so worker 0 decodes it, and passes the task on without another copy.
+// A call may be large, so worker 0 decodes it, frees the message, and passes the task on without another copy.
 Result<> take_call(In in) {
   Result<std::unique_ptr<Task>> task = decode_call(in.words, in.worker.monotonic_now_ms());
   if (!task && task.error().code == ErrorCode::kNotFound) {
@@ -84,6 +105,7 @@ Result<> take_call(In in) {
     return {};
   }
   if (!task) return task.error();
+  static_cast<void>(in.peers().take_large_message());
   const unsigned owner = in.worker.host().owner((*task)->shard);
   auto submit = [node = in.node, call = std::move(*task)](Worker& worker) mutable {
     worker.executor().on_call(node, std::move(call));
@@ -215,6 +237,8 @@ constexpr MessageType kTypes[] = {
 
 Result<> dispatch(const MessageType& type, Message in) {
   if (type.route == kFirstWorker) return type.handler(in);
+  const SharedBytes storage = in.peers().take_large_message();
+  if (!storage.empty()) in.storage = &storage;
   if (type.route == kAllWorkers) {
     Result<> taken = type.handler(in);
     for (unsigned i = 1; taken && i < in.worker.node().workers(); ++i) post_to(i, type.handler, in);

@@ -34,6 +34,8 @@ class PeerOutbox final : public PeerTransport {
 
   // Passes each node's messages to `send`, which may take them.
   void flush(absl::FunctionRef<void(unsigned node, cluster::Lanes&)> send);
+  // Without the buffers that SharedBytes::total_bytes() counts.
+  size_t memory_bytes() const;
 
  private:
   struct Destination {

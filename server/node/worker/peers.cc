@@ -109,7 +109,8 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                .report = [](const std::string& what) { log_info("cluster: " + what); },
                .guest = std::bind_front(&Peers::answer_guest, this),
                .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); },
-               .computing = [this](const std::string& name) { wait_for_computing_peer(node_, computations_, name); }}),
+               .computing = [this](const std::string& name) { wait_for_computing_peer(node_, computations_, name); },
+               .arriving = [this](const cluster::ArrivingMessage& message) { on_arriving_(message); }}),
           current_platform().random_word())),
       membership_(std::make_unique<Membership>(node, nodes_, *links_, founding_.own())) {}
 
@@ -243,8 +244,7 @@ void Peers::flush(Worker& worker) {
       if (!progress.empty()) messages.urgent.insert(0, progress.view());
     }
     if (worker.index() == 0) {
-      send(node, messages.urgent.view(), cluster::Link::Lane::kUrgent);
-      send(node, messages.ordered.view());
+      if (states_.connected(node)) links_->append(nodes_.all[node].name, messages);
     } else if (!links_->send_now(states_.names()[node], messages)) {
       node_.worker(0).wake();
     }

@@ -5,6 +5,7 @@
 #pragma once
 
 #include <cstdint>
+#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -57,6 +58,9 @@ class Peers {
   // Whole messages; lost if the node is not connected.
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   const cluster::PeerLinks& links() const { return *links_; }
+  // Its argument is called on worker 0 before a link allocates the memory for a large message. It must not send.
+  using OnArriving = std::function<void(const cluster::ArrivingMessage&)>;
+  void set_on_arriving(OnArriving callback) { on_arriving_ = std::move(callback); }
   PeerGate& gate() { return gate_; }
   void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_->set_tls(std::move(tls)); }
   void set_secret_files(ClusterSecretFiles files) { secret_files_ = std::move(files); }
@@ -77,6 +81,8 @@ class Peers {
   // --- for peer_messages.h, on worker 0
   // Whether messages from the node's replicas must be ignored.
   bool is_fenced(unsigned node);
+  // See PeerLinks::take_large_message().
+  SharedBytes take_large_message() { return links_->take_large_message(); }
   // Resets the link.
   void reject_message(unsigned node, const Error& error);
   Result<> take_founding(unsigned node, std::span<const std::string_view> words);
@@ -119,6 +125,7 @@ class Peers {
   const std::unique_ptr<cluster::PeerLinks> links_;
   GossipService gossip_{node_, *links_, links_->own_process()};
   const std::unique_ptr<Membership> membership_;
+  OnArriving on_arriving_ = [](const cluster::ArrivingMessage&) {};
   ClusterSecretFiles secret_files_;
   std::string secret_error_;
   uint64_t lives_epoch_ = 0;  // of the map by which the workers were last told

@@ -41,7 +41,14 @@ void SimulatedLinks::remove_peer(std::string_view name) {
 resp::OutputBuffer* SimulatedLinks::begin(std::string_view node, cluster::Link::Lane lane) {
   const auto found = links_.find(node);
   if (found == links_.end()) return nullptr;
-  return lane == cluster::Link::Lane::kUrgent ? &found->second.urgent : &found->second.ordered;
+  return lane == cluster::Link::Lane::kUrgent ? &found->second.urgent : &found->second.ordered.tail();
+}
+
+void SimulatedLinks::append(std::string_view node, cluster::Lanes& messages) {
+  const auto found = links_.find(node);
+  if (found == links_.end()) return messages.clear();
+  cluster::move_bytes(messages.urgent, found->second.urgent);
+  found->second.ordered.take_all(messages.ordered);
 }
 
 void SimulatedLinks::flush() {
@@ -58,7 +65,9 @@ bool SimulatedLinks::send_now(std::string_view node, cluster::Lanes& messages) {
 }
 
 void SimulatedLinks::send_lanes(std::string_view node, cluster::Lanes& messages) {
-  for (const resp::OutputBuffer* const lane : {&messages.urgent, &messages.ordered}) {
+  resp::OutputBuffer ordered;
+  messages.ordered.move_front(messages.ordered.size(), ordered);
+  for (const resp::OutputBuffer* const lane : {&messages.urgent, &ordered}) {
     if (!lane->empty()) send_(node, lane->view());
   }
   messages.clear();

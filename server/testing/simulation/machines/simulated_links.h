@@ -43,6 +43,7 @@ class SimulatedLinks final : public cluster::PeerLinks {
   }
   bool connected(std::string_view node) const override { return links_.contains(node); }
   resp::OutputBuffer* begin(std::string_view node, cluster::Link::Lane lane) override;
+  void append(std::string_view node, cluster::Lanes& messages) override;
   void flush() override;
   void share(std::string_view node) override { links_.find(node)->second.is_shared = true; }
   bool send_now(std::string_view node, cluster::Lanes& messages) override;
@@ -59,6 +60,8 @@ class SimulatedLinks final : public cluster::PeerLinks {
   std::string_view relay_of(std::string_view) const override { return {}; }
   std::string_view refusal_of(std::string_view) const override { return {}; }
   size_t backlog(std::string_view) const override { return 0; }
+  size_t memory_bytes() const override { return 0; }
+  SharedBytes take_large_message() override { return {}; }
   bool crowded(std::string_view) const override { return false; }
   int64_t round_trip_us(std::string_view) const override { return 0; }
   bool is_lossy(std::string_view node) const override { return lossy_peers.contains(node); }
