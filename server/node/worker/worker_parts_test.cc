@@ -129,7 +129,7 @@ struct Relaying : TwoHosts {
   std::string sent() {
     relay.flush(first_version(Capability::kRelays));
     std::string all;
-    outbox.flush([&all](unsigned, cluster::Lanes& messages) { all += messages.ordered.view(); });
+    outbox.flush([&all](unsigned, cluster::Lanes& messages) { all += messages.ordered.tail().view(); });
     return all;
   }
   bool has_sent(std::string_view word) { return sent().find("\r\n" + std::string(word) + "\r\n") != std::string::npos; }
@@ -150,7 +150,7 @@ struct FourNodes {
     Sent sent;
     outbox.flush([&sent](unsigned node, cluster::Lanes& messages) {
       if (!messages.urgent.empty()) sent[{node, Lane::kUrgent}] = messages.urgent.view();
-      if (!messages.ordered.empty()) sent[{node, Lane::kOrdered}] = messages.ordered.view();
+      if (!messages.ordered.empty()) sent[{node, Lane::kOrdered}] = messages.ordered.tail().view();
     });
     return sent;
   }
