@@ -14,9 +14,26 @@ using lmdb_store::TableRow;
 namespace {
 
 // Such an effect needs nothing of what the key was.
-bool replaces_by_string(const KeyEffect& effect) {
-  return effect.remove && !effect.elements.empty() && effect.elements[0].kind == ElementKind::kString &&
-         effect.elements[0].action == ElementEffect::Action::kPut;
+bool leaves_string_or_nothing(const KeyEffect& effect) {
+  return effect.remove && (effect.elements.empty() || (effect.elements[0].kind == ElementKind::kString &&
+                                                       effect.elements[0].action == ElementEffect::Action::kPut));
+}
+
+// An estimate of the memory that a pending key needs for the effect.
+uint64_t joined_size(const KeyEffect& effect) {
+  constexpr uint64_t kElementBytes = 256;
+  uint64_t bytes = effect.key.size();
+  for (const ElementEffect& element : effect.elements)
+    bytes += kElementBytes + element.id.size() + element.value.size();
+  return bytes;
+}
+
+// A table keeps its size when its entries are erased.
+template <typename Table>
+void shrink_if_sparse(Table& table) {
+  constexpr size_t kKeptSlots = 16 << 10;
+  if (table.capacity() > kKeptSlots && table.size() < table.capacity() / 16) [[unlikely]]
+    table.rehash(0);
 }
 
 [[gnu::noinline]] void prefetch_rows(const Record& record, lmdb_store::Keyspace& keyspace) {
@@ -68,7 +85,30 @@ void PendingKey::join(const KeyEffect& effect, const RecordHead& head) {
     string_ = std::make_unique<ChangedString>(std::exchange(state_, {}));
 }
 
+uint64_t PendingKeys::memory_bytes() const {
+  return joined_bytes_ + keys_.capacity() * (sizeof(Keys::value_type) + 1) +
+         lazy_keys_.capacity() * (sizeof(NameView) + sizeof(LazyKey) + 1);
+}
+
+void PendingKeys::charge(PendingKey& pending, const KeyEffect& effect) {
+  const uint64_t first_bytes = pending.collection_ && pending.bytes_ == 0 ? sizeof(ChangedCollection) : 0;
+  const uint64_t bytes = first_bytes + joined_size(effect);
+  pending.bytes_ += bytes;
+  joined_bytes_ += bytes;
+}
+
+void PendingKeys::erase(Keys::iterator key) {
+  joined_bytes_ -= key->second.bytes_;
+  keys_.erase(key);
+}
+
+void PendingKeys::erase(const NameView& name) {
+  if (const auto found = keys_.find(name); found != keys_.end()) erase(found);
+}
+
 const PendingKey* PendingKeys::find(Database database, std::string_view key) {
+  if (!lazy_keys_.empty()) [[unlikely]]
+    join_if_lazy({database, key});
   const auto found = keys_.find(NameView{database, key});
   PendingKey* const pending = found != keys_.end() ? &found->second
                               : clears(database)   ? &touch(database, key)
@@ -100,6 +140,7 @@ PendingKey& PendingKeys::touch(Database database, std::string_view key) {
 }
 
 void PendingKeys::clear(Database database, const Record& record) {
+  for (const NameView& name : lazy_names(database)) lazy_keys_.erase(name);
   for (auto& [name, pending] : keys_) {
     if (name.database != database) continue;
     pending.collection_.reset();
@@ -114,27 +155,106 @@ void PendingKeys::clear(Database database, const Record& record) {
 void PendingKeys::add(const Record& record) {
   for (const Database database : record.clears) clear(database, record);
   if (record.keys.size() > 32) prefetch_rows(record, keyspace_);
-  for (const KeyEffect& effect : record.keys) add(record, effect);
+  for (const KeyEffect& effect : record.keys) {
+    if (!lazy_keys_.empty()) [[unlikely]]
+      join_if_lazy({effect.database, effect.key});
+    add(record, effect);
+  }
+  reserve_for_lazy();
 }
 
 void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
   if (is_database_map(effect.database, effect.key)) last_swap_ = record.dot.number;
-  if (replaces_by_string(effect)) {
-    PendingKey fresh(keyspace_);
+  if (leaves_string_or_nothing(effect)) {
+    const auto [entry, is_new] = keys_.try_emplace(Name{effect.database, std::string(effect.key)}, keyspace_);
+    PendingKey& fresh = entry->second;
+    if (!is_new) joined_bytes_ -= std::exchange(fresh, PendingKey(keyspace_)).bytes_;
     fresh.state_.apply(effect, head_of(record), Replay::kNo);
     fresh.last_ = record.dot.number;
-    keys_.insert_or_assign(Name{effect.database, std::string(effect.key)}, std::move(fresh));
-    return;
+    return charge(fresh, effect);
   }
   PendingKey& pending = touch(effect.database, effect.key);
   if (pending.collection_) pending.collection_->lay_over(row(effect.database, effect.key));
   join(pending, effect, head_of(record));
   pending.last_ = record.dot.number;
+  charge(pending, effect);
 } catch (const lmdb_store::DamagedData&) {
   keyspace_.damage().mark_lost(effect.database, effect.key);
-  keys_.erase(Name{effect.database, std::string(effect.key)});
+  erase({effect.database, effect.key});
   add(record, effect);  // now on an absent row
 }
+
+// ---- large records
+//
+// Joining a lazy key later gives the same result, because its row stays the same: no earlier pending record changes it,
+// and a writer's record makes the key stale.
+
+void PendingKeys::add_lazily(const Record& record, const SharedBytes& encoded) {
+  if (clears_ != 0 || !record.clears.empty()) return add(record);
+  LazyRecord& lazy = lazy_records_.emplace_back(LazyRecord{{}, encoded});
+  Decoder in(lazy.encoded.view());
+  CHECK(decode_record_head_into(record.dot.log, in, lazy.head) && in.varint() == record.keys.size());
+  lazy.head.context = record.context;  // the encoding omits retired writers
+  lazy_keys_.reserve(lazy_keys_.size() + record.keys.size());
+  for (const KeyEffect& effect : record.keys) {
+    const EncodedKeyEffect found = EncodedKeyEffect::skip(record.dot.log, in);
+    const NameView name{found.database, found.key};
+    if (leaves_string_or_nothing(effect)) {
+      lazy_keys_.erase(name);
+      erase(name);
+    } else {
+      join_if_lazy(name);
+    }
+    if (keys_.contains(name) || is_database_map(effect.database, effect.key)) {
+      add(record, effect);
+    } else {
+      lazy_keys_.emplace(name, LazyKey{&lazy, found.bytes});
+    }
+  }
+  reserve_for_lazy();
+}
+
+// Joining a lazy key must not move the other keys, because a command may be reading one.
+void PendingKeys::reserve_for_lazy() {
+  if (!lazy_keys_.empty()) [[unlikely]]
+    keys_.reserve(keys_.size() + lazy_keys_.size());
+}
+
+std::vector<PendingKeys::NameView> PendingKeys::lazy_names(Database database) const {
+  std::vector<NameView> names;
+  for (const auto& [name, lazy] : lazy_keys_) {
+    if (name.first == database) names.push_back(name);
+  }
+  return names;
+}
+
+void PendingKeys::join_if_lazy(const NameView& name) {
+  const auto lazy = lazy_keys_.extract(name);
+  if (!lazy) return;
+  const Record& head = lazy.mapped().record->head;
+  add(head, EncodedKeyEffect::decode(head.dot.log, lazy.mapped().effect));
+}
+
+// The entry only stands in for the key until rejoin() replaces it.
+void PendingKeys::mark_lazy_as_stale(const NameView& name) {
+  const auto lazy = lazy_keys_.extract(name);
+  if (!lazy) return;
+  const auto entry = keys_.try_emplace(Name{name.first, std::string(name.second)}, keyspace_).first;
+  entry->second.last_ = lazy.mapped().record->head.dot.number;
+  stale_.insert(entry->first);
+}
+
+// Precondition: `record` is the first of lazy_records_.
+[[gnu::noinline]] void PendingKeys::forget_lazy(const Record& record) {
+  for (const KeyEffect& effect : record.keys) {
+    const auto lazy = lazy_keys_.find(NameView{effect.database, effect.key});
+    if (lazy != lazy_keys_.end() && lazy->second.record == &lazy_records_.front()) lazy_keys_.erase(lazy);
+  }
+  lazy_records_.pop_front();
+  shrink_if_sparse(lazy_keys_);
+}
+
+// ---- joins
 
 void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const RecordHead& head) {
   // The record was evaluated on all that is here, so its context covers it: what was no collection may become one, and
@@ -157,12 +277,15 @@ void PendingKeys::join(PendingKey& pending, const KeyEffect& effect, const Recor
 
 void PendingKeys::note_joined(const Record& joined) {
   for (const Database cleared : joined.clears) {
+    for (const NameView& name : lazy_names(cleared)) mark_lazy_as_stale(name);
     for (const auto& [name, pending] : keys_) {
       if (name.database == cleared) stale_.insert(name);
     }
   }
   for (const KeyEffect& effect : joined.keys) {
     const NameView name{effect.database, effect.key};
+    if (!lazy_keys_.empty()) [[unlikely]]
+      mark_lazy_as_stale(name);
     if (!clears(effect.database) && !keys_.contains(name)) continue;
     if (!stale_.contains(name)) stale_.insert({effect.database, std::string(effect.key)});
   }
@@ -191,7 +314,7 @@ void PendingKeys::rejoin_collections(EachPending each_pending) {
     spare->second -= effect.elements.size();
   });
   for (const auto& spare : spare_elements) {
-    keys_.erase(spare.first);
+    erase(view(spare.first));
     stale_.erase(spare.first);
   }
   each_effect([this](const Record& record, const KeyEffect& effect, auto) { add(record, effect); });
@@ -200,16 +323,17 @@ void PendingKeys::rejoin_collections(EachPending each_pending) {
 void PendingKeys::rejoin(PendingKey& pending, const KeyEffect& effect, const Record& record) try {
   pending.last_ = record.dot.number;
   pending.join(effect, head_of(record));
+  charge(pending, effect);
 } catch (const lmdb_store::DamagedData&) {
   keyspace_.damage().mark_lost(effect.database, effect.key);
-  pending = PendingKey(keyspace_);
+  joined_bytes_ -= std::exchange(pending, PendingKey(keyspace_)).bytes_;
   rejoin(pending, effect, record);
 }
 
 // By the general join, as the keyspace will do it: their contexts do not cover the writers' records.
 void PendingKeys::rejoin(EachPending each_pending) {
   rejoin_collections(each_pending);
-  if (stale_.empty()) return;
+  if (stale_.empty()) return reserve_for_lazy();
   absl::flat_hash_map<Name, PendingKey, Hash, Equal> anew;
   for (const Name& name : stale_) {
     PendingKey pending(keyspace_);
@@ -232,11 +356,18 @@ void PendingKeys::rejoin(EachPending each_pending) {
       if (found != anew.end()) rejoin(found->second, effect, record);
     }
   });
-  for (auto& [name, pending] : anew) keys_.insert_or_assign(name, std::move(pending));
+  for (auto& [name, pending] : anew) {
+    erase(view(name));
+    keys_.emplace(name, std::move(pending));
+  }
+  reserve_for_lazy();
 }
 
 void PendingKeys::clear_applied(Database database, uint64_t number) {
-  absl::erase_if(keys_, [&](const auto& key) { return key.first.database == database && key.second.last_ <= number; });
+  for (auto next = keys_.begin(); next != keys_.end();) {
+    const auto key = next++;
+    if (key->first.database == database && key->second.last_ <= number) erase(key);
+  }
   if (!cleared_[database] || cleared_[database]->number > number) return;
   cleared_[database].reset();
   --clears_;
@@ -244,22 +375,33 @@ void PendingKeys::clear_applied(Database database, uint64_t number) {
 
 void PendingKeys::applied(const Record& record) {
   if (last_swap_ <= record.dot.number) last_swap_ = 0;
+  if (!lazy_records_.empty() && lazy_records_.front().head.dot == record.dot) [[unlikely]]
+    forget_lazy(record);
   for (const Database database : record.clears) clear_applied(database, record.dot.number);
   for (const KeyEffect& effect : record.keys) {
     const auto pending = keys_.find(NameView{effect.database, effect.key});
     if (pending == keys_.end()) continue;
     if (pending->second.last_ <= record.dot.number) {
-      keys_.erase(pending);
-    } else if (pending->second.collection_) {
+      erase(pending);
+      continue;
+    }
+    const uint64_t freed_bytes = std::min(joined_size(effect), pending->second.bytes_);
+    pending->second.bytes_ -= freed_bytes;
+    joined_bytes_ -= freed_bytes;
+    if (pending->second.collection_) {
       pending->second.collection_->applied(effect, record.dot.number);
     } else if (pending->second.string_) {
       pending->second.string_->applied(keyspace_, row(effect.database, effect.key), record.dot.number);
     }
   }
+  if (lazy_keys_.empty()) shrink_if_sparse(keys_);
 }
 
 void PendingKeys::drop() {
   keys_.clear();
+  joined_bytes_ = 0;
+  lazy_keys_.clear();
+  lazy_records_.clear();
   stale_.clear();
   cleared_ = {};
   last_swap_ = 0;

@@ -3,6 +3,7 @@
 // lost all of it is taken back by forgetting it: the keyspace never had it.
 //
 // Holds short strings that were touched, and what was changed of other keys, so it is as large as what is under way.
+// A large record's keys stay in its encoding until they are asked for. Most are applied before that.
 // Belongs to the shard's worker.
 #pragma once
 
@@ -12,6 +13,7 @@
 
 #include <array>
 #include <cstdint>
+#include <list>
 #include <memory>
 #include <optional>
 #include <string>
@@ -19,6 +21,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/shared_bytes.h"
 #include "lmdb-store/keyspace/keyspace.h"
 #include "quorum/model/key_state.h"
 #include "quorum/model/record.h"
@@ -56,7 +59,8 @@ class PendingKey {
   std::unique_ptr<ChangedCollection> collection_;
   std::unique_ptr<ChangedString> string_;
   KeyState state_;
-  uint64_t last_ = 0;  // the number of the last record that touched it
+  uint64_t last_ = 0;   // the number of the last record that touched it
+  uint64_t bytes_ = 0;  // its part of PendingKeys::joined_bytes_
 };
 
 class PendingKeys {
@@ -64,8 +68,10 @@ class PendingKeys {
   // keyspace: what is applied; outlives it.
   explicit PendingKeys(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
 
-  bool empty() const { return keys_.empty() && clears_ == 0; }
-  size_t size() const { return keys_.size(); }
+  bool empty() const { return keys_.empty() && clears_ == 0 && lazy_records_.empty(); }
+  size_t size() const { return keys_.size() + lazy_keys_.size(); }
+  // An estimate, without the encoded records, which SharedBytes::total_bytes() counts.
+  uint64_t memory_bytes() const;
   // nullptr: none of them touches it. Valid until the next call of this object or change of the keyspace. Rows that are
   // not in memory are read here where it needs them.
   const PendingKey* find(Database database, std::string_view key);
@@ -74,7 +80,8 @@ class PendingKeys {
   bool swaps_databases() const { return last_swap_ != 0; }
   // f(name, key) for the keys of the database that pending records touch, but for those that a clear alone does.
   template <typename F>
-  void for_each(Database database, F f) const {
+  void for_each(Database database, F f) {
+    for (const NameView& name : lazy_names(database)) join_if_lazy(name);
     for (const auto& [name, pending] : keys_) {
       if (name.database == database) f(std::string_view(name.key), pending);
     }
@@ -83,6 +90,8 @@ class PendingKeys {
   // Joins a record that was just proposed; those before it are applied or pending. Rows that are not in memory are read
   // here.
   void add(const Record& record);
+  // The same for a large record, which `encoded` begins with. Each key is joined only when it is needed.
+  void add_lazily(const Record& record, const SharedBytes& encoded);
   // The keyspace has joined a writer's record, which none of them has seen: what they make of its keys has to be joined
   // anew, by rejoin(), before anything else happens here.
   void note_joined(const Record& joined);
@@ -122,6 +131,25 @@ class PendingKeys {
     uint64_t number = 0;
   };
 
+  struct LazyRecord {
+    Record head;
+    SharedBytes encoded;
+  };
+  // The only pending effect on a key, or one that replaces all earlier ones. The key is not in keys_.
+  struct LazyKey {
+    const LazyRecord* record;
+    std::string_view effect;  // encoded
+  };
+  using Keys = absl::flat_hash_map<Name, PendingKey, Hash, Equal>;
+
+  std::vector<NameView> lazy_names(Database database) const;
+  void reserve_for_lazy();
+  void join_if_lazy(const NameView& name);
+  void mark_lazy_as_stale(const NameView& name);
+  void forget_lazy(const Record& record);
+  void charge(PendingKey& pending, const KeyEffect& effect);
+  void erase(Keys::iterator key);
+  void erase(const NameView& name);
   lmdb_store::TableRow* row(Database database, std::string_view key);
   // The key's entry, begun with what is applied (and cleared).
   PendingKey& touch(Database database, std::string_view key);
@@ -138,8 +166,11 @@ class PendingKeys {
   std::array<std::optional<Clear>, kDatabases> cleared_;
   size_t clears_ = 0;       // that there are
   uint64_t last_swap_ = 0;  // the number of the last pending record that changes the DatabaseMap
-  absl::flat_hash_map<Name, PendingKey, Hash, Equal> keys_;
-  absl::flat_hash_set<Name, Hash, Equal> stale_;  // to be joined anew
+  Keys keys_;
+  uint64_t joined_bytes_ = 0;                         // an estimate of what keys_ holds outside its table
+  std::list<LazyRecord> lazy_records_;                // oldest first
+  absl::flat_hash_map<NameView, LazyKey> lazy_keys_;  // they view those records
+  absl::flat_hash_set<Name, Hash, Equal> stale_;      // to be joined anew
 };
 
 }  // namespace capstan

@@ -256,6 +256,108 @@ BOOST_AUTO_TEST_CASE(what_a_writer_puts_outlives_a_pending_clear) {
   BOOST_TEST(state_in(*keyspace, 0, "new").exists());
 }
 
+namespace {
+
+// Gives the same records to an object that joins them at once, and to one that joins most of them lazily.
+struct EagerAndLazy {
+  void add(const Record& record, bool is_lazy) {
+    std::string bytes;
+    Encoder out(bytes);
+    encode_record(record, out);
+    under_way.emplace_back(std::move(bytes));
+    eager.add(record);
+    is_lazy ? lazy.add_lazily(record, under_way.back()) : lazy.add(record);
+  }
+  static Record decoded(const SharedBytes& bytes) {
+    Decoder in(bytes.view());
+    return decode_record(kAgreed, in).value();
+  }
+  void apply_one() {
+    const Record record = decoded(under_way.front());
+    keyspace->applier().apply(record, Replay::kNo);
+    eager.applied(record);
+    lazy.applied(record);
+    under_way.pop_front();
+  }
+  void join_weak(const Record& record) {
+    keyspace->applier().apply(record, Replay::kNo);
+    for (PendingKeys* const pending : {&eager, &lazy}) {
+      pending->note_joined(record);
+      pending->rejoin([this](absl::FunctionRef<void(const Record&)> join) {
+        for (const SharedBytes& bytes : under_way) join(decoded(bytes));
+      });
+    }
+  }
+  KeyState state(PendingKeys& pending, Database database, std::string_view key) const {
+    const PendingKey* const found = pending.find(database, key);
+    return found != nullptr ? found->state() : state_in(*keyspace, database, key);
+  }
+  static size_t existing_keys(PendingKeys& pending) {
+    size_t count = 0;
+    pending.for_each(0, [&count](std::string_view, const PendingKey& key) { count += key.exists() ? 1 : 0; });
+    return count;
+  }
+
+  MemoryStore store;
+  std::unique_ptr<Keyspace> keyspace = open(store);
+  PendingKeys eager{*keyspace};
+  PendingKeys lazy{*keyspace};
+  std::deque<SharedBytes> under_way;
+};
+
+void compare_eager_and_lazy(uint64_t seed) {
+  EagerAndLazy both;
+  RandomRecords records(seed);
+  Random& random = records.random();
+  const auto any_key = [&random] { return std::string_view("abc").substr(random.below(3), 1); };
+  const LogId writer{5};
+  uint64_t number = 0;
+  for (int step = 0; step < 100; ++step) {
+    Record record = records.next();
+    const bool is_weak = random.chance(0.15);
+    record.clears.clear();
+    if (random.chance(0.03)) record.clears.push_back(0);
+    record.retires.reset();
+    record.evaluated.reset();
+    record.context = both.keyspace->meta().applied();
+    record.dot = is_weak ? Dot{writer, record.context[writer] + 1} : Dot{kAgreed, ++number};
+    record.context.set(record.dot.log, record.dot.number - 1);
+    if (record.keys.size() > 2) record.keys.resize(2);
+    for (size_t i = 0; i < record.keys.size(); ++i) {
+      record.keys[i].database = static_cast<Database>(i);
+      record.keys[i].key = any_key();
+    }
+    if (is_weak) make_valid_for_writer(record);
+    is_weak ? both.join_weak(record) : both.add(record, random.chance(0.7));
+    if (const std::string_view key = any_key(); random.chance(0.5)) {
+      const auto database = static_cast<Database>(random.below(2));
+      BOOST_REQUIRE(both.state(both.lazy, database, key) == both.state(both.eager, database, key));
+    }
+    if (random.chance(0.05)) BOOST_REQUIRE_EQUAL(both.existing_keys(both.lazy), both.existing_keys(both.eager));
+    while (!both.under_way.empty() && random.chance(0.4)) both.apply_one();
+  }
+  while (!both.under_way.empty()) both.apply_one();
+  BOOST_REQUIRE(both.lazy.empty() && both.lazy.size() == 0);
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(keys_that_are_joined_lazily_read_the_same) {
+  with_new_seeds(200, [](uint64_t seed) {
+    BOOST_TEST_CONTEXT("seed " << seed) { compare_eager_and_lazy(seed); }
+  });
+}
+
+BOOST_FIXTURE_TEST_CASE(a_lazy_value_takes_memory_only_once_it_is_read, EagerAndLazy) {
+  const std::string value(kLargeBytes, 'x');
+  add(record_of(1, "k", value), true);
+  BOOST_TEST((!lazy.empty() && lazy.memory_bytes() < 1000 && eager.memory_bytes() > kLargeBytes));
+  BOOST_TEST(lazy.find(0, "k")->exists());
+  BOOST_TEST(lazy.memory_bytes() > kLargeBytes);
+  apply_one();
+  BOOST_TEST((lazy.empty() && lazy.memory_bytes() < 1000 && eager.memory_bytes() < 1000));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan
