@@ -26,6 +26,11 @@ uint64_t LastWriteIndex::Filter::find(uint32_t hash) const {
   return !words.empty() && (filter_bits_of(hash) & ~words[hash % words.size()]) == 0 ? position : 0;
 }
 
+uint64_t LastWriteIndex::memory_bytes() const {
+  return queued_.size() * sizeof(Write) + table_.capacity() * (sizeof(Table::value_type) + 1) +
+         (older_filter_.words.size() + newer_filter_.words.size()) * sizeof(uint64_t);
+}
+
 void LastWriteIndex::add(const Record& record, uint64_t position) {
   for (const KeyEffect& effect : record.keys) add(hash64(effect.key), position);
   if (!record.clears.empty()) add_all_keys(position);

@@ -23,6 +23,8 @@ class LastWriteIndex {
 
   // Of both filters together. They take two bytes a key, and are allocated only when the table overflows.
   void set_memory(uint64_t bytes) { filter_bytes_ = std::max(bytes / 2, kMinFilterBytes); }
+  // What the queue, the table and the filters take now.
+  uint64_t memory_bytes() const;
 
   void add(uint64_t hash, uint64_t position) {
     newest_ = position;

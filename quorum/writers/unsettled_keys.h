@@ -14,6 +14,7 @@ namespace capstan {
 class UnsettledKeys {
  public:
   void set_memory(uint64_t bytes) { last_groups_.set_memory(bytes); }
+  uint64_t memory_bytes() const { return last_groups_.memory_bytes(); }
 
   bool empty() const { return groups_.empty(); }
   // hash: hash64 of the key's name.

@@ -22,6 +22,7 @@ class ChangeCapture {
   uint64_t add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes, std::string& out);
   // What to fetch before that.
   lmdb_store::WantedRows plan_snapshot(const SnapshotPosition& at, SlotRange slots, size_t bytes);
+  size_t memory_bytes() const { return body_.capacity(); }
 
  private:
   bool has_implied_root(const KeyEffect& effect);

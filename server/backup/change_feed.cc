@@ -1,5 +1,7 @@
 #include "server/backup/change_feed.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include <algorithm>
 
 #include "base/clock.h"
@@ -60,8 +62,10 @@ std::function<void()> ChangeFeed::checkpoint() {
 
 bool ChangeFeed::capture(const Record& record) try {
   if (!exact() || log_.end()[record.dot.log] + 1 != record.dot.number) return false;
-  changes_.clear();
-  if (changes_.capacity() > kFrameTransactionBytes) changes_.shrink_to_fit();
+  const absl::Cleanup clear_changes = [this] {
+    changes_.clear();
+    if (changes_.capacity() > kFrameTransactionBytes) changes_.shrink_to_fit();
+  };
   if (!capture_changes(record)) return false;
   const auto is_control = [](const KeyEffect& key) { return key.database == kFeedDatabase; };
   if (std::any_of(record.keys.begin(), record.keys.end(), is_control) && applied_load(keyspace_) != loading_) {

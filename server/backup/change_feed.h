@@ -47,6 +47,7 @@ class ChangeFeed {
   // For any replica. The frame may contain weak writes that have not settled, and has no snapshot.
   Result<Frame> read_history(const FeedCursor& cursor, int64_t now_ms);
   FeedStats stats(int64_t now_ms) const;
+  uint64_t memory_bytes() const { return changes_.capacity() + capture_.memory_bytes() + log_.memory_bytes(); }
 
  private:
   bool in_use() const { return control_digest_ != 0 || keyspace_.slots().keys(kFeedDatabase) != 0 || log_.in_use(); }

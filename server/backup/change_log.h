@@ -30,6 +30,8 @@ class ChangeLog {
   bool in_use() const { return recording() || !obsolete_.empty(); }
   const Clock& end() const { return end_; }
   uint64_t bytes() const { return recording() ? full_bytes_ + segments_.back().bytes() + block_.size() : 0; }
+  // Of the transactions that are not in a file yet. While writes fail, it counts only the last segment's.
+  uint64_t memory_bytes() const { return block_.capacity() + (recording() ? segments_.back().unwritten_bytes() : 0); }
 
   // Drops all transactions and stops recording. end() becomes `clock`.
   void clear(const Clock& clock);

@@ -4,6 +4,7 @@
 
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "base/shared_bytes.h"
 #include "server/config/memory_plan.h"
 #include "server/execution/forwarding.h"
 #include "server/shard/shard.h"
@@ -273,6 +274,7 @@ void ReceiptWriter::note_reply(const Task& task, std::string_view reply, bool ha
 }
 
 void ReceiptWriter::forget_idle_callers() {
+  if (encoded_.capacity() > kLargeBytes) std::string().swap(encoded_);
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   absl::erase_if(unlogged_, [now_ms](const auto& each) { return each.second.keep_until_ms < now_ms; });
 }

@@ -108,6 +108,12 @@ void CatchUp::answer(const std::string& node, const RecordCollector& collector) 
 
 // ---- the replica that lags
 
+uint64_t CatchUp::memory_bytes() const {
+  uint64_t bytes = 0;
+  for (const auto& [log, run] : runs_) bytes += run.memory_bytes();
+  return bytes;
+}
+
 uint64_t CatchUp::held(LogId log) const {
   return log == shard_.log ? shard_.replica.group().commit() : shard_.writers.held()[log];
 }

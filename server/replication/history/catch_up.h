@@ -34,6 +34,9 @@ class CatchUp {
   bool is_active() const { return !source_.empty() || awaits_source_; }
   std::optional<CatchUpProgress> progress() const { return is_active() ? progress_ : std::nullopt; }
 
+  // Of the records that have arrived and are not in a log yet.
+  uint64_t memory_bytes() const;
+
  private:
   struct Position {
     Clock clock;

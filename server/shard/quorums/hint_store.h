@@ -23,6 +23,8 @@ class HintStore {
   uint64_t records() const { return totals_.records; }
   // Includes the hints that are not durable yet.
   uint64_t bytes() const { return totals_.bytes + staged_bytes_; }
+  // Of the hints that are not durable yet.
+  uint64_t memory_bytes() const { return staged_bytes_; }
   bool contains(LogId log) const;
   // The last commit failed, for example on a full disk.
   bool failing() const { return failing_; }

@@ -73,6 +73,7 @@ class ShardQuorums {
   // At shutdown, after the journal was synced.
   void close();
   QuorumReport report();
+  uint64_t memory_bytes() const { return hints_->memory_bytes(); }
 
  private:
   bool enabled() const { return supports(shard_.protocol_version(), Capability::kQuorums); }
