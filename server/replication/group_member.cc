@@ -68,6 +68,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                      return history_->archive(records, to, excess);
                    },
                    services_.to_node_urgently,
+                   services_.to_node_sharing,
                },
                {options.log_bytes, options.record_bytes, options.pinned_bytes}, std::move(writers), ~seed),
       settler_(stored.log, services_.keyspace.meta().applied()),
@@ -176,21 +177,22 @@ bool GroupMember::serves() const {
 Result<> GroupMember::propose(const Record& record, Time now, std::string_view receipts) {
   CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
   if (replica_.applied() < inherited_) return Error{ErrorCode::kFull, "the leader serves only reads"};
-  encoded_.clear();
-  Encoder out(encoded_);
-  encode_record(record, retired_writers_.shorten(record.context), out);
-  if (!receipts.empty()) out.raw(receipts);
-  if (encoded_.size() > options_.record_bytes) {
+  const RecordEncoder::Encoded encoded = encoder_.encode(record, retired_writers_.shorten(record.context), receipts);
+  if (encoded.bytes.size() > options_.record_bytes) {
     return Error{ErrorCode::kInvalid, "ERR the command changes more at once than replicas can be sent: " +
                                           std::to_string(options_.record_bytes) + " bytes"};
   }
-  const std::optional<Index> index = replica_.propose(encoded_, now);
+  const std::optional<Index> index = replica_.propose(encoded.bytes, now, encoded.shared());
   if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
   CHECK(*index == record.dot.number);
-  credit().note_proposed(encoded_.size());
+  credit().note_proposed(encoded.bytes.size());
   services_.clock.advance_to(record.hlc);
   settler_.proposed(record.context, *index);
-  pending_.add(record);
+  if (encoded.large.empty()) {
+    pending_.add(record);
+  } else {
+    pending_.add_lazily(record, encoded.large);
+  }
   if (record.evaluated) last_transaction_ = *index;
   return {};
 }
@@ -422,6 +424,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   }
   if (!pending_.empty()) pending_.applied(record_);
   if (services_.applied) services_.applied(record_);
+  record_.free_large_keys(entry.record.size());
   return true;
 }
 
@@ -688,6 +691,11 @@ std::string GroupMember::stored_state() const {
   return state_at({applied, entries.term_at(applied), entries.configuration_at(applied)}).encode();
 }
 
+uint64_t GroupMember::memory_bytes() const {
+  return pending_.memory_bytes() + unsettled().memory_bytes() + writers_.own_writes().memory_bytes() +
+         catch_up_->memory_bytes();
+}
+
 void GroupMember::describe(ShardStatus& status, Time now) const {
   replica_.describe(status, now - group().election_timeout_max());
   status.leader = leader();
@@ -697,7 +705,10 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.backlog_bytes = writers_.backlog_bytes();
   status.catch_up = catch_up_->progress();
   status.history_bytes = history_->files().bytes();
-  for (const auto& [id, log] : writers_.logs().logs()) status.writer_log_bytes += log.memory_bytes();
+  for (const auto& [id, log] : writers_.logs().logs()) {
+    status.writer_log_bytes += log.memory_bytes();
+    status.shared_log_bytes += log.shared_bytes();
+  }
   rebuilds_.describe(status);
   for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;

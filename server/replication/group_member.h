@@ -36,6 +36,7 @@
 #include "server/replication/raft/replica.h"
 #include "server/replication/raft/stored_group.h"
 #include "server/replication/receipt.h"
+#include "server/replication/record_encoder.h"
 #include "server/replication/shard_status.h"
 #include "server/replication/transfer/rebuild_driver.h"
 #include "server/replication/writers/writer_logs.h"
@@ -80,6 +81,7 @@ class GroupMember {
     std::function<Result<>(bool)> keep_old_state = {};  // see RebuildDriver
     // As `to_node`, for small messages that may overtake the others.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
+    WriterMessageSender::ToNodeSharing to_node_sharing = {};
   };
   struct Options {
     consensus::Options group;
@@ -249,6 +251,8 @@ class GroupMember {
   std::string stored_state() const;
 
   void describe(ShardStatus& status, consensus::Time now) const;
+  // The memory that describe() does not report: pending state, the indexes of unsettled keys, and a catch-up's records.
+  uint64_t memory_bytes() const;
 
  private:
   std::vector<consensus::PeerId> peers_on(std::string_view node) const;
@@ -294,8 +298,8 @@ class GroupMember {
   LargeReceipts large_receipts_;
   RecordFetcher fetcher_;
   consensus::Index prefetched_ = 0;
-  Record record_;                 // scratch
-  std::string encoded_;           // scratch
+  Record record_;  // scratch
+  RecordEncoder encoder_;
   bool skew_told_ = false;        // that some clock is wrong
   consensus::Term led_term_ = 0;  // whose pending state this is; 0: it does not lead
   consensus::PeerId leader_seen_ = consensus::kNoPeer;

@@ -83,11 +83,11 @@ void HistoryFiles::insert(const File& file) {
   bytes_ += file.bytes + options_.file_overhead;
 }
 
-void HistoryFiles::add(const Dot& end, EncodedRun run) {
-  const File file{end, run.first, run.bytes.size(), ++last_added_};
+void HistoryFiles::add(const Dot& end, SharedRun run) {
+  const File file{end, run.first(), run.size(), ++last_added_};
   insert(file);
   queued_bytes_ += file.bytes;
-  queued_.push_back({file, std::move(run.bytes)});
+  queued_.push_back({file, std::move(run).take_pieces()});
 }
 
 void HistoryFiles::remove(FileIndex::const_iterator file) {
@@ -159,27 +159,37 @@ void HistoryFiles::finish_update() {
   free_bytes_ = bytes_ > 0 ? outcome.free_bytes : UINT64_MAX;
 }
 
-uint64_t HistoryFiles::checksum(const File& file, std::string_view bytes) const {
-  return hash64(bytes, hash64(file.name(), options_.owner));
+uint64_t HistoryFiles::checksum(const File& file, std::span<const std::string_view> pieces) const {
+  return hash64_of_pieces(pieces, hash64(file.name(), options_.owner));
 }
 
-HistoryFiles::Outcome HistoryFiles::update(const std::vector<Write>& writes, const std::vector<std::string>& removals,
+bool HistoryFiles::store(const Write& write) const {
+  const auto opened = files_.open(path(write.file.name()), OpenMode::kCreate);
+  if (!opened) return false;
+  std::vector<std::string_view> pieces;
+  uint64_t offset = 0;
+  for (const SharedBytes& piece : write.pieces) {
+    if (!(*opened)->pwrite(piece.view(), offset)) return false;
+    pieces.push_back(piece.view());
+    offset += piece.size();
+  }
+  std::string sum;
+  Encoder(sum).u64(checksum(write.file, pieces));
+  return (*opened)->pwrite(sum, offset).ok();
+}
+
+HistoryFiles::Outcome HistoryFiles::update(std::vector<Write> writes, const std::vector<std::string>& removals,
                                            uint64_t spare) const {
   for (const std::string& name : removals) static_cast<void>(files_.unlink(path(name)));
   const bool has_directory = writes.empty() || files_.make_directory(options_.directory).ok();
   Outcome outcome{.free_bytes = std::max(lmdb_store::free_disk_bytes(options_.directory), spare) - spare};
-  const auto store = [this](const Write& write) {
-    std::string sum;
-    Encoder(sum).u64(checksum(write.file, write.bytes));
-    const auto opened = files_.open(path(write.file.name()), OpenMode::kCreate);
-    return opened && (*opened)->pwrite(write.bytes, 0) && (*opened)->pwrite(sum, write.bytes.size());
-  };
-  for (const Write& write : writes) {
+  for (Write& write : writes) {
     if (has_directory && write.file.bytes <= outcome.free_bytes && store(write)) {
       outcome.free_bytes -= write.file.bytes;
     } else {
       outcome.failed.push_back(write.file.end);
     }
+    write.pieces.clear();
   }
   return outcome;
 }
@@ -232,7 +242,8 @@ std::shared_ptr<const DecodedRun> HistoryFiles::load(const File& file) const {
   pace_.spend((bytes_read_from_disk() - read_before) / lmdb_store::kBytesPerRequest);
   const auto sum = load_le<uint64_t>(bytes.data() + file.bytes);
   bytes.resize(file.bytes);
-  if (sum != checksum(file, bytes)) return nullptr;
+  const std::string_view whole = bytes;
+  if (sum != checksum(file, {&whole, 1})) return nullptr;
   return std::make_shared<const DecodedRun>(EncodedRun{file.first, std::move(bytes)});
 }
 

@@ -39,7 +39,7 @@ class HistoryFiles {
   bool is_listed() const { return is_listed_; }
 
   // Precondition: is_listed(), and the run begins after last(end.log).
-  void add(const Dot& end, EncodedRun run);
+  void add(const Dot& end, SharedRun run);
   // Removes the files that the clock covers; nullopt: all.
   void release(const std::optional<Clock>& clock);
   // Precondition: bytes() > 0.
@@ -71,7 +71,7 @@ class HistoryFiles {
   using FileIndex = std::map<Dot, File>;  // by `end`
   struct Write {
     File file;
-    std::string bytes;
+    std::vector<SharedBytes> pieces;
   };
   struct Outcome {
     std::vector<std::string> listed = {};
@@ -91,8 +91,9 @@ class HistoryFiles {
 
   // These run on other threads.
   std::string path(const std::string& name) const { return options_.directory + '/' + name; }
-  uint64_t checksum(const File& file, std::string_view bytes) const;
-  Outcome update(const std::vector<Write>& writes, const std::vector<std::string>& removals, uint64_t spare) const;
+  uint64_t checksum(const File& file, std::span<const std::string_view> pieces) const;
+  bool store(const Write& write) const;
+  Outcome update(std::vector<Write> writes, const std::vector<std::string>& removals, uint64_t spare) const;
   std::shared_ptr<const DecodedRun> load(const File& file) const;
 
   lmdb_store::FileSystem& files_;

@@ -118,8 +118,8 @@ uint64_t LogHistory::archive(const Dot& base, uint64_t to, uint64_t excess_bytes
   uint64_t done = std::max({base.number, (*needed_)[base.log], files_.last(base.log)});
   const uint64_t before = done;
   while (done < to && files_.is_listed() && !files_.is_stalled() && files_.queued_bytes() < kQueueBytes) {
-    EncodedRun run{done + 1};
-    while (done < to && run.bytes.size() < kFileBytes) run.add(entry_at(++done));
+    SharedRun run(done + 1);
+    while (done < to && run.size() < kFileBytes) run.add(entry_at(++done));
     files_.add({base.log, done}, std::move(run));
     review_at_ = 0;
   }
@@ -135,7 +135,7 @@ uint64_t LogHistory::archive(const Dot& base, uint64_t to, uint64_t excess_bytes
 
 uint64_t LogHistory::archive(const RecordLog& records, uint64_t to, uint64_t excess_bytes) {
   return archive({records.id(), records.base()}, to, excess_bytes, [&records](uint64_t number) {
-    return consensus::Entry{0, records.at(number), {}};
+    return consensus::Entry{0, records.at(number), {}, records.shared_at(number)};
   });
 }
 

@@ -130,10 +130,10 @@ void Replica::peer_lost(consensus::PeerId peer, Time now) {
   group_.peer_lost(peer, now);
 }
 
-std::optional<Index> Replica::propose(std::string_view record, Time now) {
+std::optional<Index> Replica::propose(std::string_view record, Time now, const SharedBytes* shared) {
   // Others' entries come again; a client would be told that the disk is full, while the next segment is being prepared.
   if (!reserve(record.size(), kSpareRoom, !services_.journal.full())) return std::nullopt;
-  return group_.propose(record, now);
+  return group_.propose(record, now, shared);
 }
 
 void Replica::consider_leading(Time now) {
@@ -301,6 +301,7 @@ void Replica::describe(ShardStatus& status, Time active_since) const {
   status.last = group_.log().last();
   status.first = group_.log().first();
   status.log_bytes = group_.log().bytes();
+  status.shared_log_bytes += group_.log().shared_bytes();
   for (const consensus::Member& member : group_.configuration().members()) {
     ReplicaStatus& replica = status.replicas.emplace_back();
     replica.node = member.node;

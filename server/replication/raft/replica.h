@@ -83,7 +83,9 @@ class Replica final : private consensus::Host {
 
   void receive(const consensus::Message& message, consensus::Time now);
   // Appends a record to log R. nullopt: this is not the leader, it hands over, or the journal has no room.
-  std::optional<consensus::Index> propose(std::string_view record, consensus::Time now);
+  // `shared`: see consensus::Entry.
+  std::optional<consensus::Index> propose(std::string_view record, consensus::Time now,
+                                          const SharedBytes* shared = nullptr);
 
   void end_turn(consensus::Time now);
   // After end_turn(). Closes the gate while too many entries wait to be applied or synced.

@@ -12,18 +12,25 @@ namespace capstan {
 
 using lmdb_store::Position;
 
-void RecordLog::Records::add(std::string_view record) {
-  bytes.append(record);
-  CHECK(bytes.size() <= UINT32_MAX);
-  ends.push_back(static_cast<uint32_t>(bytes.size()));
+void RecordLog::Records::add(std::string_view record, const SharedBytes* shared) {
+  if (record.size() >= kLargeBytes && ends.empty()) [[unlikely]] {
+    large = shared != nullptr ? *shared : SharedBytes(std::string(record));
+  } else {
+    if (!large.empty()) [[unlikely]]
+      bytes = std::exchange(large, {}).view();
+    bytes.append(record);
+  }
+  CHECK(view().size() <= UINT32_MAX);
+  ends.push_back(static_cast<uint32_t>(view().size()));
 }
 
 void RecordLog::Records::release() {
   std::string().swap(bytes);
+  large = {};
   std::vector<uint32_t>().swap(ends);
 }
 
-uint64_t RecordLog::Records::checksum() const { return hash64(bytes, ends.size()); }
+uint64_t RecordLog::Records::checksum() const { return hash64(view(), ends.size()); }
 
 const RecordLog::Chunk& RecordLog::chunk_of(uint64_t number) const {
   CHECK(number > base_ && number <= last_, "the record is in the log");
@@ -36,13 +43,22 @@ const RecordLog::Chunk& RecordLog::chunk_of(uint64_t number) const {
   return *found;
 }
 
+inline const RecordLog::Records& RecordLog::records_of(const Chunk& chunk) const {
+  if (chunk.evicted() && cached_first_ != chunk.first) load(chunk);
+  return chunk.evicted() ? cache_ : chunk.records;
+}
+
+const SharedBytes* RecordLog::shared_at(uint64_t number) const {
+  const Records& records = records_of(chunk_of(number));
+  return records.large.empty() ? nullptr : &records.large;
+}
+
 std::string_view RecordLog::at(uint64_t number) const {
   const Chunk& chunk = chunk_of(number);
-  if (chunk.evicted() && cached_first_ != chunk.first) load(chunk);
-  const Records& records = chunk.evicted() ? cache_ : chunk.records;
+  const Records& records = records_of(chunk);
   const size_t index = number - chunk.first;
   const uint32_t begin = index == 0 ? 0 : records.ends[index - 1];
-  return std::string_view(records.bytes).substr(begin, records.ends[index] - begin);
+  return records.view().substr(begin, records.ends[index] - begin);
 }
 
 void RecordLog::load(const Chunk& chunk) const {
@@ -50,6 +66,7 @@ void RecordLog::load(const Chunk& chunk) const {
   std::vector<Position> positions{chunk.position};
   for (Decoder deltas(chunk.deltas); deltas.remaining() > 0;) positions.push_back(positions.back() + deltas.varint());
   cache_.bytes.clear();
+  cache_.large = {};
   cache_.ends.clear();
   const Result<> read = source_.journal->read(source_.shard, positions, [this](const lmdb_store::JournalEntry& entry) {
     Decoder in(entry.payload);
@@ -67,19 +84,19 @@ void RecordLog::load(const Chunk& chunk) const {
   cached_first_ = chunk.first;
 }
 
-void RecordLog::add(std::string_view record, Position position) {
+void RecordLog::add(std::string_view record, Position position, const SharedBytes* shared) {
   // The records of one entry stay in one chunk.
   const bool same_entry = position != 0 && position == last_position_;
   const bool full = !sealed_ && !same_entry && chunks_.back().bytes + record.size() > kChunkBytes;
   if (full) seal();
   if (std::exchange(sealed_, false)) {
     chunks_.push_back({.first = last_ + 1, .bytes_before = added_bytes_, .position = position});
-    if (full) chunks_.back().records.bytes.reserve(kChunkBytes);
+    if (full && record.size() < kLargeBytes) chunks_.back().records.bytes.reserve(kChunkBytes);
   } else if (position != last_position_) {
     Encoder(chunks_.back().deltas).varint(position - last_position_);
   }
   Chunk& chunk = chunks_.back();
-  chunk.records.add(record);
+  chunk.records.add(record, shared);
   chunk.last = ++last_;
   chunk.bytes += kEntryOverhead + record.size();
   added_bytes_ = chunk.bytes_before + chunk.bytes;
@@ -148,6 +165,12 @@ void RecordLog::drop_read_cache() {
 uint64_t RecordLog::memory_bytes() const {
   uint64_t bytes = cache_.memory_bytes();
   for (const Chunk& chunk : chunks_) bytes += sizeof(Chunk) + chunk.deltas.capacity() + chunk.records.memory_bytes();
+  return bytes;
+}
+
+uint64_t RecordLog::shared_bytes() const {
+  uint64_t bytes = cache_.large.size();
+  for (const Chunk& chunk : chunks_) bytes += chunk.records.large.size();
   return bytes;
 }
 

@@ -10,6 +10,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "base/shared_bytes.h"
 #include "lmdb-store/journal/journal.h"
 
 namespace capstan {
@@ -34,9 +35,12 @@ class RecordLog {
   // Precondition: base() < number ≤ last(). The view is valid until the next call on this log. A journal that cannot be
   // read back stops the process, like one that cannot be written.
   std::string_view at(uint64_t number) const;
+  // The same as a buffer that can be kept without a copy; nullptr unless the record is large.
+  const SharedBytes* shared_at(uint64_t number) const;
 
   // position: of the journal entry that contains the record; 0 in a log that is never evicted.
-  void add(std::string_view record, lmdb_store::Position position);
+  // shared: nullptr, or a buffer with exactly `record`.
+  void add(std::string_view record, lmdb_store::Position position, const SharedBytes* shared = nullptr);
   // Forgets the records up to that number.
   void cut(uint64_t to);
   // The next record begins a new chunk.
@@ -56,6 +60,8 @@ class RecordLog {
   uint64_t chunk_overhead() const { return chunks_.size() * sizeof(Chunk); }
   // All that it has allocated. Takes time in proportion to the chunks.
   uint64_t memory_bytes() const;
+  // The part of it that SharedBytes::total_bytes() counts too.
+  uint64_t shared_bytes() const;
 
   // The first record that the journal has to keep, because its chunk is unsettled or evicted; above last() if none.
   uint64_t first_pinned(uint64_t settled) const;
@@ -65,11 +71,14 @@ class RecordLog {
  private:
   struct Records {
     std::string bytes;
-    std::vector<uint32_t> ends;  // of each record in `bytes`
-    void add(std::string_view record);
+    SharedBytes large;           // instead of `bytes`, if there is only one large record
+    std::vector<uint32_t> ends;  // of each record in view()
+
+    std::string_view view() const { return large.empty() ? std::string_view(bytes) : large.view(); }
+    void add(std::string_view record, const SharedBytes* shared = nullptr);
     void release();
     uint64_t checksum() const;
-    uint64_t memory_bytes() const { return bytes.capacity() + ends.capacity() * sizeof(uint32_t); }
+    uint64_t memory_bytes() const { return bytes.capacity() + large.size() + ends.capacity() * sizeof(uint32_t); }
   };
   struct Chunk {
     uint64_t first = 0;
@@ -84,6 +93,7 @@ class RecordLog {
   };
 
   const Chunk& chunk_of(uint64_t number) const;
+  const Records& records_of(const Chunk& chunk) const;
   void load(const Chunk& chunk) const;
   void note_evicted(const Chunk& chunk);
 

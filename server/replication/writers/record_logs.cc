@@ -40,9 +40,10 @@ uint64_t RecordLogs::bytes_above(const Clock& clock) const {
   return bytes;
 }
 
-void RecordLogs::add(const Dot& dot, std::string_view record, lmdb_store::Position position) {
+void RecordLogs::add(const Dot& dot, std::string_view record, lmdb_store::Position position,
+                     const SharedBytes* shared) {
   CHECK(dot.number == last_[dot.log] + 1, "a log has a gap");
-  logs_.try_emplace(dot.log, dot.log, dot.number - 1, source_).first->second.add(record, position);
+  logs_.try_emplace(dot.log, dot.log, dot.number - 1, source_).first->second.add(record, position, shared);
   last_.set(dot.log, dot.number);
 }
 
@@ -114,6 +115,7 @@ size_t RecordLogs::decode_if_ready(const Log& log, uint64_t number, const Clock&
         "a record can be read");
   if (!ready(record_.context)) {
     blocked_[log.id()] = {number, record_.context};
+    record_.free_large_keys(bytes.size());
     return 0;
   }
   retired.complete(record_.context);
@@ -148,6 +150,7 @@ RecordLogs::Progress RecordLogs::join_up_to(const Clock& target, uint64_t max_by
         if (size == 0) break;
         keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
         joined(record_);
+        record_.free_large_keys(size);
         total += size;
         moved = true;
       }

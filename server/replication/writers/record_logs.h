@@ -31,7 +31,8 @@ class RecordLogs {
   uint64_t bytes_above(const Clock& clock) const;
 
   // Precondition: it is the next of its log. position: as in RecordLog::add.
-  void add(const Dot& dot, std::string_view record, lmdb_store::Position position = 0);
+  void add(const Dot& dot, std::string_view record, lmdb_store::Position position = 0,
+           const SharedBytes* shared = nullptr);
   // Everything up to there is dealt with elsewhere: the log begins anew behind it if it does not reach that far.
   void skip_to(const Clock& clock);
   // Takes the place of the log of that identity.

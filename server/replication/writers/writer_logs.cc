@@ -46,7 +46,7 @@ WriterLogs::WriterLogs(ShardId shard, Services services, Options options, Writer
       relocator_(shard, services_.journal, logs_, options.pinned_bytes),
       begun_(services_.journal.end()),
       void_ends_(std::move(recovery.cut_short_)),
-      sender_(shard, logs_, services_.to_node, services_.to_node_urgently),
+      sender_(shard, logs_, services_.to_node, services_.to_node_urgently, services_.to_node_sharing),
       exchange_(*this, services_.retired, sender_, slice_bytes_),
       retirement_(*this, services_.retired, exchange_, sender_, random_.next()) {
   logs_.set_source({&services_.journal, shard_});
@@ -79,15 +79,12 @@ Result<> WriterLogs::write(const Record& record) {
   if (backlog_bytes_ >= backlog_limit_) {
     return Error{ErrorCode::kInvalid, "OVERLOADED writes that no majority has confirmed have reached backlog-limit"};
   }
-  if (encoded_.capacity() > LogExchange::kMessageBytes) std::string().swap(encoded_);
-  encoded_.clear();
-  Encoder out(encoded_);
-  encode_record(record, services_.retired.shorten(record.context), out);
-  if (encoded_.size() > options_.record_bytes) {
+  const RecordEncoder::Encoded encoded = encoder_.encode(record, services_.retired.shorten(record.context));
+  if (encoded.bytes.size() > options_.record_bytes) {
     return Error{ErrorCode::kInvalid, "ERR the command changes more at once than replicas can be sent: " +
                                           std::to_string(options_.record_bytes) + " bytes"};
   }
-  if (Result<> done = journal(record.dot, encoded_); !done) return done;
+  if (Result<> done = journal(record.dot, encoded.bytes, encoded.shared()); !done) return done;
   own_writes_.add(record, record.dot.number);
   // It was evaluated on the applied state, so its causes are there, and it need not be decoded again.
   lmdb_store::Keyspace& keyspace = services_.keyspace;
@@ -97,7 +94,7 @@ Result<> WriterLogs::write(const Record& record) {
   return {};
 }
 
-Result<> WriterLogs::journal(const Dot& dot, std::string_view record) {
+Result<> WriterLogs::journal(const Dot& dot, std::string_view record, const SharedBytes* shared) {
   lmdb_store::Journal& journal = services_.journal;
   if (!reserve_writers_entry(journal, record.size(), dot.log == identity_.log))
     return Error{ErrorCode::kFull, "no room in the journal"};
@@ -110,10 +107,9 @@ Result<> WriterLogs::journal(const Dot& dot, std::string_view record) {
   }
   Encoder out(journal.begin_entry(kWriterRecordEntry, shard_));
   out.u64(dot.log.value);
-  out.raw(record);
-  const Result<Position> position = journal.end_entry();
+  const Result<Position> position = journal.end_entry(record);
   if (!position) return position.error();
-  logs_.add(dot, record, *position);
+  logs_.add(dot, record, *position, shared);
   backlog_bytes_ += RecordLog::kEntryOverhead + record.size();
   return {};
 }
@@ -376,6 +372,7 @@ Result<bool> WriterLogs::take_records(std::string_view node, const ReceivedRecor
     if (!decode_record_into(log, record_in, record_, kUnpackedElements) || !record_in.done() || record_.dot != dot) {
       return Error{ErrorCode::kInvalid, "a malformed record of a writer's log"};
     }
+    record_.free_large_keys(bytes.size());
     if (!held().covers(dot)) {
       // Behind a gap, or without room, it is as good as lost on its way.
       if (full || dot.number != held()[log] + 1 || retirement_.is_void(dot) || !journal(dot, bytes)) break;

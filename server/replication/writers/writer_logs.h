@@ -35,6 +35,7 @@
 #include "quorum/writers/settling_rate.h"
 #include "quorum/writers/writer_retirement.h"
 #include "resp/output_buffer.h"
+#include "server/replication/record_encoder.h"
 #include "server/replication/writers/record_logs.h"
 #include "server/replication/writers/record_relocator.h"
 #include "server/replication/writers/writer_messages.h"
@@ -63,6 +64,7 @@ class WriterLogs final : private HeldRecords {
         [](const RecordLog&, uint64_t to, uint64_t) { return to; };
     // As `to_node`, for small messages that may overtake the others.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
+    WriterMessageSender::ToNodeSharing to_node_sharing = {};
   };
   struct Options {
     // Of settled records that are kept for those who lag. Unsettled ones take a quarter of it in memory at most.
@@ -93,6 +95,7 @@ class WriterLogs final : private HeldRecords {
   bool has_own_backlog() const { return bytes_above({identity_.log, settled_[identity_.log]}) > backlog_threshold(); }
   // The numbers of this node's unsettled records, by key. SessionTracker adds their clients.
   LastWriteIndex& own_writes() { return own_writes_; }
+  const LastWriteIndex& own_writes() const { return own_writes_; }
   // The memory for such an index's filters.
   uint64_t index_bytes() const { return options_.log_bytes / 4; }
   // The dot of the record that write() takes next. The first one gives the node a log.
@@ -175,7 +178,7 @@ class WriterLogs final : private HeldRecords {
   // What is held has not been joined yet after a start or a rebuild; or it has.
   enum class Phase : uint8_t { kStarting, kRebuilt, kServing };
 
-  Result<> journal(const Dot& dot, std::string_view record);
+  Result<> journal(const Dot& dot, std::string_view record, const SharedBytes* shared = nullptr);
   Result<> journal_identity();
   void deny_void_ends();
   void note_settled();
@@ -216,7 +219,7 @@ class WriterLogs final : private HeldRecords {
   uint64_t fetched_bytes_ = 0;         // of backlogs, received or joined since catch-up last paused
   std::optional<Clock> paused_until_;  // that has settled
   uint64_t paused_looks_ = 0;
-  std::string encoded_;                           // scratch
+  RecordEncoder encoder_;
   lmdb_store::Position begun_;                    // the journal's end at the start
   std::set<LogId> void_ends_;                     // logs of which it has more than there is, and does not say so yet
   std::optional<lmdb_store::Position> adopting_;  // where it got the first of what came with a rebuild

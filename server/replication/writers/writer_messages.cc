@@ -57,11 +57,23 @@ void WriterMessageSender::write(std::string_view node, std::string_view kind, co
 void WriterMessageSender::send(std::string_view node, const RecordRange& records, Asked asked) {
   resp::OutputBuffer* const out = to_node_(node);
   if (out == nullptr) return;
-  MessageWriter message(*out);
-  write_fields(message, kWritersMessage, kWritersVersion, shard_, kRecords, static_cast<unsigned>(asked),
-               records.log.value, records.first);
+  {
+    MessageWriter head(*out, records.last + 1 - records.first);
+    write_fields(head, kWritersMessage, kWritersVersion, shard_, kRecords, static_cast<unsigned>(asked),
+                 records.log.value, records.first);
+  }
+  resp::Writer writer(*out, resp::Protocol::kResp2);
   const RecordLog& log = logs_.logs().at(records.log);
-  for (uint64_t number = records.first; number <= records.last; ++number) message.word(log.at(number));
+  for (uint64_t number = records.first; number <= records.last; ++number) {
+    const std::string_view record = log.at(number);
+    const SharedBytes* const shared =
+        record.size() >= kLargeBytes && to_node_sharing_ ? log.shared_at(number) : nullptr;
+    if (shared != nullptr) {
+      to_node_sharing_(node).append_bulk(*shared);
+    } else {
+      writer.bulk(record);
+    }
+  }
 }
 
 // A confirmation that queued behind this node's own data would shrink the peer's window, although that direction is

@@ -24,6 +24,7 @@
 #include <variant>
 
 #include "base/result.h"
+#include "cluster/net/outgoing_bytes.h"
 #include "cluster/net/words.h"
 #include "quorum/writers/writer_protocol.h"
 #include "server/replication/writers/record_logs.h"
@@ -53,9 +54,16 @@ class WriterMessageSender final : public WriterTransport {
  public:
   // Where messages for a node of that name are appended, whole; nullptr: it is not connected.
   using ToNode = std::function<resp::OutputBuffer*(std::string_view node)>;
+  // Returns the bytes whose tail ToNode returns, for a connected node. If it is empty, large records are copied.
+  using ToNodeSharing = std::function<cluster::OutgoingBytes&(std::string_view node)>;
 
-  WriterMessageSender(ShardId shard, const RecordLogs& logs, ToNode to_node, ToNode to_node_urgently)
-      : shard_(shard), logs_(logs), to_node_(std::move(to_node)), to_node_urgently_(std::move(to_node_urgently)) {}
+  WriterMessageSender(ShardId shard, const RecordLogs& logs, ToNode to_node, ToNode to_node_urgently,
+                      ToNodeSharing to_node_sharing)
+      : shard_(shard),
+        logs_(logs),
+        to_node_(std::move(to_node)),
+        to_node_urgently_(std::move(to_node_urgently)),
+        to_node_sharing_(std::move(to_node_sharing)) {}
 
   bool connected(std::string_view node) const override { return to_node_(node) != nullptr; }
   void send(std::string_view node, const RecordRange& records, Asked asked) override;
@@ -72,6 +80,7 @@ class WriterMessageSender final : public WriterTransport {
   const RecordLogs& logs_;
   const ToNode to_node_;
   const ToNode to_node_urgently_;
+  const ToNodeSharing to_node_sharing_;
 };
 
 }  // namespace capstan

@@ -45,7 +45,8 @@ bool WriterRecovery::replay_entry(uint8_t type, Position position, Decoder in) {
 
 bool WriterRecovery::decode(LogId log, std::string_view record) {
   Decoder in(record);
-  if (!decode_record_into(log, in, record_)) return false;
+  if (!decode_record_into(log, in, record_, kUnpackedElements)) return false;
+  record_.free_large_keys(record.size());
   if (log == identity_.log && record_.context.agreed() > own_context_.agreed()) own_context_ = record_.context;
   return true;
 }
