@@ -291,6 +291,10 @@ resp::OutputBuffer* ShardSet::to_node_urgently(std::string_view name) const {
   return node && host_.peers.connected(*node) ? &host_.peers.to_peer_urgently(*node) : nullptr;
 }
 
+cluster::OutgoingBytes& ShardSet::to_node_sharing(std::string_view name) const {
+  return host_.peers.buffer_for(host_.find_node(name).value()).outgoing();
+}
+
 // The time is read here: after the message came (consensus/group.h).
 void ShardSet::receive_raft(unsigned node, ShardId id, const consensus::Message& message) {
   if (find(id) != nullptr) (*this)[id].driver().receive(host_.nodes().all[node].name, message, boot_ns());

@@ -110,6 +110,8 @@ class ShardSet {
   // Where messages for the node are appended; nullptr if it is not connected.
   resp::OutputBuffer* to_node(std::string_view name) const;
   resp::OutputBuffer* to_node_urgently(std::string_view name) const;
+  // Precondition: the node is connected.
+  cluster::OutgoingBytes& to_node_sharing(std::string_view name) const;
   void receive_raft(unsigned node, ShardId id, const consensus::Message& message);
   // About ten times a second: leaders adjust their groups' members, and hand over to the preferred leader.
   // Returns true if this node votes in all groups in which it should.

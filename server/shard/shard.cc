@@ -320,6 +320,7 @@ void Shard::Impl::join_group(RecoveredGroup group) {
       services.send, services.to_node, [this](const StoredGroup& stored) { return flushes.store_group(stored); },
       wall_ms,       applied};
   services_of_member.to_node_urgently = services.to_node_urgently;
+  services_of_member.to_node_sharing = services.to_node_sharing;
   services_of_member.vote_file = std::make_shared<VoteFile>(services.platform.files(), directory, group.stored.self);
   services_of_member.keep_old_state = [this](bool keeps) {
     if (keeps) return previous_file.keep();

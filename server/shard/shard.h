@@ -24,6 +24,7 @@
 
 #include "base/result.h"
 #include "cluster/map/slot_table.h"
+#include "cluster/net/outgoing_bytes.h"
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/keyspace/flush_thread.h"
 #include "server/backup/feed_stats.h"
@@ -93,6 +94,8 @@ class Shard {
     Platform& platform = current_platform();
     // As `to_node`, for small messages that may overtake the others.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
+    // As `to_node` for a connected node, for messages with large records. It may be empty.
+    std::function<cluster::OutgoingBytes&(std::string_view node)> to_node_sharing = {};
   };
 
   // --- starting and stopping

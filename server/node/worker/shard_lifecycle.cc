@@ -101,6 +101,9 @@ Result<std::unique_ptr<Shard>> ShardLifecycle::open_store(ShardId id) {
                            [this, id](const consensus::Message& message) { send_raft_(id, message); },
                            [&executor](std::string_view node) { return executor.shards().to_node(node); }};
   services.to_node_urgently = [&executor](std::string_view node) { return executor.shards().to_node_urgently(node); };
+  services.to_node_sharing = [&executor](std::string_view node) -> cluster::OutgoingBytes& {
+    return executor.shards().to_node_sharing(node);
+  };
   const std::string directory = host_.settings().directory + "/shards/" + std::to_string(id);
   Result<std::unique_ptr<Shard>> opened = Shard::open(id, directory, std::move(services), options_of(id));
   if (!opened) return opened;
