@@ -80,8 +80,9 @@ bool dry_run_json_mset(CommandPlanner& planner, const PlannedCommand& command, s
 
 Coordinator::Ticket CommandPlanner::call(ShardId shard, const PlannedCommand& command, std::vector<GuestKey> guests,
                                          std::optional<ExportedKey> exports) {
-  return rounds_.add(shard, {command.spec, command.database, command.protocol, command.from_script,
-                             OwnedArguments(command.words), std::move(guests), exports, command.position});
+  OwnedArguments words = command.owner != nullptr ? command.owner->share(command.words) : OwnedArguments(command.words);
+  return rounds_.add(shard, {command.spec, command.database, command.protocol, command.from_script, std::move(words),
+                             std::move(guests), exports, command.position});
 }
 
 // Calls a command whose first argument is a key.

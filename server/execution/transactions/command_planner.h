@@ -37,6 +37,7 @@ struct PlannedCommand {
   bool from_script = false;
   const std::vector<SlotRange>* covered_slots = nullptr;  // SpanningPart::covered_slots
   uint32_t position = 0;                                  // among the transaction's commands
+  const OwnedArguments* owner = nullptr;  // of the words, or of most of them; calls share it instead of copying
 };
 
 class CommandPlanner {

@@ -45,6 +45,8 @@ class Coordinator {
   // False if it needs no record. Known from the phase kPreparing on.
   bool has_decider() const { return decider_.has_value(); }
   bool awaits_replies() const { return awaited_ != 0; }
+  // An estimate of the unsent calls and of the last round's results, with their share of the program's state.
+  uint64_t memory_bytes() const { return unsent_bytes_ + round_bytes_; }
 
   // --- in the phase kExecuting, while no reply is awaited
   Ticket add_call(ShardId shard, BranchCall call);
@@ -130,6 +132,8 @@ class Coordinator {
   Phase phase_ = Phase::kExecuting;
   std::map<ShardId, ShardPart> shards_;
   size_t awaited_ = 0;
+  uint64_t unsent_bytes_ = 0;
+  uint64_t round_bytes_ = 0;
   bool has_advanced_ = false;
   bool was_disturbed_ = false;
   bool met_bulk_write_ = false;

@@ -170,14 +170,18 @@ std::optional<bool> RequestProgram::watched_keys_unchanged(const Task& task) {
 
 bool RequestProgram::start_commands(const Task& task) {
   bool running = true;
+  size_t index = 0;
   task.for_each_command([&](const CommandSpec& spec, Database database, Router::Words words) {
+    const OwnedArguments* const owner =
+        task.commands().empty() ? task.as<OwnedArguments>() : &task.commands()[index++].arguments;
     const PlannedCommand command{&spec,
                                  words,
                                  database,
                                  task.protocol,
                                  false,
                                  task.spanning->covered_slots.get(),
-                                 static_cast<uint32_t>(replies_.size())};
+                                 static_cast<uint32_t>(replies_.size()),
+                                 owner};
     std::string& reply = replies_.emplace_back();
     if (!running) return;
     if (header_.is_run) {
@@ -322,9 +326,9 @@ Outcome RequestProgram::call_from_script(PausingScript& script, Call& call, uint
   if (call.denies_oom || !header_.is_run) host_.deny_oom(call.denies_oom);
   const OwnedArguments words(call.args);  // those of the call vanish with the home branch
   const bool answered = script.while_paused([&] {
-    return planner_.start(
-               {call.spec, words.words(), call.selected_database(), call.writer->protocol(), true, nullptr, position},
-               reply) &&
+    return planner_.start({call.spec, words.words(), call.selected_database(), call.writer->protocol(), true, nullptr,
+                           position, &words},
+                          reply) &&
            scripts_.flush() && host_.enter_home() != nullptr;
   });
   if (!header_.is_run) host_.deny_oom(false);

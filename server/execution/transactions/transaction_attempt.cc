@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/execution/forwarding.h"
 #include "server/execution/task_replies.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/record_committer.h"
@@ -27,6 +28,15 @@ bool changes_data(const Branch& branch) {
   return !record.clears.empty() || std::ranges::any_of(record.keys, [](const KeyEffect& key) {
     return key.database != kScriptDatabase && key.database != kSessionDatabase;
   });
+}
+
+// Returns the further time that the commit of a transaction gets. It reports no progress, and a node may apply the
+// records of all shards, whose evaluation was spread over several nodes.
+int64_t commit_allowance_ms(const Task& task, int64_t evaluation_ms) {
+  constexpr uint64_t kLargeTransactionBytes = 4 << 20;
+  constexpr int64_t kLongestMs = 60'000;
+  if (!task.consistency.has_default_timeout || forwarded_bytes(task) < kLargeTransactionBytes) return 0;
+  return std::min(2 * evaluation_ms, kLongestMs);
 }
 
 bool needs_receipt(const std::unique_ptr<SpanningRequest>& request) {
@@ -82,6 +92,10 @@ void TransactionAttempt::commit(const Branch& home, std::string_view refusal) {
   if (coordinator_.awaits_replies() && !pause()) return;
   for (const auto& request : requests_) {
     if (request->task->is_ticketed_call()) request->task->ticket.since = home_.keyspace().meta().applied()[home_.log()];
+  }
+  if (was_sliced_) {
+    Task& task = *requests_[0]->task;
+    services_.timeouts.postpone(task, commit_allowance_ms(task, services_.host.turn.monotonic_now_ms() - started_ms_));
   }
   coordinator_.commit(home_writes);
 }

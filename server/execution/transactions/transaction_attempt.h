@@ -42,6 +42,8 @@ class TransactionAttempt final : private ProgramHost {
   // The program has paused only to let others run.
   bool has_yielded() const { return has_yielded_; }
 
+  // Without the requests' tasks, and without the calls that were sent, which are tasks too.
+  uint64_t memory_bytes() const { return coordinator_.memory_bytes(); }
   const Coordinator& coordinator() const { return coordinator_; }
   Requests& requests() { return requests_; }
   const Requests& requests() const { return requests_; }

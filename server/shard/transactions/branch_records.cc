@@ -49,10 +49,11 @@ std::string BranchRecords::encode_prepared(Branch& branch, const Dot& dot, Hlc t
   branch.writes->effects.move_to(dot);
   Clock context = branch.seen;
   context.set(dot.log, branch.seen_index);
-  Encoder out(row.record);
+  std::string bytes = row.encode();  // the record comes last, so it can be encoded in place
+  Encoder out(bytes);
   encode_record(branch.writes->effects.record(),
                 shard_.member ? shard_.member->retired_writers().shorten(context) : context, out);
-  return row.encode();
+  return bytes;
 }
 
 // ---- common steps

@@ -29,7 +29,21 @@ void Branch::rerun_at(Hlc requested, Hlc own) {
   progress = {};
   bulk_writes = {};
   writes.reset();
+  arguments.clear();
+  argument_bytes = 0;
   locked_effects = 0;
+}
+
+void Branch::keep(const OwnedArguments& words) {
+  argument_bytes += words.unshared_bytes();
+  arguments.push_back(words.share());
+}
+
+uint64_t Branch::memory_bytes() const {
+  constexpr uint64_t kLockBytes = sizeof(Lock) + 64;  // with its entry in the lock table
+  return argument_bytes + arguments.capacity() * sizeof(OwnedArguments) + locks.locks().size() * kLockBytes +
+         (writes ? writes->effects.memory_bytes() : 0) + progress.calls.capacity() * sizeof(BranchCall) +
+         progress.results.capacity() * sizeof(CallResult) + progress.unsent_bytes;
 }
 
 void Branch::drop_collections() {
@@ -85,12 +99,16 @@ void BranchTable::read_rows() {
   }
 }
 
-std::string BranchTable::read_row(const TransactionRowName& name) {
+// The result is valid until end_read() or the next call.
+std::string_view BranchTable::read_row(const TransactionRowName& name) {
   const std::string key = name.encode();
   reader_.begin(false, 0, {{}, {}, shard_.keyspace->meta().applied()});
   reader_.rows().read_at_once(true);
-  return std::string(reader_.strings().get(KeyRef(kSystemDatabase, key)).value);
+  return reader_.strings().get(KeyRef(kSystemDatabase, reader_.keep(key))).value;
 }
+
+// Frees the reader's copy of a long row.
+void BranchTable::end_read() { reader_.begin(false, 0, {{}, {}, Clock()}); }
 
 WriteSet BranchTable::decode_writes(const PreparedRow& row) const {
   WriteSet writes;
@@ -107,6 +125,7 @@ WriteSet BranchTable::decode_writes(const PreparedRow& row) const {
 void BranchTable::restore(TransactionId id) {
   branches_.erase(id);
   const std::optional<PreparedRow> row = PreparedRow::decode(read_row({TransactionRowName::Kind::kPrepared, id}));
+  end_read();
   if (!row) throw lmdb_store::DamagedData("a prepared transaction is malformed");
   WriteSet writes = decode_writes(*row);
   Branch& branch = open(id, kRestoredAge, writes.head().hlc);
@@ -141,6 +160,12 @@ void BranchTable::turn() try {
 Branch* BranchTable::find(const TransactionId& id) {
   const auto found = branches_.find(id);
   return found == branches_.end() ? nullptr : &found->second;
+}
+
+uint64_t BranchTable::memory_bytes() const {
+  uint64_t bytes = 0;
+  for (const auto& [id, branch] : branches_) bytes += branch.memory_bytes();
+  return bytes;
 }
 
 Branch& BranchTable::open(const TransactionId& id, LockAge age, Hlc timestamp) {

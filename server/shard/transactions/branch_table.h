@@ -26,7 +26,8 @@ struct CallProgress {
   bool was_sliced = false;
   std::vector<BranchCall> calls;  // once their request has been answered as unfinished
   size_t next = 0;
-  std::vector<std::string_view> words;    // of that call, kept by the write set
+  std::vector<std::string_view> words;    // of that call, if it takes a piece of a large key
+  bool keeps_arguments = false;           // of that call
   std::unique_ptr<CommandState> command;  // it outlasts the request if the call exports a further part
   std::vector<CallResult> results;        // that are not sent yet
   uint64_t unsent_bytes = 0;
@@ -53,6 +54,10 @@ struct Branch {
   void drop_collections();
   // Whether the write set is incomplete, or too large for one record.
   bool needs_sealing() const;
+  // Keeps the words alive for the write set.
+  void keep(const OwnedArguments& words);
+  // An estimate. It leaves out the arguments that a task of this node holds too.
+  uint64_t memory_bytes() const;
 
   const TransactionId id;
   LockOwner locks;
@@ -72,6 +77,8 @@ struct Branch {
   std::optional<RunLimits> run_limits;  // if the transaction is a run
 
   // --- between evaluations (OpenBranch)
+  std::vector<OwnedArguments> arguments;  // of the calls so far; the members below view them
+  uint64_t argument_bytes = 0;
   std::optional<WriteSet> writes;                // nullopt before the first
   ChangedKeys::Cache collections;                // and strings, with many changes
   Clock seen;                                    // covers the versions of its keys that it has seen
@@ -117,6 +124,8 @@ class BranchTable final : private LockOwners, private RecordObserver {
   // Replaces a prepared branch by what its applied row says. May throw lmdb_store::DamagedData.
   void restore(TransactionId id);
   std::map<TransactionId, Branch>& branches() { return branches_; }
+  // The sum of Branch::memory_bytes().
+  uint64_t memory_bytes() const;
 
   // Precondition: the branch is open, waits for no lock, and is not being evaluated.
   TimeWindow window_of(Branch& branch) const;
@@ -146,7 +155,8 @@ class BranchTable final : private LockOwners, private RecordObserver {
   void note_changes(const Record& record);
   void clear();
   void read_rows();
-  std::string read_row(const TransactionRowName& name);
+  std::string_view read_row(const TransactionRowName& name);
+  void end_read();
   WriteSet decode_writes(const PreparedRow& row) const;
 
   ShardState& shard_;

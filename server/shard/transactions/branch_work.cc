@@ -80,29 +80,37 @@ BranchWork::Status BranchWork::evaluate_slice(std::span<const BranchCall> calls)
       return Status::kPaused;
     const BranchCall& sent = calls[progress_.next];
     if (const Status status = run_call(open, sent); status != Status::kDone) return status;
-    words += progress_.words.size();
+    words += sent.arguments.words().size();
     progress_.words.clear();
+    progress_.keeps_arguments = false;
   }
   const bool returns = header_.is_run && !RunLimits::admits(open.evaluation().events());
   return returns ? fail(BranchReply{BranchReply::Status::kReturned}) : Status::kDone;
 }
 
+// Returns the call's words in a form that lives as long as the write set, except for the piece of a large key.
+std::span<const std::string_view> BranchWork::keep_arguments(OpenBranch& open, const BranchCall& sent) {
+  const std::span<const std::string_view> words = sent.arguments.words();
+  const bool is_first_slice = !std::exchange(progress_.keeps_arguments, true);
+  if (!takes_piece(*sent.spec)) {
+    if (is_first_slice) branch_.keep(sent.arguments);
+    return words;
+  }
+  if (is_first_slice) progress_.words = {open.evaluation().keep(words[0]), open.evaluation().keep(words[1])};
+  progress_.words.resize(2);
+  progress_.words.insert(progress_.words.end(), words.begin() + 2, words.end());
+  return progress_.words;
+}
+
 BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent) {
   const bool is_internal = is_branch_command(*sent.spec);
   Call call = call_of(sent, base_);
-  if (progress_.words.empty()) {
-    // The write set must not keep every piece of a large key.
-    const size_t kept = takes_piece(*sent.spec) ? 2 : call.args.size();
-    for (const std::string_view word : call.args.first(kept)) progress_.words.push_back(open.evaluation().keep(word));
-    progress_.words.resize(call.args.size());
-  }
-  if (takes_piece(*sent.spec)) std::ranges::copy(call.args.subspan(2), progress_.words.begin() + 2);
+  call.args = keep_arguments(open, sent);
   progress_.was_sliced |= reads_piece(*sent.spec) || takes_piece(*sent.spec);
   out_.clear();
   const uint64_t limit =
       is_internal || sent.exports ? kMaxPreparedBytes : std::min<uint64_t>(header_.max_reply_bytes, kMaxPreparedBytes);
   resp::Writer writer(out_, sent.protocol, limit - std::min(limit, progress_.bytes_of(sent)));
-  call.args = progress_.words;
   call.writer = &writer;
   call.now_ms = branch_.timestamp.ms();
   call.no_touch = header_.no_touch;

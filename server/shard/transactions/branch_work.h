@@ -31,6 +31,7 @@ class BranchWork {
 
  private:
   Status evaluate_slice(std::span<const BranchCall> calls);
+  std::span<const std::string_view> keep_arguments(OpenBranch& open, const BranchCall& sent);
   Status run_call(OpenBranch& open, const BranchCall& sent);
   Status add_result(OpenBranch& open, const BranchCall& sent, const Call& call);
   Status stage(BulkStaging& write);

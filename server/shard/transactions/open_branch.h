@@ -29,7 +29,7 @@ class OpenBranch final : private KeyGuard, public BranchServices {
   // Takes the command's locks if that needs no waiting.
   bool try_lock(Call call);
 
-  // Runs a command whose locks the branch holds. Its arguments must come from Evaluation::keep(). The outcomes:
+  // Runs a command whose locks the branch holds. Its arguments must live as long as the write set. The outcomes:
   //   kDone   The reply is written.
   //   kFetch  The command needs missing_keys() as guests, and had no effect.
   //   kAgain  It has done one slice, and must run again before any other. It keeps its guests.

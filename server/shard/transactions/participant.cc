@@ -194,6 +194,7 @@ Participant::Step Participant::answer_calls(Branch& branch, BranchRequest& reque
              .was_sliced = progress.was_sliced || request.was_parked}};
   if (progress.is_paused) {
     progress.unsent_bytes = 0;
+    if (progress.calls.empty()) progress.calls.swap(request.calls);
     std::ranges::move(request.calls, std::back_inserter(progress.calls));
     return step;
   }
