@@ -182,7 +182,8 @@ int64_t Timeouts::left_ms(const TimedRequest& request) const {
   const RequestDeadline deadline = current_deadline(request);
   const auto is_awaited = [&](std::string_view node) {
     const cluster::ShardPlacement* const placement = shards_.placement_of(request.shard);
-    if (placement == nullptr || find_leaderless(request) == request.shard) return false;
+    const bool lacks_leader = request.consistency.level == Level::kStrong && !host_.sink.has_leader(request.shard);
+    if (placement == nullptr || lacks_leader) return false;
     const bool may_span = request.task != nullptr && (request.task->spans || request.task->invokes_script());
     return may_span || node == host_.nodes().me || placement->find(node) != nullptr;
   };
