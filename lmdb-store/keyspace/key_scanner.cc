@@ -91,7 +91,9 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
   // Not ignores_store(): the rows that a finished job wrote after its clear are found only in LMDB.
   const bool cleared = rows_.cleared(database) || (running && running->cleared[database]);
   StoredRows stored(*view, cleared ? kNoSortKey : from);
+  constexpr uint64_t kMaxNameBytes = 4 << 20;
   size_t visited = 0;
+  uint64_t name_bytes = 0;
   uint64_t last_position = UINT64_MAX;
   for (size_t bucket = DirtySet::bucket_of(from); bucket / DirtySet::kBucketsPerDatabase == database; ++bucket) {
     const std::vector<TableRow*> changed = changed_rows(bucket, from, count - std::min(visited, count), running);
@@ -99,18 +101,21 @@ void KeyScanner::scan(Database database, uint64_t position, size_t count, int64_
     for (size_t i = 0;;) {
       const uint64_t at = std::min(i < changed.size() ? changed[i]->sort_key : kNoSortKey, stored.sort_key_in(bucket));
       if (at == kNoSortKey) break;
-      if ((visited >= count || payload_bytes == 0) && scan_position(at) != last_position) {
+      if ((visited >= count || payload_bytes == 0 || name_bytes >= kMaxNameBytes) &&
+          scan_position(at) != last_position) {
         next = scan_position(at);
         return;
       }
       last_position = scan_position(at);
       const size_t first = i;
       for (; i < changed.size() && changed[i]->sort_key == at; ++i, ++visited) {
+        name_bytes += changed[i]->key().size();
         add_if_visible({at, changed[i]->key(), changed[i]->payload()}, now_ms, out);
       }
       for (; stored.sort_key() == at; stored.next(), ++visited) {
         const StoredRow row = stored.row();
         if (has_row_named(std::span(changed).subspan(first, i - first), row.id)) continue;
+        name_bytes += row.id.size();
         add_if_visible(row, now_ms, out);
         if (!payload_bytes || row.payload.empty()) continue;
         out.back().payload = row.payload;

@@ -175,7 +175,7 @@ WantedRows read_ahead_elements(Collection& collection, const CollectionForm& for
     missing.push_back({{root.number, root.level, leaves, root.elements}, true, rank, 0, {}});
   }
   WantedRows wanted;
-  add_missing_pages(missing, form.generation, {.bytes = UINT64_MAX, .elements = count}, wanted);
+  add_missing_pages(missing, form.generation, {.elements = count}, wanted);
   return wanted;
 }
 

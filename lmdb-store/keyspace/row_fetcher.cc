@@ -1,6 +1,7 @@
 #include "lmdb-store/keyspace/row_fetcher.h"
 
 #include <algorithm>
+#include <atomic>
 #include <optional>
 #include <string>
 #include <utility>
@@ -11,12 +12,19 @@ namespace capstan::lmdb_store {
 
 // A request may take several jobs. Its rows enter the cache together, so that none is evicted before the last arrives.
 struct RowFetcher::Request {
+  Request(WantedRows rows, std::function<void()> callback, uint64_t limit)
+      : wanted(std::move(rows)), ready(std::move(callback)), max_bytes(limit) {}
+
   WantedRows wanted;
   std::function<void()> ready;
+  uint64_t max_bytes;
   std::vector<std::optional<std::string>> payloads = decltype(payloads)(wanted.size());
   uint64_t store_version = 0;
-  size_t taken = 0;  // rows that were given to jobs
-  size_t jobs = 0;   // that have not ended
+  size_t taken = 0;                // rows that were given to jobs
+  size_t jobs = 0;                 // that have not ended
+  std::atomic<uint64_t> bytes{0};  // of the payloads
+
+  bool is_too_large() const { return bytes > max_bytes; }
 };
 
 struct RowFetcher::Batch {
@@ -36,14 +44,17 @@ struct RowFetcher::Batch {
         read_requests = static_cast<size_t>(std::ranges::upper_bound(ends, i) - ends.begin());
         break;
       }
+      Request& request = *requests[static_cast<size_t>(std::ranges::upper_bound(ends, i) - ends.begin())];
+      if (request.is_too_large()) continue;
       const WantedRow& row = *rows[i];
       if (row.read_ahead) {
         row.read_ahead(view);
       } else if (row.element) {
-        payloads[i]->emplace(view.get(Table::kElements, row.key).value_or(std::string_view()));
+        request.bytes += payloads[i]->emplace(view.get(Table::kElements, row.key).value_or(std::string_view())).size();
       } else {
         const uint64_t sort = SortKeyRange::of_key(row.database, row.key).first;
         const std::string& payload = payloads[i]->emplace(read_payload(view, row_keys, sort, row.key));
+        request.bytes += payload.size();
         CollectionForm form;
         if (!is_collection(payload) || !parse_collection_form(payload, form) || !form.large) continue;
         roots.push_back(page_row_key(form.generation, form.by_id.page));
@@ -58,17 +69,26 @@ void RowFetcher::fetch(WantedRows wanted, std::function<void()> ready) {
   if (wanted.empty()) return ready();
   Queue& walks = wanted.front().is_background ? background_walks_ : walks_;
   Queue& queue = wanted.back().read_ahead ? walks : awaited_;
-  queue.requests.push_back(std::make_shared<Request>(Request{std::move(wanted), std::move(ready)}));
+  queue.requests.push_back(std::make_shared<Request>(std::move(wanted), std::move(ready), max_bytes_));
   start_jobs(queue);
 }
 
-void RowFetcher::fetch_now(WantedRows wanted) try { rows_.read_now(wanted); } catch (const DamagedData&) {
+void RowFetcher::fetch_now(WantedRows wanted) try {
+  const uint64_t end_bytes = rows_.memory_bytes() + max_bytes_;
+  while (wanted.size() > kBatchRows) {
+    WantedRows batch(std::make_move_iterator(wanted.end() - kBatchRows), std::make_move_iterator(wanted.end()));
+    wanted.resize(wanted.size() - kBatchRows);
+    rows_.read_now(batch);
+    if (rows_.memory_bytes() > end_bytes) return;
+  }
+  rows_.read_now(wanted);
+} catch (const DamagedData&) {
   // A damaged store is read on the worker, so the next lookup will meet the damage itself.
 }
 
 void RowFetcher::prefetch(WantedRows wanted) {
   if (wanted.empty() || prefetched_.requests.size() >= 32 * kBatchRows) return;
-  prefetched_.requests.push_back(std::make_shared<Request>(Request{std::move(wanted), nullptr}));
+  prefetched_.requests.push_back(std::make_shared<Request>(std::move(wanted), nullptr, max_bytes_));
   start_jobs(prefetched_);
 }
 
@@ -120,6 +140,7 @@ void RowFetcher::put_back_unread(Batch& batch, Queue& queue) {
     Request& request = *batch.requests[i];
     if (request.jobs > 1 || request.taken < request.wanted.size()) continue;
     request.jobs = request.taken = 0;
+    request.bytes = 0;
     std::ranges::fill(request.payloads, std::nullopt);
     queue.requests.push_front(std::move(batch.requests[i]));
     batch.requests.erase(batch.requests.begin() + static_cast<ptrdiff_t>(i));
@@ -129,6 +150,7 @@ void RowFetcher::put_back_unread(Batch& batch, Queue& queue) {
 void RowFetcher::finish(const Batch& batch) {
   for (const std::shared_ptr<Request>& request : batch.requests) {
     if (--request->jobs != 0 || request->taken < request->wanted.size()) continue;
+    if (request->is_too_large()) request->wanted.clear();
     // After a flush, a newer row may have been written and evicted. Asking the pool again might never end, and the
     // pages are cached now.
     for (size_t i = 0; i < request->wanted.size() && request->store_version == rows_.store_version(); ++i) {

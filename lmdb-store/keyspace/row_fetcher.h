@@ -2,6 +2,7 @@
 // being read share the next job, which reads all their rows in parallel.
 #pragma once
 
+#include <algorithm>
 #include <deque>
 #include <functional>
 #include <memory>
@@ -15,6 +16,7 @@ class RowFetcher {
  public:
   // Of one job. Its view must be short, and the rows take memory outside the cache.
   static constexpr size_t kBatchRows = 512;
+  static constexpr uint64_t kLeastMaxBytes = 32 << 20;
 
   explicit RowFetcher(RowCache& rows) : rows_(rows) {}
 
@@ -23,8 +25,10 @@ class RowFetcher {
     pool_ = &pool;
     completions_ = &completions;
   }
+  // The rows of one request take at most about so much memory, but may always take kLeastMaxBytes.
+  void set_max_bytes(uint64_t bytes) { max_bytes_ = std::max(bytes, kLeastMaxBytes); }
   // Calls `ready` on the worker when the rows are in memory, perhaps before it returns. A damaged row is left for the
-  // next lookup to report.
+  // next lookup to report. Rows that exceed the limit together only reach the page cache.
   void fetch(WantedRows wanted, std::function<void()> ready);
   // Blocks this thread instead, and runs no read-ahead job.
   void fetch_now(WantedRows wanted);
@@ -46,6 +50,7 @@ class RowFetcher {
   void finish(const Batch& batch);
 
   RowCache& rows_;
+  uint64_t max_bytes_ = kLeastMaxBytes;
   ReadPool* pool_ = nullptr;
   Completions* completions_ = nullptr;
   Queue awaited_{4};

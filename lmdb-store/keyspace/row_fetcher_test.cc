@@ -72,6 +72,21 @@ BOOST_FIXTURE_TEST_CASE(a_job_brings_a_bounded_number_of_bytes, Fetching) {
   BOOST_TEST(answered == 400U);
 }
 
+BOOST_FIXTURE_TEST_CASE(rows_that_are_too_large_together_stay_on_disk, Fetching) {
+  completions.drain();
+  WantedRows wanted;
+  for (int i = 0; i < 1200; ++i)
+    set(wanted.emplace_back(WantedRow{false, 0, std::to_string(i)}).key, std::string(60'000, 'v'));
+  flush();
+  evict_all();
+  ready = false;
+  keyspace->fetcher().fetch(wanted, [this] { ready = true; });
+  while (pool.run_next()) completions.drain();
+  BOOST_TEST((ready && keyspace->rows().row_bytes() < RowFetcher::kLeastMaxBytes));
+  keyspace->fetcher().fetch_now(wanted);
+  BOOST_TEST(keyspace->rows().row_bytes() < 2 * RowFetcher::kLeastMaxBytes);
+}
+
 BOOST_FIXTURE_TEST_CASE(the_rows_of_a_large_request_arrive_together, Fetching) {
   WantedRows wanted;
   for (int i = 0; i < 3000; ++i) wanted.push_back({false, 0, std::to_string(i)});
