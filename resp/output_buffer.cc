@@ -4,6 +4,7 @@
 #include <cstdlib>
 
 #include "base/check.h"
+#include "resp/growth_watcher.h"
 
 namespace capstan::resp {
 
@@ -46,10 +47,12 @@ void OutputBuffer::consume(size_t bytes) {
 // moved a bounded number of times. Growing may copy the content, so reserve the room for a large message at once.
 void OutputBuffer::make_room(size_t bytes) {
   const size_t held = size();
-  if (begin_ > 0 && held > 0) std::memmove(data_, data_ + begin_, held);
   // Without spare room behind a very long value, the next few bytes would make it move.
   const size_t spare = bytes >= (1 << 20) ? bytes / 8 : 0;
   const size_t wanted = std::max({held + bytes + spare, 2 * held, kFirstBytes});
+  if (wanted > std::max(capacity_, GrowthWatcher::kWatchedBytes) && growth_watcher != nullptr)
+    growth_watcher->before_growth(*this, bytes);
+  if (begin_ > 0 && held > 0) std::memmove(data_, data_ + begin_, held);
   if (wanted > capacity_) {
     char* const larger = static_cast<char*>(std::realloc(data_, wanted));
     CHECK(larger != nullptr, "out of memory");
