@@ -12,6 +12,7 @@
 #include "quorum/model/join.h"
 #include "server/eval/change_history.h"
 #include "server/eval/event.h"
+#include "server/eval/memory_meter.h"
 
 namespace capstan {
 
@@ -40,6 +41,7 @@ struct WriteSet {
   Damage damage = Damage::kNone;
   std::optional<DatabaseMap> databases;    // after its SWAPDBs, if it has any
   std::unique_ptr<ChangeHistory> history;  // a cache, built on demand
+  MemoryMeter memory;
 
   void saw_deadline(int64_t at_ms) {
     if (at_ms != kNeverExpires) first_deadline_ms = std::min(first_deadline_ms, at_ms);
