@@ -122,6 +122,8 @@ void BulkStaging::unstage(Evaluation& evaluation) {
   std::vector<Element> elements;
   if (chunk.empty() || !decode_bulk_chunk(chunk, action_, kind_, elements))
     throw lmdb_store::DamagedData("a staged chunk is lost");
+  constexpr uint64_t kOverlayBytesPerElement = 400;
+  evaluation.memory().details().overlay_bytes += chunk.size() + elements.size() * kOverlayBytesPerElement;
   write(evaluation, elements, false);
 }
 

@@ -25,6 +25,7 @@ class BulkStaging {
   void push(std::string chunk);
   uint64_t pushed() const { return pushed_; }
   size_t buffered() const { return buffer_.size(); }
+  uint64_t buffered_bytes() const { return buffered_bytes_; }
   // Whether it should be staged before more is added.
   bool is_full() const;
   // Takes out the oldest chunk, which then counts as staged.

@@ -51,6 +51,12 @@ void BulkWriter::add(Element element) {
   ++elements_;
 }
 
+uint64_t BulkWriter::buffered_bytes() const {
+  const uint64_t held = longest_lived_ ? longest_lived_->id.size() + longest_lived_->value.size() : 0;
+  const uint64_t packed = packed_.size() + packed_count_ * MemoryMeter::kBytesPerPackedElement;
+  return first_chunk_.size() + chunk_.size() + packed + held + (staging_ ? staging_->buffered_bytes() : 0);
+}
+
 void BulkWriter::hold_if_longest_lived(const Element& field) {
   const auto lifetime = [](int64_t expire_at_ms) { return expire_at_ms == kNeverExpires ? INT64_MAX : expire_at_ms; };
   if (longest_lived_) {
@@ -95,15 +101,19 @@ bool BulkWriter::prepare_commit(Evaluation& evaluation) {
 void BulkWriter::commit(Evaluation& evaluation) {
   const bool is_whole = is_small();
   std::vector<Element> first;
-  if (const auto& held = longest_lived_)
+  if (const std::optional<HeldField> held = std::exchange(longest_lived_, std::nullopt))
     first.push_back({evaluation.keep(held->id), evaluation.keep(held->value), held->expire_at_ms});
   while (is_whole && staging_->buffered() > 0) first_chunk_ += staging_->pop();
-  CHECK(decode_bulk_chunk(evaluation.keep(first_chunk_), action_, kind_, first));
+  CHECK(decode_bulk_chunk(evaluation.keep(std::exchange(first_chunk_, {})), action_, kind_, first));
   staging_->write(evaluation, first, true);
   if (evaluation.conflicts().refused()) return;
   Effects& effects = evaluation.effects();
   const KeyRef& target = staging_->target();
-  if (packed_count_ != 0) effects.add_packed(target.database, target.name, {effects.keep(packed_), packed_count_});
+  if (packed_count_ != 0) {
+    const std::string packed = std::exchange(packed_, {});
+    evaluation.memory().charge_write(packed.size() + packed_count_ * MemoryMeter::kBytesPerPackedElement, 1);
+    effects.add_packed(target.database, target.name, {effects.keep(packed), std::exchange(packed_count_, 0)});
+  }
   if (is_whole) return;
   if (evaluation.branch() != nullptr) return evaluation.branch()->adopt(std::move(staging_));
   CHECK(claim_ != nullptr, "bulk writes step 1: a command owns its staging key");

@@ -30,6 +30,8 @@ class BulkWriter {
   // The ids of all elements must differ. A list's new elements are given positions in this order.
   void add(Element element);
   uint64_t elements() const { return elements_; }
+  // What is in memory. One record may have all of it.
+  uint64_t buffered_bytes() const;
   // Whether the buffer should be staged before more is added.
   bool is_full() const { return staging_ && staging_->is_full(); }
   // Asks the shard for a staging record, unless the previous one is still pending.

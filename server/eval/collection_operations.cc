@@ -23,6 +23,12 @@ CollectionRead CollectionOperations::find(const KeyRef& key, ElementKind kind) {
 
 // --- reads
 
+// A command that lists short elements also needs memory for each of them.
+inline void CollectionOperations::charge_read(const ElementView& element) {
+  constexpr uint64_t kBytesPerElement = 32;
+  state_.writes.memory.charge(element.place.id.size() + element.value.size() + kBytesPerElement);
+}
+
 inline std::string_view CollectionOperations::resolve(const KeyRef& key, const ElementView& element, ElementKind kind) {
   return element.general ? resolve_general(key, element, kind) : element.value;
 }
@@ -35,16 +41,22 @@ inline std::string_view CollectionOperations::resolve(const KeyRef& key, const E
 }
 
 // The siblings of an expired field are no conflict.
-inline Element CollectionOperations::show(const KeyRef& key, const ElementView& element, ElementKind kind) {
+inline Element CollectionOperations::show_uncharged(const KeyRef& key, const ElementView& element, ElementKind kind) {
   const int64_t at_ms = element.deadline.at_ms;
   if (element.general && has_passed(at_ms, field_time_ms())) [[unlikely]]
     return {element.place.id, lmdb_store::value_in(element, kind, buffers_.emplace_back()), at_ms};
   return {element.place.id, resolve(key, element, kind), at_ms};
 }
 
+inline Element CollectionOperations::show(const KeyRef& key, const ElementView& element, ElementKind kind) {
+  charge_read(element);
+  return show_uncharged(key, element, kind);
+}
+
 // Precondition: the key is loaded, and exists.
 inline bool CollectionOperations::find_live(const KeyRef& key, std::string_view id, ElementView& out) {
   if (!state_.view.elements().find(id, out)) return false;
+  charge_read(out);
   if (!has_passed(out.deadline.at_ms, field_time_ms())) [[likely]]
     return true;
   depend_on_expired(key, id);
@@ -96,6 +108,15 @@ void CollectionOperations::walk(const KeyRef& key, uint64_t rank, bool backwards
   const ElementKind kind = loaded.kind;
   state_.view.ordered_elements(key).walk(rank, backwards,
                                          [&](const ElementView& element) { return visit(show(key, element, kind)); });
+}
+
+void CollectionOperations::walk_for_reply(const KeyRef& key, uint64_t rank, bool backwards,
+                                          absl::FunctionRef<bool(const Element&)> visit) {
+  const LoadedKey& loaded = state_.view.load(key);
+  if (!loaded.exists) return;
+  const ElementKind kind = loaded.kind;
+  state_.view.ordered_elements(key).walk(
+      rank, backwards, [&](const ElementView& element) { return visit(show_uncharged(key, element, kind)); });
 }
 
 void CollectionOperations::walk_from(const KeyRef& key, std::string_view id,
@@ -192,9 +213,11 @@ void CollectionOperations::depend_on_all_expired(const KeyRef& key) {
   constexpr unsigned kMaxRemovedFields = 128;
   if (!state_.view.removes_expired()) return;
   unsigned removed = 0;
+  uint64_t name_bytes = 0;
   state_.view.elements().visit_expired(field_time_ms(), [&](std::string_view id) {
     depend_on_expired(key, id);
-    return ++removed < kMaxRemovedFields;
+    name_bytes += id.size();
+    return ++removed < kMaxRemovedFields && name_bytes < kMaxExpiredNameBytes;
   });
 }
 
@@ -216,7 +239,7 @@ uint64_t CollectionOperations::remove_expired_fields(const KeyRef& key, uint64_t
   std::vector<std::string_view> ids;
   state_.view.elements().visit_expired(time_ms, [&](std::string_view id) {
     ids.push_back(state_.writes.effects.keep(id));
-    return ids.size() < limit;
+    return ids.size() < limit && state_.writes.effects.kept_bytes() < kMaxExpiredNameBytes;
   });
   for (const std::string_view id : ids)
     state_.changes.add(key, {.action = ElementEffect::Action::kRemove, .kind = ElementKind::kField, .id = id});
@@ -246,6 +269,7 @@ inline void CollectionOperations::prepare_put(const KeyRef& key, const LoadedKey
 }
 
 uint64_t CollectionOperations::put(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
+  state_.writer.charge_elements(key, elements);
   prepare_put(key, state_.view.load(key), elements);
   uint64_t first_puts = 0;
   ElementEffect effect;
@@ -276,6 +300,9 @@ bool CollectionOperations::remove(const KeyRef& key, ElementKind kind, std::span
   if (removes_key) {
     state_.changes.remove(key);
   } else {
+    uint64_t bytes = key.name.size();
+    for (const std::string_view id : ids) bytes += id.size();
+    state_.writes.memory.charge_write(bytes, ids.size());
     ElementEffect effect;
     effect.action = ElementEffect::Action::kRemove;
     effect.kind = kind;
@@ -289,6 +316,9 @@ bool CollectionOperations::remove(const KeyRef& key, ElementKind kind, std::span
 }
 
 void CollectionOperations::change(const KeyRef& key, ElementKind kind, std::span<const ElementChange> changes) {
+  uint64_t bytes = key.name.size();
+  for (const auto& [id, value] : changes) bytes += id.size() + (value ? value->size() : 0);
+  state_.writes.memory.charge_write(bytes, changes.size());
   state_.writer.prepare_put(key, state_.view.load(key));
   ElementEffect effect;
   effect.kind = kind;
@@ -322,6 +352,7 @@ bool CollectionOperations::set_anchor(const KeyRef& key, const LoadedKey& loaded
 
 void CollectionOperations::add(const KeyRef& key, ElementKind kind, std::string_view id, const Number& addend,
                                std::string_view sum) {
+  state_.writes.memory.charge_write(key.name.size() + id.size(), 1);
   const LoadedKey& loaded = state_.view.load(key);
   ElementView found;
   const bool exists = loaded.exists && find_live(key, id, found);
@@ -347,6 +378,7 @@ void CollectionOperations::add(const KeyRef& key, ElementKind kind, std::string_
 }
 
 void CollectionOperations::amend(const KeyRef& key, ElementKind kind, std::string_view id, std::string_view value) {
+  state_.writes.memory.charge_write(key.name.size() + id.size() + value.size(), 1);
   const Versions versions = state_.view.versions(key, kind, id);
   CHECK(versions.size() == 1 && state_.writes.dot().log.agreed());
   state_.changes.add(
@@ -373,6 +405,7 @@ bool CollectionOperations::amend_deadline(const KeyRef& key, const ElementView& 
 // An amendment keeps concurrent increments, and does not undo a concurrent HSET or HDEL as a put would.
 void CollectionOperations::set_deadline(const KeyRef& key, std::string_view id, int64_t expire_at_ms) {
   if (state_.writes.before_expiry) return;
+  state_.writes.memory.charge_write(key.name.size() + id.size(), 1);
   ElementView found;
   CHECK(state_.view.load(key).exists && state_.view.elements().find(id, found));
   ElementEffect amendment{.action = ElementEffect::Action::kExpire, .kind = ElementKind::kField, .id = id};

@@ -41,6 +41,8 @@ struct ElementChange {
 class CollectionOperations {
  public:
   using Visitor = absl::FunctionRef<void(const Element&)>;
+  // A record removes no further expired fields once it has so many bytes of names.
+  static constexpr uint64_t kMaxExpiredNameBytes = 2 << 20;
 
   explicit CollectionOperations(EvaluationState& state) : state_(state) {}
 
@@ -58,6 +60,8 @@ class CollectionOperations {
   void for_each(const KeyRef& key, Visitor visit);
   // Visits elements from that rank on, or back to the first, until `visit` returns false.
   void walk(const KeyRef& key, uint64_t rank, bool backwards, absl::FunctionRef<bool(const Element&)> visit);
+  // The same without charging the elements to the MemoryMeter. For a visitor that copies them only into the reply.
+  void walk_for_reply(const KeyRef& key, uint64_t rank, bool backwards, absl::FunctionRef<bool(const Element&)> visit);
   // Of a list or stream: visits elements from the first whose id is not below `id`, until `visit` returns false.
   void walk_from(const KeyRef& key, std::string_view id, absl::FunctionRef<bool(const Element&)> visit);
   // Counts the elements before a place (lmdb_store::place_by_score, place_by_id), which need not be occupied.
@@ -113,11 +117,13 @@ class CollectionOperations {
   }
 
  private:
+  void charge_read(const lmdb_store::ElementView& element);
   void prepare_put(const KeyRef& key, const LoadedKey& loaded, std::span<const Element> elements);
   void report_replaced_expired(const KeyRef& key, std::span<const Element> fields);
   std::string_view resolve(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   std::string_view resolve_general(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   Element show(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
+  Element show_uncharged(const KeyRef& key, const lmdb_store::ElementView& element, ElementKind kind);
   int64_t field_time_ms() const { return state_.writes.before_expiry ? 0 : std::min(as_of_ms_, state_.writes.now_ms); }
   bool find_live(const KeyRef& key, std::string_view id, lmdb_store::ElementView& out);
   void depend_on_expired(const KeyRef& key, std::string_view id);

@@ -180,7 +180,12 @@ Lookup DatabaseOperations::scan(Database database, uint64_t& cursor, size_t posi
   uint64_t next = is_cleared(database) ? 0 : scan_applied(database, cursor, positions);
   if (state_.dependencies.has_pending() || !state_.writes.effects.empty())
     merge_changed_keys(database, cursor, positions, next);
-  for (const auto& key : scanned_) out.push_back(Scanned{key.name, key.kind});
+  uint64_t bytes = 0;
+  for (const auto& key : scanned_) {
+    out.push_back(Scanned{key.name, key.kind});
+    bytes += key.name.size() + sizeof key;
+  }
+  state_.writes.memory.charge_allocated(bytes);
   cursor = next;
   return Lookup::kFound;
 }

@@ -44,6 +44,7 @@ class DatabaseOperations {
 
   // Removes every key.
   void clear(Database database);
+  void free_buffers() { decltype(scanned_)().swap(scanned_); }
 
  private:
   struct PositionedKey {

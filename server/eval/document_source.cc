@@ -39,6 +39,7 @@ Sibling DocumentSource::choose(std::string_view /*id*/, const Versions& versions
 
 json::Stored DocumentSource::read(const lmdb_store::ElementView& element, std::string& scratch) {
   const std::string_view id = element.place.id;
+  if (memory_ != nullptr) memory_->charge_allocated(id.size() + element.value.size());
   std::optional<VersionView> version;
   if (!element.general) {
     version = {{logs_.at(element.dot.log), element.dot.number}, element.hlc, element.value};
@@ -80,6 +81,7 @@ bool DocumentSource::contains(std::string_view id) {
 void DocumentSource::for_each_top_level(absl::FunctionRef<void(const json::Stored&)> visit) {
   if (elements_ == nullptr) return;
   const auto show = [&](const lmdb_store::ElementView& element) {
+    if (memory_ != nullptr) memory_->charge_allocated(element.place.id.size() + element.value.size());
     visit({element.place.id, element.general ? std::string_view() : element.value, element.hlc});
     return true;
   };
@@ -117,6 +119,7 @@ EvaluatedDocument::EvaluatedDocument(EvaluationState& state, const KeyRef& key)
     : DocumentSource(document_elements(state.view, key), state.keyspace.logs(), key), conflicts_(state.conflicts) {
   const LoadedKey& loaded = state.view.load(key);
   unfinished_ = state.writes.dot();
+  memory_ = &state.writes.memory;
   may_have_edits_ = loaded.resident && loaded.exists && loaded.kind == ElementKind::kJson &&
                     (loaded.is_decoded || (loaded.collection_form.met & lmdb_store::kMetEdits) != 0);
   if (!may_have_edits_ || !loaded.is_collection || !loaded.is_applied()) return;
@@ -132,6 +135,9 @@ Sibling EvaluatedDocument::choose(std::string_view id, const Versions& versions)
 }
 
 std::string EvaluatedDocument::text() try {
+  uint64_t bytes = 0;
+  for_each_top_level([&bytes](const json::Stored& member) { bytes += member.bytes.size(); });
+  memory_->expect(2 * bytes);  // a text that grows is copied
   return json::document_text(*this);
 } catch (const json::Rejection& rejection) {
   throw lmdb_store::DamagedData(rejection.message);

@@ -34,6 +34,7 @@ class DocumentSource : public json::ElementSource {
   const KeyRef key_;
   // Versions with this dot may still change, so they get no json::Stored::version.
   Dot unfinished_;
+  MemoryMeter* memory_ = nullptr;  // if set, it is charged for the texts that are read
 
  private:
   json::Stored read(const lmdb_store::ElementView& element, std::string& scratch);

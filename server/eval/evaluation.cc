@@ -42,7 +42,27 @@ inline void Evaluation::start() {
   writes.damage = Damage::kNone;
   writes.databases.reset();
   writes.history.reset();
+  writes.memory.reset();
   start();
+}
+
+void Evaluation::start_again() {
+  WriteSet& writes = state_.writes;
+  const Clock context = effects().record().context;
+  const bool saw_pending = writes.saw_pending;
+  const bool saw_unsettled = writes.saw_unsettled;
+  begin(writes.strong, writes.now_ms, {writes.dot(), timestamp(), context});
+  writes.saw_pending = saw_pending;
+  writes.saw_unsettled = saw_unsettled;
+}
+
+void Evaluation::free_buffers() {
+  state_.writes = WriteSet();
+  set_protocol_version(protocol_version());  // for the new Effects
+  state_.changes.restore({});
+  start();
+  strings_.free_buffers();
+  databases_.free_buffers();
 }
 
 void Evaluation::note_damage(Damage damage) {
@@ -53,6 +73,7 @@ void Evaluation::note_damage(Damage damage) {
 
 WriteSet Evaluation::suspend() {
   WriteSet writes = std::exchange(state_.writes, WriteSet());
+  writes.memory.suspend();
   set_protocol_version(protocol_version());  // for the new Effects
   start();
   return writes;

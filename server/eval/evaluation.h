@@ -58,8 +58,12 @@ class Evaluation {
   RandomDraws& random() { return state_.random; }
   LookupCounter& lookups() { return state_.view.lookups(); }
   LockTable& locks() { return locks_; }
+  MemoryMeter& memory() { return state_.writes.memory; }
   // Returns a copy that lives as long as the write set.
-  std::string_view keep(std::string_view bytes) { return state_.writes.effects.keep(bytes); }
+  std::string_view keep(std::string_view bytes) {
+    memory().charge(bytes.size());
+    return state_.writes.effects.keep(bytes);
+  }
   // The time with which TTLs are compared. A TTL at or before it would not count (docs/model.md, "Expiry"), so a
   // command removes the key instead of setting one.
   int64_t now_ms() const { return state_.writes.now_ms; }
@@ -104,6 +108,14 @@ class Evaluation {
   // Call it when lmdb_store::DamagedData has ended a command.
   void note_damage(Damage damage);
 
+  // Takes back all effects and events, and frees what the commands have read. The record's head stays.
+  void start_again();
+  // Frees the memory of the last evaluation if that was large. Its record becomes invalid.
+  void release_memory() {
+    if (memory().was_checked()) [[unlikely]]
+      free_buffers();
+  }
+
   // Takes the write set out, between two commands, so that other records can be evaluated, proposed and applied.
   // Dropping the result rolls the writes back. It still borrows the commands' arguments, unless those came from keep()
   // or Effects::own_bytes() was called. Values that were read become invalid.
@@ -133,6 +145,7 @@ class Evaluation {
  private:
   // Makes the other parts follow a new write set.
   void start();
+  void free_buffers();
 
   EvaluationState state_;
   KeyOperations keys_{state_};

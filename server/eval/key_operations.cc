@@ -65,6 +65,18 @@ uint32_t KeyOperations::idle_s(const KeyRef& key) {
   return loaded.row ? state_.keyspace.rows().idle_s(*loaded.row) : 0;
 }
 
+bool KeyOperations::with_borrowed_row(const KeyRef& key, absl::FunctionRef<bool()> use) {
+  const lmdb_store::RowTable& rows = state_.keyspace.rows().key_rows();
+  const lmdb_store::CacheBudget& cache = state_.keyspace.memory();
+  if (cache.used_bytes() <= cache.cache_limit() || rows.find(key.database, key.name, key.hash) != nullptr) return use();
+  const bool result = use();
+  state_.view.invalidate();
+  // The write set's copy of a changed key points into the row.
+  const KeyEffect* const effect = state_.writes.effects.find(key.database, key.name);
+  if (effect == nullptr || effect->remove) state_.rows.unload(rows.find(key.database, key.name, key.hash));
+  return result;
+}
+
 bool KeyOperations::remove(const KeyRef& key) {
   try {
     if (const LoadedKey& loaded = state_.view.load(key); !loaded.exists) {
@@ -115,11 +127,32 @@ bool KeyOperations::rewrite(const KeyRef& key) {
   return true;
 }
 
+// A copy decodes the whole key in one call, so its size is charged first.
+void KeyOperations::expect_copy(const LoadedKey& source) {
+  MemoryMeter& memory = state_.writes.memory;
+  if (source.long_string != nullptr) return memory.expect_write(source.long_string->size(), 1);
+  if (source.is_decoded) return;
+  if (!source.is_collection) return memory.expect_write(source.string_form.size, 1);
+  if (!source.collection_form.large && source.changed == nullptr) return;
+  constexpr uint64_t kBytesBetweenChecks = 1 << 20;
+  const uint64_t count = source.collection_form.count;
+  uint64_t bytes = 0;
+  uint64_t checked_bytes = 0;
+  memory.expect_write(0, count);
+  state_.view.elements().visit([&](const lmdb_store::ElementView& element) {
+    const uint64_t size = element.place.id.size() + element.value.size();
+    memory.charge(size);
+    bytes += size;
+    if (bytes >= checked_bytes + kBytesBetweenChecks) memory.expect_write(checked_bytes = bytes, count);
+  });
+}
+
 Lookup KeyOperations::copy(const KeyRef& from, const KeyRef& to) {
   const LoadedKey& source = state_.view.load_resolved(from);
   if (!source.resident) return Lookup::kNotResident;
   const ElementKind source_kind = source.kind;
   const int64_t expiry = expire_at_ms(from);
+  expect_copy(source);
   KeyState decoded;
   if (source.long_string != nullptr) {
     decoded = source.long_string->state();

@@ -1,6 +1,8 @@
 // Reads and writes that apply to a key of any type.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
 #include <cstdint>
 #include <optional>
 #include <string>
@@ -35,6 +37,10 @@ class KeyOperations {
       state_.notifier.notify(EventClass::kKeyMiss, "keymiss", key);
   }
 
+  // For work on very many keys, whose rows may not fit in memory together. Returns what `use` returns. If that has read
+  // the key's row from the disk, and the cache is full, the row leaves memory again. So `use` must keep no view of it.
+  bool with_borrowed_row(const KeyRef& key, absl::FunctionRef<bool()> use);
+
   // Returns false if the key was missing. A damaged key can be removed.
   bool remove(const KeyRef& key);
   // Sets the TTL (Unix time in ms), or removes it with kNeverExpires. Precondition: exists(key).
@@ -44,6 +50,7 @@ class KeyOperations {
 
  private:
   bool rewrite(const KeyRef& key);
+  void expect_copy(const LoadedKey& source);
 
   EvaluationState& state_;
   std::string resolved_;  // the last value that the resolver had to compute

@@ -32,7 +32,10 @@ const LoadedKey& KeyView::load_anew(const KeyRef& key) {
   key_.expire_at_ms = key_.first_deadline_ms = kNeverExpires;
   key_.changed = nullptr;
   key_.long_string = nullptr;
+  const uint64_t store_reads = keyspace_.rows().store_reads();
   const lmdb_store::FoundRow found = find_row(key);
+  if (keyspace_.rows().store_reads() != store_reads && found.row) [[unlikely]]
+    writes_.memory.charge_allocated(found.row->allocated_bytes());
   key_.row = found.row;
   const PendingKey* const pending = dependencies_.read_pending(key);
   if (found.presence == lmdb_store::Presence::kUnknown && pending == nullptr) {

@@ -45,6 +45,7 @@ std::optional<TtlWrite> KeyWriter::ttl_to_repeat(const LoadedKey& loaded) const 
 }
 
 void KeyWriter::put_string(const KeyRef& key, std::string_view value, Origin written_by) {
+  writes_.memory.charge_write(key.name.size() + value.size(), 1);
   ElementEffect effect;
   effect.value = value;
   effect.additive = written_by == Origin::kCounter;
@@ -53,6 +54,7 @@ void KeyWriter::put_string(const KeyRef& key, std::string_view value, Origin wri
 }
 
 void KeyWriter::put_collection(const KeyRef& key, ElementKind kind, std::span<const Element> elements) {
+  charge_elements(key, elements);
   ElementEffect effect;
   effect.kind = kind;
   for (const Element& element : elements) {

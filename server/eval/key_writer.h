@@ -48,6 +48,11 @@ class KeyWriter {
   std::optional<TtlWrite> ttl_to_repeat(const LoadedKey& loaded) const;
 
   // --- puts
+  void charge_elements(const KeyRef& key, std::span<const Element> elements) {
+    uint64_t bytes = key.name.size();
+    for (const Element& element : elements) bytes += element.id.size() + element.value.size();
+    writes_.memory.charge_write(bytes, elements.size());
+  }
   void put_string(const KeyRef& key, std::string_view value, Origin written_by = Origin::kUnmarked);
   // Fills a key that the write set has just removed. Like a SET, this overrides an earlier concurrent TTL.
   void put_collection(const KeyRef& key, ElementKind kind, std::span<const Element> elements);

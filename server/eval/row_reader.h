@@ -34,12 +34,18 @@ class RowReader {
     return at_once_ || string.resident(offset, size, missing_);
   }
 
+  // Frees a row that the caller has just read from the disk, if that is safe. It may be nullptr.
+  void unload(lmdb_store::TableRow* row);
+
   // Whether a command should let the read pool warm the page cache before it walks a range.
   bool reads_ahead() const { return !at_once_ && !keyspace_.rows().reads_file_at_once(); }
   // Adds to missing(). Returns false if there is nothing to fetch.
   bool request_all(lmdb_store::WantedRows wanted);
 
  private:
+  bool append_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
+  void read_uncached(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
+
   lmdb_store::Keyspace& keyspace_;
   bool at_once_ = false;
   std::vector<lmdb_store::WantedRow> missing_;

@@ -6,6 +6,19 @@
 #include "quorum/model/version.h"
 
 namespace capstan {
+namespace {
+
+uint64_t bytes_in_range(uint64_t size, uint64_t offset, uint64_t length) {
+  return std::min(length, size - std::min(size, offset));
+}
+
+// Precondition: the key is a string with one version.
+uint64_t stored_size(const LoadedKey& loaded) {
+  if (loaded.long_string != nullptr) return loaded.long_string->size();
+  return loaded.is_decoded ? loaded.string_versions()[0].value.size() : loaded.string_form.size;
+}
+
+}  // namespace
 
 Lookup StringOperations::size(const KeyRef& key, uint64_t& length) {
   const LoadedKey& loaded = state_.view.load_resolved(key);
@@ -28,15 +41,19 @@ StringRead StringOperations::range(const KeyRef& key, uint64_t offset, uint64_t 
   if (loaded.is_decoded) {
     value = state_.conflicts.read_string(key, *loaded.state, loaded.expire_at_ms, resolved_);
     if (loaded.long_string != nullptr) {
+      state_.writes.memory.charge(bytes_in_range(loaded.long_string->size(), offset, length));
       if (!state_.rows.can_read(*loaded.long_string, offset, length)) return {Lookup::kNotResident, {}};
       return {Lookup::kFound, buffers_.emplace_back(loaded.long_string->read(offset, length))};
     }
   } else if (loaded.string_form.has(lmdb_store::kShapeChunked)) {
+    length = bytes_in_range(loaded.string_form.size, offset, length);
+    state_.writes.memory.charge(length);
     std::string& out = buffers_.emplace_back();
     if (!state_.rows.read_chunks(loaded.string_form, offset, length, out)) return {Lookup::kNotResident, {}};
     return {Lookup::kFound, out};
   }
   value = offset < value.size() ? value.substr(offset, length) : std::string_view();
+  state_.writes.memory.charge(value.size());
   // The next load overwrites a decoded row or a resolved value, and a short string moves with the state that holds it.
   constexpr size_t kShortBytes = 8192;  // more than the text of any number
   const bool is_stable = !loaded.is_decoded || (value.size() > kShortBytes && loaded.state != &loaded.row_state &&
@@ -79,12 +96,20 @@ Lookup StringOperations::splice(const KeyRef& key, uint64_t offset, std::string_
   effect.value = bytes;
   effect.anchor = loaded.exists ? state_.writer.splice_anchor(loaded) : Dot{};
   if (effect.anchor.number != 0 && state_.writer.prepare_amendment(key, effect)) {
+    const uint64_t old_size = stored_size(loaded);
+    if (offset > old_size) state_.writes.memory.charge_padding(offset - old_size);
+    state_.writes.memory.charge_write(key.name.size() + bytes.size(), 1);
     if (!has_chunks_for_splice(loaded, offset, bytes.size())) return Lookup::kNotResident;
     state_.changes.add(key, effect);
   } else {
     const StringRead before = get(key);
     if (before.lookup == Lookup::kNotResident) return before.lookup;
-    std::string value(before.value);
+    const uint64_t new_size = std::max<uint64_t>(before.value.size(), offset + bytes.size());
+    state_.writes.memory.expect_write(new_size, 1);
+    std::string value;
+    value.reserve(new_size);
+    value = before.value;
+    release(before);
     capstan::splice(value, offset, bytes);
     state_.writer.prepare_put(key, loaded);
     state_.writer.put_string(key, state_.writes.effects.keep(value));

@@ -44,6 +44,7 @@ class StringOperations {
   void reset() {
     if (!buffers_.empty()) buffers_.clear();
   }
+  void free_buffers() { std::string().swap(resolved_); }
 
  private:
   bool has_chunks_for_splice(const LoadedKey& loaded, uint64_t offset, uint64_t length);

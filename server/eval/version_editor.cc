@@ -14,6 +14,9 @@ Lookup VersionEditor::read(const KeyRef& key, std::optional<std::string_view> id
   if (!loaded.exists) return Lookup::kMissing;
   visible = loaded.kind;
   if (visible == ElementKind::kJson && !id) id = kJsonRootId;
+  // The chunks, the decoded value, and the caller's copy.
+  if (loaded.long_string != nullptr) state_.writes.memory.expect(3 * loaded.long_string->size());
+  if (!loaded.is_decoded && !loaded.is_collection) state_.writes.memory.expect(3 * loaded.string_form.size);
   if (loaded.is_decoded) {
     out = loaded.long_string != nullptr ? loaded.long_string->state() : *loaded.state;
   } else if (!loaded.is_collection) {
@@ -35,6 +38,7 @@ bool VersionEditor::has_seen(const Clock& clock) const {
 
 void VersionEditor::replace(const KeyRef& key, ElementKind kind, const Element& element, std::vector<Dot> versions) {
   const LoadedKey& loaded = state_.view.load(key);
+  state_.writer.charge_elements(key, {&element, 1});
   state_.writer.prepare_put(key, loaded);
   state_.changes.add(key, {.kind = kind,
                            .id = element.id,

@@ -17,14 +17,21 @@ std::optional<uint64_t> KeyDigests::stored(const KeyRef& key, Level level, int64
     if (const PendingKey* const proposed = shard_.member->pending().find(key.database, key.name))
       return proposed->digest(key.hash, now_ms);
   }
-  const lmdb_store::FoundRow found = shard_.keyspace->rows().find(key.database, key.name, key.hash);
+  lmdb_store::Keyspace& keyspace = *shard_.keyspace;
+  const uint64_t store_reads = keyspace.rows().store_reads();
+  const lmdb_store::FoundRow found = keyspace.rows().find(key.database, key.name, key.hash);
   if (found.presence == lmdb_store::Presence::kUnknown) {
     missing_rows_.add(key);
     return std::nullopt;
   }
   if (!found.row) return 0;
-  const lmdb_store::KeyInfo info = shard_.keyspace->reader().info(*found.row, now_ms);
-  return info.exists && !info.expired ? shard_.keyspace->reader().digest(*found.row, key.hash) : 0;
+  const bool was_read = keyspace.rows().store_reads() != store_reads;
+  const lmdb_store::KeyInfo info = keyspace.reader().info(*found.row, now_ms);
+  const uint64_t digest = info.exists && !info.expired ? keyspace.reader().digest(*found.row, key.hash) : 0;
+  // The rows of all watched keys may not fit in memory together.
+  const bool cache_is_full = keyspace.memory().used_bytes() > keyspace.memory().cache_limit();
+  if (was_read && cache_is_full) RowReader(keyspace).unload(found.row);
+  return digest;
 } catch (const lmdb_store::DamagedData&) {
   return static_cast<uint64_t>(boot_ns());  // a damaged key never counts as unchanged
 }

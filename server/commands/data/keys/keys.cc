@@ -6,11 +6,19 @@
 namespace capstan {
 namespace {
 
+// The rows of a long list of keys may not fit in memory together.
+template <typename Use>
+bool use_one_of_many(Call& call, const KeyRef& key, Use use) {
+  constexpr size_t kFewKeys = 64;
+  return call.args.size() <= kFewKeys ? use() : call.eval().keys().with_borrowed_row(key, use);
+}
+
 Outcome del(Call& call) {
+  call.memory_rules = nullptr;  // deleting is never refused
   int64_t removed = 0;
   for (size_t i = 1; i < call.args.size(); ++i) {
     const KeyRef key = call.key(i);
-    if (!call.eval().keys().remove(key)) continue;
+    if (!use_one_of_many(call, key, [&] { return call.eval().keys().remove(key); })) continue;
     call.eval().notifier().notify(EventClass::kGeneric, "del", key);
     ++removed;
   }
@@ -20,7 +28,10 @@ Outcome del(Call& call) {
 
 Outcome count_existing(Call& call) {
   int64_t found = 0;
-  for (size_t i = 1; i < call.args.size(); ++i) found += call.eval().keys().exists(call.key(i));
+  for (size_t i = 1; i < call.args.size(); ++i) {
+    const KeyRef key = call.key(i);
+    found += use_one_of_many(call, key, [&] { return call.eval().keys().exists(key); });
+  }
   call.reply().integer(found);
   return Outcome::kDone;
 }
