@@ -38,6 +38,7 @@ class Writer {
       : out_(out), protocol_(protocol), max_position_(out.size() + max_bytes) {}
   // `further_bytes`: of the same reply, kept elsewhere.
   bool over_limit(size_t further_bytes = 0) const { return out_.size() + further_bytes > max_position_; }
+  bool has_limit() const { return max_position_ < kNoLimit; }
 
   Protocol protocol() const { return protocol_; }
   OutputBuffer& out() { return out_; }

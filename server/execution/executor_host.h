@@ -27,7 +27,19 @@ class TurnContext {
   unsigned worker() const { return worker_; }
   const Settings& settings() const { return *settings_; }
   // The settings must stay alive until the next call.
-  void set_settings(const Settings& settings) { settings_ = &settings; }
+  void set_settings(const Settings& settings) {
+    settings_ = &settings;
+    memory_rules_.limit = settings.request_limit;
+    memory_rules_.max_reply_bytes =
+        settings.max_client_memory == "auto" ? settings.client_memory.hard_bytes : UINT64_MAX;
+    memory_rules_.has_several_workers = settings.io_threads > 1;
+  }
+  const MemoryRules& memory_rules() const { return memory_rules_; }
+  // See MemoryRules::on_growth.
+  void set_growth_hook(std::function<bool(const MemoryNeed&)> hook) { memory_rules_.on_growth = std::move(hook); }
+  // The memory that commands in slices and open branches keep between loop iterations. ScriptEngine::lua_bytes() has
+  // that of paused scripts. Any thread may ask.
+  uint64_t paused_request_bytes() const { return memory_rules_.held_bytes->load(std::memory_order_relaxed); }
   const Router& router() const { return router_; }
   void set_slot_table(SlotTable table) { router_ = Router(std::move(table)); }
   // The protocol version that all nodes support.
@@ -61,7 +73,8 @@ class TurnContext {
             .router = &router_,
             .bulk_threshold = settings_->bulk_threshold,
             .resolve_rules = &settings_->resolutions,
-            .scripts = scripts_};
+            .scripts = scripts_,
+            .memory_rules = &memory_rules_};
   }
   // `state` is nullptr if the command must finish in one go.
   Call make_call(const CommandSpec& spec, std::span<const std::string_view> words, Database database,
@@ -82,7 +95,12 @@ class TurnContext {
     call.caller = task.caller.get();
     call.client = task.reply_to.client;
     call.importer = task.consistency.importer;
+    call.reply_route = reply_route(task);
     return call;
+  }
+  uint8_t reply_route(const Task& task) const {
+    const int distance = task.remote ? kToOtherNode : task.reply_to.worker != worker_ ? kToOtherWorker : 0;
+    return kThroughTask | distance | (task.as<Transaction>() ? kInTransaction : 0) | (task.spans ? kAcrossShards : 0);
   }
   // The call for a task that is a single command.
   Call make_call(Task& task, resp::Writer& writer) {
@@ -101,6 +119,7 @@ class TurnContext {
 
   const unsigned worker_;
   const Settings* settings_ = nullptr;
+  MemoryRules memory_rules_;
   Router router_;
   ProtocolVersion protocol_version_ = kNewestProtocol;
   ScriptEngine* scripts_ = nullptr;

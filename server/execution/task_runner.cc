@@ -117,6 +117,7 @@ CommandResult TaskRunner::run_probe(Task& task, Shard& shard, resp::OutputBuffer
   resp::Writer writer = task.reply_writer(out);
   Call call = host_.turn.make_call(task, writer);
   call.bulk_threshold = 0;
+  call.can_postpone = false;
   call.translate(shard.database_map(Level::kStrong));
   ShardTransaction trial = shard.transaction(Level::kStrong);
   if (shard.lock_gate().blocks(*task.spec, call, true)) return Outcome::kWait;
@@ -139,6 +140,8 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
   environment.hands_over_slots = gate_.hands_over(shard.id());
   environment.applies_bulk_writes = shard.lock_gate().intents().may_exist() && shard.bulk_applier().makes_progress();
   environment.call.importer = task.consistency.importer;
+  environment.call.reply_route = host_.turn.reply_route(task) | kAcrossShards | kFromBranch;
+  environment.call.transaction = mix64(request.header.id.process, request.header.id.number);
   if (shard.notices().active()) set_tracking_client(request.header, shard);
   // A run may reach this shard through its home before the subscription of its client's node does.
   environment.misses_invalidations =
@@ -219,6 +222,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
     task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
       Call call = host_.turn.make_call(spec, words, database, writer, nullptr);
       call.evaluation = &evaluation;
+      call.memory_rules = nullptr;  // a blind write has nothing but its arguments
       call.translate(map);
       const size_t before = out.size();
       Stopwatch watch;

@@ -188,13 +188,22 @@ enum class Outcome : uint8_t {
 
 // What a command that goes on over several turns keeps between them.
 struct CommandState {
+  struct HeldBytes {
+    uint64_t working = 0;
+    uint64_t reply = 0;   // the reply so far
+    uint64_t record = 0;  // what will go into one record
+  };
+
   virtual ~CommandState() = default;
   // True: the command does not wait for Locks any more, which could be its own.
   virtual bool holds_locks() const { return false; }
   // The bulk write that it is staging, if any.
   virtual BulkWriter* bulk_writer() { return nullptr; }
+  // A state that grows with the data must report that. It is asked often.
+  virtual HeldBytes held_bytes() const { return {}; }
 
-  DatabaseMap databases;  // when it last paused
+  DatabaseMap databases;   // when it last paused
+  HeldMemory held_memory;  // RequestGuard keeps it up to date
 };
 
 // … and what a blocking command waits for. A command that finds it there has waited before: a key of another type is
@@ -214,6 +223,17 @@ struct CommandSpec;
 // CommandSpec::key_use of shard channels: COMMAND reports their positions, but they are no keys.
 inline constexpr std::string_view kNotKey = "not_key";
 
+// The steps on a reply's way to its client. Each makes further copies of it.
+enum ReplyRoute : uint8_t {
+  kThroughTask = 1 << 0,  // it is not written straight into the connection's buffer
+  kToOtherWorker = 1 << 1,
+  kToOtherNode = 1 << 2,
+  kInTransaction = 1 << 3,  // it is a part of EXEC's reply
+  kAcrossShards = 1 << 4,   // the request runs as a transaction with locks
+  kFromBranch = 1 << 5,     // with kAcrossShards: the coordinator has sent the command
+  kJoined = 1 << 6,         // it is joined with the command's replies from other shards
+};
+
 struct Call {
   const CommandSpec* spec = nullptr;
   // args[0] is the command's name as the client wrote it.
@@ -222,10 +242,12 @@ struct Call {
   Database database = 0;
   std::optional<Database> translated_from = {};
   bool from_script = false;
-  bool confined = false;    // RequestOrigin::confined
-  bool no_touch = false;    // RequestOrigin::no_touch
-  bool denies_oom = false;  // of a script's command: the script has not written yet, and must not on a full shard
-  int64_t now_ms = 0;       // the node's wall clock at the start of the turn
+  bool confined = false;     // RequestOrigin::confined
+  bool no_touch = false;     // RequestOrigin::no_touch
+  bool denies_oom = false;   // of a script's command: the script has not written yet, and must not on a full shard
+  uint8_t reply_route = 0;   // ReplyRoute
+  bool can_postpone = true;  // its evaluation may be dropped and repeated for the sake of memory
+  int64_t now_ms = 0;        // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
   Evaluation* evaluation = nullptr;
   // Scope kConnection; nullptr for the others.
@@ -246,7 +268,9 @@ struct Call {
   const RequestId* once = nullptr;
   // The `resolve` directives; nullptr: none.
   const ResolveRules* resolve_rules = nullptr;
-  ScriptEngine* scripts = nullptr;  // of the worker
+  ScriptEngine* scripts = nullptr;            // of the worker
+  const MemoryRules* memory_rules = nullptr;  // of the worker; nullptr: the command's memory is not limited
+  uint64_t transaction = 0;                   // in a branch: a hash of the transaction's ID
   // Whose permissions a script's commands need; nullptr: they are not restricted.
   const acl::ScriptCaller* caller = nullptr;
   uint64_t client = 0;    // ReplyAddress::client, for the audit of a script

@@ -9,6 +9,7 @@
 #include "resp/reply_items.h"
 #include "resp/writer.h"
 #include "server/process/error_table.h"
+#include "server/table/request_guard.h"
 
 namespace capstan {
 namespace {
@@ -52,13 +53,28 @@ std::optional<Slot> slot_of_cursor(std::string_view cursor) {
 
 bool Gather::add(uint32_t part, std::string_view reply, uint64_t weight) {
   CHECK(waiting_ > 0 && replies_[part].bytes.empty());
-  replies_[part].bytes = reply;
+  bytes_ += reply.size();
+  if (rules_ != nullptr && !is_too_large()) check_size();
+  if (!is_too_large()) replies_[part].bytes = reply;
   replies_[part].weight = weight;
   return --waiting_ == 0;
 }
 
+void Gather::check_size() {
+  const uint64_t needed_bytes = bytes_ * copies_of_reply(*rules_, kThroughTask | kJoined);
+  if (needed_bytes > rules_->limit.bytes) {
+    refusal_ = rules_->limit.error(needed_bytes);
+  } else if (bytes_ > rules_->max_reply_bytes && client_limit_bytes_ < resp::Writer::kNoLimit) {
+    refusal_ = RequestLimit{rules_->max_reply_bytes}.error(bytes_);
+  } else {
+    return;
+  }
+  for (PartReply& reply : replies_) std::string().swap(reply.bytes);
+}
+
 void Gather::write(resp::OutputBuffer& out) const {
   CHECK(waiting_ == 0);
+  if (is_too_large()) return resp::Writer(out, resp::Protocol::kResp2).error(refusal_);
   // An error without an effect must not hide that another part may have had one, or has missed its quorum.
   const PartReply* error = nullptr;
   for (const PartReply& reply : replies_) {

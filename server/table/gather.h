@@ -29,7 +29,17 @@ class Gather {
   // For kArray: which keys the part has.
   void set_keys(uint32_t part, std::vector<uint32_t> keys) { replies_[part].keys = std::move(keys); }
   // For kCursor: the slots of the one shard that was asked.
-  void set_cursor(SlotRange slots) { scanned_ = slots; }
+  void set_cursor(SlotRange slots) {
+    scanned_ = slots;
+  }  // If the parts' replies together are too large for these rules, they are dropped, and the reply is an error. Only
+     // for
+  // a command without an effect.
+  void limit_memory(const MemoryRules& rules, size_t client_limit_bytes) {
+    rules_ = &rules;
+    client_limit_bytes_ = client_limit_bytes;
+  }
+  bool is_too_large() const { return !refusal_.empty(); }
+
   // weight: for kPick. True when this was the last one.
   bool add(uint32_t part, std::string_view reply, uint64_t weight);
   // Precondition: complete.
@@ -41,6 +51,7 @@ class Gather {
     uint64_t weight = 0;
     std::vector<uint32_t> keys;
   };
+  void check_size();
   void write_sum(resp::OutputBuffer& out) const;
   void write_and(resp::OutputBuffer& out) const;
   void write_array(resp::OutputBuffer& out) const;
@@ -52,6 +63,10 @@ class Gather {
   SlotRange scanned_;
   size_t waiting_;
   std::vector<PartReply> replies_;
+  const MemoryRules* rules_ = nullptr;
+  size_t client_limit_bytes_ = 0;
+  uint64_t bytes_ = 0;
+  std::string refusal_;
 };
 
 }  // namespace capstan

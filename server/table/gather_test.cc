@@ -28,6 +28,18 @@ BOOST_AUTO_TEST_CASE(sums) {
   BOOST_CHECK_EQUAL(joined(gather), ":17\r\n");
 }
 
+BOOST_AUTO_TEST_CASE(parts_that_are_too_large_together_are_dropped) {
+  MemoryRules rules;
+  rules.limit.bytes = 10'000;
+  const std::string part = "*1\r\n$2000\r\n" + std::string(2000, 'k') + "\r\n";
+  Gather gather(Join::kConcat, 4, 0);
+  gather.limit_memory(rules, resp::Writer::kNoLimit);
+  gather.add(0, part, 0);
+  BOOST_CHECK(!gather.is_too_large());
+  for (const uint32_t index : {1, 2, 3}) gather.add(index, part, 0);
+  BOOST_CHECK(joined(gather).starts_with("-ERR request too large: "));
+}
+
 BOOST_AUTO_TEST_CASE(the_first_error_wins) {
   Gather gather(Join::kOk, 3, 0);
   gather.add(2, "-B\r\n", 0);

@@ -5,14 +5,15 @@
 #include "server/table/command.h"
 #include "server/table/expired_removal.h"
 #include "server/table/reply_limit.h"
+#include "server/table/request_guard.h"
 
 namespace capstan {
 
 inline constexpr std::string_view kCorruptError =
     "CORRUPT a key is damaged on disk; unless another replica restores it, overwrite or delete it";
 
-// Use this instead of spec.run(call): it limits the reply, adds the fixes of STRONG reads to the record, and answers
-// CONFLICT and CORRUPT.
+// Use this instead of spec.run(call): it limits the reply and the memory, adds the fixes of STRONG reads to the record,
+// and answers CONFLICT and CORRUPT. If the evaluation's MemoryMeter is stopped afterwards, the record must be dropped.
 inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   ConflictResolver& conflicts = call.eval().conflicts();
   conflicts.begin_command(call.resolve_rules);
@@ -20,24 +21,26 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
     call.eval().lookups().without_use();
   call.eval().effects().expect_arguments(call.args.size());
   const size_t reply_start = call.reply().position();
+  RequestGuard guard(call, reply_start);
   try {
     const Outcome outcome =
         spec.is(kRemovesData) && call.eval().is_weak() ? run_weak_removal(spec, call) : spec.run(call);
-    if (call.reply().over_limit() && outcome == Outcome::kDone) [[unlikely]] {
-      call.reply().out().truncate(reply_start);
-      call.reply().raw(kReplyOverLimit);
-    }
+    guard.finish(outcome);
     if (!conflicts.has_outcome()) [[likely]]
       return outcome;
     const bool refused = conflicts.refused();
     if (refused || outcome == Outcome::kDone) call.eval().version_editor().finish_command();
     if (!refused) return outcome;
+  } catch (const CommandCutShort&) {
+    return guard.end_command();
   } catch (const lmdb_store::DamagedData&) {
+    RequestGuard::stop_watching();
     const bool writes = (spec.flags & kWrite) != 0 || call.once != nullptr || !call.eval().effects().empty();
     call.eval().note_damage(writes ? Damage::kInWrite : Damage::kInRead);
     call.reply().out().truncate(reply_start);
     return reply_error(call, kCorruptError);
   }
+  RequestGuard::stop_watching();
   call.reply().out().truncate(reply_start);
   return reply_error(
       call, "CONFLICT concurrent values: list them with SIBLINGS key [FIELD field], then write one with RESOLVE");

@@ -51,6 +51,8 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
 // The second half of a command that has replied.
 [[gnu::always_inline]] inline CommandResult CommandRunner::conclude(Call& call, OpenRecord& record, size_t reply_start,
                                                                     bool can_wait) {
+  if (parts_.evaluation.memory().is_stopped() && !refuses_stopped_request(call, reply_start)) [[unlikely]]
+    return Outcome::kAgain;
   if (parts_.checks.any_active<kAfterCommand>({}) && hands_over(call, record.level, can_wait)) [[unlikely]] {
     call.reply().out().truncate(reply_start);
     return Outcome::kAgain;
@@ -86,6 +88,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
 CommandResult CommandRunner::run_at_once(Call& call, Level level) {
   if (!enter_database(call, level)) return reply_error(call, kUnknownDatabases);
   parts_.evaluation.rows().read_at_once(true);
+  call.can_postpone = false;
   CommandResult result = run_checked(call, level, false);
   parts_.evaluation.rows().read_at_once(false);
   return result;
@@ -110,8 +113,9 @@ TaskOutcome CommandRunner::read_at_follower(Call& call) {
                    {{parts_.shard.log, parts_.shard.member->next_number()}, Hlc::at_ms(call.now_ms), kNoContext});
   call.evaluation = &evaluation;
   const Outcome outcome = run_data_command(spec, call);
-  const bool needs_leader =
-      evaluation.saw_unsettled() || !evaluation.effects().empty() || evaluation.damage() != Damage::kNone;
+  const bool is_postponed = evaluation.memory().is_stopped() && evaluation.memory().is_postponed();
+  const bool needs_leader = evaluation.saw_unsettled() || !evaluation.effects().empty() ||
+                            evaluation.damage() != Damage::kNone || is_postponed;
   if (outcome == Outcome::kDone && !needs_leader) [[likely]] {
     parts_.reads.count(call, true);
     ++parts_.shard.stats.follower_reads;
@@ -170,6 +174,7 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
 Outcome CommandRunner::evaluate_feed_command(Call& call, OpenRecord& record) {
   record.from_feed = true;
   call.feed = &parts_.feed;
+  call.memory_rules = nullptr;  // a standby or a restore must apply what its source has committed
   const size_t reply_start = call.reply().position();
   const Outcome outcome = run_data_command(*call.spec, call);
   if (!call.closes_shard) return outcome;
@@ -202,6 +207,9 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
 Outcome CommandRunner::run_nested(Call& call) {
   const CommandSpec& spec = *call.spec;
   call.evaluation = &parts_.evaluation;
+  MemoryMeter& memory = call.eval().memory();
+  if (memory.is_stopped()) [[unlikely]]
+    return reply_error(call, memory.error());
   const std::optional<DatabaseMap> map = call.eval().numbers().find_current();
   if (!map) [[unlikely]] {
     call.eval().note_damage((spec.flags & kWrite) != 0 ? Damage::kInWrite : Damage::kInRead);
@@ -218,6 +226,8 @@ Outcome CommandRunner::run_nested(Call& call) {
   const size_t reply_start = call.reply().position();
   const Outcome outcome = parts_.lock_gate.active() ? parts_.lock_gate.run(spec, call) : run_data_command(spec, call);
   if (outcome == Outcome::kAgain) return outcome;
+  // The replies of a branch's own commands, which have no group, do not go to the client.
+  if (!call.from_script && !spec.group.empty()) memory.add_reply(call.reply().position() - reply_start);
   parts_.reads.count(call);
   if (call.importer != 0) [[unlikely]]
     note_import_result(spec, call, reply_start);
@@ -225,6 +235,17 @@ Outcome CommandRunner::run_nested(Call& call) {
 }
 
 // ---- rare endings
+
+// Drops the effects. Returns false, and leaves no reply, if the request is only postponed.
+[[gnu::noinline]] bool CommandRunner::refuses_stopped_request(Call& call, size_t reply_start) {
+  const bool is_postponed = call.eval().memory().is_postponed();
+  call.reply().out().truncate(reply_start);
+  if (!is_postponed) call.reply().error(call.eval().memory().error());
+  if (call.state != nullptr && *call.state && dynamic_cast<Awaited*>(call.state->get()) == nullptr) call.state->reset();
+  call.eval().lookups().take();
+  call.eval().start_again();
+  return !is_postponed;
+}
 
 [[gnu::noinline]] bool CommandRunner::hands_over(Call& call, Level level, bool can_wait) {
   return parts_.checks.check(kAfterCommand, {call.spec->flags, level, can_wait, &call}).has_value();

@@ -40,6 +40,7 @@ class CommandRunner {
   Outcome evaluate_feed_command(Call& call, OpenRecord& record);
   Outcome evaluate_script(Call& call, OpenRecord& record);
   CommandResult conclude(Call& call, OpenRecord& record, size_t reply_start, bool can_wait);
+  bool refuses_stopped_request(Call& call, size_t reply_start);
   bool hands_over(Call& call, Level level, bool can_wait);
   void reply_failed_proposal(Call& call, OpenRecord& record, size_t reply_start, const Error& error);
   void remember_reply(Call& call, size_t reply_start);

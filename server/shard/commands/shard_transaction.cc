@@ -46,6 +46,12 @@ Result<CommandResult> ShardTransaction::commit() {
     return CommandResult(Outcome::kWait);
   }
   evaluation().rows().read_at_once(false);
+  if (const MemoryMeter& memory = evaluation().memory(); memory.is_stopped()) [[unlikely]] {
+    Result<CommandResult> result = CommandResult(Outcome::kAgain);
+    if (!memory.is_postponed()) result = Error{ErrorCode::kInvalid, memory.error()};
+    evaluation().start_again();
+    return result;
+  }
   record_.ends_request = true;
   // As with a single command, only a single node answers reads whose record was refused.
   if (const Result<> proposed = parts_.records.propose(record_); !proposed && (record_.by_write || parts_.shard.member))

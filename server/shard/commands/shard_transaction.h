@@ -31,8 +31,8 @@ class ShardTransaction {
   Evaluation& evaluation();
   // Makes the reply of a request with an ID part of the record.
   void remember(const RequestIdentity& identity, Remembered reply);
-  // The outcome is kDone or kHeld if the transaction took effect, and kWait if it has met a bulk write. After an error,
-  // which is a reply for the client, nothing has taken effect either.
+  // The outcome is kDone or kHeld if the transaction took effect, kWait if it has met a bulk write, and kAgain if it
+  // was postponed for memory. After an error, which is a reply for the client, nothing has taken effect either.
   Result<CommandResult> commit();
   void discard();
 
