@@ -347,6 +347,7 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   if (!target.gather) return fill(number, reply);
   retryable_.answer_part(target.retry, number, reply, retry_guard());
   if (!target.gather->add(part, reply, weight)) {
+    if (target.gather->is_too_large()) return void(place_bytes_ -= std::exchange(target.gathered_bytes, 0));
     keep(number, reply);
     note_output_growth();
     return;

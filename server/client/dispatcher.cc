@@ -617,7 +617,9 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
   }
   if (ScanAcrossShards::applies_to(*request.spec))
     return submit_scan(host_, begin_task(connection, request, parts[0].shard, request.words, origin));
-  connection.gather_at(origin.reply_to.place, host_.router().gather_for(*request.spec, parts, host_.random()));
+  std::unique_ptr<Gather> gather = host_.router().gather_for(*request.spec, parts, host_.random());
+  if ((request.spec->flags & kWrite) == 0) gather->limit_memory(host_.turn().memory_rules(), origin.max_reply_bytes);
+  connection.gather_at(origin.reply_to.place, std::move(gather));
   for (const Part& part : parts) {
     send_part(connection, request, part.shard, part.arguments, origin);
     ++origin.reply_to.part;

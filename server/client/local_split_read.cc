@@ -18,7 +18,11 @@ bool read_across_own_shards(Session& session, const CommandSpec& spec, Router::W
     if (shard == nullptr || !executor.runs_at_once(*shard, spec, strong, session.id)) return false;
   }
   const size_t before = out.size();
-  const size_t max_bytes = session.connection.max_reply_bytes();
+  // A longer reply takes the ordinary path, which refuses it.
+  constexpr uint64_t kCopiesOfReply = 2;
+  const MemoryRules& rules = host.turn().memory_rules();
+  const size_t max_bytes = std::min<size_t>(session.connection.max_reply_bytes(), rules.limit.bytes / kCopiesOfReply);
+  uint64_t reported_bytes = 0;
   resp::OutputBuffer& part = host.dispatcher().scratch();
   int64_t found = 0;
   if (spec.join == Join::kArray) resp::Writer(out, session.protocol).array(shards.size());
@@ -29,8 +33,9 @@ bool read_across_own_shards(Session& session, const CommandSpec& spec, Router::W
     Call call = host.turn().make_call(spec, one_key, session.database, writer, nullptr);
     call.no_touch = session.no_touch;
     const TaskOutcome outcome = executor.run(*shards[i], call, strong, session.id).outcome;
-    if (outcome != TaskOutcome::kDone || part.view().starts_with('-') ||
-        out.size() - before + part.size() > max_bytes) {
+    const size_t bytes = out.size() - before + part.size();
+    if (outcome != TaskOutcome::kDone || part.view().starts_with('-') || bytes > max_bytes ||
+        !rules.report({bytes * kCopiesOfReply, bytes, true}, reported_bytes)) {
       out.truncate(before);
       return false;
     }

@@ -141,6 +141,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   Call call = host_.turn.make_call(*command.spec, arguments, command.database, writer, &state);
   call.confined = command.confined;
   call.no_touch = command.no_touch;
+  call.reply_route = kThroughTask | kToOtherWorker;
   Stopwatch watch;
   CommandResult result = run(shard, call, command.consistency, command.reply_to.client);
   if (!result.replied()) return proceed(as_task(), std::move(result), {});
