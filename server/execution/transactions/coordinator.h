@@ -54,6 +54,8 @@ class Coordinator {
   void send_calls(bool last, bool denies_oom);
   // Valid from the round's last reply until the next round is sent.
   CallResult& result(const Ticket& ticket) { return shards_.at(ticket.shard).results.at(ticket.index); }
+  // Of the replies to the current round.
+  uint64_t result_bytes() const { return result_bytes_; }
   // Takes encoded events that the home branch has caused without a call.
   void add_events(uint32_t position, std::string events);
   // Of the replies so far.
@@ -134,6 +136,7 @@ class Coordinator {
   size_t awaited_ = 0;
   uint64_t unsent_bytes_ = 0;
   uint64_t round_bytes_ = 0;
+  uint64_t result_bytes_ = 0;
   bool has_advanced_ = false;
   bool was_disturbed_ = false;
   bool met_bulk_write_ = false;

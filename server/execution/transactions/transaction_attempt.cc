@@ -9,6 +9,7 @@
 #include "server/shard/lock_gate.h"
 #include "server/shard/transactions/participant.h"
 #include "server/shard/transactions/transaction_mutant.h"
+#include "server/table/request_guard.h"
 
 namespace capstan {
 namespace {
@@ -206,6 +207,11 @@ int64_t TransactionAttempt::least_time_left_ms() const {
 void TransactionAttempt::on_reply(ShardId shard, BranchReply reply) {
   coordinator_.on_reply(shard, std::move(reply));
   if (coordinator_.take_progress()) note_progress();
+  // Each node limits only the replies of its own shards.
+  const MemoryRules& rules = services_.host.turn.memory_rules();
+  const uint64_t needed_bytes = coordinator_.result_bytes() * copies_of_reply(rules, kAcrossShards);
+  if (needed_bytes > rules.limit.bytes && is_executing() && !coordinator_.header().is_batch)
+    fail(rules.limit.error(needed_bytes));
 }
 
 // The timeout starts again whenever large work advances or a wait for write credit ends, unless that work is lost again

@@ -72,7 +72,12 @@ Outcome add_to_guest(Call& call) {
   auto& guests = branch_of(call).large_guests;
   const std::string name(call.args[1]);
   if (Decoder(call.args[2]).u64() == 0) guests.erase(name);
-  return guests[name].add(call.eval(), call.args[3]) ? reply_result(call, {}) : Outcome::kWait;
+  if (!guests[name].add(call.eval(), call.args[3])) return Outcome::kWait;
+  uint64_t bytes = 0;
+  for (const auto& each : guests) bytes += each.second.memory_bytes();
+  call.eval().memory().details().guest_bytes = bytes;
+  call.eval().memory().poll();
+  return reply_result(call, {});
 }
 
 Outcome store_exported_result(Call& call) {

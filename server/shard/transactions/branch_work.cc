@@ -14,6 +14,7 @@
 #include "server/shard/transactions/branch_records.h"
 #include "server/shard/transactions/exported_result.h"
 #include "server/table/key_positions.h"
+#include "server/table/request_guard.h"
 #include "server/table/router.h"
 #include "server/table/run_command.h"
 
@@ -119,6 +120,10 @@ BranchWork::Status BranchWork::run_call(OpenBranch& open, const BranchCall& sent
   const Outcome outcome = is_request ? run_request_of_run(open, call, sent, parts_.shard.id)
                                      : run_in_branch(open, call, sent, parts_.shard.id);
   if (open.evaluation().damage() == Damage::kInWrite) return fail(kCorruptError);
+  if (stop_if_too_large(open.evaluation(), call)) {
+    if (header_.is_run) return fail(BranchReply{BranchReply::Status::kReturned});
+    return fail(header_.is_batch ? kBatchTooLarge : open.evaluation().memory().error());
+  }
   const bool is_repeated_id = sent.spec == &kClaimNewId && out_.view().starts_with('-');
   // An earlier EVAL of the run may have stored the script in another shard.
   const bool lacks_script = is_request && classify_reply(out_.view()).reason == ErrorClass::Reason::kMissingScript;

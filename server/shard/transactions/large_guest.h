@@ -11,6 +11,7 @@ class LargeGuest {
  public:
   // Takes a piece from copy_key_piece(). Returns false if it is malformed.
   [[nodiscard]] bool add(Evaluation& evaluation, std::string_view piece);
+  uint64_t memory_bytes() const { return pages_ ? pages_->memory_bytes() : 0; }
   // Valid until the next call of either method.
   ChangedCollection& show(lmdb_store::Keyspace& keyspace);
 

@@ -117,7 +117,10 @@ Outcome OpenBranch::run(Call& call, std::span<const GuestKey> guests, const std:
   if (outcome == Outcome::kAgain) return outcome;
   ++parts_.shard.stats.spanning_commands;
   if (outcome == Outcome::kFetch) evaluation_.events().resize(first_event);
-  if (outcome == Outcome::kDone && !branch_.guests.empty()) branch_.large_guests.clear();
+  if (outcome == Outcome::kDone && !branch_.guests.empty() && !branch_.large_guests.empty()) {
+    branch_.large_guests.clear();
+    evaluation_.memory().details().guest_bytes = 0;
+  }
   if (exports) branch_.guests.insert(call.args[exports->position]);
   if (!branch_.guests.empty()) remove_foreign_keys(first_event);
   branch_.bulk_writes.after_command(call, evaluation_.effects());
