@@ -130,7 +130,7 @@ Outcome remove_ranges(Call& call, const KeyRef& key, ElementKind kind, std::span
 std::optional<Outcome> pop_in_slices(Call& call, const LargePop& pop,
                                      absl::FunctionRef<void(Slice, ElementVisitor)> select,
                                      absl::FunctionRef<void()> write_head, ElementVisitor write) {
-  if (pop.count <= call.bulk_threshold) return std::nullopt;
+  if (pop.count <= 1 || pop.count <= SlicedCommand::threshold(call)) return std::nullopt;
   // Removing the whole key needs no bulk write.
   const bool all = pop.count == pop.size;
   SlicedRun run(call, {{{pop.key, pop.size}}, pop.count},

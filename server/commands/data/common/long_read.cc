@@ -3,10 +3,14 @@
 #include <memory>
 #include <utility>
 
+#include "server/commands/data/common/sliced_command.h"
+
 namespace capstan {
 namespace {
 
 struct LongRead final : CommandState {
+  HeldBytes held_bytes() const override { return {.reply = reply.size()}; }
+
   SourceGuard source;
   SliceReadAhead read_ahead;
   resp::OutputBuffer reply;  // so far
@@ -26,6 +30,29 @@ LongRead* resume_long_read(Call& call, const KeyRef& key) {
   return static_cast<LongRead*>(call.slicing_state()->get());
 }
 
+void write_run(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void(const Element&)> write) {
+  uint64_t left = run.count;
+  if (left == 0) return;
+  call.eval().collections().walk_for_reply(key, run.rank, run.backwards, [&](const Element& element) {
+    write(element);
+    return --left > 0;
+  });
+}
+
+// Returns how many elements it has written. Long ones end the slice early.
+uint64_t write_slice(Call& call, const KeyRef& key, const ElementRun& slice, uint64_t max_bytes,
+                     absl::FunctionRef<void(const Element&)> write) {
+  if (slice.count == 0) return 0;
+  uint64_t count = 0;
+  uint64_t bytes = 0;
+  call.eval().collections().walk_for_reply(key, slice.rank, slice.backwards, [&](const Element& element) {
+    write(element);
+    bytes += element.id.size() + element.value.size();
+    return ++count < slice.count && bytes < max_bytes;
+  });
+  return count;
+}
+
 bool request_next_slice(Call& call, const KeyRef& key, const ElementRun& run, uint64_t done) {
   if (done >= run.count || call.state == nullptr || !call.eval().rows().reads_ahead()) return false;
   const ElementRun slice = run.part(done, kSliceBudget);
@@ -38,11 +65,19 @@ uint64_t one_step_elements(const Call& call) {
   return call.bulk_threshold == 0 ? UINT64_MAX : std::max<uint64_t>(kSliceBudget, call.bulk_threshold);
 }
 
+bool runs_in_one_step(const Call& call, const ElementRun& run) {
+  if (call.slicing_state() == nullptr) return true;
+  if (*call.slicing_state() != nullptr && (has_begun_slices(call) || SlicedCommand::has_long_elements(call)))
+    return false;
+  return run.count <= one_step_elements(call);
+}
+
 void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
   if (out.empty()) {
     out = std::move(reply);
   } else {
     out.append(reply.view());
+    reply.clear();
   }
 }
 
@@ -51,13 +86,14 @@ void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
 Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void()> write_head,
                        absl::FunctionRef<void(const Element&)> write) {
   constexpr size_t kMaxReservedBytes = size_t{64} << 20;
-  if (call.slicing_state() == nullptr || (!has_begun_slices(call) && run.count <= one_step_elements(call))) {
+  if (runs_in_one_step(call, run)) {
     if (call.state != nullptr && *call.state == nullptr && request_next_slice(call, key, run, 0)) {
       *call.state = std::make_unique<CommandState>();  // so that it fetches only once
       return Outcome::kFetch;
     }
+    if (run.count > 1) SlicedCommand::limit_step(call);
     write_head();
-    visit_run(call, key, run, write);
+    write_run(call, key, run, write);
     return Outcome::kDone;
   }
   LongRead* const read = resume_long_read(call, key);
@@ -73,8 +109,9 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
     write_head();
   }
   call.eval().collections().read_as_of(read->as_of_ms);
-  const ElementRun slice = run.part(read->done, read->source.may_pause() ? kSliceBudget : run.count);
-  visit_run(call, key, slice, write);
+  const bool may_pause = read->source.may_pause();
+  ElementRun slice = run.part(read->done, may_pause ? kSliceBudget : run.count);
+  slice.count = write_slice(call, key, slice, may_pause ? kMaxStepBytes / 2 : UINT64_MAX, write);
   // The first slice predicts the size, which saves copying. The prediction is capped, because it may be far too high.
   if (read->done == 0 && slice.count > 0)
     read->reply.reserve(std::min((out.size() - before) * (run.count / slice.count + 1), kMaxReservedBytes));

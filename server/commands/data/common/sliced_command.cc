@@ -3,18 +3,20 @@
 #include <algorithm>
 
 #include "server/eval/bulk_format.h"
+#include "server/table/request_guard.h"
 
 namespace capstan {
 namespace {
 
 // Every slice reads a small or decoded source whole. Slices grow to match, which keeps the total linear.
 uint64_t plan_slices(Call& call, const SlicedInput& input) {
-  if (call.bulk_threshold == 0 || input.work <= call.bulk_threshold) return 1;
+  const bool has_long_elements = SlicedCommand::has_long_elements(call);
+  if (call.bulk_threshold == 0 || input.work <= (has_long_elements ? 1 : call.bulk_threshold)) return 1;
   const uint64_t intended = SlicedCommand::slice_elements(call);
   uint64_t overhead = 0;
   for (const auto& [key, size] : input.sources)
     overhead += 1 + (call.eval().keys().is_decoded(key) ? size : std::min(size, intended / 8));
-  return std::max<uint64_t>(input.work / std::max(intended, overhead), 1);
+  return std::max<uint64_t>(input.work / std::max(intended, overhead), has_long_elements ? 2 : 1);
 }
 
 // A low limit is often reached within a few elements, which needs neither locks nor further runs.
@@ -55,12 +57,49 @@ void for_each_of_run(Call& call, const KeyRef& key, const ElementRun& run, Slice
   visit_run(call, key, run.part(part.first, part.count), visit);
 }
 
-uint64_t SlicedCommand::slice_elements(const Call& call) { return bulk_chunk_elements(call.bulk_threshold); }
+unsigned SlicedCommand::shrink_bits(const Call& call) {
+  const std::unique_ptr<CommandState>* const state = call.slicing_state();
+  const auto* const command = state != nullptr && *state ? dynamic_cast<const SlicedCommand*>(state->get()) : nullptr;
+  return command != nullptr ? command->shrink_bits_ : 0;
+}
+
+uint64_t SlicedCommand::slice_elements(const Call& call) {
+  return std::max<uint64_t>(bulk_chunk_elements(call.bulk_threshold) >> shrink_bits(call), 1);
+}
+
+uint64_t SlicedCommand::threshold(Call& call) {
+  if (has_long_elements(call)) return 1;
+  limit_step(call);
+  return call.bulk_threshold;
+}
+
+void SlicedCommand::limit_step(Call& call) {
+  RequestGuard* const guard = RequestGuard::current();
+  if (guard == nullptr || call.slicing_state() == nullptr || call.bulk_threshold == 0) return;
+  if (CommandState* const state = call.slicing_state()->get()) {
+    // A blocking command that has waited must be served in this run.
+    if (dynamic_cast<Awaited*>(state) != nullptr || (has_long_elements(call) && slice_elements(call) == 1)) return;
+  }
+  guard->limit_step(kMaxStepBytes, shrink_slices);
+}
+
+// The sizes of elements are unknown until they are read, and may differ widely. So the work starts again with an eighth
+// of the elements in a slice, which happens at most four times.
+void SlicedCommand::shrink_slices(Call& call) {
+  std::unique_ptr<CommandState>& state = *call.slicing_state();
+  if (dynamic_cast<SlicedCommand*>(state.get()) == nullptr) state = std::make_unique<SlicedCommand>();
+  auto& command = static_cast<SlicedCommand&>(*state);
+  command.shrink_bits_ += 3;
+  command.restart();
+}
 
 SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
   if (call.slicing_state() == nullptr) return nullptr;
   if (*call.slicing_state() == nullptr) {
-    if (plan_slices(call, input) == 1) return nullptr;
+    if (plan_slices(call, input) == 1) {
+      if (input.work > 1) limit_step(call);
+      return nullptr;
+    }
     // It takes no lock yet, so that writers which waited for the previous command go first.
     *call.slicing_state() = std::make_unique<SlicedCommand>();
     return static_cast<SlicedCommand*>(call.slicing_state()->get());
@@ -69,7 +108,10 @@ SlicedCommand* SlicedCommand::resume(Call& call, const SlicedInput& input) {
   if (command == nullptr) return nullptr;  // a blocking command that has waited must be served in this run
   if (!std::exchange(command->paused_, false)) command->restart();  // the last run was cut short or discarded
   command->ready_ = command->locked_ || command->lock(call.eval(), input);
-  return !command->ready_ || command->follow_sources(call, input) ? command : nullptr;
+  if (!command->ready_) return command;
+  if (!command->follow_sources(call, input)) return nullptr;
+  limit_step(call);
+  return command;
 }
 
 // Sources beyond kMaxLocks rely on the digest alone.
@@ -88,10 +130,8 @@ bool SlicedCommand::follow_sources(Call& call, const SlicedInput& input) {
     digest = mix64(digest, call.eval().keys().digest(source.key));
     ready_ &= is_ready_for_slices(call.eval(), source.key);
   }
-  if (sources_.begins_attempt(digest)) {
-    restart();
-    next_.count = sources_.may_pause() ? plan_slices(call, input) : 1;
-  }
+  if (sources_.begins_attempt(digest)) restart();
+  if (next_.index == 0) next_.count = sources_.may_pause() ? plan_slices(call, input) : 1;
   return next_.count > 1;
 }
 
@@ -105,6 +145,11 @@ Outcome SlicedCommand::pause(Call& call) {
   sources_.pause(call.eval());
   paused_ = true;
   return Outcome::kAgain;
+}
+
+void SlicedCommand::finish(Call& call) {
+  if (RequestGuard* const guard = RequestGuard::current()) guard->lift_step_limit();
+  sources_.finish(call.eval());
 }
 
 Outcome reply_sliced_count(Call& call, const SlicedInput& input, uint64_t limit,
@@ -150,7 +195,11 @@ void SlicedReply::send_array(Call& call) {
 void SlicedReply::send(Call& call) {
   resp::OutputBuffer& out = call.reply().out();
   out.reserve(bytes_);
-  for (const std::string& piece : pieces_) out.append(piece);
+  for (std::string& piece : pieces_) {
+    out.append(piece);
+    std::string().swap(piece);
+  }
+  bytes_ = 0;
 }
 
 }  // namespace capstan

@@ -53,8 +53,14 @@ class SlicedCommand final : public CommandState {
  public:
   // The command's state. nullptr: it should do all the work in this run.
   static SlicedCommand* resume(Call& call, const SlicedInput& input);
-  // The intended size of a slice, in elements.
+  // The intended size of a slice, in elements. It shrinks when they turn out to be long.
   static uint64_t slice_elements(const Call& call);
+  // The command should work in one step on up to so many elements. It calls limit_step().
+  static uint64_t threshold(Call& call);
+  // Call it before work that could also be done in slices, or in smaller ones. If the command then reads and copies too
+  // many bytes before its first write, the run is cut short with kAgain. The next one has_long_elements().
+  static void limit_step(Call& call);
+  static bool has_long_elements(const Call& call) { return shrink_bits(call) != 0; }
 
   // False: the command must pause() without doing anything.
   bool is_ready() const { return ready_; }
@@ -70,12 +76,15 @@ class SlicedCommand final : public CommandState {
 
   // Each run ends with one of these. pause() returns kAgain.
   Outcome pause(Call& call);
-  void finish(Call& call) { sources_.finish(call.eval()); }
+  void finish(Call& call);
 
   bool holds_locks() const override { return locked_; }
   BulkWriter* bulk_writer() override { return result_ ? result_->bulk_writer() : nullptr; }
+  HeldBytes held_bytes() const override { return result_ ? result_->held_bytes() : HeldBytes(); }
 
  private:
+  static unsigned shrink_bits(const Call& call);
+  static void shrink_slices(Call& call);
   bool lock(Evaluation& evaluation, const SlicedInput& input);
   bool follow_sources(Call& call, const SlicedInput& input);
 
@@ -83,6 +92,7 @@ class SlicedCommand final : public CommandState {
   bool locked_ = false;
   bool ready_ = false;
   bool paused_ = false;
+  unsigned shrink_bits_ = 0;  // slices have been halved so many times
   Slice next_;
   std::unique_ptr<CommandState> result_;
 };
@@ -102,8 +112,10 @@ class SlicedReply : public CommandState {
   // Replies the header of an array of `items`, and sends.
   void send_array(Call& call);
   bool over_limit() const { return over_limit_; }
+  HeldBytes held_bytes() const override { return {.working = working_bytes, .reply = bytes_}; }
 
-  uint64_t items = 0;  // for the header; the command counts them
+  uint64_t items = 0;          // for the header; the command counts them
+  uint64_t working_bytes = 0;  // what a derived class keeps besides the reply
 
  private:
   std::vector<std::string> pieces_;

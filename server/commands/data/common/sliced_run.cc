@@ -2,6 +2,12 @@
 
 namespace capstan {
 
+CommandState::HeldBytes SlicedResult::held_bytes() const {
+  HeldBytes held = SlicedReply::held_bytes();
+  if (writer) held.record = writer->buffered_bytes();
+  return held;
+}
+
 uint64_t SlicedRun::one_step_limit(Call& call, bool writes) {
   if (call.slicing_state() == nullptr || call.bulk_threshold == 0 || (writes && !BulkWriter::is_available(call.eval())))
     return UINT64_MAX;
@@ -22,9 +28,13 @@ bool SlicedRun::advance_result(SlicedResult& result, absl::FunctionRef<bool(Slic
 
 bool SlicedRun::advance_write(SlicedResult& result, absl::FunctionRef<bool(Slice)> step) {
   Evaluation& evaluation = call_.eval();
-  BulkWriter& writer = result.writer ? *result.writer
-                                     : result.writer.emplace(evaluation.log(), target_->key, target_->kind,
-                                                             target_->action, slice_elements());
+  if (!result.writer) {
+    // A chunk also ends at a number of bytes, but those of a removal lack the values that applying it has to load.
+    const uint64_t chunk_elements =
+        target_->action == BulkAction::kRemove ? slice_elements() : bulk_chunk_elements(call_.bulk_threshold);
+    result.writer.emplace(evaluation.log(), target_->key, target_->kind, target_->action, chunk_elements);
+  }
+  BulkWriter& writer = *result.writer;
   if (!writer.claim(evaluation)) return false;
   if (!writer.is_intact(evaluation)) {
     command_->restart();

@@ -23,6 +23,7 @@ struct BulkTarget {
 // What the slices have produced so far. A command derives from it to keep more between runs.
 struct SlicedResult : SlicedReply {
   BulkWriter* bulk_writer() override { return writer ? &*writer : nullptr; }
+  HeldBytes held_bytes() const override;
 
   std::optional<BulkWriter> writer;  // if the command has a target
   bool complete = false;

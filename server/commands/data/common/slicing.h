@@ -21,6 +21,8 @@ namespace capstan {
 
 // How many elements or keys a slice reads. That takes less than a millisecond, also where memory is slow.
 inline constexpr uint64_t kSliceBudget = 2000;
+// How many bytes a command may read and copy in one loop iteration, if it can work in slices.
+inline constexpr uint64_t kMaxStepBytes = 8 << 20;
 
 // Consecutive elements of a collection, from a rank upwards or downwards.
 struct ElementRun {

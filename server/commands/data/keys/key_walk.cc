@@ -30,9 +30,10 @@ void KeyWalk::keep_found(resp::Protocol protocol) {
   kept_ += found_.size();
 }
 
-void KeyWalk::write_names(resp::Writer& writer) const {
+void KeyWalk::write_names(resp::Writer& writer) {
   writer.array(kept_ + found_.size());
   writer.raw(names_.view());
+  names_.clear();
   for (const Scanned& scanned : found_) writer.bulk(scanned.key);
 }
 

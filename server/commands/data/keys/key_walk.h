@@ -26,7 +26,8 @@ class KeyWalk final : public CommandState {
   // Where the walk ended; 0: at the end.
   uint64_t cursor() const { return cursor_; }
   // The keys that the filter let through, as an array.
-  void write_names(resp::Writer& writer) const;
+  void write_names(resp::Writer& writer);
+  HeldBytes held_bytes() const override { return {.reply = names_.size()}; }
 
  private:
   void keep_found(resp::Protocol protocol);

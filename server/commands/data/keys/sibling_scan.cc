@@ -108,7 +108,7 @@ struct SiblingScan final : CommandState {
       const Outcome outcome = search.step(eval, KeyRef(call.database, eval.keep(candidates.back())), spent);
       if (outcome == Outcome::kFetch) return outcome;
       if (outcome == Outcome::kAgain) continue;
-      if (std::exchange(search, {}).found()) found.push_back(std::move(candidates.back()));
+      if (std::exchange(search, {}).found()) found_bytes += found.emplace_back(std::move(candidates.back())).size();
       candidates.pop_back();
     }
     call.reply().array(2);
@@ -117,10 +117,12 @@ struct SiblingScan final : CommandState {
     for (const std::string& key : found) call.reply().bulk(key);
     return Outcome::kDone;
   }
+  HeldBytes held_bytes() const override { return {.working = found_bytes + found.capacity() * sizeof(std::string)}; }
 
   uint64_t cursor;
   uint64_t remaining;  // positions
   std::vector<std::string> candidates, found;
+  uint64_t found_bytes = 0;
   SiblingSearch search;  // of the last candidate
   SliceReadAhead read_ahead;
 };

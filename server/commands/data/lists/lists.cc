@@ -175,7 +175,8 @@ Outcome lrem(Call& call) {
   const bool backwards = *count < 0;
   const uint64_t most = *count == 0 ? size : backwards ? -static_cast<uint64_t>(*count) : static_cast<uint64_t>(*count);
   const ElementRun list{backwards ? size - 1 : 0, size, backwards};
-  const uint64_t too_many = SlicedRun::one_step_limit(call, true);
+  uint64_t too_many = SlicedRun::one_step_limit(call, true);
+  if (too_many != UINT64_MAX) too_many = std::min(too_many, 2 + kMaxStepBytes / (call.args[3].size() + 1));
   std::vector<std::string_view> gone = find_matches(call, key, list, std::min(most, too_many));
   if (gone.size() == too_many) {
     SlicedRun run(call, {{{key, size}}, size}, BulkTarget{key, kPosition, BulkAction::kRemove});

@@ -195,6 +195,12 @@ struct ClaimSweep : SlicedResult {
     deleted.send_array(call);
   }
 
+  HeldBytes held_bytes() const override {
+    HeldBytes held = SlicedResult::held_bytes();
+    held.reply += deleted.held_bytes().reply;
+    return held;
+  }
+
   SlicedReply deleted;
   uint64_t attempts = 0;
   StreamId cursor;  // the next pending entry; 0-0 if there is none
@@ -204,7 +210,7 @@ struct ClaimSweep : SlicedResult {
 Outcome claim_idle_entries(Call& call, Stream& stream, ConsumerGroup& group, EntryClaimer& claimer, StreamId start,
                            uint64_t count) {
   StreamElements& elements = stream.elements();
-  const uint64_t work = count <= call.bulk_threshold ? 0 : std::min(count, group.pending_count());
+  const uint64_t work = count <= SlicedCommand::threshold(call) ? 0 : std::min(count, group.pending_count());
   SlicedRun run(call, {{{elements.key(), elements.size()}}, work},
                 BulkTarget{elements.key(), ElementKind::kEntry, BulkAction::kChange});
   if (!run) {

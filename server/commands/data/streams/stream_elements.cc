@@ -113,7 +113,7 @@ Outcome StreamElements::commit_in_slices(Call& call) {
     input.work += range.ranks.count;
     input.variant = mix64(mix64(input.variant, range.ranks.first), range.ranks.count);  // XADD's depend on the time
   }
-  if (input.work <= call.bulk_threshold) {
+  if (input.work <= 1 || input.work <= SlicedCommand::threshold(call)) {
     commit();
     return Outcome::kDone;
   }

@@ -305,15 +305,17 @@ class StreamRead {
 
   // Slices the first stream that has many entries; the last run serves the others. nullopt: this is the last run.
   std::optional<Outcome> read_slice() {
-    if (awaited_ != nullptr || limit_ <= call_.bulk_threshold || SlicedRun::one_step_limit(call_, false) == UINT64_MAX)
+    if (awaited_ != nullptr || limit_ <= 1 || SlicedRun::one_step_limit(call_, false) == UINT64_MAX)
       return std::nullopt;
+    const uint64_t threshold = SlicedCommand::threshold(call_);
+    if (limit_ <= threshold) return std::nullopt;
     const std::span<const std::string_view> keys = call_.args.subspan(options_.first_key, options_.keys);
     for (sliced_key_ = 0; sliced_key_ < keys.size(); ++sliced_key_) {
       if (keys.size() > 1) open(sliced_key_);
-      if (stream_->elements().size() <= call_.bulk_threshold) continue;
+      if (stream_->elements().size() <= threshold) continue;
       const uint64_t work = std::min(limit_, available(after_[sliced_key_]));
       // A second mention of the key has to see the changes of the first.
-      if (work > call_.bulk_threshold && std::ranges::count(keys, keys[sliced_key_]) == 1) return read_slice_of(work);
+      if (work > threshold && std::ranges::count(keys, keys[sliced_key_]) == 1) return read_slice_of(work);
     }
     return std::nullopt;
   }
