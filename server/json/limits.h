@@ -58,21 +58,45 @@ struct Size {
   }
 };
 
+// Lets a command watch the memory that its work takes.
+class WorkWatcher {
+ public:
+  // It may throw.
+  virtual void on_work() = 0;
+
+ protected:
+  ~WorkWatcher() = default;
+};
+
 // Counts the work of one command. A step is about one visit of a value.
 class Budget {
  public:
   static Budget unlimited() { return Budget(SIZE_MAX); }
-  explicit Budget(size_t steps = kMaxSteps) : left_(steps) {}
+  // The watcher is called after every few thousand steps.
+  explicit Budget(size_t steps = kMaxSteps, WorkWatcher* watcher = nullptr)
+      : left_(std::min(steps, kStepsPerCall)), reserve_(steps - left_), watcher_(watcher) {}
 
   // Throws a Rejection once the budget is exhausted.
   void charge(size_t steps) {
-    if (steps > left_) reject(kTooMuchWork);
+    if (steps > left_) [[unlikely]]
+      return charge_reserve(steps - left_);
     left_ -= steps;
   }
-  void extend(size_t steps) { left_ += std::min(steps, SIZE_MAX - left_); }
+  void extend(size_t steps) { reserve_ += std::min(steps, SIZE_MAX - left_ - reserve_); }
 
  private:
-  size_t left_;
+  static constexpr size_t kStepsPerCall = 4096;
+
+  [[gnu::cold, gnu::noinline]] void charge_reserve(size_t steps) {
+    if (steps > reserve_) reject(kTooMuchWork);
+    left_ = std::min(reserve_ - steps, kStepsPerCall);
+    reserve_ -= steps + left_;
+    if (watcher_ != nullptr) watcher_->on_work();
+  }
+
+  size_t left_;     // until the watcher's next call
+  size_t reserve_;  // the steps beyond those
+  WorkWatcher* watcher_;
 };
 
 }  // namespace capstan::json

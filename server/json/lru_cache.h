@@ -50,6 +50,7 @@ class LruCache {
       by_key_.erase(key);
     }
   }
+  size_t memory_bytes() const { return bytes_; }
 
  private:
   using Recent = std::list<std::pair<uint64_t, std::shared_ptr<Entry>>>;

@@ -48,6 +48,8 @@ TextDocument::TextDocument(std::string_view text, Budget& budget)
   source_.add({value_.key, text});
 }
 
+size_t cached_bytes() { return cached_outline_bytes() + merged_texts.memory_bytes(); }
+
 void print(Document& document, Node& node, Printer& printer) {
   if (printer.overflowed()) return;
   if (document.has_complete_text(node)) return print_prefetched(document, node, printer);

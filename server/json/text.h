@@ -28,6 +28,9 @@ class TextDocument {
   Node value_;
 };
 
+// The memory of the outlines and merged texts that this thread caches.
+size_t cached_bytes();
+
 // --- these may throw a Rejection
 void print(Document& document, Node& node, Printer& printer);
 // The compact text, of any length.

@@ -231,4 +231,6 @@ uint32_t TextReader::fingerprint(Fragment value) {
   return hash != 0 ? hash : hash = short_hash(value.text);
 }
 
+size_t cached_outline_bytes() { return outline_cache.memory_bytes(); }
+
 }  // namespace capstan::json

@@ -41,6 +41,9 @@ std::string with_kept_fingerprint(std::string text, uint32_t fingerprint);
 
 struct Outline;
 
+// The memory of this thread's cached outlines.
+size_t cached_outline_bytes();
+
 class TextReader {
  public:
   // A name is escaped, and has no quotes. Items have none.

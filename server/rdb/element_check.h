@@ -25,6 +25,7 @@ class ElementCheck {
   void require_unique(std::string_view id) {
     require(id_hashes_.emplace(hash64(id), hash64(id, 1)).second, "duplicate element");
   }
+  uint64_t memory_bytes() const { return id_hashes_.size() * 3 * sizeof(uint64_t); }
 
  private:
   uint64_t max_string_bytes_;

@@ -66,10 +66,9 @@ std::string_view Input::decompress() {
   const uint64_t size = checked_size(length());
   require(size > 0 && size <= compressed_size * kBestRatio, "invalid compressed string");
   const std::string_view compressed = raw(compressed_size);
-  decoded_.resize(size);
-  require(lzf_decompress(compressed.data(), compressed.size(), decoded_.data(), size) == size,
-          "invalid compressed string");
-  return decoded_;
+  char* const bytes = decompressed_.prepare(size);
+  require(lzf_decompress(compressed.data(), compressed.size(), bytes, size) == size, "invalid compressed string");
+  return {bytes, size};
 }
 
 }  // namespace capstan::rdb

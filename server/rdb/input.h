@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/bytes.h"
+#include "resp/output_buffer.h"
 #include "server/rdb/format.h"
 
 namespace capstan::rdb {
@@ -54,6 +55,7 @@ class Input {
   uint64_t crc_ = 0;  // of earlier blocks
   std::string joined_;
   std::string decoded_;
+  resp::OutputBuffer decompressed_;  // its growth is watched during a command
 };
 
 // Reads a little-endian two's complement integer of up to 8 bytes.

@@ -248,6 +248,9 @@ Outcome bitop(Call& call) {
   BitCombiner combiner(*operation);
   for (size_t i = kFirstSource; i < call.args.size(); ++i) {
     const KeyRef source = call.key(i);
+    uint64_t size = 0;
+    call.eval().strings().size(source, size);
+    call.eval().memory().expect_write(size, 1);  // the result is as long as the longest source
     const StringRead read = call.eval().strings().get(source);
     if (!is_usable(read.lookup)) return refuse(call, read.lookup);
     combiner.add(read.value);

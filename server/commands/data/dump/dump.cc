@@ -80,6 +80,7 @@ Outcome dump(Call& call) {
   std::string payload;
   uint64_t cursor = 0;
   const Lookup lookup = dump_value(call.eval(), key, cursor, SIZE_MAX, payload);
+  call.eval().memory().expect(payload.size());  // the trailer may make it move
   rdb::append_trailer(payload);
   return reply_string(call, {lookup, payload});
 }
@@ -141,7 +142,11 @@ class DecodedPayload {
     }
     auto* const result = run.advance<Sliced>([&](Sliced& so_far, Slice) {
       RestoredValue& value = so_far.value ? *so_far.value : so_far.value.emplace(call_, payload_);
-      return value.decode(run.slice_elements(), [&](const Element& element) { so_far.bulk_writer()->add(element); });
+      so_far.working_bytes = value.memory_bytes();
+      return value.decode(run.slice_elements(), [&](const Element& element) {
+        call_.eval().memory().expect_write(element.id.size() + element.value.size(), 1);
+        so_far.bulk_writer()->add(element);
+      });
     });
     if (result == nullptr) return run.pause();
     staged_ = result->bulk_writer();

@@ -29,6 +29,7 @@ class RestoredValue final : private rdb::ValueVisitor {
   bool decode(uint64_t budget, Output output);
   // Whether a hash field so far had one. Fields that have expired are not output.
   bool has_deadlines() const { return has_deadlines_; }
+  uint64_t memory_bytes() const { return check_.memory_bytes(); }
 
  private:
   void on_string(std::string_view value) override { add({{}, value}); }

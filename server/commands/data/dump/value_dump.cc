@@ -36,6 +36,7 @@ class ValueDumper {
   Lookup dump_string() {
     const StringRead read = evaluation_.strings().get(key_);
     if (read.lookup != Lookup::kFound) return read.lookup;
+    expect_copy_of(read.value.size());
     out_.type(rdb::Type::kString);
     out_.string(read.value);
     evaluation_.strings().release(read);
@@ -140,7 +141,17 @@ class ValueDumper {
   }
 
  private:
-  bool has_room() { return out_.size() < target_bytes_; }
+  bool has_room() {
+    expect_copy_of(out_.size());
+    return out_.size() < target_bytes_;
+  }
+
+  // A string that grows is copied, and so is the finished one.
+  void expect_copy_of(uint64_t bytes) {
+    if (bytes < expected_bytes_ + expected_bytes_ / 8) return;
+    evaluation_.memory().expect(bytes);
+    expected_bytes_ = bytes;
+  }
 
   void write_header(rdb::Type type, uint64_t count) {
     out_.type(type);
@@ -155,8 +166,11 @@ class ValueDumper {
     for (const uint64_t number : {count, uint64_t{0}, first.field_count()}) node.add_integer(number);
     first.for_each_field([&](std::string_view name, std::string_view) { node.add(name); });
     node.add_integer(0);
+    uint64_t node_bytes = 0;
     stream.elements().walk(rank, false, [&](const Element& element) {
       const StreamEntry entry = stream.decode(element);
+      node_bytes += element.value.size();
+      expect_copy_of(2 * node_bytes);
       const bool shared = entry.names == names;
       node.add_integer(shared ? rdb::kEntrySameFields : 0);
       node.add_integer(entry.id.ms - first.id.ms);
@@ -247,6 +261,7 @@ class ValueDumper {
   Evaluation& evaluation_;
   const KeyRef& key_;
   size_t target_bytes_;
+  uint64_t expected_bytes_ = 0;
   rdb::Output out_;
   rdb::Type stream_type_ = rdb::Type::kStream2;
 };

@@ -306,8 +306,10 @@ class SlicedSearch final : public SlicedResult {
     if (scanning_) {
       Places places;
       scanning_ = scan_.scan(call, key, search, search.members_for(budget), places);
-      for (const Found& place : places)
+      for (const Found& place : places) {
         heap_.push({sort_value(search, place), heap_.size(), place.score, place.distance, std::string(place.member)});
+        working_bytes += sizeof(Queued) + place.member.size();
+      }
       return true;
     }
     const uint64_t wanted = search.count > 0 ? static_cast<uint64_t>(search.count) : UINT64_MAX;
@@ -318,6 +320,7 @@ class SlicedSearch final : public SlicedResult {
       } else {
         reply_place(call, search, {next.member, next.score, next.distance});
       }
+      working_bytes -= sizeof(Queued) + next.member.size();
       heap_.pop();
     }
     return items < wanted && !heap_.empty();
@@ -374,6 +377,7 @@ Outcome search(Call& call) {
   Places places;
   PlaceScan scan;
   const uint64_t budget = search.members_for(SlicedRun::one_step_limit(call, search.destination != 0));
+  if (budget > 0 && size > 1) SlicedCommand::limit_step(call);
   if (size > 0 && scan.scan(call, source, search, budget, places)) {
     if (const std::optional<Outcome> outcome = search_in_slices(call, source, size, search, kEvent)) return *outcome;
     scan.scan(call, source, search, UINT64_MAX, places);

@@ -16,7 +16,7 @@ inline constexpr std::string_view kMissingKey = "ERR could not perform this oper
 
 // One run of a command. A function of this folder that returns false has left the reason here, and that error then
 // replaces whatever the command has replied so far. A Rejection ends the command in the same way.
-class Request {
+class Request final : private WorkWatcher {
  public:
   explicit Request(Call& of) : call(of), reply_start_(of.reply().position()) {}
   Outcome run(bool (*command)(Request&));
@@ -48,10 +48,12 @@ class Request {
   bool integer_at(size_t index, int64_t& out);
 
   Call& call;
-  Budget budget;
+  Budget budget{kMaxSteps, this};
   Size written;
 
  private:
+  void on_work() override { call.eval().memory().poll(); }
+
   size_t reply_start_;
   Size arguments_;
   std::string error_;

@@ -197,6 +197,7 @@ std::vector<Item> read_items(Call& call, const KeyRef& key, uint64_t size, uint6
   std::vector<Item> items;
   if (count == 0) return items;
   const bool values = call.eval().keys().kind(key) == ElementKind::kPosition;
+  call.eval().memory().charge(count * sizeof(Item));
   items.reserve(count);
   call.eval().collections().walk(key, backwards ? size - 1 - first : first, backwards, [&](const Element& element) {
     items.push_back({call.eval().keep(values ? element.value : element.id)});
@@ -232,6 +233,7 @@ std::optional<Outcome> select_items(Call& call, const KeyRef& key, uint64_t size
   }
   items = read_items(call, key, size, 0, size, false);
   if (const std::optional<Outcome> outcome = weigh(call, options, items)) return outcome;
+  call.eval().memory().charge(items.size() / 2 * sizeof(Item));  // for merging
   sort_items(options, items);
   items.erase(items.begin(), items.begin() + static_cast<ptrdiff_t>(first));
   items.resize(count);
@@ -240,6 +242,7 @@ std::optional<Outcome> select_items(Call& call, const KeyRef& key, uint64_t size
 
 Outcome store(Call& call, const KeyRef& key, std::span<const std::optional<std::string_view>> values) {
   std::vector<Element> stored;
+  call.eval().memory().expect_write(0, values.size());
   stored.reserve(values.size());
   const LogId log = call.eval().log();
   std::string position = position_of(log, first_position());
@@ -276,6 +279,7 @@ class SlicedSort final : public SlicedResult {
         failed_ = !score;
         if (!score) return false;
         heap_.emplace_back(*score, item.element);
+        working_bytes += sizeof(Weighed) + item.element.size();
         std::push_heap(heap_.begin(), heap_.end(), comes_later);
         ++read_;
       }
@@ -284,6 +288,7 @@ class SlicedSort final : public SlicedResult {
     for (; budget > 0 && items < wanted.count; --budget) {
       std::pop_heap(heap_.begin(), heap_.end(), comes_later);
       if (size - heap_.size() >= wanted.first) output(call, heap_.back().second);
+      working_bytes -= sizeof(Weighed) + heap_.back().second.size();
       heap_.pop_back();
     }
     return items < wanted.count;
@@ -343,6 +348,8 @@ Outcome sort(Call& call) {
   if (const std::optional<Outcome> outcome = select_items(call, key, size, *options, items)) return *outcome;
   if (options->get.empty()) options->get.push_back(kElementItself);
   std::vector<std::optional<std::string_view>> values;
+  call.eval().memory().charge(items.size() * options->get.size() * sizeof(values[0]));
+  values.reserve(items.size() * options->get.size());
   bool resident = true;
   size_t reply_bytes = 0;
   for (const Item& item : items) {

@@ -45,6 +45,7 @@ double number_or_zero(double value) { return std::isnan(value) ? 0 : value; }
 
 Members members_of(Call& call, const Source& source, Slice slice) {
   Members members;
+  call.eval().memory().charge(source.size / slice.count * sizeof(ScoredMember));
   members.reserve(source.size / slice.count);
   for_each_in_slice(call, source.key, slice, [&](const Element& element) {
     members.push_back({call.eval().keep(element.id), number_or_zero(score_in(source, element))});
@@ -233,6 +234,8 @@ bool read_options(Call& call, size_t at, Operation operation, bool stores, Sourc
 // --- commands
 
 struct SortedReply final : SlicedReply {
+  static constexpr uint64_t kBytesPerMember = 64;  // besides its name
+
   absl::btree_set<std::pair<double, std::string>> unwritten;
 };
 
@@ -242,14 +245,19 @@ Outcome reply_in_slices(Call& call, SlicedCommand& command, bool with_scores, ab
   auto& reply = command.result<SortedReply>();
   auto& unwritten = reply.unwritten;
   if (command.has_slices()) {
-    for (const ScoredMember& member : read(command.take_slice())) unwritten.emplace(member.score, member.member);
+    for (const ScoredMember& member : read(command.take_slice())) {
+      unwritten.emplace(member.score, member.member);
+      reply.working_bytes += SortedReply::kBytesPerMember + member.member.size();
+    }
     reply.items = unwritten.size();
     return command.pause(call);
   }
   const bool fits = reply.append(call, [&] {
     auto next = unwritten.begin();
-    for (uint64_t left = SlicedCommand::slice_elements(call); left > 0 && next != unwritten.end(); --left, ++next)
+    for (uint64_t left = SlicedCommand::slice_elements(call); left > 0 && next != unwritten.end(); --left, ++next) {
       reply_member(call, {next->second, next->first}, with_scores);
+      reply.working_bytes -= SortedReply::kBytesPerMember + next->second.size();
+    }
     unwritten.erase(unwritten.begin(), next);
   });
   if (fits && !unwritten.empty()) return command.pause(call);
