@@ -8,6 +8,7 @@
 #include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
+#include "server/table/request_guard.h"
 #include "server/table/router.h"
 
 namespace capstan::scripting {
@@ -158,6 +159,8 @@ void CommandGateway::publish(Call& call, bool sharded) {
   call.eval().events().push_back({.event_class = sharded ? EventClass::kShardMessage : EventClass::kMessage,
                                   .key = std::string(call.args[1]),
                                   .message = std::string(call.args[2])});
+  call.eval().memory().add_reply(call.args[1].size() + call.args[2].size());
+  stop_if_too_large(call.eval(), call);
   call.reply().integer(static_cast<int64_t>(host_.count_receivers(call.args[1], sharded)));
 }
 

@@ -26,6 +26,7 @@ class CommandGateway {
   resp::Protocol protocol() const { return protocol_; }
   void set_protocol(resp::Protocol protocol) { protocol_ = protocol; }
 
+  Evaluation& evaluation() { return script_.eval(); }
   bool lacks_min_replicas(ShardId shard) const { return host_.lacks_min_replicas(shard); }
 
   // Returns nullptr if there is no such command or subcommand.

@@ -32,11 +32,17 @@ Result<> PausingScript::run(Call& call, const ScriptShard& shard, absl::Function
                                       {.deadline_ms = started_ms_ + limit_ms_,
                                        .memory_bytes = limits.memory_bytes,
                                        .pauser = this,
-                                       .pause_at_ms = started_ms_ + kPausingSliceMs},
+                                       .pause_at_ms = started_ms_ + kPausingSliceMs,
+                                       .memory_rules = limits.memory_rules,
+                                       .retained_bytes = limits.retained_bytes},
                                       evaluate);
   if (progress_ && progress_->killed) return script_killed_error();
   if (exceeded == Exceeded::kTime) return script_time_error(limit_ms_);
   if (exceeded == Exceeded::kMemory) return script_memory_error();
+  if (exceeded == Exceeded::kRequestLimit) return own_->refusal();
+  // The script's own reply may have stopped the request.
+  if (exceeded == Exceeded::kNothing && call.eval().memory().is_stopped())
+    return Error{ErrorCode::kInvalid, call.eval().memory().error()};
   return {};
 }
 

@@ -61,13 +61,16 @@ bool run_command(lua_State* lua) {
     return_field(lua, "err", error);
     return false;
   }
+  Sandbox& sandbox = Sandbox::of(lua);
+  CommandGateway& gateway = gateway_of(lua);
+  MemoryMeter& meter = gateway.evaluation().memory();
+  if (sandbox.allocated_bytes() >= MemoryRules::kFirstReportedBytes) meter.set_allocated(sandbox.allocated_bytes());
   std::string_view reply;
-  const auto call = [&] {
-    reply = gateway_of(lua).call({words.data(), words.size()}, Sandbox::of(lua).memory_limit());
-  };
-  gateway_of(lua).may_store_edits(words[0]) ? Sandbox::of(lua).run_discounted(call) : call();
-  if (reply.empty()) Sandbox::of(lua).interrupt();
-  Sandbox::of(lua).require_memory(lua, reply == kReplyOverLimit ? Sandbox::of(lua).memory_limit() : reply.size());
+  const auto call = [&] { reply = gateway.call({words.data(), words.size()}, sandbox.memory_limit()); };
+  gateway.may_store_edits(words[0]) ? sandbox.run_discounted(call) : call();
+  if (meter.is_stopped()) sandbox.stop_request(meter.error(), meter.is_postponed());
+  if (reply.empty()) sandbox.interrupt();
+  sandbox.require_memory(lua, reply == kReplyOverLimit ? sandbox.memory_limit() : reply.size());
   lua_settop(lua, 0);
   push_reply(lua, reply);
   return reply[0] != '-';

@@ -86,8 +86,13 @@ class LuaToReply {
         start_(writer.position()) {}
 
   void write_value(int index, int depth) {
-    Sandbox::of(lua_).require_memory(lua_, writer_.position() - start_);
-    switch (lua_type(lua_, index)) {
+    const int type = lua_type(lua_, index);
+    // A buffer that grows is copied.
+    const size_t bytes = type == LUA_TSTRING ? lua_objlen(lua_, index) : 0;
+    const size_t written = writer_.position() - start_;
+    const bool grows = writer_.out().size() + bytes + kRoomForHeaders > writer_.out().capacity();
+    Sandbox::of(lua_).require_memory(lua_, grows ? std::max(bytes, written) : 0, written);
+    switch (type) {
       case LUA_TSTRING:
         return writer_.bulk(check_text(lua_, index));
       case LUA_TNUMBER:
@@ -107,6 +112,8 @@ class LuaToReply {
   }
 
  private:
+  static constexpr size_t kRoomForHeaders = 64;
+
   void write_table(int table, int depth) {
     const int field = lua_gettop(lua_) + 1;
     if (push_field(lua_, table, "err", LUA_TSTRING)) return writer_.error(lua_tostring(lua_, field));

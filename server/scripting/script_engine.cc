@@ -66,10 +66,18 @@ Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, c
   const int64_t time_ms = may_pause ? std::min(slice_ms(0), kFirstSliceMs) : slice_ms(attempts);
   ScriptShard limited = shard;
   limited.reach.long_runs = may_pause;
-  const Exceeded exceeded = run(limited, {started_ms + time_ms, limits_.memory_bytes}, evaluate);
+  const Exceeded exceeded = run(limited,
+                                {.deadline_ms = started_ms + time_ms,
+                                 .memory_bytes = limits_.memory_bytes,
+                                 .memory_rules = limits_.memory_rules,
+                                 .can_postpone = true,
+                                 .retained_bytes = limits_.retained_bytes},
+                                evaluate);
   used_ms += coarse_ms() - started_ms;
   if (exceeded == Exceeded::kNothing) return Outcome::kDone;
   if (exceeded == Exceeded::kMemory) return script_memory_error();
+  if (exceeded == Exceeded::kRequestLimit) return refusal();
+  if (exceeded == Exceeded::kPostponed) return Outcome::kAgain;
   if (exceeded == Exceeded::kInterrupted || may_pause) return Outcome::kSpan;
   note_interruption(progress_of(state), started_ms);
   return Outcome::kAgain;
@@ -83,7 +91,9 @@ Exceeded ScriptEngine::run(const ScriptShard& shard, const scripting::SandboxLim
   shard_ = &shard;
   evaluate();
   shard_ = nullptr;
+  running_function_ = {};
   const Exceeded exceeded = interpreter_->sandbox().exceeded();
+  if (exceeded == Exceeded::kRequestLimit) refusal_ = interpreter_->sandbox().refusal();
   if (!interpreter_->prepare_for_reuse()) interpreter_.reset();
   return exceeded;
 }

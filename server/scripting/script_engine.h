@@ -32,8 +32,10 @@ class ScriptEngine {
   struct Limits {
     int64_t time_ms = 0;  // of the last attempt
     size_t memory_bytes = 0;
-    int64_t total_time_ms = 0;       // of a script that pauses
-    size_t shared_bytes = SIZE_MAX;  // of all paused scripts and idle interpreters
+    int64_t total_time_ms = 0;         // of a script that pauses
+    size_t shared_bytes = SIZE_MAX;    // of all paused scripts and idle interpreters
+    size_t retained_bytes = SIZE_MAX;  // of an interpreter between scripts, with its compiled code
+    const MemoryRules* memory_rules = nullptr;
   };
   // A command or transaction between two attempts.
   struct Progress {
@@ -79,6 +81,8 @@ class ScriptEngine {
   // Calls `evaluate` once. Returns the limit that has stopped it.
   scripting::Exceeded run(const ScriptShard& shard, const scripting::SandboxLimits& limits,
                           absl::FunctionRef<void()> evaluate);
+  // The reply after Exceeded::kRequestLimit.
+  Error refusal() const { return {ErrorCode::kInvalid, refusal_}; }
   std::span<const std::string_view> running_function() const { return running_function_; }
   void add_busy(const std::shared_ptr<Progress>& progress);
 
@@ -105,6 +109,7 @@ class ScriptEngine {
   std::span<const std::string_view> running_function_;
   std::vector<std::string> interrupted_call_;
   std::vector<std::unique_ptr<ScriptEngine>> idle_engines_;
+  std::string refusal_;
   size_t lent_ = 0;
   size_t paused_bytes_ = 0;
 };

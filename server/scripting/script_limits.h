@@ -4,6 +4,10 @@
 #include <cstddef>
 #include <cstdint>
 
+namespace capstan {
+struct MemoryRules;
+}
+
 namespace capstan::scripting {
 
 class Pauser {
@@ -21,8 +25,18 @@ struct SandboxLimits {
   uint64_t polls = UINT64_MAX;  // limits the work independently of the machine's speed
   Pauser* pauser = nullptr;
   int64_t pause_at_ms = INT64_MAX;
+  const MemoryRules* memory_rules = nullptr;  // they apply besides memory_bytes
+  bool can_postpone = false;                  // see MemoryNeed
+  size_t retained_bytes = SIZE_MAX;           // after the script; at most a quarter of memory_bytes in any case
 };
 
-enum class Exceeded : uint8_t { kNothing, kTime, kMemory, kInterrupted };
+enum class Exceeded : uint8_t {
+  kNothing,
+  kTime,
+  kMemory,
+  kInterrupted,
+  kRequestLimit,  // the node has too little memory for the request
+  kPostponed,     // the node has to make room first
+};
 
 }  // namespace capstan::scripting

@@ -6,6 +6,8 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "resp/growth_watcher.h"
+#include "server/eval/request_memory.h"
 #include "server/process/memory_use.h"
 #include "server/scripting/lua/libraries.h"
 #include "server/scripting/lua/lua_values.h"
@@ -124,6 +126,7 @@ void Sandbox::set_limits(const Limits& limits) {
   limits_ = limits;
   thread_baseline_ = thread_allocated_bytes() - static_cast<int64_t>(used_bytes_);
   discounted_bytes_ = discounted_ms_ = 0;
+  allocated_bytes_ = reported_bytes_ = 0;
 }
 
 // Other commands may free the memory again, so its discount needs a bound.
@@ -136,24 +139,45 @@ void Sandbox::run_discounted(absl::FunctionRef<void()> work) {
 }
 
 // The thread's total includes the script's uncommitted writes, and the rows that it has read from disk.
-void Sandbox::check_limits(size_t more_bytes) {
+void Sandbox::check_limits(size_t more_bytes, size_t outside_bytes) {
   if (exceeded_ != Exceeded::kNothing) return;
-  const int64_t total = thread_allocated_bytes() - thread_baseline_ - discounted_bytes_ * 3 / 4;
-  if (used_bytes_ + more_bytes > limits_.memory_bytes || std::cmp_greater(total, limits_.memory_bytes)) {
+  const int64_t total = thread_allocated_bytes() - thread_baseline_;
+  const size_t known_bytes = used_bytes_ + outside_bytes;
+  allocated_bytes_ = static_cast<uint64_t>(std::max(total, static_cast<int64_t>(known_bytes)));
+  if (known_bytes + more_bytes > limits_.memory_bytes ||
+      std::cmp_greater(total - discounted_bytes_ * 3 / 4, limits_.memory_bytes)) {
     exceeded_ = Exceeded::kMemory;
   } else if (limits_.polls == 0 || coarse_ms() - discounted_ms_ * 3 / 4 > limits_.deadline_ms) {
     exceeded_ = Exceeded::kTime;
+  } else if (allocated_bytes_ + more_bytes >= MemoryRules::kFirstReportedBytes) [[unlikely]] {
+    check_memory_rules(allocated_bytes_ + more_bytes);
   }
+}
+
+void Sandbox::check_memory_rules(uint64_t needed_bytes) {
+  const MemoryRules* const rules = limits_.memory_rules;
+  if (rules == nullptr) return;
+  if (needed_bytes > rules->limit.bytes) {
+    stop_request(rules->limit.error(needed_bytes), false);
+  } else if (!rules->report({needed_bytes, allocated_bytes_, limits_.can_postpone}, reported_bytes_)) {
+    stop_request({}, true);
+  }
+}
+
+void Sandbox::stop_request(std::string_view error, bool is_postponed) {
+  if (exceeded_ != Exceeded::kNothing) return;
+  exceeded_ = is_postponed ? Exceeded::kPostponed : Exceeded::kRequestLimit;
+  refusal_ = error;
 }
 
 void Sandbox::poll(lua_State* lua) { require_memory(lua, 0); }
 
-void Sandbox::require_memory(lua_State* lua, size_t bytes) {
+void Sandbox::require_memory(lua_State* lua, size_t bytes, size_t outside_bytes) {
   --limits_.polls;
   const bool pauses =
       limits_.pauser != nullptr && exceeded_ == Exceeded::kNothing && coarse_ms() >= limits_.pause_at_ms;
   if (pauses && !limits_.pauser->pause()) interrupt();
-  check_limits(bytes);
+  check_limits(bytes, outside_bytes);
   // This allocation fails. Unlike lua_error(), that calls no xpcall handler, which would run with the hook disabled.
   if (exceeded_ != Exceeded::kNothing) lua_newuserdata(lua, 0);
 }
@@ -189,7 +213,7 @@ bool Sandbox::prepare_for_reuse() {
   limits_.pauser = nullptr;
   if (exceeded_ == Exceeded::kInterrupted) exceeded_ = Exceeded::kNothing;
   if (exceeded_ != Exceeded::kNothing) return false;
-  const size_t most_retained = limits_.memory_bytes / 4;
+  const size_t most_retained = std::min(limits_.memory_bytes / 4, limits_.retained_bytes);
   if (used_bytes_ <= std::min(2 * live_bytes_ + kToleratedGarbageBytes, 2 * most_retained)) return true;
   limits_ = {};
   const Result<> collected = protect([](lua_State* lua) { lua_gc(lua, LUA_GCCOLLECT, 0); });
@@ -215,7 +239,11 @@ Result<> Sandbox::protect(absl::FunctionRef<void(lua_State*)> body) {
   error_location_.clear();
   lua_pushvalue(lua_, kTrampolineIndex);
   lua_pushlightuserdata(lua_, &body);
-  if (lua_pcall(lua_, 1, 0, kErrorHandlerIndex) == 0) return {};
+  // Lua would catch the watcher's exception. A script may also pause, while other commands run on this thread.
+  resp::GrowthWatcher* const watcher = std::exchange(resp::growth_watcher, nullptr);
+  const int status = lua_pcall(lua_, 1, 0, kErrorHandlerIndex);
+  resp::growth_watcher = watcher;
+  if (status == 0) return {};
   lua_settop(lua_, kTrampolineIndex);
   if (exceeded_ != Exceeded::kNothing) error_ = "ERR Script exceeded its limit of time or memory";
   return Error{ErrorCode::kInvalid, error_.empty() ? "ERR unknown error" : std::move(error_)};

@@ -48,6 +48,12 @@ class Sandbox {
   void interrupt() {
     if (exceeded_ == Exceeded::kNothing) exceeded_ = Exceeded::kInterrupted;
   }
+  // Stops it because its request is too large, or has to wait for memory.
+  void stop_request(std::string_view error, bool is_postponed);
+  // After Exceeded::kRequestLimit.
+  const std::string& refusal() const { return refusal_; }
+  // What the script had allocated at the last poll, in Lua and outside.
+  uint64_t allocated_bytes() const { return allocated_bytes_; }
   size_t used_bytes() const { return used_bytes_; }
   size_t memory_limit() const { return limits_.memory_bytes; }
   // A script cannot catch an exceeded limit. The sandbox runs nothing afterwards, and must be replaced.
@@ -64,7 +70,8 @@ class Sandbox {
   // Unwinds the script if it has exceeded a limit. Every long loop in C++ must call it.
   void poll(lua_State* lua);
   // The same, and `bytes` more must fit into the memory limit.
-  void require_memory(lua_State* lua, size_t bytes);
+  // The script has allocated `outside_bytes` outside Lua already.
+  void require_memory(lua_State* lua, size_t bytes, size_t outside_bytes = 0);
   // Pushes the compiled function, or returns false and pushes the message.
   bool compile(lua_State* lua, std::string_view source, const char* chunk_name);
   // Pops a value into a global variable.
@@ -83,7 +90,8 @@ class Sandbox {
   static void* allocate(void* self, void* block, size_t old_size, size_t size);
   static int describe_error(lua_State* lua);
   bool may_grow(size_t old_size, size_t size);
-  void check_limits(size_t more_bytes);
+  void check_limits(size_t more_bytes, size_t outside_bytes = 0);
+  void check_memory_rules(uint64_t needed_bytes);
   void seal_globals();
 
   Limits limits_;
@@ -95,6 +103,9 @@ class Sandbox {
   int64_t thread_baseline_ = 0;   // what the thread had allocated outside Lua at set_limits()
   int64_t discounted_bytes_ = 0;  // the memory and the time spent in run_discounted()
   int64_t discounted_ms_ = 0;
+  uint64_t allocated_bytes_ = 0;
+  uint64_t reported_bytes_ = 0;  // to the growth hook
+  std::string refusal_;
   uint64_t random_ = 0;
   int globals_ = LUA_NOREF;
   std::string error_;
