@@ -116,6 +116,8 @@ Result<> choose_memory(Settings& settings, uint64_t machine_memory_bytes) {
   settings.machine_memory = machine_memory_bytes;
   settings.request_limit = RequestLimit::of_node(machine_memory_bytes, !settings.cluster_lines.empty());
   settings.client_memory = client_memory_limits(settings);
+  constexpr uint64_t kMemoryPerIndexedKey = 96;  // about a third of it is for the index
+  if (machine_memory_bytes != 0) settings.eviction.max_keys = machine_memory_bytes / kMemoryPerIndexedKey;
   if (settings.cache_memory == 0) settings.cache_memory = plan_memory(settings).rows;
   if (settings.dirty_memory == 0) {
     settings.dirty_memory = std::min(std::max(machine_memory_bytes / 8, 256 * kMebibyte), settings.cache_memory / 2);

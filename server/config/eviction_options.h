@@ -32,6 +32,7 @@ struct EvictionOptions {
   uint32_t lfu_log_factor = 10;
   uint32_t lfu_decay_minutes = 1;
   bool evicts_old_data = false;
+  uint64_t max_keys = UINT64_MAX;  // that the node has the memory to index
 
   bool evicts() const { return max_bytes != 0 && policy.order != EvictionPolicy::Order::kNone; }
   void set_policy(std::string_view name) {
