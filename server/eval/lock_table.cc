@@ -26,6 +26,7 @@ void LockTable::insert(Lock& lock) {
   (lock.target_.key ? key_locks_[lock.target_.key->hash] : database_locks_).push_back(&lock);
   ++(lock.owner_ != nullptr ? owned_ : held_);
   excluding_ += is_excluding(lock);
+  name_bytes_ += lock.name_.size();
 }
 
 void LockTable::erase(Lock& lock) {
@@ -35,6 +36,9 @@ void LockTable::erase(Lock& lock) {
   if (key && locks.empty()) key_locks_.erase(key->hash);
   --(lock.owner_ != nullptr ? owned_ : held_);
   excluding_ -= is_excluding(lock);
+  name_bytes_ -= lock.name_.size();
+  constexpr size_t kKeptSlots = 4096;
+  if (key_locks_.empty() && key_locks_.capacity() > kKeptSlots) key_locks_.rehash(0);
 }
 
 template <typename Test>

@@ -115,6 +115,11 @@ class LockTable {
   // overlapping lock, so that readers cannot starve it. `strong` is passed to StoredLocks.
   std::unique_ptr<Lock> try_lock(const LockTarget& target, LockMode mode, bool strong);
 
+  uint64_t memory_bytes() const {
+    return (held_ + owned_) * (sizeof(Lock) + sizeof(Lock*)) + name_bytes_ +
+           key_locks_.capacity() * sizeof(decltype(key_locks_)::value_type);
+  }
+
   // --- held locks
   // A shared lock that is granted whatever others hold. Later writes wait for it.
   std::unique_ptr<Lock> hold_back_writes(const KeyRef& key) {
@@ -167,6 +172,7 @@ class LockTable {
   size_t held_ = 0;
   size_t owned_ = 0;
   size_t excluding_ = 0;
+  size_t name_bytes_ = 0;
   StoredLocks* stored_ = nullptr;
 };
 

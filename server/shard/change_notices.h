@@ -70,6 +70,12 @@ class ChangeNotices final : private RecordObserver {
   void clear_caller() { caller_ = 0; }
   // Precondition: active().
   void read_by_script(std::string_view key);
+  // It takes time for each subscriber, which is a node.
+  uint64_t memory_bytes() const {
+    uint64_t bytes = authors_.capacity() * sizeof(decltype(authors_)::value_type);
+    for (const auto& each : subscriptions_) bytes += each.second.notices.capacity();
+    return bytes;
+  }
 
   // Hands out the encoded notices. Call it once per loop iteration, after records were applied.
   void drain(absl::FunctionRef<void(Subscriber, std::string)> send);

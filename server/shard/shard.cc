@@ -250,9 +250,11 @@ bool Shard::turn(int64_t now_ms) {
   shard.last_turn_ms = now_ms;
   shard.keyspace->rows().set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
   shard.keyspace->rows().update_read_mode();
+  shard.keyspace->fetcher().set_max_bytes(shard.keyspace->memory().cache_limit() / 4);
   shard.keyspace->filter_builder().turn();
   parts_.feed.turn(now_ms);
   notices_.clear_caller();
+  parts_.evaluation.release_memory();
   parts_.observers.drop_idle();
   shard.count_replicas();
   shard.participant.turn(now_ms);
@@ -294,6 +296,12 @@ backup::FeedStats Shard::feed_stats() const {
   stats.loading &= !backup::installs_copy(*impl_->keyspace);
   stats.last_backup_ms = backup::applied_last_backup_ms(*impl_->keyspace);
   return stats;
+}
+
+Shard::TableMemory Shard::table_memory() const {
+  constexpr uint64_t kBytesPerExpiryEntry = 24;  // in a B-tree
+  return {parts_.catalog.memory_bytes(), state_.keyspace->expiry().size() * kBytesPerExpiryEntry,
+          parts_.evaluation.locks().memory_bytes(), notices_.memory_bytes()};
 }
 
 const backup::FeedControl& Shard::feed_control() const { return parts_.feed.control(); }

@@ -227,6 +227,21 @@ BOOST_FIXTURE_TEST_CASE(checks_answer_a_repetition_before_they_look_at_memory, S
   transaction.discard();
 }
 
+BOOST_FIXTURE_TEST_CASE(catalog_lowers_the_limit_to_the_keys_that_it_may_index, Started) {
+  EvictionOptions options{.max_bytes = 1'000'000'000, .max_keys = 1000};
+  options.set_policy("allkeys-lru");
+  const auto budget = std::make_shared<MemoryBudget>(1);
+  parts.catalog.share(budget);
+  parts.catalog.configure(options);
+  parts.catalog.turn(0, true);
+  const uint64_t empty_bytes = parts.catalog.memory_bytes();
+  for (int i = 1000; i < 3000; ++i) shard.run({"set", std::to_string(i), "1"});
+  BOOST_TEST(parts.catalog.memory_bytes() - empty_bytes >= 2000u * 17);
+  BOOST_TEST(parts.catalog.max_bytes() == options.max_bytes);
+  budget->publish(0, {.counted = true, .bytes = parts.catalog.bytes(), .keys = parts.catalog.keys()});
+  BOOST_TEST(parts.catalog.max_bytes() == parts.catalog.bytes() / 2);
+}
+
 BOOST_FIXTURE_TEST_CASE(transaction_makes_one_record_or_none, Started) {
   for (const bool commits : {false, true}) {
     TestCall first({"incr", "a"}), second({"incr", "a"});

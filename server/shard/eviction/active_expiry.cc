@@ -145,7 +145,7 @@ uint64_t ActiveExpiry::remove_fields(const KeyRef& key, uint64_t limit, std::opt
     return 0;
   }
   const uint64_t removed = evaluation.collections().remove_expired_fields(key, limit, due_ms);
-  behind_ |= removed >= limit;
+  behind_ |= removed >= limit || evaluation.effects().kept_bytes() >= CollectionOperations::kMaxExpiredNameBytes;
   return removed;
 } catch (const lmdb_store::DamagedData&) {
   records_.evaluation().view().invalidate();
@@ -165,7 +165,8 @@ bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& 
   uint64_t removed_fields = 0;
   for (const auto& [database, name] : keys) {
     const KeyRef key(database, evaluation.keep(name));
-    if (!expires_whole(key, due_ms.value_or(searched_ms_))) {
+    const auto is_whole = [&] { return expires_whole(key, due_ms.value_or(searched_ms_)); };
+    if (!evaluation.keys().with_borrowed_row(key, is_whole)) {
       // Every hash loses a field at least, because the index lists a key again only after a change.
       removed_fields += remove_fields(key, max_fields - std::min(removed_fields, max_fields - 1), due_ms);
       continue;

@@ -35,7 +35,10 @@ EvictionIndex::Entry* EvictionIndex::find(uint64_t id) {
 
 void EvictionIndex::put(uint64_t id, uint64_t size, uint32_t rank, bool pinned) {
   Table& table = pinned ? pinned_ : evictable_;
-  const auto [slot, added] = table.part_of(id).try_emplace(id);
+  Part& part = table.part_of(id);
+  const size_t old_slots = part.capacity();
+  const auto [slot, added] = part.try_emplace(id);
+  table.slots += part.capacity() - old_slots;
   if (added && !(pinned ? evictable_ : pinned_).erase(id)) list(id);
   table.keys += added;
   table.bytes -= slot->second.bytes();
@@ -59,7 +62,7 @@ void EvictionIndex::erase_database(Database database) {
         const uint64_t id = (next++)->first;
         if (lmdb_store::sort_key_database(id) == database) table->erase(id);
       }
-      if (part.empty()) part = Part();
+      if (part.empty()) table->slots -= std::exchange(part, Part()).capacity();
     }
   }
 }

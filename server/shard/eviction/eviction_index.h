@@ -28,6 +28,8 @@ class EvictionIndex {
   uint64_t bytes() const { return evictable_.bytes + pinned_.bytes; }
   uint64_t pinned_bytes() const { return pinned_.bytes; }
   uint64_t evictable_keys() const { return evictable_.keys; }
+  uint64_t keys() const { return evictable_.keys + pinned_.keys; }
+  uint64_t memory_bytes() const { return sizeof *this + (evictable_.slots + pinned_.slots) * kBytesPerSlot; }
 
   // Returns nullptr if the key is unknown. The caller may change the rank.
   Entry* find(uint64_t id);
@@ -42,10 +44,13 @@ class EvictionIndex {
   // Many small tables, so that growing one does not stall the worker.
   static constexpr size_t kParts = 256;
   using Part = absl::flat_hash_map<uint64_t, Entry>;
+  static constexpr uint64_t kBytesPerSlot = sizeof(Part::value_type) + 1;
+
   struct Table {
     std::array<Part, kParts> parts;
     uint64_t keys = 0;
     uint64_t bytes = 0;
+    uint64_t slots = 0;  // the capacity of all parts
 
     Part& part_of(uint64_t id) { return parts[id % kParts]; }
     // Returns false if the key is not in this table.

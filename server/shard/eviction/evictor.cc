@@ -48,7 +48,8 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
 void Evictor::publish_usage() {
   shard_.stats.maxmemory_used = indexes_moved_keys() ? 0 : catalog_.bytes();
   if (indexes_moved_keys()) return budget_->publish(shard_.id, {});
-  budget_->publish(shard_.id, {catalog_.enabled(), catalog_.live_bytes(), catalog_.pinned_bytes(), next_expiry_ms_});
+  budget_->publish(shard_.id, {catalog_.enabled(), catalog_.live_bytes(), catalog_.pinned_bytes(), next_expiry_ms_,
+                               catalog_.keys()});
 }
 
 // A time in the future stays a lower bound until another TTL is set.
@@ -70,7 +71,7 @@ void Evictor::update_limit(int64_t time_ms) {
     node_is_full_ = false;
     return catalog_.set_limits(UINT64_MAX, INT64_MAX);
   }
-  const uint64_t max_bytes = catalog_.options().max_bytes;
+  const uint64_t max_bytes = catalog_.max_bytes();
   const uint64_t others = budget_->bytes_beside(shard_.id);
   uint64_t limit = max_bytes - std::min(max_bytes, others);
   node_is_full_ = catalog_.enabled() && catalog_.options().evicts() && others + catalog_.live_bytes() > max_bytes;
@@ -144,8 +145,7 @@ bool Evictor::awaits_confirmation() {
 
 bool Evictor::exceeds_slack(uint64_t bytes) const {
   constexpr uint64_t kMinSlackBytes = 256 << 10;
-  return bytes > kMinSlackBytes &&
-         bytes > catalog_.options().max_bytes / std::max<uint64_t>(budget_->counted_shards(), 1) / 8;
+  return bytes > kMinSlackBytes && bytes > catalog_.max_bytes() / std::max<uint64_t>(budget_->counted_shards(), 1) / 8;
 }
 
 bool Evictor::lags() const { return exceeds_slack(catalog_.backlog_bytes()) && (leads() || catalog_.complete()); }

@@ -64,10 +64,18 @@ bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
   return more;
 }
 
+// Fewer keys are no sound basis for the mean.
+uint64_t KeyCatalog::max_bytes() const {
+  const uint64_t keys = budget_ ? budget_->keys() : 0;
+  if (keys <= options_.max_keys / 2) return options_.max_bytes;
+  const double mean_bytes = static_cast<double>(budget_->bytes()) / static_cast<double>(keys);
+  return std::min(options_.max_bytes, static_cast<uint64_t>(mean_bytes * static_cast<double>(options_.max_keys)));
+}
+
 // Far above the limit, further keys are indexed only after evictions. This bounds the index.
 bool KeyCatalog::is_index_full() const {
   const uint64_t sharers = stalled_ && budget_ ? std::max<uint64_t>(budget_->counted_shards(), 1) : 1;
-  return excess_bytes() > options_.max_bytes / sharers;
+  return excess_bytes() > max_bytes() / sharers;
 }
 
 uint64_t KeyCatalog::bytes_of(const KeyRef& key) const {
@@ -173,6 +181,9 @@ void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
     has_skipped_keys_ = true;
     return;
   }
+  // Without eviction, the index has only the frequencies. Further keys go without one.
+  if (!options_.evicts() && budget_ && budget_->keys() >= options_.max_keys && index_->find(row->sort_key) == nullptr)
+    return;
   const lmdb_store::KeySize size =
       trimmed ? lmdb_store::KeySize{row->allocated_bytes()} : keyspace.reader().size_of(*row, measure_budget_);
   if (!size.complete) unmeasured_.try_emplace(row->sort_key, key.name);
@@ -304,7 +315,7 @@ void KeyCatalog::check_memory() {
 
 bool KeyCatalog::still_out_of_memory() const {
   if (!budget_) return true;
-  return pinned_bytes() + budget_->pinned_bytes_beside(shard_.id) > options_.max_bytes;
+  return pinned_bytes() + budget_->pinned_bytes_beside(shard_.id) > max_bytes();
 }
 
 // Two keys may share a sort key, so the TTL is checked again. A key that cannot be read leaves the index.
@@ -355,14 +366,16 @@ void KeyCatalog::sample_candidates() {
 
 std::vector<KeyCatalog::Victim> KeyCatalog::choose_victims(absl::FunctionRef<bool(const KeyRef&)> available) {
   constexpr uint64_t kMaxSliceNameBytes = 1 << 20;
+  constexpr uint64_t kMaxSliceRowBytes = 16 << 20;  // the name of a victim is in its row
   if (excess_bytes() == 0 || index_->evictable_keys() == 0) return {};
   if (candidates_.empty()) sample_candidates();
   if (candidate_fetch_.is_running()) return {};
   std::vector<Victim> victims;
   uint64_t freed = 0;
   uint64_t name_bytes = 0;
+  uint64_t row_bytes = 0;
   for (const EvictionIndex::Sample& next : candidates_) {
-    if (freed >= excess_bytes() || name_bytes >= kMaxSliceNameBytes) break;
+    if (freed >= excess_bytes() || name_bytes >= kMaxSliceNameBytes || row_bytes >= kMaxSliceRowBytes) break;
     // The key may have been used or changed during the fetch.
     const EvictionIndex::Entry* const entry = index_->find(next.id);
     if (entry == nullptr || entry->rank != next.entry.rank) continue;
@@ -371,6 +384,7 @@ std::vector<KeyCatalog::Victim> KeyCatalog::choose_victims(absl::FunctionRef<boo
     if (!name || !available(KeyRef(database, *name))) continue;
     freed += next.entry.bytes();
     name_bytes += name->size();
+    row_bytes += std::min<uint64_t>(next.entry.bytes(), lmdb_store::kChunkBytes);
     victims.push_back({database, std::move(*name)});
   }
   return victims;

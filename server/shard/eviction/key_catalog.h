@@ -49,6 +49,10 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
 
   // --- eviction
   bool enabled() const { return index_ != nullptr; }
+  uint64_t keys() const { return index_ ? index_->keys() : 0; }
+  uint64_t memory_bytes() const { return (index_ ? index_->memory_bytes() : 0) + unshared_reads_.capacity(); }
+  // The node's limit: maxmemory, or less if the node could not index so many keys of the present mean size.
+  uint64_t max_bytes() const;
   // A lower bound until complete().
   uint64_t bytes() const { return index_ ? index_->bytes() : 0; }
   uint64_t bytes_of(const KeyRef& key) const;

@@ -32,12 +32,13 @@ void MemoryBudget::publish(ShardId shard, const Usage& usage) {
   if (usage.bytes != own.bytes) bytes_ += usage.bytes - own.bytes.exchange(usage.bytes);
   if (usage.pinned_bytes != own.pinned_bytes)
     pinned_bytes_ += usage.pinned_bytes - own.pinned_bytes.exchange(usage.pinned_bytes);
+  if (usage.keys != own.keys) keys_ += usage.keys - own.keys.exchange(usage.keys);
   if (usage.next_expiry_ms != own.next_expiry_ms) own.next_expiry_ms = usage.next_expiry_ms;
 }
 
 void MemoryBudget::publish_sizes(ShardId shard, uint64_t bytes, uint64_t pinned_bytes) {
   const Published& own = published(shard);
-  if (own.counted) publish(shard, {true, bytes, pinned_bytes, own.next_expiry_ms});
+  if (own.counted) publish(shard, {true, bytes, pinned_bytes, own.next_expiry_ms, own.keys});
 }
 
 MemoryBudget::Shortage MemoryBudget::shortage(uint64_t max_bytes, int64_t now_ms) {

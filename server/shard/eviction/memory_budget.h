@@ -23,6 +23,7 @@ class MemoryBudget {
     uint64_t bytes = 0;
     uint64_t pinned_bytes = 0;           // the part that the policy may not evict
     int64_t next_expiry_ms = INT64_MAX;  // no key has an earlier TTL
+    uint64_t keys = 0;                   // in the index
   };
 
   // Begins with the shards below that id.
@@ -37,6 +38,8 @@ class MemoryBudget {
 
   uint64_t shards() const { return shards_; }
   uint64_t counted_shards() const { return counted_shards_; }
+  uint64_t bytes() const { return bytes_; }
+  uint64_t keys() const { return keys_; }
   // The sums over the other shards. Only the worker of `shard` may ask.
   uint64_t bytes_beside(ShardId shard) const { return bytes_ - published(shard).bytes; }
   uint64_t pinned_bytes_beside(ShardId shard) const { return pinned_bytes_ - published(shard).pinned_bytes; }
@@ -54,6 +57,7 @@ class MemoryBudget {
     std::atomic<uint64_t> bytes{0};
     std::atomic<uint64_t> pinned_bytes{0};
     std::atomic<int64_t> next_expiry_ms{INT64_MAX};
+    std::atomic<uint64_t> keys{0};
   };
 
   // Blocks are created as needed and never move, so that a worker reads its shards' entries without the lock.
@@ -70,6 +74,7 @@ class MemoryBudget {
   std::atomic<uint64_t> counted_shards_{0};
   std::atomic<uint64_t> bytes_{0};
   std::atomic<uint64_t> pinned_bytes_{0};
+  std::atomic<uint64_t> keys_{0};
   // The last shortage, and its arguments.
   std::atomic<uint64_t> level_{0};
   std::atomic<int64_t> next_expiry_ms_{INT64_MAX};
