@@ -62,10 +62,11 @@ bool Gather::add(uint32_t part, std::string_view reply, uint64_t weight) {
 
 void Gather::check_size() {
   const uint64_t needed_bytes = bytes_ * copies_of_reply(*rules_, kThroughTask | kJoined);
+  const uint64_t room_bytes = bytes_ + bytes_ / 8;  // in the connection's buffer
   if (needed_bytes > rules_->limit.bytes) {
     refusal_ = rules_->limit.error(needed_bytes);
-  } else if (bytes_ > rules_->max_reply_bytes && client_limit_bytes_ < resp::Writer::kNoLimit) {
-    refusal_ = RequestLimit{rules_->max_reply_bytes}.error(bytes_);
+  } else if (room_bytes > rules_->max_reply_bytes && client_limit_bytes_ < resp::Writer::kNoLimit) {
+    refusal_ = RequestLimit{rules_->max_reply_bytes}.error(room_bytes);
   } else {
     return;
   }

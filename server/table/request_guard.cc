@@ -19,6 +19,22 @@ RequestSize sum_of(const RequestSize& a, const RequestSize& b) {
 
 uint64_t excess_over(uint64_t bytes, uint64_t bound) { return bytes - std::min(bytes, bound); }
 
+// A connection's buffer counts toward maxmemory-clients with its whole capacity, until it is empty.
+void free_spare_room(resp::OutputBuffer& buffer) {
+  if (buffer.capacity() - buffer.size() <= std::max(2 * buffer.size(), resp::GrowthWatcher::kWatchedBytes)) return;
+  resp::OutputBuffer smaller;
+  smaller.append(buffer.view());
+  buffer = std::move(smaller);
+}
+
+// Refuses a reply for which the automatic maxmemory-clients would close the client.
+void check_room_at_client(Call& call, uint64_t room_bytes) {
+  const uint64_t max_bytes = call.memory_rules->max_reply_bytes;
+  if (room_bytes <= max_bytes || !call.reply().has_limit()) return;
+  call.eval().memory().stop(RequestLimit{max_bytes}.error(room_bytes), false);
+  throw CommandCutShort();
+}
+
 }  // namespace
 
 // The figures are measured peaks of resident memory at the node that needs most, rounded. The copy that a growing
@@ -138,17 +154,19 @@ void RequestGuard::admit(const MemoryDemand& demand) {
   Estimate need = estimate(demand, false);
   if (need.peak_bytes + other_parts > rules.limit.bytes) need = estimate(demand, true);
   const uint64_t needed_bytes = need.peak_bytes + other_parts;
-  const uint64_t whole_reply = meter.reply_bytes() + (call_.from_script ? 0 : reply_bytes(demand));
-  if (needed_bytes > rules.limit.bytes) {
-    meter.stop(rules.limit.error(needed_bytes), false);
-  } else if (whole_reply > rules.max_reply_bytes && call_.reply().has_limit()) {
-    meter.stop(RequestLimit{rules.max_reply_bytes}.error(whole_reply), false);
-  } else if (!rules.report({needed_bytes, need.allocated_bytes, can_postpone()}, meter.details().reported_bytes)) {
-    meter.stop(std::string(kPostponedError), true);
-  } else {
-    publish(need);
-  }
+  if (needed_bytes > rules.limit.bytes) meter.stop(rules.limit.error(needed_bytes), false);
   if (meter.is_stopped()) throw CommandCutShort();
+
+  // A reply that the connection gets in one piece is given an eighth more room.
+  const uint64_t whole_reply = meter.reply_bytes() + (call_.from_script ? 0 : reply_bytes(demand));
+  const bool is_direct = (call_.reply_route & kThroughTask) == 0 && state() == nullptr;
+  check_room_at_client(call_, whole_reply + (is_direct ? 0 : whole_reply / 8));
+
+  if (!rules.report({needed_bytes, need.allocated_bytes, can_postpone()}, meter.details().reported_bytes)) {
+    meter.stop(std::string(kPostponedError), true);
+    throw CommandCutShort();
+  }
+  publish(need);
 }
 
 bool RequestGuard::ends_step(const MemoryDemand& demand, uint64_t charged_bytes) {
@@ -173,6 +191,9 @@ void RequestGuard::before_growth(const resp::OutputBuffer& buffer, size_t bytes)
       throw CommandCutShort();
     // A reply that moves out of the command's state is counted there already.
     demand.reply_bytes = excess_over(bytes, state() != nullptr ? state()->held_bytes().reply : 0);
+    // Outside a task, this is the connection's own buffer, and it is about to double.
+    if (call_.memory_rules != nullptr && !call_.from_script && (call_.reply_route & kThroughTask) == 0)
+      check_room_at_client(call_, 2 * excess_over(buffer.size(), reply_start_));
   }
   admit(demand);
 }
@@ -190,6 +211,7 @@ Outcome RequestGuard::end_command() {
   Evaluation& evaluation = call_.eval();
   evaluation.conflicts().reset();
   call_.reply().out().truncate(reply_start_);
+  free_spare_room(call_.reply().out());
   if (evaluation.memory().is_stopped()) {
     evaluation.drop_caches();
     return reply_error(call_, evaluation.memory().error());
