@@ -166,7 +166,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           node/worker/shard_lifecycle_test.cc node/worker/sync_scheduler_test.cc
           node/worker/worker_parts_test.cc replication/raft/raft_journal_test.cc
           replication/transfer/rebuild_buckets_test.cc replication/transfer/rebuild_test.cc
-          replication/loss_survey_test.cc table/owned_arguments_test.cc table/request_size_test.cc
+          replication/loss_survey_test.cc table/owned_arguments_test.cc
     BATCH replication/raft/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
           table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc

@@ -38,6 +38,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       monitors_(*this, shared.workers()),
       clients_(*this) {
   shared_.register_host(index, *this);
+  turn_.set_growth_hook([this](const MemoryNeed& need) { return row_room_.has_room_for_evaluation(need.bytes); });
   adopt_settings(std::move(settings));
 }
 
@@ -73,8 +74,7 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
 
 void ClientHost::set_peer_request_limit(uint64_t bytes) {
   peer_request_bytes_ = bytes;
-  request_limit_ = settings_->request_limit;
-  request_limit_.bytes = std::min(request_limit_.bytes, bytes);
+  turn_.set_request_limit(std::min(settings_->request_limit.bytes, bytes));
 }
 
 // The source stops reporting changes of the keys that have moved. Until it erases them, it may still serve a LOCAL read

@@ -88,7 +88,7 @@ class ClientHost final : public ReplySink {
   const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
   // The lowest limit of this node and of the others that hold replicas.
-  const RequestLimit& request_limit() const { return request_limit_; }
+  const RequestLimit& request_limit() const { return turn_.memory_rules().limit; }
   // The lowest limit of those others, in bytes.
   void set_peer_request_limit(uint64_t bytes);
   // The lower of the hard limits of client-output-buffer-limit and maxmemory-clients; resp::Writer::kNoLimit: none.
@@ -185,7 +185,6 @@ class ClientHost final : public ReplySink {
   SettingsSnapshot settings_;
   TurnContext turn_;
   resp::Limits limits_;
-  RequestLimit request_limit_;
   uint64_t peer_request_bytes_ = UINT64_MAX;
   std::array<std::array<size_t, 2>, 2> hard_output_bytes_ = {};  // by NO-EVICT, then by "is subscribed"
   uint32_t flags_ = 0;

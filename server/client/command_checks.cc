@@ -84,10 +84,7 @@ bool looks_like_lock(const CommandSpec& spec, std::span<const std::string_view> 
 }
 
 // Adds the commands of an open transaction.
-RequestSize with_queue(const Session& session, const RequestSize& size) {
-  const RequestSize& queued = session.queue_size;
-  return {queued.bytes + size.bytes, queued.arguments + size.arguments, queued.commands + size.commands};
-}
+RequestSize with_queue(const Session& session, RequestSize size) { return size += session.queue_size; }
 
 }  // namespace
 

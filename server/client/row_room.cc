@@ -3,32 +3,50 @@
 #include <algorithm>
 #include <cmath>
 
+#include "base/clock.h"
 #include "server/client/client_host.h"
 #include "server/config/memory_plan.h"
 #include "server/process/memory_use.h"
 
 namespace capstan {
 
-// A transaction grows with each of its commands, so small steps within one loop iteration are skipped.
+// A transaction grows with each of its commands, so small steps within a millisecond are skipped. The loop iteration
+// may have begun long ago, so its time is of no use here.
 void RowRoom::announce(uint64_t bytes) {
-  const int64_t now_ms = host_.turn().monotonic_now_ms();
+  const int64_t now_ms = monotonic_ms();
   if (now_ms == announced_ms_ && bytes < announced_bytes_ + kNotableBytes) return;
   announced_ms_ = now_ms;
   announced_bytes_ = bytes;
-  if (!host_.shared().ledger().expect(bytes, now_ms)) return;
+  if (!host_.shared().ledger().expect(std::min(bytes, host_.settings().request_limit.bytes), now_ms)) return;
   for (const unsigned worker : host_.owners()) host_.post(worker, [](ClientHost& owner) { owner.row_room().adjust(); });
 }
 
-// The limits move in steps, because a change visits all cached collections. When they fall, the rows go at once: a
-// large request can arrive faster than slices of eviction would free them.
-void RowRoom::adjust() {
+// Twice the room is made, so that an evaluation does not start again for each small step.
+bool RowRoom::has_room_for_evaluation(uint64_t bytes) {
+  expect(2 * bytes);
+  const double scale = available_scale();
+  if (scale >= scale_) return true;
+  for (const auto& shard : host_.executor().shards().observe()) {
+    const lmdb_store::CacheBudget& memory = shard->keyspace().memory();
+    if (static_cast<double>(memory.used_bytes()) > scale * static_cast<double>(memory.cache_limit())) return false;
+  }
+  return true;
+}
+
+// The limits move in steps, because a change visits all cached collections.
+double RowRoom::available_scale() const {
   constexpr double kSteps = 16;
   const Settings& settings = host_.settings();
-  if (settings.machine_memory == 0) return;
+  if (settings.machine_memory == 0) return 1;
   const MemoryPlan plan = plan_memory(settings);
   const uint64_t room = host_.shared().ledger().room_for_rows(plan.chargeable, host_.turn().monotonic_now_ms());
   const double steps = std::floor(kSteps * static_cast<double>(room) / static_cast<double>(settings.cache_memory));
-  const double before = std::exchange(scale_, std::clamp(steps, 1.0, kSteps) / kSteps);
+  return std::clamp(steps, 1.0, kSteps) / kSteps;
+}
+
+// When the limits fall, the rows go at once: a large request can arrive faster than slices of eviction would free them.
+void RowRoom::adjust() {
+  const double before = std::exchange(scale_, available_scale());
   if (before == 1 && scale_ == 1) return;
   for (const auto& shard : host_.executor().shards()) {
     lmdb_store::CacheBudget& memory = shard->keyspace().memory();

@@ -20,11 +20,15 @@ class RowRoom {
     if (bytes >= kNotableBytes) [[unlikely]]
       announce(bytes);
   }
+  // As expect(), from within an evaluation whose need is still growing. Returns false if this worker has to evict rows
+  // first. That cannot happen during an evaluation, which may refer to any row.
+  bool has_room_for_evaluation(uint64_t bytes);
   // Follows the ledger. Precondition: no command is running.
   void adjust();
 
  private:
   void announce(uint64_t bytes);
+  double available_scale() const;
 
   ClientHost& host_;
   double scale_ = 1;  // of the shards' limits

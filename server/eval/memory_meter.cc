@@ -9,10 +9,12 @@ namespace capstan {
 namespace {
 
 RequestSize size_of_record(const Record& record) {
-  RequestSize size{.commands = record.keys.size()};
+  RequestSize size{.commands = 0, .keys = record.keys.size()};
   for (const KeyEffect& key : record.keys) {
     size.bytes += key.key.size() + key.packed.bytes.size() + key.packed.count * MemoryMeter::kBytesPerPackedElement;
     size.arguments += key.elements.size();
+    if (!key.elements.empty() && key.elements[0].kind != ElementKind::kString)
+      size.add_elements_of_key(key.elements.size());
     for (const ElementEffect& element : key.elements) size.bytes += element.id.size() + element.value.size();
   }
   return size;
@@ -33,7 +35,11 @@ void MemoryMeter::check(const MemoryDemand& demand) {
 
 void MemoryMeter::check_bytes(uint64_t bytes) { check({.bytes = bytes}); }
 
-void MemoryMeter::check_write(uint64_t bytes, uint64_t elements) { check({.write = {bytes, elements, 1}}); }
+void MemoryMeter::check_write(uint64_t bytes, uint64_t elements) {
+  RequestSize write{.bytes = bytes, .arguments = elements, .commands = 0, .keys = 1};
+  if (elements > 1) write.add_elements_of_key(elements);
+  check({.write = write});
+}
 
 void MemoryMeter::expect_write(uint64_t bytes, uint64_t elements) {
   if (bytes + elements * kBytesPerElement > kBytesPerCheck) check_write(bytes, elements);
@@ -63,7 +69,9 @@ RequestSize MemoryMeter::record_size(const Record& record, bool exact) {
     state.written_at_count = written_bytes_;
     return state.counted;
   }
-  return {state.counted.bytes + uncounted, state.counted.arguments, state.counted.commands};
+  RequestSize size = state.counted;
+  size.bytes += uncounted;
+  return size;
 }
 
 uint64_t MemoryMeter::allocated_bytes(uint64_t known_bytes) {

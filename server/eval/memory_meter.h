@@ -21,7 +21,7 @@ namespace capstan {
 struct MemoryDemand {
   uint64_t bytes = 0;
   uint64_t reply_bytes = 0;
-  RequestSize write = {.commands = 0};  // its arguments are elements, and its commands are keys
+  RequestSize write = {.commands = 0};  // each element counts as an argument
 };
 
 // The thread's resp::growth_watcher is always one of these.

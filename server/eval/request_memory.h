@@ -15,8 +15,6 @@ namespace capstan {
 struct MemoryNeed {
   // At its peak, with the later copies of its reply and its record.
   uint64_t bytes = 0;
-  // The part of `bytes` that is allocated already.
-  uint64_t allocated_bytes = 0;
   // Whether the evaluation can be dropped, and start again in the next loop iteration.
   bool can_postpone = false;
 };

@@ -34,6 +34,8 @@ class TurnContext {
         settings.max_client_memory == "auto" ? settings.client_memory.hard_bytes : UINT64_MAX;
     memory_rules_.has_several_workers = settings.io_threads > 1;
   }
+  // Replaces the limit of the settings, because other replicas may have less memory.
+  void set_request_limit(uint64_t bytes) { memory_rules_.limit.bytes = bytes; }
   const MemoryRules& memory_rules() const { return memory_rules_; }
   // See MemoryRules::on_growth.
   void set_growth_hook(std::function<bool(const MemoryNeed&)> hook) { memory_rules_.on_growth = std::move(hook); }

@@ -1,8 +1,8 @@
 // Estimates the memory that a request needs on the node where it needs most. The constants are the measured growth of
 // anonymous RSS, including the moments at which a vector doubles.
 //
-// It knows only the request. It overestimates a write that changes little, such as a DEL of missing keys. It does not
-// cover what a request reads or computes: replies, scripts, parsed JSON, or the elements that a range removes.
+// When a request arrives, only its own size is known. What it writes is counted during its evaluation, as are its
+// replies and its working memory (table/request_guard.h).
 #pragma once
 
 #include <cstdint>
@@ -15,14 +15,16 @@ struct RequestSize {
   uint64_t arguments = 0;
   uint64_t commands = 1;
 
-  // --- what it writes. size_of_command() counts these; without them the estimate is too low for many small arguments.
+  // --- what it writes
   uint64_t keys = 0;
-  uint64_t few_elements = 0;      // of commands that write few to a key
-  uint64_t many_elements = 0;     // of the other commands
-  uint64_t further_elements = 0;  // instead of those two, for a key that an earlier command has written
+  uint64_t few_elements = 0;   // of keys that get at most kMaxFewElements
+  uint64_t many_elements = 0;  // of the other keys
+  bool is_transaction = false;
+  bool spans_shards = false;
 
-  bool may_span_shards = false;  // there is more than one shard
+  static constexpr uint64_t kMaxFewElements = 16;
 
+  void add_elements_of_key(uint64_t count) { (count <= kMaxFewElements ? few_elements : many_elements) += count; }
   RequestSize& operator+=(const RequestSize& other) {
     bytes += other.bytes;
     arguments += other.arguments;
@@ -30,8 +32,6 @@ struct RequestSize {
     keys += other.keys;
     few_elements += other.few_elements;
     many_elements += other.many_elements;
-    further_elements += other.further_elements;
-    may_span_shards |= other.may_span_shards;
     return *this;
   }
 };
@@ -40,20 +40,24 @@ struct RequestSize {
 // node has no log in memory. A collection and a prepared branch each take one more copy there than a plain string.
 inline uint64_t cost_of_bytes(const RequestSize& size, bool is_clustered) {
   if (is_clustered) return 5 * size.bytes;
-  const bool has_elements = size.few_elements + size.many_elements + size.further_elements != 0;
-  return has_elements || size.may_span_shards ? 7 * size.bytes / 2 : 3 * size.bytes;
+  const bool has_elements = size.few_elements + size.many_elements != 0;
+  return has_elements || size.spans_shards ? 7 * size.bytes / 2 : 3 * size.bytes;
+}
+
+// A transaction keeps elements in an ordered overlay, and a leader keeps them as pending state.
+inline uint64_t cost_of_one_of_many_elements(const RequestSize& size, bool is_clustered) {
+  if (size.is_transaction) return 740;
+  return is_clustered ? 380 : 270;
 }
 
 inline uint64_t request_cost(const RequestSize& size, bool is_clustered) {
   constexpr uint64_t kPerArgument = 70;
   constexpr uint64_t kPerCommand = 140;
   constexpr uint64_t kPerFewElement = 100;
-  constexpr uint64_t kPerFurtherElement = 740;                 // the transaction keeps them in an ordered overlay
-  const uint64_t per_key = size.may_span_shards ? 850 : 550;   // across shards, with a lock
-  const uint64_t per_many_element = is_clustered ? 380 : 270;  // at a leader, with pending state
+  const uint64_t per_key = size.spans_shards ? 850 : 550;  // across shards, with a lock
   return cost_of_bytes(size, is_clustered) + kPerArgument * size.arguments + kPerCommand * size.commands +
-         per_key * size.keys + kPerFewElement * size.few_elements + per_many_element * size.many_elements +
-         kPerFurtherElement * size.further_elements;
+         per_key * size.keys + kPerFewElement * size.few_elements +
+         cost_of_one_of_many_elements(size, is_clustered) * size.many_elements;
 }
 
 }  // namespace capstan

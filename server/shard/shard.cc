@@ -298,12 +298,13 @@ backup::FeedStats Shard::feed_stats() const {
   return stats;
 }
 
-Shard::TableMemory Shard::table_memory() const {
+uint64_t Shard::table_memory_bytes() const {
   constexpr uint64_t kBytesPerExpiryEntry = 24;  // in a B-tree
-  return {parts_.catalog.memory_bytes(), state_.keyspace->expiry().size() * kBytesPerExpiryEntry,
-          parts_.evaluation.locks().memory_bytes(), notices_.memory_bytes()};
+  return parts_.catalog.memory_bytes() + state_.keyspace->expiry().size() * kBytesPerExpiryEntry +
+         parts_.evaluation.locks().memory_bytes() + notices_.memory_bytes();
 }
 
+uint64_t Shard::feed_memory_bytes() const { return parts_.feed.memory_bytes(); }
 const backup::FeedControl& Shard::feed_control() const { return parts_.feed.control(); }
 bool Shard::is_out_of_memory() const { return parts_.catalog.out_of_memory(); }
 uint64_t Shard::conflicts_read() const { return records_.evaluation().conflicts().conflicts_read(); }

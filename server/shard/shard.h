@@ -228,16 +228,9 @@ class Shard {
   // --- reports
   ShardStatus status() const;
   using Stats = ShardStats;
-  // The tables beside the keyspace's cache that clients can make grow.
-  struct TableMemory {
-    uint64_t eviction_index = 0;
-    uint64_t expiry_index = 0;
-    uint64_t locks = 0;
-    uint64_t change_notices = 0;
-
-    uint64_t total() const { return eviction_index + expiry_index + locks + change_notices; }
-  };
-  TableMemory table_memory() const;
+  // Of the indexes for eviction and expiry, the locks and the change notices.
+  uint64_t table_memory_bytes() const;
+  uint64_t feed_memory_bytes() const;
   const Stats& stats() const { return state_.stats; }
   backup::FeedStats feed_stats() const;
   const backup::FeedControl& feed_control() const;

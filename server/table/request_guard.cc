@@ -13,10 +13,6 @@ constexpr std::string_view kPostponedError = "TRYAGAIN the request waits for mem
 // Of the write set: the effect, its entry in the index, and the room for growth.
 constexpr uint64_t kBytesPerEffect = sizeof(ElementEffect) * 3 / 2;
 
-RequestSize sum_of(const RequestSize& a, const RequestSize& b) {
-  return {a.bytes + b.bytes, a.arguments + b.arguments, a.commands + b.commands};
-}
-
 uint64_t excess_over(uint64_t bytes, uint64_t bound) { return bytes - std::min(bytes, bound); }
 
 // A connection's buffer counts toward maxmemory-clients with its whole capacity, until it is empty.
@@ -117,12 +113,17 @@ RequestGuard::Estimate RequestGuard::estimate(const MemoryDemand& demand, bool e
   const uint64_t copies = is_dropped ? 1 : stays_in_script ? kCopiesForScript : reply_copies();
   const uint64_t own_reply = reply_bytes(demand) - held.reply;
 
+  RequestSize writes = record;
+  writes += demand.write;
+  writes.is_transaction = call_.from_script || (call_.reply_route & kInTransaction) != 0;
+  writes.spans_shards = (call_.reply_route & kAcrossShards) != 0;
+
   Estimate result;
   result.state_bytes = held.working + held.reply + held.record;
   result.state_need = held.working + held.reply * copies + limit.cost({held.record, 0, 0});
   result.write_set_bytes =
       effects.kept_bytes() + record.arguments * kBytesPerEffect + details.guest_bytes + details.overlay_bytes;
-  result.write_set_need = limit.cost(sum_of(record, demand.write)) + details.padding_bytes * kCopiesOfPadding +
+  result.write_set_need = limit.cost(writes) + details.padding_bytes * kCopiesOfPadding +
                           excess_over(effects.kept_bytes(), record.bytes + demand.write.bytes + held.record) +
                           details.guest_bytes + details.overlay_bytes + meter.reply_bytes() * reply_copies() +
                           own_reply * copies;
@@ -162,7 +163,7 @@ void RequestGuard::admit(const MemoryDemand& demand) {
   const bool is_direct = (call_.reply_route & kThroughTask) == 0 && state() == nullptr;
   check_room_at_client(call_, whole_reply + (is_direct ? 0 : whole_reply / 8));
 
-  if (!rules.report({needed_bytes, need.allocated_bytes, can_postpone()}, meter.details().reported_bytes)) {
+  if (!rules.report({needed_bytes, can_postpone()}, meter.details().reported_bytes)) {
     meter.stop(std::string(kPostponedError), true);
     throw CommandCutShort();
   }
@@ -170,7 +171,7 @@ void RequestGuard::admit(const MemoryDemand& demand) {
 }
 
 bool RequestGuard::ends_step(const MemoryDemand& demand, uint64_t charged_bytes) {
-  const bool writes = demand.write.commands != 0;
+  const bool writes = demand.write.keys != 0;
   if (writes || call_.eval().memory().written_bytes() != step_.written_bytes) return false;
   step_.charged_bytes += charged_bytes;
   return step_.charged_bytes > step_.max_bytes;

@@ -1,5 +1,5 @@
-// Stops a command whose request needs more memory than the node can give it (docs/types.md, "Requests that are too
-// large"). It watches the thread's output buffers and the evaluation's MemoryMeter for as long as it exists.
+// Stops a command whose request needs more memory than the node can give it (docs/storage.md, "Large
+// requests"). It watches the thread's output buffers and the evaluation's MemoryMeter for as long as it exists.
 //
 // A request needs the larger of two amounts: what its evaluation has allocated, and what its reply and its record will
 // take with their copies. To that comes what its parts on the node's other shards need.

@@ -116,7 +116,7 @@ BOOST_FIXTURE_TEST_CASE(the_hook_may_postpone_a_request, SmallShard) {
   BOOST_TEST(needs.empty());
   BOOST_TEST(run({"setrange", "new", "2000000", "x"}) == ":2000001\r\n");
   BOOST_TEST(runs == 3u);
-  BOOST_TEST((needs[0].can_postpone && needs[0].bytes > 6'000'000 && needs[0].allocated_bytes < kMib));
+  BOOST_TEST((needs[0].can_postpone && needs[0].bytes > 6'000'000));
 
   needs.clear();
   const std::vector<std::vector<std::string_view>> commands{{"incr", "counter"}, {"copy", "new", "copy"}};

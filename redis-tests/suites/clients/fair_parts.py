@@ -28,10 +28,13 @@ class PacedClient:
     def hurry(self):
         self.rate = float("inf")
 
+    def wait_for_pace(self, began):
+        time.sleep(max(0, min(0.05, began + self.done / self.rate - time.monotonic())))
+
     def transfer(self, step):
         began = time.monotonic()
         while self.done < self.total:
-            time.sleep(max(0, min(0.05, began + self.done / self.rate - time.monotonic())))
+            self.wait_for_pace(began)
             moved = step(min(64 << 10, self.total - self.done))
             assert moved, "the connection was closed"
             self.done += moved

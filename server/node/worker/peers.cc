@@ -65,6 +65,12 @@ void announce_link(Node& node, unsigned peer, bool is_up) {
   for (unsigned i = 1; i < node.workers(); ++i) node.worker(0).post(i, announce);
 }
 
+// Most large messages are writes, which need the most memory.
+void make_room_for(Node& node, const cluster::ArrivingMessage& message) {
+  ClientHost& host = node.worker(0).host();
+  host.row_room().expect(host.request_limit().cost({message.bytes, message.words}));
+}
+
 }  // namespace
 
 Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nodes, std::string directory) {
@@ -110,7 +116,7 @@ Peers::Peers(Node& node, cluster::Nodes nodes, cluster::LinksOptions options, st
                .guest = std::bind_front(&Peers::answer_guest, this),
                .frozen = [this](const std::string& name) { replace_frozen_leader(node_, name); },
                .computing = [this](const std::string& name) { wait_for_computing_peer(node_, computations_, name); },
-               .arriving = [this](const cluster::ArrivingMessage& message) { on_arriving_(message); }}),
+               .arriving = [this](const cluster::ArrivingMessage& message) { make_room_for(node_, message); }}),
           current_platform().random_word())),
       membership_(std::make_unique<Membership>(node, nodes_, *links_, founding_.own())) {}
 
@@ -253,9 +259,6 @@ void Peers::flush(Worker& worker) {
 }
 
 void Peers::look_at_backlogs() {
-  uint64_t bytes = 0;
-  for (const std::string& name : states_.names()) bytes += links_->backlog(name);
-  backlog_bytes_ = bytes;
   for (unsigned node = 0; node < states_.names().size(); ++node) {
     const bool crowded = links_->crowded(states_.names()[node]);
     if (states_.crowded(node) == crowded) continue;

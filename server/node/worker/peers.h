@@ -5,7 +5,6 @@
 #pragma once
 
 #include <cstdint>
-#include <functional>
 #include <memory>
 #include <optional>
 #include <span>
@@ -58,9 +57,6 @@ class Peers {
   // Whole messages; lost if the node is not connected.
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   const cluster::PeerLinks& links() const { return *links_; }
-  // Its argument is called on worker 0 before a link allocates the memory for a large message. It must not send.
-  using OnArriving = std::function<void(const cluster::ArrivingMessage&)>;
-  void set_on_arriving(OnArriving callback) { on_arriving_ = std::move(callback); }
   PeerGate& gate() { return gate_; }
   void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_->set_tls(std::move(tls)); }
   void set_secret_files(ClusterSecretFiles files) { secret_files_ = std::move(files); }
@@ -71,8 +67,6 @@ class Peers {
   GossipService& gossip() { return gossip_; }
   // A few times per second.
   void look_at_backlogs();
-  // Of all links, as of that call. Any thread.
-  uint64_t backlog_bytes() const { return backlog_bytes_; }
   void refresh_compatibility();
   cluster::Founding::State state() const { return founding_.state(); }
   // This node votes in the groups of a worker's shards. If it is no founder, that makes it one of the cluster's.
@@ -119,13 +113,11 @@ class Peers {
   std::vector<consensus::PeerId> lives_;         // as the workers were told
   std::vector<std::vector<uint64_t>> reported_;  // by worker and node: the synced position that was sent last
   unsigned admitted_workers_ = 0;
-  std::atomic<uint64_t> backlog_bytes_{0};
   cluster::LoopMonitor loops_;  // sampled by the keepalive thread of links_
   cluster::Computations computations_{loops_.long_ms()};
   const std::unique_ptr<cluster::PeerLinks> links_;
   GossipService gossip_{node_, *links_, links_->own_process()};
   const std::unique_ptr<Membership> membership_;
-  OnArriving on_arriving_ = [](const cluster::ArrivingMessage&) {};
   ClusterSecretFiles secret_files_;
   std::string secret_error_;
   uint64_t lives_epoch_ = 0;  // of the map by which the workers were last told

@@ -159,7 +159,7 @@ void Sandbox::check_memory_rules(uint64_t needed_bytes) {
   if (rules == nullptr) return;
   if (needed_bytes > rules->limit.bytes) {
     stop_request(rules->limit.error(needed_bytes), false);
-  } else if (!rules->report({needed_bytes, allocated_bytes_, limits_.can_postpone}, reported_bytes_)) {
+  } else if (!rules->report({needed_bytes, limits_.can_postpone}, reported_bytes_)) {
     stop_request({}, true);
   }
 }

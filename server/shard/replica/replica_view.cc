@@ -12,8 +12,8 @@ std::optional<std::vector<std::string>> ReplicaView::applied_voters() const {
 
 uint64_t ReplicaView::log_memory_bytes() const {
   if (!exists()) return 0;
-  uint64_t bytes = raft().log().bytes();
-  for (const auto& [id, log] : member_->writers().logs().logs()) bytes += log.memory_bytes();
+  uint64_t bytes = raft().log().bytes() - raft().log().shared_bytes();
+  for (const auto& [id, log] : member_->writers().logs().logs()) bytes += log.memory_bytes() - log.shared_bytes();
   return bytes;
 }
 

@@ -57,8 +57,10 @@ class ReplicaView {
   bool is_unsettled(uint64_t hash) const { return exists() && member_->unsettled().contains(hash); }
   bool is_in_backlog(uint64_t hash) const { return leads_with_backlog() && is_unsettled(hash); }
 
-  // Of the Raft entries and weak writes that are in memory.
+  // Of the Raft entries and weak writes that are in memory, without those that SharedBytes::total_bytes() counts.
   uint64_t log_memory_bytes() const;
+  // See GroupMember::memory_bytes().
+  uint64_t index_memory_bytes() const { return exists() ? member_->memory_bytes() : 0; }
 
   // --- the Raft log. Precondition: exists().
   const consensus::Group& raft() const { return member_->group(); }
