@@ -18,6 +18,8 @@ class CacheBudget {
         dirty_limit_(dirty_limit) {}
 
   uint64_t used_bytes() const { return rows_.memory_bytes() + collections_.memory_bytes(); }
+  // With the deleted collections that are not freed yet.
+  uint64_t allocated_bytes() const { return used_bytes() + collections_.dropped_bytes(); }
   // As it was set, whatever the scale.
   uint64_t cache_limit() const { return configured_.cache; }
   // The changes that no flush job has taken yet.

@@ -129,6 +129,7 @@ void CollectionCache::drop_all() {
   discarded_sizes_.take(kept_sizes_);
   dirty_.clear();
   recent_ = nullptr;
+  discarded_bytes_ += memory_bytes_;
   memory_bytes_ = dirty_bytes_ = 0;
 }
 
@@ -216,8 +217,18 @@ bool CollectionCache::evict(size_t pages, uint64_t max_bytes) {
   return memory_bytes_ < total_before;
 }
 
+uint64_t CollectionCache::dropped_bytes() const {
+  uint64_t bytes = discarded_bytes_;
+  for (const auto& collection : dropped_) bytes += collection->memory_bytes();
+  for (const auto& collection : dropped_in_flush_) bytes += collection->memory_bytes();
+  return bytes;
+}
+
 bool CollectionCache::free_dropped(size_t pages) {
-  bool more = discarded_.free(pages, [this](auto& entry) { release(std::move(entry.second.collection)); });
+  bool more = discarded_.free(pages, [this](auto& entry) {
+    discarded_bytes_ -= entry.second.memory_bytes;
+    release(std::move(entry.second.collection));
+  });
   more |= discarded_sizes_.free(pages);
   for (; !dropped_.empty() && pages > 0; dropped_.pop_back()) {
     Collection& collection = *dropped_.back();

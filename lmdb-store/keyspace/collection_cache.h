@@ -50,6 +50,8 @@ class CollectionCache {
   bool finish_flush(const FlushJob& job);
 
   uint64_t memory_bytes() const { return memory_bytes_; }
+  // Of deleted collections that are not freed yet, which memory_bytes() leaves out. It visits each of them.
+  uint64_t dropped_bytes() const;
   uint64_t dirty_bytes() const { return dirty_bytes_; }
   // An estimate of the dirty pages that take the place of stored ones.
   uint64_t replaced_pages() const;
@@ -109,6 +111,7 @@ class CollectionCache {
   uint64_t last_read_ = 0;      // the generation that pages() returned last; 0: none
   uint64_t memory_bytes_ = 0;
   uint64_t dirty_bytes_ = 0;
+  uint64_t discarded_bytes_ = 0;  // of discarded_
   uint64_t added_pages_ = 0;
 };
 

@@ -411,7 +411,9 @@ void Executor::retry_locked_out() {
 // A STRONG request sees its client's earlier weak writes, and with SESSION those that it has read. Other workers know
 // about the other shards.
 bool Executor::lacks_earlier_writes(const Task& task) const {
-  return (task.wrote_weakly || task.consistency.session) && !task.spanning->earlier_writes &&
+  // A flush must also remove what the node's other connections have written.
+  const bool is_flush = task.spans && !task.remote && task.as<OwnedArguments>() && task.spec->is(kSpansKeyspace);
+  return (task.wrote_weakly || task.consistency.session || is_flush) && !task.spanning->earlier_writes &&
          task.level() == Level::kStrong && host_.turn.settings().cluster &&
          host_.turn.reach(Level::kStrong, task.confined) != Router::Reach::kOneShard &&
          host_.turn.router().table().size() > 1 && (task.spans || task.invokes_script());

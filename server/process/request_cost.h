@@ -39,7 +39,7 @@ struct RequestSize {
 // In a cluster, the bytes are in the task, the log and the rows, and across shards also in a prepared row. A single
 // node has no log in memory. A collection and a prepared branch each take one more copy there than a plain string.
 inline uint64_t cost_of_bytes(const RequestSize& size, bool is_clustered) {
-  if (is_clustered) return 5 * size.bytes;
+  if (is_clustered) return (size.spans_shards ? 6 : 5) * size.bytes;
   const bool has_elements = size.few_elements + size.many_elements != 0;
   return has_elements || size.spans_shards ? 7 * size.bytes / 2 : 3 * size.bytes;
 }

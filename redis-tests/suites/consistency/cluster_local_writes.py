@@ -577,6 +577,19 @@ def identity_of(node):
     return found[0]
 
 
+def test_a_flush_across_shards_follows_other_connections(context):
+    """The values are large, so that the leaders still lack some of them when the flush is sent."""
+    cluster = context.cluster(3, {**CALM, "shards": 2, "strong-timeout": 60_000}, network="loopback")
+    cluster.settle()
+    cluster.wait_until_serves()
+    for node in cluster.nodes:
+        with node.connect() as writer, node.connect() as other:
+            replies = writer.pipeline([local("SET", number, b"v" * 500_000) for number in range(40)])
+            assert {reply.raw for reply in replies} == {OK}
+            assert other.call(*strong("FLUSHALL")).raw == OK
+            assert writer.call(*strong("DBSIZE")).value == 0
+
+
 def test_writers_are_listed(context):
     cluster = calm_cluster(context)
     for node in cluster.nodes:

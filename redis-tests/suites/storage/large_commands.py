@@ -213,7 +213,7 @@ def test_a_refused_request_notifies_nobody(context):
         with nodes.connect() as client:
             assert client.call("EVAL", source, 0).value.startswith(TOO_LARGE)
             replies = client.pipeline([["MULTI"], ["SET", "a", 1], ["PUBLISH", "channel", "early"],
-                                       ["SETRANGE", "b", 60_000_000, "x"], ["SET", "c", 1], ["EXEC"], ["DBSIZE"]])
+                                       ["SETRANGE", "b", 66_000_000, "x"], ["SET", "c", 1], ["EXEC"], ["DBSIZE"]])
             assert replies[-2].value.startswith(TOO_LARGE) and replies[-1].value == 0
             client.call("PUBLISH", "channel", "last")
         assert listener.read().plain()[-1] == b"last"

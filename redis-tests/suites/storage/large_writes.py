@@ -117,11 +117,12 @@ def test_weak_levels(context):
 
 
 def test_a_transaction_across_shards(context):
+    """The prepared row is a further copy."""
     _, nodes = small_cluster(context, 3, {"shards": 2})
     home, other = (keys_in(slots, 1)[0] for _, slots in sorted(slots_by_shard(nodes[0]).items()))
     value = os.urandom(VALUE_BYTES)
     request = encode("MULTI") + encode("SET", home, "small") + encode("SET", other, value) + encode("EXEC")
-    with growth_below(context, nodes, "MULTI", 5 * VALUE_BYTES):
+    with growth_below(context, nodes, "MULTI", 6 * VALUE_BYTES):
         exchange(nodes[0], request, b"+OK\r\n+QUEUED\r\n+QUEUED\r\n*2\r\n+OK\r\n+OK\r\n")
         wait_for_flush(nodes, other, value)
     for node in nodes:

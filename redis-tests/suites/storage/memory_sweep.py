@@ -90,7 +90,8 @@ class Sweep:
             uncharged, worst = max(zip(map(min, excess, excess[1:]), itertools.count()))
             allocated = max(int(each["used_memory"]) for each in taken)
             self.context.note(f"{name}, node {number}: {allocated // MIB} MiB, {uncharged // MIB} uncharged")
-            assert uncharged < margin(self.memory) and allocated < self.memory, (name, number, taken[worst])
+            charges = {key: int(value) // MIB for key, value in taken[worst].items() if key.endswith("_memory_used")}
+            assert uncharged < margin(self.memory) and allocated < self.memory, (name, number, uncharged, charges)
         assert info(self.gateway, "stats")["evicted_clients"] == "0", name
 
     def crowd(self, count, commands_of, level="STRONG"):

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/eval/bulk_format.h"
+#include "server/process/memory_use.h"
 #include "server/table/request_guard.h"
 
 namespace capstan {
@@ -199,7 +200,9 @@ void SlicedReply::send(Call& call) {
     out.append(piece);
     std::string().swap(piece);
   }
-  bytes_ = 0;
+  // The reply will be copied again, and the allocator would keep the pages of the pieces meanwhile.
+  constexpr uint64_t kPurgedBytes = 32 << 20;
+  if (std::exchange(bytes_, 0) >= kPurgedBytes) purge_memory();
 }
 
 }  // namespace capstan
