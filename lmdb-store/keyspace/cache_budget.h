@@ -22,6 +22,8 @@ class CacheBudget {
   uint64_t allocated_bytes() const { return used_bytes() + collections_.dropped_bytes(); }
   // As it was set, whatever the scale.
   uint64_t cache_limit() const { return configured_.cache; }
+  // With the scale.
+  uint64_t current_limit() const { return cache_limit_; }
   // The changes that no flush job has taken yet.
   uint64_t dirty_bytes() const { return rows_.dirty().bytes() + collections_.dirty_bytes(); }
   // The owner starts a flush when dirty_bytes() reaches this.

@@ -68,7 +68,8 @@ uint32_t KeyOperations::idle_s(const KeyRef& key) {
 bool KeyOperations::with_borrowed_row(const KeyRef& key, absl::FunctionRef<bool()> use) {
   const lmdb_store::RowTable& rows = state_.keyspace.rows().key_rows();
   const lmdb_store::CacheBudget& cache = state_.keyspace.memory();
-  if (cache.used_bytes() <= cache.cache_limit() || rows.find(key.database, key.name, key.hash) != nullptr) return use();
+  if (cache.used_bytes() <= cache.current_limit() || rows.find(key.database, key.name, key.hash) != nullptr)
+    return use();
   const bool result = use();
   state_.view.invalidate();
   // The write set's copy of a changed key points into the row.

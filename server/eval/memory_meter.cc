@@ -80,4 +80,10 @@ uint64_t MemoryMeter::allocated_bytes(uint64_t known_bytes) {
   return static_cast<uint64_t>(std::max(measured, static_cast<int64_t>(known_bytes)));
 }
 
+uint64_t MemoryMeter::loaded_bytes(uint64_t cache_bytes) {
+  const auto bytes = static_cast<int64_t>(cache_bytes);
+  large().cache_baseline = std::min(large().cache_baseline.value_or(bytes), bytes);
+  return static_cast<uint64_t>(bytes - *large_->cache_baseline);
+}
+
 }  // namespace capstan

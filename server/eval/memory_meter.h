@@ -89,7 +89,7 @@ class MemoryMeter {
   }
   // Other work on this thread follows.
   void suspend() {
-    if (large_) large_->thread_baseline.reset();
+    if (large_) large_->thread_baseline = large_->cache_baseline = std::nullopt;
   }
   // A command has replied so many bytes to the client, or a script has published them.
   void add_reply(uint64_t bytes) { reply_bytes_ += bytes; }
@@ -116,12 +116,16 @@ class MemoryMeter {
   // What the request has allocated on this thread. It is at least `known_bytes`, which replaces the measurement for the
   // time before the first call, and for builds without jemalloc.
   uint64_t allocated_bytes(uint64_t known_bytes);
+  // What the request has read into the cache since the first call, given the cache's size. The rows stay there until
+  // after its reply and its record have been copied.
+  uint64_t loaded_bytes(uint64_t cache_bytes);
 
  private:
   static constexpr uint64_t kBytesPerElement = 64;
 
   struct Large : Details {
     std::optional<int64_t> thread_baseline;  // thread_allocated_bytes() without the request's own
+    std::optional<int64_t> cache_baseline;   // the size of the cache without the request's rows
     RequestSize counted = {.commands = 0};   // the record at its last count
     uint64_t written_at_count = 0;
     std::string error;

@@ -22,7 +22,7 @@ bool RowReader::read_chunks(const lmdb_store::StringForm& form, uint64_t offset,
   constexpr uint64_t kAlwaysCachedBytes = 4 << 20;
   size = std::min(size, form.size - std::min(form.size, offset));
   out.reserve(out.size() + size);
-  const bool is_huge = size > std::max(kAlwaysCachedBytes, keyspace_.memory().cache_limit() / 4);
+  const bool is_huge = size > std::max(kAlwaysCachedBytes, keyspace_.memory().current_limit() / 4);
   if (!is_huge || !(at_once_ || keyspace_.rows().reads_at_once())) return append_chunks(form, offset, size, out);
   read_uncached(form, offset, size, out);
   return true;

@@ -515,10 +515,11 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
     return;
   }
   // A long read builds its reply over many loop iterations.
-  const Task* const first = why == TaskOutcome::kAgain ? queues_.runnable_front(key) : nullptr;
+  Task* const first = why == TaskOutcome::kAgain ? queues_.runnable_front(key) : nullptr;
   if (first != nullptr && first->state && (first->flags() & (kWrite | kScripting | kBlocking)) == 0) {
     reply_turns().expect_large(*first);
-    reply_turns().grant(*first);
+    const CommandState::HeldBytes held = first->state->held_bytes();
+    if (!reply_turns().continues_long_read(*first, held.reply + held.working)) first->restart_long_read();
   }
   if (why == TaskOutcome::kAgain) return queues_.retry_soon(key);
   Task& task = *queues_.runnable_front(key);

@@ -1,5 +1,7 @@
 #include "server/execution/reply_turns.h"
 
+#include <algorithm>
+
 namespace capstan {
 namespace {
 
@@ -93,6 +95,24 @@ bool ReplyTurns::expect_large(const Task& task) {
   if (sizes_.expected(task.reply_to.client, task.spec) < ReplyWindow::kLargeReplyBytes)
     note_large(task, limit_ / 4 / turn_.settings().io_threads, state_of(node_of(task), destinations_[node_of(task)]));
   return true;
+}
+
+// The read with the largest turn always continues. A turn doubles when it is outgrown, so a read restarts only a few
+// times.
+bool ReplyTurns::continues_long_read(const Task& task, uint64_t bytes) {
+  grant(task);
+  const uint64_t reserved = turns_.at(turn_key(task)).bytes;
+  if (bytes * turn_.settings().io_threads <= reserved || task.is_internal()) return true;
+  const ShareState share = state_of(node_of(task), destinations_[node_of(task)]);
+  note_large(task, 2 * bytes, share);
+  const bool is_largest = std::ranges::none_of(turns_, [&](const auto& each) { return each.second.bytes > reserved; });
+  const bool continues = is_largest || !share.is_full() || bytes < share.fair_part();
+  if (continues) {
+    grant(task);
+  } else {
+    release(task);
+  }
+  return continues;
 }
 
 // Sizes are followed only once replies are a notable part of the share, so that other traffic does not pay for it.

@@ -36,6 +36,9 @@ class ReplyTurns {
   void grant(const Task& task) { reserve(task, sizes_.expected(task.reply_to.client, task.spec)); }
   // The task's reply is likely to be large. Returns false if the task has a turn for such a reply already.
   bool expect_large(const Task& task);
+  // Call it after each slice of a read, which holds `bytes` so far. Returns false if the read has outgrown its turn
+  // while the share is full. It must then drop its progress, and wait for a larger turn.
+  bool continues_long_read(const Task& task, uint64_t bytes);
   void note_reply(const Task& task, size_t bytes) {
     if (bytes >= ReplyWindow::kLargeReplyBytes || !sizes_.empty() || !turns_.empty()) [[unlikely]]
       end_turn(task, bytes);

@@ -1,5 +1,5 @@
-// Estimates the memory that a request needs on the node where it needs most. The constants are the measured growth of
-// anonymous RSS, including the moments at which a vector doubles.
+// Estimates the memory that a request needs on the node where it needs most. The constants follow the measured growth
+// of anonymous RSS, including the moments at which a vector doubles.
 //
 // When a request arrives, only its own size is known. What it writes is counted during its evaluation, as are its
 // replies and its working memory (table/request_guard.h).
@@ -36,12 +36,11 @@ struct RequestSize {
   }
 };
 
-// In a cluster, the bytes are in the task, the log and the rows, and across shards also in a prepared row. A single
-// node has no log in memory. A collection and a prepared branch each take one more copy there than a plain string.
+// In a cluster, the bytes are in the task, a link, the log and the rows, which takes up to five times their size. A
+// single node takes three times. The rest is for the previous large write, which may still be in the log and in changed
+// rows.
 inline uint64_t cost_of_bytes(const RequestSize& size, bool is_clustered) {
-  if (is_clustered) return (size.spans_shards ? 6 : 5) * size.bytes;
-  const bool has_elements = size.few_elements + size.many_elements != 0;
-  return has_elements || size.spans_shards ? 7 * size.bytes / 2 : 3 * size.bytes;
+  return (is_clustered ? 7 : 4) * size.bytes;
 }
 
 // A transaction keeps elements in an ordered overlay, and a leader keeps them as pending state.

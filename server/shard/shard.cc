@@ -250,7 +250,7 @@ bool Shard::turn(int64_t now_ms) {
   shard.last_turn_ms = now_ms;
   shard.keyspace->rows().set_clock(static_cast<uint32_t>(shard.age_ms / 1000));
   shard.keyspace->rows().update_read_mode();
-  shard.keyspace->fetcher().set_max_bytes(shard.keyspace->memory().cache_limit() / 4);
+  shard.keyspace->fetcher().set_max_bytes(shard.keyspace->memory().current_limit() / 4);
   shard.keyspace->filter_builder().turn();
   parts_.feed.turn(now_ms);
   notices_.clear_caller();

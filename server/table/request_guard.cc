@@ -133,7 +133,8 @@ RequestGuard::Estimate RequestGuard::estimate(const MemoryDemand& demand, bool e
   const uint64_t known = result.write_set_bytes + result.state_bytes + own_reply - demand.reply_bytes + spare;
   result.allocated_bytes = meter.allocated_bytes(known) - spare;
   const uint64_t soon = result.allocated_bytes + demand.bytes + demand.write.arguments * kBytesPerEffect;
-  result.peak_bytes = std::max(soon, result.state_need + result.write_set_need);
+  const uint64_t loaded = meter.loaded_bytes(call_.eval().keyspace().memory().used_bytes());
+  result.peak_bytes = std::max(soon, loaded + result.state_need + result.write_set_need);
   return result;
 }
 

@@ -2,7 +2,8 @@
 // requests"). It watches the thread's output buffers and the evaluation's MemoryMeter for as long as it exists.
 //
 // A request needs the larger of two amounts: what its evaluation has allocated, and what its reply and its record will
-// take with their copies. To that comes what its parts on the node's other shards need.
+// take with their copies, beside the rows that it has loaded. To that comes what its parts on the node's other shards
+// need.
 //
 // The guard only marks the request as stopped (MemoryMeter::is_stopped()). Whoever has begun the record must drop it.
 #pragma once

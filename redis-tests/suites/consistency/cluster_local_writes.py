@@ -578,16 +578,19 @@ def identity_of(node):
 
 
 def test_a_flush_across_shards_follows_other_connections(context):
-    """The values are large, so that the leaders still lack some of them when the flush is sent."""
-    cluster = context.cluster(3, {**CALM, "shards": 2, "strong-timeout": 60_000}, network="loopback")
-    cluster.settle()
+    """The links are slow, so that the leaders still lack some of the writes when the flush arrives."""
+    cluster = context.cluster(3, {**CALM, "shards": 2, "strong-timeout": 60_000}, needs=["rate"], start=False)
+    if not cluster.network.can("rate"):
+        raise Skip("the network cannot be slow here")
+    cluster.start().settle()
     cluster.wait_until_serves()
-    for node in cluster.nodes:
+    cluster.rate(100)
+    for node, tag in itertools.product(cluster.nodes, ("{a}", "{b}")):  # a tag of each shard
         with node.connect() as writer, node.connect() as other:
-            replies = writer.pipeline([local("SET", number, b"v" * 500_000) for number in range(40)])
+            replies = writer.pipeline([local("SET", tag + str(number), b"v" * 50_000) for number in range(40)])
             assert {reply.raw for reply in replies} == {OK}
-            assert other.call(*strong("FLUSHALL")).raw == OK
-            assert writer.call(*strong("DBSIZE")).value == 0
+            assert other.call("CONSISTENCY", "STRONG", "FLUSHALL").raw == OK
+            assert writer.call("CONSISTENCY", "STRONG", "DBSIZE").value == 0
 
 
 def test_writers_are_listed(context):

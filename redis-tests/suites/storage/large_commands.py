@@ -22,7 +22,8 @@ LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 PLACES = {"single": (1, 1), "follower": (3, 1), "four_shards": (1, 4), "four_shards_in_a_cluster": (3, 4)}
 GROUPS_WITHOUT_DATA = {b"cluster", b"connection", b"pubsub", b"sentinel", b"server"}
 # The part of its memory by which a request may make a node's anonymous memory grow.
-MAX_GROWTH = 3 / 4
+# That is the limit for a request, and what the allocator keeps beyond it.
+MAX_GROWTH = 13 / 16
 TOO_LARGE = b"ERR request too large: "
 PATIENCE_S = 600
 

@@ -134,12 +134,36 @@ def transactions(sweep, is_thorough):
 
 def requests_near_the_limit(sweep, is_thorough):
     """Each may need nearly all of the memory, beside a full cache."""
-    value = os.urandom(min(memory_figure(sweep.gateway, "request_memory_limit") * 19 // 100, 63 * MIB))
+    copies = 7 if len(sweep.nodes) > 1 else 4
+    value = os.urandom(min(memory_figure(sweep.gateway, "request_memory_limit") * 95 // 100 // copies, 63 * MIB))
     fill_cache(sweep.gateway, sweep.nodes)
     for level in LEVELS if is_thorough else LEVELS[:1]:
         with sweep.case(f"the largest values at {level}"):
             sweep.crowd(8 if is_thorough else 3, lambda client: [["SET", client, value]], level)
             sweep.crowd(8 if is_thorough else 3, lambda client: [["GET", client]], level)
+
+
+def long_reads(sweep, _):
+    """They all start before the size of any is known."""
+    words = parts(sweep.memory // 9)
+    for first in range(0, len(words), 100):
+        assert not sweep.gateway.call("RPUSH", "list", *words[first:first + 100]).is_error
+    for level in ("STRONG", "LOCAL"):
+        with sweep.case(f"LRANGE at {level}"):
+            sweep.crowd(8, lambda _: [["LRANGE", "list", 0, -1]], level)
+
+
+def growing_reads(sweep, _):
+    """One client asks for more and more of a full cache, until it is refused. Only a kernel's limit shows a fault."""
+    words = parts(sweep.memory * 2 // 5)
+    half = len(words) // 2
+    of_one_shard, of_all_shards = ["{a}%d" % number for number in range(half)], list(range(half))
+    with sweep.gateway.connect(timeout=TIMEOUT_S) as client:
+        for name, word in zip(of_one_shard + of_all_shards, words):
+            assert client.call("SET", name, word).value == b"OK"
+        for names in (4 * of_one_shard, 4 * of_all_shards):
+            replies = (client.call("MGET", *names[:len(names) * percent // 100]) for percent in range(10, 101, 3))
+            assert next(reply.value for reply in replies if reply.is_error).startswith(b"ERR request too large")
 
 
 def receivers(sweep, request, is_ready, trigger, size):
@@ -205,9 +229,11 @@ def run_case(case, is_cluster, mib, enforced, context):
 
 
 def tests(context):
-    cases = [stream_readers, every_family, transactions, requests_near_the_limit, subscribers, tracked_names]
+    cases = [stream_readers, every_family, transactions, requests_near_the_limit, long_reads, subscribers,
+             tracked_names]
     for case in cases:
         yield case.__name__, functools.partial(run_case, case, case is not tracked_names, 256, False)
+    cases.append(growing_reads)
     for mib, is_cluster, case in itertools.product((256, 1024) if context.deep else (), (False, True), cases):
         name = f"in_{mib}_mib_{'cluster' if is_cluster else 'single'}_{case.__name__}"
         yield name, functools.partial(run_case, case, is_cluster, mib, True)

@@ -53,6 +53,7 @@ struct SpanningRequest {
   size_t weight = 0;         // see batch_weight()
   bool may_batch = false;
   bool has_large_script = false;  // an attempt has lacked memory; such requests run one at a time
+  bool awaits_turn = false;       // the attempt was aborted because its replies outgrew its turn
 
   // An earlier attempt has failed with this error, and the next one only stores it for the request's ID.
   std::string error_to_remember;

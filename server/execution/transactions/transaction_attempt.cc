@@ -209,7 +209,7 @@ void TransactionAttempt::on_reply(ShardId shard, BranchReply reply) {
   if (coordinator_.take_progress()) note_progress();
   // Each node limits only the replies of its own shards.
   const MemoryRules& rules = services_.host.turn.memory_rules();
-  const uint64_t needed_bytes = coordinator_.result_bytes() * copies_of_reply(rules, kAcrossShards);
+  const uint64_t needed_bytes = coordinator_.result_bytes() * copies_of_reply(rules, kAcrossShards | kJoined);
   if (needed_bytes > rules.limit.bytes && is_executing() && !coordinator_.header().is_batch)
     fail(rules.limit.error(needed_bytes));
 }

@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/check.h"
+#include "base/shared_bytes.h"
 #include "server/execution/forwarding.h"
 #include "server/execution/transaction_runner.h"
 #include "server/scripting/script_engine.h"
@@ -224,6 +225,7 @@ void TransactionManager::start(TransactionQueue::Batch batch) {
 void TransactionManager::on_reply(const TransactionId& id, ShardId shard, BranchReply reply) {
   if (const auto running = running_.find(id.number); running != running_.end()) {
     running->second.attempt->on_reply(shard, std::move(reply));
+    pace_large_read(*running->second.attempt);
     note_run_progress(running->second);
     running->second.attempt->advance();
     return follow(id.number);
@@ -232,6 +234,21 @@ void TransactionManager::on_reply(const TransactionId& id, ShardId shard, Branch
     client_.send(shard, {.kind = BranchRequest::Kind::kAbort, .header = {.id = id}},
                  strong_within(host_.turn.settings().strong_timeout_ms), nullptr);
   }
+}
+
+// Many reads may have started before the size of any was known. Those without room release their locks, and wait.
+void TransactionManager::pace_large_read(TransactionAttempt& attempt) {
+  const Coordinator& coordinator = attempt.coordinator();
+  if (coordinator.result_bytes() < kLargeBytes) [[likely]]
+    return;
+  SpanningRequest& request = *attempt.requests()[0];
+  const bool can_restart = coordinator.phase() == Coordinator::Phase::kExecuting && !coordinator.header().is_batch &&
+                           !request.writes && !request.has_scripts && !request.task->ticket.is_lost &&
+                           ReplyTurns::may_wait(*request.task);
+  if (!can_restart || replies_.turns().continues_long_read(*request.task, coordinator.result_bytes())) return;
+  request.awaits_turn = true;
+  timeouts_.note_progress(*request.task, host_.turn.monotonic_now_ms());
+  attempt.return_run();
 }
 
 // The next batch for the same keys may start once the commit requests are on their way.
@@ -340,6 +357,7 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
   const Task& task = *request->task;
   const Ending ending = coordinator.ending();
   if (ending == Ending::kCommitted) return reply(std::move(request), coordinator);
+  if (request->awaits_turn) return hand_back(std::move(request));
   if (coordinator.was_disturbed() && ++request->disturbances == kMaxDisturbances)
     request->leaves_transaction = task.spanning->conversions == 1;
   if (request->leaves_transaction) {

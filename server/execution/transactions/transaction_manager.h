@@ -71,6 +71,7 @@ class TransactionManager {
   bool is_still_routed(const TransactionQueue::Batch& batch);
   TransactionHeader header_for(const TransactionQueue::Batch& batch) const;
   void on_reply(const TransactionId& id, ShardId shard, BranchReply reply);
+  void pace_large_read(TransactionAttempt& attempt);
   void follow(uint64_t number);
   void note_run_progress(Running& running);
   void conclude(std::unique_ptr<SpanningRequest> request, const Coordinator& coordinator);

@@ -29,7 +29,7 @@ std::optional<uint64_t> KeyDigests::stored(const KeyRef& key, Level level, int64
   const lmdb_store::KeyInfo info = keyspace.reader().info(*found.row, now_ms);
   const uint64_t digest = info.exists && !info.expired ? keyspace.reader().digest(*found.row, key.hash) : 0;
   // The rows of all watched keys may not fit in memory together.
-  const bool cache_is_full = keyspace.memory().used_bytes() > keyspace.memory().cache_limit();
+  const bool cache_is_full = keyspace.memory().used_bytes() > keyspace.memory().current_limit();
   if (was_read && cache_is_full) RowReader(keyspace).unload(found.row);
   return digest;
 } catch (const lmdb_store::DamagedData&) {
