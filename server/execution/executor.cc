@@ -731,6 +731,7 @@ bool Executor::run_ready() {
   blocking_.serve();
   blocking_.time_out();
   follower_reads_.send_requests();
+  scratch_.clear();  // frees the memory of a large reply
   return can_go_on();
 }
 

@@ -167,6 +167,7 @@ void Worker::tick() {
   disk_watch_.tick();
   stats().sample_rates(now);
   clients().tick(now);
+  host_.dispatcher().scratch().clear();  // frees the memory of a large reply
   host_.shared().ledger().update(charges_, measure_charges(*this, clients().memory_bytes()));
   host_.row_room().adjust();
 }
