@@ -38,7 +38,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       monitors_(*this, shared.workers()),
       clients_(*this) {
   shared_.register_host(index, *this);
-  turn_.set_growth_hook([this](const MemoryNeed& need) { return row_room_.has_room_for_evaluation(need.bytes); });
+  turn_.set_growth_hook([this](const MemoryNeed& need) { return row_room_.has_room_for_evaluation(need); });
   adopt_settings(std::move(settings));
 }
 

@@ -21,9 +21,25 @@ void RowRoom::announce(uint64_t bytes) {
   for (const unsigned worker : host_.owners()) host_.post(worker, [](ClientHost& owner) { owner.row_room().adjust(); });
 }
 
+// Clients may never read their replies, and another worker may claim again and again, so the wait is bounded.
+bool RowRoom::claim(const MemoryNeed& need) {
+  constexpr int64_t kLongestWaitMs = 2000;
+  const int64_t now_ms = monotonic_ms();
+  if (now_ms - refused_ms_ > kLongestWaitMs) waits_since_ms_ = now_ms;
+  const uint64_t limit = host_.settings().request_limit.bytes;
+  const uint64_t room = limit - std::min(limit, host_.executor().reply_turns().unsent_bytes());
+  const bool must_run = !need.can_postpone || now_ms - waits_since_ms_ > kLongestWaitMs;
+  if (!host_.shared().ledger().claim(host_.index(), need.bytes, must_run ? UINT64_MAX : room)) {
+    refused_ms_ = now_ms;
+    return false;
+  }
+  return true;
+}
+
 // Twice the room is made, so that an evaluation does not start again for each small step.
-bool RowRoom::has_room_for_evaluation(uint64_t bytes) {
-  expect(2 * bytes);
+bool RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
+  expect(2 * need.bytes);
+  if (!claim(need)) return false;
   const double scale = available_scale();
   if (scale >= scale_) return true;
   for (const auto& shard : host_.executor().shards().observe()) {
@@ -46,6 +62,7 @@ double RowRoom::available_scale() const {
 
 // When the limits fall, the rows go at once: a large request can arrive faster than slices of eviction would free them.
 void RowRoom::adjust() {
+  host_.shared().ledger().release_claim(host_.index());
   const double before = std::exchange(scale_, available_scale());
   if (before == 1 && scale_ == 1) return;
   for (const auto& shard : host_.executor().shards()) {

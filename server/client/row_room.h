@@ -7,6 +7,7 @@
 namespace capstan {
 
 class ClientHost;
+struct MemoryNeed;
 
 class RowRoom {
  public:
@@ -20,20 +21,23 @@ class RowRoom {
     if (bytes >= kNotableBytes) [[unlikely]]
       announce(bytes);
   }
-  // As expect(), from within an evaluation whose need is still growing. Returns false if this worker has to evict rows
-  // first. That cannot happen during an evaluation, which may refer to any row.
-  bool has_room_for_evaluation(uint64_t bytes);
+  // As expect(), from within an evaluation whose need is still growing. Returns false if it has to wait: for other
+  // workers' evaluations and unsent replies, or for this worker to evict rows. An evaluation may refer to any row.
+  bool has_room_for_evaluation(const MemoryNeed& need);
   // Follows the ledger. Precondition: no command is running.
   void adjust();
 
  private:
   void announce(uint64_t bytes);
+  bool claim(const MemoryNeed& need);
   double available_scale() const;
 
   ClientHost& host_;
   double scale_ = 1;  // of the shards' limits
   uint64_t announced_bytes_ = 0;
   int64_t announced_ms_ = 0;
+  int64_t waits_since_ms_ = 0;  // for a claim
+  int64_t refused_ms_ = 0;      // the last claim that was refused
 };
 
 }  // namespace capstan

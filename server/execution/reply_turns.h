@@ -45,6 +45,8 @@ class ReplyTurns {
   }
   // Ends the task's turn without a reply. Returns what it had reserved.
   uint64_t release(const Task& task);
+  // Of the replies at all connections of the node.
+  uint64_t unsent_bytes() const { return unsent_->bytes.load(std::memory_order_relaxed); }
   PausedClients& paused() { return paused_; }
 
   // --- for other nodes, which know of this node's connections only what it reports
@@ -78,7 +80,6 @@ class ReplyTurns {
     int64_t reported_ms = 0;
   };
 
-  uint64_t unsent_bytes() const { return unsent_->bytes.load(std::memory_order_relaxed); }
   static unsigned node_of(const Task& task) { return task.remote ? task.remote->node : kThisNode; }
   static std::pair<ClientShard, uint64_t> turn_key(const Task& task) {
     return {ClientShard(task), task.reply_to.place};

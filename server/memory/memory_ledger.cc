@@ -30,6 +30,21 @@ bool MemoryLedger::expect(uint64_t bytes, int64_t now_ms) {
   return true;
 }
 
+bool MemoryLedger::claim(unsigned worker, uint64_t bytes, uint64_t room_bytes) {
+  const std::lock_guard lock(mutex_);
+  claims_.erase(worker);
+  uint64_t all_bytes = bytes;
+  for (const auto& [other, claimed] : claims_) all_bytes += claimed;
+  if (all_bytes > room_bytes) return false;
+  claims_[worker] = bytes;
+  return true;
+}
+
+void MemoryLedger::release_claim(unsigned worker) {
+  const std::lock_guard lock(mutex_);
+  claims_.erase(worker);
+}
+
 uint64_t MemoryLedger::room_for_rows(uint64_t total_bytes, int64_t now_ms) const {
   const std::lock_guard lock(mutex_);
   const uint64_t taken = besides_rows_ + (now_ms < expected_until_ms_ ? expected_ : 0);

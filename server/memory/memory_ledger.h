@@ -4,6 +4,7 @@
 
 #include <array>
 #include <cstdint>
+#include <map>
 #include <mutex>
 
 namespace capstan {
@@ -45,12 +46,18 @@ class MemoryLedger {
   // the memory is charged. Returns true if the figure has risen.
   bool expect(uint64_t bytes, int64_t now_ms);
 
+  // The evaluation that a worker is running needs this much memory. Returns false, and releases the worker's claim, if
+  // the claims of all workers would exceed `room_bytes`.
+  bool claim(unsigned worker, uint64_t bytes, uint64_t room_bytes);
+  void release_claim(unsigned worker);
+
   // What is left of `total_bytes` for rows, beside the other charges and the expected request.
   uint64_t room_for_rows(uint64_t total_bytes, int64_t now_ms) const;
 
  private:
   mutable std::mutex mutex_;
   uint64_t besides_rows_ = 0;
+  std::map<unsigned, uint64_t> claims_;  // by worker
   uint64_t expected_ = 0;
   int64_t expected_until_ms_ = 0;
 };

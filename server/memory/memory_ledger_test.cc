@@ -32,6 +32,15 @@ BOOST_AUTO_TEST_CASE(the_largest_expected_request_counts_for_a_while) {
   BOOST_TEST(ledger.room_for_rows(1000, 5000) == 900u);
 }
 
+BOOST_AUTO_TEST_CASE(the_claims_of_workers_share_the_room) {
+  MemoryLedger ledger;
+  BOOST_TEST((ledger.claim(0, 300, 1000) && ledger.claim(1, 300, 1000) && ledger.claim(0, 700, 1000)));
+  BOOST_TEST(!ledger.claim(1, 400, 1000));
+  BOOST_TEST(ledger.claim(0, 1000, 1000));  // the refused worker holds nothing
+  ledger.release_claim(0);
+  BOOST_TEST(ledger.claim(1, 1000, 1000));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

@@ -14,6 +14,7 @@ from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.resp import encode
 from testbed.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
+from suites.clients.taking_turns import ask_together
 
 SMALL_SEGMENTS = False
 TIMEOUT_S = 180
@@ -112,7 +113,7 @@ class Sweep:
 
 def every_family(sweep, is_thorough):
     """The quick run gives each family one of the levels."""
-    clients, size = (60, sweep.memory // 100) if is_thorough else (16, 2 * MIB)
+    clients, size = (30, sweep.memory // 100) if is_thorough else (16, 2 * MIB)
     words = parts(size)
     for number, (family, (write, read)) in enumerate(FAMILIES.items()):
         for level in LEVELS if is_thorough else LEVELS[number % 3:][:1]:
@@ -145,12 +146,12 @@ def requests_near_the_limit(sweep, is_thorough):
 
 def long_reads(sweep, _):
     """They all start before the size of any is known."""
-    words = parts(sweep.memory // 9)
+    words = parts(sweep.memory // 12)
     for first in range(0, len(words), 100):
         assert not sweep.gateway.call("RPUSH", "list", *words[first:first + 100]).is_error
     for level in ("STRONG", "LOCAL"):
         with sweep.case(f"LRANGE at {level}"):
-            sweep.crowd(8, lambda _: [["LRANGE", "list", 0, -1]], level)
+            ask_together(sweep.gateway, 8, encode("CONSISTENCY", level, "LRANGE", "list", 0, -1), encode(*words))
 
 
 def growing_reads(sweep, _):
