@@ -10,21 +10,39 @@
 
 namespace capstan::lmdb_store {
 
+namespace {
+
+// The rows of the large requests of all keyspaces that are still being read.
+std::atomic<uint64_t> bytes_of_large_requests{0};
+
+}  // namespace
+
 // A request may take several jobs. Its rows enter the cache together, so that none is evicted before the last arrives.
 struct RowFetcher::Request {
   Request(WantedRows rows, std::function<void()> callback, uint64_t limit)
       : wanted(std::move(rows)), ready(std::move(callback)), max_bytes(limit) {}
+  ~Request() { bytes_of_large_requests -= shared_bytes; }
 
   WantedRows wanted;
   std::function<void()> ready;
   uint64_t max_bytes;
   std::vector<std::optional<std::string>> payloads = decltype(payloads)(wanted.size());
   uint64_t store_version = 0;
-  size_t taken = 0;                // rows that were given to jobs
-  size_t jobs = 0;                 // that have not ended
-  std::atomic<uint64_t> bytes{0};  // of the payloads
+  size_t taken = 0;                       // rows that were given to jobs
+  size_t jobs = 0;                        // that have not ended
+  std::atomic<uint64_t> bytes{0};         // of the payloads
+  std::atomic<uint64_t> shared_bytes{0};  // its part of bytes_of_large_requests
+  std::atomic<bool> is_too_large{false};
 
-  bool is_too_large() const { return bytes > max_bytes; }
+  // Large requests share the limit. The one that crosses it gives up, so that the others can finish.
+  void count(uint64_t row_bytes) {
+    constexpr uint64_t kSmallBytes = 1 << 20;
+    if ((bytes += row_bytes) <= kSmallBytes) return;
+    shared_bytes += row_bytes;
+    if ((bytes_of_large_requests += row_bytes) <= max_bytes - kSmallBytes) return;
+    is_too_large = true;
+    bytes_of_large_requests -= shared_bytes.exchange(0);
+  }
 };
 
 struct RowFetcher::Batch {
@@ -45,16 +63,16 @@ struct RowFetcher::Batch {
         break;
       }
       Request& request = *requests[static_cast<size_t>(std::ranges::upper_bound(ends, i) - ends.begin())];
-      if (request.is_too_large()) continue;
+      if (request.is_too_large) continue;
       const WantedRow& row = *rows[i];
       if (row.read_ahead) {
         row.read_ahead(view);
       } else if (row.element) {
-        request.bytes += payloads[i]->emplace(view.get(Table::kElements, row.key).value_or(std::string_view())).size();
+        request.count(payloads[i]->emplace(view.get(Table::kElements, row.key).value_or(std::string_view())).size());
       } else {
         const uint64_t sort = SortKeyRange::of_key(row.database, row.key).first;
         const std::string& payload = payloads[i]->emplace(read_payload(view, row_keys, sort, row.key));
-        request.bytes += payload.size();
+        request.count(payload.size());
         CollectionForm form;
         if (!is_collection(payload) || !parse_collection_form(payload, form) || !form.large) continue;
         roots.push_back(page_row_key(form.generation, form.by_id.page));
@@ -141,6 +159,7 @@ void RowFetcher::put_back_unread(Batch& batch, Queue& queue) {
     if (request.jobs > 1 || request.taken < request.wanted.size()) continue;
     request.jobs = request.taken = 0;
     request.bytes = 0;
+    bytes_of_large_requests -= request.shared_bytes.exchange(0);
     std::ranges::fill(request.payloads, std::nullopt);
     queue.requests.push_front(std::move(batch.requests[i]));
     batch.requests.erase(batch.requests.begin() + static_cast<ptrdiff_t>(i));
@@ -150,7 +169,7 @@ void RowFetcher::put_back_unread(Batch& batch, Queue& queue) {
 void RowFetcher::finish(const Batch& batch) {
   for (const std::shared_ptr<Request>& request : batch.requests) {
     if (--request->jobs != 0 || request->taken < request->wanted.size()) continue;
-    if (request->is_too_large()) request->wanted.clear();
+    if (request->is_too_large) request->wanted.clear();
     // After a flush, a newer row may have been written and evicted. Asking the pool again might never end, and the
     // pages are cached now.
     for (size_t i = 0; i < request->wanted.size() && request->store_version == rows_.store_version(); ++i) {

@@ -26,10 +26,15 @@ bool RowRoom::claim(const MemoryNeed& need) {
   constexpr int64_t kLongestWaitMs = 2000;
   const int64_t now_ms = monotonic_ms();
   if (now_ms - refused_ms_ > kLongestWaitMs) waits_since_ms_ = now_ms;
-  const uint64_t limit = host_.settings().request_limit.bytes;
-  const uint64_t room = limit - std::min(limit, host_.executor().reply_turns().unsent_bytes());
+  // Rows beyond their room have to be evicted or flushed first.
+  const Settings& settings = host_.settings();
+  MemoryLedger& ledger = host_.shared().ledger();
+  const uint64_t rows = ledger.row_bytes();
+  const uint64_t allowed = ledger.room_for_rows(plan_memory(settings).chargeable, now_ms) + settings.cache_memory / 8;
+  const uint64_t taken = rows - std::min(rows, allowed) + host_.executor().reply_turns().unsent_bytes();
+  const uint64_t room = settings.request_limit.bytes - std::min(settings.request_limit.bytes, taken);
   const bool must_run = !need.can_postpone || now_ms - waits_since_ms_ > kLongestWaitMs;
-  if (!host_.shared().ledger().claim(host_.index(), need.bytes, must_run ? UINT64_MAX : room)) {
+  if (!ledger.claim(host_.index(), need.bytes, must_run ? UINT64_MAX : room)) {
     refused_ms_ = now_ms;
     return false;
   }

@@ -16,6 +16,7 @@ void MemoryLedger::update(MemoryCharges& charged, const MemoryCharges& now) {
   const std::lock_guard lock(mutex_);
   besides_rows_ -= charged.total() - charged[MemoryShare::kRows];
   besides_rows_ += now.total() - now[MemoryShare::kRows];
+  rows_ += now[MemoryShare::kRows] - charged[MemoryShare::kRows];
   charged = now;
 }
 
@@ -43,6 +44,11 @@ bool MemoryLedger::claim(unsigned worker, uint64_t bytes, uint64_t room_bytes) {
 void MemoryLedger::release_claim(unsigned worker) {
   const std::lock_guard lock(mutex_);
   claims_.erase(worker);
+}
+
+uint64_t MemoryLedger::row_bytes() const {
+  const std::lock_guard lock(mutex_);
+  return rows_;
 }
 
 uint64_t MemoryLedger::room_for_rows(uint64_t total_bytes, int64_t now_ms) const {

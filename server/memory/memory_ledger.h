@@ -51,11 +51,14 @@ class MemoryLedger {
   bool claim(unsigned worker, uint64_t bytes, uint64_t room_bytes);
   void release_claim(unsigned worker);
 
+  // The charge for rows, as the workers last reported it.
+  uint64_t row_bytes() const;
   // What is left of `total_bytes` for rows, beside the other charges and the expected request.
   uint64_t room_for_rows(uint64_t total_bytes, int64_t now_ms) const;
 
  private:
   mutable std::mutex mutex_;
+  uint64_t rows_ = 0;
   uint64_t besides_rows_ = 0;
   std::map<unsigned, uint64_t> claims_;  // by worker
   uint64_t expected_ = 0;
