@@ -83,6 +83,8 @@ struct RowFetcher::Batch {
   }
 };
 
+uint64_t RowFetcher::bytes_in_flight() { return bytes_of_large_requests; }
+
 void RowFetcher::fetch(WantedRows wanted, std::function<void()> ready) {
   if (wanted.empty()) return ready();
   Queue& walks = wanted.front().is_background ? background_walks_ : walks_;

@@ -25,7 +25,9 @@ class RowFetcher {
     pool_ = &pool;
     completions_ = &completions;
   }
-  // The rows of one request take at most about so much memory, but may always take kLeastMaxBytes.
+  // What the large requests of all keyspaces have read so far. It is not in a cache yet. Any thread.
+  static uint64_t bytes_in_flight();
+  // Those rows take at most about so much memory together, but may always take kLeastMaxBytes.
   void set_max_bytes(uint64_t bytes) { max_bytes_ = std::max(bytes, kLeastMaxBytes); }
   // Calls `ready` on the worker when the rows are in memory, perhaps before it returns. A damaged row is left for the
   // next lookup to report. Rows that exceed the limit together only reach the page cache.

@@ -21,24 +21,25 @@ void RowRoom::announce(uint64_t bytes) {
   for (const unsigned worker : host_.owners()) host_.post(worker, [](ClientHost& owner) { owner.row_room().adjust(); });
 }
 
-// Clients may never read their replies, and another worker may claim again and again, so the wait is bounded.
+// Clients may never read their replies, so after a short wait only other workers' claims count. Those may come again
+// and again, so after a long wait nothing does.
 bool RowRoom::claim(const MemoryNeed& need) {
-  constexpr int64_t kLongestWaitMs = 2000;
+  constexpr int64_t kShortWaitMs = 2000;
+  constexpr int64_t kLongWaitMs = 10'000;
   const int64_t now_ms = monotonic_ms();
-  if (now_ms - refused_ms_ > kLongestWaitMs) waits_since_ms_ = now_ms;
+  if (now_ms - refused_ms_ > kShortWaitMs) waits_since_ms_ = now_ms;
   // Rows beyond their room have to be evicted or flushed first.
   const Settings& settings = host_.settings();
   MemoryLedger& ledger = host_.shared().ledger();
   const uint64_t rows = ledger.row_bytes();
   const uint64_t allowed = ledger.room_for_rows(plan_memory(settings).chargeable, now_ms) + settings.cache_memory / 8;
   const uint64_t taken = rows - std::min(rows, allowed) + host_.executor().reply_turns().unsent_bytes();
-  const uint64_t room = settings.request_limit.bytes - std::min(settings.request_limit.bytes, taken);
-  const bool must_run = !need.can_postpone || now_ms - waits_since_ms_ > kLongestWaitMs;
-  if (!ledger.claim(host_.index(), need.bytes, must_run ? UINT64_MAX : room)) {
-    refused_ms_ = now_ms;
-    return false;
-  }
-  return true;
+  uint64_t room = settings.request_limit.bytes;
+  if (now_ms - waits_since_ms_ <= kShortWaitMs) room -= std::min(room, taken);
+  if (now_ms - waits_since_ms_ > kLongWaitMs || !need.can_postpone) room = UINT64_MAX;
+  const bool is_granted = ledger.claim(host_.index(), need.bytes, room);
+  if (!is_granted) refused_ms_ = now_ms;
+  return is_granted;
 }
 
 // Twice the room is made, so that an evaluation does not start again for each small step.

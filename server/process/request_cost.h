@@ -37,10 +37,10 @@ struct RequestSize {
 };
 
 // In a cluster, the bytes are in the task, a link, the log and the rows, which takes up to five times their size. A
-// single node takes three times. The rest is for the previous large write, which may still be in the log and in changed
+// single node takes three times. The rest is for earlier large writes, which may still be in the log and in changed
 // rows.
 inline uint64_t cost_of_bytes(const RequestSize& size, bool is_clustered) {
-  return (is_clustered ? 7 : 4) * size.bytes;
+  return (is_clustered ? 7 : 5) * size.bytes;
 }
 
 // A transaction keeps elements in an ordered overlay, and a leader keeps them as pending state.

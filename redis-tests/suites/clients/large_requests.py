@@ -64,7 +64,7 @@ def test_cached_rows_give_way_and_return(context):
         fill_cache(node)
         cache = memory_figure(node, "cache_memory")
         with node.connect() as client:
-            request = encode("SET", "large", HUGE[:40 * MIB])
+            request = encode("SET", "large", HUGE[:32 * MIB])
             client.send_raw(request[:MIB])
             wait_for(lambda: memory_figure(node, "cache_memory_used") < cache // 2, "rows are evicted")
             client.send_raw(request[MIB:])

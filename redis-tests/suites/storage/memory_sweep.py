@@ -134,14 +134,19 @@ def transactions(sweep, is_thorough):
 
 
 def requests_near_the_limit(sweep, is_thorough):
-    """Each may need nearly all of the memory, beside a full cache."""
-    copies = 7 if len(sweep.nodes) > 1 else 4
-    value = os.urandom(min(memory_figure(sweep.gateway, "request_memory_limit") * 95 // 100 // copies, 63 * MIB))
+    """Beside a full cache, one client's requests need nearly the whole limit, and then a crowd's need half of it."""
+    copies = 7 if len(sweep.nodes) > 1 else 5
+    largest = min(memory_figure(sweep.gateway, "request_memory_limit") * 98 // 100 // copies, 63 * MIB)
+    value, half = os.urandom(largest), os.urandom(largest // 2)
+    count = 8 if is_thorough else 2
     fill_cache(sweep.gateway, sweep.nodes)
     for level in LEVELS if is_thorough else LEVELS[:1]:
         with sweep.case(f"the largest values at {level}"):
-            sweep.crowd(8 if is_thorough else 3, lambda client: [["SET", client, value]], level)
-            sweep.crowd(8 if is_thorough else 3, lambda client: [["GET", client]], level)
+            sweep.crowd(1, lambda _: [["SET", number, value] for number in range(count)], level)
+            sweep.crowd(1, lambda _: [["GET", number] for number in range(count)], level)
+        with sweep.case(f"a crowd of large values at {level}"):
+            sweep.crowd(2 * count, lambda client: [["SET", client, half]], level)
+            sweep.crowd(2 * count, lambda client: [["GET", client]], level)
 
 
 def long_reads(sweep, _):

@@ -24,6 +24,7 @@ void add_shard_charges(Shard& shard, MemoryCharges& charges) {
 // A large record is one buffer, which the log, the journal and the links share.
 void add_node_charges(Node& node, MemoryCharges& charges) {
   charges[MemoryShare::kFlushes] += lmdb_store::LmdbEnvironment::retained_bytes_of_all();
+  charges[MemoryShare::kTasks] += lmdb_store::RowFetcher::bytes_in_flight();
   charges[MemoryShare::kLogs] += SharedBytes::total_bytes();
   if (node.peers() != nullptr) charges[MemoryShare::kLinks] += node.peers()->links().memory_bytes();
 }
