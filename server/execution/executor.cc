@@ -5,6 +5,7 @@
 
 #include "server/config/memory_plan.h"
 #include "server/execution/call_batches.h"
+#include "server/execution/task_size.h"
 #include "server/execution/task_tracing.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/execution/transfer/transfer_driver.h"
@@ -31,16 +32,6 @@ constexpr int64_t kDepartedGraceMs = 100;
 bool is_strong_scan(const Task& task, const Shard& shard) {
   return task.as<OwnedArguments>() != nullptr && task.spec->is(kSpansKeyspace) && !task.writes() &&
          (task.level() == Level::kStrong || !shard.clustered());
-}
-
-RequestSize request_size(const Task& task) {
-  RequestSize size{.commands = 0};
-  task.for_each_command([&size](const CommandSpec&, Database, std::span<const std::string_view> words) {
-    for (const std::string_view word : words) size.bytes += word.size();
-    size.arguments += words.size();
-    ++size.commands;
-  });
-  return size;
 }
 
 // The high bits tell other nodes' clients from this node's, and from each other.
