@@ -14,7 +14,7 @@ ABOUT_THE_TREE = ("deployment", "development", "start")
 # The tests that fail on purpose, with the reason why no program breaks. A new release empties this list.
 INTENDED_DIFFERENCES: dict[str, str] = {
     "health/every_problem_is_documented_and_tested": "the problem expiry-delayed is new",
-    "client_memory/the_sum_is_bounded_by_default": "a client that reads a long pipeline is served instead of closed",
+    "client_memory/the_sum_is_bounded_by_default": "a client that reads gets its replies or an error, and stays open",
 }
 
 

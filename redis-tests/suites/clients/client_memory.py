@@ -135,10 +135,10 @@ def test_the_sum_is_bounded_by_default(context):
                 client.send_raw(READS)
             wait_for(lambda: statistic(server, "evicted_clients") >= 19, "most clients are closed", DEADLINE_S)
             assert total_memory(server) < 33 * MB
-            for request in (READS * 50, encode("MGET", *["big"] * 100)):
-                client = slow_client(stack, server)
-                client.send_raw(request)
-                wait_for(lambda: not listed(server, client), "a client that does not read is closed", DEADLINE_S)
+            client = slow_client(stack, server)
+            client.send_raw(READS * 50)
+            wait_for(lambda: not listed(server, client), "a client that does not read is closed", DEADLINE_S)
+            assert server.call("MGET", *["big"] * 100).value.startswith(b"ERR request too large")
             assert server.peak_rss_bytes() - before < 200 * MB
             assert statistic(server, "client_output_buffer_limit_disconnections") == 0
             server.call("CONFIG", "SET", "maxmemory-clients", 0)
