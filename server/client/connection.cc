@@ -286,6 +286,13 @@ void Connection::end_reply_slowly() {
 
 // Takes a retryable error back out of the output, so that it can be held.
 void Connection::end_error() {
+  // The error may replace a large reply, whose room would count towards maxmemory-clients.
+  constexpr size_t kLargeRoomBytes = 4 << 20;
+  if (output_.capacity() > kLargeRoomBytes && output_.size() < output_.capacity() / 8) {
+    resp::OutputBuffer smaller;
+    smaller.append(output_.view());
+    output_ = std::move(smaller);
+  }
   const std::string_view error = output_.view().substr(reply_begin_);
   if (!holds_immediate_errors() || !classify_reply(error).is_retried(retry_guard())) return;
   host_.clients().reply_scratch().append(error);

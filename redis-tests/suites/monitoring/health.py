@@ -268,8 +268,8 @@ def test_memory_near_the_limit_of_the_control_group(context):
             for name in {"memory.max", "memory.limit_in_bytes"} & set(os.listdir(limit.group)):
                 pathlib.Path(limit.group, name).write_text(str(2 << 30))
             with contextlib.ExitStack() as clients:
-                for _ in range(8):  # one transaction of the whole size would be refused
-                    clients.enter_context(server.connect()).pipeline([["MULTI"], *[["SET", "k", "x" * (8 << 20)]] * 2])
+                for _ in range(16):  # one transaction of the whole size would be refused
+                    clients.enter_context(server.connect()).pipeline([["MULTI"], ["SET", "k", "x" * (8 << 20)]])
                 expect_problem(context, server, "memory-low", "of 128 MiB")
             expect_end(server, "memory-low")
 

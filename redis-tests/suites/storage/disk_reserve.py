@@ -125,7 +125,8 @@ def test_a_trim_that_would_rewrite_too_much_works_in_steps(context):
         assert error_word(client.call("XTRIM", "s", "MAXLEN", length // 6)) == "MISCONF"
         assert client.call("XLEN", "s").value == length
         for kept in (length // 2, length // 6):
-            assert not client.call("XTRIM", "s", "MAXLEN", kept).is_error
+            wait_for(lambda: not client.call("XTRIM", "s", "MAXLEN", kept).is_error, "the last step's space is back",
+                     DEADLINE_S, 0.2)
             assert client.call("XLEN", "s").value == kept
         expect_writes(server)
         assert "a flush failed" not in server.log()
@@ -168,9 +169,9 @@ def test_a_removal_of_too_many_long_members_works_in_steps(context):
 
 
 def test_one_record_that_fills_the_disk_can_be_deleted(context):
-    """Few long members make no bulk write. The largest record is refused, and the others fail to flush."""
+    """Without bulk writes, the copy is one record. The largest is refused, and the others fail to flush."""
     for shards, count in ((1, 4200), (4, 4200), (1, 7500)):
-        with small_server(context, {"shards": shards}) as server, server.connect() as client:
+        with small_server(context, {"shards": shards, "bulk-threshold": 0}) as server, server.connect() as client:
             for first in range(0, count, 50):
                 assert client.call("SADD", "a", *(incompressible(3000, first + n) for n in range(50))).value == 50
             while not client.call("SAVE").is_error and shutil.disk_usage(server.directory).free > 20 << 20:

@@ -226,6 +226,8 @@ def test_a_reply_beyond_the_automatic_limit_is_refused(context):
         nodes.fill([["SETRANGE", "a", 7 * MIB, "x"]])
         with nodes.connect() as client:
             assert client.call("MGET", *"a" * 10).value.startswith(TOO_LARGE)
+            source = "local t, big = {}, string.rep('x', 2^20) for i = 1, 1000 do t[i] = big end return t"
+            assert client.call("EVAL", source, 0).value.startswith(TOO_LARGE)
             client.call("CONFIG", "SET", "client-output-buffer-limit", "normal 32mb 0 0")
             client.send("MGET", *"a" * 100)
             assert client.is_closed(DEADLINE_S)
