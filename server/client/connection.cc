@@ -21,6 +21,16 @@ bool is_socket_ready(int descriptor, bool to_read, bool to_write) {
   return poll(&state, 1, 0) > 0 && (state.revents & state.events) != 0;
 }
 
+// A large reply may have been built in the buffer and taken back. Its room would count towards maxmemory-clients.
+void free_spare_room(resp::OutputBuffer& output) {
+  constexpr size_t kLargeRoomBytes = 4 << 20;
+  if (output.capacity() <= kLargeRoomBytes || output.size() >= output.capacity() / 8) [[likely]]
+    return;
+  resp::OutputBuffer smaller;
+  smaller.append(output.view());
+  output = std::move(smaller);
+}
+
 }  // namespace
 
 Connection::Connection(ClientHost& host, int descriptor, uint64_t id, ClientPort port)
@@ -286,13 +296,7 @@ void Connection::end_reply_slowly() {
 
 // Takes a retryable error back out of the output, so that it can be held.
 void Connection::end_error() {
-  // The error may replace a large reply, whose room would count towards maxmemory-clients.
-  constexpr size_t kLargeRoomBytes = 4 << 20;
-  if (output_.capacity() > kLargeRoomBytes && output_.size() < output_.capacity() / 8) {
-    resp::OutputBuffer smaller;
-    smaller.append(output_.view());
-    output_ = std::move(smaller);
-  }
+  free_spare_room(output_);
   const std::string_view error = output_.view().substr(reply_begin_);
   if (!holds_immediate_errors() || !classify_reply(error).is_retried(retry_guard())) return;
   host_.clients().reply_scratch().append(error);
@@ -323,6 +327,7 @@ Connection::Place& Connection::add_place() {
 }
 
 uint64_t Connection::open_place(const RequestStep& step, WaitingCommand&& command) {
+  free_spare_room(output_);
   Place& added = add_place();
   // CLIENT REPLY does not suppress the confirmation of a subscription.
   const bool confirms = (command.spec->flags & (kPubsub | kWhileSubscribed)) == (kPubsub | kWhileSubscribed);

@@ -226,11 +226,19 @@ def test_a_reply_beyond_the_automatic_limit_is_refused(context):
         nodes.fill([["SETRANGE", "a", 7 * MIB, "x"]])
         with nodes.connect() as client:
             assert client.call("MGET", *"a" * 10).value.startswith(TOO_LARGE)
-            source = "local t, big = {}, string.rep('x', 2^20) for i = 1, 1000 do t[i] = big end return t"
-            assert client.call("EVAL", source, 0).value.startswith(TOO_LARGE)
             client.call("CONFIG", "SET", "client-output-buffer-limit", "normal 32mb 0 0")
             client.send("MGET", *"a" * 100)
             assert client.is_closed(DEADLINE_S)
+
+
+def test_a_refused_reply_leaves_no_large_buffer(context):
+    """With one worker, the script writes into the connection's own buffer."""
+    source = "local t, big = {}, string.rep('x', 2^20) for i = 1, 1000 do t[i] = big end return t"
+    with Nodes(context, "four_shards_in_a_cluster", directives={"io-threads": 1}) as nodes, nodes.connect() as client:
+        for _ in range(3):
+            reply = client.call("CONSISTENCY", "LOCAL", "EVAL", source, 1, "a")
+            assert is_refusal(reply), reply
+        assert client.call("PING").value == b"PONG"
 
 
 def test_expiry_of_large_data(context):
