@@ -1,4 +1,5 @@
-"""A large value takes at most five times its size on any node, and a large transaction fits into small nodes."""
+"""A large value takes at most five times its size on any node, or six in a transaction across shards. A large
+transaction fits into small nodes."""
 
 import contextlib
 import os
