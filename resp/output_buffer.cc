@@ -29,11 +29,8 @@ void OutputBuffer::consume(size_t bytes) {
   begin_ += bytes;
   if (begin_ != end_) {
     // The start of the next request must not keep the buffer of a large one alive.
-    if (begin_ >= kLargeConsumedBytes && size() <= begin_ / 8) [[unlikely]] {
-      OutputBuffer rest;
-      rest.append(view());
-      swap(rest);
-    }
+    if (begin_ >= kLargeConsumedBytes && size() <= begin_ / 8) [[unlikely]]
+      shrink();
     return;
   }
   begin_ = end_ = 0;
@@ -41,6 +38,12 @@ void OutputBuffer::consume(size_t bytes) {
   std::free(data_);
   data_ = nullptr;
   capacity_ = 0;
+}
+
+void OutputBuffer::shrink() {
+  OutputBuffer smaller;
+  smaller.append(view());
+  swap(smaller);
 }
 
 // Slides the content to the front, and sees to it that as much room is behind it as was moved, so that each byte is

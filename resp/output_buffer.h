@@ -50,9 +50,15 @@ class OutputBuffer {
   // Takes back what was appended since size() was `size`.
   void truncate(size_t size) { end_ = begin_ + size; }
   void clear() { consume(size()); }
+  // Frees the unused capacity if it exceeds both `allowed_bytes` and twice the content. Invalidates views.
+  void free_spare_room(size_t allowed_bytes) {
+    if (capacity_ - size() > allowed_bytes && capacity_ > 3 * size()) [[unlikely]]
+      shrink();
+  }
 
  private:
   void make_room(size_t bytes);
+  void shrink();
   void swap(OutputBuffer& other) noexcept {
     std::swap(data_, other.data_);
     std::swap(begin_, other.begin_);

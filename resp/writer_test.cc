@@ -149,6 +149,20 @@ BOOST_AUTO_TEST_CASE(a_reply_can_be_taken_back) {
   BOOST_TEST(out.view() == "+kept!");
 }
 
+BOOST_AUTO_TEST_CASE(the_room_of_a_reply_that_was_taken_back_is_freed) {
+  OutputBuffer out;
+  out.append(std::string(100'000, 'x'));
+  const size_t capacity = out.capacity();
+  out.truncate(50'000);
+  out.free_spare_room(1000);
+  BOOST_TEST(out.capacity() == capacity);
+  out.truncate(3);
+  out.free_spare_room(capacity);
+  BOOST_TEST(out.capacity() == capacity);
+  out.free_spare_room(1000);
+  BOOST_TEST((out.capacity() < 1000 && out.view() == "xxx"));
+}
+
 BOOST_AUTO_TEST_CASE(a_buffer_can_be_moved) {
   OutputBuffer out;
   out.append("abc");

@@ -127,6 +127,7 @@ class ClientHost final : public ReplySink {
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void expect_memory(uint64_t bytes) override { row_room_.expect(bytes); }
+  bool holds_back_for_memory(const ClientShard& queue) override { return row_room_.holds_back(queue); }
   void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
   std::shared_ptr<const bool> publish_events(std::span<const Event> events) override;
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,

@@ -22,14 +22,7 @@ bool is_socket_ready(int descriptor, bool to_read, bool to_write) {
 }
 
 // A large reply may have been built in the buffer and taken back. Its room would count towards maxmemory-clients.
-void free_spare_room(resp::OutputBuffer& output) {
-  constexpr size_t kLargeRoomBytes = 4 << 20;
-  if (output.capacity() <= kLargeRoomBytes || output.size() >= output.capacity() / 8) [[likely]]
-    return;
-  resp::OutputBuffer smaller;
-  smaller.append(output.view());
-  output = std::move(smaller);
-}
+constexpr size_t kAllowedSpareBytes = 4 << 20;
 
 }  // namespace
 
@@ -296,7 +289,7 @@ void Connection::end_reply_slowly() {
 
 // Takes a retryable error back out of the output, so that it can be held.
 void Connection::end_error() {
-  free_spare_room(output_);
+  output_.free_spare_room(kAllowedSpareBytes);
   const std::string_view error = output_.view().substr(reply_begin_);
   if (!holds_immediate_errors() || !classify_reply(error).is_retried(retry_guard())) return;
   host_.clients().reply_scratch().append(error);
@@ -327,7 +320,7 @@ Connection::Place& Connection::add_place() {
 }
 
 uint64_t Connection::open_place(const RequestStep& step, WaitingCommand&& command) {
-  free_spare_room(output_);
+  output_.free_spare_room(kAllowedSpareBytes);
   Place& added = add_place();
   // CLIENT REPLY does not suppress the confirmation of a subscription.
   const bool confirms = (command.spec->flags & (kPubsub | kWhileSubscribed)) == (kPubsub | kWhileSubscribed);

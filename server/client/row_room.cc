@@ -10,6 +10,8 @@
 
 namespace capstan {
 
+RowRoom::RowRoom(ClientHost& host) : host_(host), turns_(host.shared().ledger(), host.index()) {}
+
 // A transaction grows with each of its commands, so small steps within a millisecond are skipped. The loop iteration
 // may have begun long ago, so its time is of no use here.
 void RowRoom::announce(uint64_t bytes) {
@@ -21,38 +23,53 @@ void RowRoom::announce(uint64_t bytes) {
   for (const unsigned worker : host_.owners()) host_.post(worker, [](ClientHost& owner) { owner.row_room().adjust(); });
 }
 
-// Clients may never read their replies, so after a short wait only other workers' claims count. Those may come again
-// and again, so after a long wait nothing does.
-bool RowRoom::claim(const MemoryNeed& need) {
-  constexpr int64_t kShortWaitMs = 2000;
-  constexpr int64_t kLongWaitMs = 10'000;
-  const int64_t now_ms = monotonic_ms();
-  if (now_ms - refused_ms_ > kShortWaitMs) waits_since_ms_ = now_ms;
-  // Rows beyond their room have to be evicted or flushed first.
+// Rows beyond their room have to be evicted or flushed first.
+EvaluationRoom RowRoom::evaluation_room(int64_t now_ms) const {
   const Settings& settings = host_.settings();
-  MemoryLedger& ledger = host_.shared().ledger();
+  const MemoryLedger& ledger = host_.shared().ledger();
   const uint64_t rows = ledger.row_bytes();
   const uint64_t allowed = ledger.room_for_rows(plan_memory(settings).chargeable, now_ms) + settings.cache_memory / 8;
-  const uint64_t taken = rows - std::min(rows, allowed) + host_.executor().reply_turns().unsent_bytes();
-  uint64_t room = settings.request_limit.bytes;
-  if (now_ms - waits_since_ms_ <= kShortWaitMs) room -= std::min(room, taken);
-  if (now_ms - waits_since_ms_ > kLongWaitMs || !need.can_postpone) room = UINT64_MAX;
-  const bool is_granted = ledger.claim(host_.index(), need.bytes, room);
-  if (!is_granted) refused_ms_ = now_ms;
-  return is_granted;
+  return {.limit_bytes = settings.request_limit.bytes,
+          .taken_bytes = rows - std::min(rows, allowed) + host_.executor().reply_turns().unsent_bytes()};
+}
+
+// Whether adjust() would evict any.
+bool RowRoom::must_evict_rows() const {
+  const double scale = available_scale();
+  if (scale >= scale_) return false;
+  for (const auto& shard : host_.executor().shards().observe()) {
+    const lmdb_store::CacheBudget& memory = shard->keyspace().memory();
+    if (static_cast<double>(memory.used_bytes()) > scale * static_cast<double>(memory.cache_limit())) return true;
+  }
+  return false;
 }
 
 // Twice the room is made, so that an evaluation does not start again for each small step.
 bool RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
   expect(2 * need.bytes);
-  if (!claim(need)) return false;
-  const double scale = available_scale();
-  if (scale >= scale_) return true;
-  for (const auto& shard : host_.executor().shards().observe()) {
-    const lmdb_store::CacheBudget& memory = shard->keyspace().memory();
-    if (static_cast<double>(memory.used_bytes()) > scale * static_cast<double>(memory.cache_limit())) return false;
+  if (!need.can_postpone) {
+    turns_.force_claim(need.bytes);
+    return true;
   }
+  const int64_t now_ms = monotonic_ms();
+  const bool has_room = turns_.claim(need.bytes, evaluation_room(now_ms), now_ms) && !must_evict_rows();
+  if (!has_room) refused_ = need;
+  return has_room;
+}
+
+bool RowRoom::holds_back(const ClientShard& queue) {
+  if (refused_.bytes == 0 || refused_.client != queue.client) return false;
+  turns_.wait(queue, std::exchange(refused_, {}).bytes);
   return true;
+}
+
+// One evaluation starts in each loop iteration, so the next one sees its reply.
+void RowRoom::give_turn() {
+  const int64_t now_ms = monotonic_ms();
+  if (now_ms < turns_.next_turn_ms()) return;
+  expect(2 * turns_.next_claim_bytes());
+  adjust();
+  if (const auto queue = turns_.take_turn(evaluation_room(now_ms), now_ms)) host_.executor().retry_soon(*queue);
 }
 
 // The limits move in steps, because a change visits all cached collections.

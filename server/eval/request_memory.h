@@ -15,8 +15,9 @@ namespace capstan {
 struct MemoryNeed {
   // At its peak, with the later copies of its reply and its record.
   uint64_t bytes = 0;
-  // Whether the evaluation can be dropped, and start again in the next loop iteration.
+  // Whether the evaluation can be dropped, and start again later.
   bool can_postpone = false;
+  uint64_t client = 0;
 };
 
 // Of one worker.

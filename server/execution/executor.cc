@@ -505,6 +505,7 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
     if (shards_[key.shard].clustered() || guard.active() || guard.blocks_all() || follows_transfer_) queues_.sleep(key);
     return;
   }
+  if (why == TaskOutcome::kAgain && host_.sink.holds_back_for_memory(key)) return;
   // A long read builds its reply over many loop iterations.
   Task* const first = why == TaskOutcome::kAgain ? queues_.runnable_front(key) : nullptr;
   if (first != nullptr && first->state && (first->flags() & (kWrite | kScripting | kBlocking)) == 0) {

@@ -109,6 +109,8 @@ class Executor {
   // A local client's requests wait from the one call to the other, also at other nodes. See PausedClients.
   void pause_client(uint64_t client);
   void resume_client(uint64_t client);
+  // Ends a wait that ReplySink::holds_back_for_memory() has begun.
+  void retry_soon(const ClientShard& key) { queues_.retry_soon(key); }
 
   // --- blocking commands
   // These end the command of a local client, or another node's call, unless it has been served.

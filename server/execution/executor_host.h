@@ -184,6 +184,8 @@ class ReplySink {
                               std::string_view /*reply*/, uint64_t /*client*/, unsigned /*client_worker*/) {}
   // A request is about to need this much memory, so cached rows may have to be evicted.
   virtual void expect_memory(uint64_t /*bytes*/) {}
+  // Returns true if the queue's first task has been postponed for memory. Executor::retry_soon() will then be called.
+  virtual bool holds_back_for_memory(const ClientShard& /*queue*/) { return false; }
   virtual void count_forwarded() = 0;
   // A request at a weak level runs at STRONG, because it needs a transaction.
   virtual void count_weak_transaction() {}

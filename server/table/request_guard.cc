@@ -15,14 +15,6 @@ constexpr uint64_t kBytesPerEffect = sizeof(ElementEffect) * 3 / 2;
 
 uint64_t excess_over(uint64_t bytes, uint64_t bound) { return bytes - std::min(bytes, bound); }
 
-// A connection's buffer counts toward maxmemory-clients with its whole capacity, until it is empty.
-void free_spare_room(resp::OutputBuffer& buffer) {
-  if (buffer.capacity() - buffer.size() <= std::max(2 * buffer.size(), resp::GrowthWatcher::kWatchedBytes)) return;
-  resp::OutputBuffer smaller;
-  smaller.append(buffer.view());
-  buffer = std::move(smaller);
-}
-
 // Refuses a reply for which the automatic maxmemory-clients would close the client.
 void check_room_at_client(Call& call, uint64_t room_bytes) {
   const uint64_t max_bytes = call.memory_rules->max_reply_bytes;
@@ -164,7 +156,7 @@ void RequestGuard::admit(const MemoryDemand& demand) {
   const bool is_direct = (call_.reply_route & kThroughTask) == 0 && state() == nullptr;
   check_room_at_client(call_, whole_reply + (is_direct ? 0 : whole_reply / 8));
 
-  if (!rules.report({needed_bytes, can_postpone()}, meter.details().reported_bytes)) {
+  if (!rules.report({needed_bytes, can_postpone(), call_.client}, meter.details().reported_bytes)) {
     meter.stop(std::string(kPostponedError), true);
     throw CommandCutShort();
   }
@@ -213,7 +205,8 @@ Outcome RequestGuard::end_command() {
   Evaluation& evaluation = call_.eval();
   evaluation.conflicts().reset();
   call_.reply().out().truncate(reply_start_);
-  free_spare_room(call_.reply().out());
+  // A connection's buffer counts toward maxmemory-clients with its whole capacity, until it is empty.
+  call_.reply().out().free_spare_room(kWatchedBytes);
   if (evaluation.memory().is_stopped()) {
     evaluation.drop_caches();
     return reply_error(call_, evaluation.memory().error());

@@ -82,6 +82,7 @@ void Worker::begin_turn(bool waits) {
   if (completions_.drain() > 0) executor().shards().wake_all();
   lifecycle_.turn();
   clients().resume_connections();
+  host_.row_room().resume();
   more_to_do_ = executor().run_ready();
   host_.mailbox().run_posted();
   end_group_turns();
@@ -109,7 +110,8 @@ int64_t Worker::end_turn() {
 // In a cluster the loop runs at least once per heartbeat. After a longer gap a Raft group assumes that the process was
 // suspended, and does not campaign (Group::tick).
 int64_t Worker::next_deadline() {
-  const int64_t timeout_ms = std::min(executor().next_timeout_ms(), clients().shares().next_turn_ms());
+  const int64_t timeout_ms =
+      std::min({executor().next_timeout_ms(), clients().shares().next_turn_ms(), host_.row_room().next_turn_ms()});
   if (node_.peers() == nullptr && timeout_ms == INT64_MAX) return INT64_MAX;
   int64_t wait_ms = node_.peers() != nullptr ? std::min(kTickMs, settings().heartbeat_ms) : kTickMs;
   if (timeout_ms != INT64_MAX) wait_ms = std::clamp<int64_t>(timeout_ms - monotonic_ms(), 0, wait_ms);
