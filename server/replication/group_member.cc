@@ -705,10 +705,7 @@ void GroupMember::describe(ShardStatus& status, Time now) const {
   status.backlog_bytes = writers_.backlog_bytes();
   status.catch_up = catch_up_->progress();
   status.history_bytes = history_->files().bytes();
-  for (const auto& [id, log] : writers_.logs().logs()) {
-    status.writer_log_bytes += log.memory_bytes();
-    status.shared_log_bytes += log.shared_bytes();
-  }
+  for (const auto& [id, log] : writers_.logs().logs()) status.writer_log_bytes += log.memory_bytes();
   rebuilds_.describe(status);
   for (const Dot& end : services_.keyspace.meta().applied()) {
     if (end.log.agreed()) continue;

@@ -86,8 +86,6 @@ struct ShardStatus {
   std::optional<CatchUpProgress> transfer = {};
   std::string transfer_waits_for = {};
   bool expiry_awaits_site = false;
-  uint64_t shared_log_bytes =
-      0;  // the part of log_bytes and writer_log_bytes that SharedBytes::total_bytes() counts too
 };
 
 }  // namespace capstan

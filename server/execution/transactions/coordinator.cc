@@ -82,9 +82,8 @@ bool Coordinator::has_writer_besides_home() const {
 
 void Coordinator::send_calls(bool last, bool denies_oom) {
   CHECK(phase_ == Phase::kExecuting && awaited_ == 0);
-  result_bytes_ = 0;
   const bool prepares = last && needs_two_phases() && !commits_separately(header_);
-  unsent_bytes_ = round_bytes_ = 0;
+  unsent_bytes_ = result_count_ = result_bytes_ = 0;
   for (auto& [shard, part] : shards_) {
     if (part.unsent.empty()) continue;
     part.then_prepare = prepares && shard != header_.id.home;
@@ -257,7 +256,7 @@ void Coordinator::on_reply(ShardId shard, BranchReply reply) {
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
   for (size_t i = 0; i < reply.results.size() && header_.returns_events; ++i)
     add_events(part.positions[part.results.size() + i], std::move(reply.results[i].events));
-  for (const CallResult& result : reply.results) round_bytes_ += 2 * sizeof result + result.reply.size();
+  result_count_ += reply.results.size();
   for (const CallResult& result : reply.results) result_bytes_ += result.reply.size();
   if (part.results.empty()) part.results.swap(reply.results);
   std::ranges::move(reply.results, std::back_inserter(part.results));

@@ -46,7 +46,7 @@ class Coordinator {
   bool has_decider() const { return decider_.has_value(); }
   bool awaits_replies() const { return awaited_ != 0; }
   // An estimate of the unsent calls and of the last round's results, with their share of the program's state.
-  uint64_t memory_bytes() const { return unsent_bytes_ + round_bytes_; }
+  uint64_t memory_bytes() const { return unsent_bytes_ + result_count_ * 2 * sizeof(CallResult) + result_bytes_; }
 
   // --- in the phase kExecuting, while no reply is awaited
   Ticket add_call(ShardId shard, BranchCall call);
@@ -135,7 +135,7 @@ class Coordinator {
   std::map<ShardId, ShardPart> shards_;
   size_t awaited_ = 0;
   uint64_t unsent_bytes_ = 0;
-  uint64_t round_bytes_ = 0;
+  uint64_t result_count_ = 0;  // of the current round
   uint64_t result_bytes_ = 0;
   bool has_advanced_ = false;
   bool was_disturbed_ = false;

@@ -301,7 +301,6 @@ void Replica::describe(ShardStatus& status, Time active_since) const {
   status.last = group_.log().last();
   status.first = group_.log().first();
   status.log_bytes = group_.log().bytes();
-  status.shared_log_bytes += group_.log().shared_bytes();
   for (const consensus::Member& member : group_.configuration().members()) {
     ReplicaStatus& replica = status.replicas.emplace_back();
     replica.node = member.node;
