@@ -66,8 +66,12 @@ def a_full_cache_takes_the_writes_and_evicts_later(context):
     expect_no_error([leader.call("INCR", "counter")])
     assert backlog_bytes(leader) > len(VALUE) * KEYS / 4
     link.mbit = 0
-    wait_for(lambda: int(info(leader, "stats")["evicted_keys"]) >= KEYS - (8 << 20) // len(VALUE), "the excess goes",
-             DEADLINE_S)
+
+    def evicted_keys():
+        """A leader whose disk holds the load back hands over, and its successor evicts."""
+        return sum(int(info(node, "stats")["evicted_keys"]) for node in cluster.nodes)
+
+    wait_for(lambda: evicted_keys() >= KEYS - (8 << 20) // len(VALUE), "the excess goes", DEADLINE_S)
 
 
 def tests(context):
