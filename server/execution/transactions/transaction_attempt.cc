@@ -310,7 +310,10 @@ std::optional<Clock> TransactionAttempt::earlier_writes(ShardId shard) const {
   for (const auto& request : requests_) {
     const ShardClocks* const clocks = request->task->spanning->earlier_writes.get();
     if (clocks == nullptr || !clocks->contains(shard)) continue;
-    if (is_mutant(TransactionMutant::kIgnoresSession) && request->task->consistency.session) continue;
+    const Task& task = *request->task;
+    if (is_mutant(TransactionMutant::kIgnoresSession) && task.consistency.session) continue;
+    if (is_mutant(TransactionMutant::kFlushPassesWeakWrites) && !task.wrote_weakly && !task.consistency.session)
+      continue;
     if (!all) all.emplace();
     all->merge(clocks->at(shard));
   }

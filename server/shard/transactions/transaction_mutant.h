@@ -20,6 +20,7 @@ enum class TransactionMutant : uint8_t {
   kOverwritesWeakWrites,
   kIgnoresTimeWindows,
   kIgnoresSession,
+  kFlushPassesWeakWrites,
   kTakesClaimForReply,
   kCopyDecidesSiblings,
   kConfinesRetries,

@@ -28,7 +28,8 @@ const Plan kPlans[] = {
                    scenarios::timeouts_end_requests, scenarios::waits_take_one_job,
                    scenarios::retries_get_the_first_reply, scenarios::tracking_skips_own_writes,
                    scenarios::failed_sorts_keep_siblings}},
-    {.scenarios = {scenarios::flushall_is_atomic, scenarios::flushall_is_atomic}},
+    {.scenarios = {scenarios::flushall_is_atomic, scenarios::flushall_is_atomic,
+                   scenarios::flushall_follows_weak_writes}},
 };
 
 // Returns a plan for the mixed pipelines. Its features vary with the seed, independently of the number of nodes.
@@ -64,7 +65,7 @@ void print(const Findings& sum) {
 }  // namespace
 
 BOOST_AUTO_TEST_CASE(new_seeds_keep_all_promises) {
-  constexpr size_t kPromises = 40;
+  constexpr size_t kPromises = 41;
   Findings sum;
   with_new_seeds({.sanitized = 1, .usual = 9}, [&sum](uint64_t seed) { simulate(seed, sum); });
   print(sum);
@@ -183,6 +184,11 @@ BOOST_AUTO_TEST_CASE(mutant_shows_a_script_expired_fields) {
 
 BOOST_AUTO_TEST_CASE(mutant_ignores_session_across_shards) {
   expect_caught(TransactionMutant::kIgnoresSession, scenarios::options_show_a_weak_write, "SESSION");
+}
+
+BOOST_AUTO_TEST_CASE(mutant_flushes_before_the_weak_writes_of_its_node) {
+  expect_caught(TransactionMutant::kFlushPassesWeakWrites, scenarios::flushall_follows_weak_writes, "FLUSHALL removes",
+                1);
 }
 
 BOOST_AUTO_TEST_CASE(mutant_refuses_a_wait_whose_home_has_changed) {

@@ -237,4 +237,16 @@ void flushall_is_atomic(Actor& actor) {
     actor.expect(left->bytes == ":0\r\n", "FLUSHALL follows the earlier writes of its pipeline", left->bytes);
 }
 
+// A pool writes on one connection, and flushes on another connection to the same node.
+void flushall_follows_weak_writes(Actor& actor) {
+  const std::string key = actor.name("weak");
+  Client& writer = actor.connect();
+  Client& flusher = actor.connect(writer.node);
+  delay_spreading(actor, writer.node);
+  if (actor.call(writer, {"set", key, "v"}, kLocal).failed() || actor.call(flusher, {"flushall"}).failed()) return;
+  const SimulatedReply left = actor.call(writer, {"exists", key});
+  if (!left.failed())
+    actor.expect(left.bytes == ":0\r\n", "FLUSHALL removes its node's weak writes", key + " at " + writer.node.name);
+}
+
 }  // namespace capstan::scenarios

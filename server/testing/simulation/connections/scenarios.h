@@ -28,7 +28,8 @@ void mixes_keep_the_order_key(Actor& actor);
 
 // --- commands across shards
 void failed_sorts_keep_siblings(Actor& actor);
-// It deletes the keys of all others, so it runs alone.
+// These delete the keys of all others, so they run only beside each other.
 void flushall_is_atomic(Actor& actor);
+void flushall_follows_weak_writes(Actor& actor);
 
 }  // namespace capstan::scenarios
