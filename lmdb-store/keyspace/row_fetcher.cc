@@ -178,7 +178,9 @@ void RowFetcher::finish(const Batch& batch) {
       if (const auto payload = std::exchange(request->payloads[i], {})) rows_.add_fetched(request->wanted[i], *payload);
     }
     fetch_now(std::exchange(request->wanted, {}));
+    has_given_up_ = request->is_too_large && request->bytes > request->max_bytes / 2;
     if (const auto ready = std::exchange(request->ready, nullptr)) ready();
+    has_given_up_ = false;
   }
 }
 

@@ -32,6 +32,8 @@ class RowFetcher {
   // Calls `ready` on the worker when the rows are in memory, perhaps before it returns. A damaged row is left for the
   // next lookup to report. Rows that exceed the limit together only reach the page cache.
   void fetch(WantedRows wanted, std::function<void()> ready);
+  // During `ready`: the rows were left in the page cache mostly for their own size, so another fetch would not help.
+  bool has_given_up() const { return has_given_up_; }
   // Blocks this thread instead, and runs no read-ahead job.
   void fetch_now(WantedRows wanted);
   // For rows that nobody waits for yet. They have a queue of their own, and are dropped if that is long.
@@ -53,6 +55,7 @@ class RowFetcher {
 
   RowCache& rows_;
   uint64_t max_bytes_ = kLeastMaxBytes;
+  bool has_given_up_ = false;
   ReadPool* pool_ = nullptr;
   Completions* completions_ = nullptr;
   Queue awaited_{4};

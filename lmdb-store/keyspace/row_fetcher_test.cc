@@ -80,9 +80,10 @@ BOOST_FIXTURE_TEST_CASE(rows_that_are_too_large_together_stay_on_disk, Fetching)
   flush();
   evict_all();
   ready = false;
-  keyspace->fetcher().fetch(wanted, [this] { ready = true; });
+  keyspace->fetcher().fetch(wanted, [this] { ready = keyspace->fetcher().has_given_up(); });
   while (pool.run_next()) completions.drain();
   BOOST_TEST((ready && keyspace->rows().row_bytes() < RowFetcher::kLeastMaxBytes));
+  BOOST_TEST(!keyspace->fetcher().has_given_up());
   keyspace->fetcher().fetch_now(wanted);
   BOOST_TEST(keyspace->rows().row_bytes() < 2 * RowFetcher::kLeastMaxBytes);
 }

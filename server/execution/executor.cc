@@ -516,7 +516,12 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
   if (why == TaskOutcome::kAgain) return queues_.retry_soon(key);
   Task& task = *queues_.runnable_front(key);
   queues_.begin_fetch(key);
-  if (!lacks_earlier_writes(task)) return shards_[key.shard].fetch([this, key] { queues_.end_fetch(key); });
+  if (!lacks_earlier_writes(task)) {
+    return shards_[key.shard].fetch([this, key, &task] {
+      if (shards_[key.shard].keyspace().fetcher().has_given_up()) task.fetches = Task::kMaxFetches;
+      queues_.end_fetch(key);
+    });
+  }
   host_.sink.collect_unsettled_writes(task, [this, key, &task](ShardClocks writes) {
     task.spanning.edit().earlier_writes = std::make_unique<ShardClocks>(std::move(writes));
     queues_.end_fetch(key);
@@ -534,9 +539,7 @@ void Executor::prefetch(Task& task) {
 void Executor::run_queue(const ClientShard& key) {
   while (Task* const task = queues_.runnable_front(key)) {
     scratch_.clear();
-    // A task that needs more rows than the cache holds loses some of them during each fetch.
-    constexpr uint8_t kMaxFetches = 8;
-    const bool blocks = task->fetches >= kMaxFetches;
+    const bool blocks = task->fetches >= Task::kMaxFetches;
     if (blocks) shards_[key.shard].keyspace().rows().set_blocking(true);
     CommandResult result = attempt(*task, scratch_);
     if (blocks) shards_[key.shard].keyspace().rows().set_blocking(false);

@@ -231,7 +231,10 @@ struct Task : RequestOrigin {
   std::unique_ptr<CommandState> state;
   RequestDeadline deadline;  // started by the first executor that gets the task
   size_t argument_bytes = 0;
-  uint8_t fetches = 0;  // attempts in a row that have lacked rows
+  // A task that needs more rows than the cache holds loses some of them during each fetch. So after this many attempts
+  // in a row have lacked rows, the worker reads them itself.
+  static constexpr uint8_t kMaxFetches = 8;
+  uint8_t fetches = 0;
   int64_t elapsed_ns = 0;
 
   Level level() const { return consistency.level; }
