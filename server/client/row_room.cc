@@ -29,8 +29,10 @@ EvaluationRoom RowRoom::evaluation_room(int64_t now_ms) const {
   const MemoryLedger& ledger = host_.shared().ledger();
   const uint64_t rows = ledger.row_bytes();
   const uint64_t allowed = ledger.room_for_rows(plan_memory(settings).chargeable, now_ms) + settings.cache_memory / 8;
+  Executor& executor = host_.executor();
+  const uint64_t replies = executor.reply_turns().unsent_bytes() + executor.reply_window().in_transit_to_workers();
   return {.limit_bytes = settings.request_limit.bytes,
-          .taken_bytes = rows - std::min(rows, allowed) + host_.executor().reply_turns().unsent_bytes()};
+          .taken_bytes = rows - std::min(rows, allowed) + lmdb_store::RowFetcher::bytes_in_flight() + replies};
 }
 
 // Whether adjust() would evict any.
@@ -47,6 +49,8 @@ bool RowRoom::must_evict_rows() const {
 // Twice the room is made, so that an evaluation does not start again for each small step.
 bool RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
   expect(2 * need.bytes);
+  // The regular purge may come too late, because a long evaluation delays it.
+  if (host_.settings().machine_memory != 0) purge_memory_near(host_.settings().machine_memory);
   if (!need.can_postpone) {
     turns_.force_claim(need.bytes);
     return true;

@@ -16,7 +16,7 @@ ShareState ReplyTurns::state_of(unsigned node, const Destination& destination) c
   const uint64_t workers = turn_.settings().io_threads;
   ShareState share{limit_, reserved_, turns_.size() * workers};
   if (node == kThisNode) {
-    share.used += unsent_bytes();
+    share.used += unsent_bytes() + window_.in_transit_to_workers();
     share.holders += 2 * holders();
     return share;
   }

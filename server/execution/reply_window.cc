@@ -15,6 +15,16 @@ size_t ReplyWindow::in_transit(Destination to) const {
   return transit != in_transit_.end() ? transit->second.unacknowledged.bytes : 0;
 }
 
+size_t ReplyWindow::in_transit_to_workers() const {
+  if (total_ == 0) return 0;
+  size_t bytes = 0;
+  for (const auto& [destination, transit] : in_transit_) {
+    const bool is_remote = destination.second;
+    if (!is_remote) bytes += transit.unacknowledged.bytes;
+  }
+  return bytes;
+}
+
 size_t ReplyWindow::bytes_of(uint64_t client) const {
   const auto use = clients_.find(client);
   return use != clients_.end() ? use->second.bytes : 0;

@@ -81,6 +81,7 @@ class ReplyWindow {
   // Returns the total for the destination to acknowledge.
   uint64_t sent(Destination to, uint64_t client, size_t bytes);
   size_t in_transit(Destination to) const;
+  size_t in_transit_to_workers() const;
   // UINT64_MAX acknowledges everything, as after a lost link.
   void acknowledged(Destination by, uint64_t total);
 
