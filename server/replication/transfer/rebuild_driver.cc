@@ -28,7 +28,7 @@ RebuildDriver::RebuildDriver(ShardId shard, LogId log, Services services, uint64
     : shard_(shard),
       log_(log),
       services_(std::move(services)),
-      source_(shard, log, services_.keyspace),
+      server_(services_.history, {services_.whole, [this] { return repair_.has_value(); }}),
       turns_(seed / 2),
       last_id_(seed) {}
 
@@ -79,63 +79,6 @@ void RebuildDriver::close() {
   rebuild_.reset();
 }
 
-std::optional<Clock> RebuildDriver::needed(Time now) const {
-  return source_.needed(services_.history.files().lost()[log_], now / consensus::kMillisecond);
-}
-
-bool RebuildDriver::is_answerable(Asker& asker) {
-  if (asker.questions.empty()) return false;
-  if (!asker.preparation) {
-    asker.preparation.emplace();
-    if (services_.whole())
-      asker.preparation->fetch.start(services_.keyspace.fetcher(), source_.plan_answer(asker.questions.front()));
-  }
-  if (asker.preparation->fetch.is_running() || asker.paused_until != 0 || !asker.questions.has_room()) return false;
-  std::optional<RecordCollector>& archived = asker.preparation->archived;
-  if (!archived) {
-    std::optional<Clock> from = RebuildSource::continues_from(asker.questions.front());
-    if (!from || services_.history.is_in_memory(*from)) return true;
-    archived.emplace(services_.history, std::move(*from));
-  }
-  return archived->collect();
-}
-
-void RebuildDriver::answer_fetched(Time now) {
-  for (auto& [node, asker] : askers_) {
-    if (now >= asker.paused_until) asker.paused_until = 0;
-    while (is_answerable(asker) && is_reachable(node)) {
-      if (const Result<> done = answer(node, asker, now); !done)
-        log_warning("node " + node + ": " + done.error().message);
-    }
-  }
-}
-
-// A stream leaves half of the worker's time to clients, unless it has to catch up with their writes.
-Result<> RebuildDriver::answer(std::string_view node, Asker& asker, Time now) {
-  const std::vector<std::string_view> words = asker.questions.front();
-  const std::optional<RecordCollector>& archived = asker.preparation->archived;
-  resp::OutputBuffer& out = *services_.to_node(node);
-  const size_t before = out.size();
-  const Time began = boot_ns();
-  const WriterLogs& writers = services_.writers;
-  // An older node would take lost keys for absent ones.
-  const lmdb_store::Keyspace& keyspace = services_.keyspace;
-  const bool readable = supports(services_.protocol_version(), Capability::kMerkleRepair)
-                            ? !keyspace.damage().needs_salvage()
-                            : !keyspace.damage().damaged();
-  // Two damaged replicas must not wait for each other.
-  const bool busy = repair_ && keyspace.damage().damaged() && words[3] == "ask-tree";
-  Result<> done = source_.answer(words, readable && !busy && services_.whole() && services_.replica.applied() > 0,
-                                 {group().log(), writers.logs(), writers.settled(), services_.retired, group().term(),
-                                  archived ? &archived->batch() : nullptr, asker.questions.is_streaming()},
-                                 now / consensus::kMillisecond, out);
-  if (asker.questions.is_streaming() && source_.piece_end())
-    asker.paused_until = source_.piece_end()->has_keys ? 2 * boot_ns() - began : now;
-  asker.questions.answered(source_.piece_end(), out.size() - before);
-  asker.preparation.reset();
-  return done;
-}
-
 bool RebuildDriver::send_state(std::string_view node, std::string_view kind, uint64_t round, Time now) const {
   using State = SiteTurns::State;
   State state = turns_.is_asking() ? State::kWaits : State::kServes;
@@ -162,14 +105,7 @@ Result<> RebuildDriver::receive_turn(std::string_view node, WordReader in, Time 
 Result<> RebuildDriver::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
   if (services_.to_node(node) == nullptr) return {};
   if (words.size() > 3 && words[3].starts_with("turn")) return receive_turn(node, WordReader(words.subspan(3)), now);
-  if (words.size() > 3 && words[3].starts_with("ask")) {
-    Asker& asker = askers_[std::string(node)];
-    const Result<bool> replaces = asker.questions.add(words);
-    if (!replaces || *replaces) asker.preparation.reset();
-    if (!replaces) return replaces.error();
-    if (*replaces) asker.paused_until = 0;
-    return is_answerable(asker) ? answer(node, asker, now) : Result<>();
-  }
+  if (words.size() > 3 && words[3].starts_with("ask")) return server_.receive(node, words, now);
   if (!wanted()) close();  // the missing records arrived before the answer
   if (!rebuild_ || rebuild_->source() != node || group().leads()) return {};
   totals_.bytes += wire_bytes(words);
@@ -184,7 +120,7 @@ Result<> RebuildDriver::receive(std::string_view node, std::span<const std::stri
 }
 
 void RebuildDriver::peer_lost(std::string_view node) {
-  askers_.erase(std::string(node));
+  server_.peer_lost(node);
   if (rebuild_ && rebuild_->source() == node) rebuild_->give_up();
 }
 
@@ -199,7 +135,7 @@ bool RebuildDriver::awaits_flush() const {
 }
 
 void RebuildDriver::drive(Time now) {
-  answer_fetched(now);
+  server_.drive(now);
   if (rebuild_ && rebuild_->state() == Rebuild::State::kDone) return finish(now);
   if (!wanted()) {
     close();  // the transfer had not begun, and a new leader has the missing records
@@ -332,9 +268,7 @@ void RebuildDriver::describe(ShardStatus& status) const {
 }
 
 consensus::Time RebuildDriver::next_deadline(Time deadline) const {
-  for (const auto& [node, asker] : askers_) {
-    if (asker.paused_until != 0) deadline = std::min(deadline, asker.paused_until);
-  }
+  deadline = server_.next_deadline(deadline);
   const int64_t request_ms =
       rebuild_ && !awaits_flush() && !services_.replica.waits_for_space() ? rebuild_->next_question_ms() : INT64_MAX;
   return request_ms == INT64_MAX ? deadline : std::min(deadline, request_ms * consensus::kMillisecond);

@@ -1,22 +1,20 @@
 // Runs the state transfers (rebuild.h) of one replica: starts a transfer when the replica needs compacted records,
-// restarts it after a failure, makes its result durable, and serves the transfers of other replicas.
+// restarts it after a failure, makes its result durable, and passes the questions of other replicas to TransferServer.
 //
 // Belongs to the shard's worker.
 #pragma once
 
 #include <functional>
-#include <map>
 #include <optional>
 #include <span>
 #include <string_view>
 
 #include "base/protocol_version.h"
 #include "quorum/repair/repair_message.h"
-#include "server/replication/history/record_collector.h"
 #include "server/replication/raft/replica.h"
-#include "server/replication/transfer/question_queue.h"
 #include "server/replication/transfer/rebuild.h"
 #include "server/replication/transfer/site_turns.h"
+#include "server/replication/transfer/transfer_server.h"
 #include "server/replication/writers/writer_logs.h"
 
 namespace capstan {
@@ -73,7 +71,7 @@ class RebuildDriver {
   Time next_deadline(Time deadline) const;
 
   // Transfers to other replicas still need the records above this clock.
-  std::optional<Clock> needed(Time now) const;
+  std::optional<Clock> needed(Time now) const { return server_.needed(now); }
   // The result of a transfer that is complete but not yet durable.
   const std::optional<Rebuild::Outcome>& finished() const { return finished_; }
   void describe(ShardStatus& status) const;
@@ -94,20 +92,7 @@ class RebuildDriver {
     Time align_by = 0;
     uint64_t bytes_before = 0;
   };
-  // The keys or records for an answer, while they are being fetched.
-  struct Preparation {
-    lmdb_store::PolledFetch fetch;
-    std::optional<RecordCollector> archived;  // if it first needs records that have left the memory
-  };
-  struct Asker {
-    QuestionQueue questions;
-    std::optional<Preparation> preparation;  // of the first
-    Time paused_until = 0;
-  };
 
-  bool is_answerable(Asker& asker);
-  Result<> answer(std::string_view node, Asker& asker, Time now);
-  void answer_fetched(Time now);
   bool send_state(std::string_view node, std::string_view kind, uint64_t round, Time now) const;
   Result<> receive_turn(std::string_view node, WordReader in, Time now);
   // Returns the source, or nothing if the transfer has to wait.
@@ -125,8 +110,7 @@ class RebuildDriver {
   const ShardId shard_;
   const LogId log_;
   const Services services_;
-  RebuildSource source_;
-  std::map<std::string, Asker> askers_;  // by node
+  TransferServer server_;
   SiteTurns turns_;
   Time turn_ends_ = 0;  // unless the transfer advances
   bool has_turn_ = false;
