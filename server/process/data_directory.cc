@@ -23,6 +23,14 @@ bool path_exists(const std::string& path) { return current_platform().size_of(pa
 // LMDB would take an empty file for a new store.
 bool has_content(const std::string& path) { return current_platform().size_of(path) > 0u; }
 
+// A shard starts from the data file that it kept for a state transfer, if there is one (previous_file.h).
+bool is_present(const std::string& path) {
+  constexpr std::string_view kDataFileName = "/data.mdb";
+  if (has_content(path)) return true;
+  return path.ends_with(kDataFileName) &&
+         has_content(path.substr(0, path.size() - kDataFileName.size()) + kPreviousDataFile);
+}
+
 std::string remedy(bool clustered, bool can_give_up_journal) {
   if (clustered) return "start with an empty directory to rejoin the cluster as a new member";
   std::string restore = "restore the whole directory from a backup";
@@ -117,7 +125,7 @@ Result<Manifest> Manifest::read(const std::string& directory) {
     if (!name.ends_with(kMarkerSuffix)) continue;
     name.resize(name.size() - kMarkerSuffix.size());
     std::replace(name.begin(), name.end(), kMarkerSlash, '/');
-    if (has_content(directory + "/" + name)) continue;
+    if (is_present(directory + "/" + name)) continue;
     (rolled_back && name.starts_with("journal/") ? manifest.recycled : manifest.missing).push_back(name);
   }
   return manifest;
@@ -234,7 +242,7 @@ Result<> DataDirectory::expect_initial_shards(ShardId count) {
   if (!path_exists(path_ + "/journal/0")) return {};
   for (ShardId id = 0; id < count; ++id) {
     const std::string name = "shards/" + std::to_string(id) + "/data.mdb";
-    if (!has_content(path_ + "/" + name)) return report_missing(name);
+    if (!is_present(path_ + "/" + name)) return report_missing(name);
   }
   return {};
 }

@@ -1,5 +1,6 @@
 #include "server/shard/previous_file.h"
 
+#include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "server/process/log.h"
 #include "server/shard/quorums/loss_marker.h"
@@ -13,26 +14,31 @@ static Result<> remove_previous_file(Platform& platform, const std::string& dire
   return removed ? platform.files().sync_directory(directory) : removed;
 }
 
+// The previous file is removed before a replica relies on the result of its transfer. So while that file exists, the
+// current one can be given up, in whatever state it is. Each step can be repeated after a crash.
+static Result<> restore_previous_file(Platform& platform, const std::string& directory) {
+  // This comes first, so that a full disk has room for the marker.
+  const std::string current = directory + lmdb_store::kDataFile;
+  Result<> done = platform.size_of(current) ? platform.files().unlink(current) : Result<>();
+  // The old state lacks the quorum writes that were forwarded meanwhile.
+  if (done) done = LossMarker(platform.files(), directory).set();
+  if (done) done = platform.restore_store(directory);
+  return done ? remove_previous_file(platform, directory) : done;
+}
+
 Result<> PreviousFile::open(ShardState& shard, const std::string& directory, Platform& platform,
                             const lmdb_store::Keyspace::Options& options) {
-  for (;;) {
-    auto store = platform.open_store(directory);
-    if (!store) return store.error();
-    auto keyspace = lmdb_store::Keyspace::open(**store, options);
-    if (!keyspace) return keyspace.error();
-    if (!platform.size_of(directory + kPreviousDataFile)) {
-      shard.store = std::move(*store);
-      shard.keyspace = std::move(*keyspace);
-      return {};
-    }
-    // The old state lacks the quorum writes that were forwarded meanwhile. A full disk must not prevent the start.
-    static_cast<void>(LossMarker(platform.files(), directory).set());
-    if ((*keyspace)->meta().rebuilding()) {
-      log_warning("shard " + std::to_string(shard.id) + ": returning to the state from before an unfinished transfer");
-      if (Result<> restored = platform.restore_store(directory); !restored) return restored;
-    }
-    if (Result<> removed = remove_previous_file(platform, directory); !removed) return removed;
+  if (platform.size_of(directory + kPreviousDataFile)) {
+    log_warning("shard " + std::to_string(shard.id) + ": returning to the state from before an unfinished transfer");
+    if (Result<> restored = restore_previous_file(platform, directory); !restored) return restored;
   }
+  auto store = platform.open_store(directory);
+  if (!store) return store.error();
+  auto keyspace = lmdb_store::Keyspace::open(**store, options);
+  if (!keyspace) return keyspace.error();
+  shard.store = std::move(*store);
+  shard.keyspace = std::move(*keyspace);
+  return {};
 }
 
 Result<> PreviousFile::keep() {

@@ -46,7 +46,7 @@ class SimulatedDisk final : public Platform {
   Result<> restore_store(const std::string& directory) override {
     copy_store(directory + kPreviousDataFile, directory);
     ++restored_stores_;
-    return {};
+    return files().rename(directory + kPreviousDataFile, directory + "/data.mdb");
   }
   uint64_t restored_stores() const { return restored_stores_; }
   std::optional<uint64_t> size_of(const std::string& path) override {

@@ -42,6 +42,7 @@ def tests(context):
         if os.path.exists(os.path.join(ARCHIVES, release, "log_history.tar.xz")):
             yield release + "_log_history", functools.partial(a_replica_catches_up_from_the_history, release)
             yield release + "_kept_copy", functools.partial(a_replica_returns_to_its_kept_copy, release)
+            yield release + "_kept_copy_alone", functools.partial(the_kept_copy_needs_no_other_data_file, release)
             yield release + "_removed_node", functools.partial(a_removed_node_keeps_its_keys, release)
         for scenario in SCENARIOS:
             if context.deep or (scenario == "one_node_killed" and not FIRST.startswith(release)):
@@ -180,14 +181,22 @@ def a_replica_catches_up_from_the_history(release, context):
     assert info(laggard)["state_transfers"] == "0"
 
 
-def a_replica_returns_to_its_kept_copy(release, context):
+def a_replica_returns_to_its_kept_copy(release, context, spoil=None):
     cluster, expected = unpack_replicas(context, release, "kept_copy")
+    if spoil:
+        spoil(*shard_files(cluster["n2"], "0/data.mdb"))
     node = cluster["n2"].start()
     wait_for_log(node, "returning to the state from before")
     wait_until_holds([node], "LOCAL", expected)
     with flag(node, "--force-new-cluster=n2"):
         wait_until_holds([node.start()], "STRONG", expected)
     cluster.wait_until_serves(node)
+
+
+def the_kept_copy_needs_no_other_data_file(release, context):
+    for spoil in (os.unlink, lambda path: os.truncate(path, 0), lambda path: os.truncate(path, 5000),
+                  lambda path: os.truncate(path, path.stat().st_size // 2)):
+        a_replica_returns_to_its_kept_copy(release, context, spoil)
 
 
 def a_removed_node_keeps_its_keys(release, context):
