@@ -122,6 +122,15 @@ uint64_t CatchUp::held(LogId log) const {
 void CatchUp::ask(std::string_view leader, Time now) {
   const Time timeout = (source_ == leader ? 60'000 : 5'000) * consensus::kMillisecond;
   constexpr Time kRepeatInterval = 200 * consensus::kMillisecond;
+  // A new leader is asked at once. The source may be its predecessor, which hangs, and the shard may need this replica
+  // for its majority. The source is asked again if the leader lacks the records.
+  if (!leader.empty() && leader != last_leader_) {
+    last_leader_ = leader;
+    if (source_ != leader && !refused_.contains(last_leader_)) {
+      source_.clear();
+      asked_at_.reset();
+    }
+  }
   if (asked_at_ && now < repeat_at_) return;
   if (asked_at_ && now - *asked_at_ > timeout) drop_source();
   repeat_at_ = now + kRepeatInterval;

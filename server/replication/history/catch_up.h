@@ -71,6 +71,7 @@ class CatchUp {
 
   // --- as the one that lags
   std::string source_;
+  std::string last_leader_;  // as of the last ask()
   std::set<std::string> refused_;
   std::optional<Time> asked_at_;  // also the question's id
   Time repeat_at_ = 0;

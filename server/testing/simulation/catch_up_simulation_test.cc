@@ -114,6 +114,21 @@ BOOST_AUTO_TEST_CASE(the_history_outlives_leaders_and_crashes) {
   }
 }
 
+// The source keeps its connections. The other two replicas are a majority only when the laggard has caught up.
+BOOST_FIXTURE_TEST_CASE(a_source_that_freezes_is_left_for_the_new_leader, World) {
+  constexpr consensus::Time kSecond = 1000 * consensus::kMillisecond;
+  miss(150);
+  cluster.start(laggard);
+  await([&] { return status(laggard).catch_up.value_or(CatchUpProgress()).received_bytes > 8 * kLogBytes; });
+  const consensus::Time frozen_at = cluster.now();
+  cluster.mute(leader, 0, 10 * kSecond);
+  for (const SimulatedNode* const node : {&other, &laggard}) cluster.stall(leader, *node, 10 * kSecond);
+  await([&] { return other.member()->serves(); });
+  BOOST_TEST(cluster.now() - frozen_at < 2 * kSecond);
+  converge();
+  BOOST_TEST(transfers() == 0U);
+}
+
 BOOST_AUTO_TEST_CASE(only_damage_at_all_sources_causes_a_transfer) {
   for (const bool at_both : {false, true}) {
     World w;
