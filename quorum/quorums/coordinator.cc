@@ -78,8 +78,7 @@ QuorumStatus QuorumCoordinator::check_round(ReadTicket& ticket, const Quorum& qu
                        !nodes_.tally(quorum, with_tail).met();
     return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
   }
-  // With every home replica connected, a recovery ends within moments.
-  const auto may_count = [recovers = nodes_.homes_down() == 0](ReplicaState state) {
+  const auto may_count = [recovers = expects_quick_recovery(round)](ReplicaState state) {
     return state == ReplicaState::kComplete || (state == ReplicaState::kRecovering && recovers);
   };
   const QuorumTally possible = nodes_.tally(quorum, [&](NodeIndex node) {
@@ -88,6 +87,13 @@ QuorumStatus QuorumCoordinator::check_round(ReadTicket& ticket, const Quorum& qu
   });
   if (possible.met()) return {QuorumStatus::State::kWaiting, tally};
   return {QuorumStatus::State::kUnreachable, possible};
+}
+
+// With every home replica connected, any recovery ends within moments. The one after a state transfer needs only the
+// replicas that can be reached. A reply does not tell which kind it is, so the wait is then short.
+bool QuorumCoordinator::expects_quick_recovery(const ReadRound& round) const {
+  if (nodes_.homes_down() == 0) return true;
+  return nodes_.reaches_other_data_centre() && (round.number == 0 || now_ms_ - round.sent_ms < kResumptionMs);
 }
 
 bool QuorumCoordinator::includes_state_of(const ProbeReply& reply, ReadTicket& ticket) {
@@ -169,6 +175,18 @@ bool QuorumCoordinator::has_recovered(uint32_t write_quorum) {
   if (included + 1 < homes && complete + std::min(write_quorum, homes) <= homes) return false;
   recovery_ = {};
   return true;
+}
+
+bool QuorumCoordinator::includes_responsive_replicas(const ReadTicket& ticket) const {
+  bool includes_any = false;
+  for (NodeIndex node = 0; node < nodes_.homes(); ++node) {
+    const std::optional<ProbeReply>& reply = ticket.round_->replies[node];
+    if (node == nodes_.self() || (reply && reply->state == ReplicaState::kTransferring)) continue;
+    const bool is_included = reply && host_.has_applied(reply->applied);
+    if (!is_included && responsive(node)) return false;
+    includes_any |= is_included;
+  }
+  return includes_any;
 }
 
 // ---- rounds

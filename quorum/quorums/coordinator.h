@@ -54,6 +54,8 @@ class QuorumCoordinator {
  public:
   // A connected node that leaves a message unanswered for this long is replaced by a fallback node.
   static constexpr int64_t kSilenceMs = 1000;
+  // After a state transfer, a replica should have the writes that were acknowledged in its place within this time.
+  static constexpr int64_t kResumptionMs = 1000;
   struct Key {
     Database database;
     std::string_view name;
@@ -89,6 +91,8 @@ class QuorumCoordinator {
   // --- recovery
   // Whether a recovering replica again has every write that it may have acknowledged in a quorum of that size.
   bool has_recovered(uint32_t write_quorum);
+  // Whether this replica has applied what every responsive replica had when it answered the read, and there is one.
+  bool includes_responsive_replicas(const ReadTicket& ticket) const;
 
   void receive(NodeIndex from, const ProbeReply& reply);
   void link_changed(NodeIndex node);
@@ -114,6 +118,7 @@ class QuorumCoordinator {
   bool includes_state_of(const ProbeReply& reply, ReadTicket& ticket);
   bool digests_match(const ProbeReply& reply, const ReadTicket& ticket);
   QuorumStatus check_round(ReadTicket& ticket, const Quorum& quorum, bool needs_raft_tail);
+  bool expects_quick_recovery(const ReadRound& round) const;
   bool must_see_strong_writes(const Quorum& quorum, const QuorumTally& tally) const;
   bool awaits_raft_tail(const ReadRound& round, NodeIndex node) const;
   bool has_raft_tail(const ReadRound& round) const;

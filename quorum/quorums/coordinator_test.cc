@@ -387,6 +387,32 @@ BOOST_AUTO_TEST_CASE(a_recovering_replica_counts_only_after_it_has_heard_enough_
   BOOST_TEST(cluster.all[0].data.applied().covers(lost));
 }
 
+BOOST_AUTO_TEST_CASE(after_a_transfer_a_replica_needs_all_others_that_respond_and_at_least_one) {
+  Replicas cluster(3, 1);
+  const Dot forwarded = cluster.write(1, "k", true).dot;
+  QuorumCoordinator& coordinator = cluster.all[0].coordinator;
+  cluster.all[0].replica_state = ReplicaState::kRecovering;
+  for (const NodeIndex other : {1, 2}) cluster.link(0, other, false);
+  const ReadTicket resumption = coordinator.begin_read({});
+  cluster.run(50);
+  BOOST_TEST(!coordinator.includes_responsive_replicas(resumption));
+
+  cluster.repairs = false;
+  cluster.heal();
+  cluster.run(50);
+  BOOST_TEST(!coordinator.includes_responsive_replicas(resumption));
+
+  cluster.link(0, 2, false);
+  ReadTicket read = cluster.read(0, "k");
+  BOOST_TEST(cluster.is(Status::kWaiting, read));
+  cluster.run(250);
+  BOOST_TEST(cluster.is(Status::kUnreachable, read));
+  cluster.repairs = true;
+  cluster.run(500);
+  BOOST_TEST(coordinator.includes_responsive_replicas(resumption));
+  BOOST_TEST(cluster.all[0].data.applied().covers(forwarded));
+}
+
 BOOST_AUTO_TEST_CASE(the_serving_replica_acknowledges_as_soon_as_it_can) {
   Replicas cluster(2);
   cluster.all[0].is_prepared = false;

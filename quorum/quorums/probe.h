@@ -21,7 +21,7 @@ using QuorumRound = uint64_t;  // from 1
 
 enum class ReplicaState : uint8_t {
   kComplete,
-  kRecovering,    // it may have lost writes that it acknowledged, so it counts towards no read quorum
+  kRecovering,    // it may lack writes that were acknowledged by it or for it, so it counts in no read quorum
   kTransferring,  // it is receiving a state transfer and counts towards no quorum
 };
 

@@ -32,6 +32,12 @@ bool has_quorums(Shard& shard) {
   return shard.quorums() != nullptr && supports(shard.protocol_version(), Capability::kQuorums);
 }
 
+// A write reads no quorum, so it would act on a state without the writes that were acknowledged in this replica's
+// place.
+bool awaits_resumption(const BasicConsistency& consistency, Shard& shard) {
+  return consistency.level == Level::kEventual && shard.quorums() != nullptr && shard.quorums()->holds_back_commands();
+}
+
 // Protocol version 1 has no quorum messages. Its release accepted a W or R up to a majority at STRONG.
 bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards) {
   const auto is_met = [&](const Quorum& quorum) {
@@ -99,6 +105,7 @@ bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency
   if (consistency.level != Level::kStrong && (spec.flags & kBlocking) != 0) return false;
   if (consistency.level == Level::kStrong && shard.replica().leads_with_backlog()) return false;
   if (consistency.level == Level::kLocal && sessions_.expects_commit(shard, client)) return false;
+  if (awaits_resumption(consistency, shard)) return false;
   return (!uses_quorums(consistency) || has_quorums(shard)) &&
          sessions_.may_run_here(shard, client, consistency, spec.flags);
 }
@@ -122,6 +129,7 @@ Admission::Verdict Admission::check(Task& task) {
   }
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
   begin_read(task);
+  if (awaits_resumption(task.consistency, shard)) return {VerdictKind::kWait};
   if (!recent_enough(task, shard) || waits_for_backlog(task, shard)) return wait_or_forward(task);
   if (settles_lost_writes(task, shard)) return refused(kLostWritesError);
   return task.freshness.read_ticket ? check_read_quorum(task, shard) : Verdict{};

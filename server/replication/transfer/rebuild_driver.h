@@ -19,7 +19,14 @@
 
 namespace capstan {
 
-enum class RebuildMutant : uint8_t { kNone, kKeepsBacklog, kForgetsOwnWrites, kSkipsTurn, kDropsLastCopy };
+enum class RebuildMutant : uint8_t {
+  kNone,
+  kKeepsBacklog,
+  kForgetsOwnWrites,
+  kSkipsTurn,
+  kDropsLastCopy,
+  kCountsAtOnce
+};
 
 class RebuildDriver {
  public:

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/mutant.h"
 #include "server/process/log.h"
 #include "server/shard/commands/key_digests.h"
 
@@ -32,7 +33,7 @@ HomeReplica::HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal&
 
 ReplicaState HomeReplica::state() const {
   if (!member_.serves_weak_levels()) return ReplicaState::kTransferring;
-  return recovering_ ? ReplicaState::kRecovering : ReplicaState::kComplete;
+  return recovering() ? ReplicaState::kRecovering : ReplicaState::kComplete;
 }
 
 // In a state transfer, the clock from before it.
@@ -167,6 +168,7 @@ void HomeReplica::nodes_changed(const PreferenceList& before) {
 
 void HomeReplica::flush(int64_t now_ms) {
   now_ms_ = now_ms;
+  follow_transfer();
   maintain_marker();
   report_unknown_logs();
   responder_.flush(now_ms);
@@ -200,6 +202,18 @@ void HomeReplica::report_unknown_logs() {
   links_.send(*leader, "awaited", unknown);
 }
 
+void HomeReplica::follow_transfer() {
+  if (!links_.nodes.spans_data_centres() || is_mutant(RebuildMutant::kCountsAtOnce)) {
+    resumption_.reset();
+  } else if (member_.rebuilding() || member_.rebuilds().defers()) {
+    resumption_ = Resumption();
+  } else if (resumption_ && !resumption_->ticket) {
+    resumption_ = Resumption{coordinator_.begin_read({}), now_ms_ + QuorumCoordinator::kResumptionMs};
+  } else if (resumption_ && coordinator_.includes_responsive_replicas(resumption_->ticket)) {
+    resumption_.reset();
+  }
+}
+
 void HomeReplica::maintain_marker() {
   // The next write waits for two syncs once the marker is gone, so a slow disk keeps it longer.
   constexpr int64_t kLeastIdleMs = 1000, kIdleSyncs = 100;
@@ -229,6 +243,10 @@ bool HomeReplica::synced_to(lmdb_store::Position position) {
 void HomeReplica::close() {
   marker_.finish_setting();
   if (!recovering_) marker_.clear();
+  // The next start must know that this replica lacks writes. A transfer that is still open gets a new resumption.
+  if (!resumption_ || !resumption_->ticket) return;
+  if (const Result<> marked = marker_.set(); !marked)
+    log_warning("shard " + std::to_string(links_.shard) + ": " + marked.error().message);
 }
 
 }  // namespace capstan

@@ -22,7 +22,9 @@ class HomeReplica final : private QuorumHost {
               const QuorumSettings& settings, LossMarker marker, uint64_t incarnation);
 
   QuorumCoordinator& coordinator() { return coordinator_; }
-  bool recovering() const { return recovering_; }
+  bool recovering() const { return recovering_ || resumption_.has_value(); }
+  // A state transfer has just ended, and EVENTUAL commands wait for the writes that were acknowledged meanwhile.
+  bool holds_back_commands() const { return resumption_ && now_ms_ < resumption_->patience_ends_ms; }
   HintSender::Backlog backlog() const;
   RecordRun read(Dot first, uint64_t max_bytes);
   // A command waits for these records, which its session has seen on another node.
@@ -45,6 +47,13 @@ class HomeReplica final : private QuorumHost {
     ProbeReply reply;
   };
 
+  // Another data centre may meet LOCAL_QUORUM in place of a replica that is in a state transfer. So afterwards the
+  // replica asks the others what they have.
+  struct Resumption {
+    ReadTicket ticket;  // empty until the transfer ends
+    int64_t patience_ends_ms = INT64_MAX;
+  };
+
   ReplicaState state() const override;
   Clock applied() const override;
   bool covers_own_writes() const override;
@@ -60,6 +69,7 @@ class HomeReplica final : private QuorumHost {
   void receive_from_home(NodeIndex from, std::string_view kind, WordReader& in);
   HomePosition position_for(const Clock& offered) const;
   void report_unknown_logs();
+  void follow_transfer();
   void maintain_marker();
   bool synced_to(lmdb_store::Position position);
 
@@ -73,7 +83,8 @@ class HomeReplica final : private QuorumHost {
   RetirementPoll retirement_;
   std::vector<bool> fetching_;  // by node: a fetch is unanswered
   LossMarker marker_;
-  bool recovering_;
+  bool recovering_;  // from lost writes
+  std::optional<Resumption> resumption_;
   int64_t now_ms_ = 0;
   // Of the last write that was acknowledged here.
   int64_t acknowledged_ms_ = 0;

@@ -48,6 +48,7 @@ class ShardQuorums {
 
   // --- reads, on a home replica
   ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
+  bool holds_back_commands() const { return home_ && home_->holds_back_commands(); }
   QuorumCoordinator& coordinator() { return home_->coordinator(); }
   void note_awaited(const Clock& clock) {
     if (home_) home_->note_awaited(clock);

@@ -85,6 +85,31 @@ struct Sites : SimulationObserver {
     acknowledged += reply.starts_with(':') ? 1 : 0;
     return reply;
   }
+  // Until the transfers have ended, one connection sets a key, and then another one reads or deletes it. Returns how
+  // often that one missed the key.
+  int count_missed_writes() {
+    const Quorum local{Quorum::Kind::kLocalQuorum};
+    const Consistency write{{.level = Level::kEventual, .write = local}};
+    const Consistency read{{.level = Level::kEventual, .read = local}};
+    int missed = 0;
+    int rounds = 0;
+    cluster.heal();
+    await([&] {
+      const bool is_last = has_transferred();
+      const SimulatedNode& node = *west[random.below(west.size())];
+      const std::string key = "fresh" + std::to_string(++rounds);
+      // The east's writes keep the records for the west on their way.
+      cluster.call(cluster.nodes()[0], {1, {{.level = Level::kLocal}}, {{"set", "load", std::string(300, 'l')}}});
+      BOOST_REQUIRE(cluster.call(node, {10 + node.index, write, {{"set", key, "v"}}}) == "+OK\r\n");
+      const bool deletes = west.size() == 1 && random.chance(0.5);  // a write sees only its own replica
+      const std::string found =
+          cluster.call(node, {20 + node.index, deletes ? write : read, {{deletes ? "del" : "exists", key}}});
+      BOOST_REQUIRE_MESSAGE(found.starts_with(':'), found << cluster.describe());
+      missed += found == ":0\r\n" ? 1 : 0;
+      return is_last;
+    });
+    return missed;
+  }
   void cut() {
     for (const SimulatedNode* const node : west) {
       for (unsigned other = 0; other < west.front()->index; ++other) {
@@ -189,6 +214,18 @@ BOOST_AUTO_TEST_CASE(the_other_site_stands_in_while_one_replica_is_down_and_one_
     for (const SimulatedNode* const node : sites.west) BOOST_REQUIRE(sites.increment(*node).starts_with(':'));
     return sites.has_transferred();
   });
+}
+
+BOOST_AUTO_TEST_CASE(a_replica_counts_only_with_the_writes_that_were_acknowledged_in_its_place) {
+  const uint64_t seeds = test_size({.sanitized = 1, .usual = 6, .deep = 60});
+  int missed_by_mutant = 0;
+  for (uint64_t seed = 1; seed <= seeds; ++seed) {
+    for (const Zones& zones : {kPairInTheWest, kTwoMachines, kThreeRegions})
+      BOOST_TEST(Sites(seed, zones).count_missed_writes() == 0, "seed " << seed << ", the second in " << zones[1]);
+    const ActiveMutant scope(RebuildMutant::kCountsAtOnce);
+    missed_by_mutant += Sites(seed, kTwoMachines).count_missed_writes();
+  }
+  BOOST_TEST((seeds == 1 || missed_by_mutant > 0));
 }
 
 BOOST_AUTO_TEST_CASE(both_rules_are_needed) {
