@@ -33,14 +33,6 @@ std::optional<NodeIndex> PreferenceList::find(std::string_view node_name) const 
   return std::nullopt;
 }
 
-std::vector<std::string> PreferenceList::other_homes_nearby() const {
-  std::vector<std::string> names;
-  for (NodeIndex node = 0; node < homes_; ++node) {
-    if (node != self_ && members_[node].data_centre == members_[self_].data_centre) names.push_back(name(node));
-  }
-  return names;
-}
-
 uint32_t PreferenceList::homes_down() const {
   return static_cast<uint32_t>(std::count(links_.begin(), links_.begin() + homes_, Link::kDown));
 }

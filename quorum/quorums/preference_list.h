@@ -62,8 +62,6 @@ class PreferenceList {
   const std::string& name(NodeIndex node) const { return members_[node].name; }
   const std::string& data_centre(NodeIndex node) const { return members_[node].data_centre; }
   std::optional<NodeIndex> find(std::string_view node_name) const;
-  // Those in this node's data centre.
-  std::vector<std::string> other_homes_nearby() const;
 
   // A node is neither connected nor down right after this node's start, while its link is being made. This node itself
   // is always neither.

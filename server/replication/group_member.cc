@@ -607,7 +607,7 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .whole = [this] { return whole(); },
           .store = [this] { return services_.store(rebuilt_state()); },
           .protocol_version = [this] { return protocol_version(); },
-          .keep_old_state = services_.keep_old_state};
+          .old_state = services_.old_state};
 }
 
 Time GroupMember::next_deadline() const {

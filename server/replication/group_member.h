@@ -78,7 +78,7 @@ class GroupMember {
     // the call, which must not call back. May be empty.
     std::function<void(const Record&)> applied = {};
     std::shared_ptr<VoteFile> vote_file = nullptr;
-    std::function<Result<>(bool)> keep_old_state = {};  // see RebuildDriver
+    OldState* old_state = nullptr;  // outlives the member
     // As `to_node`, for small messages that may overtake the others.
     std::function<resp::OutputBuffer*(std::string_view node)> to_node_urgently = to_node;
     WriterMessageSender::ToNodeSharing to_node_sharing = {};

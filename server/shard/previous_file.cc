@@ -41,8 +41,8 @@ Result<> PreviousFile::open(ShardState& shard, const std::string& directory, Pla
   return {};
 }
 
-Result<> PreviousFile::keep() {
-  const uint64_t missing_bytes = maintenance_.missing_room_for_rewrite();
+Result<> PreviousFile::keep(uint64_t source_bytes) {
+  const uint64_t missing_bytes = maintenance_.missing_room_for_rewrite(source_bytes);
   Result<bool> is_apart = false;
   if (shard_.kept_position || missing_bytes == 0) {
     shard_.kept_position = shard_.releasable_position();
@@ -56,14 +56,14 @@ Result<> PreviousFile::keep() {
   return Error{ErrorCode::kFull, "that needs " + std::to_string((missing_bytes >> 20) + 1) + " MiB more disk space"};
 }
 
-std::shared_ptr<lmdb_store::File> PreviousFile::drop() {
-  if (!std::exchange(shard_.kept_position, std::nullopt)) return nullptr;
+void PreviousFile::drop() {
+  if (!std::exchange(shard_.kept_position, std::nullopt)) return;
   maintenance_.set_needs_new_file(false);
   auto file = platform_.files().open(directory_ + kPreviousDataFile, lmdb_store::FileSystem::Open::kExisting);
   if (const Result<> removed = remove_previous_file(platform_, directory_); !removed)
     lmdb_store::stop_for_storage_failure(removed.error().message);
   shard_.release_journal();
-  return file ? std::move(*file) : nullptr;
+  if (file) close_in_background_(std::move(*file));
 }
 
 }  // namespace capstan

@@ -6,29 +6,38 @@
 #pragma once
 
 #include "server/process/platform.h"
+#include "server/replication/transfer/old_state.h"
 #include "server/shard/store_maintenance.h"
 
 namespace capstan {
 
-class PreviousFile {
+class PreviousFile final : public OldState {
  public:
+  // Freeing a large file takes a while, and happens when it is closed.
+  using Removed = std::shared_ptr<lmdb_store::File>;
+
   // The references outlive it.
-  PreviousFile(ShardState& shard, const std::string& directory, Platform& platform, StoreMaintenance& maintenance)
-      : shard_(shard), directory_(directory), platform_(platform), maintenance_(maintenance) {}
+  PreviousFile(ShardState& shard, const std::string& directory, Platform& platform, StoreMaintenance& maintenance,
+               std::function<void(Removed)> close_in_background)
+      : shard_(shard),
+        directory_(directory),
+        platform_(platform),
+        maintenance_(maintenance),
+        close_in_background_(std::move(close_in_background)) {}
 
   // Opens the store and the keyspace, after it has undone an unfinished transfer.
   static Result<> open(ShardState& shard, const std::string& directory, Platform& platform,
                        const lmdb_store::Keyspace::Options& options);
-  // Call it until it succeeds. An error says what it waits for.
-  Result<> keep();
-  // Durable. Freeing a large file takes a while, and happens when the result is closed.
-  std::shared_ptr<lmdb_store::File> drop();
+  uint64_t key_bytes() const override { return maintenance_.estimate_key_bytes(); }
+  Result<> keep(uint64_t source_bytes) override;
+  void drop() override;
 
  private:
   ShardState& shard_;
   const std::string& directory_;
   Platform& platform_;
   StoreMaintenance& maintenance_;
+  const std::function<void(Removed)> close_in_background_;
 };
 
 }  // namespace capstan

@@ -56,7 +56,10 @@ struct Shard::Impl : ShardState {
       services.completions,
       {options.journal_limit, options.flush_job_bytes, options.shards_per_journal, options.shards_on_disk}};
   StoreMaintenance maintenance{*this, flushes, services.completions};
-  PreviousFile previous_file{*this, directory, services.platform, maintenance};
+  PreviousFile previous_file{*this, directory, services.platform, maintenance, [this](PreviousFile::Removed file) {
+                               services.flush_thread.submit([open = std::move(file)]() mutable { open.reset(); },
+                                                            services.completions, [] {});
+                             }};
   std::unique_ptr<ShardRecovery> recovery =
       std::make_unique<ShardRecovery>(*this, flushes, parts.feed);  // until start()
   std::optional<consensus::PeerId> founded_as;
@@ -331,12 +334,7 @@ void Shard::Impl::join_group(RecoveredGroup group) {
   services_of_member.to_node_urgently = services.to_node_urgently;
   services_of_member.to_node_sharing = services.to_node_sharing;
   services_of_member.vote_file = std::make_shared<VoteFile>(services.platform.files(), directory, group.stored.self);
-  services_of_member.keep_old_state = [this](bool keeps) {
-    if (keeps) return previous_file.keep();
-    if (auto file = previous_file.drop())
-      services.flush_thread.submit([open = std::move(file)]() mutable { open.reset(); }, services.completions, [] {});
-    return Result<>();
-  };
+  services_of_member.old_state = &previous_file;
   member = std::make_unique<GroupMember>(id, group.stored, of_member, std::move(services_of_member),
                                          std::move(group.raft), std::move(group.writers), group.first_unapplied,
                                          services.platform.random_word(), boot_ns());
@@ -400,7 +398,7 @@ void Shard::set_coordinates(bool on) { impl_->coordinates = on; }
 
 Result<> Shard::set_preference_list(PreferenceList nodes) {
   Impl& shard = *impl_;
-  if (shard.member) shard.member->rebuilds().turns().set_site(nodes.name(nodes.self()), nodes.other_homes_nearby());
+  if (shard.member) shard.member->rebuilds().turns().set_replicas(nodes);
   if (shard.quorums) {
     shard.quorums->set_nodes(std::move(nodes));
     return {};

@@ -341,10 +341,11 @@ void StoreMaintenance::start_salvage(int64_t now_ms) {
   rewrite_task_.start(true, [this](const auto& cancelled) { return salvage_->run(cancelled); });
 }
 
-uint64_t StoreMaintenance::missing_room_for_rewrite() const {
+uint64_t StoreMaintenance::missing_room_for_rewrite(uint64_t final_bytes) const {
   if (environment_ == nullptr || rewrite_task_.active() || flushes_.is_merging()) return 0;
   const uint64_t used = shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
-  const uint64_t needed = lmdb_store::LmdbRewrite::space_for(used) + shard_.journal->budget().reserve_bytes;
+  const uint64_t needed =
+      std::max(lmdb_store::LmdbRewrite::space_for(used), final_bytes) + shard_.journal->budget().reserve_bytes;
   return needed - std::min(needed, lmdb_store::free_disk_bytes(environment_->data_path()));
 }
 

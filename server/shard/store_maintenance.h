@@ -45,8 +45,9 @@ class StoreMaintenance {
   void compact(Done done);
   // A rewrite follows, one shard at a time.
   void set_needs_new_file(bool needs) { needs_new_file_ = needs; }
-  // The bytes that the disk lacks for a rewrite that leaves its reserve alone. 0 while one runs.
-  uint64_t missing_room_for_rewrite() const;
+  // The bytes that the disk lacks for a rewrite that leaves its reserve alone, also if the new file later grows to
+  // `final_bytes`. 0 while one runs.
+  uint64_t missing_room_for_rewrite(uint64_t final_bytes = 0) const;
   // From compact() until its answer.
   bool is_compacting() const { return open_compactions_ != 0; }
   // After a split or merge. A large file waits for take_turn(), so that the replicas do not all compact at once.

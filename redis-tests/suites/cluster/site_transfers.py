@@ -19,16 +19,17 @@ KEYS = 16 * 16
 
 
 class Sites:
-    """Nodes with small logs. Only the east votes."""
+    """Nodes with small logs. Only the east votes, unless `zones` are given; `east` then counts all but the west."""
 
-    def __init__(self, context, east, west, shards=1):
+    def __init__(self, context, east, west, shards=1, zones=None):
         directives = {**CALM, "stall-timeout": 20000, "dirty-memory": "4mb", "disk-reserve": "8mb",
                       "cache-memory": "64mb", "journal-limit": "4mb", "journal-segment-size": "1mb",
                       "eventual-write-quorum": "local_quorum", "eventual-read-quorum": "local_quorum"}
         self.context = context
-        self.cluster = context.elastic_cluster(east + west, directives, "voter-dcs east", replicas=east + west,
-                                               shards=shards, zones=["east"] * east + ["west"] * west,
-                                               network="proxies", start=False)
+        lines = [] if zones else ["voter-dcs east"]
+        self.cluster = context.elastic_cluster(east + west, directives, *lines, replicas=east + west, shards=shards,
+                                               zones=zones or ["east"] * east + ["west"] * west, network="proxies",
+                                               start=False)
         self.east, self.west = self.cluster.nodes[:east], self.cluster.nodes[east:]
         for node in self.cluster.nodes:
             node.environment["LD_PRELOAD"] = f"{context.build}/bin/libredis-tests-other-machine.so"
@@ -133,14 +134,51 @@ def test_a_last_copy_returns_to_its_old_state(context):
     assert report(context, west, "export", Path(west.directory).with_name("west.rdb"))["ok"]
 
 
+def leave_free(node, megabytes):
+    """Returns the file that takes the rest of the node's disk."""
+    ballast = Path(node.directory).with_name("ballast")
+    space = os.statvfs(node.directory)
+    ballast.write_bytes(bytes(space.f_bavail * space.f_frsize - megabytes * MB))
+    return ballast
+
+
+def test_a_last_copy_without_room_is_overwritten_if_two_other_sites_have_copies(context):
+    sites = Sites(context, 2, 1, zones=["east", "north", "west"])
+    (west,) = sites.west
+    with small_disks(west, megabytes=128):
+        sites.diverge()
+        leave_free(west, 20)
+        sites.reconnect()
+        wait_for(lambda: info(west)["state_transfers"] == "1", "the transfer ends", MOVE_DEADLINE_S)
+        assert "last copy in place" in west.log()
+        sites.expect(b"new")
+        sites.east[0].kill()
+        sites.expect(b"new", "STRONG")
+
+
+def test_a_last_copy_waits_for_room_for_a_source_that_has_grown(context):
+    sites = Sites(context, 1, 1)
+    (east,), (west,) = sites.east, sites.west
+    with small_disks(west, megabytes=160):
+        sites.diverge()
+        for key in range(2 * KEYS):
+            sites.cluster.insist(east, "SET", f"more:{key}", VALUE)
+        ballast = leave_free(west, 40)  # enough for a second file of its own size
+        sites.reconnect()
+        sites.wait_for_status(r"needs \d+ MiB more disk space")
+        sites.expect(b"old")
+        assert not previous_files(west)
+        ballast.unlink()
+        wait_for(lambda: info(west)["state_transfers"] == "1", "the transfer ends", MOVE_DEADLINE_S)
+        sites.expect(b"new")
+
+
 def test_a_last_copy_waits_for_room(context):
     sites = Sites(context, 1, 1)
     (west,) = sites.west
     with small_disks(west, megabytes=128):
         sites.diverge()
-        ballast = Path(west.directory).with_name("ballast")
-        space = os.statvfs(west.directory)
-        ballast.write_bytes(bytes(space.f_bavail * space.f_frsize - 12 * MB))
+        ballast = leave_free(west, 12)
         sites.reconnect()
         sites.wait_for_status(r"needs \d+ MiB more disk space")
         sites.expect(b"old")

@@ -87,8 +87,14 @@ bool RebuildDriver::send_state(std::string_view node, std::string_view kind, uin
   } else if (services_.keyspace.damage().damaged()) {
     state = State::kNoCopy;
   }
-  return send_fields(services_.to_node(node), kRebuildMessage, kRebuildVersion, shard_, kind, round,
-                     static_cast<unsigned>(state), group().commit());
+  resp::OutputBuffer* const out = services_.to_node(node);
+  if (out == nullptr) return false;
+  MessageWriter message(*out);
+  write_fields(message, kRebuildMessage, kRebuildVersion, shard_, kind, round, static_cast<unsigned>(state),
+               group().commit());
+  if (supports(services_.protocol_version(), Capability::kCopySizes))
+    write_fields(message, services_.old_state->key_bytes());
+  return true;
 }
 
 Result<> RebuildDriver::receive_turn(std::string_view node, WordReader in, Time now) {
@@ -96,8 +102,9 @@ Result<> RebuildDriver::receive_turn(std::string_view node, WordReader in, Time 
   const auto round = in.number<uint64_t>();
   const auto state = in.number<unsigned>();
   const auto commit = in.number<consensus::Index>();
+  const uint64_t key_bytes = in.more() ? in.number<uint64_t>() : 0;
   if (!in.ok() || state > static_cast<unsigned>(SiteTurns::State::kTransfers)) return rebuild_wire::malformed();
-  turns_.note(node, is_question ? 0 : round, static_cast<SiteTurns::State>(state), commit, now);
+  turns_.note(node, is_question ? 0 : round, {static_cast<SiteTurns::State>(state), commit, key_bytes}, now);
   if (is_question) send_state(node, "turn-reply", round, now);
   return {};
 }
@@ -152,19 +159,19 @@ void RebuildDriver::leave_queue() {
   waits_for_.clear();
   if (group().rebuilding()) return;
   has_turn_ = false;
-  if (std::exchange(keeps_old_state_, false)) static_cast<void>(services_.keep_old_state(false));
+  if (std::exchange(keeps_old_state_, false)) services_.old_state->drop();
 }
 
 std::string RebuildDriver::take_turn(Time now) {
   std::string source(is_reachable(services_.leader()) ? services_.leader() : "");
   const bool has_copy = !group().rebuilding() && !services_.keyspace.meta().applied().empty();
-  if (!supports(services_.protocol_version(), Capability::kTransferStreams) || (!has_copy && turns_.contains(source)))
+  if (!supports(services_.protocol_version(), Capability::kTransferStreams) || (!has_copy && turns_.is_nearby(source)))
     return source;
   turns_.ask(now, [&](const std::string& node, uint64_t round) { return send_state(node, "turn", round, now); });
   const SiteTurns::Survey site = turns_.survey(group().commit(), now);
   defers_ = is_reachable(site.ahead);
   // A replica nearby spares the link between the sites, and can be the source while that is cut.
-  if (defers_ && !turns_.contains(source) && (failures_ == 0 || source.empty())) source = site.ahead;
+  if (defers_ && !turns_.is_nearby(source) && (failures_ == 0 || source.empty())) source = site.ahead;
   if (!site.is_complete) return {};
   if (source.empty()) {
     leave_queue();
@@ -175,12 +182,7 @@ std::string RebuildDriver::take_turn(Time now) {
     waits_for_ = site.first + " goes first";
     return {};
   }
-  keeps_old_state_ = !site.has_copy && !turns_.contains(source) && !is_mutant(RebuildMutant::kDropsLastCopy);
-  if (const Result<> kept = services_.keep_old_state(keeps_old_state_); !kept) {
-    const std::string reason = "this site's last copy must be kept meanwhile; " + kept.error().message;
-    // Logs each kind of reason once. Its last word tells the kind, because the missing space keeps changing.
-    if (!std::exchange(waits_for_, reason).ends_with(reason.substr(reason.rfind(' '))))
-      log_warning("shard " + std::to_string(shard_) + ": the state transfer waits, because " + reason);
+  if (!protect_last_copy(site, source)) {
     retry_at_ = now + kRebuildRetry;
     return {};
   }
@@ -188,6 +190,29 @@ std::string RebuildDriver::take_turn(Time now) {
   turn_ends_ = now + kStalledTurn;
   waits_for_.clear();
   return source;
+}
+
+// Keeps the old state if the site has no other copy. Returns false if the transfer has to wait for that.
+bool RebuildDriver::protect_last_copy(const SiteTurns::Survey& site, const std::string& source) {
+  keeps_old_state_ = !site.has_copy && !turns_.is_nearby(source) && !is_mutant(RebuildMutant::kDropsLastCopy);
+  if (!keeps_old_state_) {
+    services_.old_state->drop();
+    return true;
+  }
+  const Result<> kept = services_.old_state->keep(turns_.key_bytes_of(source));
+  if (kept) return true;
+  const std::string prefix = "shard " + std::to_string(shard_) + ": ";
+  // The shard then survives the loss of any one site without this copy, while it may need this replica's vote.
+  if (kept.error().code == ErrorCode::kFull && site.other_sites_with_copy >= 2) {
+    keeps_old_state_ = false;
+    log_warning(prefix + "the state transfer replaces this site's last copy in place, for lack of disk space");
+    return true;
+  }
+  const std::string reason = "this site's last copy must be kept meanwhile; " + kept.error().message;
+  // Logs each kind of reason once. Its last word tells the kind, because the missing space keeps changing.
+  if (!std::exchange(waits_for_, reason).ends_with(reason.substr(reason.rfind(' '))))
+    log_warning(prefix + "the state transfer waits, because " + reason);
+  return false;
 }
 
 void RebuildDriver::start(Time now) {

@@ -12,6 +12,7 @@
 #include "base/protocol_version.h"
 #include "quorum/repair/repair_message.h"
 #include "server/replication/raft/replica.h"
+#include "server/replication/transfer/old_state.h"
 #include "server/replication/transfer/rebuild.h"
 #include "server/replication/transfer/site_turns.h"
 #include "server/replication/transfer/transfer_server.h"
@@ -48,8 +49,7 @@ class RebuildDriver {
     // Makes the keyspace durable together with finished(). False: try again later.
     std::function<bool()> store;
     std::function<ProtocolVersion()> protocol_version;
-    // With true, PreviousFile::keep(), and otherwise drop().
-    std::function<Result<>(bool)> keep_old_state;
+    OldState* old_state;
   };
   // Of the transfers to this replica since the process started.
   struct Totals {
@@ -104,6 +104,7 @@ class RebuildDriver {
   Result<> receive_turn(std::string_view node, WordReader in, Time now);
   // Returns the source, or nothing if the transfer has to wait.
   std::string take_turn(Time now);
+  bool protect_last_copy(const SiteTurns::Survey& site, const std::string& source);
   void leave_queue();
   bool is_reachable(std::string_view node) const { return !node.empty() && services_.to_node(node) != nullptr; }
   consensus::Group& group() const { return services_.replica.group(); }
