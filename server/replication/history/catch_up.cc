@@ -12,26 +12,28 @@ bool CatchUp::send(std::string_view node, const auto&... fields) const {
 }
 
 Result<> CatchUp::receive(std::string_view node, std::span<const std::string_view> words, Time now) {
-  WordReader in(words.subspan(3));
-  const std::string_view kind = in.next();
-  if (kind == "batch") {
-    const bool is_awaited = node == source_ && asked_at_ && in.number<uint64_t>() == static_cast<uint64_t>(*asked_at_);
-    return is_awaited ? take_batch(in, now) : Result<>();
+  Result<CatchUpMessage> message = CatchUpMessage::decode(words, shard_.log);
+  const bool is_awaited = node == source_ && asked_at_;
+  if (!message) {
+    if (is_awaited && message.error().code == ErrorCode::kInvalid) drop_source();
+    return message.error();
   }
-  if (kind != "at" && kind != "ask") return Error{ErrorCode::kNotFound, "a newer message about the log history"};
-  Clock clock = in.value<Clock>();
-  const uint64_t id = kind == "ask" ? in.number<uint64_t>() : 0;
-  if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed message about the log history"};
   const std::string name(node);
-  if (kind == "ask") {
-    if (std::exchange(question_ids_[name], id) == id) return {};
-    questions_.erase(name);
-    questions_.try_emplace(name, history_, std::move(clock));
-    return {};
+  switch (message->kind) {
+    case CatchUpMessage::Kind::kPosition:
+      // A new replica has missed the reports so far.
+      if (!history_.has_heard(name) && reported_) send(node, "at", *reported_);
+      history_.note_position(node, std::move(message->clock));
+      break;
+    case CatchUpMessage::Kind::kQuestion:
+      if (std::exchange(question_ids_[name], message->id) == message->id) break;
+      questions_.erase(name);
+      questions_.try_emplace(name, history_, std::move(message->clock));
+      break;
+    case CatchUpMessage::Kind::kBatch:
+      if (is_awaited && message->id == static_cast<uint64_t>(*asked_at_)) take_batch(*message, now);
+      break;
   }
-  // A new replica has missed the reports so far.
-  if (!history_.has_heard(name) && reported_) send(node, "at", *reported_);
-  history_.note_position(node, std::move(clock));
   return {};
 }
 
@@ -162,29 +164,15 @@ void CatchUp::drop_source() {
   has_more_ = false;
 }
 
-Result<> CatchUp::take_batch(WordReader& in, Time now) {
+void CatchUp::take_batch(CatchUpMessage& batch, Time now) {
+  if (batch.runs.empty()) return drop_source();
   asked_at_.reset();
-  source_peer_ = in.number<consensus::PeerId>();
-  source_term_ = in.number<consensus::Term>();
-  const auto bytes_left = in.number<uint64_t>();
-  has_more_ = in.number<unsigned>() != 0;
-  uint64_t bytes = 0;
-  bool is_valid = true;
-  while (is_valid && in.more()) {
-    const Dot first{LogId{in.number<uint64_t>()}, in.number<uint64_t>()};
-    EncodedRun run{first.number, std::string(in.next())};
-    bytes += run.bytes.size();
-    is_valid = (first.log.agreed() ? first.log == shard_.log : first.log != LogId{}) &&
-               runs_.try_emplace(first.log, std::move(run)).first->second.contains(first.number);
-  }
-  is_valid &= in.ok();
-  if (is_valid && bytes > 0) {
-    refused_.clear();
-    note_progress(bytes, bytes_left, now);
-  } else {
-    drop_source();
-  }
-  return is_valid ? Result<>() : Error{ErrorCode::kInvalid, "a malformed batch of the log history"};
+  source_peer_ = batch.peer;
+  source_term_ = batch.term;
+  has_more_ = batch.is_from_files;
+  runs_ = std::move(batch.runs);
+  refused_.clear();
+  note_progress(batch.bytes, batch.bytes_left, now);
 }
 
 // The estimate follows how fast the gap shrinks, because clients keep writing.

@@ -1,17 +1,14 @@
 // The protocol by which a replica fetches records that the leader no longer has in memory (log_history.h). It asks the
 // leader and then the other replicas, for one batch at a time, and takes the records through the usual gates. So it
 // stays whole and sets the pace. A state transfer begins only when nobody has the next record.
-//
-//   history 1 <shard> at <clock>          the sender has durably applied this; retired writers are omitted
-//   history 1 <shard> ask <clock> <id>    it holds this, and wants what follows; repeated until it is answered
-//   history 1 <shard> batch <id> <peer> <term> <bytes left> <from files: 0 or 1> [<log> <first> <run>]…
-// A batch without runs means that the sender lacks the next record.
+// catch_up_message.h has the messages.
 //
 // Belongs to the shard's worker.
 #pragma once
 
 #include <set>
 
+#include "server/replication/history/catch_up_message.h"
 #include "server/replication/history/log_history.h"
 
 namespace capstan {
@@ -47,7 +44,7 @@ class CatchUp {
   bool send(std::string_view node, const auto&... fields) const;
   void report_position(Time now);
   void answer(const std::string& node, const RecordCollector& collector) const;
-  Result<> take_batch(WordReader& in, Time now);
+  void take_batch(CatchUpMessage& batch, Time now);
   void note_progress(uint64_t bytes, uint64_t bytes_left, Time now);
   uint64_t held(LogId log) const;
   // False: a record is malformed.

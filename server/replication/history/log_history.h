@@ -1,7 +1,7 @@
 // Keeps the records that leave a shard's logs in memory on disk, for as long as another replica lacks them and they are
 // cheaper than a state transfer. Only applied Raft entries and settled writers' records come here, so none is ever
 // replaced. Every replica keeps its own history, and tells all others how far it is, so a change of leader loses
-// nothing. catch_up.h describes the messages.
+// nothing. catch_up.h describes the protocol.
 //
 // Belongs to the shard's worker.
 #pragma once

@@ -11,6 +11,7 @@
 #include "server/replication/history/log_history.h"
 #include "server/replication/peer_message.h"
 #include "server/replication/repair_wire.h"
+#include "server/replication/transfer/turn_message.h"
 
 namespace capstan {
 
@@ -98,14 +99,10 @@ bool RebuildDriver::send_state(std::string_view node, std::string_view kind, uin
 }
 
 Result<> RebuildDriver::receive_turn(std::string_view node, WordReader in, Time now) {
-  const bool is_question = in.next() == "turn";
-  const auto round = in.number<uint64_t>();
-  const auto state = in.number<unsigned>();
-  const auto commit = in.number<consensus::Index>();
-  const uint64_t key_bytes = in.more() ? in.number<uint64_t>() : 0;
-  if (!in.ok() || state > static_cast<unsigned>(SiteTurns::State::kTransfers)) return rebuild_wire::malformed();
-  turns_.note(node, is_question ? 0 : round, {static_cast<SiteTurns::State>(state), commit, key_bytes}, now);
-  if (is_question) send_state(node, "turn-reply", round, now);
+  const Result<TurnMessage> message = TurnMessage::decode(in);
+  if (!message) return message.error();
+  turns_.note(node, message->is_question ? 0 : message->round, message->report, now);
+  if (message->is_question) send_state(node, "turn-reply", message->round, now);
   return {};
 }
 

@@ -10,6 +10,8 @@
 #include "server/backup/format/transfer_marks.h"
 #include "server/execution/call_batches.h"
 #include "server/execution/read_index_messages.h"
+#include "server/replication/history/catch_up_message.h"
+#include "server/replication/transfer/turn_message.h"
 #include "server/replication/writers/writer_messages.h"
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transfer/transfer_messages.h"
@@ -84,6 +86,12 @@ bool run_answer(std::span<const std::string_view> words) {
   return true;
 }
 
+bool run_catch_up(std::span<const std::string_view> words) {
+  const Result<CatchUpMessage> message = CatchUpMessage::decode(words, LogId{LogId::kAgreedBit | 1});
+  if (message) CHECK(message->runs.empty() == (message->bytes == 0));
+  return message.ok();
+}
+
 bool run_peer_message(std::string_view input) {
   const std::vector<std::string_view> words = split_fields(input);
   if (words.size() < 2) return false;  // the sizes here are those that Peers checks
@@ -95,6 +103,9 @@ bool run_peer_message(std::string_view input) {
   if (words[0] == kUnblockMessage) return decode_unblock(words).ok();
   if (words[0] == kReadIndexMessage) return ReadIndexMessage::decode(words).ok();
   if (words[0] == kWritersMessage) return words.size() >= 4 && decode_writer_message(words).ok();
+  if (words[0] == kCatchUpMessage && words.size() >= 4) return run_catch_up(words);
+  if (words[0] == kRebuildMessage && words.size() >= 4)
+    return TurnMessage::decode(WordReader(std::span(words).subspan(3))).ok();
   return run_value(words[0], words[1]);
 }
 
@@ -126,6 +137,21 @@ Inputs transfer_samples(const std::string& call, const Clock& clock) {
           join_fields({"progress", encoded(cluster::NodeProgress{.epoch = 2, .transfer = {1, 2, 3, 4}})})};
 }
 
+Inputs recovery_samples(const std::string& clock, const std::string& record, const std::string& members) {
+  EncodedRun entries;
+  entries.add({3, record, members});
+  entries.add({3, record, {}});
+  EncodedRun writes;
+  writes.add({0, record, {}});
+  const std::string batch = join_fields({"history", "1", "0", "batch", "7", "2", "3", "1000", "1"});
+  return {join_fields({"history", "1", "0", "at", clock}),
+          join_fields({"history", "1", "0", "ask", clock, "7"}),
+          batch,
+          join_fields({batch, "1", "1", writes.bytes, std::to_string(LogId::kAgreedBit | 1), "4", entries.bytes}),
+          join_fields({"rebuild", "3", "0", "turn", "5", "2", "9"}),
+          join_fields({"rebuild", "3", "0", "turn-reply", "5", "1", "9", "1000000"})};
+}
+
 Inputs peer_message_samples() {
   const Clock applied{{LogId{1}, 2}, {LogId{LogId::kAgreedBit | 1}, 3}};
   const std::string clock = encoded(applied);
@@ -145,6 +171,7 @@ Inputs peer_message_samples() {
       join_fields({call, "once", "me", "1", "seen", clock, "blocked", "5", "command", "0", "get", "GET", "k"}),
       join_fields({call, "maxage", "5", "w", "2", "exec", "1", "0", "k", "9", "0", "incr", "2", "INCR", "k"}),
       join_fields({call, "watch", "0", "k"}),
+      join_fields({call, "default", "command", "0", "set", "SET", "k", "v"}),
       join_fields({call, "reach", "7", "earlier", "1", clock, "command", "0", "rename", "RENAME", "a", "b"}),
       join_fields(
           {call, "reach", "35", "runid", "0", "1", "0", "me", "1", "9", "exec", "0", "0", "incr", "2", "INCR", "k"}),
@@ -178,6 +205,7 @@ Inputs peer_message_samples() {
       join_fields({"members", members}),
   };
   std::ranges::move(transfer_samples(call, applied), std::back_inserter(samples));
+  std::ranges::move(recovery_samples(clock, record, members), std::back_inserter(samples));
   return samples;
 }
 

@@ -1,6 +1,9 @@
 // Input: a byte for the kind of transfer, a byte for the number of a message, and the words that replace this message.
 // Both sides run on real keyspaces, and the transfer goes on afterwards.
+#include <deque>
+
 #include "lmdb-store/backend/memory_store.h"
+#include "server/replication/transfer/question_queue.h"
 #include "server/replication/transfer/rebuild.h"
 #include "server/replication/transfer/rebuild_source.h"
 #include "server/testing/fuzz/targets.h"
@@ -8,7 +11,7 @@
 namespace capstan::fuzz {
 namespace {
 
-enum TransferKind : uint8_t { kFullTransfer, kMerkleTransfer, kRepairTransfer, kTransferKinds };
+enum TransferKind : uint8_t { kFullTransfer, kMerkleTransfer, kRepairTransfer, kStreamedTransfer, kTransferKinds };
 constexpr LogId kTransferLog{LogId::kAgreedBit | 1};
 
 struct TransferReplica {
@@ -28,6 +31,34 @@ struct TransferReplica {
   consensus::Log log{{0, 0, consensus::Configuration({{1, "n1"}})}};
 };
 
+// Takes the RESP arrays out of the buffer, and appends each to `messages` as fields.
+void take_messages(resp::OutputBuffer& out, std::deque<std::string>& messages) {
+  const resp::Limits limits;
+  resp::Parser parser(limits);
+  resp::Arguments words;
+  while (!out.empty()) {
+    const auto parsed = parser.next(out.view(), words);
+    CHECK(parsed.outcome == resp::Outcome::kCommand);
+    messages.push_back(join_fields(Inputs(words.begin(), words.end())));
+    out.consume(parsed.consumed);
+  }
+}
+
+// As TransferServer does. Returns false for a malformed question.
+bool answer_questions(QuestionQueue& questions, RebuildSource& source, const consensus::Log& log, int64_t now_ms,
+                      std::deque<std::string>& answers) {
+  constexpr size_t kMaxAnswers = 100;
+  while (!questions.empty() && questions.has_room()) {
+    CHECK(answers.size() < kMaxAnswers, "a stream ends");
+    resp::OutputBuffer out;
+    const bool is_streaming = questions.is_streaming();
+    if (!source.answer(questions.front(), true, {log, {}, {}, {}, 1, nullptr, is_streaming}, now_ms, out)) return false;
+    questions.answered(source.piece_end(), out.size());
+    take_messages(out, answers);
+  }
+  return true;
+}
+
 // Passes every message through `tamper`. Returns whether the transfer completes.
 bool transfer(uint8_t kind, const std::function<void(std::string&)>& tamper) {
   TransferReplica from, to;
@@ -37,21 +68,30 @@ bool transfer(uint8_t kind, const std::function<void(std::string&)>& tamper) {
   Rebuild rebuild(0, kTransferLog, 1, "n1", *to.keyspace);
   if (kind == kMerkleTransfer) rebuild.keep_equal_buckets();
   if (kind == kRepairTransfer) rebuild.replace_only(from.keyspace->lost().buckets());
+  if (kind == kStreamedTransfer) rebuild.allow_stream(1 << 20);
   while (kind == kRepairTransfer && to.log.last() < from.log.last()) to.write();
-  resp::OutputBuffer out;
-  for (int64_t step = 0; step < 40 && rebuild.state() == Rebuild::State::kCopying; ++step) {
-    const int64_t now_ms = step * 2000;
+  QuestionQueue queue;
+  for (int64_t step = 0; step < 20 && rebuild.state() == Rebuild::State::kCopying; ++step) {
+    const int64_t now_ms = step * 4000;
+    resp::OutputBuffer out;
     rebuild.go_on(now_ms, out);
-    if (out.size() == 0) return false;
-    std::string message = fields_of_message(out.view());
-    out.clear();
-    tamper(message);
-    const std::vector<std::string_view> words = split_fields(message);
-    if (words.size() < 4) return false;  // Peers checks this
-    if (step == 2) from.write();
-    const bool asks = step % 2 == 0;
-    if (!(asks ? source.answer(words, true, {from.log, {}, {}, {}, 1}, now_ms, out) : rebuild.receive(words, now_ms)))
-      return false;
+    if (out.empty()) return false;
+    if (step == 1) from.write();
+    std::deque<std::string> questions;
+    std::deque<std::string> answers;
+    take_messages(out, questions);
+    for (std::string& question : questions) {
+      tamper(question);
+      const std::vector<std::string_view> words = split_fields(question);
+      // Peers checks the size.
+      if (words.size() < 4 || !queue.add(words) || !answer_questions(queue, source, from.log, now_ms, answers))
+        return false;
+    }
+    for (std::string& answer : answers) {
+      tamper(answer);
+      const std::vector<std::string_view> words = split_fields(answer);
+      if (words.size() < 4 || !rebuild.receive(words, now_ms + 2000)) return false;
+    }
   }
   if (rebuild.state() != Rebuild::State::kDone) return false;
   const Rebuild::Outcome outcome = rebuild.finish();
