@@ -120,11 +120,12 @@ BOOST_FIXTURE_TEST_CASE(a_source_that_freezes_is_left_for_the_new_leader, World)
   miss(150);
   cluster.start(laggard);
   await([&] { return status(laggard).catch_up.value_or(CatchUpProgress()).received_bytes > 8 * kLogBytes; });
-  const consensus::Time frozen_at = cluster.now();
   cluster.mute(leader, 0, 10 * kSecond);
   for (const SimulatedNode* const node : {&other, &laggard}) cluster.stall(leader, *node, 10 * kSecond);
+  await([&] { return other.member()->group().leads(); });
+  const consensus::Time elected_at = cluster.now();
   await([&] { return other.member()->serves(); });
-  BOOST_TEST(cluster.now() - frozen_at < 2 * kSecond);
+  BOOST_TEST(cluster.now() - elected_at < kSecond / 2);
   converge();
   BOOST_TEST(transfers() == 0U);
 }
