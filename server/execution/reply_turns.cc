@@ -97,8 +97,8 @@ bool ReplyTurns::expect_large(const Task& task) {
   return true;
 }
 
-// The read with the largest turn always continues. A turn doubles when it is outgrown, so a read restarts only a few
-// times.
+// The read with the largest turn continues, unless finished replies alone fill the share. A turn doubles when it is
+// outgrown, so a read restarts only a few times.
 bool ReplyTurns::continues_long_read(const Task& task, uint64_t bytes) {
   grant(task);
   const uint64_t reserved = turns_.at(turn_key(task)).bytes;
@@ -106,7 +106,8 @@ bool ReplyTurns::continues_long_read(const Task& task, uint64_t bytes) {
   const ShareState share = state_of(node_of(task), destinations_[node_of(task)]);
   note_large(task, 2 * bytes, share);
   const bool is_largest = std::ranges::none_of(turns_, [&](const auto& each) { return each.second.bytes > reserved; });
-  const bool continues = is_largest || !share.is_full() || bytes < share.fair_part();
+  const bool has_priority = is_largest && share.used - reserved_ < limit_;
+  const bool continues = has_priority || !share.is_full() || bytes < share.fair_part();
   if (continues) {
     grant(task);
   } else {

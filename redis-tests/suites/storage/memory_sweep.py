@@ -72,8 +72,9 @@ class Sweep:
         self.at_start = [memory_figure(node, "uncharged_memory") for node in nodes]
 
     @contextlib.contextmanager
-    def case(self, name):
-        """A node reads its charges and its allocator at different moments, so two samples in a row must agree."""
+    def case(self, name, running_bytes=0):
+        """A node reads its charges and its allocator at different moments, so two samples in a row must agree. Large
+        commands that follow each other can be in both: `running_bytes` are their copies, which are not charged."""
         samples = [[] for _ in self.nodes]
         connections = [node.connect(timeout=TIMEOUT_S) for node in self.nodes]
 
@@ -92,7 +93,8 @@ class Sweep:
             allocated = max(int(each["used_memory"]) for each in taken)
             self.context.note(f"{name}, node {number}: {allocated // MIB} MiB, {uncharged // MIB} uncharged")
             charges = {key: int(value) // MIB for key, value in taken[worst].items() if key.endswith("_memory_used")}
-            assert uncharged < margin(self.memory) and allocated < self.memory, (name, number, uncharged, charges)
+            assert uncharged < margin(self.memory) + running_bytes, (name, number, uncharged, charges)
+            assert allocated < self.memory, (name, number, allocated)
         assert info(self.gateway, "stats")["evicted_clients"] == "0", name
 
     def crowd(self, count, commands_of, level="STRONG"):
@@ -141,7 +143,7 @@ def requests_near_the_limit(sweep, is_thorough):
     count = 8 if is_thorough else 2
     fill_cache(sweep.gateway, sweep.nodes)
     for level in LEVELS if is_thorough else LEVELS[:1]:
-        with sweep.case(f"the largest values at {level}"):
+        with sweep.case(f"the largest values at {level}", running_bytes=largest):
             sweep.crowd(1, lambda _: [["SET", number, value] for number in range(count)], level)
             sweep.crowd(1, lambda _: [["GET", number] for number in range(count)], level)
         with sweep.case(f"a crowd of large values at {level}"):
