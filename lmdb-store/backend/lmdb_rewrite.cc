@@ -16,17 +16,19 @@ constexpr uint64_t kRewriteSliceBytes = 4 << 20;
 
 }  // namespace
 
-Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums, PacedWork pace) {
+Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums, PacedWork pace,
+                                                        RewriteSpace space) {
   std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source, std::move(pace)));
   const Result<LmdbEnvironment::Statistics> statistics = source.statistics();
   if (!statistics) return statistics.error();
   constexpr uint64_t kEmptyFileBytes = 128 << 10;
-  const uint64_t used = std::min(statistics->used_bytes, statistics->file_bytes);
+  const uint64_t used = std::min({statistics->used_bytes, statistics->file_bytes, space.live_bytes});
   const uint64_t needed = space_for(used) + std::clamp(used, kEmptyFileBytes, kRewriteSliceBytes);
   if (free_disk_bytes(source.directory_) < needed) {
     return Error{ErrorCode::kFull, "rewriting " + source.data_path() + " needs " + std::to_string((needed >> 20) + 1) +
                                        " MiB of free disk space"};
   }
+  rewrite->floor_bytes_ = space.floor_bytes;
   remove_leftovers(source.directory_);
   auto target = LmdbEnvironment::open(source.directory_ + kRewriteDirectory, {.checksums = checksums, .syncs = false});
   if (!target) return target.error();
@@ -77,6 +79,8 @@ Result<std::unique_ptr<WriteBatch>> LmdbRewrite::begin_batch(uint64_t expected_b
 Result<> LmdbRewrite::write_back() {
   constexpr uint64_t kPieceBytes = 512 << 10;
   static std::mutex one_piece;  // for all shards, because the journal's syncs wait behind the pieces
+  if (floor_bytes_ > 0 && free_disk_bytes(source_.directory_) < floor_bytes_)
+    return Error{ErrorCode::kFull, "the new file has outgrown the free disk space"};
   for (const uint64_t end = target_->size_bytes(); written_back_ < end;) {
     const uint64_t bytes = std::min(kPieceBytes, end - written_back_);
     pace_.spend(bytes / kBytesPerRequest + 1);
@@ -153,11 +157,12 @@ Result<> LmdbRewrite::copy_slice() try {
   return damage.error();
 }
 
-Result<> LmdbRewrite::compact(LmdbEnvironment& source, bool checksums, const std::atomic<bool>& cancelled) {
+Result<> LmdbRewrite::compact(LmdbEnvironment& source, bool checksums, const std::atomic<bool>& cancelled,
+                              RewriteSpace space) {
   std::unique_lock lock(source.write_mutex_, std::defer_lock);
   // A flush may be waiting for the lock.
   const PacedWork pace{.is_urgent = [&] { return lock.owns_lock(); }, .is_cancelled = [&] { return cancelled.load(); }};
-  const auto begun = begin(source, checksums, pace);
+  const auto begun = begin(source, checksums, pace, space);
   if (!begun) return begun.error();
   LmdbRewrite& rewrite = **begun;
   lock.lock();

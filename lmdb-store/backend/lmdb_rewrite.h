@@ -14,6 +14,12 @@
 
 namespace capstan::lmdb_store {
 
+// The disk space of a rewrite.
+struct RewriteSpace {
+  uint64_t live_bytes = UINT64_MAX;  // an estimate of the new file, if that is smaller than the pages in use
+  uint64_t floor_bytes = 0;          // the rewrite fails with kFull when less is free
+};
+
 // An environment has one rewrite at a time, and outlives it. One thread at a time uses it.
 class LmdbRewrite {
  public:
@@ -21,13 +27,14 @@ class LmdbRewrite {
   static uint64_t space_for(uint64_t bytes) { return bytes / 4 * 5; }
   // kFull: the disk has no room for a copy of the entries in use.
   static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, bool checksums = true,
-                                                    PacedWork pace = PacedWork::urgent());
+                                                    PacedWork pace = PacedWork::urgent(), RewriteSpace space = {});
   // Removes the new file unless it was installed.
   ~LmdbRewrite();
 
   // Rewrites an environment while it is read and written. Its writer waits for one slice of the copy at a time.
   // kCorrupt: it is damaged and needs a salvage instead.
-  static Result<> compact(LmdbEnvironment& source, bool checksums, const std::atomic<bool>& cancelled);
+  static Result<> compact(LmdbEnvironment& source, bool checksums, const std::atomic<bool>& cancelled,
+                          RewriteSpace space = {});
   // Removes what a crash has left of a rewrite.
   static void remove_leftovers(const std::string& source_directory);
 
@@ -67,8 +74,9 @@ class LmdbRewrite {
   const PacedWork pace_;
   std::unique_ptr<LmdbEnvironment> target_;
   std::unique_ptr<File> target_file_;  // open from the start, so that it learns of every failed write
-  uint64_t written_back_ = 0;          // an offset in it
-  uint64_t slice_cost_ = 0;            // apart from appending
+  uint64_t floor_bytes_ = 0;
+  uint64_t written_back_ = 0;  // an offset in it
+  uint64_t slice_cost_ = 0;    // apart from appending
   std::vector<Change> changes_;
   std::vector<std::string> revisited_keys_;  // of those changes to Table::kKeys that are not appended
   uint64_t change_bytes_ = 0;

@@ -1,5 +1,7 @@
 #include "lmdb-store/keyspace/flush_cost.h"
 
+#include <unistd.h>
+
 #include <algorithm>
 #include <cmath>
 
@@ -57,6 +59,21 @@ FlushCost FlushCost::estimate(Keyspace& keyspace, const LmdbEnvironment::Statist
   cost.scattered_pages += as_real(keyspace.collections().replaced_pages());
   for (const LmdbEnvironment::TableStatistics& table : file.tables) cost.stored_entries += as_real(table.entries);
   return cost;
+}
+
+// The rows' own bytes may fill their pages only half.
+uint64_t FlushCost::max_growth(Keyspace& keyspace, uint64_t used_bytes) {
+  const uint64_t split_bytes = keyspace.rows().dirty().size() * split_bytes_per_row(keyspace);
+  return std::min(split_bytes, used_bytes) + 2 * keyspace.memory().dirty_bytes();
+}
+
+uint64_t FlushCost::split_bytes_per_row(Keyspace& keyspace) {
+  constexpr uint64_t kLargestLmdbPage = 32 << 10;
+  static const uint64_t page_bytes = std::min(static_cast<uint64_t>(sysconf(_SC_PAGESIZE)), kLargestLmdbPage);
+  for (Database database = 0; database < kDatabases; ++database) {
+    if (keyspace.slots().expiring(database) > 0) return 2 * page_bytes;
+  }
+  return page_bytes;
 }
 
 bool FlushCost::favours_merge(double disk_speed) const {

@@ -15,6 +15,11 @@ struct FlushCost {
 
   // Precondition: no flush job is under way.
   static FlushCost estimate(Keyspace& keyspace, const LmdbEnvironment::Statistics& file);
+  // An upper bound for the pages that a flush in place adds to a file with `used_bytes` of pages. Its transactions'
+  // copies come on top, and are reused. Precondition: no flush job is under way.
+  static uint64_t max_growth(Keyspace& keyspace, uint64_t used_bytes);
+  // A rewrite fills its pages, so a new key, however short, may split one. Its expiry may split another.
+  static uint64_t split_bytes_per_row(Keyspace& keyspace);
   // True if a merge needs both fewer requests and less time, on a disk that takes so many scattered pages a second.
   bool favours_merge(double disk_speed) const;
 };

@@ -30,6 +30,28 @@ double FlushPlanner::row_load() const {
   return rows.file_fits_memory() ? 0 : static_cast<double>(rows.dirty().size()) / static_cast<double>(row_limit_);
 }
 
+uint64_t FlushPlanner::max_rows_for_replay() const {
+  return shard_.keyspace->rows().file_fits_memory() ? UINT64_MAX : most_rows_;
+}
+
+uint64_t FlushPlanner::used_file_bytes() const {
+  return shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
+}
+
+// Splits can at most double the file. A running flush may have as many rows again as are dirty.
+uint64_t FlushPlanner::max_rows_for_disk() const {
+  constexpr uint64_t kLeastRows = 64;
+  const uint64_t bytes = shard_.journal->budget().bytes_for_splits(shard_.stats.reusable_bytes);
+  if (used_file_bytes() <= bytes) return UINT64_MAX;
+  return std::max(bytes / 2 / lmdb_store::FlushCost::split_bytes_per_row(*shard_.keyspace), kLeastRows);
+}
+
+uint64_t FlushPlanner::max_rows() const { return std::min(max_rows_for_replay(), max_rows_for_disk()); }
+
+uint64_t FlushPlanner::flush_growth_bytes() const {
+  return lmdb_store::FlushCost::max_growth(*shard_.keyspace, used_file_bytes());
+}
+
 FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   hindered_ = false;
   lmdb_store::Keyspace& keyspace = *shard_.keyspace;
@@ -84,7 +106,7 @@ void FlushPlanner::note_end(const FlushJob& job) {
   }
   update_row_limit();
   // Above the bound, writes may still replace half of the rows that the next job takes.
-  const uint64_t rows = std::min<uint64_t>(shard_.keyspace->rows().dirty().size(), max_rows());
+  const uint64_t rows = std::min<uint64_t>(shard_.keyspace->rows().dirty().size(), max_rows_for_replay());
   most_rows_ = job.result() ? std::max(2 * row_limit_, rows - std::min(rows, job.rows_written() / 2)) : UINT64_MAX;
 }
 

@@ -1,5 +1,6 @@
 // Fits a shard's flushes to the disk: it chooses between a merge and a job in place, and bounds the unflushed rows by
-// the time that a replay would need to read them. Belongs to the shard's worker.
+// the time that a replay would need to read them, and by the space that their flush may need. Belongs to the shard's
+// worker.
 #pragma once
 
 #include <optional>
@@ -32,12 +33,17 @@ class FlushPlanner {
 
   // The dirty rows, as a share of the number at which a flush should start.
   double row_load() const;
-  // Writes wait at this many.
-  uint64_t max_rows() const { return shard_.keyspace->rows().file_fits_memory() ? UINT64_MAX : most_rows_; }
+  // Writes wait at this many, so that a replay is short and a flush fits on the disk.
+  uint64_t max_rows() const;
+  // The disk space that a flush of all dirty rows may need at most.
+  uint64_t flush_growth_bytes() const;
 
  private:
   lmdb_store::FlushJob::Merge merge_limits() const;
   void update_row_limit();
+  uint64_t max_rows_for_replay() const;
+  uint64_t max_rows_for_disk() const;
+  uint64_t used_file_bytes() const;
 
   ShardState& shard_;
   const uint64_t shards_on_disk_;

@@ -252,10 +252,11 @@ void FlushScheduler::end_flush(int64_t now_ms) {
   note_end(*ended);
   // A failed merge has left the file as it was, so a flush in place can follow.
   if (!result && (ended->merge || result.error().code == ErrorCode::kInvalid)) return;
-  shard_.stats.last_flush_failed = !result.ok();
+  const bool had_failed = std::exchange(shard_.stats.last_flush_failed, !result.ok());
   if (!result) {
     stop_unless_temporary(result.error());
     spdlog::error("shard {}: a flush failed and will be retried: {}", shard_.id, result.error().message);
+    if (result.error().code == ErrorCode::kFull && !had_failed) log_missing_space();
     retry_flush_ms_ = now_ms + kRetryFlush_ms;
     shard_.journal->drop_spares();
   } else {
@@ -267,6 +268,11 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     shard_.release_journal();
   }
   end_waiting(result);
+}
+
+void FlushScheduler::log_missing_space() const {
+  const uint64_t bytes = planner_.flush_growth_bytes() + shard_.journal->budget().reserve_bytes;
+  spdlog::error("shard {}: if deleting keys is refused too, add {} MiB of disk space", shard_.id, (bytes >> 20) + 1);
 }
 
 // The journal's positions are the worker's, so entries of other shards may lie below a waiter's.

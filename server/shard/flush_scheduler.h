@@ -87,6 +87,7 @@ class FlushScheduler {
   void submit_flush();
   bool continue_flush(int64_t now_ms);
   void end_flush(int64_t now_ms);
+  void log_missing_space() const;
   void end_waiting(const Result<>& result);
 
   ShardState& shard_;

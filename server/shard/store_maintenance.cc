@@ -349,6 +349,25 @@ uint64_t StoreMaintenance::missing_room_for_rewrite(uint64_t final_bytes) const 
   return needed - std::min(needed, lmdb_store::free_disk_bytes(environment_->data_path()));
 }
 
+// After many deletions, most pages that are in use are nearly empty.
+uint64_t StoreMaintenance::estimate_compacted_bytes() const {
+  const uint64_t used = shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
+  if (!measured_version_) return used;
+  const uint64_t spare_bytes = is_untidy_ ? sample_.spare_bytes : 0;
+  return std::min(waste_.live_bytes(), used - std::min(used, spare_bytes));
+}
+
+// A compaction that frees much space may borrow from the reserve. Any other must not cause writes to be refused, unless
+// they are refused already.
+bool StoreMaintenance::has_room_to_tidy() const {
+  const lmdb_store::DiskBudget& disk = shard_.journal->budget();
+  if (disk.in_reserve) return true;
+  const uint64_t compacted_bytes = estimate_compacted_bytes();
+  if (!WasteGauge::is_worth_compacting(shard_.stats.file_bytes, compacted_bytes))
+    return missing_room_for_rewrite() == 0;
+  return disk.free_bytes >= lmdb_store::LmdbRewrite::space_for(compacted_bytes) + disk.floor_for_shrinking();
+}
+
 void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
   // A merge compacts too, and keeps up with a load for which flushes in place are too slow.
   if (compactions_.running.empty() && flushes_.planner().is_hindered_by_compaction()) rewrite_task_.cancel();
@@ -363,14 +382,17 @@ void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
   const bool due =
       (mostly_free_ || migrates || needs_new_file_ || should_tidy(now_ms)) && now_ms >= next_compaction_ms_;
   if (!requested && !due) return;
-  // Unless writes are refused already, tidying must not cause that.
-  if (!requested && !migrates && !mostly_free_ && !shard_.journal->budget().in_reserve &&
-      missing_room_for_rewrite() > 0) {
-    next_tidy_ms_ = now_ms + kBetweenTidiesMs;
+  if (!requested && !migrates && !mostly_free_ && !has_room_to_tidy()) {
+    constexpr int64_t kRecheckMs = 1000;  // further deletions may make room
+    next_tidy_ms_ = now_ms + kRecheckMs;
     return;
   }
-  const auto work = [this, checksums = may_migrate || environment_->has_checksums()](const auto& cancelled) {
-    return lmdb_store::LmdbRewrite::compact(*environment_, checksums, cancelled);
+  // The estimate may be too low, so a rewrite that relies on it stops before the disk is full.
+  lmdb_store::RewriteSpace space;
+  if (!migrates && missing_room_for_rewrite() > 0)
+    space = {estimate_compacted_bytes(), std::min(disk.floor_for_shrinking(), disk.free_bytes / 8)};
+  const auto work = [this, space, checksums = may_migrate || environment_->has_checksums()](const auto& cancelled) {
+    return lmdb_store::LmdbRewrite::compact(*environment_, checksums, cancelled, space);
   };
   if (!rewrite_task_.start(requested, work)) return;
   flushes_.planner().set_compacting(true);

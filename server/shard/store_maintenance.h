@@ -82,6 +82,8 @@ class StoreMaintenance {
   void flush_after_deletions(int64_t now_ms);
   void check_pages(int64_t now_ms);
   bool should_tidy(int64_t now_ms) const;
+  uint64_t estimate_compacted_bytes() const;
+  bool has_room_to_tidy() const;
   void note_new_file(int64_t now_ms);
   void start_salvage(int64_t now_ms);
   void start_compaction(int64_t now_ms, bool may_migrate);
