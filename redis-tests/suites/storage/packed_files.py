@@ -15,14 +15,14 @@ BATCH = 500
 
 
 @contextlib.contextmanager
-def small_nodes(context, count, megabytes):
+def small_nodes(context, count, megabytes, directives=()):
     context.require_capstan()
     if count == 1:
-        server = context.server(start=False)
+        server = context.server(directives, start=False)
         with small_disks(server, megabytes=megabytes):
             yield [server.start()]
     else:
-        cluster = context.cluster(count, CALM, start=False, network="loopback")
+        cluster = context.cluster(count, {**CALM, **dict(directives)}, start=False, network="loopback")
         with small_disks(*cluster.nodes, megabytes=megabytes):
             cluster.start().settle()
             yield cluster.nodes
@@ -59,13 +59,13 @@ def expect_writes(node):
 
 def new_keys_leave_room_to_delete(context, count, options=()):
     stored = 400_000
-    with small_nodes(context, count, 320) as nodes:
+    with small_nodes(context, count, 320, {"disk-reserve": "16mb"}) as nodes:
         first = nodes[0]
         assert write_keys(first, range(stored), *options) == stored
         for node in nodes:
+            wait_for(lambda: node.call("CONSISTENCY", "LOCAL", "DBSIZE").value == stored, "it has all keys", DEADLINE_S)
             assert not node.call("CAPSTAN", "COMPACT").is_error
-            leave_free(node, 80)
-        # Another program takes most of the room that the reserve leaves.
+            leave_free(node, 28)  # half of what splitting every page would take
         added = write_keys(first, range(stored, 2 * stored), *options)
         assert 0 < added < stored
         for node in nodes:
