@@ -35,6 +35,7 @@ CEILINGS = {
     "thin-link": (78_000, 55_000, 360_000),
     "thin-link-busy": (132_000, 120_000, 940_000),
     "thin-link-healed": (86_000, 52_000, 360_000),
+    "slow-readers": (1250, 970, 11_300),  # from the figures of the release after 0.7
 }
 # Heartbeats and periodic records go on while a loaded machine prolongs a run.
 BYTES_PER_EXTRA_SECOND = {"network_bytes": 100_000, "journal_bytes": 5000, "disk_bytes": 100_000}
