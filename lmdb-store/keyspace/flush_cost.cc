@@ -61,10 +61,11 @@ FlushCost FlushCost::estimate(Keyspace& keyspace, const LmdbEnvironment::Statist
   return cost;
 }
 
-// The rows' own bytes may fill their pages only half.
+// The rows' own bytes may fill their pages only half. With the longest keys, a branch page has few children.
 uint64_t FlushCost::max_growth(Keyspace& keyspace, uint64_t used_bytes) {
   const uint64_t split_bytes = keyspace.rows().dirty().size() * split_bytes_per_row(keyspace);
-  return std::min(split_bytes, used_bytes) + 2 * keyspace.memory().dirty_bytes();
+  constexpr uint64_t kSlotTableBytes = 1 << 20;
+  return std::min(split_bytes + split_bytes / 4, used_bytes) + kSlotTableBytes + 2 * keyspace.memory().dirty_bytes();
 }
 
 uint64_t FlushCost::split_bytes_per_row(Keyspace& keyspace) {

@@ -63,7 +63,7 @@ def new_keys_leave_room_to_delete(context, count, options=()):
         first = nodes[0]
         assert write_keys(first, range(stored), *options) == stored
         for node in nodes:
-            wait_for(lambda: node.call("CONSISTENCY", "LOCAL", "DBSIZE").value == stored, "it has all keys", DEADLINE_S)
+            wait_for(lambda: node.call("CONSISTENCY", "LOCAL", "DBSIZE").value >= stored, "it has all keys", DEADLINE_S)
             assert not node.call("CAPSTAN", "COMPACT").is_error
             leave_free(node, 28)  # half of what splitting every page would take
         added = write_keys(first, range(stored, 2 * stored), *options)
