@@ -100,7 +100,8 @@ bool ReplyTurns::expect_large(const Task& task) {
 // The read with the largest turn continues, unless finished replies alone fill the share. A turn doubles when it is
 // outgrown, so a read restarts only a few times.
 bool ReplyTurns::continues_long_read(const Task& task, uint64_t bytes) {
-  grant(task);
+  // An existing turn is only renewed here. The expected size may have risen because of other reads.
+  turns_.contains(turn_key(task)) ? reserve(task, 0) : grant(task);
   const uint64_t reserved = turns_.at(turn_key(task)).bytes;
   if (bytes * turn_.settings().io_threads <= reserved || task.is_internal()) return true;
   const ShareState share = state_of(node_of(task), destinations_[node_of(task)]);

@@ -157,7 +157,7 @@ def long_reads(sweep, _):
     for first in range(0, len(words), 100):
         assert not sweep.gateway.call("RPUSH", "list", *words[first:first + 100]).is_error
     for level in ("STRONG", "LOCAL"):
-        with sweep.case(f"LRANGE at {level}"):
+        with sweep.case(f"LRANGE at {level}", running_bytes=sweep.memory // 12):
             ask_together(sweep.gateway, 8, encode("CONSISTENCY", level, "LRANGE", "list", 0, -1), encode(*words))
 
 

@@ -72,6 +72,15 @@ bool runs_in_one_step(const Call& call, const ElementRun& run) {
   return run.count <= one_step_elements(call);
 }
 
+// A slice predicts the reply's size, which saves copying. The prediction may be far too high, and spare room is not
+// charged, so the room grows in bounded steps.
+void reserve_for_slices(resp::OutputBuffer& reply, size_t slice_bytes, uint64_t slices) {
+  constexpr size_t kMaxReservedBytes = size_t{64} << 20;
+  const size_t needed = reply.size() + slice_bytes;
+  if (needed <= reply.capacity() || needed >= kMaxReservedBytes) return;
+  reply.reserve(std::min({reply.size() + slice_bytes * slices, 4 * needed, kMaxReservedBytes}) - reply.size());
+}
+
 void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
   if (out.empty()) {
     out = std::move(reply);
@@ -85,7 +94,6 @@ void move_reply(resp::OutputBuffer& reply, resp::OutputBuffer& out) {
 
 Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, absl::FunctionRef<void()> write_head,
                        absl::FunctionRef<void(const Element&)> write) {
-  constexpr size_t kMaxReservedBytes = size_t{64} << 20;
   if (runs_in_one_step(call, run)) {
     if (call.state != nullptr && *call.state == nullptr && request_next_slice(call, key, run, 0)) {
       *call.state = std::make_unique<CommandState>();  // so that it fetches only once
@@ -112,9 +120,7 @@ Outcome reply_elements(Call& call, const KeyRef& key, const ElementRun& run, abs
   const bool may_pause = read->source.may_pause();
   ElementRun slice = run.part(read->done, may_pause ? kSliceBudget : run.count);
   slice.count = write_slice(call, key, slice, may_pause ? kMaxStepBytes / 2 : UINT64_MAX, write);
-  // The first slice predicts the size, which saves copying. The prediction is capped, because it may be far too high.
-  if (read->done == 0 && slice.count > 0)
-    read->reply.reserve(std::min((out.size() - before) * (run.count / slice.count + 1), kMaxReservedBytes));
+  if (slice.count > 0) reserve_for_slices(read->reply, out.size() - before, (run.count - read->done) / slice.count + 1);
   read->done += slice.count;
   read->reply.append(out.view().substr(before));
   out.truncate(before);
