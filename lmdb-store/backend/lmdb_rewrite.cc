@@ -16,14 +16,18 @@ constexpr uint64_t kRewriteSliceBytes = 4 << 20;
 
 }  // namespace
 
+uint64_t LmdbRewrite::space_to_begin(uint64_t bytes) {
+  constexpr uint64_t kEmptyFileBytes = 128 << 10;
+  return space_for(bytes) + std::clamp(bytes, kEmptyFileBytes, kRewriteSliceBytes);
+}
+
 Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums, PacedWork pace,
                                                         RewriteSpace space) {
   std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source, std::move(pace)));
   const Result<LmdbEnvironment::Statistics> statistics = source.statistics();
   if (!statistics) return statistics.error();
-  constexpr uint64_t kEmptyFileBytes = 128 << 10;
   const uint64_t used = std::min({statistics->used_bytes, statistics->file_bytes, space.live_bytes});
-  const uint64_t needed = space_for(used) + std::clamp(used, kEmptyFileBytes, kRewriteSliceBytes);
+  const uint64_t needed = space_to_begin(used);
   if (free_disk_bytes(source.directory_) < needed) {
     return Error{ErrorCode::kFull, "rewriting " + source.data_path() + " needs " + std::to_string((needed >> 20) + 1) +
                                        " MiB of free disk space"};

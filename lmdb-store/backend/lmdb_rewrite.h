@@ -25,6 +25,8 @@ class LmdbRewrite {
  public:
   // The free disk space that a copy of so many bytes may need.
   static uint64_t space_for(uint64_t bytes) { return bytes / 4 * 5; }
+  // The same with the room for one slice, which begin() requires.
+  static uint64_t space_to_begin(uint64_t bytes);
   // kFull: the disk has no room for a copy of the entries in use.
   static Result<std::unique_ptr<LmdbRewrite>> begin(LmdbEnvironment& source, bool checksums = true,
                                                     PacedWork pace = PacedWork::urgent(), RewriteSpace space = {});

@@ -23,12 +23,16 @@ struct DiskBudget {
   uint64_t dirty_bytes = UINT64_MAX;  // per shard: of unflushed rows, and of the pages that one LMDB transaction copies
   uint64_t reserve_bytes = 0;
   uint64_t free_bytes = INT64_MAX;
-  uint64_t shards = 1;
 
-  // What one shard's flushes may spend on splitting pages, given the free pages of its file.
-  uint64_t bytes_for_splits(uint64_t reusable_bytes) const { return (free_bytes / shards + reusable_bytes) / 2; }
+  // What the flushes of one of the volume's shards may spend on splitting pages, given the free pages of its file.
+  uint64_t bytes_for_splits(uint64_t shards, uint64_t reusable_bytes) const {
+    return (free_bytes / shards + reusable_bytes) / 2;
+  }
   // What a rewrite that makes a file smaller must leave free. It may borrow the rest of the reserve.
-  uint64_t floor_for_shrinking() const { return reserve_bytes / 3; }
+  uint64_t floor_for_shrinking() const {
+    constexpr uint64_t kLeastBytes = 2 << 20;
+    return std::max(reserve_bytes / 3, kLeastBytes);
+  }
 
   // Deleting keys frees pages of the data file, but does not shrink it. So those pages make up for most of the reserve.
   static DiskBudget of(const Volume& volume) {
@@ -41,8 +45,7 @@ struct DiskBudget {
             .journal_bytes = std::max(volume.free_bytes / 4 / volume.workers, kLeastBytes),
             .dirty_bytes = std::max(volume.free_bytes / 16 / volume.shards, kLeastBytes),
             .reserve_bytes = volume.reserve_bytes,
-            .free_bytes = volume.free_bytes,
-            .shards = volume.shards};
+            .free_bytes = volume.free_bytes};
   }
 };
 

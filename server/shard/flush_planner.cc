@@ -41,7 +41,7 @@ uint64_t FlushPlanner::used_file_bytes() const {
 // Splits can at most double the file. A running flush may have as many rows again as are dirty.
 uint64_t FlushPlanner::max_rows_for_disk() const {
   constexpr uint64_t kLeastRows = 64;
-  const uint64_t bytes = shard_.journal->budget().bytes_for_splits(shard_.stats.reusable_bytes);
+  const uint64_t bytes = shard_.journal->budget().bytes_for_splits(shards_on_disk_, shard_.stats.reusable_bytes);
   if (used_file_bytes() <= bytes) return UINT64_MAX;
   return std::max(bytes / 2 / lmdb_store::FlushCost::split_bytes_per_row(*shard_.keyspace), kLeastRows);
 }

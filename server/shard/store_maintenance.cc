@@ -291,6 +291,7 @@ void StoreMaintenance::check_pages(int64_t now_ms) {
   if (const std::optional<Result<>> result = sample_task_.take_result(); result && !*result) {
     log_warning("cannot sample " + environment_->data_path() + ": " + result->error().message);
   } else if (result && sampled_version_) {
+    sampled_spare_bytes_ = sample_.spare_bytes;
     const uint64_t sequential_cost = std::max(stored_bytes_ / lmdb_store::kBytesPerRequest, kNegligiblePages);
     is_untidy_ = (sample_.misplaced_pages > sequential_cost && !shard_.keyspace->rows().file_fits_memory()) ||
                  WasteGauge::is_worth_compacting(stored_bytes_ + shard_.stats.reusable_bytes,
@@ -343,7 +344,7 @@ void StoreMaintenance::start_salvage(int64_t now_ms) {
 
 uint64_t StoreMaintenance::missing_room_for_rewrite(uint64_t final_bytes) const {
   if (environment_ == nullptr || rewrite_task_.active() || flushes_.is_merging()) return 0;
-  const uint64_t used = shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
+  const uint64_t used = used_bytes();
   const uint64_t needed =
       std::max(lmdb_store::LmdbRewrite::space_for(used), final_bytes) + shard_.journal->budget().reserve_bytes;
   return needed - std::min(needed, lmdb_store::free_disk_bytes(environment_->data_path()));
@@ -351,9 +352,9 @@ uint64_t StoreMaintenance::missing_room_for_rewrite(uint64_t final_bytes) const 
 
 // After many deletions, most pages that are in use are nearly empty.
 uint64_t StoreMaintenance::estimate_compacted_bytes() const {
-  const uint64_t used = shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
+  const uint64_t used = used_bytes();
   if (!measured_version_) return used;
-  const uint64_t spare_bytes = is_untidy_ ? sample_.spare_bytes : 0;
+  const uint64_t spare_bytes = is_untidy_ ? sampled_spare_bytes_ : 0;
   return std::min(waste_.live_bytes(), used - std::min(used, spare_bytes));
 }
 
@@ -365,7 +366,16 @@ bool StoreMaintenance::has_room_to_tidy() const {
   const uint64_t compacted_bytes = estimate_compacted_bytes();
   if (!WasteGauge::is_worth_compacting(shard_.stats.file_bytes, compacted_bytes))
     return missing_room_for_rewrite() == 0;
-  return disk.free_bytes >= lmdb_store::LmdbRewrite::space_for(compacted_bytes) + disk.floor_for_shrinking();
+  return lmdb_store::free_disk_bytes(environment_->data_path()) >=
+         lmdb_store::LmdbRewrite::space_for(compacted_bytes) + disk.floor_for_shrinking();
+}
+
+// Without room for a copy of all pages in use, the compaction relies on the estimate. That may be too low, so it then
+// stops before the disk is full.
+lmdb_store::RewriteSpace StoreMaintenance::space_for_compaction() const {
+  const uint64_t free_bytes = lmdb_store::free_disk_bytes(environment_->data_path());
+  if (free_bytes >= lmdb_store::LmdbRewrite::space_to_begin(used_bytes())) return {};
+  return {estimate_compacted_bytes(), std::min(shard_.journal->budget().floor_for_shrinking(), free_bytes / 2)};
 }
 
 void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
@@ -387,10 +397,7 @@ void StoreMaintenance::start_compaction(int64_t now_ms, bool may_migrate) {
     next_tidy_ms_ = now_ms + kRecheckMs;
     return;
   }
-  // The estimate may be too low, so a rewrite that relies on it stops before the disk is full.
-  lmdb_store::RewriteSpace space;
-  if (!migrates && missing_room_for_rewrite() > 0)
-    space = {estimate_compacted_bytes(), std::min(disk.floor_for_shrinking(), disk.free_bytes / 8)};
+  const lmdb_store::RewriteSpace space = migrates ? lmdb_store::RewriteSpace() : space_for_compaction();
   const auto work = [this, space, checksums = may_migrate || environment_->has_checksums()](const auto& cancelled) {
     return lmdb_store::LmdbRewrite::compact(*environment_, checksums, cancelled, space);
   };

@@ -7,6 +7,7 @@
 #include <memory>
 #include <vector>
 
+#include "lmdb-store/backend/lmdb_rewrite.h"
 #include "lmdb-store/backend/page_loader.h"
 #include "server/shard/background_task.h"
 #include "server/shard/flush_scheduler.h"
@@ -82,8 +83,12 @@ class StoreMaintenance {
   void flush_after_deletions(int64_t now_ms);
   void check_pages(int64_t now_ms);
   bool should_tidy(int64_t now_ms) const;
+  uint64_t used_bytes() const {
+    return shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
+  }
   uint64_t estimate_compacted_bytes() const;
   bool has_room_to_tidy() const;
+  lmdb_store::RewriteSpace space_for_compaction() const;
   void note_new_file(int64_t now_ms);
   void start_salvage(int64_t now_ms);
   void start_compaction(int64_t now_ms, bool may_migrate);
@@ -115,6 +120,7 @@ class StoreMaintenance {
   bool needs_new_file_ = false;
   WasteGauge waste_;
   bool is_untidy_ = false;
+  uint64_t sampled_spare_bytes_ = 0;
   lmdb_store::PageSample sample_;  // written by sample_task_
   std::optional<uint64_t> sampled_version_;
   uint64_t merges_seen_ = 0;
