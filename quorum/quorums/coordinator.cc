@@ -78,7 +78,8 @@ QuorumStatus QuorumCoordinator::check_round(ReadTicket& ticket, const Quorum& qu
                        !nodes_.tally(quorum, with_tail).met();
     return {waits ? QuorumStatus::State::kWaiting : QuorumStatus::State::kMet, tally};
   }
-  const auto may_count = [recovers = expects_quick_recovery(round)](ReplicaState state) {
+  // With every home replica connected, a recovery ends within moments.
+  const auto may_count = [recovers = nodes_.homes_down() == 0](ReplicaState state) {
     return state == ReplicaState::kComplete || (state == ReplicaState::kRecovering && recovers);
   };
   const QuorumTally possible = nodes_.tally(quorum, [&](NodeIndex node) {
@@ -87,13 +88,6 @@ QuorumStatus QuorumCoordinator::check_round(ReadTicket& ticket, const Quorum& qu
   });
   if (possible.met()) return {QuorumStatus::State::kWaiting, tally};
   return {QuorumStatus::State::kUnreachable, possible};
-}
-
-// With every home replica connected, any recovery ends within moments. The one after a state transfer needs only the
-// replicas that can be reached. A reply does not tell which kind it is, so the wait is then short.
-bool QuorumCoordinator::expects_quick_recovery(const ReadRound& round) const {
-  if (nodes_.homes_down() == 0) return true;
-  return nodes_.reaches_other_data_centre() && (round.number == 0 || now_ms_ - round.sent_ms < kResumptionMs);
 }
 
 bool QuorumCoordinator::includes_state_of(const ProbeReply& reply, ReadTicket& ticket) {

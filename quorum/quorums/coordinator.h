@@ -54,8 +54,6 @@ class QuorumCoordinator {
  public:
   // A connected node that leaves a message unanswered for this long is replaced by a fallback node.
   static constexpr int64_t kSilenceMs = 1000;
-  // After a state transfer, a replica should have the writes that were acknowledged in its place within this time.
-  static constexpr int64_t kResumptionMs = 1000;
   struct Key {
     Database database;
     std::string_view name;
@@ -72,6 +70,7 @@ class QuorumCoordinator {
   // The replica may still acknowledge a write; and it is also expected to do so soon.
   bool reachable(NodeIndex node) const;
   bool responsive(NodeIndex node) const { return reachable(node) && !silent(node) && !nodes_.failed(node); }
+  ReplicaState reported_state(NodeIndex node) const { return replicas_[node].state; }
   QuorumRound last_round() const { return round_; }
 
   // --- reads
@@ -118,7 +117,6 @@ class QuorumCoordinator {
   bool includes_state_of(const ProbeReply& reply, ReadTicket& ticket);
   bool digests_match(const ProbeReply& reply, const ReadTicket& ticket);
   QuorumStatus check_round(ReadTicket& ticket, const Quorum& quorum, bool needs_raft_tail);
-  bool expects_quick_recovery(const ReadRound& round) const;
   bool must_see_strong_writes(const Quorum& quorum, const QuorumTally& tally) const;
   bool awaits_raft_tail(const ReadRound& round, NodeIndex node) const;
   bool has_raft_tail(const ReadRound& round) const;

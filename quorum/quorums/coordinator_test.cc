@@ -403,10 +403,6 @@ BOOST_AUTO_TEST_CASE(after_a_transfer_a_replica_needs_all_others_that_respond_an
   BOOST_TEST(!coordinator.includes_responsive_replicas(resumption));
 
   cluster.link(0, 2, false);
-  ReadTicket read = cluster.read(0, "k");
-  BOOST_TEST(cluster.is(Status::kWaiting, read));
-  cluster.run(250);
-  BOOST_TEST(cluster.is(Status::kUnreachable, read));
   cluster.repairs = true;
   cluster.run(500);
   BOOST_TEST(coordinator.includes_responsive_replicas(resumption));

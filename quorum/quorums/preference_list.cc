@@ -37,13 +37,6 @@ uint32_t PreferenceList::homes_down() const {
   return static_cast<uint32_t>(std::count(links_.begin(), links_.begin() + homes_, Link::kDown));
 }
 
-bool PreferenceList::reaches_other_data_centre() const {
-  for (NodeIndex node = 0; node < homes_; ++node) {
-    if (connected(node) && data_centre(node) != data_centre(self_)) return true;
-  }
-  return false;
-}
-
 void PreferenceList::end_startup() {
   for (NodeIndex node = 0; node < size(); ++node) {
     if (node != self_ && links_[node] == Link::kUnknown) links_[node] = Link::kDown;

@@ -68,8 +68,6 @@ class PreferenceList {
   bool connected(NodeIndex node) const { return links_[node] == Link::kUp; }
   bool down(NodeIndex node) const { return links_[node] == Link::kDown; }
   uint32_t homes_down() const;
-  // Whether a home replica in another data centre is connected.
-  bool reaches_other_data_centre() const;
   void set_connected(NodeIndex node, bool up) {
     links_[node] = up ? Link::kUp : Link::kDown;
     failed_[node] = transferring_[node] = false;

@@ -203,12 +203,12 @@ void HomeReplica::report_unknown_logs() {
 }
 
 void HomeReplica::follow_transfer() {
-  if (!links_.nodes.spans_data_centres() || is_mutant(RebuildMutant::kCountsAtOnce)) {
-    resumption_.reset();
-  } else if (member_.rebuilding() || member_.rebuilds().defers()) {
+  constexpr int64_t kPatienceMs = 1000;
+  if (!links_.nodes.spans_data_centres() || is_mutant(RebuildMutant::kCountsAtOnce)) return resumption_.reset();
+  if (member_.rebuilding() || member_.rebuilds().defers()) {
     resumption_ = Resumption();
   } else if (resumption_ && !resumption_->ticket) {
-    resumption_ = Resumption{coordinator_.begin_read({}), now_ms_ + QuorumCoordinator::kResumptionMs};
+    resumption_ = Resumption{coordinator_.begin_read({}), now_ms_ + kPatienceMs};
   } else if (resumption_ && coordinator_.includes_responsive_replicas(resumption_->ticket)) {
     resumption_.reset();
   }
@@ -220,6 +220,8 @@ void HomeReplica::maintain_marker() {
   const int64_t idle_ms = std::max(kLeastIdleMs, kIdleSyncs * journal_.last_sync_ns() / 1'000'000);
   if (marker_.is_being_set()) acknowledged_ms_ = now_ms_;
   marker_.poll(now_ms_);
+  // A start must know that this replica lacks writes.
+  if (is_resuming()) marker_.set_in_background(now_ms_);
   if (recovering_) {
     const uint32_t write_quorum = std::max(settings_.write.needed(links_.nodes.replicas()), 2u);
     if (!member_.whole() || !coordinator_.has_recovered(write_quorum)) return;
@@ -227,6 +229,7 @@ void HomeReplica::maintain_marker() {
     acknowledged_position_ = journal_.end();
     log_info("shard " + std::to_string(links_.shard) + ": this replica has caught up and counts towards read quorums");
   }
+  if (is_resuming()) return;
   if (marker_.is_set() && now_ms_ - acknowledged_ms_ >= idle_ms && synced_to(acknowledged_position_)) marker_.clear();
 }
 
@@ -242,11 +245,7 @@ bool HomeReplica::synced_to(lmdb_store::Position position) {
 
 void HomeReplica::close() {
   marker_.finish_setting();
-  if (!recovering_) marker_.clear();
-  // The next start must know that this replica lacks writes. A transfer that is still open gets a new resumption.
-  if (!resumption_ || !resumption_->ticket) return;
-  if (const Result<> marked = marker_.set(); !marked)
-    log_warning("shard " + std::to_string(links_.shard) + ": " + marked.error().message);
+  if (!recovering_ && !is_resuming()) marker_.clear();
 }
 
 }  // namespace capstan

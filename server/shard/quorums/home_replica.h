@@ -69,6 +69,7 @@ class HomeReplica final : private QuorumHost {
   void receive_from_home(NodeIndex from, std::string_view kind, WordReader& in);
   HomePosition position_for(const Clock& offered) const;
   void report_unknown_logs();
+  bool is_resuming() const { return resumption_ && resumption_->ticket; }
   void follow_transfer();
   void maintain_marker();
   bool synced_to(lmdb_store::Position position);

@@ -109,8 +109,12 @@ Result<> ShardQuorums::receive(std::string_view node, std::span<const std::strin
     if (fallback_) notice_.receive(in);
   } else if (home_) {
     home_->receive(*from, kind, in);
-    if (kind == "reply" && links_.nodes.is_home(*from))
-      links_.nodes.set_transferring(*from, !coordinator().reachable(*from));
+    if (kind == "reply" && links_.nodes.is_home(*from)) {
+      // Another site goes on standing in while the replica catches up after its transfer.
+      const ReplicaState state = coordinator().reported_state(*from);
+      if (state != ReplicaState::kRecovering)
+        links_.nodes.set_transferring(*from, state == ReplicaState::kTransferring);
+    }
     if (kind == "ping") notice_.send(*from);
   } else {
     fallback_->receive(*from, kind, in);

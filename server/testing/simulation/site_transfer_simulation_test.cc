@@ -210,9 +210,14 @@ BOOST_AUTO_TEST_CASE(the_other_site_stands_in_while_one_replica_is_down_and_one_
   sites.cluster.crash(*sites.west.back());
   sites.west.pop_back();
   sites.cluster.heal();
+  const Consistency read{{.level = Level::kEventual, .read = {Quorum::Kind::kLocalQuorum}}};
   sites.await([&] {
-    for (const SimulatedNode* const node : sites.west) BOOST_REQUIRE(sites.increment(*node).starts_with(':'));
-    return sites.has_transferred();
+    const bool is_last = sites.has_transferred();
+    for (const SimulatedNode* const node : sites.west) {
+      BOOST_REQUIRE(sites.increment(*node).starts_with(':'));
+      BOOST_REQUIRE_EQUAL(sites.cluster.call(*node, {20 + node->index, read, {{"exists", "counter"}}}), ":1\r\n");
+    }
+    return is_last;
   });
 }
 
