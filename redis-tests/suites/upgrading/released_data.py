@@ -255,6 +255,14 @@ def opens_and_takes_writes(release, scenario, context):
     expect_first_replies(nodes[0], remembered)
     wait_until_holds(nodes, "LOCAL", expected)
 
+    # A compaction writes the released entries into a new file.
+    for node in nodes:
+        assert not node.call("CAPSTAN", "COMPACT").is_error
+    for node in nodes:
+        node.kill()
+    system.start()
+    wait_until_holds(nodes, "LOCAL", expected)
+
 
 def splits_and_merges(release, scenario, context):
     context.require_capstan()
