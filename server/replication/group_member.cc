@@ -442,7 +442,8 @@ void GroupMember::cut_log() {
 std::unique_ptr<LogHistory> GroupMember::make_history(Time now) {
   return std::make_unique<LogHistory>(
       HistoryServices{shard_, log_, options_.log_bytes, protocol_version_, services_.journal, services_.keyspace,
-                      replica_, writers_, retired_writers_, services_.to_node, [this] { return others(); }},
+                      replica_, writers_, retired_writers_, services_.to_node, [this] { return others(); },
+                      services_.to_node_sharing},
       options_.history_directory, options_.shards_on_disk, now);
 }
 

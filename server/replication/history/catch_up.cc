@@ -48,11 +48,7 @@ void CatchUp::link_changed(std::string_view node) {
 void CatchUp::drive(std::string_view leader, Time now) {
   driven_at_ = now;
   has_fed_ = awaits_source_ = false;
-  for (auto question = questions_.begin(); question != questions_.end();) {
-    const bool is_ready = question->second.collect();
-    if (is_ready) answer(question->first, question->second);
-    question = is_ready ? questions_.erase(question) : std::next(question);
-  }
+  answer_questions(now);
   if (!supports(shard_.protocol_version, Capability::kLogHistory)) return;
   report_position(now);
   const consensus::Group& group = shard_.replica.group();
@@ -98,14 +94,54 @@ void CatchUp::report_position(Time now) {
   for (const std::string& node : shard_.others()) send(node, "at", *reported_);
 }
 
-void CatchUp::answer(const std::string& node, const RecordCollector& collector) const {
+// Its receiver has neither asked for more nor reported that it has the records.
+bool CatchUp::is_large_answer_under_way(Time now) const {
+  const std::string& node = large_answer_.node;
+  return now < large_answer_.awaited_until && !questions_.contains(node) &&
+         !history_.position_of(node).covers(large_answer_.to);
+}
+
+// Each answer is a copy of its records, so large ones go one at a time, and the nodes take turns.
+void CatchUp::answer_questions(Time now) {
+  constexpr size_t kLargeAnswerBytes = 4 << 20;
+  constexpr Time kPatience = 1000 * consensus::kMillisecond;
+  auto question = questions_.upper_bound(large_answer_.node);
+  for (size_t left = questions_.size(); left > 0 && !is_large_answer_under_way(now); --left) {
+    if (question == questions_.end()) question = questions_.begin();
+    auto& [node, collector] = *question;
+    if (!collector.collect()) {
+      ++question;
+      continue;
+    }
+    const auto is_large = [](const auto& run) { return run.second.bytes.size() > kLargeAnswerBytes; };
+    if (std::ranges::any_of(collector.batch().runs, is_large))
+      large_answer_ = {node, collector.batch().to, now + kPatience};
+    answer(node, collector);
+    question = questions_.erase(question);
+  }
+}
+
+void CatchUp::answer(const std::string& node, RecordCollector& collector) const {
+  constexpr size_t kWordsPerRun = 3;
   resp::OutputBuffer* const out = shard_.to_node(node);
   if (out == nullptr) return;
-  MessageWriter message(*out);
-  write_fields(message, kCatchUpMessage, "1", shard_.shard, "batch", question_ids_.at(node),
-               shard_.replica.group().self(), shard_.replica.group().term(), history_.bytes_above(collector.batch().to),
-               collector.has_read_files());
-  for (const auto& [log, run] : collector.batch().runs) write_fields(message, log.value, run.first, run.bytes);
+  std::map<LogId, EncodedRun> runs = collector.take_runs();
+  {
+    MessageWriter head(*out, kWordsPerRun * runs.size());
+    write_fields(head, kCatchUpMessage, "1", shard_.shard, "batch", question_ids_.at(node),
+                 shard_.replica.group().self(), shard_.replica.group().term(),
+                 history_.bytes_above(collector.batch().to), collector.has_read_files());
+  }
+  resp::Writer writer(*out, resp::Protocol::kResp2);
+  for (auto& [log, run] : runs) {
+    writer.bulk(std::to_string(log.value));
+    writer.bulk(std::to_string(run.first));
+    if (run.bytes.size() >= kLargeBytes && shard_.to_node_sharing) {
+      shard_.to_node_sharing(node).append_bulk(SharedBytes(std::move(run.bytes)));
+    } else {
+      writer.bulk(run.bytes);
+    }
+  }
 }
 
 // ---- the replica that lags

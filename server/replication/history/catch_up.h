@@ -41,9 +41,18 @@ class CatchUp {
     std::optional<lmdb_store::Position> awaited_sync;  // nullopt: it has been reported
   };
 
+  // A batch that exceeds the usual size, because one record does.
+  struct LargeAnswer {
+    std::string node;
+    Clock to;
+    Time awaited_until = 0;
+  };
+
   bool send(std::string_view node, const auto&... fields) const;
   void report_position(Time now);
-  void answer(const std::string& node, const RecordCollector& collector) const;
+  bool is_large_answer_under_way(Time now) const;
+  void answer_questions(Time now);
+  void answer(const std::string& node, RecordCollector& collector) const;
   void take_batch(CatchUpMessage& batch, Time now);
   void note_progress(uint64_t bytes, uint64_t bytes_left, Time now);
   uint64_t held(LogId log) const;
@@ -59,6 +68,7 @@ class CatchUp {
   // --- as a source
   std::map<std::string, RecordCollector> questions_;  // by node
   std::map<std::string, uint64_t> question_ids_;      // the last one of each node
+  LargeAnswer large_answer_;                          // the last one
 
   // --- this replica's position
   Position position_;

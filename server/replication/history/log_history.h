@@ -26,6 +26,7 @@ struct HistoryServices {
   const RetiredWriters& retired;
   std::function<resp::OutputBuffer*(std::string_view node)> to_node;
   std::function<std::vector<std::string>()> others;
+  WriterMessageSender::ToNodeSharing to_node_sharing;
 };
 
 class LogHistory {

@@ -18,6 +18,8 @@ class RecordCollector {
   // Returns false while it waits for the disk; call it in each loop iteration. The batch ends before a gap.
   bool collect();
   const RecordBatch& batch() const { return batch_; }
+  // Leaves the batch with only its clock.
+  std::map<LogId, EncodedRun> take_runs() { return std::exchange(batch_.runs, {}); }
   bool has_read_files() const { return !files_.empty(); }
 
  private:
