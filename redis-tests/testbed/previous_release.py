@@ -15,6 +15,9 @@ ABOUT_THE_TREE = ("deployment", "development", "start")
 INTENDED_DIFFERENCES: dict[str, str] = {
     "health/every_problem_is_documented_and_tested": "the problem expiry-delayed is new",
     "client_memory/the_sum_is_bounded_by_default": "a client that reads gets its replies or an error, and stays open",
+    "health/memory_near_the_limit_of_the_control_group": "a MULTI as large as the node's memory is refused",
+    "disk_reserve/one_record_that_fills_the_disk_can_be_deleted":
+        "a stored result that the disk cannot hold is refused, where it made every later flush fail",
 }
 
 
