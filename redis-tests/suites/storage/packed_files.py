@@ -53,6 +53,12 @@ def leave_free(node, megabytes):
         os.posix_fallocate(ballast.fileno(), 0, space.f_bavail * space.f_frsize - megabytes * MIB)
 
 
+def start_all(nodes):
+    for node in nodes:
+        node.start()
+    wait_for(lambda: not nodes[0].call("DEL", "absent").is_error, "deleting works", DEADLINE_S)
+
+
 def expect_writes(node):
     wait_for(lambda: not node.call("SET", "again", VALUE).is_error, "writes resume", 3 * DEADLINE_S)
 
@@ -65,14 +71,16 @@ def new_keys_leave_room_to_delete(context, count, options=()):
         for node in nodes:
             wait_for(lambda: node.call("CONSISTENCY", "LOCAL", "DBSIZE").value >= stored, "it has all keys", DEADLINE_S)
             assert not node.call("CAPSTAN", "COMPACT").is_error
-            leave_free(node, 28)  # half of what splitting every page would take
+        # A running server measures its disk only ten times a second, so the space goes while it is stopped.
+        for node in nodes:
+            assert node.terminate() == 0
+            leave_free(node, 32)  # about half of what splitting every page would take
+        start_all(nodes)
         added = write_keys(first, range(stored, 2 * stored), *options)
         assert 0 < added < stored
         for node in nodes:
             node.kill()
-        for node in nodes:
-            node.start()
-        wait_for(lambda: not first.call("DEL", "absent").is_error, "deleting works", DEADLINE_S)
+        start_all(nodes)
         delete_keys(first, range(stored))
         expect_writes(first)
         assert first.call("EXISTS", *range(stored, stored + added)).value == added
