@@ -48,7 +48,7 @@ class AntiEntropy final : private RepairHost {
   std::vector<std::string> voters() const override;
   std::vector<std::string> non_voters() const override;
   void transfer_leadership(std::string_view node) override;
-  bool whole() const override { return member_.whole() && !services_.keyspace.damage().damaged(); }
+  bool whole() const override { return is_whole(member_.recovery()) && !services_.keyspace.damage().damaged(); }
   const Clock& applied() const override { return services_.keyspace.meta().applied(); }
   std::vector<MerkleLeaf> leaves() const override {
     services_.keyspace.applier().finish_all();

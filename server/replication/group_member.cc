@@ -163,7 +163,17 @@ void GroupMember::peer_lost(std::string_view node, Time now) {
   catch_up_->link_changed(node);
 }
 
-bool GroupMember::is_catching_up() const { return catch_up_->is_active(); }
+// A replaced disk has no state of the group until it has applied an entry. After a start, rows may be newer than the
+// keyspace's clock.
+RecoveryState GroupMember::recovery() const {
+  const bool has_begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
+  const bool has_newer_rows = services_.keyspace.meta().has_newer_rows();
+  return recovery_state({.is_in_transfer = group().rebuilding(),
+                         .has_group_state = has_begun && !has_newer_rows && writers_.may_write(),
+                         .applies_own_journal = is_replaying() || writers_.awaits_rows(),
+                         .gives_way = rebuilds_.defers(),
+                         .fetches_history = catch_up_->is_active()});
+}
 
 std::string_view GroupMember::leader() const { return node_of(group().leader()); }
 
@@ -311,7 +321,7 @@ void GroupMember::notice_leadership(Time now) {
 }
 
 void GroupMember::consider_read_only(Time now) {
-  if (led_term_ == 0 || led_term_ == read_only_term_ || !services_.journal.full() || !whole()) return;
+  if (led_term_ == 0 || led_term_ == read_only_term_ || !services_.journal.full() || !is_whole(recovery())) return;
   if (now - leads_since_ < group().election_timeout_max() || replica_.applied() < group().commit()) return;
   read_only_term_ = led_term_;
   mark_undecided_keys(group().log(), {log_, replica_.applied()}, writers_, settler_);
@@ -351,13 +361,14 @@ void GroupMember::end_turn(Time now) {
   catch_up_->drive(leader(), now);
   if (!is_replaying()) rebuilds_.drive(now);
   history_->plan(rebuilds_.needed(now), now);
-  if (tracks_unsettled_ && rebuilding()) track_unsettled_keys(false);
-  credit().set_recovering(is_replaying() || !whole() || (group().leads() && replica_.applied() < inherited_));
+  if (tracks_unsettled_ && group().rebuilding()) track_unsettled_keys(false);
+  credit().set_recovering(is_replaying() || !is_whole(recovery()) ||
+                          (group().leads() && replica_.applied() < inherited_));
   replica_.set_bottleneck(credit().is_bottleneck() && supports(protocol_version_, Capability::kWarmUpReports));
   replica_.end_turn(now);
   notice_leadership(now);
   // A follower fetches while the entries commit.
-  if (!group().leads() && !rebuilding()) fetch_rows(replica_.applied() + 1);
+  if (!group().leads() && !group().rebuilding()) fetch_rows(replica_.applied() + 1);
   replica_.limit_log(options_.log_bytes + large_receipts_.bytes(), now);
   credit().set_log_room(serves() ? replica_.proposal_room(options_.log_bytes) : options_.log_bytes);
   join_writers();
@@ -602,10 +613,10 @@ RebuildDriver::Services GroupMember::rebuild_services() {
           .writers = writers_,
           .retired = retired_writers_,
           .history = *history_,
-          .is_catching_up = [this] { return is_catching_up(); },
+          .is_catching_up = [this] { return catch_up_->is_active(); },
           .to_node = services_.to_node,
           .leader = [this] { return leader(); },
-          .whole = [this] { return whole(); },
+          .whole = [this] { return is_whole(recovery()); },
           .store = [this] { return services_.store(rebuilt_state()); },
           .protocol_version = [this] { return protocol_version(); },
           .old_state = services_.old_state};
@@ -619,7 +630,7 @@ Time GroupMember::next_deadline() const {
 // ---- members
 
 void GroupMember::force_sole_voter(const std::string& node, Time now) {
-  if (!rebuilding() && replica_.make_room()) group().force_sole_voter(node, now);
+  if (!group().rebuilding() && replica_.make_room()) group().force_sole_voter(node, now);
 }
 
 void GroupMember::mend_membership(const cluster::ShardPlacement& placement, cluster::MembershipPlanner::DiskOf disk_of,

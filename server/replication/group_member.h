@@ -37,6 +37,7 @@
 #include "server/replication/raft/stored_group.h"
 #include "server/replication/receipt.h"
 #include "server/replication/record_encoder.h"
+#include "server/replication/recovery_state.h"
 #include "server/replication/shard_status.h"
 #include "server/replication/transfer/rebuild_driver.h"
 #include "server/replication/writers/writer_logs.h"
@@ -153,17 +154,9 @@ class GroupMember {
   bool leads_in(consensus::Term term) const { return group().leads() && group().term() == term; }
   // How many other replicas have everything up to there on their disks, as far as this one, which leads, knows.
   uint32_t others_with(consensus::Index index) const;
-  // The applied state is one that the group has had: neither a replaced disk that has nothing yet, nor a part of one (a
-  // rebuild), nor one whose rows are newer than its clock (a start). And it has what this node has written.
-  bool whole() const {
-    const bool begun = replica_.applied() > 0 || group().log().configuration_at(0).is_voter(group().self());
-    return begun && !rebuilding() && !services_.keyspace.meta().has_newer_rows() && writers_.may_write();
-  }
-  bool serves_weak_levels() const { return whole() && !rebuilds_.defers(); }
-  // It is still applying records that it holds, and may become whole without another node.
-  bool is_loading() const { return is_replaying() || (!rebuilding() && writers_.awaits_rows()); }
+  RecoveryState recovery() const;
   // The replica has applied the entry that made it a member. Before that, a new disk replays states of long ago.
-  // Precondition: whole().
+  // Precondition: the replica is whole.
   bool has_joined() const { return group().log().configuration_at(replica_.applied()).is_member(group().self()); }
   // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
   bool current_since(consensus::Time since) const;
@@ -181,7 +174,7 @@ class GroupMember {
 
   // --- writers' logs
   // Journals and applies a weak write. Its dot is writers().next(), and its context is the applied clock.
-  // Precondition: whole(). Errors: WriterLogs::write().
+  // Precondition: the replica is whole. Errors: WriterLogs::write().
   Result<> write(const Record& record);
   const WriterLogs& writers() const { return writers_; }
   WriterLogs& writers() { return writers_; }
@@ -221,9 +214,6 @@ class GroupMember {
   // A message about writer logs, the log history, a state transfer, a repair or lost keys. kInvalid: malformed.
   Result<> receive(std::string_view node, std::span<const std::string_view> words, consensus::Time now);
   AntiEntropy& anti_entropy() { return *anti_entropy_; }
-  // From another replica's log history.
-  bool is_catching_up() const;
-  bool rebuilding() const { return group().rebuilding(); }
   // The link to a node was made, or lost with what was on its way.
   void peer_connected(std::string_view node, consensus::Time now);
   void peer_lost(std::string_view node, consensus::Time now);

@@ -80,7 +80,7 @@ class RaftLog final : public ReplicationLog {
   Clock context_;
 };
 
-// EVENTUAL and LOCAL in a cluster. Precondition of all methods: member.whole().
+// EVENTUAL and LOCAL in a cluster. Precondition of all methods: is_whole(member.recovery()).
 class OwnWriterLog final : public ReplicationLog {
  public:
   OwnWriterLog(GroupMember& member, const lmdb_store::Journal& journal, const lmdb_store::Keyspace& keyspace,

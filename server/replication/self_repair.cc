@@ -16,7 +16,7 @@ SelfRepair::SelfRepair(ShardId shard, GroupMember& member, const GroupMember::Se
       random_(seed),
       survey_(shard,
               {services.keyspace, services.to_node, [&member] { return member.wire_clock(); },
-               [&member](const Clock& clock) { return member.whole() && member.has_applied(clock); }},
+               [&member](const Clock& clock) { return is_whole(member.recovery()) && member.has_applied(clock); }},
               seed) {}
 
 const std::string& SelfRepair::Backoff::choose(const std::vector<std::string>& nodes) const {

@@ -178,7 +178,7 @@ bool Shard::serves(Level level) const {
   const GroupMember* const member = impl_->member.get();
   return member != nullptr &&
          (level == Level::kStrong ? member->serves_reads()
-                                  : impl_->coordinates && member->serves_weak_levels() && member->has_joined());
+                                  : impl_->coordinates && serves_weak_levels(member->recovery()) && member->has_joined());
 }
 
 void Shard::set_slots(SlotRange shown, SlotRange active) {

@@ -32,7 +32,7 @@ HomeReplica::HomeReplica(Shard& shard, GroupMember& member, lmdb_store::Journal&
 // ---- the replica as the state machines see it
 
 ReplicaState HomeReplica::state() const {
-  if (!member_.serves_weak_levels()) return ReplicaState::kTransferring;
+  if (!serves_weak_levels(member_.recovery())) return ReplicaState::kTransferring;
   return recovering() ? ReplicaState::kRecovering : ReplicaState::kComplete;
 }
 
@@ -43,7 +43,8 @@ Clock HomeReplica::applied() const {
 
 bool HomeReplica::covers_own_writes() const {
   const LogId own = member_.writers().identity().log;
-  return member_.whole() || (shard_.keyspace().meta().rebuilding() && applied()[own] == member_.writers().held()[own]);
+  return is_whole(member_.recovery()) ||
+         (shard_.keyspace().meta().rebuilding() && applied()[own] == member_.writers().held()[own]);
 }
 
 // A serving leader has applied every entry that it acknowledged. A follower needs its leader's commit index from after
@@ -77,7 +78,7 @@ bool HomeReplica::prepare_acknowledgement() {
 
 // Writers' records may depend on Raft entries, and there may be no leader to send those.
 void HomeReplica::catch_up_from(NodeIndex node) {
-  if (fetching_[node] || member_.rebuilding()) return;
+  if (fetching_[node] || member_.recovery() == RecoveryState::kTransferring) return;
   fetching_[node] = true;
   member_.writers().request_missing(links_.nodes.name(node));
   links_.send(node, "fetch", member_.group().commit());
@@ -92,7 +93,7 @@ void HomeReplica::send(NodeIndex node, ProbeReply reply) {
 // ---- hints
 
 HintSender::Backlog HomeReplica::backlog() const {
-  return {member_.whole() ? coordinator_.last_round() : 0, applied(), member_.writers().settled()};
+  return {is_whole(member_.recovery()) ? coordinator_.last_round() : 0, applied(), member_.writers().settled()};
 }
 
 RecordRun HomeReplica::read(Dot first, uint64_t max_bytes) {
@@ -138,7 +139,8 @@ void HomeReplica::receive_from_home(NodeIndex from, std::string_view kind, WordR
     if (in.ok()) coordinator_.receive(from, reply);
   } else if (kind == "fetch") {
     const auto commit = in.number<consensus::Index>();
-    if (in.ok() && !member_.rebuilding()) member_.send_committed(links_.nodes.name(from), commit);
+    if (in.ok() && member_.recovery() != RecoveryState::kTransferring)
+      member_.send_committed(links_.nodes.name(from), commit);
     links_.send(from, "fetched");
   } else if (kind == "fetched") {
     fetching_[from] = false;
@@ -205,7 +207,7 @@ void HomeReplica::report_unknown_logs() {
 void HomeReplica::follow_transfer() {
   constexpr int64_t kPatienceMs = 1000;
   if (!links_.nodes.spans_data_centres() || is_mutant(RebuildMutant::kCountsAtOnce)) return resumption_.reset();
-  if (member_.rebuilding() || member_.rebuilds().defers()) {
+  if (member_.recovery() == RecoveryState::kTransferring || member_.recovery() == RecoveryState::kGivingWay) {
     resumption_ = Resumption();
   } else if (resumption_ && !resumption_->ticket) {
     resumption_ = Resumption{coordinator_.begin_read({}), now_ms_ + kPatienceMs};
@@ -224,7 +226,7 @@ void HomeReplica::maintain_marker() {
   if (is_resuming()) marker_.set_in_background(now_ms_);
   if (recovering_) {
     const uint32_t write_quorum = std::max(settings_.write.needed(links_.nodes.replicas()), 2u);
-    if (!member_.whole() || !coordinator_.has_recovered(write_quorum)) return;
+    if (!is_whole(member_.recovery()) || !coordinator_.has_recovered(write_quorum)) return;
     recovering_ = false;
     acknowledged_position_ = journal_.end();
     log_info("shard " + std::to_string(links_.shard) + ": this replica has caught up and counts towards read quorums");

@@ -33,10 +33,10 @@ class ReplicaView {
 
   // --- data
   // The keyspace is a state that the group has had, and includes this node's own writes.
-  bool is_complete() const { return exists() && member_->whole(); }
-  bool is_loading() const { return exists() && member_->is_loading(); }
-  bool fetches_history() const { return exists() && member_->is_catching_up(); }
-  bool in_state_transfer() const { return exists() && member_->rebuilding(); }
+  bool is_complete() const { return exists() && is_whole(member_->recovery()); }
+  bool is_loading() const { return exists() && member_->recovery() == RecoveryState::kReplaying; }
+  bool fetches_history() const { return exists() && member_->recovery() == RecoveryState::kFetching; }
+  bool in_state_transfer() const { return exists() && member_->recovery() == RecoveryState::kTransferring; }
   // The replica has applied all entries that had committed at `time`.
   bool current_since(consensus::Time time) const { return exists() && member_->current_since(time); }
   // An uncommitted Raft entry changes the key.

@@ -47,7 +47,8 @@ struct World : SimulationObserver {
   }
   void await_laggard() {
     await([&] {
-      return laggard.member()->whole() && laggard.keyspace().meta().applied() == other.keyspace().meta().applied();
+      return is_whole(laggard.member()->recovery()) &&
+             laggard.keyspace().meta().applied() == other.keyspace().meta().applied();
     });
   }
   void converge() {
@@ -82,10 +83,13 @@ BOOST_FIXTURE_TEST_CASE(the_logs_stay_small_and_the_replica_stays_whole, World) 
     BOOST_TEST(node->member()->writers().logs().bytes_above({}) < 2 * kLogBytes);
   }
   cluster.start(laggard);
-  await([&] { return laggard.member()->whole(); });  // the first batches may arrive while it replays its journal
+  await([&] {
+    return is_whole(laggard.member()->recovery());
+  });  // the first batches may arrive while it replays its journal
   await([&] { return status(laggard).catch_up && status(laggard).catch_up->seconds_left; });
   await([&] {
-    BOOST_REQUIRE(laggard.member()->whole() && laggard.member()->writers().backlog_bytes() < 2 * kLogBytes);
+    BOOST_REQUIRE(is_whole(laggard.member()->recovery()) &&
+                  laggard.member()->writers().backlog_bytes() < 2 * kLogBytes);
     return !status(laggard).catch_up;
   });
   converge();
@@ -99,7 +103,7 @@ BOOST_AUTO_TEST_CASE(the_history_outlives_leaders_and_crashes) {
     for (SimulatedNode* const node : {&w.leader, &w.other}) {
       w.cluster.crash(*node);
       w.cluster.start(*node);
-      w.await([&] { return w.leader.member()->serves() && w.other.member()->whole(); });
+      w.await([&] { return w.leader.member()->serves() && is_whole(w.other.member()->recovery()); });
       w.write(20);
     }
     for (SimulatedNode* const victim : {&w.laggard, &w.leader}) {

@@ -122,7 +122,7 @@ BOOST_FIXTURE_TEST_CASE(a_replay_that_is_killed_keeps_what_was_flushed, World) {
   read_batch();
   run_for(kSecond);
   const consensus::Index reached = follower.keyspace().meta().flushed()[follower.member()->log()];
-  BOOST_REQUIRE((reached > 450 && reached < last && !follower.member()->whole()));
+  BOOST_REQUIRE((reached > 450 && reached < last && !is_whole(follower.member()->recovery())));
   BOOST_TEST(follower.process->shard(0).status().entries_to_replay > 0U);
   BOOST_TEST(cluster.call(follower, {2, {{.level = Level::kLocal}}, {{"get", "1200"}}}) == "$1\r\nv\r\n");
   read_batch();

@@ -608,7 +608,7 @@ BOOST_AUTO_TEST_CASE(a_session_read_that_began_before_a_state_transfer_follows_t
   read.consistency.session = true;
   const SessionTracker& sessions = w.cluster.enter(w.caller).executors()[0]->sessions();
   BOOST_REQUIRE(sessions.fix_session(read));
-  w.await([&w] { return w.caller.member()->rebuilding(); });
+  w.await([&w] { return w.caller.member()->recovery() == RecoveryState::kTransferring; });
   BOOST_REQUIRE(sessions.prepare_forwarding(read, w.leader.index));
   const Dot last_write{w.caller.member()->writers().identity().log, 41};
   BOOST_TEST((read.freshness.seen && read.freshness.seen->covers(last_write)));

@@ -59,7 +59,7 @@ struct OverloadedCluster : SimulationObserver {
   // The writes of open transactions need no further credit.
   void check_limits(const SimulatedNode& node, ShardId shard) {
     const GroupMember* const member = node.member(shard);
-    if (member == nullptr || member->rebuilding()) return;
+    if (member == nullptr || member->recovery() == RecoveryState::kTransferring) return;
     const uint64_t unflushed = node.keyspace(shard).unflushed_bytes();
     most_unflushed = std::max(most_unflushed, unflushed);
     if (unflushed > kDirtyBytes * 9 / 4 + 16 * kValueBytes) BOOST_FAIL(node.name << " has unflushed: " << unflushed);

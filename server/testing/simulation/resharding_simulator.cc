@@ -121,7 +121,7 @@ bool ReshardingSimulator::has_converged(ShardId shard) {
     if (quorums.hint_bytes > 0 || quorums.recovering || (member != nullptr) != node.is_home(shard)) return false;
     if (member == nullptr) return true;
     const Clock& applied = node.keyspace(shard).meta().applied();
-    return !member->rebuilding() && applied == first.keyspace(shard).meta().applied() &&
+    return member->recovery() != RecoveryState::kTransferring && applied == first.keyspace(shard).meta().applied() &&
            applied.covers(member->writers().held()) && applied[member->log()] == member->group().log().last();
   };
   return std::ranges::all_of(cluster_.nodes(), is_current) && cluster_.any_leader(shard) != nullptr;

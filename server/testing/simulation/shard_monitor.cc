@@ -87,12 +87,12 @@ void ShardMonitor::turned(const SimulatedNode& node) {
       cluster_.true_wall_ms() + node.most_wall_offset_ms + Shard::GroupOptions().max_clock_skew_ms;
   CHECK(node.process->shard(id()).clock().last().ms() <= latest_ms + 1, "no clock follows another that is wrong");
   const Clock& applied = node.keyspace(id()).meta().applied();
-  if (!member->whole() && member->is_loading()) return;  // commands wait for that
+  if (member->recovery() == RecoveryState::kReplaying) return;  // commands wait for that
   if (const auto served = history_.served.find(node.index); served != history_.served.end()) {
-    CHECK(member->whole(), "a node serves weak commands without any other");
+    CHECK(is_whole(member->recovery()), "a node serves weak commands without any other");
     CHECK(applied.covers(served->second), "a node serves all that it had applied");
   }
-  if (member->whole()) history_.served[node.index] = applied;
+  if (is_whole(member->recovery())) history_.served[node.index] = applied;
   const consensus::Group& group = member->group();
   if (group.leads() && std::exchange(views_[node.index].led, group.term()) != group.term()) ++coverage_.leaders;
 }
@@ -128,7 +128,7 @@ bool ShardMonitor::converged() const {
     const QuorumReport quorums = node.process->shard(id()).quorums()->report();
     if (quorums.hint_bytes > 0 || quorums.recovering) return false;
     if (member == nullptr) continue;
-    if (member->rebuilding() || !member->votes()) return false;
+    if (member->recovery() == RecoveryState::kTransferring || !member->votes()) return false;
     if (node.keyspace(id()).meta().applied()[member->log()] != last || member->group().log().last() != last)
       return false;
     led |= member->serves();

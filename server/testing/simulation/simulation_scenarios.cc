@@ -18,7 +18,7 @@ struct Scenario {
   void restart(SimulatedNode& node, bool power_fails) {
     simulator.crash(node, power_fails);
     cluster.start(node);
-    step_until([&] { return node.member()->whole(); });
+    step_until([&] { return is_whole(node.member()->recovery()); });
   }
   void send(const SimulatedNode& node, const CommandWords& words) {
     cluster.enter(node).submit({1 + node.index, {{Level::kLocal}}, {words}},

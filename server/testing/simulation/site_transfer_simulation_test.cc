@@ -59,8 +59,8 @@ struct Sites : SimulationObserver {
       if (node->member() == nullptr) return;  // it is starting
       const bool has_previous = has_previous_file(*node);
       has_kept_a_file |= has_previous;
-      transfers += node->member()->rebuilding() ? 1 : 0;
-      copies += !node->member()->rebuilding() || has_previous ? 1 : 0;
+      transfers += node->member()->recovery() == RecoveryState::kTransferring ? 1 : 0;
+      copies += node->member()->recovery() != RecoveryState::kTransferring || has_previous ? 1 : 0;
     }
     has_lost_its_copy |= !west.empty() && copies == 0;
     most_transfers = std::max(most_transfers, transfers);
@@ -120,14 +120,15 @@ struct Sites : SimulationObserver {
     run_ms(500);
   }
   bool is_transferring() const {
-    return std::ranges::any_of(west, [](const SimulatedNode* node) { return node->member()->rebuilding(); });
+    return std::ranges::any_of(
+        west, [](const SimulatedNode* node) { return node->member()->recovery() == RecoveryState::kTransferring; });
   }
   bool has_transferred() const {
     return std::ranges::all_of(west, [](auto* node) { return node->member()->rebuilds().totals().transfers > 0; });
   }
   bool has_converged() {
     return std::ranges::all_of(cluster.nodes(), [&](const SimulatedNode& node) {
-      return node.member()->whole() &&
+      return is_whole(node.member()->recovery()) &&
              node.keyspace().meta().applied() == cluster.nodes()[0].keyspace().meta().applied();
     });
   }
@@ -154,7 +155,7 @@ struct Sites : SimulationObserver {
       cluster.crash(*node);
       cluster.start(*node);
     }
-    await([&] { return std::ranges::any_of(west, [](auto* node) { return node->member()->whole(); }); });
+    await([&] { return std::ranges::any_of(west, [](auto* node) { return is_whole(node->member()->recovery()); }); });
     increment(*west[random.below(west.size())]);
   }
 
@@ -223,14 +224,17 @@ BOOST_AUTO_TEST_CASE(the_other_site_stands_in_while_one_replica_is_down_and_one_
 
 BOOST_AUTO_TEST_CASE(a_replica_counts_only_with_the_writes_that_were_acknowledged_in_its_place) {
   const uint64_t seeds = test_size({.sanitized = 1, .usual = 6, .deep = 60});
-  int missed_by_mutant = 0;
   for (uint64_t seed = 1; seed <= seeds; ++seed) {
     for (const Zones& zones : {kPairInTheWest, kTwoMachines, kThreeRegions})
       BOOST_TEST(Sites(seed, zones).count_missed_writes() == 0, "seed " << seed << ", the second in " << zones[1]);
-    const ActiveMutant scope(RebuildMutant::kCountsAtOnce);
-    missed_by_mutant += Sites(seed, kTwoMachines).count_missed_writes();
   }
-  BOOST_TEST((seeds == 1 || missed_by_mutant > 0));
+  if (kSanitized) return;
+  // Only a few seeds have a write in flight at the moment when the transfer ends.
+  constexpr uint64_t kMostSeeds = 100;
+  const ActiveMutant scope(RebuildMutant::kCountsAtOnce);
+  uint64_t seed = 1;
+  while (seed <= kMostSeeds && Sites(seed, kTwoMachines).count_missed_writes() == 0) ++seed;
+  BOOST_TEST(seed <= kMostSeeds, "the mutant is not caught");
 }
 
 BOOST_AUTO_TEST_CASE(both_rules_are_needed) {
