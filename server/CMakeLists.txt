@@ -175,7 +175,8 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc
     BATCH execution/transfer/slot_use_test.cc
           execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
-          backup/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc)
+          backup/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc
+          shard/file_planner_test.cc)
 if(CAPSTAN_TESTS)
   target_link_libraries(server-tests PRIVATE capstan-tools)
   add_library(capstan-server-testing)
@@ -193,6 +194,7 @@ if(CAPSTAN_TESTS)
       BATCH testing/simulation/operations_simulation_test.cc testing/simulation/forwarding_simulation_test.cc
             testing/simulation/catch_up_simulation_test.cc testing/simulation/site_transfer_simulation_test.cc
             testing/simulation/renewal_simulation_test.cc testing/simulation/backlog_simulation_test.cc
+      BATCH testing/simulation/small_disk_simulation_test.cc testing/simulation/window_messages_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc

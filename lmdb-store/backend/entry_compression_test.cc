@@ -41,7 +41,7 @@ BOOST_AUTO_TEST_CASE(the_format_rises_with_the_first_commit_after_it_is_allowed)
   environment.reset();
   environment = open_environment(directory.path);
   BOOST_TEST(environment->format() == 4u);
-  BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+  BOOST_REQUIRE(environment->compact({}).ok());
   BOOST_TEST(environment->format() == 4u);
 }
 
@@ -67,7 +67,7 @@ BOOST_AUTO_TEST_CASE(old_and_new_entries_read_alike_and_a_compaction_compresses_
     for (const auto& [key, value] : model) BOOST_REQUIRE(has(*view_of(*environment), table, key, value));
     BOOST_TEST((rows_of(*environment, table) == model));
     const uint64_t before = environment->statistics()->used_bytes;
-    BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+    BOOST_REQUIRE(environment->compact({}).ok());
     BOOST_TEST(environment->statistics()->used_bytes < before * 3 / 4);
     BOOST_TEST((environment->format() == 4 && walked(*environment, table) == model));
   }

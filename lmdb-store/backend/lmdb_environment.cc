@@ -11,6 +11,7 @@
 #include <utility>
 
 #include "base/bytes.h"
+#include "lmdb-store/backend/lmdb_merge.h"
 #include "lmdb-store/backend/lmdb_pages.h"
 #include "lmdb-store/backend/lmdb_rewrite.h"
 #include "lmdb-store/backend/lmdb_transactions.h"
@@ -89,7 +90,7 @@ Result<> create_lock_file(const std::string& path, unsigned max_readers) {
 }  // namespace
 
 LmdbEnvironment::LmdbEnvironment(std::string directory, const Options& options)
-    : directory_(std::move(directory)), options_(options) {}
+    : Store(std::move(directory), options.disk, kChecksummedFormat), options_(options) {}
 
 LmdbEnvironment::~LmdbEnvironment() {
   CHECK(views_ == 0 && !writing_, "a view or a batch outlives its environment");
@@ -98,7 +99,7 @@ LmdbEnvironment::~LmdbEnvironment() {
 
 Result<std::unique_ptr<LmdbEnvironment>> LmdbEnvironment::open(std::string directory, const Options& options) {
   std::unique_ptr<LmdbEnvironment> environment(new LmdbEnvironment(std::move(directory), options));
-  const std::string& path = environment->directory_;
+  const std::string& path = environment->directory();
   FileSystem& files = posix_file_system();
   install_fault_handlers();
   if (!options.read_only) {
@@ -130,8 +131,8 @@ Result<> LmdbEnvironment::open_environment(uint64_t map_bytes) {
   if (code == MDB_SUCCESS) code = mdb_env_set_maxreaders(env_, options_.max_readers);
   if (code == MDB_SUCCESS) code = mdb_env_set_maxdbs(env_, kTables);
   if (code == MDB_SUCCESS) code = mdb_env_set_assert(env_, [](MDB_env*, const char*) { fail_guard(); });
-  const auto open_files = [&] { code = mdb_env_open(env_, directory_.c_str(), flags, kFileMode); };
-  if (code == MDB_SUCCESS && !run_guarded(open_files)) code = disk_is_nearly_full(directory_) ? ENOSPC : MDB_INVALID;
+  const auto open_files = [&] { code = mdb_env_open(env_, directory().c_str(), flags, kFileMode); };
+  if (code == MDB_SUCCESS && !run_guarded(open_files)) code = disk_is_nearly_full(directory()) ? ENOSPC : MDB_INVALID;
   if (code == MDB_SUCCESS) code = open_tables();
   if (code == MDB_SUCCESS) {
     map_bytes_ = map_bytes;
@@ -142,12 +143,6 @@ Result<> LmdbEnvironment::open_environment(uint64_t map_bytes) {
   if (code == kNewerFormat) return Error{ErrorCode::kInvalid, data_path() + " was written by a newer Capstan"};
   if (code_of(code) != ErrorCode::kCorrupt) return error(code, "open");
   return unusable(std::string("it is truncated or its header is damaged (") + mdb_strerror(code) + ')');
-}
-
-Error LmdbEnvironment::unusable(const std::string& why) const {
-  return {ErrorCode::kCorrupt, data_path() + " cannot be used: " + why +
-                                   ". Restore a single node's data directory from a backup. A node of a cluster can "
-                                   "start with an empty directory, and copies its data from the other replicas"};
 }
 
 // Opens the tables, or creates them and says of which format they are. Writes nothing to an environment that is there.
@@ -198,13 +193,13 @@ int LmdbEnvironment::open_format(MDB_txn* txn, bool fresh) {
   mdb_env_info(env_, &info);
   map_ = {start, info.me_mapsize};
   if (stored.size() == sizeof(uint32_t)) {
-    format_ = kFormatWithoutChecksums;
+    set_format(kFormatWithoutChecksums);
     return load_le<uint32_t>(stored.data()) == kFormatWithoutChecksums ? MDB_SUCCESS : MDB_INVALID;
   }
   if (stored.size() != sizeof bytes || !checksum.matches(stored)) return MDB_INVALID;
   const auto found = load_le<uint32_t>(stored.data() + EntryChecksum::kBytes);
   if (found < kChecksummedFormat || found > kNewestFormat) return kNewerFormat;
-  format_ = found;
+  set_format(found);
   allow_format(found);
   return MDB_SUCCESS;
 }
@@ -244,14 +239,14 @@ Result<> LmdbEnvironment::check_file() {
   if (!whole) {
     return unusable("it is truncated to " + std::to_string(bytes) + " of " + std::to_string(size_bytes()) + " bytes");
   }
-  if (!view.free_list_is_valid() || ::access((directory_ + kDamageMarker).c_str(), F_OK) == 0) report_damage();
+  if (!view.free_list_is_valid() || ::access((directory() + kDamageMarker).c_str(), F_OK) == 0) report_damage();
   return {};
 }
 
 void LmdbEnvironment::with_lock_file(absl::FunctionRef<void()> call) const {
   if (run_guarded(call)) return;
-  stop_for_storage_failure(disk_is_nearly_full(directory_)
-                               ? directory_ + kLockFile + kCannotOverwrite
+  stop_for_storage_failure(disk_is_nearly_full(directory())
+                               ? directory() + kLockFile + kCannotOverwrite
                                : unusable("it or its lock file was truncated, or cannot be read").message);
 }
 
@@ -269,8 +264,8 @@ void LmdbEnvironment::close_environment() {
 Result<> LmdbEnvironment::replace_files(const std::string& replacement) {
   FileSystem& files = posix_file_system();
   if (Result<> moved = files.rename(replacement + kDataFile, data_path()); !moved) return moved;
-  Result<> done = files.rename(replacement + kLockFile, directory_ + kLockFile);
-  if (done) done = files.sync_directory(directory_);
+  Result<> done = files.rename(replacement + kLockFile, directory() + kLockFile);
+  if (done) done = files.sync_directory(directory());
   if (!done) stop_for_storage_failure(done.error().message);
   (void)reopen(0);  // it stops the process unless the file is open again
   return {};
@@ -306,7 +301,7 @@ Result<MDB_txn*> LmdbEnvironment::begin_read() {
     {
       std::unique_lock lock(mutex_);
       gate_opens_.wait(lock, [this] { return !gate_closed_; });
-      if (env_ == nullptr) return Error{ErrorCode::kIo, "LMDB environment " + directory_ + " could not be reopened"};
+      if (env_ == nullptr) return Error{ErrorCode::kIo, "LMDB environment " + directory() + " could not be reopened"};
       ++views_;
       if (!idle_reads_.empty()) {
         txn = idle_reads_.back();
@@ -375,7 +370,7 @@ Result<std::unique_ptr<WriteBatch>> LmdbEnvironment::write(uint64_t expected_byt
 }
 
 void LmdbEnvironment::leave_damage_marker() const {
-  (void)posix_file_system().open(directory_ + kDamageMarker, FileSystem::Open::kCreate);
+  (void)posix_file_system().open(directory() + kDamageMarker, FileSystem::Open::kCreate);
 }
 
 void LmdbEnvironment::begin_write() {
@@ -389,7 +384,7 @@ void LmdbEnvironment::end_write() {
 }
 
 Error LmdbEnvironment::error(int code, const char* what) const {
-  return Error{code_of(code), "LMDB environment " + directory_ + ": cannot " + what + ": " + mdb_strerror(code)};
+  return Error{code_of(code), "LMDB environment " + directory() + ": cannot " + what + ": " + mdb_strerror(code)};
 }
 
 Error LmdbEnvironment::write_error(int code, const char* what) {
@@ -397,7 +392,7 @@ Error LmdbEnvironment::write_error(int code, const char* what) {
     // By now the file system may have released reserved blocks, or the journal an unfinished segment.
     constexpr uint64_t kMaxTransientBytes = uint64_t{1} << 30;
     if (const int reason = reason_of_short_write(env_); reason != 0) code = reason;
-    if (code == EIO && free_disk_bytes(directory_) < kMaxTransientBytes) code = ENOSPC;
+    if (code == EIO && free_disk_bytes(directory()) < kMaxTransientBytes) code = ENOSPC;
   }
   if (code == EIO || code == EFAULT) leave_damage_marker();  // a damaged page header can cause both
   Error failure = error(code, what);
@@ -417,10 +412,10 @@ void LmdbEnvironment::update_size() {
   file_bytes_.store((info.me_last_pgno + 1) * page_bytes_, std::memory_order_relaxed);
 }
 
-Result<LmdbEnvironment::Statistics> LmdbEnvironment::statistics() {
+Result<StoreStatistics> LmdbEnvironment::statistics() {
   Result<MDB_txn*> txn = begin_read();
   if (!txn) return txn.error();
-  Statistics result;
+  StoreStatistics result;
   result.map_bytes = map_bytes_;
   result.file_bytes = size_bytes();
   uint64_t pages = 0;
@@ -446,6 +441,20 @@ Result<PageSample> LmdbEnvironment::sample_pages() {
   end_read(*txn, true);
   return pages;
 }
+
+Result<std::unique_ptr<StoreRewrite>> LmdbEnvironment::begin_rewrite(DiskClaim claim) {
+  auto begun = LmdbRewrite::begin(*this, true, PacedWork::urgent(pacer()), std::move(claim));
+  if (!begun) return begun.error();
+  return std::unique_ptr<StoreRewrite>(std::move(*begun));
+}
+
+Result<std::unique_ptr<StoreMerge>> LmdbEnvironment::begin_merge(MergeOptions options) {
+  auto merge = std::make_unique<LmdbMerge>(*this, std::move(options));
+  if (Result<> begun = merge->begin(); !begun) return begun.error();
+  return std::unique_ptr<StoreMerge>(std::move(merge));
+}
+
+Result<> LmdbEnvironment::compact(CompactionOptions options) { return LmdbRewrite::compact(*this, std::move(options)); }
 
 uint64_t LmdbEnvironment::retained_bytes_of_all() { return pages_retained_by_all * 4096; }
 

@@ -31,57 +31,17 @@ struct MDB_txn;
 
 namespace capstan::lmdb_store {
 
-// Paths within an environment's directory.
-inline constexpr const char* kDataFile = "/data.mdb";
-inline constexpr const char* kLockFile = "/lock.mdb";
-inline constexpr const char* kDamageMarker = "/damaged";  // damage has stopped the process
-// In Table::kMeta.
-inline constexpr std::string_view kFormatKey = "format";
-inline constexpr uint32_t kFormatWithoutChecksums = 2;
-inline constexpr uint32_t kChecksummedFormat = 3;
-inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is valid in it
-inline constexpr uint32_t kJsonEditsFormat = 5;   // the same entries; JSON documents may have edits
-inline constexpr uint32_t kNewestFormat = 6;      // the same entries; their text may be compacted
-
-struct TableVisitor {
-  // An intact entry. Returning false ends the walk.
-  absl::FunctionRef<bool(std::string_view key, std::string_view value)> entry;
-  // Damage between the entries before and after. If it is one entry, `key` is its unverified key; else it is empty.
-  absl::FunctionRef<void(std::string_view key)> damage;
-  // `entry` gets the values as they are stored: behind their checksums, and perhaps compressed.
-  bool wants_stored = false;
-};
-
-class WalkableView : public ReadView {
- public:
-  // Visits the entries from `from` on in ascending order, and steps over damage. Returns true at the table's end.
-  virtual bool walk(Table table, std::string_view from, const TableVisitor& visitor) = 0;
-};
-
 struct LmdbFile;
 
 class LmdbEnvironment final : public Store {
  public:
   struct Options {
     uint64_t min_map_bytes = uint64_t{64} << 20;
-    unsigned max_readers = 254;  // views open at one time, those of other processes included
-    bool read_only = false;      // an environment that exists; write() is a CHECK
-    bool checksums = true;       // false: a new environment gets format 2 instead of 3
-    bool syncs = true;           // false: the owner syncs the file before anything depends on it
-  };
-  struct TableStatistics {
-    uint64_t entries = 0;
-    unsigned depth = 0;
-    uint64_t branch_pages = 0;
-    uint64_t leaf_pages = 0;
-    uint64_t overflow_pages = 0;
-  };
-  struct Statistics {
-    uint64_t file_bytes = 0;  // pages in use and free ones
-    uint64_t used_bytes = 0;  // pages in use by the tables
-    uint64_t map_bytes = 0;
-    unsigned page_bytes = 0;
-    std::array<TableStatistics, kTables> tables;
+    unsigned max_readers = 254;            // views open at one time, those of other processes included
+    bool read_only = false;                // an environment that exists; write() is a CHECK
+    bool checksums = true;                 // false: a new environment gets format 2 instead of 3
+    bool syncs = true;                     // false: the owner syncs the file before anything depends on it
+    std::shared_ptr<Disk> disk = nullptr;  // see Store
   };
 
   // Creates the directory (its parent must exist) and the environment if they are not there, unless read_only.
@@ -96,29 +56,17 @@ class LmdbEnvironment final : public Store {
   uint64_t size_bytes() const override { return file_bytes_.load(std::memory_order_relaxed); }
   void trim_memory(uint64_t max_pages) override;
 
-  Result<std::unique_ptr<WalkableView>> read_walkable();
-  uint32_t format() const { return format_.load(std::memory_order_relaxed); }
-  bool has_checksums() const { return format() >= kChecksummedFormat; }
-  // The next batch or rewrite raises a format from 3 on to this one. Call it once no downgrade is possible.
-  void allow_format(uint32_t newer) {
-    if (newer > allowed_format_.load(std::memory_order_relaxed))
-      allowed_format_.store(newer, std::memory_order_relaxed);
-  }
-  std::string data_path() const { return directory_ + kDataFile; }
-  // The error for a file that cannot be used at all. It names the file and the remedy.
-  Error unusable(const std::string& why) const;
+  Result<std::unique_ptr<WalkableView>> read_walkable() override;
+  Result<> preload(const std::atomic<bool>& cancelled) override;
+  Result<StoreStatistics> statistics() override;
+  Result<PageSample> sample_pages() override;
+  Result<std::unique_ptr<StoreRewrite>> begin_rewrite(DiskClaim claim) override;
+  Result<std::unique_ptr<StoreMerge>> begin_merge(MergeOptions options) override;
+  Result<> compact(CompactionOptions options) override;
 
-  // A file up to this size always counts as cached.
-  static constexpr uint64_t kSmallFileBytes = 1 << 20;
   void note_cache_miss() {
     if (size_bytes() > kSmallFileBytes) cache().note_miss();
   }
-  // Reads the file into the page cache, from its start to its end.
-  Result<> preload(const std::atomic<bool>& cancelled);
-
-  Result<Statistics> statistics();
-  // Reads about a hundred pages. Spare bytes are those of the key table only.
-  Result<PageSample> sample_pages();
   // The memory that LMDB keeps of past batches, in the whole process.
   static uint64_t retained_bytes_of_all();
   // Frees what LMDB keeps of past batches. Waits for the open views to end; from the thread that writes, not while a
@@ -136,7 +84,7 @@ class LmdbEnvironment final : public Store {
   Result<> open_environment(uint64_t map_bytes);
   int open_tables();
   int open_format(MDB_txn* txn, bool fresh);
-  uint32_t format_to_write() const { return has_checksums() ? allowed_format_.load() : format(); }
+  uint32_t format_to_write() const { return has_checksums() ? allowed_format() : format(); }
   Result<> check_file();
   LmdbFile file() const;
   PageLoader page_loader() const;
@@ -161,7 +109,6 @@ class LmdbEnvironment final : public Store {
   void set_retained_pages(uint64_t pages);
   void update_size();
 
-  const std::string directory_;
   const Options options_;
 
   // Changed only by reopen(), when there is neither a view nor a batch.
@@ -171,8 +118,6 @@ class LmdbEnvironment final : public Store {
   size_t page_bytes_ = 0;
   std::string_view map_;
 
-  std::atomic<uint32_t> format_{kChecksummedFormat};
-  std::atomic<uint32_t> allowed_format_{kChecksummedFormat};
   std::atomic<uint64_t> file_bytes_{0};
   std::atomic<bool> map_was_full_{false};
   std::atomic<bool> writing_{false};

@@ -5,45 +5,28 @@
 #include "lmdb-store/backend/lmdb_transactions.h"
 
 namespace capstan::lmdb_store {
-namespace {
 
-std::atomic<uint64_t> bytes_reserved_by_merges{0};
-
-}  // namespace
-
-LmdbMerge::LmdbMerge(LmdbEnvironment& source, Limits limits, PacedWork pace, std::function<void(double)> on_progress)
-    : source_(source), limits_(limits), pace_(std::move(pace)), on_progress_(std::move(on_progress)) {
+LmdbMerge::LmdbMerge(LmdbEnvironment& source, MergeOptions options) : source_(source), options_(std::move(options)) {
   CHECK(source.has_checksums());
 }
 
-LmdbMerge::~LmdbMerge() { bytes_reserved_by_merges -= reserved_bytes_; }
+LmdbMerge::~LmdbMerge() = default;
 
 WriteBatch& LmdbMerge::batch() { return *batch_; }
 
 Result<> LmdbMerge::begin() {
-  const Result<LmdbEnvironment::Statistics> sizes = source_.statistics();
+  const Result<StoreStatistics> sizes = source_.statistics();
   if (!sizes) return sizes.error();
   sizes_ = *sizes;
-  if (Result<> reserved = reserve_space(); !reserved) return reserved;
-  auto rewrite = LmdbRewrite::begin(source_, true, pace_);
+  auto rewrite = LmdbRewrite::begin(source_, true, options_.pace, std::move(options_.claim));
   if (!rewrite) return rewrite.error();
   rewrite_ = std::move(*rewrite);
   return begin_batch();
 }
 
-// Reserves what is still to be written.
-Result<> LmdbMerge::reserve_space() {
-  const uint64_t total = sizes_.used_bytes + limits_.change_bytes;
-  const uint64_t left = total - std::min(total, done_bytes_);
-  const uint64_t by_all = bytes_reserved_by_merges += left - std::exchange(reserved_bytes_, left);
-  // One that has begun does not give way to one that is just trying to.
-  if (free_disk_bytes(source_.data_path()) >= (rewrite_ ? left : by_all) + limits_.spare_bytes) return {};
-  return Error{ErrorCode::kFull, "the disk has no room for a second data file"};
-}
-
 Result<> LmdbMerge::begin_batch() {
-  if (pace_.is_cancelled()) return Error{ErrorCode::kInvalid, "the merge was interrupted"};
-  auto begun = rewrite_->begin_batch(sizes_.used_bytes + limits_.change_bytes);
+  if (options_.pace.is_cancelled()) return Error{ErrorCode::kInvalid, "the merge was interrupted"};
+  auto begun = rewrite_->begin_batch(sizes_.used_bytes + options_.change_bytes);
   if (!begun) return begun.error();
   batch_.reset(static_cast<LmdbBatch*>(begun->release()));
   done_before_batch_ = done_bytes_;
@@ -53,12 +36,12 @@ Result<> LmdbMerge::begin_batch() {
 // Entries that are left out also count, so that a long series of them still shows progress and can be cancelled.
 Result<> LmdbMerge::next_batch_if_full() {
   constexpr uint64_t kPageBytes = 4096;
-  if (std::max(batch_->touched_pages() * kPageBytes, (done_bytes_ - done_before_batch_) / 4) < limits_.batch_bytes)
+  if (std::max(batch_->touched_pages() * kPageBytes, (done_bytes_ - done_before_batch_) / 4) < options_.batch_bytes)
     return {};
   if (Result<> done = batch_->commit(); !done) return done;
   if (Result<> done = rewrite_->write_back(); !done) return done;
-  on_progress_(static_cast<double>(done_bytes_) / static_cast<double>(sizes_.used_bytes + limits_.change_bytes));
-  if (Result<> reserved = reserve_space(); !reserved) return reserved;
+  options_.on_progress(static_cast<double>(done_bytes_) /
+                       static_cast<double>(sizes_.used_bytes + options_.change_bytes));
   return begin_batch();
 }
 
@@ -66,7 +49,7 @@ Result<> LmdbMerge::merge(Table table, const Changes& changes) {
   constexpr uint64_t kReadBurst = 16;
   const auto view = source_.read_walkable();
   if (!view) return view.error();
-  const LmdbEnvironment::TableStatistics& old = sizes_.tables[index_of(table)];
+  const TableStatistics& old = sizes_.tables[index_of(table)];
   const uint64_t entry_bytes = (old.leaf_pages + old.overflow_pages) * sizes_.page_bytes / (old.entries + 1);
   next_change_ = 0;
   if (changes.count > 0) changes.get_key(0, change_key_);
@@ -74,7 +57,7 @@ Result<> LmdbMerge::merge(Table table, const Changes& changes) {
   uint64_t spent = 0;
   const auto entry = [&](std::string_view key, std::string_view stored) {
     if (const uint64_t cost = (*view)->disk_cost(); cost >= spent + kReadBurst)
-      pace_.spend(cost - std::exchange(spent, cost));
+      options_.pace.spend(cost - std::exchange(spent, cost));
     done_bytes_ += entry_bytes;
     if (Result<> done = merge_entry(table, changes, key, stored); !done) result = std::move(done);
     return result.ok();

@@ -16,25 +16,11 @@ constexpr uint64_t kRewriteSliceBytes = 4 << 20;
 
 }  // namespace
 
-uint64_t LmdbRewrite::space_to_begin(uint64_t bytes) {
-  constexpr uint64_t kEmptyFileBytes = 128 << 10;
-  return space_for(bytes) + std::clamp(bytes, kEmptyFileBytes, kRewriteSliceBytes);
-}
-
 Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source, bool checksums, PacedWork pace,
-                                                        RewriteSpace space) {
-  std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source, std::move(pace)));
-  const Result<LmdbEnvironment::Statistics> statistics = source.statistics();
-  if (!statistics) return statistics.error();
-  const uint64_t used = std::min({statistics->used_bytes, statistics->file_bytes, space.live_bytes});
-  const uint64_t needed = space_to_begin(used);
-  if (free_disk_bytes(source.directory_) < needed) {
-    return Error{ErrorCode::kFull, "rewriting " + source.data_path() + " needs " + std::to_string((needed >> 20) + 1) +
-                                       " MiB of free disk space"};
-  }
-  rewrite->floor_bytes_ = space.floor_bytes;
-  remove_leftovers(source.directory_);
-  auto target = LmdbEnvironment::open(source.directory_ + kRewriteDirectory, {.checksums = checksums, .syncs = false});
+                                                        DiskClaim claim) {
+  std::unique_ptr<LmdbRewrite> rewrite(new LmdbRewrite(source, std::move(pace), std::move(claim)));
+  remove_leftovers(source.directory());
+  auto target = LmdbEnvironment::open(source.directory() + kRewriteDirectory, {.checksums = checksums, .syncs = false});
   if (!target) return target.error();
   rewrite->target_ = std::move(*target);
   auto file = posix_file_system().open(rewrite->target_->data_path(), FileSystem::Open::kExisting);
@@ -45,7 +31,7 @@ Result<std::unique_ptr<LmdbRewrite>> LmdbRewrite::begin(LmdbEnvironment& source,
 
 LmdbRewrite::~LmdbRewrite() {
   target_.reset();
-  remove_leftovers(source_.directory_);
+  remove_leftovers(source_.directory());
 }
 
 void LmdbRewrite::remove_leftovers(const std::string& source_directory) {
@@ -76,15 +62,14 @@ Result<> LmdbRewrite::commit() {
 }
 
 Result<std::unique_ptr<WriteBatch>> LmdbRewrite::begin_batch(uint64_t expected_bytes) {
-  target_->allow_format(source_.allowed_format_);  // that can change during a rewrite
+  target_->allow_format(source_.allowed_format());  // that can change during a rewrite
   return target_->write(expected_bytes);
 }
 
 Result<> LmdbRewrite::write_back() {
   constexpr uint64_t kPieceBytes = 512 << 10;
   static std::mutex one_piece;  // for all shards, because the journal's syncs wait behind the pieces
-  if (floor_bytes_ > 0 && free_disk_bytes(source_.directory_) < floor_bytes_)
-    return Error{ErrorCode::kFull, "the new file has outgrown the free disk space"};
+  if (Result<> has_room = claim_.note_written(target_->size_bytes()); !has_room) return has_room;
   for (const uint64_t end = target_->size_bytes(); written_back_ < end;) {
     const uint64_t bytes = std::min(kPieceBytes, end - written_back_);
     pace_.spend(bytes / kBytesPerRequest + 1);
@@ -114,7 +99,7 @@ Result<> LmdbRewrite::install(Damage damage) {
   if (source_.commits_ != source_commits_) return Error{ErrorCode::kExists, source_.data_path() + " has changed"};
   if (Result<> done = replace_source(); !done || damage == Damage::kKeep) return done;
   source_.clear_damage();
-  ::unlink((source_.directory_ + kDamageMarker).c_str());
+  ::unlink((source_.directory() + kDamageMarker).c_str());
   return {};
 }
 
@@ -129,7 +114,7 @@ Result<> LmdbRewrite::replace_source() {
   target_.reset();
   // Freeing a large file takes a while. This descriptor postpones that until readers can go on.
   const auto old_file = posix_file_system().open(source_.data_path(), FileSystem::Open::kExisting);
-  return source_.replace_files(source_.directory_ + kRewriteDirectory);
+  return source_.replace_files(source_.directory() + kRewriteDirectory);
 }
 
 // Buffers the changes to the part that was copied, and the next entries.
@@ -161,12 +146,11 @@ Result<> LmdbRewrite::copy_slice() try {
   return damage.error();
 }
 
-Result<> LmdbRewrite::compact(LmdbEnvironment& source, bool checksums, const std::atomic<bool>& cancelled,
-                              RewriteSpace space) {
+Result<> LmdbRewrite::compact(LmdbEnvironment& source, CompactionOptions options) {
   std::unique_lock lock(source.write_mutex_, std::defer_lock);
   // A flush may be waiting for the lock.
-  const PacedWork pace{.is_urgent = [&] { return lock.owns_lock(); }, .is_cancelled = [&] { return cancelled.load(); }};
-  const auto begun = begin(source, checksums, pace, space);
+  const PacedWork pace{&source.pacer(), [&] { return lock.owns_lock(); }, options.is_cancelled};
+  const auto begun = begin(source, options.checksums, pace, std::move(options.claim));
   if (!begun) return begun.error();
   LmdbRewrite& rewrite = **begun;
   lock.lock();
@@ -179,7 +163,8 @@ Result<> LmdbRewrite::compact(LmdbEnvironment& source, bool checksums, const std
     if (rewrite.change_bytes_ >= kRewriteSliceBytes / 2 || rewrite.revisited_keys_.size() >= pace.burst() / 2)
       done = rewrite.commit();
     lock.lock();
-    if (done) done = cancelled ? Error{ErrorCode::kInvalid, "the compaction was interrupted"} : rewrite.copy_slice();
+    if (done)
+      done = pace.is_cancelled() ? Error{ErrorCode::kInvalid, "the compaction was interrupted"} : rewrite.copy_slice();
   }
   source.changed_keys_.reset();
   if (done) done = rewrite.commit();

@@ -55,7 +55,7 @@ BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
   Entries model = entries;
   std::atomic<bool> done{false};
   std::jthread migration([&] {
-    (void)LmdbRewrite::compact(*environment, true, std::atomic<bool>(false));
+    (void)environment->compact({});
     done = true;
   });
   Random random(1);
@@ -82,7 +82,7 @@ BOOST_AUTO_TEST_CASE(a_migration_survives_being_killed_at_any_time) {
     BOOST_REQUIRE(written < 64 << 20);
     const pid_t child = ::fork();
     BOOST_REQUIRE(child >= 0);
-    if (child == 0) ::_exit(!LmdbRewrite::compact(*open_environment(directory.path), true, std::atomic<bool>(false)));
+    if (child == 0) ::_exit(!open_environment(directory.path)->compact({}));
     if (wait_until_written(child, directory.path + "/rewrite/data.mdb", written)) {
       ::kill(child, SIGKILL);
       ::waitpid(child, nullptr, 0);
@@ -104,7 +104,7 @@ BOOST_AUTO_TEST_CASE(scattered_changes_misplace_pages_and_a_compaction_orders_th
     put_all(*environment, Table::kKeys, entries);
     const uint64_t misplaced = environment->sample_pages().value().misplaced_pages;
     BOOST_TEST((misplaced > 250 && misplaced < 350), misplaced);
-    BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+    BOOST_REQUIRE(environment->compact({}).ok());
     BOOST_TEST(environment->sample_pages().value().misplaced_pages < 30U);
   }
 }
@@ -118,7 +118,7 @@ BOOST_AUTO_TEST_CASE(a_sample_finds_the_space_that_a_compaction_frees_in_half_fi
   put_all(*environment, Table::kKeys, numbered_entries(20'000, 100));
   const uint64_t before = environment->size_bytes();
   const uint64_t spare = environment->sample_pages().value().spare_bytes;
-  BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+  BOOST_REQUIRE(environment->compact({}).ok());
   const uint64_t freed = before - environment->size_bytes();
   BOOST_TEST((spare > before / 3 && spare < freed / 5 * 6), spare << " of " << freed);
   BOOST_TEST(environment->sample_pages().value().spare_bytes < before / 20);
@@ -130,7 +130,7 @@ BOOST_AUTO_TEST_CASE(gaps_that_a_compaction_leaves_between_large_and_small_entri
   Entries entries = numbered_entries(3000, 1950);
   for (auto& [key, value] : entries) value.resize(key.back() == '0' ? value.size() : 1);
   put_all(*environment, Table::kKeys, entries);
-  BOOST_REQUIRE(LmdbRewrite::compact(*environment, true, std::atomic<bool>(false)).ok());
+  BOOST_REQUIRE(environment->compact({}).ok());
   BOOST_TEST(environment->size_bytes() > 300U * 4096);  // each large entry has a page of its own
   BOOST_TEST(environment->sample_pages().value().spare_bytes < environment->size_bytes() / 20);
 }

@@ -226,7 +226,7 @@ int LmdbBatch::change(absl::FunctionRef<int()> call) {
   int code = MDB_SUCCESS;
   errno = 0;  // write_error() tells a short write from a failed one by it
   if (run_guarded([&] { code = call(); })) return code;
-  const std::string& directory = environment_.directory_;
+  const std::string& directory = environment_.directory();
   if (disk_is_nearly_full(directory)) stop_for_storage_failure(directory + kLockFile + kCannotOverwrite);
   environment_.leave_damage_marker();
   stop_for_storage_failure(environment_.data_path() + " has a damaged page. Start the server again to salvage it.");
@@ -272,7 +272,7 @@ Result<> LmdbBatch::commit() {
   const int code = change([this] { return mdb_txn_commit(std::exchange(transaction_.txn, nullptr)); });
   Result<> result;
   if (code == MDB_SUCCESS) {
-    environment_.format_ = format_;
+    environment_.set_format(format_);
     environment_.update_size();
     ++environment_.commits_;
   } else {

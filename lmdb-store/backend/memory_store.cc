@@ -1,12 +1,24 @@
 #include "lmdb-store/backend/memory_store.h"
 
+#include <algorithm>
 #include <utility>
+
+#include "lmdb-store/backend/memory_table.h"
+#include "lmdb-store/backend/store_rewrite.h"
 
 namespace capstan::lmdb_store {
 namespace {
 
-using Entries = std::map<std::string, std::string, std::less<>>;
-const Entries kNoEntries;
+using MemorySnapshot = std::array<std::shared_ptr<const MemoryTable>, kTables>;
+
+StoreStatistics statistics_of(const MemorySnapshot& tables) {
+  StoreStatistics all{.page_bytes = MemoryTable::kPageBytes};
+  for (unsigned i = 0; i < kTables; ++i) {
+    const TableStatistics& table = all.tables[i] = tables[i]->statistics();
+    all.used_bytes += (table.branch_pages + table.leaf_pages + table.overflow_pages) * all.page_bytes;
+  }
+  return all;
+}
 
 // As in LmdbEnvironment: a cursor stands nowhere after a change, and ends before its view.
 struct Uses {
@@ -16,140 +28,185 @@ struct Uses {
 
 class MemoryCursor final : public Cursor {
  public:
-  MemoryCursor(const Entries& entries, Uses& uses) : entries_(entries), uses_(uses) { ++uses_.cursors; }
+  MemoryCursor(const MemoryTable& table, Uses& uses) : table_(table), uses_(uses) { ++uses_.cursors; }
   MemoryCursor(const MemoryCursor&) = delete;
   ~MemoryCursor() override { --uses_.cursors; }
 
-  bool seek(std::string_view key) override { return stand(entries_.lower_bound(key)); }
-  bool last() override { return stand(entries_.empty() ? entries_.end() : std::prev(entries_.end())); }
-  bool next() override {
-    check_position();
-    return stand(std::next(at_));
-  }
-  bool previous() override {
-    check_position();
-    return stand(at_ == entries_.begin() ? entries_.end() : std::prev(at_));
-  }
-  std::string_view key() const override {
-    check_position();
-    return at_->first;
-  }
-  std::string_view value() const override {
-    check_position();
-    return at_->second;
-  }
+  bool seek(std::string_view key) override { return stand(table_.seek(key)); }
+  bool last() override { return stand(table_.last()); }
+  bool next() override { return stand(table_.next(position())); }
+  bool previous() override { return stand(table_.previous(position())); }
+  std::string_view key() const override { return position().entry->first; }
+  std::string_view value() const override { return position().entry->second; }
 
  private:
-  bool stand(Entries::const_iterator at) {
+  bool stand(const std::optional<MemoryTable::Position>& at) {
     at_ = at;
     changes_ = uses_.changes;
-    return positioned_ = at != entries_.end();
+    return at.has_value();
   }
-  void check_position() const { CHECK(positioned_ && changes_ == uses_.changes, "a cursor that stands nowhere"); }
+  MemoryTable::Position position() const {
+    CHECK(at_ && changes_ == uses_.changes, "a cursor that stands nowhere");
+    return *at_;
+  }
 
-  const Entries& entries_;
+  const MemoryTable& table_;
   Uses& uses_;
-  Entries::const_iterator at_;
+  std::optional<MemoryTable::Position> at_;
   uint64_t changes_ = 0;
-  bool positioned_ = false;
 };
 
-std::optional<std::string_view> find(const Entries& entries, std::string_view key) {
-  const auto at = entries.find(key);
-  if (at == entries.end()) return {};
-  return at->second;
-}
-
-}  // namespace
-
-class MemoryView final : public ReadView {
+class MemoryView final : public WalkableView {
  public:
-  explicit MemoryView(MemoryStore::Snapshot snapshot) : snapshot_(std::move(snapshot)) {}
+  explicit MemoryView(MemorySnapshot snapshot) : snapshot_(std::move(snapshot)) {}
   ~MemoryView() override { CHECK(uses_.cursors == 0, "a cursor outlives its view"); }
 
-  std::optional<std::string_view> get(Table table, std::string_view key) override { return find(entries(table), key); }
-  std::unique_ptr<Cursor> cursor(Table table) override { return std::make_unique<MemoryCursor>(entries(table), uses_); }
+  std::optional<std::string_view> get(Table table, std::string_view key) override {
+    return snapshot_[index_of(table)]->get(key);
+  }
+  std::unique_ptr<Cursor> cursor(Table table) override {
+    return std::make_unique<MemoryCursor>(*snapshot_[index_of(table)], uses_);
+  }
+  bool walk(Table table, std::string_view from, const TableVisitor& visitor) override {
+    const std::unique_ptr<Cursor> entries = cursor(table);
+    for (bool more = entries->seek(from); more; more = entries->next()) {
+      if (!visitor.entry(entries->key(), entries->value())) return false;
+    }
+    return true;
+  }
 
  private:
-  const Entries& entries(Table table) const {
-    const auto& entries = snapshot_[index_of(table)];
-    return entries ? *entries : kNoEntries;
-  }
-  const MemoryStore::Snapshot snapshot_;
+  const MemorySnapshot snapshot_;
   Uses uses_;
 };
 
+}  // namespace
+
+// ---- files
+
+class MemoryFile {
+ public:
+  explicit MemoryFile(MemoryDirectory::Allocate allocate) : allocate_(std::move(allocate)) {
+    tables_.fill(std::make_shared<const MemoryTable>());
+  }
+  MemoryFile(const MemoryFile&) = delete;
+  ~MemoryFile() { allocate_(-static_cast<int64_t>(bytes_)); }
+
+  uint64_t bytes() const { return bytes_; }
+  MemorySnapshot snapshot() {
+    const std::lock_guard lock(mutex_);
+    return tables_;
+  }
+  // The old state stays whole until the new one is, so the file needs room for the replaced pages too.
+  Result<> commit(MemorySnapshot tables, uint64_t replaced_pages) {
+    const uint64_t needed = statistics_of(tables).used_bytes + replaced_pages * MemoryTable::kPageBytes;
+    if (needed > bytes_ && !allocate_(static_cast<int64_t>(needed - bytes_)))
+      return Error{ErrorCode::kFull, "memory store: no space left on device"};
+    bytes_ = std::max(bytes_.load(), needed);
+    const std::lock_guard lock(mutex_);
+    tables_ = std::move(tables);
+    return {};
+  }
+
+ private:
+  const MemoryDirectory::Allocate allocate_;
+  std::atomic<uint64_t> bytes_{0};
+  std::mutex mutex_;  // guards tables_
+  MemorySnapshot tables_;
+};
+
+MemoryDirectory::MemoryDirectory(Allocate allocate)
+    : allocate_(std::move(allocate)), file_(std::make_shared<MemoryFile>(allocate_)) {}
+
+std::shared_ptr<MemoryFile> MemoryDirectory::file() {
+  const std::lock_guard lock(mutex_);
+  return file_;
+}
+
+void MemoryDirectory::replace_file(std::shared_ptr<MemoryFile> file) {
+  const std::lock_guard lock(mutex_);
+  file_.swap(file);
+}
+
+void MemoryDirectory::fail_commits(uint64_t after, ErrorCode code, uint64_t count) {
+  failures_after_ = after;
+  failure_code_ = code;
+  failures_ = count;
+}
+
+Result<> MemoryDirectory::planned_outcome() {
+  if (failures_ == 0) return {};
+  if (failures_after_ > 0) {
+    --failures_after_;
+    return {};
+  }
+  --failures_;
+  const Error error{failure_code_, "memory store: a planned failure"};
+  if (error.code != ErrorCode::kFull) fatal_ = error;
+  return error;
+}
+
+// ---- batches
+
 class MemoryBatch final : public WriteBatch {
  public:
-  explicit MemoryBatch(MemoryStore& store)
-      : store_(store), snapshot_(store.snapshot()), size_bytes_(store.size_bytes()) {}
+  explicit MemoryBatch(MemoryStore& store) : store_(store), tables_(store.content_->file()->snapshot()) {
+    old_tables_ = tables_;
+  }
   ~MemoryBatch() override { end(); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) override {
     CHECK(!ended_);
-    return find(entries(table), key);
+    return tables_[index_of(table)]->get(key);
   }
   // Takes the table's copy at once, so that the cursor looks at what later changes change.
   std::unique_ptr<Cursor> cursor(Table table) override {
     CHECK(!ended_);
-    return std::make_unique<MemoryCursor>(own_entries(table), uses_);
+    return std::make_unique<MemoryCursor>(own_table(table), uses_);
   }
 
   Result<char*> reserve(Table table, std::string_view key, size_t size) override {
     CHECK(!ended_ && !key.empty() && key.size() <= kMaxKeyBytes);
-    Entries& entries = own_entries(table);
-    auto at = entries.lower_bound(key);
-    if (at == entries.end() || at->first != key) {
-      at = entries.emplace_hint(at, key, std::string());
-      size_bytes_ += key.size();
-    }
-    size_bytes_ += size - at->second.size();
-    at->second.assign(size, '\0');
     note_change(key.size() + size);
-    return at->second.data();
+    return own_table(table).put(key, size);
   }
 
   Result<> erase(Table table, std::string_view key) override {
-    CHECK(!ended_);
     if (!get(table, key)) return {};
-    Entries& entries = own_entries(table);
-    const auto at = entries.find(key);
-    size_bytes_ -= at->first.size() + at->second.size();
-    entries.erase(at);
     note_change(0);
+    own_table(table).erase(key);
     return {};
   }
 
-  uint64_t touched_pages() const override { return (touched_bytes_ + 4095) / 4096; }
+  uint64_t touched_pages() const override {
+    return std::max((written_bytes_ + MemoryTable::kPageBytes - 1) / MemoryTable::kPageBytes, replaced_pages());
+  }
 
   Result<> commit() override {
     CHECK(!ended_);
-    std::optional<Error> failure = store_.planned_failure();
-    if (!failure) {
-      std::lock_guard lock(store_.mutex_);
-      for (unsigned i = 0; i < kTables; ++i) {
-        if (own_[i]) store_.committed_[i] = std::move(own_[i]);
-      }
-      store_.size_bytes_.store(size_bytes_, std::memory_order_relaxed);
-    }
+    MemoryDirectory& content = *store_.content_;
+    Result<> done = content.planned_outcome();
+    if (done) done = content.file()->commit(tables_, replaced_pages());
+    if (done) ++content.commits_;
+    store_.size_bytes_ = content.file()->bytes();
     end();
-    return failure ? Result<>(*failure) : Result<>();
+    return done;
   }
 
  private:
-  const Entries& entries(Table table) const {
-    const unsigned i = index_of(table);
-    if (own_[i]) return *own_[i];
-    return snapshot_[i] ? *snapshot_[i] : kNoEntries;
-  }
-  Entries& own_entries(Table table) {
-    auto& own = own_[index_of(table)];
-    if (!own) own = std::make_shared<Entries>(entries(table));
+  MemoryTable& own_table(Table table) {
+    std::shared_ptr<MemoryTable>& own = own_[index_of(table)];
+    if (!own) tables_[index_of(table)] = own = std::make_shared<MemoryTable>(*tables_[index_of(table)]);
     return *own;
+  }
+  uint64_t replaced_pages() const {
+    uint64_t pages = 0;
+    for (unsigned i = 0; i < kTables; ++i) pages += tables_[i]->replaced_pages() - old_tables_[i]->replaced_pages();
+    return pages;
   }
   void note_change(size_t bytes) {
     ++uses_.changes;
-    touched_bytes_ += bytes;
+    written_bytes_ += bytes;
   }
   void end() {
     if (std::exchange(ended_, true)) return;
@@ -158,49 +215,152 @@ class MemoryBatch final : public WriteBatch {
   }
 
   MemoryStore& store_;
-  const MemoryStore::Snapshot snapshot_;
-  std::array<std::shared_ptr<Entries>, kTables> own_;  // the tables that this batch changes
+  MemorySnapshot tables_;
+  MemorySnapshot old_tables_;
+  std::array<std::shared_ptr<MemoryTable>, kTables> own_;  // the tables that this batch changes
   Uses uses_;
-  uint64_t size_bytes_;
-  uint64_t touched_bytes_ = 0;
+  uint64_t written_bytes_ = 0;
   bool ended_ = false;
 };
 
+// ---- rewrites
+
+class MemoryRewrite final : public StoreRewrite {
+ public:
+  MemoryRewrite(MemoryStore& source, DiskClaim claim)
+      : source_(source),
+        source_commits_(source.content_->commits_),
+        claim_(std::move(claim)),
+        target_(std::make_shared<MemoryDirectory>(source.content_->allocate_), "(memory)", nullptr) {}
+
+  WriteBatch& batch() {
+    if (!batch_) batch_ = std::move(target_.write().value());
+    return *batch_;
+  }
+  bool set(Table table, std::string_view key, std::optional<std::string_view> value) override {
+    return (value ? batch().put(table, key, *value) : batch().erase(table, key)).ok();
+  }
+  Result<> commit() override {
+    if (result_ && batch_) result_ = std::exchange(batch_, nullptr)->commit();
+    if (result_) result_ = claim_.note_written(target_.size_bytes());
+    return result_;
+  }
+  Store& target() override { return target_; }
+
+  Result<> install(Damage damage) override {
+    MemoryDirectory& content = *source_.content_;
+    if (Result<> done = commit(); !done) return done;
+    if (content.commits_ != source_commits_) return Error{ErrorCode::kExists, source_.data_path() + " has changed"};
+    if (Result<> planned = content.planned_outcome(); !planned) return planned;
+    content.replace_file(target_.content_->file());
+    source_.size_bytes_ = target_.size_bytes();
+    if (damage == Damage::kClear) source_.clear_damage();
+    return {};
+  }
+
+ private:
+  MemoryStore& source_;
+  const uint64_t source_commits_;
+  DiskClaim claim_;
+  MemoryStore target_;
+  std::unique_ptr<WriteBatch> batch_;
+  Result<> result_;
+};
+
+namespace {
+
+class MemoryMerge final : public StoreMerge {
+ public:
+  MemoryMerge(MemoryStore& source, MemorySnapshot old_tables, MergeOptions options)
+      : old_tables_(std::move(old_tables)), options_(std::move(options)), rewrite_(source, std::move(options_.claim)) {}
+
+  Result<> merge(Table table, const Changes& changes) override {
+    if (options_.pace.is_cancelled()) return Error{ErrorCode::kInvalid, "the rewrite was interrupted"};
+    const MemoryTable& old = *old_tables_[index_of(table)];
+    std::optional<MemoryTable::Position> at = old.seek({});
+    // Up to the key, or to the end.
+    const auto copy_unchanged = [&](std::optional<std::string_view> end) {
+      for (; at && (!end || at->entry->first < *end); at = old.next(*at)) {
+        if (!changes.drops || !changes.drops(at->entry->first))
+          rewrite_.set(table, at->entry->first, at->entry->second);
+      }
+    };
+    std::string key;
+    for (size_t number = 0; number < changes.count; ++number) {
+      changes.get_key(number, key);
+      copy_unchanged(key);
+      if (at && at->entry->first == key) at = old.next(*at);
+      if (Result<> done = changes.write(number, old.get(key), batch()); !done) return done;
+    }
+    copy_unchanged(std::nullopt);
+    options_.on_progress(static_cast<double>(index_of(table) + 1) / kTables);
+    return {};
+  }
+  WriteBatch& batch() override { return rewrite_.batch(); }
+  Result<> install() override { return rewrite_.install(StoreRewrite::Damage::kKeep); }
+
+ private:
+  const MemorySnapshot old_tables_;
+  MergeOptions options_;
+  MemoryRewrite rewrite_;
+};
+
+}  // namespace
+
+// ---- the store
+
+MemoryStore::MemoryStore(std::shared_ptr<MemoryDirectory> content, std::string path, std::shared_ptr<Disk> disk)
+    : Store(std::move(path), std::move(disk), kNewestFormat),
+      content_(std::move(content)),
+      size_bytes_(content_->file()->bytes()) {}
+
 Result<std::unique_ptr<ReadView>> MemoryStore::read() {
+  Result<std::unique_ptr<WalkableView>> view = read_walkable();
+  if (!view) return view.error();
+  return std::unique_ptr<ReadView>(std::move(*view));
+}
+
+Result<std::unique_ptr<WalkableView>> MemoryStore::read_walkable() {
   ++reads_;
-  return std::unique_ptr<ReadView>(std::make_unique<MemoryView>(snapshot()));
+  if (fails_reads_) return Error{ErrorCode::kIo, "memory store: a planned failure"};
+  return std::unique_ptr<WalkableView>(std::make_unique<MemoryView>(content_->file()->snapshot()));
 }
 
 Result<std::unique_ptr<WriteBatch>> MemoryStore::write(uint64_t) {
   CHECK(!writing_.exchange(true), "one writer at a time");
-  if (fatal_) {
+  if (content_->fatal_) {
     writing_ = false;
-    return *fatal_;
+    return *content_->fatal_;
   }
   return std::unique_ptr<WriteBatch>(std::make_unique<MemoryBatch>(*this));
 }
 
-void MemoryStore::fail_commits(uint64_t after, ErrorCode code, uint64_t count) {
-  failures_after_ = after;
-  failure_code_ = code;
-  failures_ = count;
+Result<StoreStatistics> MemoryStore::statistics() {
+  StoreStatistics sizes = statistics_of(content_->file()->snapshot());
+  sizes.file_bytes = sizes.map_bytes = size_bytes();
+  return sizes;
 }
 
-MemoryStore::Snapshot MemoryStore::snapshot() {
-  std::lock_guard lock(mutex_);
-  return committed_;
+Result<PageSample> MemoryStore::sample_pages() {
+  return PageSample{.spare_bytes = content_->file()->snapshot()[index_of(Table::kKeys)]->spare_bytes()};
 }
 
-std::optional<Error> MemoryStore::planned_failure() {
-  if (failures_ == 0) return {};
-  if (failures_after_ > 0) {
-    --failures_after_;
-    return {};
+Result<std::unique_ptr<StoreRewrite>> MemoryStore::begin_rewrite(DiskClaim claim) {
+  return std::unique_ptr<StoreRewrite>(std::make_unique<MemoryRewrite>(*this, std::move(claim)));
+}
+
+Result<std::unique_ptr<StoreMerge>> MemoryStore::begin_merge(MergeOptions options) {
+  return std::unique_ptr<StoreMerge>(
+      std::make_unique<MemoryMerge>(*this, content_->file()->snapshot(), std::move(options)));
+}
+
+Result<> MemoryStore::compact(CompactionOptions options) {
+  const PacedWork pace{.pacer = &pacer(), .is_cancelled = options.is_cancelled};
+  MemoryMerge copy(*this, content_->file()->snapshot(), {std::move(options.claim), 0, 0, pace});
+  for (unsigned i = 0; i < kTables; ++i) {
+    if (Result<> done = copy.merge(static_cast<Table>(i), {}); !done) return done;
   }
-  --failures_;
-  Error error{failure_code_, "memory store: a planned failure"};
-  if (error.code != ErrorCode::kFull) fatal_ = error;
-  return error;
+  return copy.install();
 }
 
 }  // namespace capstan::lmdb_store

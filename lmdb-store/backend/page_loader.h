@@ -7,13 +7,9 @@
 #include <string>
 #include <string_view>
 
-namespace capstan::lmdb_store {
+#include "lmdb-store/backend/store.h"
 
-// Estimates for a whole table.
-struct PageSample {
-  uint64_t misplaced_pages = 0;  // that lie before their predecessor in the file
-  uint64_t spare_bytes = 0;      // that filling the leaves would free
-};
+namespace capstan::lmdb_store {
 
 class PageLoader {
  public:

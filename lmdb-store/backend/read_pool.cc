@@ -36,10 +36,10 @@ void Completions::discard() {
   ended_.clear();
 }
 
-ReadPool::ReadPool(unsigned threads, size_t capacity) : capacity_(capacity) {
+ReadPool::ReadPool(DiskPacer& pacer, unsigned threads, size_t capacity) : capacity_(capacity) {
   CHECK(threads > 0 && capacity > 0);
-  for (unsigned i = 0; i < threads; ++i) threads_.emplace_back([this] { serve(clients_); });
-  threads_.emplace_back([this] { serve(background_); });
+  for (unsigned i = 0; i < threads; ++i) threads_.emplace_back([this, &pacer] { serve(clients_, pacer); });
+  threads_.emplace_back([this, &pacer] { serve(background_, pacer); });
 }
 
 ReadPool::~ReadPool() {
@@ -64,8 +64,8 @@ bool ReadPool::submit(Store& store, Job job, Completions& completions, Done done
   return true;
 }
 
-void ReadPool::serve(Queue& queue) {
-  const PacedWork pace{.is_cancelled = [this] { return stopping_.load(); }};
+void ReadPool::serve(Queue& queue, DiskPacer& pacer) {
+  const PacedWork pace{.pacer = &pacer, .is_cancelled = [this] { return stopping_.load(); }};
   for (;;) {
     std::unique_lock lock(mutex_);
     queue.changed.wait(lock, [&] { return stopping_ || !queue.waiting.empty(); });
@@ -76,7 +76,7 @@ void ReadPool::serve(Queue& queue) {
       pace.spend(cost);
     } else if (cost != 0) {
       const int64_t end_ns = monotonic_ns();
-      DiskPacer::instance().note_read(cost, end_ns - begin_ns, end_ns);
+      pacer.note_read(cost, end_ns - begin_ns, end_ns);
     }
   }
 }

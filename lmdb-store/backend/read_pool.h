@@ -66,7 +66,7 @@ class ReadPool {
   enum class Priority : bool { kClients, kBackground };
 
   // At most `capacity` jobs wait.
-  explicit ReadPool(unsigned threads = kDefaultThreads, size_t capacity = kDefaultCapacity);
+  explicit ReadPool(DiskPacer& pacer, unsigned threads = kDefaultThreads, size_t capacity = kDefaultCapacity);
   // A job runs when the owner calls run_next().
   explicit ReadPool(WithoutThreads) : capacity_(kDefaultCapacity) {}
   ReadPool(const ReadPool&) = delete;
@@ -92,7 +92,7 @@ class ReadPool {
     std::deque<Task> waiting;  // guarded by mutex_
   };
 
-  void serve(Queue& queue);
+  void serve(Queue& queue, DiskPacer& pacer);
   // Both return the job's disk cost. Precondition: a job waits.
   static uint64_t run_first(Queue& queue, std::unique_lock<std::mutex> lock);
   static uint64_t run(Task task);

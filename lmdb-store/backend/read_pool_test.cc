@@ -10,6 +10,7 @@
 #include <thread>
 
 #include "lmdb-store/backend/memory_store.h"
+#include "lmdb-store/io/disk_pacer.h"
 
 namespace capstan::lmdb_store {
 
@@ -76,14 +77,7 @@ void put(Store& store, std::string_view key, std::string_view value) {
   BOOST_REQUIRE((*batch)->commit().ok());
 }
 
-// Whose reads fail.
-class BrokenStore final : public Store {
- public:
-  Result<std::unique_ptr<ReadView>> read() override { return Error{ErrorCode::kIo, "broken"}; }
-  Result<std::unique_ptr<WriteBatch>> write(uint64_t) override { return Error{ErrorCode::kIo, "broken"}; }
-  bool needs_growth() const override { return false; }
-  uint64_t size_bytes() const override { return 0; }
-};
+DiskPacer unused_pacer;
 
 }  // namespace
 
@@ -93,7 +87,7 @@ BOOST_AUTO_TEST_CASE(a_job_reads_elsewhere_and_is_done_here) {
   MemoryStore store;
   put(store, "a", "1");
   Worker worker;
-  ReadPool pool;
+  ReadPool pool(unused_pacer);
   auto value = std::make_unique<std::string>();
   std::string* const read = value.get();
   std::thread::id read_on, done_on;
@@ -117,9 +111,10 @@ BOOST_AUTO_TEST_CASE(a_job_reads_elsewhere_and_is_done_here) {
 }
 
 BOOST_AUTO_TEST_CASE(a_store_that_cannot_be_read_is_an_error) {
-  BrokenStore store;
+  MemoryStore store;
+  store.fail_reads();
   Worker worker;
-  ReadPool pool(1);
+  ReadPool pool(unused_pacer, 1);
   bool ran = false, failed = false;
   BOOST_REQUIRE(pool.submit(
       store, [&](ReadView&) { ran = true; }, worker.completions,
@@ -134,7 +129,7 @@ BOOST_AUTO_TEST_CASE(a_full_queue_refuses_and_recovers) {
   Barrier barrier;
   size_t accepted = 0, done = 0;
   {
-    ReadPool pool(1, 10);
+    ReadPool pool(unused_pacer, 1, 10);
     const auto submit = [&] {
       const bool taken = pool.submit(
           store, [&](ReadView&) { barrier.pass(); }, worker.completions, [&](Result<>) { ++done; });
@@ -158,7 +153,7 @@ BOOST_AUTO_TEST_CASE(the_worker_is_woken_once_per_batch) {
   Worker worker;
   size_t done = 0;
   {
-    ReadPool pool;
+    ReadPool pool(unused_pacer);
     for (int i = 0; i < 100; ++i) {
       BOOST_REQUIRE(pool.submit(
           store, [](ReadView&) {}, worker.completions, [&](Result<>) { ++done; }));
@@ -177,7 +172,7 @@ BOOST_AUTO_TEST_CASE(the_end_of_the_pool_runs_what_waits) {
   std::atomic<int> ran{0};
   int done = 0;
   {
-    ReadPool pool(2);
+    ReadPool pool(unused_pacer, 2);
     for (int i = 0; i < 50; ++i) {
       BOOST_REQUIRE(pool.submit(
           store,
@@ -198,7 +193,7 @@ BOOST_AUTO_TEST_CASE(callbacks_may_submit_again) {
   MemoryStore store;
   put(store, "counter", "x");
   Worker worker;
-  ReadPool pool;
+  ReadPool pool(unused_pacer);
   int rounds = 0;
   std::function<void()> again = [&] {
     BOOST_REQUIRE(pool.submit(
@@ -215,7 +210,7 @@ BOOST_AUTO_TEST_CASE(many_workers_share_a_pool) {
   constexpr int kWorkers = 3, kJobs = 2000;
   MemoryStore store;
   put(store, "a", "1");
-  ReadPool pool(4, 64);
+  ReadPool pool(unused_pacer, 4, 64);
   std::atomic<int> finished{0};
   std::vector<std::thread> threads;
   for (int i = 0; i < kWorkers; ++i) {

@@ -9,6 +9,10 @@
 // being reused.
 #pragma once
 
+#include <absl/functional/function_ref.h>
+
+#include <algorithm>
+#include <array>
 #include <atomic>
 #include <cstdint>
 #include <cstring>
@@ -21,6 +25,7 @@
 
 #include "base/result.h"
 #include "lmdb-store/backend/cache_gauge.h"
+#include "lmdb-store/io/disk_space.h"
 
 namespace capstan::lmdb_store {
 
@@ -35,6 +40,18 @@ enum class Table : uint8_t {
 inline unsigned index_of(Table table) { return static_cast<unsigned>(table); }
 inline constexpr unsigned kTables = 5;
 inline constexpr const char* kTableNames[kTables] = {"meta", "keys", "elements", "expiry", "slots"};
+
+// Paths within a store's directory.
+inline constexpr const char* kDataFile = "/data.mdb";
+inline constexpr const char* kLockFile = "/lock.mdb";
+inline constexpr const char* kDamageMarker = "/damaged";  // damage has stopped the process
+// In Table::kMeta.
+inline constexpr std::string_view kFormatKey = "format";
+inline constexpr uint32_t kFormatWithoutChecksums = 2;
+inline constexpr uint32_t kChecksummedFormat = 3;
+inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is valid in it
+inline constexpr uint32_t kJsonEditsFormat = 5;   // the same entries; JSON documents may have edits
+inline constexpr uint32_t kNewestFormat = 6;      // the same entries; their text may be compacted
 
 // Thrown by every read, also within a batch, that meets damage. It is the one exception that leaves this library,
 // because pages are loaded deep inside commands. Where nothing catches it, the process ends rather than use the data.
@@ -75,6 +92,21 @@ class ReadView {
   virtual uint64_t disk_cost() const { return 0; }
 };
 
+struct TableVisitor {
+  // An intact entry. Returning false ends the walk.
+  absl::FunctionRef<bool(std::string_view key, std::string_view value)> entry;
+  // Damage between the entries before and after. If it is one entry, `key` is its unverified key; else it is empty.
+  absl::FunctionRef<void(std::string_view key)> damage;
+  // `entry` gets the values as they are stored: behind their checksums, and perhaps compressed.
+  bool wants_stored = false;
+};
+
+class WalkableView : public ReadView {
+ public:
+  // Visits the entries from `from` on in ascending order, and steps over damage. Returns true at the table's end.
+  virtual bool walk(Table table, std::string_view from, const TableVisitor& visitor) = 0;
+};
+
 // A transaction. Dropped without commit(), it leaves nothing behind. Changes in key order are the cheapest, and a get()
 // of a key just before its put() saves the put() the search.
 class WriteBatch : public ReadView {
@@ -103,10 +135,47 @@ class WriteBatch : public ReadView {
   [[nodiscard]] virtual Result<> commit() = 0;
 };
 
+struct TableStatistics {
+  uint64_t entries = 0;
+  unsigned depth = 0;
+  uint64_t branch_pages = 0;
+  uint64_t leaf_pages = 0;
+  uint64_t overflow_pages = 0;
+};
+
+struct StoreStatistics {
+  uint64_t file_bytes = 0;  // pages in use and free ones
+  uint64_t used_bytes = 0;  // pages in use by the tables
+  uint64_t map_bytes = 0;
+  unsigned page_bytes = 0;
+  std::array<TableStatistics, kTables> tables = {};
+
+  uint64_t reusable_bytes() const { return file_bytes - std::min(file_bytes, used_bytes); }
+};
+
+// Estimates for a whole table.
+struct PageSample {
+  uint64_t misplaced_pages = 0;  // that lie before their predecessor in the file
+  uint64_t spare_bytes = 0;      // that filling the leaves would free
+};
+
+struct Disk;
+class DiskClaim;
+class DiskPacer;
+// store_rewrite.h has these.
+class StoreMerge;
+class StoreRewrite;
+struct CompactionOptions;
+struct MergeOptions;
+
 class Store {
  public:
+  // A file up to this size always counts as cached.
+  static constexpr uint64_t kSmallFileBytes = 1 << 20;
+
   virtual ~Store() = default;
   virtual Result<std::unique_ptr<ReadView>> read() = 0;
+  virtual Result<std::unique_ptr<WalkableView>> read_walkable() = 0;
   // `expected_bytes`: about how many bytes of keys and values the batch will put; room for them is made beforehand.
   // After a batch failed with kIo every later write() does too: what is on disk is no longer known, so the
   // node must stop.
@@ -120,6 +189,41 @@ class Store {
   virtual void trim_memory(uint64_t /*max_pages*/) {}
 
   CacheGauge& cache() { return cache_; }
+  // Reads the file into the page cache, from its start to its end.
+  virtual Result<> preload(const std::atomic<bool>& cancelled) = 0;
+  virtual Result<StoreStatistics> statistics() = 0;
+  // Reads about a hundred pages. Spare bytes are those of the key table only.
+  virtual Result<PageSample> sample_pages() = 0;
+
+  // --- new files (store_rewrite.h)
+  virtual Result<std::unique_ptr<StoreRewrite>> begin_rewrite(DiskClaim claim) = 0;
+  // The same, with a claim for all pages in use. If the disk has no room for them, it claims the estimate of a new file
+  // that frees space, if there is one. kFull: there is no room for either.
+  Result<std::unique_ptr<StoreRewrite>> begin_salvage(std::optional<uint64_t> estimated_bytes = std::nullopt);
+  // Precondition: has_checksums().
+  virtual Result<std::unique_ptr<StoreMerge>> begin_merge(MergeOptions options) = 0;
+  // Rewrites the file without its free pages, while it is read and written. Its writer waits for one slice of the copy
+  // at a time. kCorrupt: it is damaged and needs a salvage instead. kInvalid: cancelled.
+  virtual Result<> compact(CompactionOptions options) = 0;
+
+  // --- the disk
+  DiskPacer& pacer() const;
+  // With this file's free pages.
+  DiskSpace measure_space();
+  // For a new file. kFull: the message says how much space it needs.
+  Result<DiskClaim> claim_space(DiskUse use, uint64_t bytes);
+  std::string data_path() const { return directory_ + kDataFile; }
+  // The error for a file that cannot be used at all. It names the file and the remedy.
+  Error unusable(const std::string& why) const;
+
+  // --- formats
+  uint32_t format() const { return format_.load(std::memory_order_relaxed); }
+  bool has_checksums() const { return format() >= kChecksummedFormat; }
+  // The next batch or rewrite raises a format from 3 on to this one. Call it once no downgrade is possible.
+  void allow_format(uint32_t newer) {
+    if (newer > allowed_format_.load(std::memory_order_relaxed))
+      allowed_format_.store(newer, std::memory_order_relaxed);
+  }
 
   // Damage was found, and the store has not been salvaged since. Any thread.
   bool damaged() const { return damaged_.load(std::memory_order_relaxed); }
@@ -130,9 +234,18 @@ class Store {
   }
 
  protected:
+  // Without `disk`, the store shares its disk with nobody.
+  Store(std::string directory, std::shared_ptr<Disk> disk, uint32_t format);
+  const std::string& directory() const { return directory_; }
+  void set_format(uint32_t format) { format_ = format; }
+  uint32_t allowed_format() const { return allowed_format_; }
   void clear_damage() { damaged_ = false; }
 
  private:
+  const std::string directory_;
+  const std::shared_ptr<Disk> disk_;
+  std::atomic<uint32_t> format_;
+  std::atomic<uint32_t> allowed_format_;
   std::atomic<bool> damaged_{false};
   CacheGauge cache_;
 };

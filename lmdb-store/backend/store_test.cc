@@ -9,6 +9,7 @@
 
 #include "base/random.h"
 #include "lmdb-store/backend/memory_store.h"
+#include "lmdb-store/backend/store_rewrite.h"
 #include "lmdb-store/testing/store_testing.h"
 
 namespace capstan::lmdb_store {
@@ -217,6 +218,53 @@ BOOST_AUTO_TEST_CASE_TEMPLATE(readers_on_other_threads_see_whole_batches, Kind, 
   stop = true;
   for (std::thread& reader : readers) reader.join();
   BOOST_TEST(torn == 0u);
+}
+
+// --- new files
+
+BOOST_AUTO_TEST_CASE_TEMPLATE(a_compaction_frees_pages_and_new_keys_then_split_the_full_ones, Kind, Stores) {
+  Kind kind;
+  Entries stored;
+  for (uint64_t i = 0; i < 20'000; ++i) stored[numbered(10 * i)] = std::string(100, 'v');
+  put_all(*kind.store, Table::kKeys, stored);
+  auto batch = batch_of(*kind.store);
+  for (uint64_t i = 0; i < 20'000; i += 2) {
+    BOOST_REQUIRE(batch->erase(Table::kKeys, numbered(10 * i)).ok());
+    stored.erase(numbered(10 * i));
+  }
+  BOOST_REQUIRE(batch->commit().ok());
+  batch.reset();
+  const uint64_t before = kind.store->size_bytes();
+  BOOST_REQUIRE(kind.store->compact({}).ok());
+  BOOST_TEST(kind.store->size_bytes() < before / 2);
+  BOOST_TEST((rows_of(*kind.store, Table::kKeys) == stored));
+
+  const StoreStatistics packed = kind.store->statistics().value();
+  Entries added;
+  for (uint64_t i = 0; i < 20; ++i) added[numbered(10'000 * i + 1)] = std::string(300, 'v');
+  put_all(*kind.store, Table::kKeys, added);
+  BOOST_TEST(kind.store->statistics()->used_bytes >= packed.used_bytes + 20 * packed.page_bytes);
+}
+
+BOOST_AUTO_TEST_CASE_TEMPLATE(a_merge_appears_only_when_it_is_installed, Kind, Stores) {
+  const Entries old{{"a", "1"}, {"b", "2"}, {"d", "3"}, {"e", "4"}};
+  const StoreMerge::Changes changes{.count = 2,
+                                    .get_key = [](size_t number, std::string& key) { key = number == 0 ? "b" : "c"; },
+                                    .write =
+                                        [](size_t number, StoreMerge::OldValue value, WriteBatch& batch) {
+                                          return batch.put(Table::kKeys, number == 0 ? "b" : "c",
+                                                           std::string(value.value_or("new")) + '!');
+                                        },
+                                    .drops = [](std::string_view key) { return key == "d"; }};
+  Kind kind;
+  put_all(*kind.store, Table::kKeys, old);
+  for (const bool installs : {false, true}) {
+    BOOST_TEST((rows_of(*kind.store, Table::kKeys) == old));
+    const auto merge = kind.store->begin_merge({{}, 0, 1 << 20, PacedWork::urgent(kind.store->pacer())});
+    BOOST_REQUIRE(merge.value()->merge(Table::kKeys, changes).ok());
+    if (installs) BOOST_REQUIRE(merge.value()->install().ok());
+  }
+  BOOST_TEST((rows_of(*kind.store, Table::kKeys) == Entries{{"a", "1"}, {"b", "2!"}, {"c", "new!"}, {"e", "4"}}));
 }
 
 // --- failures that are planned

@@ -18,11 +18,6 @@ double per_second(uint64_t cost, int64_t took_ns) {
 }  // namespace
 
 // Never destroyed, because another thread may be in a sync when the process exits.
-DiskPacer& DiskPacer::instance() {
-  static auto* const pacer = new DiskPacer();
-  return *pacer;
-}
-
 int64_t DiskPacer::usual_sync_ns() const { return std::ranges::min(last_syncs_ns_); }
 
 void DiskPacer::note_sync(int64_t took_ns, int64_t now_ns) {

@@ -17,9 +17,6 @@ class DiskPacer {
   static constexpr double kCloudSpeed = 3000;
   static constexpr double kMaxSpeed = 40'000;  // beyond this, a flush is limited by its CPU time
 
-  // The one that all shards of the process share.
-  static DiskPacer& instance();
-
   // --- the foreground
   void note_sync(int64_t took_ns, int64_t now_ns);
   void note_read(uint64_t cost, int64_t took_ns, int64_t now_ns);

@@ -227,6 +227,13 @@ class PosixFileSystem : public FileSystem {
     return {};
   }
 
+  std::optional<VolumeSize> volume_size(const std::string& path) override {
+    struct statfs status {};
+    if (::statfs(path.c_str(), &status) != 0 || status.f_blocks == 0) return std::nullopt;
+    const auto block_bytes = static_cast<uint64_t>(status.f_frsize);  // f_bsize is only the best transfer size
+    return VolumeSize{status.f_blocks * block_bytes, status.f_bavail * block_bytes};
+  }
+
   Result<std::vector<std::string>> list(const std::string& path) override {
     DIR* directory = ::opendir(path.c_str());
     if (directory == nullptr) {
@@ -279,9 +286,8 @@ FileSystem& posix_file_system() {
 }
 
 uint64_t free_disk_bytes(const std::string& path) {
-  struct statfs status {};
-  if (::statfs(path.c_str(), &status) != 0 || status.f_blocks == 0) return UINT64_MAX;
-  return status.f_bavail * static_cast<uint64_t>(status.f_frsize);  // f_bsize is only the best transfer size
+  const std::optional<VolumeSize> volume = posix_file_system().volume_size(path);
+  return volume ? volume->free_bytes : UINT64_MAX;
 }
 
 bool may_copy_on_write(const std::string& path) {

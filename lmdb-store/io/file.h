@@ -5,6 +5,7 @@
 
 #include <cstdint>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <vector>
@@ -40,6 +41,11 @@ class File {
   virtual void prefer_in_place() {}
 };
 
+struct VolumeSize {
+  uint64_t total_bytes = 0;
+  uint64_t free_bytes = 0;  // for this process
+};
+
 class FileSystem {
  public:
   enum class Open { kExisting, kCreate };  // kCreate: for writing anew; what was there is gone
@@ -58,6 +64,8 @@ class FileSystem {
   virtual Result<> sync_directory(const std::string& path) = 0;
   // Names in the directory, sorted, without "." and ".."; kNotFound if there is no such directory.
   virtual Result<std::vector<std::string>> list(const std::string& path) = 0;
+  // Of the volume that holds the path; nullopt if it cannot be asked.
+  virtual std::optional<VolumeSize> volume_size(const std::string& path) = 0;
 
   // Tries to keep a spare file of at least `bytes` beside the file at this path, for replace_using_spare().
   virtual void keep_spare(const std::string&, uint64_t) {}

@@ -10,13 +10,16 @@ namespace capstan::lmdb_store {
 // divided by its rate of requests.
 inline constexpr uint64_t kBytesPerRequest = 40 << 10;
 
+class DiskPacer;
+
 struct PacedWork {
+  DiskPacer* pacer;  // not null
   // Both are asked again during a wait. Urgent or cancelled work does not wait.
   std::function<bool()> is_urgent = [] { return false; };
   std::function<bool()> is_cancelled = [] { return false; };
 
-  static PacedWork urgent() {
-    return {.is_urgent = [] { return true; }};
+  static PacedWork urgent(DiskPacer& pacer) {
+    return {.pacer = &pacer, .is_urgent = [] { return true; }};
   }
   // Call it before writing, or after reading. Returns true if it has waited.
   bool spend(uint64_t cost) const;

@@ -69,14 +69,14 @@ Result<Position> Journal::end_entry_slowly(std::string_view rest) {
 
 // Segments that were taken for an entry are not given back if it fails. So a large entry takes none, unless it leaves
 // space for the flush that will release it.
-static bool would_fill_disk(uint64_t bytes, uint64_t room, const DiskBudget& disk) {
+static bool would_fill_disk(uint64_t bytes, uint64_t room, const DiskSpace& disk) {
   constexpr uint64_t kLargeBytes = 2 << 20;
-  return bytes > room + kLargeBytes && bytes - room + 2 * kLargeBytes > disk.free_bytes;
+  return bytes > room + kLargeBytes && !disk.allows(DiskUse::kLargeEntry, bytes - room);
 }
 
 Result<> Journal::make_room(uint64_t payload_bytes) {
   const uint64_t cost = batch_.entry_cost(payload_bytes);
-  if (would_fill_disk(cost, batch_.room(), budget_)) return Error{ErrorCode::kFull, "the disk is nearly full"};
+  if (would_fill_disk(cost, batch_.room(), space_)) return Error{ErrorCode::kFull, "the disk is nearly full"};
   while (batch_.room() < cost) {
     if (Result<> taken = take_segment(); !taken) return taken;
   }
@@ -94,7 +94,7 @@ void Journal::measure_space() {
 }
 
 Result<> Journal::reserve(uint64_t bytes) {
-  if (bytes > room_limit_ || would_fill_disk(bytes, room(), budget_))
+  if (bytes > room_limit_ || would_fill_disk(bytes, room(), space_))
     return Error{ErrorCode::kFull, "the disk is nearly full"};
   while (room() < bytes) {
     if (Result<> taken = take_segment(); !taken) return taken;

@@ -25,8 +25,8 @@
 #include "base/ids.h"
 #include "base/result.h"
 #include "base/shared_bytes.h"
+#include "lmdb-store/io/disk_space.h"
 #include "lmdb-store/io/file.h"
-#include "lmdb-store/journal/disk_budget.h"
 #include "lmdb-store/journal/journal_batch.h"
 #include "lmdb-store/journal/journal_old.h"
 #include "lmdb-store/journal/journal_recovery.h"
@@ -141,15 +141,20 @@ class Journal {
   }
   // The free space at which that happens.
   uint64_t unusable_bytes() const { return options_.space_is_low ? kNearlyFullBytes : 0; }
-  const DiskBudget& budget() const { return budget_; }
-  void set_budget(const DiskBudget& budget) {
-    budget_ = budget;
-    pool_.limit_size(budget.journal_bytes / 4);
-    if (!budget.keeps_spares && !pool_.full()) drop_spares();
+  // The worker's part of the disk, as of its last measurement.
+  const DiskShare& space() const { return space_; }
+  void set_space(const DiskShare& space) {
+    space_ = space;
+    is_space_outdated_ = false;
+    pool_.limit_size(space.journal_bytes / 4);
+    if (!space.allows(DiskUse::kSpareSegments) && !pool_.full()) drop_spares();
   }
+  // One of the worker's data files has changed its size or its free pages, so the worker should measure again.
+  void outdate_space() { is_space_outdated_ = true; }
+  bool is_space_outdated() const { return is_space_outdated_; }
   void set_disk_is_slow(bool slow) { disk_is_slow_ = slow; }
   // The worker's replicas should leave leading to others.
-  bool disk_is_poor() const { return disk_is_slow_ || budget_.in_reserve; }
+  bool disk_is_poor() const { return disk_is_slow_ || space_.in_reserve; }
   // Whether a write or sync has failed for good. Any thread.
   bool failed() const { return failure_.failed(); }
   Error failure() const { return failure_.error(); }
@@ -195,7 +200,8 @@ class Journal {
   std::deque<Segment> taken_;  // the next ones, already part of the batch's room
   uint64_t promised_ = 0;
   uint64_t retained_ = 0;
-  DiskBudget budget_;
+  DiskShare space_;
+  bool is_space_outdated_ = false;
   bool disk_is_slow_ = false;
   uint64_t room_limit_ = UINT64_MAX;
   int64_t space_measured_ms_ = 0;

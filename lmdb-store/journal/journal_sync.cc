@@ -49,7 +49,7 @@ void JournalSync::sync_handed_over() {
     if (!done) return failure_.fail(done.error());
   }
   const int64_t end_ns = monotonic_ns();
-  DiskPacer::instance().note_sync(end_ns - begin_ns, end_ns);
+  options_.pacer->note_sync(end_ns - begin_ns, end_ns);
   last_sync_ns_.store(end_ns - begin_ns, std::memory_order_relaxed);
   synced_.store(target, std::memory_order_release);
 }

@@ -261,10 +261,10 @@ Result<std::unique_ptr<File>> SegmentPool::create_zero_filled(const std::string&
   if (!file) return file.error();
   (*file)->prefer_in_place();
   const std::string zeros(std::min<uint64_t>(kFillBytes, bytes), '\0');
-  const PacedWork pace{.is_urgent = [this] {
-    const Lock lock(mutex_);
-    return ready_.empty() || !tasks_.empty() || stopping_ || !options_.background;
-  }};
+  const PacedWork pace{.pacer = options_.pacer.get(), .is_urgent = [this] {
+                         const Lock lock(mutex_);
+                         return ready_.empty() || !tasks_.empty() || stopping_ || !options_.background;
+                       }};
   Result<> done;
   for (uint64_t at = 0; done && at < bytes; at += zeros.size()) {
     const uint64_t size = std::min<uint64_t>(zeros.size(), bytes - at);

@@ -16,6 +16,7 @@
 #include <thread>
 
 #include "base/result.h"
+#include "lmdb-store/io/disk_pacer.h"
 #include "lmdb-store/io/file.h"
 #include "lmdb-store/journal/journal_format.h"
 
@@ -49,6 +50,8 @@ struct JournalOptions {
   std::function<void(std::function<void()>)> defer_sync = {};
   // See Journal::syncs_quickly().
   int64_t quick_sync_ns = 1'000'000;
+  // Of the disk, which a node's journals and stores share.
+  std::shared_ptr<DiskPacer> pacer = std::make_shared<DiskPacer>();
 
   uint64_t smallest_segment() const { return std::min(min_segment_bytes, segment_bytes); }
 };

@@ -44,15 +44,6 @@ uint64_t thread_write_calls() {
   return 0;
 }
 
-// Free on the volume or in the file.
-uint64_t room_for_pages(Store& store) {
-  auto* const file = dynamic_cast<LmdbEnvironment*>(&store);
-  if (file == nullptr) return UINT64_MAX;
-  const Result<LmdbEnvironment::Statistics> sizes = file->statistics();
-  const uint64_t reusable = sizes ? sizes->file_bytes - std::min(sizes->file_bytes, sizes->used_bytes) : 0;
-  return std::min<uint64_t>(free_disk_bytes(file->data_path()), INT64_MAX) + reusable;
-}
-
 }  // namespace
 
 // It sorts copies of the sort keys, because the rows are not in the processor's caches.
@@ -181,12 +172,16 @@ Result<> FlushJob::run() {
 
 void FlushJob::write_merged() {
   const uint64_t batch_bytes = std::clamp<uint64_t>(merge->credit_bytes / 8, 512 << 10, 4 << 20);
-  LmdbMerge file(dynamic_cast<LmdbEnvironment&>(store_), {bytes, batch_bytes, merge->spare_disk_bytes}, pace,
-                 [this](double share) {
-                   progress_ = share;
-                   merge->on_progress();
-                 });
-  FlushMerge tables(*this, row_keys_, file);
+  const auto note_progress = [this](double share) {
+    progress_ = share;
+    merge->on_progress();
+  };
+  const auto file = store_.begin_merge({std::move(merge->claim), bytes, batch_bytes, pace, note_progress});
+  if (!file) {
+    result_ = file.error();
+    return;
+  }
+  FlushMerge tables(*this, row_keys_, **file);
   result_ = tables.run();
   if (!result_) return;
   progress_ = 1;
@@ -260,8 +255,8 @@ Result<> FlushJob::commit() {
   if (Result<> done = batch_->commit(); !done) return done;
   const uint64_t requests =
       std::max(cost > 0 ? thread_write_calls() : 0, calls + cost * 4096 / kBytesPerRequest) - calls;
-  DiskPacer::instance().note_flush(cost, requests, thread_wait_ns() - waited_before_batch_ns_, batch_was_paced_,
-                                   monotonic_ns());
+  store_.pacer().note_flush(cost, requests, thread_wait_ns() - waited_before_batch_ns_, batch_was_paced_,
+                            monotonic_ns());
   for (CollectionJob* const collection : naming_) collection->named = true;
   return {};
 }
@@ -380,7 +375,6 @@ Result<> FlushJob::put_chunk(const TableRow& row) {
 // chunk of the generation, no stored key row names it. Chunks that went ahead must not fill the disk.
 bool FlushJob::may_write_ahead(std::span<TableRow* const> chunks) {
   constexpr uint64_t kPageBytes = 4096;
-  constexpr uint64_t kSpareBytes = 16 << 20;
   uint64_t string_bytes = 0;
   for (const TableRow* const row : chunks) string_bytes += row->payload().size();
   if (string_bytes / kPageBytes <= batch_pages_) return false;
@@ -388,7 +382,7 @@ bool FlushJob::may_write_ahead(std::span<TableRow* const> chunks) {
   const auto cursor = batch_->cursor(Table::kElements);
   const bool is_stored =
       cursor->seek(chunks.front()->key().substr(0, sizeof generation)) && load_be64(cursor->key().data()) == generation;
-  return !is_stored && room_for_pages(store_) >= 2 * string_bytes + kSpareBytes;
+  return !is_stored && store_.measure_space().allows(DiskUse::kEarlyChunks, 2 * string_bytes);
 }
 
 // The mark lets a later flush erase the chunks, if this one never commits their key row.
@@ -428,11 +422,12 @@ Result<> FlushJob::write_pages(const CollectionJob& collection) {
     if (Result<> done = next_batch_if_full(); !done) return done;
     if (--left == 0 || batch_->touched_pages() > 0) continue;
     // If the rest cannot fit, it stops before the disk is full, because deleting the collection needs new pages too.
-    constexpr uint64_t kSpareBytes = 2 << 20;
-    const uint64_t room = room_for_pages(store_);
-    if (room < std::min<uint64_t>(left * encoded_.size(), kSpareBytes))
+    constexpr uint64_t kNextBatchesBytes = 2 << 20;
+    const DiskSpace space = store_.measure_space();
+    const uint64_t room = space.room(DiskUse::kRequired) + space.reusable_bytes;
+    if (room < std::min<uint64_t>(left * encoded_.size(), kNextBatchesBytes))
       return Error{ErrorCode::kFull, "the disk is nearly full"};
-    limit_batches(std::max(room, kSpareBytes) / 8);
+    limit_batches(std::max(room, kNextBatchesBytes) / 8);
   }
   return {};
 }

@@ -32,6 +32,7 @@
 #include "base/result.h"
 #include "lmdb-store/backend/store.h"
 #include "lmdb-store/collections/collection.h"
+#include "lmdb-store/io/disk_budget.h"
 #include "lmdb-store/io/paced_work.h"
 #include "lmdb-store/journal/journal_format.h"
 #include "lmdb-store/keyspace/row_standing.h"
@@ -93,12 +94,12 @@ class FlushJob {
  public:
   struct Merge {
     uint64_t credit_bytes;  // of rows that may become dirty until it ends
-    uint64_t spare_disk_bytes;
+    DiskClaim claim;        // for the new file
     std::function<void()> on_progress = [] {};
   };
 
   FlushJob(Store& store, const RowKeys& row_keys, uint64_t batch_pages)
-      : store_(store), row_keys_(row_keys), batch_pages_(batch_pages) {}
+      : pace(PacedWork::urgent(store.pacer())), store_(store), row_keys_(row_keys), batch_pages_(batch_pages) {}
   // Before run(). Copied pages take disk space until a later transaction can reuse the old ones.
   void limit_batches(uint64_t max_bytes) { batch_pages_ = std::min(batch_pages_, max_bytes / 4096); }
 
@@ -113,8 +114,8 @@ class FlushJob {
   bool frees_memory = false;               // LMDB's, afterwards
   // Optional. Runs on the flush thread before anything is written, to sync files that must not be older than LMDB.
   std::function<void()> prepare;
-  PacedWork pace = PacedWork::urgent();  // once it is cancelled, the job fails with kInvalid unless it is nearly done
-  std::optional<Merge> merge;            // only for an LmdbEnvironment with checksums, and without clears()
+  PacedWork pace;              // once it is cancelled, the job fails with kInvalid unless it is nearly done
+  std::optional<Merge> merge;  // only for a store with checksums, and without clears()
 
   bool clears() const { return std::ranges::count(cleared, true) != 0; }
   // Of a merge, from 0 to 1. Any thread.

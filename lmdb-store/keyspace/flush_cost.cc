@@ -10,6 +10,12 @@ namespace {
 
 constexpr double kCostPageBytes = 4096;
 
+uint64_t lmdb_page_bytes() {
+  constexpr uint64_t kLargestPage = 32 << 10;
+  static const uint64_t bytes = std::min(static_cast<uint64_t>(sysconf(_SC_PAGESIZE)), kLargestPage);
+  return bytes;
+}
+
 double as_real(uint64_t number) { return static_cast<double>(number); }
 
 // How many different pages so many random changes hit.
@@ -31,8 +37,8 @@ double key_leaves_hit(Keyspace& keyspace, double leaves_per_key, double new_shar
 
 }  // namespace
 
-FlushCost FlushCost::estimate(Keyspace& keyspace, const LmdbEnvironment::Statistics& file) {
-  const LmdbEnvironment::TableStatistics& stored = file.tables[index_of(Table::kKeys)];
+FlushCost FlushCost::estimate(Keyspace& keyspace, const StoreStatistics& file) {
+  const TableStatistics& stored = file.tables[index_of(Table::kKeys)];
   double keys = 0;
   double expiring = 0;
   double rows = 0;
@@ -57,20 +63,24 @@ FlushCost FlushCost::estimate(Keyspace& keyspace, const LmdbEnvironment::Statist
   cost.scattered_pages += rows / kRowsPerTransaction *
                           pages_hit(expiring / kEntriesPerExpiryLeaf, kRowsPerTransaction * expiring / (keys + 1));
   cost.scattered_pages += as_real(keyspace.collections().replaced_pages());
-  for (const LmdbEnvironment::TableStatistics& table : file.tables) cost.stored_entries += as_real(table.entries);
+  for (const TableStatistics& table : file.tables) cost.stored_entries += as_real(table.entries);
   return cost;
 }
 
 // The rows' own bytes may fill their pages only half. With the longest keys, a branch page has few children.
-uint64_t FlushCost::max_growth(Keyspace& keyspace, uint64_t used_bytes) {
-  const uint64_t split_bytes = keyspace.rows().dirty().size() * split_bytes_per_row(keyspace);
+uint64_t FlushCost::max_growth(const NewRows& rows, uint64_t used_bytes) {
   constexpr uint64_t kSlotTableBytes = 1 << 20;
-  return std::min(split_bytes + split_bytes / 4, used_bytes) + kSlotTableBytes + 2 * keyspace.memory().dirty_bytes();
+  const uint64_t split_bytes = rows.count * lmdb_page_bytes();
+  return std::min(split_bytes + split_bytes / 4, used_bytes) + std::min(split_bytes, kSlotTableBytes) + 2 * rows.bytes;
+}
+
+NewRows FlushCost::unflushed_rows(Keyspace& keyspace) {
+  const uint64_t keys = keyspace.rows().dirty().size() + keyspace.credit().proposed_keys();
+  return {keys * (split_bytes_per_row(keyspace) / lmdb_page_bytes()), keyspace.memory().dirty_bytes()};
 }
 
 uint64_t FlushCost::split_bytes_per_row(Keyspace& keyspace) {
-  constexpr uint64_t kLargestLmdbPage = 32 << 10;
-  static const uint64_t page_bytes = std::min(static_cast<uint64_t>(sysconf(_SC_PAGESIZE)), kLargestLmdbPage);
+  const uint64_t page_bytes = lmdb_page_bytes();
   for (Database database = 0; database < kDatabases; ++database) {
     if (keyspace.slots().expiring(database) > 0) return 2 * page_bytes;
   }

@@ -28,7 +28,7 @@ struct StoredKeys : keyspace_testing::Fixture {
     return FlushCost::estimate(*keyspace, file);
   }
 
-  LmdbEnvironment::Statistics file{.used_bytes = kKeys * 4096, .tables = {}};
+  StoreStatistics file{.used_bytes = kKeys * 4096, .tables = {}};
 };
 
 // Random keys of one shape in a real file.
@@ -82,12 +82,12 @@ BOOST_AUTO_TEST_CASE(a_flush_into_a_packed_file_stays_within_its_bound) {
     const uint64_t stored = (4 << 20) / (growing.key_bytes + growing.value_bytes + 200);
     growing.add_keys(stored);
     growing.flush();
-    BOOST_REQUIRE(LmdbRewrite::compact(*growing.file, true, std::atomic<bool>(false)).ok());
-    const LmdbEnvironment::Statistics before = growing.file->statistics().value();
+    BOOST_REQUIRE(growing.file->compact({}).ok());
+    const StoreStatistics before = growing.file->statistics().value();
     growing.add_keys(1 + (stored >> growing.random.below(8)));
-    const uint64_t bound = FlushCost::max_growth(*growing.keyspace, before.used_bytes);
+    const uint64_t bound = FlushCost::max_growth(FlushCost::unflushed_rows(*growing.keyspace), before.used_bytes);
     growing.flush();
-    const LmdbEnvironment::Statistics after = growing.file->statistics().value();
+    const StoreStatistics after = growing.file->statistics().value();
     const uint64_t growth = after.used_bytes - before.used_bytes;
     // A few transactions keep their copies, which include pages of slots and branches.
     const uint64_t copies = 16 * GrowingFile::kBatchPages * before.page_bytes;

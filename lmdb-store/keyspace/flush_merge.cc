@@ -36,15 +36,14 @@ std::vector<ElementRowChange> sorted_element_changes(const FlushJob& job) {
 
 }  // namespace
 
-FlushMerge::FlushMerge(const FlushJob& job, const RowKeys& row_keys, LmdbMerge& file)
+FlushMerge::FlushMerge(const FlushJob& job, const RowKeys& row_keys, StoreMerge& file)
     : job_(job), row_keys_(row_keys), file_(file) {
   CHECK(!job.clears());
   for (const LogId log : job.state.logs) logs_.add(log);
 }
 
 Result<> FlushMerge::run() try {
-  Result<> done = file_.begin();
-  if (done) done = merge_meta();
+  Result<> done = merge_meta();
   if (done) done = merge_keys();
   if (done) done = merge_elements();
   if (done) done = merge_expiry();
@@ -79,7 +78,7 @@ Result<> FlushMerge::merge_keys() {
   return file_.merge(Table::kKeys, {rows_.size(), key_bytes_, get_key, std::bind_front(&FlushMerge::write_key, this)});
 }
 
-Result<> FlushMerge::write_key(size_t number, LmdbMerge::OldValue old, WriteBatch& batch) {
+Result<> FlushMerge::write_key(size_t number, StoreMerge::OldValue old, WriteBatch& batch) {
   const TableRow& row = *rows_[number];
   if (!old && row.absent()) return {};
   const RowKey key = key_of(row);
@@ -115,7 +114,7 @@ Result<> FlushMerge::merge_elements() {
     if (each.orphans_from != 0) first_orphans[each.generation] = page_row_key(each.generation, each.orphans_from);
   }
   const auto get_key = [&](size_t number, std::string& key) { key = changes[number].key; };
-  const auto write = [&](size_t number, LmdbMerge::OldValue, WriteBatch& batch) -> Result<> {
+  const auto write = [&](size_t number, StoreMerge::OldValue, WriteBatch& batch) -> Result<> {
     const auto& [key, row, page] = changes[number];
     if ((row == nullptr && page == nullptr) || forgotten_.contains(load_be64(key.data()))) return {};
     if (row != nullptr) return batch.put(Table::kElements, key, row->payload());
@@ -143,7 +142,7 @@ Result<> FlushMerge::merge_expiry() {
   // A key's two times may be equal.
   expiry_changes_.erase(std::unique(expiry_changes_.begin(), expiry_changes_.end()), expiry_changes_.end());
   const auto get_key = [&](size_t number, std::string& key) { key = entry_of(expiry_changes_[number]).view(); };
-  const auto write = [&](size_t number, LmdbMerge::OldValue, WriteBatch& batch) {
+  const auto write = [&](size_t number, StoreMerge::OldValue, WriteBatch& batch) {
     const ExpiryChange& change = expiry_changes_[number];
     return change.adds ? put_row(batch, Table::kExpiry, entry_of(change), key_of(*rows_[change.row]), {}) : Result<>();
   };
@@ -153,7 +152,7 @@ Result<> FlushMerge::merge_expiry() {
 // The digests are not recomputed from the rows, because that would hide an outdated page from the scrub.
 Result<> FlushMerge::merge_slots() {
   const auto get_key = [this](size_t number, std::string& key) { key = as_view(slot_changes_[number].first); };
-  const auto write = [this](size_t number, LmdbMerge::OldValue old, WriteBatch& batch) {
+  const auto write = [this](size_t number, StoreMerge::OldValue old, WriteBatch& batch) {
     return write_slot_change(batch, slot_changes_[number].first, old, slot_changes_[number].second);
   };
   return file_.merge(Table::kSlots, {slot_changes_.size(), 0, get_key, write});

@@ -2,7 +2,7 @@
 // (flush.h). The new file appears all at once, so this needs no marks for unfinished work. Runs on any one thread.
 #pragma once
 
-#include "lmdb-store/backend/lmdb_merge.h"
+#include "lmdb-store/backend/store_rewrite.h"
 #include "lmdb-store/keyspace/flush.h"
 
 namespace capstan::lmdb_store {
@@ -10,7 +10,7 @@ namespace capstan::lmdb_store {
 class FlushMerge {
  public:
   // Precondition: the job clears no database.
-  FlushMerge(const FlushJob& job, const RowKeys& row_keys, LmdbMerge& file);
+  FlushMerge(const FlushJob& job, const RowKeys& row_keys, StoreMerge& file);
 
   Result<> run();
   // After run().
@@ -28,7 +28,7 @@ class FlushMerge {
 
   Result<> merge_meta();
   Result<> merge_keys();
-  Result<> write_key(size_t number, LmdbMerge::OldValue old, WriteBatch& batch);
+  Result<> write_key(size_t number, StoreMerge::OldValue old, WriteBatch& batch);
   void note_change(uint32_t row, const RowStanding& before, const RowStanding& after);
   Result<> merge_elements();
   Result<> merge_expiry();
@@ -37,7 +37,7 @@ class FlushMerge {
 
   const FlushJob& job_;
   const RowKeys& row_keys_;
-  LmdbMerge& file_;
+  StoreMerge& file_;
   LogDictionary logs_;
   DirtySet::Rows rows_;  // the key rows, in LMDB's order
   uint64_t key_bytes_ = 0;

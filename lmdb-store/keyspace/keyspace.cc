@@ -1,6 +1,5 @@
 #include "lmdb-store/keyspace/keyspace.h"
 
-#include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/keyspace/slot_count.h"
 
 namespace capstan::lmdb_store {
@@ -28,11 +27,7 @@ Result<MetaTable> read_meta_table(Store& store) try {
 
 Result<std::unique_ptr<Keyspace>> Keyspace::open(Store& store, const Options& options) {
   const Result<MetaTable> meta = read_meta_table(store);
-  if (!meta) {
-    const auto* const environment = dynamic_cast<const LmdbEnvironment*>(&store);
-    if (environment == nullptr || meta.error().code != ErrorCode::kCorrupt) return meta.error();
-    return environment->unusable(meta.error().message);
-  }
+  if (!meta) return meta.error().code == ErrorCode::kCorrupt ? store.unusable(meta.error().message) : meta.error();
   std::unique_ptr<Keyspace> keyspace(new Keyspace(store, options, meta->row_keys, meta->state));
   if (Result<> loaded = keyspace->load_slots(store); !loaded) return loaded.error();
   return keyspace;

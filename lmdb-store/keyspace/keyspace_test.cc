@@ -212,8 +212,8 @@ void compare_merge_with_flush(World& world) {
   if (!world.keyspace->flusher().flushing() || world.job->clears()) return;
   const TemporaryDirectory directory;
   const auto merged = copy_to_file(world.store, directory.path + "/merged");
-  LmdbMerge file(*merged, {world.job->bytes, 64 << 10, 0}, PacedWork::urgent(), [](double) {});
-  FlushMerge merge(*world.job, world.keyspace->rows().row_keys(), file);
+  const auto file = merged->begin_merge({{}, world.job->bytes, 64 << 10, PacedWork::urgent(merged->pacer())});
+  FlushMerge merge(*world.job, world.keyspace->rows().row_keys(), *file.value());
   BOOST_REQUIRE(merge.run().ok());
   const std::vector<CollectionJob> before = world.job->collections;
   BOOST_REQUIRE(world.job->run().ok());

@@ -16,15 +16,15 @@ uint64_t leading_word(std::string_view key) {
 
 }  // namespace
 
-Salvage::Salvage(LmdbEnvironment& source, const RowKeys& row_keys, StoredState state)
+Salvage::Salvage(Store& source, const RowKeys& row_keys, StoredState state)
     : source_(source), row_keys_(row_keys), state_(std::move(state)) {
   for (const LogId log : state_.logs) logs_.add(log);
 }
 
-Result<> Salvage::run(const std::atomic<bool>& cancelled) try {
+Result<> Salvage::run(const std::atomic<bool>& cancelled, std::optional<uint64_t> estimated_bytes) try {
   cancelled_ = &cancelled;
   spdlog::warn(source_.data_path() + " is damaged: copying its intact entries to a new file");
-  auto begun = LmdbRewrite::begin(source_);
+  auto begun = source_.begin_salvage(estimated_bytes);
   if (!begun) return begun.error();
   rewrite_ = std::move(*begun);
   LostKeys unused;
@@ -137,7 +137,7 @@ Result<> Salvage::install() {
     ::unlink(kept.c_str());
     if (::link(path.c_str(), kept.c_str()) == 0) spdlog::warn("the damaged file is kept as " + kept);
   }
-  return rewrite_->install();
+  return rewrite_->install(StoreRewrite::Damage::kClear);
 }
 
 }  // namespace capstan::lmdb_store

@@ -1,4 +1,4 @@
-// Copies the intact part of a damaged environment into a new file, and works out which keys were lost. LMDB cannot
+// Copies the intact part of a damaged store into a new file, and works out which keys were lost. LMDB cannot
 // safely change a damaged tree in place. The slot statistics and the expiry index are derived anew from the keys.
 //
 // Salvager::begin() creates it, run() may then be called on any thread, and Salvager::finish() installs
@@ -11,7 +11,7 @@
 #include <map>
 #include <memory>
 
-#include "lmdb-store/backend/lmdb_rewrite.h"
+#include "lmdb-store/backend/store_rewrite.h"
 #include "lmdb-store/keyspace/stored_key.h"
 
 namespace capstan::lmdb_store {
@@ -19,9 +19,10 @@ namespace capstan::lmdb_store {
 class Salvage {
  public:
   // row_keys and state: what the table `meta` should hold. They replace it, in case it is damaged.
-  Salvage(LmdbEnvironment& source, const RowKeys& row_keys, StoredState state);
+  Salvage(Store& source, const RowKeys& row_keys, StoredState state);
 
-  Result<> run(const std::atomic<bool>& cancelled);
+  // See Store::begin_salvage() for the estimate.
+  Result<> run(const std::atomic<bool>& cancelled, std::optional<uint64_t> estimated_bytes = std::nullopt);
   // Replaces the damaged file. One that no other replica backs up is kept as data.mdb.damaged, if keys were lost.
   Result<> install();
 
@@ -39,12 +40,12 @@ class Salvage {
   void find_unnamed_losses();
   Result<> write_metadata();
 
-  LmdbEnvironment& source_;
+  Store& source_;
   const RowKeys row_keys_;
   StoredState state_;
   LogDictionary logs_;
   const std::atomic<bool>* cancelled_ = nullptr;
-  std::unique_ptr<LmdbRewrite> rewrite_;
+  std::unique_ptr<StoreRewrite> rewrite_;
   Result<> result_;
   std::map<MerkleBucket, SlotStatistic> copied_;
   LostKeys key_gaps_;

@@ -12,9 +12,9 @@
 
 namespace capstan::lmdb_store {
 
-std::unique_ptr<Salvage> Salvager::begin(LmdbEnvironment& environment) const {
-  CHECK(!flusher_.flushing() && &environment == &rows_.store());
-  return std::make_unique<Salvage>(environment, rows_.row_keys(), meta_.stored());
+std::unique_ptr<Salvage> Salvager::begin() const {
+  CHECK(!flusher_.flushing());
+  return std::make_unique<Salvage>(rows_.store(), rows_.row_keys(), meta_.stored());
 }
 
 Result<> Salvager::finish(Salvage& salvage) try {
@@ -33,9 +33,7 @@ Result<> Salvager::finish(Salvage& salvage) try {
 }
 
 Result<> Salvager::salvage_now() {
-  auto* const environment = dynamic_cast<LmdbEnvironment*>(&rows_.store());
-  if (environment == nullptr) return Error{ErrorCode::kCorrupt, "the store is damaged"};
-  const std::unique_ptr<Salvage> salvage = begin(*environment);
+  const std::unique_ptr<Salvage> salvage = begin();
   const Result<> done = salvage->run(std::atomic<bool>(false));
   return done ? finish(*salvage) : done;
 }

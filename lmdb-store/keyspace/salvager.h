@@ -18,7 +18,6 @@
 
 namespace capstan::lmdb_store {
 
-class LmdbEnvironment;
 class Salvage;
 
 class Salvager {
@@ -36,7 +35,7 @@ class Salvager {
         lost_(lost) {}
 
   // Precondition of these three: no flush job is under way.
-  std::unique_ptr<Salvage> begin(LmdbEnvironment& environment) const;
+  std::unique_ptr<Salvage> begin() const;
   Result<> finish(Salvage& salvage);
   // Runs a whole salvage on this thread.
   Result<> salvage_now();

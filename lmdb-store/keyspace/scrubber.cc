@@ -20,7 +20,7 @@ uint64_t stored_digest(ReadView& view, MerkleBucket bucket) {
 }  // namespace
 
 Result<uint64_t> Scrubber::step(uint64_t bytes) {
-  const auto view = environment_.read_walkable();
+  const auto view = store_.read_walkable();
   if (!view) return view.error();
   uint64_t verified = 0;
   const auto entry = [&](std::string_view key, std::string_view value) {

@@ -1,12 +1,12 @@
-// One pass over an environment that verifies every entry and page, and compares each slot's rows with the slot's stored
+// One pass over a store that verifies every entry and page, and compares each slot's rows with the slot's stored
 // digest, which shows rows that are missing or outdated. It changes nothing. Each step has a view of its own, so the
-// environment may be written meanwhile.
+// store may be written meanwhile.
 #pragma once
 
 #include <functional>
 #include <string>
 
-#include "lmdb-store/backend/lmdb_environment.h"
+#include "lmdb-store/backend/store.h"
 #include "lmdb-store/rows/log_dictionary.h"
 #include "quorum/repair/merkle_tree.h"
 
@@ -15,14 +15,13 @@ namespace capstan::lmdb_store {
 class Scrubber {
  public:
   enum class Depth : uint8_t {
-    kEntries,  // for an environment that holds no keyspace
+    kEntries,  // for a store that holds no keyspace
     kSlots,
     kKeys,  // also follows each key to its chunks and pages, without regard to a step's size
   };
   using Report = std::function<void(const std::string& problem)>;
 
-  Scrubber(LmdbEnvironment& environment, Depth depth, Report report)
-      : environment_(environment), depth_(depth), report_(std::move(report)) {}
+  Scrubber(Store& store, Depth depth, Report report) : store_(store), depth_(depth), report_(std::move(report)) {}
 
   // Verifies about so many bytes, and returns how many it were.
   Result<uint64_t> step(uint64_t bytes);
@@ -37,7 +36,7 @@ class Scrubber {
   void enter_bucket(ReadView& view, MerkleBucket next);
   void report_entry(std::string_view key);
 
-  LmdbEnvironment& environment_;
+  Store& store_;
   Depth depth_;
   const Report report_;
   uint64_t disk_cost_ = 0;

@@ -2,7 +2,6 @@
 
 #include "base/check.h"
 #include "base/hash.h"
-#include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/keyspace/row_standing.h"
 
 namespace capstan::lmdb_store {
@@ -52,9 +51,7 @@ void count_index_entries(ReadView& view, const RowCache& rows, std::optional<uin
 
 SlotStatistics count_slots(RowCache& rows, const LogDictionary& logs) {
   std::optional<uint64_t> index_entries;
-  if (auto* const file = dynamic_cast<LmdbEnvironment*>(&rows.store())) {
-    if (const auto sizes = file->statistics()) index_entries = sizes->tables[index_of(Table::kExpiry)].entries;
-  }
+  if (const auto sizes = rows.store().statistics()) index_entries = sizes->tables[index_of(Table::kExpiry)].entries;
   const std::unique_ptr<ReadView> view = rows.open_view();
   SlotStatistics slots = read_stored_slots(*view, rows);
   count_index_entries(*view, rows, index_entries, slots);

@@ -3,7 +3,6 @@
 #include <algorithm>
 #include <cstring>
 
-#include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/rows/outline_form.h"
 #include "quorum/model/long_string.h"
 
@@ -17,10 +16,7 @@ std::string chunk_row_key(uint64_t generation, uint32_t chunk) {
   return key;
 }
 
-bool StringChunks::writes_outlines() const {
-  const auto* const environment = dynamic_cast<const LmdbEnvironment*>(&rows_.store());
-  return environment == nullptr || environment->has_checksums();
-}
+bool StringChunks::writes_outlines() const { return rows_.store().has_checksums(); }
 
 void StringChunks::fail_missing() const { rows_.store().fail_damaged("a chunk of a string is missing"); }
 

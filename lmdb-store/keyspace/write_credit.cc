@@ -11,12 +11,12 @@ double used_share(uint64_t used, uint64_t limit) {
 
 }  // namespace
 
-double WriteCredit::load(uint64_t more_bytes) const {
-  const uint64_t dirty = memory_.dirty_bytes() + more_bytes;
+double WriteCredit::load(const Unapplied& more) const {
+  const uint64_t dirty = memory_.dirty_bytes() + more.bytes;
   if (round_.merge_bytes != 0) return used_share(dirty, round_.merge_bytes) / granted_;
   const uint64_t limit = std::min(2 * memory_.dirty_limit(), limits_.unflushed_bytes);
   return std::max(used_share(dirty + flusher_.flushing_bytes(), limit),
-                  used_share(rows_.dirty().size(), limits_.dirty_rows));
+                  used_share(rows_.dirty().size() + more.keys, limits_.dirty_rows));
 }
 
 double WriteCredit::memory_load() const {
@@ -29,32 +29,36 @@ double WriteCredit::round_used() const {
   return granted_ * std::max(round_.merge_bytes != 0 ? load() : 0, entry_load());
 }
 
-bool WriteCredit::has_room(Flow flow, uint64_t more_bytes) const {
+bool WriteCredit::has_room(Flow flow, const Unapplied& more) const {
   const double lead = flow == Flow::kClients ? clients_lead_ : -clients_lead_;
-  return load(more_bytes) < 1 + kReserve - std::max(lead, 0.0) && (flow != entry_flow_ || entry_load() < 1);
+  return load(more) < 1 + kReserve - std::max(lead, 0.0) && (flow != entry_flow_ || entry_load() < 1);
 }
 
 bool WriteCredit::allows(Flow flow) const {
-  if (flow == Flow::kClients) return proposed_bytes_ < log_room_ && has_room(flow, proposed_bytes_);
-  if (flow == Flow::kBackground) return std::max(load(proposed_bytes_), entry_load()) <= 0.75;
-  return is_recovering_ ? limits_.flushes_fail || memory_load() < 1 + kReserve : has_room(flow, 0);
+  if (flow == Flow::kClients) return proposed_.bytes < log_room_ && has_room(flow, proposed_);
+  if (flow == Flow::kBackground) return std::max(load(proposed_), entry_load()) <= 0.75;
+  return is_recovering_ ? limits_.flushes_fail || memory_load() < 1 + kReserve : has_room(flow, {});
 }
 
 // Proposed entries count only so far that a flush alone can make room.
 bool WriteCredit::allows_weak_writes() const {
-  return has_room(Flow::kClients, std::min({proposed_bytes_, memory_.dirty_limit() / 2, limits_.unflushed_bytes / 4}));
+  const uint64_t bytes = std::min({proposed_.bytes, memory_.dirty_limit() / 2, limits_.unflushed_bytes / 4});
+  return has_room(Flow::kClients, {bytes, std::min(proposed_.keys, limits_.dirty_rows / 4)});
 }
 
 // With seven parts to the clients' one, replication keeps up with up to seven other nodes that write as fast as they
 // can.
-void WriteCredit::note_applied(Flow flow, uint64_t entry_bytes) {
+void WriteCredit::note_applied(Flow flow, uint64_t entry_bytes, uint64_t entry_keys) {
   constexpr double kReplicationParts = 7;
   const double before = std::exchange(seen_load_, load());
   const double spent = std::max(seen_load_ - before, 0.0) * (flow == Flow::kClients ? kReplicationParts : -1);
   clients_lead_ = std::clamp(clients_lead_ + spent, -kReserve, kReserve);
   if (entry_bytes == 0) return;
   entry_flow_ = flow;
-  if (flow == Flow::kClients) proposed_bytes_ -= std::min(proposed_bytes_, entry_bytes);
+  if (flow == Flow::kClients) {
+    proposed_.bytes -= std::min(proposed_.bytes, entry_bytes);
+    proposed_.keys -= std::min(proposed_.keys, entry_keys);
+  }
   // One huge entry must not stop writes for the rest of the round.
   if (!is_recovering_) entry_bytes_ += std::min(entry_bytes, round_.entry_bytes / 16);
 }
@@ -71,7 +75,7 @@ bool WriteCredit::update(double round_progress, int64_t now_ms) {
   constexpr int64_t kLongestWaitMs = 1000;
   constexpr int64_t kLowLastsMs = 10'000;
   now_ms_ = now_ms;
-  const auto is_open = [this] { return has_room(Flow::kClients, 0) && has_room(Flow::kReplication, 0); };
+  const auto is_open = [this] { return has_room(Flow::kClients, {}) && has_room(Flow::kReplication, {}); };
   if (is_low()) {
     low_until_ms_ = now_ms + kLowLastsMs;
     if (!is_open() && now_ms - std::exchange(closed_at_ms_, now_ms) >= kPauseMs) closed_since_ms_ = now_ms;

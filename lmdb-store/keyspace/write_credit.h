@@ -48,12 +48,16 @@ class WriteCredit {
   bool is_bottleneck() const { return now_ms_ - closed_at_ms_ < kPauseMs && closed_at_ms_ - closed_since_ms_ >= 5000; }
 
   // --- the replica's side
-  // After a record is applied. entry_bytes: its size, if it is a Raft entry.
-  void note_applied(Flow flow, uint64_t entry_bytes);
+  // After a record is applied. If it is a Raft entry, the caller gives its size and its number of keys.
+  void note_applied(Flow flow, uint64_t entry_bytes, uint64_t entry_keys = 0);
   // A leader's entries count from their proposal on. STRONG writes wait while they fill the log's room.
-  void note_proposed(uint64_t bytes) { proposed_bytes_ += bytes; }
+  void note_proposed(uint64_t bytes, uint64_t keys) {
+    proposed_.bytes += bytes;
+    proposed_.keys += keys;
+  }
+  uint64_t proposed_keys() const { return proposed_.keys; }
   void set_log_room(uint64_t bytes) { log_room_ = bytes; }
-  void drop_proposals() { proposed_bytes_ = 0; }
+  void drop_proposals() { proposed_ = {}; }
   // The replica serves only once it has applied what it holds, so replication then stops only at the memory's limit.
   void set_recovering(bool recovering) { is_recovering_ = recovering; }
 
@@ -73,10 +77,16 @@ class WriteCredit {
   static constexpr int64_t kPauseMs = 2000;
   static constexpr int64_t kLongAgoMs = INT64_MIN / 2;
 
-  double load(uint64_t more_bytes = 0) const;
+  struct Unapplied {
+    uint64_t bytes = 0;
+    uint64_t keys = 0;
+  };
+
+  double load(const Unapplied& more) const;
+  double load() const { return load(Unapplied()); }
   double memory_load() const;
   double entry_load() const;
-  bool has_room(Flow flow, uint64_t more_bytes) const;
+  bool has_room(Flow flow, const Unapplied& more) const;
 
   const RowCache& rows_;
   const CacheBudget& memory_;
@@ -87,7 +97,7 @@ class WriteCredit {
   double progress_ = 0;
   uint64_t entry_bytes_ = 0;  // in this round
   Flow entry_flow_ = Flow::kClients;
-  uint64_t proposed_bytes_ = 0;
+  Unapplied proposed_;
   uint64_t log_room_ = UINT64_MAX;
   double seen_load_ = 0;
   double clients_lead_ = kReserve;  // over replication, in units of load

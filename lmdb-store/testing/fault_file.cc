@@ -118,6 +118,33 @@ uint64_t FaultFileSystem::used_bytes() const {
   return used_locked();
 }
 
+void FaultFileSystem::set_volume_size(uint64_t bytes) {
+  const std::lock_guard lock(mutex_);
+  volume_bytes_ = bytes;
+}
+
+bool FaultFileSystem::volume_has_room(uint64_t bytes) const {
+  return !volume_bytes_ || used_locked() + allocated_bytes_ + bytes <= *volume_bytes_;
+}
+
+bool FaultFileSystem::allocate(int64_t bytes) {
+  const std::lock_guard lock(mutex_);
+  if (bytes > 0 && !volume_has_room(static_cast<uint64_t>(bytes))) return false;
+  allocated_bytes_ += static_cast<uint64_t>(bytes);
+  return true;
+}
+
+uint64_t FaultFileSystem::used_volume_bytes() const {
+  const std::lock_guard lock(mutex_);
+  return used_locked() + allocated_bytes_;
+}
+
+std::optional<VolumeSize> FaultFileSystem::volume_size(const std::string&) {
+  const std::lock_guard lock(mutex_);
+  if (!volume_bytes_) return std::nullopt;
+  return VolumeSize{*volume_bytes_, *volume_bytes_ - std::min(*volume_bytes_, used_locked() + allocated_bytes_)};
+}
+
 void FaultFileSystem::flip_bit(const std::string& path, uint64_t offset, unsigned bit) {
   const std::lock_guard lock(mutex_);
   Inode& inode = *names_.at(path);
@@ -277,7 +304,7 @@ Result<> FaultFileSystem::do_pwrite(Inode& inode, std::string_view bytes, uint64
     return dies ? kDead : Error{ErrorCode::kIo, "the disk refused a write"};
   }
   const uint64_t grown = offset + bytes.size() - std::min<uint64_t>(offset + bytes.size(), inode.content.size());
-  if (grown > 0 && capacity_ != UINT64_MAX && used_locked() + grown > capacity_) {
+  if (grown > 0 && ((capacity_ != UINT64_MAX && used_locked() + grown > capacity_) || !volume_has_room(grown))) {
     return Error{ErrorCode::kFull, "no space left on device"};
   }
   write_sectors(inode, bytes, offset);

@@ -42,6 +42,12 @@ class FaultFileSystem : public FileSystem {
   // Space that files may take together from now on.
   void set_capacity(uint64_t bytes);
   uint64_t used_bytes() const;
+  // Unlike the capacity, this limit is reported by volume_size(), and outlasts restarts.
+  void set_volume_size(uint64_t bytes);
+  // Takes space of that volume for something that is no file here, or returns it. False: the volume is full.
+  bool allocate(int64_t bytes);
+  // By the files and those allocations.
+  uint64_t used_volume_bytes() const;
   // Inverts a bit of what is on the disk.
   void flip_bit(const std::string& path, uint64_t offset, unsigned bit);
 
@@ -60,6 +66,7 @@ class FaultFileSystem : public FileSystem {
   Result<> remove_directory(const std::string& path) override;
   Result<> sync_directory(const std::string& path) override;
   Result<std::vector<std::string>> list(const std::string& path) override;
+  std::optional<VolumeSize> volume_size(const std::string& path) override;
 
  private:
   class Handle;
@@ -83,6 +90,7 @@ class FaultFileSystem : public FileSystem {
   void write_sectors(Inode& inode, std::string_view bytes, uint64_t offset);
   void lose_sectors(Inode& inode);
   uint64_t used_locked() const;
+  bool volume_has_room(uint64_t bytes) const;
   void clear_faults();
 
   Result<size_t> do_pread(Inode& inode, char* to, size_t size, uint64_t offset);
@@ -103,6 +111,8 @@ class FaultFileSystem : public FileSystem {
   std::optional<uint64_t> failing_pwrite_;
   bool crashed_ = false;
   uint64_t capacity_ = UINT64_MAX;
+  std::optional<uint64_t> volume_bytes_;
+  uint64_t allocated_bytes_ = 0;
 };
 
 }  // namespace capstan::lmdb_store

@@ -45,6 +45,14 @@ def lose_write(path: Path, before: bytes, old: bytes, new: bytes, pages: int = 1
         overwrite(path, target + 8, before[source + 8:source + pages * PAGE_BYTES])  # after the page's number
 
 
+def damage_branch_pages(path: Path, chance: random.Random, count: int) -> None:
+    """Overwrites some separator keys in so many of the file's branch pages."""
+    content = path.read_bytes()
+    branches = [start for start in range(0, len(content), PAGE_BYTES) if content[start + 10:start + 12] == b"\1\0"]
+    for start in chance.sample(branches, min(count, len(branches))):
+        overwrite(path, start + PAGE_BYTES - 256, chance.randbytes(256))
+
+
 def inspect(server: Server, *arguments: str) -> "subprocess.CompletedProcess[str]":
     program = os.path.join(os.path.dirname(server.program), "capstan-inspect")
     return subprocess.run([program, *arguments, server.directory], capture_output=True, text=True, check=False)

@@ -2,9 +2,10 @@
 #include <algorithm>
 #include <array>
 
-#include "lmdb-store/io/disk_pacer.h"
+#include "lmdb-store/io/disk.h"
 #include "server/admin/info_sections.h"
 #include "server/node/node.h"
+#include "server/process/platform.h"
 
 namespace capstan {
 namespace {
@@ -101,9 +102,9 @@ void write_lmdb(InfoText& text, const InfoContext& context) {
   sum("lmdb_row_reads", &ShardStats::row_reads);
   sum("lmdb_preloading_shards", &ShardStats::preloading);
   sum("lmdb_filtered_shards", &ShardStats::filtered);
-  text.field("disk_client_reads", lmdb_store::DiskPacer::instance().reads());
-  text.field("disk_background_rate", static_cast<uint64_t>(lmdb_store::DiskPacer::instance().rate()));
-  text.field("disk_flush_speed", static_cast<uint64_t>(lmdb_store::DiskPacer::instance().request_speed()));
+  text.field("disk_client_reads", current_platform().disk()->pacer.reads());
+  text.field("disk_background_rate", static_cast<uint64_t>(current_platform().disk()->pacer.rate()));
+  text.field("disk_flush_speed", static_cast<uint64_t>(current_platform().disk()->pacer.request_speed()));
   sum("lmdb_merges", &ShardStats::merges);
   sum("lmdb_compactions", &ShardStats::compactions);
   sum("lmdb_scrubs", &ShardStats::scrubs);

@@ -32,7 +32,7 @@ void ClientShares::set_paused(uint64_t client, bool is_paused) {
 
 size_t ClientShares::waiting_clients() const {
   return requests.waiting_clients() + weak_requests.waiting_clients() + http.waiting_clients() + paused_.size() +
-         host_.executor().reply_turns().waiting_clients();
+         host_.executor().reply_turns().waiting_clients() + host_.row_room().waiting_clients();
 }
 
 // Other workers free memory without a message.

@@ -37,6 +37,7 @@ class RowRoom {
   }
   // When resume() is due, on the monotonic clock; INT64_MAX: nobody waits.
   int64_t next_turn_ms() const { return turns_.next_turn_ms(); }
+  size_t waiting_clients() const { return turns_.waiters(); }
   // Follows the ledger. Precondition: no command is running.
   void adjust();
 

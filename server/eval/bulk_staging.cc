@@ -44,14 +44,11 @@ bool BulkStaging::split_buffer() {
   return true;
 }
 
-Result<> BulkStaging::stage(Evaluation& evaluation, const lmdb_store::DiskBudget& disk, uint64_t reusable_bytes) {
-  most_room_ = std::max(most_room_, disk.free_bytes + reusable_bytes);
-  // Deleting lets writes resume only if a quarter of the reserve is free. A third also leaves room to apply the chunks.
-  // A copy must leave half, because BulkApplier would pause it there.
-  constexpr uint64_t kOverheadBytes = 3 << 20;  // this record, and small journal segments
-  const uint64_t reserve = std::min(most_room_, disk.reserve_bytes);
-  const uint64_t kept = std::max(reserve / 3 + kOverheadBytes, action_ == BulkAction::kReplace ? reserve / 2 : 0);
-  if (staged_ > 0 && staged_bytes_ + kept > most_room_)
+Result<> BulkStaging::stage(Evaluation& evaluation, const lmdb_store::DiskSpace& disk) {
+  using lmdb_store::DiskUse;
+  const DiskUse use = action_ == BulkAction::kReplace ? DiskUse::kStagedCopy : DiskUse::kLargeWrite;
+  most_room_ = std::max(most_room_, disk.room(use));
+  if (staged_ > 0 && staged_bytes_ > most_room_)
     return Error{ErrorCode::kInvalid, "MISCONF the disk is too full for so many elements: change fewer at a time"};
   if (disk.free_bytes < disk.reserve_bytes && !buffer_.empty() && !split_buffer())
     return Error{ErrorCode::kInvalid, "ERR another shard sent a malformed result"};

@@ -5,7 +5,7 @@
 #include <deque>
 #include <string>
 
-#include "lmdb-store/journal/disk_budget.h"
+#include "lmdb-store/io/disk_space.h"
 #include "server/eval/bulk_format.h"
 
 namespace capstan {
@@ -35,7 +35,7 @@ class BulkStaging {
   uint64_t staged() const { return staged_; }
   // Writes buffered chunks into a new record. If that is not accepted, the write must be abandoned. Fails, with the
   // client's error, if the elements would not fit on the disk.
-  Result<> stage(Evaluation& evaluation, const lmdb_store::DiskBudget& disk, uint64_t reusable_bytes);
+  Result<> stage(Evaluation& evaluation, const lmdb_store::DiskSpace& disk);
   // False: a change of leader has lost or replaced staged chunks.
   bool is_intact(Evaluation& evaluation) const;
   // Makes the record commit the staged chunks. `seen` covers the versions that they replace.
@@ -61,7 +61,7 @@ class BulkStaging {
   uint64_t pushed_ = 0;
   uint64_t staged_ = 0;
   uint64_t staged_bytes_ = 0;  // an estimate of what the elements need on disk
-  uint64_t most_room_ = 0;     // free or reusable, usually before the first chunk
+  uint64_t most_room_ = 0;     // on the disk, usually before the first chunk
 };
 
 }  // namespace capstan

@@ -139,12 +139,12 @@ bool print_rows(ReadView& view) {
 bool inspect_environment(const std::string& shard, const std::string& path, bool rows) {
   auto environment = LmdbEnvironment::open(path, {.read_only = true});
   if (!environment) return report("shard " + shard, environment.error());
-  Result<LmdbEnvironment::Statistics> statistics = (*environment)->statistics();
+  Result<StoreStatistics> statistics = (*environment)->statistics();
   if (!statistics) return report("shard " + shard, statistics.error());
   fmt::print("shard {}: {} in the file, {} in use\n", shard, megabytes(statistics->file_bytes),
              megabytes(statistics->used_bytes));
   for (unsigned i = 0; i < kTables; ++i) {
-    const LmdbEnvironment::TableStatistics& table = statistics->tables[i];
+    const TableStatistics& table = statistics->tables[i];
     const uint64_t pages = table.branch_pages + table.leaf_pages + table.overflow_pages;
     fmt::print("  {:8} {} entries, {}, depth {}\n", kTableNames[i], table.entries,
                megabytes(pages * statistics->page_bytes), table.depth);

@@ -45,6 +45,7 @@ class EvaluationTurns {
 
   // `bytes` is the claim that was refused.
   void wait(const Key& key, uint64_t bytes) { line_.add(key, bytes); }
+  size_t waiters() const { return line_.size(); }
   // What the next waiter claims. Precondition: somebody waits.
   uint64_t next_claim_bytes() const { return line_.next_wanted().value_or(0); }
   // When take_turn() is due; INT64_MAX: nobody waits.

@@ -12,6 +12,7 @@
 #include <csignal>
 #include <cstring>
 
+#include "lmdb-store/io/disk.h"
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
 #include "server/config/tls_contexts.h"
@@ -142,7 +143,9 @@ Result<> Node::start() {
   Result<std::unique_ptr<TraceExporter>> exporter = TraceExporter::start(*settings_);
   if (!exporter) return exporter.error();
   trace_exporter_ = std::move(*exporter);
-  read_pool_ = environment_.make_read_pool(settings_->read_threads);
+  lmdb_store::Disk& disk = *current_platform().disk();
+  disk.budget.set_reserve(settings_->disk_reserve);
+  read_pool_ = environment_.make_read_pool(disk.pacer, settings_->read_threads);
   flush_thread_ = environment_.make_flush_thread();
   const ShardResources resources{*directory_, *read_pool_, *flush_thread_, std::make_shared<MemoryBudget>(),
                                  environment_};
@@ -208,6 +211,7 @@ Result<> Node::open_journals() {
     lmdb_store::JournalOptions options;
     options.segment_bytes = settings_->journal_segment_bytes;
     options.min_segment_bytes = settings_->journal_min_segment_bytes;
+    options.pacer = {current_platform().disk(), &current_platform().disk()->pacer};
     options.on_event = [&worker = *worker] { worker.wake(); };
     if (lmdb_store::may_copy_on_write(settings_->directory)) {
       options.space_is_low = [path = settings_->directory] { return lmdb_store::disk_is_nearly_full(path); };

@@ -16,8 +16,8 @@ class NodeEnvironment {
                                                          cluster::PeerLinks::Callbacks callbacks, uint64_t seed) {
     return std::make_unique<cluster::Links>(nodes, std::move(options), std::move(callbacks), seed);
   }
-  virtual std::unique_ptr<lmdb_store::ReadPool> make_read_pool(unsigned threads) {
-    return std::make_unique<lmdb_store::ReadPool>(threads);
+  virtual std::unique_ptr<lmdb_store::ReadPool> make_read_pool(lmdb_store::DiskPacer& pacer, unsigned threads) {
+    return std::make_unique<lmdb_store::ReadPool>(pacer, threads);
   }
   virtual std::unique_ptr<lmdb_store::FlushThread> make_flush_thread() {
     return std::make_unique<lmdb_store::FlushThread>();

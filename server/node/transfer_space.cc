@@ -5,6 +5,7 @@
 
 #include "base/hash.h"
 #include "cluster/membership/map_changes.h"
+#include "lmdb-store/io/disk_space.h"
 
 namespace capstan {
 namespace {
@@ -39,7 +40,7 @@ Result<> check_transfer_space(const cluster::ShardLayout& layout, const cluster:
   const uint64_t needed = sample->load.bytes + std::min(sample->load.bytes, journal_limit);
   for (const std::string& node : map != nullptr ? nodes_needing_space(layout, *map) : std::set<std::string>{""}) {
     const uint64_t free = loads.free_disk_bytes(node).value_or(UINT64_MAX);
-    if (free >= needed) continue;
+    if (lmdb_store::DiskSpace{.free_bytes = free}.allows(lmdb_store::DiskUse::kRequired, needed)) continue;
     return Error{ErrorCode::kFull, "not enough disk space" + (node.empty() ? "" : " on " + node) + ": the " +
                                        (layout.transfer->merges ? "merge" : "split") + " needs " +
                                        std::to_string(needed) + " bytes, and " + std::to_string(free) + " are free"};

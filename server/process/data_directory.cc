@@ -85,6 +85,9 @@ class SegmentTracker final : public FileSystem {
   Result<> remove_directory(const std::string& path) override { return files_.remove_directory(path); }
   Result<> sync_directory(const std::string& path) override { return files_.sync_directory(path); }
   Result<std::vector<std::string>> list(const std::string& path) override { return files_.list(path); }
+  std::optional<lmdb_store::VolumeSize> volume_size(const std::string& path) override {
+    return files_.volume_size(path);
+  }
 
  private:
   static bool is_segment(const std::string& path) { return path.ends_with(".wal"); }

@@ -5,15 +5,27 @@
 #include <filesystem>
 #include <fstream>
 #include <random>
+#include <thread>
 
 #include "lmdb-store/backend/lmdb_environment.h"
+#include "lmdb-store/io/disk.h"
 
 namespace capstan {
 namespace {
 
+class SystemThread final : public Platform::Thread {
+ public:
+  explicit SystemThread(absl::AnyInvocable<void()> work) : thread_(std::move(work)) {}
+  ~SystemThread() override { thread_.join(); }
+
+ private:
+  std::thread thread_;
+};
+
 class SystemPlatform final : public Platform {
  public:
   lmdb_store::FileSystem& files() override { return lmdb_store::posix_file_system(); }
+  const std::shared_ptr<lmdb_store::Disk>& disk() override { return disk_; }
 
   std::optional<uint64_t> size_of(const std::string& path) override {
     struct stat status {};
@@ -27,9 +39,12 @@ class SystemPlatform final : public Platform {
 
   Result<lmdb_store::DirectoryLock> lock(const std::string& path) override { return lmdb_store::lock_directory(path); }
   bool has_threads() const override { return true; }
+  std::unique_ptr<Thread> start_thread(absl::AnyInvocable<void()> work) override {
+    return std::make_unique<SystemThread>(std::move(work));
+  }
 
   Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) override {
-    auto environment = lmdb_store::LmdbEnvironment::open(directory, {});
+    auto environment = lmdb_store::LmdbEnvironment::open(directory, {.disk = disk_});
     if (!environment) return environment.error();
     return std::unique_ptr<lmdb_store::Store>(std::move(*environment));
   }
@@ -61,6 +76,9 @@ class SystemPlatform final : public Platform {
     if (!std::getline(file, line) || line.empty()) line = std::to_string(random_word());
     return line;
   }
+
+ private:
+  const std::shared_ptr<lmdb_store::Disk> disk_ = std::make_shared<lmdb_store::Disk>(lmdb_store::posix_file_system());
 };
 
 Platform* replacement_platform = nullptr;

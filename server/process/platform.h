@@ -2,6 +2,8 @@
 // the clocks of base/clock.h. The path of a command makes no call here. Any thread.
 #pragma once
 
+#include <absl/functional/any_invocable.h>
+
 #include <memory>
 #include <optional>
 #include <string>
@@ -15,9 +17,17 @@ inline constexpr const char* kPreviousDataFile = "/previous.mdb";
 
 class Platform {
  public:
+  // Its destructor waits until the work has ended.
+  class Thread {
+   public:
+    virtual ~Thread() = default;
+  };
+
   virtual ~Platform() = default;
 
   virtual lmdb_store::FileSystem& files() = 0;
+  // The space and the time of the disk that holds the data directory.
+  virtual const std::shared_ptr<lmdb_store::Disk>& disk() = 0;
   // Returns nullopt if there is no such file or directory.
   virtual std::optional<uint64_t> size_of(const std::string& path) = 0;
   virtual void remove_tree(const std::string& path) = 0;
@@ -34,6 +44,8 @@ class Platform {
   virtual std::string boot_identity() = 0;
   // False: the caller does its background work itself.
   virtual bool has_threads() const = 0;
+  // Without threads, the simulator decides when the work runs.
+  virtual std::unique_ptr<Thread> start_thread(absl::AnyInvocable<void()> work) = 0;
 };
 
 // POSIX files, LMDB and the system's entropy, unless they are replaced.

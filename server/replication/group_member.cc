@@ -195,7 +195,7 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
   const std::optional<Index> index = replica_.propose(encoded.bytes, now, encoded.shared());
   if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
   CHECK(*index == record.dot.number);
-  credit().note_proposed(encoded.bytes.size());
+  credit().note_proposed(encoded.bytes.size(), record.keys.size());
   services_.clock.advance_to(record.hlc);
   settler_.proposed(record.context, *index);
   if (encoded.large.empty()) {
@@ -418,7 +418,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   }
   if (in.remaining() > 0) large_receipts_.note_applied(index, in.rest());
   keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
-  credit().note_applied(answers ? Flow::kClients : Flow::kReplication, entry.record.size());
+  credit().note_applied(answers ? Flow::kClients : Flow::kReplication, entry.record.size(), record_.keys.size());
   observe(record_.hlc);
   writers_.settle(record_.context);
   settler_.committed(index);

@@ -3,9 +3,8 @@
 #include <algorithm>
 
 #include "base/clock.h"
-#include "lmdb-store/backend/lmdb_rewrite.h"
+#include "lmdb-store/backend/store_rewrite.h"
 #include "lmdb-store/io/disk_pacer.h"
-#include "lmdb-store/io/file.h"
 #include "lmdb-store/keyspace/flush_cost.h"
 #include "server/process/log.h"
 
@@ -21,7 +20,7 @@ FlushPlanner::FlushPlanner(ShardState& shard, uint64_t shards_on_disk)
 
 void FlushPlanner::update_row_limit() {
   constexpr double kReplaySeconds = 300;
-  row_limit_ = static_cast<uint64_t>(kReplaySeconds * DiskPacer::instance().request_speed()) / shards_on_disk_ + 1;
+  row_limit_ = static_cast<uint64_t>(kReplaySeconds * shard_.store->pacer().request_speed()) / shards_on_disk_ + 1;
 }
 
 // A file that fits the memory is preloaded, so its replay needs no scattered reads.
@@ -34,33 +33,30 @@ uint64_t FlushPlanner::max_rows_for_replay() const {
   return shard_.keyspace->rows().file_fits_memory() ? UINT64_MAX : most_rows_;
 }
 
-uint64_t FlushPlanner::used_file_bytes() const {
-  return shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
-}
-
 // Splits can at most double the file. A running flush may have as many rows again as are dirty.
 uint64_t FlushPlanner::max_rows_for_disk() const {
   constexpr uint64_t kLeastRows = 64;
-  const uint64_t bytes = shard_.journal->budget().bytes_for_splits(shards_on_disk_, shard_.stats.reusable_bytes);
-  if (used_file_bytes() <= bytes) return UINT64_MAX;
+  const uint64_t bytes = shard_.journal->space().bytes_for_splits(shard_.stats.reusable_bytes);
+  if (shard_.stats.used_bytes() <= bytes) return UINT64_MAX;
   return std::max(bytes / 2 / lmdb_store::FlushCost::split_bytes_per_row(*shard_.keyspace), kLeastRows);
 }
 
 uint64_t FlushPlanner::max_rows() const { return std::min(max_rows_for_replay(), max_rows_for_disk()); }
 
 uint64_t FlushPlanner::flush_growth_bytes() const {
-  return lmdb_store::FlushCost::max_growth(*shard_.keyspace, used_file_bytes());
+  return lmdb_store::FlushCost::max_growth(lmdb_store::FlushCost::unflushed_rows(*shard_.keyspace),
+                                           shard_.stats.used_bytes());
 }
 
 FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   hindered_ = false;
   lmdb_store::Keyspace& keyspace = *shard_.keyspace;
-  auto* const file = dynamic_cast<lmdb_store::LmdbEnvironment*>(shard_.store.get());
-  if (file == nullptr || file->damaged()) return {};
-  const auto sizes = file->statistics();
+  lmdb_store::Store& file = *shard_.store;
+  if (file.damaged()) return {};
+  const auto sizes = file.statistics();
   if (!sizes) return {};
   const auto cost = lmdb_store::FlushCost::estimate(keyspace, *sizes);
-  DiskPacer& pacer = DiskPacer::instance();
+  DiskPacer& pacer = file.pacer();
   // A busy processor makes a fast disk look slower, so only a low speed is taken at face value.
   const bool trusts_speed =
       (is_one_job || pacer.is_speed_recent(monotonic_ns())) && pacer.speed() < 3 * DiskPacer::kCloudSpeed;
@@ -69,14 +65,9 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   // changes on each page, and frees memory as it goes.
   const bool limits_writes = !is_one_job && dirty_bytes >= keyspace.memory().dirty_limit() / 8 * 7;
   const double speed = (trusts_speed ? pacer.speed() : DiskPacer::kMaxSpeed) * (limits_writes ? 4 : 1);
-  if (cost.favours_merge(speed) && file->has_checksums() && !keyspace.rows().has_cleared() &&
+  if (cost.favours_merge(speed) && file.has_checksums() && !keyspace.rows().has_cleared() &&
       (is_one_job || monotonic_ms() >= next_merge_ms_)) {
-    const FlushJob::Merge merge = merge_limits();
-    const uint64_t needed =
-        lmdb_store::LmdbRewrite::space_for(sizes->used_bytes) + dirty_bytes + merge.spare_disk_bytes;
-    const bool has_room = lmdb_store::free_disk_bytes(file->data_path()) >= needed;
-    if (has_room && !compacting_) return {.merge = merge};
-    hindered_ = has_room;
+    if (auto merge = claim_merge(sizes->used_bytes)) return {.merge = std::move(merge)};
   }
   // About a second of work, because writes and other shards may wait for the job.
   const auto job_pages = static_cast<double>(10 * pacer.burst(true, monotonic_ns()));
@@ -84,16 +75,29 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   return {.bytes = static_cast<uint64_t>(static_cast<double>(dirty_bytes) * job_pages / cost.scattered_pages) + 1};
 }
 
+// The dirty rows count twice, because the journal grows meanwhile.
+std::optional<FlushJob::Merge> FlushPlanner::claim_merge(uint64_t used_bytes) {
+  using lmdb_store::DiskUse;
+  const uint64_t bytes = lmdb_store::space_for_copy(used_bytes) + 2 * shard_.keyspace->memory().dirty_bytes();
+  if (shard_.rewrite != Rewrite::kNone) {
+    lmdb_store::DiskSpace space = shard_.store->measure_space();
+    space.claimed_bytes = 0;  // the compaction would give way
+    hindered_ = space.allows(DiskUse::kMerge, bytes);
+    return std::nullopt;
+  }
+  Result<lmdb_store::DiskClaim> claim = shard_.store->claim_space(DiskUse::kMerge, bytes);
+  if (!claim) return std::nullopt;
+  return FlushJob::Merge{merge_credit_bytes(), std::move(*claim)};
+}
+
 // With a credit of more than the limit, the next merge would have too little.
-FlushJob::Merge FlushPlanner::merge_limits() const {
+uint64_t FlushPlanner::merge_credit_bytes() const {
   const uint64_t dirty = shard_.keyspace->memory().dirty_bytes();
   const uint64_t limit = shard_.keyspace->memory().dirty_limit();
   uint64_t credit = std::clamp(2 * limit - std::min(dirty, 2 * limit), limit / 4, limit);
   if (const double load = row_load(); load > 0)
     credit = std::min(credit, static_cast<uint64_t>(static_cast<double>(dirty) / load));
-  const uint64_t reserve = shard_.journal != nullptr ? shard_.journal->budget().reserve_bytes : 0;
-  // The journal grows meanwhile.
-  return {.credit_bytes = credit + 1, .spare_disk_bytes = 2 * std::max(reserve, lmdb_store::kNearlyFullBytes) + dirty};
+  return credit + 1;
 }
 
 void FlushPlanner::note_end(const FlushJob& job) {

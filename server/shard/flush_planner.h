@@ -23,12 +23,7 @@ class FlushPlanner {
   // The job's rows are clean, or dirty again.
   void note_end(const lmdb_store::FlushJob& job);
 
-  // While set, no merge is planned.
-  void set_compacting(bool compacting) {
-    compacting_ = compacting;
-    hindered_ = false;
-  }
-  // The last plan would have been a merge without that.
+  // The last plan would have been a merge, if no compaction were running.
   bool is_hindered_by_compaction() const { return hindered_; }
 
   // The dirty rows, as a share of the number at which a flush should start.
@@ -39,18 +34,17 @@ class FlushPlanner {
   uint64_t flush_growth_bytes() const;
 
  private:
-  lmdb_store::FlushJob::Merge merge_limits() const;
+  std::optional<lmdb_store::FlushJob::Merge> claim_merge(uint64_t used_bytes);
+  uint64_t merge_credit_bytes() const;
   void update_row_limit();
   uint64_t max_rows_for_replay() const;
   uint64_t max_rows_for_disk() const;
-  uint64_t used_file_bytes() const;
 
   ShardState& shard_;
   const uint64_t shards_on_disk_;
   uint64_t row_limit_ = 0;
   uint64_t most_rows_ = UINT64_MAX;
   int64_t next_merge_ms_ = 0;
-  bool compacting_ = false;
   bool hindered_ = false;
 };
 

@@ -33,15 +33,15 @@ void stop_unless_temporary(const Error& error) {
 
 }  // namespace
 
-FlushScheduler::FlushScheduler(ShardState& shard, backup::ChangeFeed& feed, lmdb_store::FlushThread& thread,
-                               lmdb_store::Completions& completions, Limits limits)
+FlushScheduler::FlushScheduler(ShardState& shard, backup::ChangeFeed& feed, Platform& platform,
+                               lmdb_store::FlushThread& thread, lmdb_store::Completions& completions, Limits limits)
     : shard_(shard),
       feed_(feed),
       thread_(thread),
       completions_(completions),
       limits_(limits),
       planner_(shard, limits.shards_on_disk),
-      merge_task_(completions, merges_in_process) {}
+      merge_task_(platform, completions, merges_in_process) {}
 
 FlushScheduler::~FlushScheduler() {
   set_urgent(false);
@@ -57,13 +57,19 @@ bool FlushScheduler::turn(int64_t now_ms) {
   return update_credit() || more;
 }
 
+FlushPhase FlushScheduler::phase() const {
+  if (!job_) return shard_.keyspace->flusher().progress() == 0 ? FlushPhase::kIdle : FlushPhase::kBetweenJobs;
+  if (job_->merge) return FlushPhase::kMerge;
+  return planner_.is_hindered_by_compaction() ? FlushPhase::kInsteadOfMerge : FlushPhase::kInPlace;
+}
+
 // The disk's space and speed limit the unflushed rows only while flushes can reduce them.
 bool FlushScheduler::update_credit() {
   lmdb_store::WriteCredit& credit = shard_.keyspace->credit();
-  if (shard_.stats.last_flush_failed || paused_) {
+  if (shard_.stats.last_flush_failed || is_paused()) {
     credit.set_limits({.flushes_fail = shard_.stats.last_flush_failed});
   } else {
-    credit.set_limits({2 * std::min(shard_.journal->budget().dirty_bytes, UINT64_MAX / 2), planner_.max_rows()});
+    credit.set_limits({2 * std::min(shard_.journal->space().dirty_bytes, UINT64_MAX / 2), planner_.max_rows()});
   }
   const double progress = is_merging()         ? job_->progress()
                           : job_ && job_->last ? 1
@@ -82,18 +88,17 @@ void FlushScheduler::notice_time(int64_t now_ms) {
 }
 
 bool FlushScheduler::wants_flush(int64_t now_ms) const {
-  if (paused_ || now_ms < retry_flush_ms_) return false;
-  if (flush_soon_ || shard_.keyspace->credit().is_low()) return true;
+  if (is_paused() || now_ms < retry_flush_ms_) return false;
+  if (shard_.flush_soon || shard_.keyspace->credit().is_low()) return true;
   if (shard_.keyspace->applier().has_deferred()) return false;
-  const lmdb_store::DiskBudget& budget = shard_.journal->budget();
+  const lmdb_store::DiskShare& space = shard_.journal->space();
   if (shard_.keyspace->flusher().needs_flush()) {
     if (!waiters_.empty() || now_ms - last_write_ms_ >= kIdleFlush_ms) return true;
     if (has_old_changes(now_ms) || planner_.row_load() >= 1) return true;
     if (shard_.member && shard_.member->rebuilds().awaits_flush()) return true;
     const lmdb_store::CacheBudget& memory = shard_.keyspace->memory();
-    if (memory.dirty_bytes() >= std::min(memory.dirty_limit(), budget.dirty_bytes)) return true;
-    if (budget.in_reserve && now_ms - shard_.stats.last_flush_ms >= kRetryFlush_ms)
-      return true;  // deletions free pages
+    if (memory.dirty_bytes() >= std::min(memory.dirty_limit(), space.dirty_bytes)) return true;
+    if (space.in_reserve && now_ms - shard_.stats.last_flush_ms >= kRetryFlush_ms) return true;  // deletions free pages
   } else if (!shard_.journal->kept_for(shard_.id)) {
     // Else entries that the state on disk does not cover yet (terms, where a rebuilt log begins) keep the journal that
     // other shards go on writing.
@@ -123,10 +128,10 @@ double FlushScheduler::journal_lag() const {
 
 // Makes the job urgent before writes would have to wait for it.
 void FlushScheduler::steer_job() {
-  const lmdb_store::DiskBudget& budget = shard_.journal->budget();
+  const lmdb_store::DiskShare& space = shard_.journal->space();
   const bool is_awaited = shard_.member && shard_.member->rebuilds().awaits_flush();
   if (job_->merge) return steer_merge(is_awaited);
-  set_urgent(is_awaited || signals_.is_cancelled || paused_ || budget.in_reserve || journal_lag() > kLagMargin ||
+  set_urgent(is_awaited || signals_.is_cancelled || is_paused() || space.in_reserve || journal_lag() > kLagMargin ||
              shard_.keyspace->credit().is_low());
 }
 
@@ -136,7 +141,7 @@ void FlushScheduler::steer_merge(bool is_awaited) {
   const double journal_used = 1 + journal_lag() / (1 - kFlushFrom);  // the merge has taken the whole round
   signals_.due_progress = is_awaited ? 1 : std::max(credit.round_used() * (1 + kLagMargin), journal_used);
   // A flush in place frees memory as it goes.
-  if (credit.is_round_exhausted() || paused_ || shard_.journal->budget().in_reserve || lacks_space_for(dirty_bytes))
+  if (credit.is_round_exhausted() || is_paused() || shard_.journal->space().in_reserve || lacks_space_for(dirty_bytes))
     signals_.is_cancelled = true;
 }
 
@@ -150,7 +155,7 @@ uint64_t FlushScheduler::journal_limit() const {
   constexpr uint64_t kLeastBytes = 256 << 20;
   constexpr uint64_t kTimesTheData = 8;
   const uint64_t data_bytes = shard_.store->size_bytes() + shard_.keyspace->memory().dirty_bytes();
-  return std::min({limits_.journal_bytes, shard_.journal->budget().journal_bytes,
+  return std::min({limits_.journal_bytes, shard_.journal->space().journal_bytes,
                    std::max(kLeastBytes, kTimesTheData * limits_.shards * data_bytes)});
 }
 
@@ -203,7 +208,7 @@ std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::begin_flush(lmdb_store::Po
 std::shared_ptr<lmdb_store::FlushJob> FlushScheduler::take_rows(lmdb_store::Position position, uint64_t bytes) {
   shard_.keyspace->applier().finish_all();
   std::shared_ptr<lmdb_store::FlushJob> job = shard_.keyspace->flusher().begin(position, bytes);
-  if (shard_.journal != nullptr) job->limit_batches(shard_.journal->budget().dirty_bytes);
+  if (shard_.journal != nullptr) job->limit_batches(shard_.journal->space().dirty_bytes);
   job->prepare = feed_.checkpoint();
   return job;
 }
@@ -264,14 +269,14 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     if (!ended->last) return;
     ++shard_.stats.flushes;
     shard_.stats.last_flush_ms = clean_ms_ = now_ms;
-    flush_soon_ = false;
+    shard_.flush_soon = false;
     shard_.release_journal();
   }
   end_waiting(result);
 }
 
 void FlushScheduler::log_missing_space() const {
-  const uint64_t bytes = planner_.flush_growth_bytes() + shard_.journal->budget().reserve_bytes;
+  const uint64_t bytes = planner_.flush_growth_bytes() + shard_.journal->space().reserve_bytes;
   spdlog::error("shard {}: if deleting keys is refused too, add {} MiB of disk space", shard_.id, (bytes >> 20) + 1);
 }
 
@@ -302,23 +307,25 @@ Result<> FlushScheduler::run_now(lmdb_store::FlushJob& job) {
 
 void FlushScheduler::note_end(const lmdb_store::FlushJob& job) {
   planner_.note_end(job);
+  if (shard_.journal != nullptr) shard_.journal->outdate_space();
   in_round_ = job.result() && !job.last;
   if (!in_round_) shard_.keyspace->credit().end_round();
 }
 
 Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_clean, int64_t deadline_ms) {
   if (!even_if_clean && !shard_.keyspace->flusher().needs_flush()) return {};
-  const auto flush = [&](const std::optional<lmdb_store::FlushJob::Merge>& merge) -> Result<> {
+  const auto flush = [&](std::optional<lmdb_store::FlushJob::Merge> merge) -> Result<> {
     if (monotonic_ms() >= deadline_ms) return Error{ErrorCode::kInvalid, "no time is left for the flush"};
     const auto job = begin_flush(position, lmdb_store::Flusher::kWhole);
-    job->merge = merge;
+    job->merge = std::move(merge);
     job->pace.is_cancelled = [deadline_ms] { return monotonic_ms() >= deadline_ms; };
     return run_now(*job);
   };
   shard_.keyspace->applier().finish_all();
-  const FlushPlanner::Plan plan = planner_.plan(true);
-  Result<> result = flush(plan.merge);
-  if (!result && plan.merge) result = flush(std::nullopt);
+  FlushPlanner::Plan plan = planner_.plan(true);
+  const bool merges = plan.merge.has_value();
+  Result<> result = flush(std::move(plan.merge));
+  if (!result && merges) result = flush(std::nullopt);
   // A replay flushes only to bound its memory, and does so again with its next record.
   const bool salvaged = !result && result.error().code == ErrorCode::kCorrupt && shard_.journal == nullptr &&
                         shard_.keyspace->salvager().salvage_now();
@@ -327,11 +334,14 @@ Result<> FlushScheduler::flush_now(lmdb_store::Position position, bool even_if_c
 
 void FlushScheduler::end_job() {
   signals_.is_cancelled = true;
-  for (; job_; thread_.yield()) continue_flush(wall_ms());
+  for (; job_; thread_.yield()) {
+    merge_task_.stop();
+    continue_flush(wall_ms());
+  }
 }
 
 bool FlushScheduler::store_group(const StoredGroup& stored) {
-  if (job_ || paused_) return false;
+  if (job_ || is_paused()) return false;
   shard_.keyspace->meta().set_group_state(stored.encode());
   if (!shard_.keyspace->flusher().needs_flush()) return true;
   // Not by flush_now(), which would store the state as the group has it now.

@@ -26,18 +26,14 @@ class FlushScheduler {
   };
 
   // The references outlive the scheduler.
-  FlushScheduler(ShardState& shard, backup::ChangeFeed& feed, lmdb_store::FlushThread& thread,
+  FlushScheduler(ShardState& shard, backup::ChangeFeed& feed, Platform& platform, lmdb_store::FlushThread& thread,
                  lmdb_store::Completions& completions, Limits limits);
   // Precondition: the flush thread has no job of this shard.
   ~FlushScheduler();
 
   // Once per loop iteration, with the time of the shard's clock. Returns true if there is more to do soon.
   bool turn(int64_t now_ms);
-  void flush_soon() { flush_soon_ = true; }
-  // While paused, no flush starts, and a merge is abandoned.
-  void set_paused(bool paused) { paused_ = paused; }
-  FlushPlanner& planner() { return planner_; }
-  bool is_merging() const { return job_ && job_->merge; }
+  FlushPhase phase() const;
   bool idle() const { return job_ == nullptr; }
   // Calls `done` when the store has all records so far, or when the flush has failed.
   void checkpoint(std::function<void(Result<>)> done);
@@ -67,7 +63,10 @@ class FlushScheduler {
     std::atomic<double> due_progress{0};  // of a merge
   };
 
-  bool lacks_space_for(uint64_t row_bytes) const { return row_bytes / 2 > shard_.journal->budget().dirty_bytes; }
+  // While paused, no flush starts, and a merge is abandoned.
+  bool is_paused() const { return pauses_flushes(shard_.rewrite); }
+  bool is_merging() const { return job_ && job_->merge; }
+  bool lacks_space_for(uint64_t row_bytes) const { return row_bytes / 2 > shard_.journal->space().dirty_bytes; }
   bool has_old_changes(int64_t now_ms) const;
   double journal_lag() const;
   bool update_credit();
@@ -101,8 +100,6 @@ class FlushScheduler {
   lmdb_store::Position job_position_ = 0;      // of the journal: its rows contain no entries from there on
   bool sync_requested_ = false;                // of the journal, up to job_position_
   bool submitted_ = false;                     // after that sync
-  bool flush_soon_ = false;
-  bool paused_ = false;
   bool in_round_ = false;
   bool urgent_ = false;
   int64_t clean_ms_ = INT64_MAX;  // when nothing was left to flush, or a round ended

@@ -1,6 +1,5 @@
 #include "server/shard/previous_file.h"
 
-#include "lmdb-store/backend/lmdb_environment.h"
 #include "lmdb-store/io/fault_guard.h"
 #include "server/process/log.h"
 #include "server/shard/quorums/loss_marker.h"

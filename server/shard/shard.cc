@@ -52,10 +52,11 @@ struct Shard::Impl : ShardState {
   FlushScheduler flushes{
       *this,
       parts.feed,
+      services.platform,
       services.flush_thread,
       services.completions,
       {options.journal_limit, options.flush_job_bytes, options.shards_per_journal, options.shards_on_disk}};
-  StoreMaintenance maintenance{*this, flushes, services.completions};
+  StoreMaintenance maintenance{*this, flushes, services.platform, services.completions};
   PreviousFile previous_file{*this, directory, services.platform, maintenance, [this](PreviousFile::Removed file) {
                                services.flush_thread.submit([open = std::move(file)]() mutable { open.reset(); },
                                                             services.completions, [] {});
@@ -124,7 +125,7 @@ Result<> Shard::start(lmdb_store::Journal& journal, bool tail_cut) {
   shard.evictor.turn(shard.age_ms, wall_ms());
   shard.count_replicas();
   shard.keyspace->fetcher().attach(shard.services.read_pool, shard.services.completions);
-  if (shard.keyspace->flusher().needs_flush()) shard.flushes.flush_soon();
+  if (shard.keyspace->flusher().needs_flush()) shard.flush_soon = true;
   shard.release_journal();
   return {};
 }
@@ -147,7 +148,7 @@ Result<> Shard::close(bool flush, int64_t deadline_ms) {
   }
   if (Result<> flushed = shard.flushes.flush_now(shard.flushes.flushable_position(), false, deadline_ms); !flushed)
     return flushed;
-  if (shard.member) shard.member->history().close();
+  if (shard.member) shard.member->history().close(deadline_ms);
   shard.release_journal();
   return {};
 }
@@ -176,9 +177,9 @@ void Shard::want_events(uint32_t classes) { records_.evaluation().notifier().set
 bool Shard::serves(Level level) const {
   if (!clustered_) return true;
   const GroupMember* const member = impl_->member.get();
-  return member != nullptr &&
-         (level == Level::kStrong ? member->serves_reads()
-                                  : impl_->coordinates && serves_weak_levels(member->recovery()) && member->has_joined());
+  return member != nullptr && (level == Level::kStrong ? member->serves_reads()
+                                                       : impl_->coordinates && serves_weak_levels(member->recovery()) &&
+                                                             member->has_joined());
 }
 
 void Shard::set_slots(SlotRange shown, SlotRange active) {
@@ -389,7 +390,7 @@ void Shard::delete_replica() {
   shard.founded_as.reset();
   shard.keyspace->rebuilder().erase_all();
   shard.deleted_at_flush = shard.stats.flushes;
-  shard.flushes.flush_soon();
+  shard.flush_soon = true;
 }
 
 bool Shard::is_erasing() const { return impl_->deleted_at_flush == impl_->stats.flushes; }

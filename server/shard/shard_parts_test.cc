@@ -75,7 +75,7 @@ BOOST_FIXTURE_TEST_CASE(a_flush_on_a_full_disk_is_retried_after_a_pause, Started
   shard.run({"set", "a", "1"});
   shard.write_journal();
   disk.fail_commits(0, 1);
-  shard.flushes.flush_soon();
+  shard.state.flush_soon = true;
   shard.run_flushes(kNow);
   BOOST_TEST(shard.state.stats.last_flush_failed);
   shard.run_flushes(kNow + 1000);

@@ -47,7 +47,7 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
   const auto corrupt = [&](std::string_view what) { return corrupt_journal(position, what); };
   if (position < shard_.keyspace->meta().flushed_position()) return {};
   report_progress(payload.size());
-  flushes_.flush_soon();  // until then, the entry keeps a segment of an earlier start
+  shard_.flush_soon = true;  // until then, the entry keeps a segment of an earlier start
   if (is_raft_entry(entry_type) || is_writers_entry(entry_type)) {
     if (!raft_) return corrupt("an entry of a Raft group that the state on disk does not know");
     if (is_writers_entry(entry_type)) return writers_->replay(entry_type, position, payload);

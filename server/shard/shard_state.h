@@ -1,6 +1,7 @@
 // The data that the parts of a shard share. Shard owns it and fills it in as the shard starts.
 #pragma once
 
+#include <algorithm>
 #include <memory>
 
 #include "base/hlc.h"
@@ -8,6 +9,7 @@
 #include "lmdb-store/journal/journal.h"
 #include "lmdb-store/keyspace/keyspace.h"
 #include "server/replication/group_member.h"
+#include "server/shard/file_planner.h"
 
 namespace capstan {
 
@@ -50,6 +52,8 @@ struct ShardStats {
   uint64_t lost_ranges = 0;
   uint64_t damaged = 0;        // 0 or 1
   uint64_t unchecksummed = 0;  // 0 or 1
+
+  uint64_t used_bytes() const { return file_bytes - std::min(file_bytes, reusable_bytes); }
 };
 
 struct ShardState {
@@ -66,6 +70,8 @@ struct ShardState {
   SlotRange active_slots;    // those of them that are not being handed over, where background work may change keys
   bool in_transfer = false;  // as the source or the target, so it may have hidden keys
   std::optional<lmdb_store::Position> kept_position = {};  // of a PreviousFile
+  Rewrite rewrite = Rewrite::kNone;                        // of the data file; only StoreMaintenance sets it
+  bool flush_soon = false;                                 // any part may ask FlushScheduler for a flush
 
   lmdb_store::Position releasable_position() const {
     return kept_position.value_or(keyspace->meta().flushed_position());
@@ -75,8 +81,14 @@ struct ShardState {
   uint64_t shown_keys(Database database) const {
     return in_transfer ? keyspace->slots().keys(database, slots.first, slots.end) : keyspace->slots().keys(database);
   }
+  // The disk as of the worker's last measurement, with the free pages of this shard's file alone.
+  lmdb_store::DiskSpace file_space() const {
+    lmdb_store::DiskSpace space = journal->space();
+    space.reusable_bytes = stats.reusable_bytes;
+    return space;
+  }
   // Commands that add data are refused.
-  bool lacks_space() const { return journal->budget().in_reserve || (member && member->majority_lacks_space()); }
+  bool lacks_space() const { return journal->space().in_reserve || (member && member->majority_lacks_space()); }
   bool shows(std::string_view key) const { return slots.size() == kSlots || slots.contains(slot_of(key)); }
   bool may_change(std::string_view key) const {
     return active_slots.size() == kSlots || active_slots.contains(slot_of(key));

@@ -7,6 +7,7 @@
 #include <thread>
 
 #include "base/clock.h"
+#include "lmdb-store/io/disk.h"
 #include "lmdb-store/testing/journal_testing.h"
 #include "lmdb-store/testing/store_testing.h"
 #include "resp/writer.h"
@@ -32,7 +33,7 @@ struct World {
 
   // Recovers what is there and serves.
   void start() {
-    pool = std::make_unique<lmdb_store::ReadPool>(1);
+    pool = std::make_unique<lmdb_store::ReadPool>(current_platform().disk()->pacer, 1);
     flush_thread = std::make_unique<lmdb_store::FlushThread>();
     for (ShardId id = 0; id < count; ++id) {
       auto opened =

@@ -1,18 +1,16 @@
 // Schedules the background work on a shard's data file (docs/storage.md): the preload after a start, scrubs, the
-// salvage of a damaged file, and compactions, which also migrate format 2. A simulated store gets none of it. Belongs
-// to the shard's worker.
+// salvage of a damaged file, and compactions, which also migrate format 2. file_planner.h decides on the rewrites.
+// Belongs to the shard's worker.
 #pragma once
 
 #include <functional>
 #include <memory>
 #include <vector>
 
-#include "lmdb-store/backend/lmdb_rewrite.h"
-#include "lmdb-store/backend/page_loader.h"
 #include "server/shard/background_task.h"
+#include "server/shard/file_gauge.h"
 #include "server/shard/flush_scheduler.h"
 #include "server/shard/loss_decisions.h"
-#include "server/shard/waste_gauge.h"
 
 namespace capstan {
 
@@ -21,7 +19,8 @@ class StoreMaintenance {
   using Done = std::function<void(Result<>)>;
 
   // The references outlive it.
-  StoreMaintenance(ShardState& shard, FlushScheduler& flushes, const lmdb_store::Completions& completions);
+  StoreMaintenance(ShardState& shard, FlushScheduler& flushes, Platform& platform,
+                   const lmdb_store::Completions& completions);
   ~StoreMaintenance();
 
   // A rate of 0 turns background scrubs off.
@@ -55,9 +54,8 @@ class StoreMaintenance {
   void compact_in_turn();
   bool awaits_turn() const { return awaits_turn_; }
   void take_turn();
-  // What the keys take in the data file, without its free pages and with an estimate for unflushed changes. Hidden keys
-  // are left out, and taken to be of average size.
-  uint64_t estimate_key_bytes() const;
+  // See FileGauge.
+  uint64_t estimate_key_bytes() const { return gauge_.estimate_key_bytes(); }
   // The operator's decisions on lost keys (loss_decisions.h). Each is durable when it is answered.
   void accept_losses(Done done) { decide(LossDecisions::Kind::kAcceptLoss, std::move(done)); }
   void keep_copies(Done done) { decide(LossDecisions::Kind::kKeepCopies, std::move(done)); }
@@ -73,6 +71,12 @@ class StoreMaintenance {
     void answer(const Result<>& result);
   };
 
+  struct EndedRewrite {
+    Rewrite kind = Rewrite::kNone;
+    bool has_failed = false;
+    int64_t ended_ms = INT64_MIN / 2;
+  };
+
   void decide(LossDecisions::Kind kind, Done done);
   void advance(int64_t now_ms, ProtocolVersion version);
   void start_preload();
@@ -81,32 +85,22 @@ class StoreMaintenance {
   Result<> run_scrub(bool throttled, const std::atomic<bool>& cancelled);
   void reclaim_after_clear(int64_t now_ms);
   void flush_after_deletions(int64_t now_ms);
-  void check_pages(int64_t now_ms);
-  bool should_tidy(int64_t now_ms) const;
-  uint64_t used_bytes() const {
-    return shard_.stats.file_bytes - std::min(shard_.stats.file_bytes, shard_.stats.reusable_bytes);
-  }
-  uint64_t estimate_compacted_bytes() const;
-  bool has_room_to_tidy() const;
-  lmdb_store::RewriteSpace space_for_compaction() const;
   void note_new_file(int64_t now_ms);
-  void start_salvage(int64_t now_ms);
-  void start_compaction(int64_t now_ms, bool may_migrate);
+  FileFacts gather_facts(int64_t now_ms, bool may_migrate) const;
+  void advance_rewrite(int64_t now_ms, bool may_migrate);
+  void start_salvage(const FileJob& job);
+  void start_compaction(const FileJob& job, const FileFacts& facts, int64_t now_ms);
   void end_rewrite(Result<> result, int64_t now_ms);
   void update_stats();
-  void measure_file();
 
   ShardState& shard_;
   FlushScheduler& flushes_;
-  lmdb_store::LmdbEnvironment* const environment_;  // nullptr: simulated
+  lmdb_store::Store& store_;
+  const int64_t opened_ms_;
   int64_t last_turn_ms_ = 0;
   bool awaited_ = false;  // a client waits
   LossDecisions decisions_;
-
-  // In the file's pages of keys, as of that Flusher::store_version().
-  std::optional<uint64_t> measured_version_;
-  uint64_t stored_keys_ = 0;
-  uint64_t stored_bytes_ = 0;
+  FileGauge gauge_;
 
   std::atomic<uint64_t> scrub_rate_{0};
   std::atomic<uint64_t> scrubbed_bytes_{0};
@@ -116,27 +110,18 @@ class StoreMaintenance {
 
   uint64_t clears_seen_ = 0;
   std::optional<int64_t> reclaim_at_ms_;
-  bool mostly_free_ = false;  // the file, after a clear
+  bool was_cleared_ = false;
   bool needs_new_file_ = false;
-  WasteGauge waste_;
-  bool is_untidy_ = false;
-  uint64_t sampled_spare_bytes_ = 0;
-  lmdb_store::PageSample sample_;  // written by sample_task_
-  std::optional<uint64_t> sampled_version_;
   uint64_t merges_seen_ = 0;
   int64_t next_deletion_check_ms_ = 0;
-  int64_t next_sample_ms_ = 0;
-  int64_t next_tidy_ms_ = 0;
-  int64_t next_salvage_ms_ = 0;
-  int64_t next_compaction_ms_ = 0;
+  int64_t next_claim_ms_ = 0;
+  EndedRewrite last_rewrite_;
   Requests compactions_;
   unsigned open_compactions_ = 0;
   bool awaits_turn_ = false;
   std::unique_ptr<lmdb_store::Salvage> salvage_;  // set while rewrite_task_ runs it
 
-  const int64_t opened_ms_;
   BackgroundTask preload_task_;
-  BackgroundTask sample_task_;
   BackgroundTask scrub_task_;
   BackgroundTask rewrite_task_;
 };

@@ -1,11 +1,15 @@
-// A machine's disk in memory: files that lose unsynced writes with the power, and stores that outlive the process.
+// A machine's disk in memory: files that lose unsynced writes with the power, and stores that outlive the process. They
+// share a volume, whose size files().set_volume_size() can limit. Background threads run when the test says so.
 #pragma once
 
+#include <algorithm>
+#include <deque>
 #include <map>
 #include <memory>
 #include <string>
 
 #include "lmdb-store/backend/memory_store.h"
+#include "lmdb-store/io/disk.h"
 #include "lmdb-store/testing/journal_testing.h"
 #include "server/process/small_files.h"
 
@@ -24,27 +28,36 @@ class SimulatedDisk final : public Platform {
   }
   // In each store, `count` commits after the next `after` find the disk full.
   void fail_commits(uint64_t after, uint64_t count) {
-    for (auto& [directory, store] : stores_) store.fail_commits(after, ErrorCode::kFull, count);
+    for (auto& [directory, store] : stores_) store->fail_commits(after, ErrorCode::kFull, count);
   }
+  bool has_waiting_thread() const { return !waiting_threads_.empty(); }
+  // From its start to its end. Precondition: has_waiting_thread().
+  void run_next_thread() { waiting_threads_.front()->run(); }
 
   lmdb_store::FaultFileSystem& files() override { return journals_.files; }
+  const std::shared_ptr<lmdb_store::Disk>& disk() override { return disk_; }
   Result<std::unique_ptr<lmdb_store::Store>> open_store(const std::string& directory) override {
     if (Result<> made = files().make_directory(directory); !made) return made.error();
     // The data directory's manifest looks for this file.
     if (!files().exists(directory + "/data.mdb")) {
       if (Result<> made = replace_file(directory, "data.mdb", "in memory", files()); !made) return made.error();
     }
-    return std::unique_ptr<lmdb_store::Store>(std::make_unique<OpenStore>(stores_[directory]));
+    std::shared_ptr<lmdb_store::MemoryDirectory>& content = stores_[directory];
+    const auto allocate = [this](int64_t bytes) { return files().allocate(bytes); };
+    if (!content) content = std::make_shared<lmdb_store::MemoryDirectory>(allocate);
+    return std::unique_ptr<lmdb_store::Store>(std::make_unique<lmdb_store::MemoryStore>(content, directory, disk_));
   }
   Result<bool> keep_store(const std::string& directory) override {
-    if (files().exists(directory + kPreviousDataFile)) return true;
-    copy_store(directory, directory + kPreviousDataFile);
-    if (Result<> made = replace_file(directory, kPreviousDataFile + 1, "in memory", files()); !made)
-      return made.error();
-    return false;
+    const std::string path = directory + kPreviousDataFile;
+    if (!files().exists(path)) {
+      kept_files_[path] = stores_.at(directory)->file();
+      if (Result<> made = replace_file(directory, kPreviousDataFile + 1, "in memory", files()); !made)
+        return made.error();
+    }
+    return kept_files_.at(path) != stores_.at(directory)->file();
   }
   Result<> restore_store(const std::string& directory) override {
-    copy_store(directory + kPreviousDataFile, directory);
+    stores_.at(directory)->replace_file(kept_files_.at(directory + kPreviousDataFile));
     ++restored_stores_;
     return files().rename(directory + kPreviousDataFile, directory + "/data.mdb");
   }
@@ -62,42 +75,35 @@ class SimulatedDisk final : public Platform {
   }
   Result<lmdb_store::DirectoryLock> lock(const std::string&) override { return lmdb_store::DirectoryLock(); }
   bool has_threads() const override { return false; }
+  std::unique_ptr<Thread> start_thread(absl::AnyInvocable<void()> work) override {
+    return std::make_unique<WaitingThread>(*this, std::move(work));
+  }
   uint64_t random_word() override { return random_.next(); }
   std::string boot_identity() override { return std::to_string(boots_); }
 
  private:
-  class OpenStore final : public lmdb_store::Store {
+  class WaitingThread final : public Thread {
    public:
-    explicit OpenStore(Store& store) : store_(store) {}
-    Result<std::unique_ptr<lmdb_store::ReadView>> read() override { return store_.read(); }
-    Result<std::unique_ptr<lmdb_store::WriteBatch>> write(uint64_t bytes) override { return store_.write(bytes); }
-    bool needs_growth() const override { return store_.needs_growth(); }
-    uint64_t size_bytes() const override { return store_.size_bytes(); }
+    WaitingThread(SimulatedDisk& disk, absl::AnyInvocable<void()> work) : disk_(disk), work_(std::move(work)) {
+      disk_.waiting_threads_.push_back(this);
+    }
+    ~WaitingThread() override { run(); }
+    void run() {
+      if (std::erase(disk_.waiting_threads_, this) > 0) std::exchange(work_, nullptr)();
+    }
 
    private:
-    Store& store_;
+    SimulatedDisk& disk_;
+    absl::AnyInvocable<void()> work_;
   };
-
-  void copy_store(const std::string& from, const std::string& to) {
-    lmdb_store::MemoryStore& target = stores_[to];
-    target.fail_commits(0, ErrorCode::kFull, 0);
-    const auto source = stores_.at(from).read(), old = target.read();
-    const auto batch = target.write();
-    for (unsigned i = 0; i < lmdb_store::kTables; ++i) {
-      const auto table = static_cast<lmdb_store::Table>(i);
-      auto cursor = (*old)->cursor(table);
-      for (bool found = cursor->seek({}); found; found = cursor->next())
-        CHECK((*batch)->erase(table, cursor->key()).ok());
-      cursor = (*source)->cursor(table);
-      for (bool found = cursor->seek({}); found; found = cursor->next())
-        CHECK((*batch)->put(table, cursor->key(), cursor->value()).ok());
-    }
-    CHECK((*batch)->commit().ok());
-  }
 
   Random random_;
   lmdb_store::TestNode journals_;
-  std::map<std::string, lmdb_store::MemoryStore> stores_;  // by directory
+  const std::shared_ptr<lmdb_store::Disk> disk_ = std::make_shared<lmdb_store::Disk>(journals_.files);
+  std::map<std::string, std::shared_ptr<lmdb_store::MemoryDirectory>> stores_;  // by directory
+  // By path. Each keeps its space until the next one replaces it, so tests of small disks should make none.
+  std::map<std::string, std::shared_ptr<lmdb_store::MemoryFile>> kept_files_;
+  std::deque<WaitingThread*> waiting_threads_;
   uint64_t boots_ = 0;
   uint64_t restored_stores_ = 0;
 };

@@ -29,7 +29,7 @@ struct TestCall {
 
 struct SingleNodeParts {
   explicit SingleNodeParts(SimulatedDisk& disk)
-      : state(open_state(disk)), boot(disk.boot_identity()), parts(state, disk.files(), "shard") {
+      : platform(disk), state(open_state(disk)), boot(disk.boot_identity()), parts(state, disk.files(), "shard") {
     disk.journals().stop();
     CHECK(recovery.load(0).ok() && disk.journals().start().ok());
     for (const auto& entry : disk.journals().recovered)
@@ -66,6 +66,7 @@ struct SingleNodeParts {
     }
   }
 
+  Platform& platform;
   ShardState state;
   std::string boot;
   bool tail_may_be_lost = true;
@@ -73,7 +74,7 @@ struct SingleNodeParts {
   lmdb_store::FlushThread thread{lmdb_store::WithoutThreads{}};
   CommandParts parts;
   ActiveExpiry expiry{state, parts.records, parts.catalog};
-  FlushScheduler flushes{state, parts.feed, thread, completions, {100'000, 1 << 20}};
+  FlushScheduler flushes{state, parts.feed, platform, thread, completions, {100'000, 1 << 20}};
   ShardRecovery recovery{state, flushes, parts.feed};
 };
 

@@ -143,6 +143,17 @@ def test_a_hung_history_does_not_hold_the_log(context):
     trio.expect_all_keys(transfers=0)  # the other follower has it all
 
 
+def test_a_hung_history_does_not_hold_a_stop(context):
+    trio = Trio(context).start()
+    trio.rules[trio.leader].write_text("hold 0 before write */history/*")
+    trio.miss(32)
+    assert trio.leader.terminate() == 0
+    trio.rules[trio.leader].unlink()
+    trio.leader.start()
+    trio.laggard.start()
+    wait_for(trio.has_caught_up, "the replica has caught up", DEADLINE_S)
+
+
 def test_a_paused_transfer_continues(context):
     trio = Trio(context).start()
     trio.write(24)

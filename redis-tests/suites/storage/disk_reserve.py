@@ -134,7 +134,7 @@ def test_a_trim_that_would_rewrite_too_much_works_in_steps(context):
 
 def fill_sorted_set(client, member_bytes):
     """Returns the number of members."""
-    for first in range(0, 500_000, 50):
+    for first in range(0, 2_000_000, 50):
         add = ("ZADD", "z", *(word for n in range(first, first + 50) for word in (n, incompressible(member_bytes, n))))
         if client.call(*add).is_error and client.call("SAVE") and client.call(*add).is_error:
             return first
@@ -153,6 +153,18 @@ def test_scattered_removals_from_a_sorted_set_leave_room_to_delete(context):
         assert client.call("DEL", "z").value == 1
         expect_writes(server)
         assert "a flush failed" not in server.log()
+
+
+def test_half_of_a_sorted_set_can_be_removed_on_a_full_disk(context):
+    context.require_capstan()
+    for member_bytes in (30, 100, 200):
+        server = context.server(start=False)
+        with small_disks(server, megabytes=128), server.start().connect(timeout=DEADLINE_S) as client:
+            count = fill_sorted_set(client, member_bytes)
+            assert client.call("ZREMRANGEBYRANK", "z", 0, count // 2 - 1).value == count // 2, member_bytes
+            assert client.call("ZCARD", "z").value == count - count // 2
+            expect_writes(server, 20)
+            assert "a flush failed" not in server.log()
 
 
 def test_a_removal_of_too_many_long_members_works_in_steps(context):

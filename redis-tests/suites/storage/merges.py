@@ -13,7 +13,8 @@ from testbed.backup_tools import address, assert_same, dump, run_all, succeed, w
 from testbed.bulk_writes import KINDS, add
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.crash_load import CrashLoad
-from testbed.data_files import data_file, flip, incompressible, inspect, lmdb_field, lose_write, maintain, overwrite
+from testbed.data_files import (damage_branch_pages, data_file, flip, incompressible, inspect, lmdb_field, lose_write,
+                                maintain, overwrite)
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.resharding import MIDDLE, begin, keys_in, slot_of, slots_by_shard, wait_for_phase, wait_for_transfer
@@ -280,6 +281,26 @@ def test_an_outdated_chunk_is_not_copied(context):
     wait_for(lambda: lmdb_field(server, "salvages"), "the merge finds the damage", DEADLINE_S)
     assert "gave up merging" in server.log() and error_word(server.crash().call("GET", "long")) == "CORRUPT"
     expect(server, 1, range(1, KEYS))
+
+
+def test_every_repair_after_damaged_branch_pages_ends(context):
+    """Each replica in turn meets the damage in its next merge, while clients write."""
+    cluster = context.cluster(3, {**QUIET, **CALM}, network="loopback")
+    write(cluster.settle(), 0)
+    with Load().client(cluster.nodes, lambda connection: connection.call("INCR", "ticks")):
+        for version in range(1, 25 if context.deep else 4):
+            node = cluster.nodes[version % 3]
+            save(node)
+            maintain(node, "COMPACT")  # so that all branch pages are in use
+            write(cluster.settle(), version)
+            salvages = lmdb_field(node, "salvages")
+            damage_branch_pages(data_file(node), context.random, 8)
+            node.call("BGSAVE")
+            maintain(node, "SCRUB")
+            assert lmdb_field(node, "salvages") > salvages
+            wait_for(lambda: lmdb_field(node, "damaged_shards") == 0, "the repair ends", 20)
+            wait_for(lambda: not node.is_catching_up(), "the replica serves", DEADLINE_S)
+            expect(node, version)
 
 
 # -- other work during a merge ---------------------------------------------------------------------------------------

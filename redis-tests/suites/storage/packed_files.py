@@ -2,11 +2,13 @@
 
 import contextlib
 import os
+import re
 
 from suites.storage.full_disks import small_disks
 from testbed.cluster import CALM, DEADLINE_S, error_word
 from testbed.data_files import data_file, incompressible
-from testbed.harness import Skip, wait_for
+from testbed.harness import wait_for
+from testbed.released_server import SEVENTH, needs_release, released_server
 
 SMALL_SEGMENTS = False
 MIB = 1 << 20
@@ -15,10 +17,11 @@ BATCH = 500
 
 
 @contextlib.contextmanager
-def small_nodes(context, count, megabytes, directives=()):
+def small_nodes(context, count, megabytes, directives=(), program=None):
     context.require_capstan()
     if count == 1:
         server = context.server(directives, start=False)
+        server.program = program or server.program
         with small_disks(server, megabytes=megabytes):
             yield [server.start()]
     else:
@@ -53,6 +56,18 @@ def leave_free(node, megabytes):
         os.posix_fallocate(ballast.fileno(), 0, space.f_bavail * space.f_frsize - megabytes * MIB)
 
 
+def pack(nodes, stored, free_megabytes, options=()):
+    """Leaves the nodes stopped, with full pages and so much free space."""
+    assert write_keys(nodes[0], range(stored), *options) == stored
+    for node in nodes:
+        wait_for(lambda: node.call("CONSISTENCY", "LOCAL", "DBSIZE").value >= stored, "it has all keys", DEADLINE_S)
+        assert not node.call("CAPSTAN", "COMPACT").is_error
+    # A running server measures its disk only ten times a second, so the space goes while it is stopped.
+    for node in nodes:
+        assert node.terminate() == 0
+        leave_free(node, free_megabytes)
+
+
 def start_all(nodes):
     for node in nodes:
         node.start()
@@ -67,14 +82,7 @@ def new_keys_leave_room_to_delete(context, count, options=()):
     stored = 400_000
     with small_nodes(context, count, 320, {"disk-reserve": "16mb"}) as nodes:
         first = nodes[0]
-        assert write_keys(first, range(stored), *options) == stored
-        for node in nodes:
-            wait_for(lambda: node.call("CONSISTENCY", "LOCAL", "DBSIZE").value >= stored, "it has all keys", DEADLINE_S)
-            assert not node.call("CAPSTAN", "COMPACT").is_error
-        # A running server measures its disk only ten times a second, so the space goes while it is stopped.
-        for node in nodes:
-            assert node.terminate() == 0
-            leave_free(node, 32)  # about half of what splitting every page would take
+        pack(nodes, stored, 32, options)  # about half of what splitting every page would take
         start_all(nodes)
         added = write_keys(first, range(stored, 2 * stored), *options)
         assert 0 < added < stored
@@ -96,10 +104,60 @@ def test_new_keys_with_a_time_to_live_leave_room_to_delete(context):
 
 
 def test_new_keys_leave_room_to_delete_in_a_cluster(context):
-    """Fails in some runs: the replicas end with too little free space to compact, and writes do not resume."""
-    if not context.deep:
-        raise Skip("with --deep")
     new_keys_leave_room_to_delete(context, 3)
+
+
+def test_one_write_of_many_keys_is_refused_unless_its_flush_fits(context):
+    """With four shards, the write is a transaction across them."""
+    stored = 400_000
+    for shards in (1, 4):
+        with small_nodes(context, 1, 320, {"disk-reserve": "16mb", "shards": shards}) as (server,):
+            pack([server], stored, 22 if shards > 1 else 32)
+            start_all([server])
+            with server.connect(timeout=DEADLINE_S) as client:
+                def mset(count):
+                    return client.call("MSET", *(word for key in range(count) for word in ("new:%d" % key, VALUE)))
+
+                assert error_word(mset(60_000)) == "MISCONF"
+                assert client.call("DBSIZE").value == stored
+                assert mset(1000).value == b"OK" and client.call("SAVE").value == b"OK"
+            assert "a flush failed" not in server.log()
+
+
+def test_a_large_packed_file_with_the_default_reserve(context):
+    context.require_deep()
+    stored = 1_300_000
+    with small_nodes(context, 1, 800) as (server,):
+        pack([server], stored, 108)
+        start_all([server])
+        added = write_keys(server, range(stored, 2 * stored))
+        assert 0 < added < stored
+        server.kill()
+        start_all([server])
+        delete_keys(server, range(stored))
+        expect_writes(server)
+        assert server.call("DBSIZE").value == added + 1 and "a flush failed" not in server.log()
+
+
+@needs_release(SEVENTH)
+def test_a_directory_that_the_last_release_left_stuck(context):
+    """It recovers by itself, or with the space that the log asks for."""
+    stored = 400_000
+    with small_nodes(context, 1, 320, {"disk-reserve": "16mb"}, released_server(SEVENTH)) as (server,):
+        pack([server], stored, 24)
+        start_all([server])
+        added = write_keys(server, range(stored, 2 * stored))
+        wait_for(lambda: "a flush failed" in server.log(), "the release is stuck", DEADLINE_S)
+        server.kill()
+        server.program = context.server(start=False).program
+        server.start()
+        advice = wait_for(lambda: re.search(r"add (\d+) MiB of disk space", server.log()), "the log advises", DEADLINE_S)
+        ballast = os.path.dirname(server.directory) + "/ballast"
+        os.truncate(ballast, os.path.getsize(ballast) - int(advice[1]) * MIB)
+        wait_for(lambda: not server.call("SAVE").is_error, "a flush succeeds", DEADLINE_S)
+        assert server.call("DBSIZE").value >= stored + added
+        delete_keys(server, range(stored))
+        expect_writes(server)
 
 
 def test_space_returns_after_most_keys_are_deleted(context):

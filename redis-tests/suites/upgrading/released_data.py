@@ -10,8 +10,9 @@ import tempfile
 import time
 import types
 
-from testbed.backup_tools import address, succeed
+from testbed.backup_tools import address, run_all, succeed
 from testbed.cluster import DEADLINE_S, local, wait_until_right
+from testbed.data_files import incompressible, lmdb_field, maintain
 from testbed.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
 from testbed.harness import info, wait_for
 from testbed.programs import skewed_clock
@@ -33,6 +34,7 @@ def tests(context):
     for release in sorted(os.listdir(ARCHIVES)):
         for scenario in SCENARIOS:
             yield "%s_%s" % (release, scenario), functools.partial(opens_and_takes_writes, release, scenario)
+        yield release + "_merging_flush", functools.partial(a_flush_merges_the_released_file, release)
         if not FIRST.startswith(release):
             yield release + "_backup", functools.partial(backup_is_restored, release)
         if os.path.exists(os.path.join(ARCHIVES, release, "encrypted_backup.tar.xz")):
@@ -262,6 +264,25 @@ def opens_and_takes_writes(release, scenario, context):
         node.kill()
     system.start()
     wait_until_holds(nodes, "LOCAL", expected)
+
+
+def a_flush_merges_the_released_file(release, context):
+    """A merge copies entries as they are stored, while a compaction encodes them anew."""
+    context.require_capstan()
+    scenario = "one_node_killed"
+    shards = SCENARIOS[scenario][1]
+    server = context.server(directives=directives(shards), start=False)
+    expected = unpack(release, scenario, [server])
+    server.start()
+    wait_for(lambda: lmdb_field(server, "unchecksummed_shards") == 0, "the files have checksums", DEADLINE_S)
+    fillers = ["filler:%d" % number for number in range(6000 * shards)]
+    for version in range(2):
+        value = incompressible(1500, version)
+        run_all(server, [("SET", key, value) for key in fillers] + [("SAVE",)])
+    assert lmdb_field(server, "merges") >= shards
+    run_all(server, [("DEL", *fillers)])
+    wait_until_holds([server.crash()], "LOCAL", expected)
+    assert maintain(server, "SCRUB")["lost-ranges"] == 0
 
 
 def splits_and_merges(release, scenario, context):

@@ -3,7 +3,7 @@
 #include <filesystem>
 
 #include "base/text_file.h"
-#include "lmdb-store/io/disk_pacer.h"
+#include "lmdb-store/io/disk.h"
 #include "lmdb-store/io/sync_timer.h"
 #include "server/acl/user.h"
 #include "server/admin/node_report.h"
@@ -13,6 +13,7 @@
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/process/memory_use.h"
+#include "server/process/platform.h"
 
 namespace capstan::health {
 namespace {
@@ -29,7 +30,7 @@ WorkerFacts worker_facts(Worker& worker) {
                     .journal_bytes = worker.journal().bytes_in_use(),
                     .is_journal_full = worker.journal().full(),
                     .is_disk_full = worker.journal().full(),
-                    .is_in_reserve = worker.journal().budget().in_reserve,
+                    .is_in_reserve = worker.journal().space().in_reserve,
                     .is_overloaded = worker.stats().last_overload_ms() > monotonic_ms() - kOverloadLastsMs,
                     .is_paused = (worker.host().flags() & (kPausedWrites | kPausedAll)) != 0,
                     .lacks_files = is_deleted(worker, "journal")};
@@ -85,7 +86,7 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
               .memory_bytes = memory_use().used_bytes,
               .clients = node.client_state().clients(),
               .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms(),
-              .are_reads_queued = lmdb_store::DiskPacer::instance().are_reads_queued(monotonic_ns()),
+              .are_reads_queued = current_platform().disk()->pacer.are_reads_queued(monotonic_ns()),
               .transfer = node.layouts().layout().transfer};
   std::error_code error;
   if (const auto disk = std::filesystem::space(worker.settings().directory, error); !error) {

@@ -11,7 +11,8 @@ class DiskWatch {
  public:
   // Call it before each loop iteration's commands.
   void turn(lmdb_store::Journal& journal, TurnContext& context, const ShardSet& shards, unsigned workers) {
-    if (due_ || journal.bytes_since(measured_at_) > journal.budget().dirty_bytes / 2) [[unlikely]]
+    if (due_ || journal.is_space_outdated() || journal.bytes_since(measured_at_) > journal.space().dirty_bytes / 2)
+        [[unlikely]]
       measure(journal, context, shards, workers);
   }
   void tick() { due_ = true; }

@@ -1,20 +1,17 @@
 #include "server/replication/history/history_files.h"
 
 #include <absl/strings/numbers.h>
-#include <absl/strings/str_cat.h>
 #include <absl/strings/str_split.h>
-#include <sys/resource.h>
 
 #include <algorithm>
+#include <chrono>
+#include <thread>
 #include <utility>
 
-#include "base/hash.h"
 #include "server/process/log.h"
 
 namespace capstan {
 namespace {
-
-using OpenMode = lmdb_store::FileSystem::Open;
 
 constexpr consensus::Time kHistorySecond = 1000 * consensus::kMillisecond;
 constexpr size_t kFilesPerJob = 64;
@@ -24,32 +21,34 @@ bool has_result(const auto& job) {
   return job.valid() && job.wait_for(std::chrono::seconds(0)) != std::future_status::timeout;
 }
 
-// By this thread. Reads from the page cache do not count.
-uint64_t bytes_read_from_disk() {
-  constexpr uint64_t kBytesPerBlock = 512;
-  rusage usage{};
-  getrusage(RUSAGE_THREAD, &usage);
-  return static_cast<uint64_t>(usage.ru_inblock) * kBytesPerBlock;
+// Unlike that of std::async, the future of a detached thread does not wait for it.
+template <typename Job>
+auto start_history_job(bool has_threads, Job job) {
+  if (!has_threads) return std::async(std::launch::deferred, std::move(job));
+  std::packaged_task<std::invoke_result_t<Job>()> task(std::move(job));
+  auto result = task.get_future();
+  std::thread(std::move(task)).detach();
+  return result;
 }
 
 }  // namespace
 
 HistoryFiles::HistoryFiles(Platform& platform, Options options, Time now)
-    : files_(platform.files()),
-      options_(std::move(options)),
-      launch_(platform.has_threads() ? std::launch::async : std::launch::deferred),
-      pace_{[this] { return launch_ == std::launch::deferred; }, [this] { return cancelled_.load(); }},
+    : options_(std::move(options)),
+      has_threads_(platform.has_threads()),
+      directory_(std::make_shared<HistoryDirectory>(platform, options_.directory, options_.owner)),
       updated_at_(now),
-      update_(std::async(launch_, [this] {
-        Result<std::vector<std::string>> names = files_.list(options_.directory);
-        return names ? Outcome{.listed = std::move(*names)} : Outcome();
-      })) {}
+      update_(start_history_job(has_threads_, [directory = directory_] { return directory->list(); })) {}
+
+HistoryFiles::~HistoryFiles() {
+  directory_->cancel();
+  const auto deadline = std::chrono::steady_clock::now() + std::chrono::seconds(is_stalled_ ? 0 : 1);
+  if (update_.valid()) update_.wait_until(deadline);
+  if (read_.valid()) read_.wait_until(deadline);
+  if (write_back_.valid()) write_back_.wait_until(deadline);
+}
 
 // ---- the index
-
-std::string HistoryFiles::File::name() const {
-  return absl::StrCat(end.log.value, "-", first, "-", end.number, "-", bytes);
-}
 
 void HistoryFiles::adopt(const std::string& name) {
   const std::vector<std::string> parts = absl::StrSplit(name, '-');
@@ -126,7 +125,7 @@ void HistoryFiles::lose_oldest() {
 
 // ---- jobs
 
-void HistoryFiles::drive(uint64_t spare_bytes, Time now) {
+void HistoryFiles::drive(Time now) {
   loaded_.reset();
   if (has_result(read_)) finish_read();
   if (has_result(update_)) finish_update();
@@ -136,17 +135,20 @@ void HistoryFiles::drive(uint64_t spare_bytes, Time now) {
   if (update_.valid()) return;
   if (!write_back_.valid() && !cached_.empty()) start_write_back();
   // An update without changes measures the free space.
-  if (!queued_.empty() || !removals_.empty() || (is_old && bytes_ > 0)) start_update(spare_bytes, now);
+  if (!queued_.empty() || !removals_.empty() || (is_old && bytes_ > 0)) start_update(now);
 }
 
-void HistoryFiles::start_update(uint64_t spare_bytes, Time now) {
+void HistoryFiles::start_update(Time now) {
   updated_at_ = now;
   last_writing_ = last_added_;
   writing_bytes_ = std::exchange(queued_bytes_, 0);
   for (const Write& write : queued_) cached_.emplace_back(now, write.file);
   std::vector<std::string> names;
   for (; !removals_.empty() && names.size() < kFilesPerJob; removals_.pop_back()) names.push_back(removals_.back());
-  update_ = std::async(launch_, &HistoryFiles::update, this, std::exchange(queued_, {}), std::move(names), spare_bytes);
+  auto update = [directory = directory_, writes = std::exchange(queued_, {}), removals = std::move(names)]() mutable {
+    return directory->update(std::move(writes), removals);
+  };
+  update_ = start_history_job(has_threads_, std::move(update));
 }
 
 void HistoryFiles::finish_update() {
@@ -156,42 +158,7 @@ void HistoryFiles::finish_update() {
   writing_bytes_ = 0;
   for (const std::string& name : outcome.listed) adopt(name);
   for (const Dot& end : outcome.failed) lose(end);
-  free_bytes_ = bytes_ > 0 ? outcome.free_bytes : UINT64_MAX;
-}
-
-uint64_t HistoryFiles::checksum(const File& file, std::span<const std::string_view> pieces) const {
-  return hash64_of_pieces(pieces, hash64(file.name(), options_.owner));
-}
-
-bool HistoryFiles::store(const Write& write) const {
-  const auto opened = files_.open(path(write.file.name()), OpenMode::kCreate);
-  if (!opened) return false;
-  std::vector<std::string_view> pieces;
-  uint64_t offset = 0;
-  for (const SharedBytes& piece : write.pieces) {
-    if (!(*opened)->pwrite(piece.view(), offset)) return false;
-    pieces.push_back(piece.view());
-    offset += piece.size();
-  }
-  std::string sum;
-  Encoder(sum).u64(checksum(write.file, pieces));
-  return (*opened)->pwrite(sum, offset).ok();
-}
-
-HistoryFiles::Outcome HistoryFiles::update(std::vector<Write> writes, const std::vector<std::string>& removals,
-                                           uint64_t spare) const {
-  for (const std::string& name : removals) static_cast<void>(files_.unlink(path(name)));
-  const bool has_directory = writes.empty() || files_.make_directory(options_.directory).ok();
-  Outcome outcome{.free_bytes = std::max(lmdb_store::free_disk_bytes(options_.directory), spare) - spare};
-  for (Write& write : writes) {
-    if (has_directory && write.file.bytes <= outcome.free_bytes && store(write)) {
-      outcome.free_bytes -= write.file.bytes;
-    } else {
-      outcome.failed.push_back(write.file.end);
-    }
-    write.pieces.clear();
-  }
-  return outcome;
+  room_bytes_ = bytes_ > 0 ? outcome.room_bytes : UINT64_MAX;
 }
 
 // The kernel would write the files in bursts that delay the journal's syncs. A file that is released within a second
@@ -205,13 +172,7 @@ void HistoryFiles::start_write_back() {
     due.push_back(file);
   }
   if (due.empty()) return;
-  write_back_ = std::async(launch_, [this, due] {
-    for (const File& file : due) {
-      pace_.spend(1 + file.bytes / lmdb_store::kBytesPerRequest);
-      const auto opened = files_.open(path(file.name()), OpenMode::kExisting);
-      if (opened && !cancelled_) static_cast<void>((*opened)->write_back(0, file.bytes + sizeof(uint64_t)));
-    }
-  });
+  write_back_ = start_history_job(has_threads_, [directory = directory_, due] { directory->write_back(due); });
 }
 
 std::shared_ptr<const DecodedRun> HistoryFiles::read(const Dot& dot) {
@@ -219,7 +180,7 @@ std::shared_ptr<const DecodedRun> HistoryFiles::read(const Dot& dot) {
   if (loaded_ && loaded_end_ == file.end) return loaded_;
   if (read_.valid() || file.sequence > last_written_) return nullptr;
   reading_ = file.end;
-  read_ = std::async(launch_, &HistoryFiles::load, this, file);
+  read_ = start_history_job(has_threads_, [directory = directory_, file] { return directory->load(file); });
   return nullptr;
 }
 
@@ -227,24 +188,9 @@ void HistoryFiles::finish_read() {
   loaded_ = read_.get();
   loaded_end_ = reading_;
   if (loaded_ || !index_.contains(reading_)) return;
-  log_warning(path(index_.at(reading_).name()) + " is damaged or missing; a lagging replica may need a state transfer");
+  log_warning(directory_->path(index_.at(reading_).name()) +
+              " is damaged or missing; a lagging replica may need a state transfer");
   lose(reading_);
-}
-
-std::shared_ptr<const DecodedRun> HistoryFiles::load(const File& file) const {
-  const auto opened = files_.open(path(file.name()), OpenMode::kExisting);
-  if (!opened) return nullptr;
-  const Result<uint64_t> size = (*opened)->size();
-  if (!size || *size != file.bytes + sizeof(uint64_t)) return nullptr;
-  std::string bytes(*size, '\0');
-  const uint64_t read_before = bytes_read_from_disk();
-  if (!(*opened)->pread(bytes.data(), bytes.size(), 0)) return nullptr;
-  pace_.spend((bytes_read_from_disk() - read_before) / lmdb_store::kBytesPerRequest);
-  const auto sum = load_le<uint64_t>(bytes.data() + file.bytes);
-  bytes.resize(file.bytes);
-  const std::string_view whole = bytes;
-  if (sum != checksum(file, {&whole, 1})) return nullptr;
-  return std::make_shared<const DecodedRun>(EncodedRun{file.first, std::move(bytes)});
 }
 
 }  // namespace capstan

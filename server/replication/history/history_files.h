@@ -1,17 +1,14 @@
 // The files of a shard's log history (log_history.h). Each holds one run of records and never changes, so the names in
 // the directory are the index. Nothing is synced: a missing or damaged file is only a gap.
 //
-// Belongs to the shard's worker. All I/O runs on other threads, for which only the destructor waits.
+// Belongs to the shard's worker. All I/O runs on other threads (history_directory.h).
 #pragma once
 
-#include <atomic>
 #include <deque>
 #include <future>
 #include <memory>
 
-#include "lmdb-store/io/paced_work.h"
-#include "server/process/platform.h"
-#include "server/replication/history/record_run.h"
+#include "server/replication/history/history_directory.h"
 
 namespace capstan {
 
@@ -27,12 +24,15 @@ class HistoryFiles {
 
   HistoryFiles(Platform& platform, Options options, Time now);
   HistoryFiles(const HistoryFiles&) = delete;
-  ~HistoryFiles() { cancelled_ = true; }
+  // Waits at most a second for the running I/O.
+  ~HistoryFiles();
 
-  // Once per loop iteration: takes the results of I/O, and starts more. Writes leave `spare_bytes` of the disk free.
-  void drive(uint64_t spare_bytes, Time now);
+  // Once per loop iteration: takes the results of I/O, and starts more.
+  void drive(Time now);
   // drive() should be called again soon.
   bool is_busy() const { return !is_stalled_ && (update_.valid() || read_.valid() || !queued_.empty()); }
+  // Files are still being written, and the disk makes progress.
+  bool is_writing() const { return !is_stalled_ && (update_.valid() || !queued_.empty()); }
   // The running update has taken over a second.
   bool is_stalled() const { return is_stalled_; }
   // The files of earlier starts are known.
@@ -57,54 +57,32 @@ class HistoryFiles {
   uint64_t bytes_above(const Clock& clock) const;
   uint64_t queued_bytes() const { return queued_bytes_; }
   uint64_t writing_bytes() const { return writing_bytes_; }
-  // Of the disk, beyond the spare bytes.
-  uint64_t free_bytes() const { return free_bytes_; }
+  // The disk space that further files may take.
+  uint64_t room_bytes() const { return room_bytes_; }
 
  private:
-  struct File {
-    Dot end;
-    uint64_t first = 0;
-    uint64_t bytes = 0;
-    uint64_t sequence = 0;  // counts this start's files
-    std::string name() const;
-  };
+  using File = HistoryDirectory::File;
+  using Write = HistoryDirectory::Write;
+  using Outcome = HistoryDirectory::Outcome;
   using FileIndex = std::map<Dot, File>;  // by `end`
-  struct Write {
-    File file;
-    std::vector<SharedBytes> pieces;
-  };
-  struct Outcome {
-    std::vector<std::string> listed = {};
-    std::vector<Dot> failed = {};
-    uint64_t free_bytes = UINT64_MAX;
-  };
 
   FileIndex::const_iterator find(const Dot& dot) const;
   void insert(const File& file);
   void remove(FileIndex::const_iterator file);
   void lose(Dot end);
   void adopt(const std::string& name);
-  void start_update(uint64_t spare_bytes, Time now);
+  void start_update(Time now);
   void finish_update();
   void finish_read();
   void start_write_back();
 
-  // These run on other threads.
-  std::string path(const std::string& name) const { return options_.directory + '/' + name; }
-  uint64_t checksum(const File& file, std::span<const std::string_view> pieces) const;
-  bool store(const Write& write) const;
-  Outcome update(std::vector<Write> writes, const std::vector<std::string>& removals, uint64_t spare) const;
-  std::shared_ptr<const DecodedRun> load(const File& file) const;
-
-  lmdb_store::FileSystem& files_;
   const Options options_;
-  const std::launch launch_;
-  std::atomic<bool> cancelled_{false};
-  const lmdb_store::PacedWork pace_;
+  const bool has_threads_;
+  const std::shared_ptr<HistoryDirectory> directory_;
   FileIndex index_;
   Clock lost_;
   uint64_t bytes_ = 0;
-  uint64_t free_bytes_ = UINT64_MAX;
+  uint64_t room_bytes_ = UINT64_MAX;
   bool is_listed_ = false;
   bool is_stalled_ = false;
 
@@ -122,7 +100,6 @@ class HistoryFiles {
   Dot loaded_end_;
   std::shared_ptr<const DecodedRun> loaded_;  // until the next drive()
 
-  // Last, because their threads use the constants above.
   std::future<Outcome> update_;
   std::future<std::shared_ptr<const DecodedRun>> read_;
   std::future<void> write_back_;

@@ -29,10 +29,7 @@ Clock LogHistory::position_of(const std::string& node) const {
   return position;
 }
 
-void LogHistory::drive(Time now) {
-  constexpr uint64_t kReserves = 4;  // below that, the journal starts to save space
-  files_.drive(kReserves * std::max(services_.journal.budget().reserve_bytes, lmdb_store::kNearlyFullBytes), now);
-}
+void LogHistory::drive(Time now) { files_.drive(now); }
 
 void LogHistory::plan(std::optional<Clock> transfers, Time now) {
   constexpr Time kReviewInterval = 100 * consensus::kMillisecond;
@@ -54,8 +51,9 @@ void LogHistory::archive_flushed() {
     archive(log, std::min(flushed[id], services_.writers.settled()[id]), 0);
 }
 
-void LogHistory::close() {
-  for (archive_flushed(); files_.bytes() > 0 && files_.is_busy(); archive_flushed()) {
+void LogHistory::close(int64_t deadline_ms) {
+  for (archive_flushed(); files_.bytes() > 0 && files_.is_writing() && monotonic_ms() < deadline_ms;
+       archive_flushed()) {
     std::this_thread::sleep_for(std::chrono::milliseconds(1));
     drive(boot_ns());
   }
@@ -80,8 +78,8 @@ void LogHistory::review() {
 // some more even if the data are small. All shards together take at most a third of the disk's room.
 uint64_t LogHistory::max_bytes() const {
   constexpr uint64_t kLogsIfConnected = 16;
-  if (services_.journal.full() || !services_.journal.budget().keeps_spares) return 0;
-  const uint64_t room = files_.free_bytes() / 2 / shards_on_disk_;
+  if (services_.journal.full() || !services_.journal.space().allows(lmdb_store::DiskUse::kSpareSegments)) return 0;
+  const uint64_t room = files_.room_bytes() / 2 / shards_on_disk_;
   const bool knows_data_size = services_.replica.lag().entries_to_replay() == 0 && services_.writers.may_write();
   if (!knows_data_size) return room;
   const uint64_t data_bytes = services_.keyspace.rows().store().size_bytes() + services_.keyspace.unflushed_bytes();

@@ -53,8 +53,9 @@ class LogHistory {
   uint64_t archive(const Dot& base, uint64_t to, uint64_t excess_bytes,
                    absl::FunctionRef<consensus::Entry(uint64_t)> entry_at);
   uint64_t archive(const RecordLog& records, uint64_t to, uint64_t excess_bytes);
-  // After the last flush: waits until the files have the flushed records, unless the disk stalls.
-  void close();
+  // After the last flush: waits until the files have the flushed records. It gives up when the disk stalls, or at the
+  // deadline, a time of monotonic_ms().
+  void close(int64_t deadline_ms);
 
   bool is_in_memory(const Clock& from) const;
   // An estimate, of the files and the logs in memory.

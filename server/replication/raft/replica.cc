@@ -97,7 +97,7 @@ void Replica::share_disk_state(std::span<consensus::Message> messages, Time now)
   majority_lacks_space_ = !low_disks_.empty() && !group_.configuration().has_majority(has_space);
   for (consensus::Message& message : messages) {
     if (message.kind != consensus::MessageKind::kAppendReply) continue;
-    message.low_disk = services_.journal.budget().in_reserve && services_.reports_low_disk();
+    message.low_disk = services_.journal.space().in_reserve && services_.reports_low_disk();
     message.warming_up = services_.is_warming_up();
   }
 }
@@ -107,7 +107,7 @@ bool Replica::reserve_empty_record() { return reserve(kEmptyRecordBytes, kSpareR
 // A leader that lacks space tries to hand over again and again, which must not use up what is left.
 std::optional<std::string> Replica::probe_record(Index index) {
   const Journal& journal = services_.journal;
-  if (!services_.probe_record || journal.full() || journal.budget().in_reserve) return std::nullopt;
+  if (!services_.probe_record || journal.full() || journal.space().in_reserve) return std::nullopt;
   if (!reserve(kEmptyRecordBytes, kSpareRoom, false)) return std::nullopt;
   return services_.probe_record(index);
 }
@@ -148,7 +148,7 @@ void Replica::consider_leading(Time now) {
   // so only if the others' disks are quick.
   constexpr Time kHeadStart = 500 * consensus::kMillisecond;
   const bool is_unfit =
-      group_.leads() ? journal.budget().in_reserve : journal.disk_is_poor() || !ready_to_lead(group_.self());
+      group_.leads() ? journal.space().in_reserve : journal.disk_is_poor() || !ready_to_lead(group_.self());
   const bool defers = is_unfit && now - led_at_ < kHeadStart;
   const auto keeps_up = [this](consensus::PeerId peer) {
     return peer != group_.self() && !warming_peers_.contains(peer) && !lost_peers_.contains(peer);

@@ -115,8 +115,8 @@ class Replica final : private consensus::Host {
   // A replica that a move is still copying here leaves the disk's reserve alone, so that the move can be undone. All
   // others keep following, or they would never receive the deletions that free their space.
   void set_moving_in(bool moving_in) { moving_in_ = moving_in; }
-  bool waits_for_space() const { return moving_in_ && services_.journal.budget().in_reserve; }
-  const lmdb_store::DiskBudget& disk_budget() const { return services_.journal.budget(); }
+  bool waits_for_space() const { return moving_in_ && services_.journal.space().in_reserve; }
+  const lmdb_store::DiskShare& disk_space() const { return services_.journal.space(); }
   // The group was rebuilt (Group::rebuilt): the state is that of this index.
   void rebuilt(consensus::Index base);
 

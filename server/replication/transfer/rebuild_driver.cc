@@ -135,7 +135,7 @@ bool RebuildDriver::awaits_flush() const {
   const lmdb_store::Keyspace& keyspace = services_.keyspace;
   if (rebuild_->state() == Rebuild::State::kDone) return keyspace.unflushed_bytes() > kLastFlushBytes;
   return !keyspace.credit().allows(lmdb_store::Flow::kBackground) ||
-         keyspace.memory().dirty_bytes() > services_.replica.disk_budget().dirty_bytes;
+         keyspace.memory().dirty_bytes() > services_.replica.disk_space().dirty_bytes;
 }
 
 void RebuildDriver::drive(Time now) {
@@ -283,6 +283,11 @@ void RebuildDriver::describe(ShardStatus& status) const {
   if (group().rebuilding()) status.rebuilt_keys = rebuild_ ? rebuild_->keys() : 0;
   if (rebuild_) status.transfer = rebuild_->progress();
   status.transfer_waits_for = waits_for_;
+  const bool waits_for_disk = awaits_flush() || finished_ || services_.replica.waits_for_space();
+  if (rebuild_ && waits_for_disk && services_.replica.disk_space().in_reserve) {
+    status.transfer_waits_for = "this node's disk is full";
+    return;
+  }
   const bool has_source = rebuild_ && rebuild_->waiting_ms(boot_ns() / consensus::kMillisecond) < kOtherSourceTimeoutMs;
   if (has_source || !group().rebuilding()) return;
   status.transfer_waits_for = "no source answers";

@@ -23,10 +23,13 @@ bool BulkApplier::may_write() const {
          (!shard_.clustered || (shard_.member && shard_.member->serves()));
 }
 
+bool BulkApplier::has_room_for_copy() const {
+  return shard_.journal->space().allows(lmdb_store::DiskUse::kCommittedCopy);
+}
+
 bool BulkApplier::makes_progress() const {
   if (shard_.keyspace->applier().has_deferred()) return true;
-  return may_write() && !shard_.keyspace->damage().damaged() && !shard_.stats.last_flush_failed &&
-         !shard_.journal->budget().is_reserve_half_used;
+  return may_write() && !shard_.keyspace->damage().damaged() && !shard_.stats.last_flush_failed && has_room_for_copy();
 }
 
 // A follower sees the leader's work only in the records that it applies.
@@ -82,7 +85,7 @@ void BulkApplier::build_record(const KeyRef& staging) {
   const KeyRef target(intent->database, staging.name);
   if (!evaluation_.keys().exists(target)) return cancel(target);
   // Elements can need more space than their chunks did, and the rest of the reserve is for deleting.
-  if (intent->action == BulkAction::kReplace && shard_.journal->budget().is_reserve_half_used) return;
+  if (intent->action == BulkAction::kReplace && !has_room_for_copy()) return;
   // A concurrent weak write can leave the pending state decoded. That ends when it has been applied.
   if (evaluation_.keys().is_decoded(target) && !evaluation_.keys().is_applied(target)) return;
   move_chunks(staging, target, *intent);

@@ -29,6 +29,7 @@ class BulkApplier {
 
  private:
   bool may_write() const;
+  bool has_room_for_copy() const;
   bool advance(const std::string& name, int64_t now_ms);
   void build_record(const KeyRef& staging);
   void move_chunks(const KeyRef& staging, const KeyRef& target, const BulkIntent& intent);

@@ -287,8 +287,7 @@ CommandResult CommandRunner::stage_bulk_write(Call& call, Level level) {
   BulkWriter* const writer = call.state != nullptr && *call.state ? (*call.state)->bulk_writer() : nullptr;
   if (writer == nullptr || !writer->take_staging_request()) return Outcome::kAgain;
   OpenRecord record = parts_.records.begin(level, call.now_ms, true);
-  Result<> proposed =
-      writer->staging().stage(call.eval(), parts_.shard.journal->budget(), parts_.shard.stats.reusable_bytes);
+  Result<> proposed = writer->staging().stage(call.eval(), parts_.shard.file_space());
   if (proposed) proposed = parts_.records.propose(record);
   if (proposed) return Outcome::kAgain;
   call.reply().error(proposal_error_reply(proposed.error()));

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/backup/transfer_state.h"
+#include "server/shard/commands/flush_claim.h"
 #include "server/shard/replica/replica_view.h"
 #include "server/table/run_command.h"
 
@@ -63,6 +64,13 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   if (read_only() && !record.from_feed && !record.completes && changes_user_keys(effects.record())) [[unlikely]] {
     discard();
     return {};
+  }
+  const bool has_many_keys = effects.record().keys.size() > kKeysWithoutClaim;
+  if (has_many_keys && record.by_write && !record.from_feed && !record.completes) [[unlikely]] {
+    if (Result<> claimed = claim_flush(shard_, effects.record()); !claimed) {
+      evaluation_.events().clear();
+      return claimed;
+    }
   }
   if (lock_gate_.active() && !record.from_feed) [[unlikely]]
     lock_gate_.cancel_overwritten(effects);

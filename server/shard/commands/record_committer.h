@@ -80,7 +80,7 @@ class RecordCommitter {
   // Drops the effects and events of the previous evaluation.
   OpenRecord begin(Level level, int64_t now_ms, bool by_write);
   // Hands the effects to the log, if there are any. After an error nothing has taken effect, and the events are gone.
-  // Errors: kFull; kInvalid if the record is too large or a key is damaged.
+  // Errors: kFull; kInvalid if the record is too large for a message or for the disk, or if a key is damaged.
   Result<> propose(OpenRecord& record);
   // The outcome is kHeld if the reply has to wait for the completion, else kDone. Of a large record, only the head
   // remains afterwards.

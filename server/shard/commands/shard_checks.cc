@@ -21,12 +21,10 @@ std::optional<Objection> retry_if(bool condition, Outcome outcome) {
   return Objection{outcome};
 }
 
-// A key that a branch copies from another shard is stored at once, twice in the journal and up to twice in the data
-// file.
 bool lacks_space_for_copy(const ShardState& shard, const BranchRequest& request) {
   const auto stores_copy = [](const auto& call) { return (call.spec->flags & kWrite) != 0 && !call.guests.empty(); };
   return std::ranges::any_of(request.calls, stores_copy) &&
-         (shard.lacks_space() || request.bytes() > shard.journal->budget().journal_bytes / 2);
+         (shard.lacks_space() || request.bytes() > shard.journal->space().max_copy_bytes());
 }
 
 template <typename... Checks>

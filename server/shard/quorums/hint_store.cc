@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <utility>
 
-#include "lmdb-store/backend/lmdb_rewrite.h"
+#include "lmdb-store/backend/store_rewrite.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -51,16 +51,15 @@ Result<> HintStore::load() {
 }
 
 Result<> HintStore::salvage() {
-  auto& environment = dynamic_cast<lmdb_store::LmdbEnvironment&>(*store_);
-  const auto rewrite = lmdb_store::LmdbRewrite::begin(environment);
+  const auto rewrite = store_->begin_salvage();
   if (!rewrite) return rewrite.error();
-  auto view = environment.read_walkable();
+  auto view = store_->read_walkable();
   if (!view) return view.error();
   const auto copy = [&](std::string_view key, std::string_view hint) { return (*rewrite)->set(kHintTable, key, hint); };
   (*view)->walk(kHintTable, {}, {copy, [](std::string_view) {}});
   view->reset();
-  if (Result<> installed = (*rewrite)->install(); !installed) return installed;
-  log_warning(environment.data_path() + " was damaged: the unreadable hints are dropped");
+  if (Result<> installed = (*rewrite)->install(lmdb_store::StoreRewrite::Damage::kClear); !installed) return installed;
+  log_warning(store_->data_path() + " was damaged: the unreadable hints are dropped");
   return count();
 }
 

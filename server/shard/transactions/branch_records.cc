@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "base/clock.h"
+#include "server/shard/commands/flush_claim.h"
 #include "server/shard/transactions/open_branch.h"
 #include "server/shard/transactions/transaction_mutant.h"
 
@@ -121,6 +122,10 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
   if (!branch.writes || !has_writes(*branch.writes) || records_.read_only()) return confirm_reader(branch, now_ms);
   CHECK(branch.id.home == shard_.id || branch.locked_effects == branch.writes->effects.record().keys.size(),
         "transactions rule 1: a branch has locked every key that it writes");
+  if (const Result<> claimed = claim_flush(shard_, branch.writes->effects.record()); !claimed) {
+    table_.erase(branch);
+    return failed_step(claimed.error().message);
+  }
   OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   // The weak writes that the branch has seen settle with this record, so the next leader has them too.
   if (branch.writes->saw_unsettled) evaluation_.dependencies().add_all_keys();

@@ -198,7 +198,7 @@ BranchWork::Status BranchWork::stage(BulkStaging& write) try {
   if (!evaluation.keys().is_applied(write.key())) return Status::kPaused;
   if (write.buffered() == 0) return Status::kDone;
   if (shard.lacks_space() && write.action() == BulkAction::kReplace) return fail(kDiskReserveError);
-  Result<> proposed = write.stage(evaluation, shard.journal->budget(), shard.stats.reusable_bytes);
+  Result<> proposed = write.stage(evaluation, shard.file_space());
   if (proposed) proposed = parts_.records.propose(record);
   return proposed ? Status::kPaused : fail(proposal_error_reply(proposed.error()));
 } catch (const lmdb_store::DamagedData&) {

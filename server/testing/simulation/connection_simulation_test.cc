@@ -183,7 +183,7 @@ BOOST_AUTO_TEST_CASE(mutant_shows_a_script_expired_fields) {
 }
 
 BOOST_AUTO_TEST_CASE(mutant_ignores_session_across_shards) {
-  expect_caught(TransactionMutant::kIgnoresSession, scenarios::options_show_a_weak_write, "SESSION");
+  expect_caught(TransactionMutant::kIgnoresSession, scenarios::session_shows_a_weak_write, "SESSION");
 }
 
 BOOST_AUTO_TEST_CASE(mutant_flushes_before_the_weak_writes_of_its_node) {

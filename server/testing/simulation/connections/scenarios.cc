@@ -94,10 +94,8 @@ void fields_expire_during_a_script(Actor& actor) {
 
 // ---- consistency options
 
-void options_show_a_weak_write(Actor& actor) {
-  constexpr std::string_view kOptions[] = {"W", "R", "AFTER", "SESSION", "MAXAGE"};
+static void option_shows_a_weak_write(Actor& actor, const std::string& option) {
   Random& random = actor.random();
-  const std::string option(kOptions[random.below(std::size(kOptions))]);
   const std::string key = actor.name("set");
   Client& writer = actor.connect();
   Client& reader = option == "SESSION" ? actor.connect(writer.node) : actor.connect();
@@ -134,6 +132,13 @@ void options_show_a_weak_write(Actor& actor) {
                describe_commands(write) + " through " + writer.node.name + ", then " + of_read.to_string() + ' ' +
                    describe_commands(read) + " through " + reader.node.name);
 }
+
+void options_show_a_weak_write(Actor& actor) {
+  constexpr std::string_view kOptions[] = {"W", "R", "AFTER", "SESSION", "MAXAGE"};
+  option_shows_a_weak_write(actor, std::string(kOptions[actor.random().below(std::size(kOptions))]));
+}
+
+void session_shows_a_weak_write(Actor& actor) { option_shows_a_weak_write(actor, "SESSION"); }
 
 // Each of a few hops checks its deadline ten times a second.
 void timeouts_end_requests(Actor& actor) {

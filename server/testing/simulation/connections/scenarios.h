@@ -14,6 +14,7 @@ void fields_expire_during_a_script(Actor& actor);
 // --- consistency options
 // W, R, AFTER, SESSION and MAXAGE, for a command on one or two shards, alone, in MULTI or in a script.
 void options_show_a_weak_write(Actor& actor);
+void session_shows_a_weak_write(Actor& actor);  // one of those options
 void timeouts_end_requests(Actor& actor);
 void waits_take_one_job(Actor& actor);
 void retries_get_the_first_reply(Actor& actor);

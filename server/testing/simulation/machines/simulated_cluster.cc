@@ -17,8 +17,6 @@ using consensus::kMillisecond;
 
 namespace {
 
-// The machine has no such directory, so measurements of its free space fail.
-
 void for_each_message(std::string_view messages,
                       absl::FunctionRef<void(SimulatedLinks::Words, std::string_view bytes)> visit) {
   resp::Limits limits;
@@ -150,7 +148,7 @@ SimulatedProcess& SimulatedCluster::interrupt(const SimulatedNode& node) {
 std::function<void(Shard::Options&)> SimulatedCluster::random_limits() {
   return [this, seed = random_.next()](Shard::Options& limits) {
     Random random(seed);
-    limits.keyspace.batch_pages = 1;
+    if (options_.disk_bytes == 0) limits.keyspace.batch_pages = 1;
     limits.keyspace.verifies_filter = true;
     limits.recovery_window_bytes = 2048;
     if (limits.group && random.chance(0.5)) limits.group->consensus.batch_delay = 0;
@@ -197,6 +195,7 @@ Settings SimulatedCluster::settings_of(const SimulatedNode& node) const {
   if (options_.replicas != 0) add_cluster(settings, node);
   if (!options_.directives.empty()) settings = from_directives(settings, options_.directives);
   settings.bind.clear();
+  settings.scrub_rate = 0;                                                           // a throttled scrub sleeps
   if (settings.announce_hostname.empty()) settings.announce_hostname = "localhost";  // so that leaders wait for no DNS
   settings.tls_contexts = std::make_shared<TlsContexts>();
   return settings;
@@ -287,6 +286,7 @@ bool SimulatedCluster::may_lose_disk(const SimulatedNode& node) const {
 
 void SimulatedCluster::replace_disk(SimulatedNode& node) {
   node.disk = std::make_unique<SimulatedDisk>(random_.next());
+  if (options_.disk_bytes != 0) node.disk->files().set_volume_size(options_.disk_bytes);
   node.peer = ++last_peer_;
 }
 

@@ -81,6 +81,7 @@ class SimulatedCluster {
     std::vector<std::pair<std::string, std::string>> directives = {};
     std::vector<std::string> zones = {};  // by node, or empty
     std::vector<std::string> cluster_lines = {};
+    uint64_t disk_bytes = 0;  // of each node; 0: no limit
   };
 
   // Starts the founders. The observer outlives the cluster.

@@ -27,6 +27,7 @@ SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, bool 
 SimulatedProcess::~SimulatedProcess() {
   disk_.fail_commits(random_.below(4), 1);  // a running flush has come that far
   flush_thread_->run_next();
+  if (disk_.has_waiting_thread()) disk_.run_next_thread();  // the same for a rewrite
   // Nothing else reaches the disk, although the remaining jobs and the destructors run.
   disk_.fail_commits(0, UINT32_MAX);
   disk_.files().crash_at(disk_.files().operations());
@@ -52,7 +53,7 @@ std::unique_ptr<cluster::PeerLinks> SimulatedProcess::make_links(const cluster::
   return made;
 }
 
-std::unique_ptr<lmdb_store::ReadPool> SimulatedProcess::make_read_pool(unsigned) {
+std::unique_ptr<lmdb_store::ReadPool> SimulatedProcess::make_read_pool(lmdb_store::DiskPacer&, unsigned) {
   auto made = std::make_unique<lmdb_store::ReadPool>(lmdb_store::WithoutThreads{});
   read_pool_ = made.get();
   return made;
@@ -194,6 +195,10 @@ void SimulatedProcess::run_background_jobs(bool slow_disk, consensus::Time sync_
     return true;
   });
   bool finished = random_.chance(flush_chance) && flush_thread_->run_next();
+  if (disk_.has_waiting_thread() && random_.chance(flush_chance / 4)) {
+    disk_.run_next_thread();
+    wake_all();
+  }
   while (random_.chance(0.7) && read_pool_->run_next()) finished = true;
   for (unsigned i = 0; finished && i < node_->workers(); ++i) {
     if (node_->worker(i).completions().outstanding() > 0) wake(i);

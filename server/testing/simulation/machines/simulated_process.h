@@ -90,7 +90,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
 
   std::unique_ptr<cluster::PeerLinks> make_links(const cluster::Nodes& nodes, cluster::LinksOptions options,
                                                  cluster::PeerLinks::Callbacks callbacks, uint64_t seed) override;
-  std::unique_ptr<lmdb_store::ReadPool> make_read_pool(unsigned threads) override;
+  std::unique_ptr<lmdb_store::ReadPool> make_read_pool(lmdb_store::DiskPacer& pacer, unsigned threads) override;
   std::unique_ptr<lmdb_store::FlushThread> make_flush_thread() override;
   ProtocolVersion supported_protocol() const override { return hooks_.protocol; }
   void tune(lmdb_store::JournalOptions& options) override;
