@@ -38,6 +38,7 @@ constexpr std::array kFloorRules{
     FloorRule{.use = DiskUse::kMerge, .reserves = 2, .least_mib = 32, .yields_to_claims = true},
     FloorRule{.use = DiskUse::kOptionalCopy, .reserves = 1, .yields_to_claims = true},
     FloorRule{.use = DiskUse::kNewData, .reserves = 1, .free_pages = FreePages::kReplaceReserve},
+    FloorRule{.use = DiskUse::kGrowth, .reserves = 0.5},
     FloorRule{.use = DiskUse::kCommittedCopy, .reserves = 0.5, .free_pages = FreePages::kReplaceReserve},
     FloorRule{.use = DiskUse::kStagedCopy,
               .reserves = 0.5,

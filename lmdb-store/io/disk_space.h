@@ -13,6 +13,7 @@ enum class DiskUse : uint8_t {
   kMerge,          // a flush into a new file
   kOptionalCopy,   // a compaction that only restores order, or the file that is kept during a state transfer
   kNewData,        // commands that may add data
+  kGrowth,         // commands such as EXPIRE and XREADGROUP, once kNewData is refused
   kCommittedCopy,  // the rest of a large COPY or stored result, which a DEL can cancel
   kStagedCopy,     // the elements of a large COPY or stored result, before it commits
   kLargeWrite,     // the flush of one write with many keys, or the staged elements of a large removal

@@ -83,6 +83,8 @@ enum CommandFlag : uint32_t {
   kAllowBusy = 1u << 17,
   kNoMandatoryKeys = 1u << 18,
   kNoAsyncLoading = 1u << 19,
+  // Redis allows it at maxmemory, but it can fill a disk: with TTLs, pending entries or split pages. COMMAND hides it.
+  kMayGrow = 1u << 20,
   // Runs under the ScriptEngine, and may use any key of its shard. With kMayReplicate, COMMAND does not show kWrite.
   kScripting = 1u << 23,
   // Speaks of what the connection's earlier commands did: runs when they have all been answered.

@@ -49,7 +49,8 @@ BOOST_AUTO_TEST_CASE(only_known_commands_pass_guards) {
   const std::string offered = commands_with(kOnSentinelPort);
   BOOST_TEST(offered.substr(0, offered.find(" command|")) ==
              "auth client command hello info ping psubscribe punsubscribe quit role sentinel subscribe unsubscribe "
-             "client|getname client|id client|info client|reply client|setinfo client|setname");
+             "client|capa client|getname client|id client|info client|no-evict client|no-touch client|reply "
+             "client|setinfo client|setname client|tracking");
   for (const char* container : {"command", "sentinel"}) {
     for (const CommandSpec& subcommand : find_command(container)->subcommands)
       BOOST_TEST(subcommand.is(kOnSentinelPort));

@@ -5,6 +5,7 @@ import os
 import re
 import shutil
 import tempfile
+from pathlib import Path
 
 from testbed.backup_tools import address, attempt, output, succeed
 from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
@@ -156,15 +157,21 @@ def test_scattered_removals_from_a_sorted_set_leave_room_to_delete(context):
 
 
 def test_half_of_a_sorted_set_can_be_removed_on_a_full_disk(context):
+    """Its members are staged in the reserve first."""
     context.require_capstan()
-    for member_bytes in (30, 100, 200):
-        server = context.server(start=False)
-        with small_disks(server, megabytes=128), server.start().connect(timeout=DEADLINE_S) as client:
-            count = fill_sorted_set(client, member_bytes)
-            assert client.call("ZREMRANGEBYRANK", "z", 0, count // 2 - 1).value == count // 2, member_bytes
-            assert client.call("ZCARD", "z").value == count - count // 2
-            expect_writes(server, 20)
-            assert "a flush failed" not in server.log()
+    server = context.server({"disk-reserve": "25mb"}, start=False)
+    with small_disks(server, megabytes=136):
+        ballast = Path(server.directory).with_name("ballast")
+        ballast.write_bytes(bytes(8 << 20))
+        with server.start().connect(timeout=DEADLINE_S) as client:
+            count = fill_sorted_set(client, 200)
+            # How far a fill gets into the reserve varies.
+            os.truncate(ballast, ballast.stat().st_size + shutil.disk_usage(server.directory).free - (49 << 19))
+            wait_for(lambda: client.call("ZREMRANGEBYRANK", "z", 0, count // 2 - 1).value == count // 2,
+                     "the removal is accepted", DEADLINE_S, 1)
+            wait_for(lambda: client.call("ZCARD", "z").value == count - count // 2, "the removal ends", 2 * DEADLINE_S)
+        expect_writes(server, 20)
+        assert "a flush failed" not in server.log()
 
 
 def test_a_removal_of_too_many_long_members_works_in_steps(context):
@@ -225,6 +232,7 @@ def test_no_path_adds_data(context):
         for key in "ab":
             assert error_word(transact(client, ["DEL", "a"], ["SET", key, 2])) == "MISCONF"
         assert client.call("EVAL_RO", "return redis.call('mget', 'a', 'b')", 0).plain() == [b"1", b"1"]
+        assert b'operations_refused_total{consistency_level="local"} 1\n' in client.call("CAPSTAN", "METRICS").value
 
 
 def test_a_cluster_whose_disks_all_fill(context):

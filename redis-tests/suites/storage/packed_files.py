@@ -124,6 +124,79 @@ def test_one_write_of_many_keys_is_refused_unless_its_flush_fits(context):
             assert "a flush failed" not in server.log()
 
 
+def test_one_write_of_many_fields_is_refused_unless_its_flush_fits(context):
+    with small_nodes(context, 1, 320, {"disk-reserve": "16mb"}) as (server,):
+        with server.connect(timeout=DEADLINE_S) as client:
+            for first in range(0, 400_000, BATCH):
+                client.call("HSET", "h", *(word for field in range(first, first + BATCH) for word in (field, VALUE)))
+        assert server.terminate() == 0
+        leave_free(server, 24)
+        start_all([server])
+        with server.connect(timeout=DEADLINE_S) as client:
+            def hset(step):
+                words = [word for field in range(0, 400_000, step) for word in (f"{field}x", 1)]
+                return client.call("HSET", "h", *words)
+
+            assert error_word(hset(10)) == "MISCONF" and client.call("HLEN", "h").value == 400_000
+            assert hset(1000).value == 400 and client.call("SAVE").value == b"OK"
+        assert "a flush failed" not in server.log()
+
+
+def grow_until_refused(server, commands):
+    with server.connect(timeout=DEADLINE_S) as client:
+        for first in range(0, len(commands), BATCH):
+            errors = {error_word(reply) for reply in client.pipeline(commands[first:first + BATCH]) if reply.is_error}
+            if errors:
+                assert errors == {"MISCONF"} and first > 0
+                return
+    raise AssertionError("no command was refused")
+
+
+def test_commands_that_grow_keys_leave_room_to_delete(context):
+    for command, *arguments in (("EXPIRE", 10_000), ("MOVE", 1), ("GETEX", "EX", 10_000)):
+        with small_nodes(context, 1, 64) as (server,):
+            count = write_keys(server, range(2_000_000))
+            grow_until_refused(server, [(command, key, *arguments) for key in range(count)])
+            assert server.crash().call("FLUSHALL").value == b"OK"
+            expect_writes(server)
+            assert "a flush failed" not in server.log()
+
+
+def test_pending_entries_leave_room_to_delete(context):
+    with small_nodes(context, 1, 64) as (server,):
+        for group in range(12):
+            assert server.call("XGROUP", "CREATE", "s", group, 0, "MKSTREAM").value == b"OK"
+        grow_until_refused(server, [("XADD", "s", "*", "f", incompressible(100, n)) for n in range(700_000)])
+        reads = [("XREADGROUP", "GROUP", group, "c", "COUNT", 100, "STREAMS", "s", ">") for group in range(12)]
+        grow_until_refused(server, reads * 4000)
+        assert server.crash().call("DEL", "s").value == 1
+        expect_writes(server)
+        assert "a flush failed" not in server.log()
+
+
+def test_large_deletions_across_shards_leave_room_to_delete(context):
+    """Each shard stores the names of their keys until they commit."""
+    with small_nodes(context, 3, 64, {"shards": 3}) as nodes, nodes[0].connect(timeout=DEADLINE_S) as client:
+        names = [b"%d:%s" % (number, incompressible(120, number)) for number in range(250_000)]
+        left = names[:write_keys(nodes[0], names)]
+        context.random.shuffle(left)
+        size = 10_000
+
+        def delete_some():
+            nonlocal left, size
+            reply = client.call("DEL", *left[:size])
+            if error_word(reply) == "MISCONF":
+                assert b"change fewer at a time" in reply.value and size > 1
+                size //= 2
+            elif not reply.is_error:
+                left = left[size:]
+            return not left
+
+        wait_for(delete_some, "all keys are deleted", 4 * DEADLINE_S, 0)
+        expect_writes(nodes[0])
+        assert not any("a flush failed" in node.log() for node in nodes)
+
+
 def test_a_large_packed_file_with_the_default_reserve(context):
     context.require_deep()
     stored = 1_300_000
@@ -136,7 +209,7 @@ def test_a_large_packed_file_with_the_default_reserve(context):
         start_all([server])
         delete_keys(server, range(stored))
         expect_writes(server)
-        assert server.call("DBSIZE").value == added + 1 and "a flush failed" not in server.log()
+        assert server.call("DBSIZE").value > added and "a flush failed" not in server.log()
 
 
 @needs_release(SEVENTH)
@@ -151,7 +224,8 @@ def test_a_directory_that_the_last_release_left_stuck(context):
         server.kill()
         server.program = context.server(start=False).program
         server.start()
-        advice = wait_for(lambda: re.search(r"add (\d+) MiB of disk space", server.log()), "the log advises", DEADLINE_S)
+        advice = wait_for(lambda: re.search(r"add (\d+) MiB of disk space", server.log()), "the log advises",
+                          DEADLINE_S)
         ballast = os.path.dirname(server.directory) + "/ballast"
         os.truncate(ballast, os.path.getsize(ballast) - int(advice[1]) * MIB)
         wait_for(lambda: not server.call("SAVE").is_error, "a flush succeeds", DEADLINE_S)

@@ -65,8 +65,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
     discard();
     return {};
   }
-  const bool has_many_keys = effects.record().keys.size() > kKeysWithoutClaim;
-  if (has_many_keys && record.by_write && !record.from_feed && !record.completes) [[unlikely]] {
+  if (needs_flush_claim(effects.record()) && record.by_write && !record.from_feed && !record.completes) [[unlikely]] {
     if (Result<> claimed = claim_flush(shard_, effects.record()); !claimed) {
       evaluation_.events().clear();
       return claimed;
@@ -79,7 +78,9 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   observers_.announce_proposal(effects.record(), record.by_write);
   if (Result<> committed = record.log->commit(effects.record(), receipts); !committed) [[unlikely]] {
     evaluation_.events().clear();
-    return committed;
+    const bool is_too_large = committed.error().code == ErrorCode::kFull && effects.is_large() && !record.completes &&
+                              shard_.journal->space().in_reserve && has_room();
+    return is_too_large ? too_large_for_disk() : committed;
   }
   // In a cluster the replica announces the record when it applies it.
   if (!shard_.member) observers_.announce_applied(effects.record());

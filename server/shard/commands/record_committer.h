@@ -58,10 +58,13 @@ class RecordCommitter {
 
   // False if the disk is full. While it has space, an append that meets no prepared segment waits for one.
   bool has_room() const { return shard_.journal->room() >= kMinimalRoom || !shard_.journal->full(); }
-  // Whether only the disk's reserve is left, and commands with these flags may add data.
+  // Whether only the disk's reserve is left, and commands with these flags may add data. Those that only grow existing
+  // data may use half of it.
   bool reserve_refuses(uint32_t flags) const {
     constexpr uint32_t kWritingScript = kScripting | kMayReplicate;
-    return shard_.lacks_space() && ((flags & kDenyOom) != 0 || (flags & kWritingScript) == kWritingScript);
+    if (!shard_.lacks_space()) return false;
+    if ((flags & kDenyOom) != 0 || (flags & kWritingScript) == kWritingScript) return true;
+    return (flags & kMayGrow) != 0 && !shard_.journal->space().allows(lmdb_store::DiskUse::kGrowth);
   }
   // The shard is a standby or is being restored, or is about to be. It takes no new writes but the change feed's.
   bool read_only() const { return feed_.read_only() || (is_closing_ && is_still_closing()); }

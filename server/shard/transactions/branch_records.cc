@@ -122,17 +122,15 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
   if (!branch.writes || !has_writes(*branch.writes) || records_.read_only()) return confirm_reader(branch, now_ms);
   CHECK(branch.id.home == shard_.id || branch.locked_effects == branch.writes->effects.record().keys.size(),
         "transactions rule 1: a branch has locked every key that it writes");
-  if (const Result<> claimed = claim_flush(shard_, branch.writes->effects.record()); !claimed) {
-    table_.erase(branch);
-    return failed_step(claimed.error().message);
-  }
   OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
   // The weak writes that the branch has seen settle with this record, so the next leader has them too.
   if (branch.writes->saw_unsettled) evaluation_.dependencies().add_all_keys();
   const Record& built = evaluation_.effects().record();
   const std::string row = encode_prepared(branch, built.dot, built.hlc);
-  if (row.size() <= kMaxPreparedBytes) put_row({RowKind::kPrepared, branch.id}, row);
-  const Result<> proposed = records_.propose(record);
+  Result<> proposed = claim_flush(shard_, branch.writes->effects.record());
+  if (proposed) proposed = claim_prepared_row(shard_, row.size());
+  if (proposed && row.size() <= kMaxPreparedBytes) put_row({RowKind::kPrepared, branch.id}, row);
+  if (proposed) proposed = records_.propose(record);
   if (!record.proposed) {
     table_.erase(branch);
     return failed_step(proposed ? kTooManyWrites : proposal_error_reply(proposed.error()));

@@ -122,7 +122,7 @@ class SmallDisks final : private SimulationObserver {
       command.insert(command.end(), {std::to_string(key), value_of(key)});
     may_have_written_ = false;
     const std::string reply = call(command);
-    counts_.refused_large_writes += reply.find("so many keys") != std::string::npos ? 1 : 0;
+    counts_.refused_large_writes += reply.find("so large a write") != std::string::npos ? 1 : 0;
     const bool is_written = reply == "+OK\r\n" || (may_have_written_ && call({"exists", command[1]}) == ":1\r\n");
     for (; is_written && count > 0; --count) keys_.insert(next_key_++);
     return is_written;

@@ -183,7 +183,7 @@ constexpr CommandSpec field_row(std::string_view name, int arity, uint32_t flags
 template <bool seconds, bool absolute>
 constexpr CommandSpec hexpire_row(std::string_view name, std::string_view summary, std::string_view syntax) {
   const CommandSpec row =
-      field_row<hexpire<seconds, absolute>>(name, -6, kWrite, "RW UPDATE", "7.4.0", summary, syntax);
+      field_row<hexpire<seconds, absolute>>(name, -6, kWrite | kMayGrow, "RW UPDATE", "7.4.0", summary, syntax);
   return with_traits(kRemovesData, with_new_expiry(expiry_argument<seconds, absolute>, row));
 }
 
@@ -214,12 +214,12 @@ constexpr CommandSpec kFieldCommands[] = {
     with_traits(kRemovesData,
                 field_row<hgetdel>("hgetdel", -5, kWrite, "RW ACCESS DELETE", "8.0.0",
                                    "Replies the values of fields, and removes the fields", kFieldListSyntax)),
-    with_traits(
-        kRemovesData,
-        field_row<hgetex>(
-            "hgetex", -5, kWrite, "RW ACCESS UPDATE", "8.0.0", "Replies the values of fields, and changes their TTL",
-            "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
-            "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…")),
+    with_traits(kRemovesData,
+                field_row<hgetex>(
+                    "hgetex", -5, kWrite | kMayGrow, "RW ACCESS UPDATE", "8.0.0",
+                    "Replies the values of fields, and changes their TTL",
+                    "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
+                    "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…")),
     with_traits(
         kBlindWrite,
         collection_row(

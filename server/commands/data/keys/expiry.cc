@@ -85,7 +85,7 @@ constexpr CommandSpec expire_row(std::string_view name, std::string_view since, 
                                  std::string_view syntax) {
   return {.name = name,
           .arity = -3,
-          .flags = kWrite | kFast | kTrailingLevel,
+          .flags = kWrite | kMayGrow | kFast | kTrailingLevel,
           .traits = kUsesOnlyTtl | kRemovesData,
           .keys = kOneKey,
           .scope = Scope::kShard,

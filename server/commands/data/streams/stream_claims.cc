@@ -323,18 +323,18 @@ constexpr KeyPositions kOneKey = {1, 1, 1};
 constexpr CommandSpec kCommands[] = {
     collection_row("stream", "xack", -4, kWrite | kFast, kOneKey, on_stream<xack>, "RW UPDATE", "5.0.0",
                    "O(log N) per ID", "Acknowledges pending entries", "<key:key> <group:string> <id:string>…"),
-    collection_row("stream", "xautoclaim", -6, kWrite | kFast, kOneKey, xautoclaim, "RW DELETE", "6.2.0",
+    collection_row("stream", "xautoclaim", -6, kWrite | kFast | kMayGrow, kOneKey, xautoclaim, "RW DELETE", "6.2.0",
                    "O(M log N) for a COUNT of M", "Finds idle pending entries and hands them to a consumer",
                    "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <start:string> "
                    "[COUNT <count:integer>] [JUSTID]",
                    "nondeterministic_output"),
-    collection_row("stream", "xclaim", -6, kWrite | kFast, kOneKey, on_stream<xclaim>, "RW UPDATE", "5.0.0",
+    collection_row("stream", "xclaim", -6, kWrite | kFast | kMayGrow, kOneKey, on_stream<xclaim>, "RW UPDATE", "5.0.0",
                    "O(log N) per ID", "Hands the given pending entries to a consumer",
                    "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <id:string>… "
                    "[IDLE <ms:integer>] [TIME <unix-time-milliseconds:unix-time>] [RETRYCOUNT <count:integer>] [FORCE] "
                    "[JUSTID] [LASTID <last-id:string>]",
                    "nondeterministic_output"),
-    collection_row("stream", "xnack", -7, kWrite | kFast, kOneKey, on_stream<xnack>, "RW UPDATE", "8.8.0",
+    collection_row("stream", "xnack", -7, kWrite | kFast | kMayGrow, kOneKey, on_stream<xnack>, "RW UPDATE", "8.8.0",
                    "O(log N) per ID", "Releases pending entries, so that any consumer can claim them at once",
                    "<key:key> <group:string> (SILENT|FAIL|FATAL) IDS <numids:integer> <id:string>… "
                    "[RETRYCOUNT <count:integer>] [FORCE]"),

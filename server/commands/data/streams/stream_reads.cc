@@ -405,8 +405,8 @@ constexpr CommandSpec kCommands[] = {
                    "O(log N + M) per stream, for M returned entries",
                    "Returns the entries after the given IDs, or waits for some",
                    "[COUNT <count:integer>] [BLOCK <milliseconds:integer>] STREAMS <key:key>… <id:string>…"),
-    collection_row("stream", "xreadgroup", -7, kFlags | kWrite, {.streams = 4}, read_streams<true>, "RO ACCESS",
-                   "5.0.0", "O(M log N) for M returned entries",
+    collection_row("stream", "xreadgroup", -7, kFlags | kWrite | kMayGrow, {.streams = 4}, read_streams<true>,
+                   "RO ACCESS", "5.0.0", "O(M log N) for M returned entries",
                    "Delivers new or pending entries to a consumer, or waits for some",
                    "GROUP <group:string> <consumer:string> [COUNT <count:integer>] [BLOCK <milliseconds:integer>] "
                    "[CLAIM <min-idle-time:integer>] [NOACK] STREAMS <key:key>… <id:string>…"),

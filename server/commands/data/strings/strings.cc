@@ -315,7 +315,7 @@ constexpr CommandSpec kCommands[] = {
                                           "Replies the string at a key and removes the key", "<key:key>")),
     with_traits(
         kRemovesData,
-        one_key_row("getex", -2, kWrite | kFast, getex, "RW ACCESS UPDATE", "6.2.0",
+        one_key_row("getex", -2, kWrite | kFast | kMayGrow, getex, "RW ACCESS UPDATE", "6.2.0",
                     "Replies the string at a key and sets or removes the key's TTL",
                     "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
                     "PXAT <unix-time-milliseconds:unix-time>|PERSIST]")),
