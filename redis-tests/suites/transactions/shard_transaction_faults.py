@@ -75,3 +75,19 @@ def test_a_full_node_refuses_the_whole_transaction(context):
         assert transact(client, ["DEL", "b"], ["SET", "a", 2]).value.startswith(b"EXECABORT")
         assert client.call("MGET", "a", "b").plain() == [b"1", b"1"]
         assert client.call("DEL", "a", "b", "{a}big").value == 3
+
+
+def test_a_transaction_that_times_out_during_a_failing_handover_frees_its_keys(context):
+    """The handover holds back the abort for longer than the abort's own timeout."""
+    cluster = settled_cluster(context, {"script-time-limit": "60000", "election-timeout": "3000"})
+    home, participant, frozen = cluster["n2"], cluster["n3"], cluster["n1"]
+    with participant.connect() as holder, home.connect() as client, home.connect() as operator:
+        holder.send("EVAL", HOLD, 2, "c", "a")
+        wait_until_locked(participant, "c")
+        client.send(*strong(1000, "MSET", "b", 1, "c", 1))
+        wait_for(lambda: b"executing" in home.call("CAPSTAN", "TRANSACTIONS").raw, "it waits for the lock", DEADLINE_S)
+        frozen.pause()
+        operator.send("CAPSTAN", "TRANSFER", 0, frozen.name)
+        assert client.read().is_error
+        operator.read()
+        wait_for(lambda: home.call(*strong(100, "GET", "b")).is_null, "the lock is free", DEADLINE_S)

@@ -96,7 +96,9 @@ class TransactionManager {
   const uint64_t process_;
   BranchClient client_{host_};
   TransactionQueue queue_;
-  TransactionRecovery recovery_{host_, shards_, timeouts_, client_};
+  TransactionRecovery recovery_{host_, shards_, timeouts_, client_, [this](const TransactionId& id) {
+                                  return id.process == process_ && running_.contains(id.number);
+                                }};
   const std::function<BranchClient::OnReply(const TransactionId&, ShardId)> callback_for_;
   std::map<uint64_t, Running> running_;  // by TransactionId::number
   std::vector<uint64_t> yielded_;

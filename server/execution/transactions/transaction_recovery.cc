@@ -32,6 +32,7 @@ void TransactionRecovery::check(int64_t now_ms) {
     BranchTable* const table = table_of(shard->id());
     if (table == nullptr) continue;
     const int64_t silence_ms = kSilenceMs + kRoundTripsOfPatience * shards_.round_trip_ms(shard->id());
+    drop_abandoned_homes(shard->id(), *table, now_ms - silence_ms);
     std::vector<std::pair<TransactionId, bool>> silent;
     for (auto& [id, branch] : table->branches()) {
       const bool waits =
@@ -81,6 +82,17 @@ void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, cons
 }
 
 // ---- the home shard
+
+// An abort can time out in the home shard's own queue, for example during a handover that fails. The open branch would
+// then keep its locks, and tell the other participants to keep theirs.
+void TransactionRecovery::drop_abandoned_homes(ShardId shard, BranchTable& table, int64_t heard_before_ms) {
+  for (auto at = table.branches().begin(); at != table.branches().end();) {
+    const auto& [id, branch] = *at++;
+    if (id.home == shard && branch.state == Branch::State::kOpen && branch.heard_ms <= heard_before_ms &&
+        !is_running_(id))
+      table.erase(branch);
+  }
+}
 
 // On a single node, the status request makes the decision durable before any participant acts on it.
 void TransactionRecovery::repeat_commit(const TransactionId& id, const DecisionRow& row) {
