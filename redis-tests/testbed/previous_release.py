@@ -18,6 +18,7 @@ INTENDED_DIFFERENCES: dict[str, str] = {
     "health/memory_near_the_limit_of_the_control_group": "a MULTI as large as the node's memory is refused",
     "disk_reserve/one_record_that_fills_the_disk_can_be_deleted":
         "a stored result that the disk cannot hold is refused, where it made every later flush fail",
+    "consistency/prefix_errors": "a bare CONSISTENCY is answered, where it was refused",
 }
 
 

@@ -194,6 +194,11 @@ void write_unavailable_operations(MetricsWriter& out, Node& node) {
     out.sample({{"consistency_level", level_label(level)}},
                sum_over_workers(node, [=](const auto& stats) { return stats.unavailable(level); }));
   }
+  out.family("operations_refused_total", "Operations that were refused because of overload or a full disk.");
+  for (size_t level = 0; level < kLevelCount; ++level) {
+    out.sample({{"consistency_level", level_label(level)}},
+               sum_over_workers(node, [=](const auto& stats) { return stats.refused(level); }));
+  }
 }
 
 // ---- shards, nodes and journals

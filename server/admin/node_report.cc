@@ -158,16 +158,14 @@ std::vector<CommandReport> command_totals(const NodeReport& report) {
 
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports) {
   const auto& nodes = worker.settings().cluster;
-  std::vector<bool> reachable = worker.node().peer_states().connections();
-  for (size_t i = 0; i < reachable.size(); ++i) {
-    if (worker.node().members().find(worker.node().peer_states().names()[i]).health == cluster::Health::kDead)
-      reachable[i] = false;
-  }
+  const std::vector<bool> connected = worker.node().peer_states().connections();
+  std::vector<bool> dead(connected.size());
+  for (unsigned i = 0; i < dead.size(); ++i) dead[i] = worker.node().peer_states().is_dead(i);
   for (ShardStatus& shard : shards) {
     if (const auto sample = worker.node().layouts().loads().find(shard.id, worker.slot_table().slots_of(shard.id)))
       shard.load = sample->load;
   }
-  Topology topology(nodes ? &*nodes : nullptr, worker.slot_table(), std::move(shards), reachable);
+  Topology topology(nodes ? &*nodes : nullptr, worker.slot_table(), std::move(shards), connected, dead);
   for (size_t i = 0; i < topology.members().size(); ++i) {
     if (auto address = client_address(worker, topology.members()[i].node->name, tls_ports))
       topology.set_address(i, std::move(*address));

@@ -65,7 +65,7 @@ std::vector<const ShardStatus*> in_slot_order(const Topology& topology) {
 }  // namespace
 
 Topology::Topology(const cluster::Nodes* nodes, SlotTable table, std::vector<ShardStatus> shards,
-                   const std::vector<bool>& connected)
+                   const std::vector<bool>& connected, const std::vector<bool>& dead)
     : nodes_(nodes), table_(std::move(table)), shards_(std::move(shards)) {
   std::erase_if(shards_, [this](const ShardStatus& shard) { return !table_.contains(shard.id); });
   std::sort(shards_.begin(), shards_.end(), [](const auto& a, const auto& b) { return a.id < b.id; });
@@ -80,6 +80,8 @@ Topology::Topology(const cluster::Nodes* nodes, SlotTable table, std::vector<Sha
   CHECK(self_ != nullptr);
   for (const ShardStatus& shard : shards_) place_shard(shard);
   find_failing(connected);
+  find_failed(dead);
+  choose_stand_ins();
   choose_masters();
 }
 
@@ -128,6 +130,34 @@ void Topology::find_failing(const std::vector<bool>& connected) {
     const auto number = static_cast<size_t>(members_[i].node - nodes_->all.data());
     if (number < connected.size() && !connected[number] && &members_[i] != self_) members_[i].failing = true;
   }
+}
+
+void Topology::find_failed(const std::vector<bool>& dead) {
+  for (Member& member : members_) {
+    const auto number = static_cast<size_t>(member.node - nodes_->all.data());
+    member.has_failed = number < dead.size() && dead[number] && &member != self_;
+    member.failing |= member.has_failed;
+  }
+  // A node that is cut off declares all others dead.
+  if (2 * static_cast<size_t>(std::ranges::count_if(members_, &Member::failing)) < members_.size()) return;
+  for (Member& member : members_) member.has_failed = false;
+}
+
+// Any node takes any command, or redirects it once it knows the leader.
+void Topology::choose_stand_ins() {
+  for (const ShardStatus& shard : shards_) {
+    if (find(shard.leader) != nullptr || find(shard.last_leader) != nullptr) continue;
+    const std::vector<Holder> all = holders(shard);
+    const auto useful = std::ranges::find_if(all, [](const Holder& holder) { return !holder.member->failing; });
+    const Member& chosen = useful != all.end() ? *useful->member : *self_;
+    members_[index_of(chosen.node->name)].stands_in.push_back(shard.id);
+  }
+}
+
+const Topology::Member& Topology::owner(const ShardStatus& shard) const {
+  if (const Member* const known = leader(shard) != nullptr ? leader(shard) : find(shard.last_leader)) return *known;
+  return *std::ranges::find_if(
+      members_, [&](const Member& member) { return std::ranges::count(member.stands_in, shard.id) != 0; });
 }
 
 void Topology::choose_masters() {
@@ -314,15 +344,15 @@ std::string cluster_nodes_text(const Topology& topology) {
   std::string text;
   for (const Topology::Member& member : topology.members()) {
     const cluster::Node& node = *member.node;
-    const bool replica = member.replicates() && member.led.empty();
+    const bool replica = member.replicates() && !member.owns_slots();
     text.append(member.id).append(" ").append(member.address.host).append(":");
     text.append(std::to_string(member.address.port_for_cluster_clients()));
     text.append("@").append(std::to_string(node.cluster_port)).append(" ");
     if (&member == &topology.self()) text.append("myself,");
-    text.append(replica ? "slave" : "master").append(member.failing ? ",fail? " : " ");
+    text.append(replica ? "slave" : "master").append(member.has_failed ? ",fail " : member.failing ? ",fail? " : " ");
     text.append(replica && member.master != nullptr ? std::string_view(member.master->id) : "-").append(" 0 0 ");
     text.append(std::to_string(member.epoch)).append(member.failing ? " disconnected" : " connected");
-    for (const auto* const shards : {&member.leads, &member.led}) {
+    for (const auto* const shards : {&member.leads, &member.led, &member.stands_in}) {
       for (const ShardId shard : *shards) text.append(" ").append(range_text(topology.slot_table().slots_of(shard)));
     }
     text.append("\n");
@@ -337,6 +367,7 @@ std::vector<Topology::Holder> useful_holders(const Topology& topology, const Sha
   std::vector<Topology::Holder> holders = topology.holders(shard);
   std::erase_if(holders,
                 [](const auto& holder) { return !holder.leads && (holder.rebuilding || holder.member->failing); });
+  if (holders.empty()) holders.push_back({&topology.self()});
   return holders;
 }
 
@@ -368,21 +399,36 @@ void write_shard_node(const Topology::Holder& holder, resp::Writer& writer) {
 
 // An entry of CLUSTER SHARDS.
 struct ShardsOfMaster {
-  const Topology::Member* master = nullptr;  // nullptr: one shard without a leader
+  const Topology::Member* master = nullptr;
   std::vector<SlotRange> ranges;
   std::vector<Topology::Holder> holders;
 };
 
-// Clients keep only the first entry that names a node, so those without a master come last.
+// The shard's owner comes first, as its master. The owners of other shards are left out.
+std::vector<Topology::Holder> owner_and_replicas(const Topology& topology, const ShardStatus& shard) {
+  const Topology::Member& owner = topology.owner(shard);
+  std::vector<Topology::Holder> listed{{&owner}};
+  for (const Topology::Holder& holder : topology.holders(shard)) {
+    if (holder.member == &owner) {
+      listed.front() = holder;
+    } else if (!holder.member->owns_slots()) {
+      listed.push_back(holder);
+    }
+  }
+  listed.front().leads = true;
+  return listed;
+}
+
+// Clients keep only the first entry that names a node, so each master has one.
 std::vector<ShardsOfMaster> shards_by_master(const Topology& topology) {
   std::vector<ShardsOfMaster> entries;
   const bool as_seeds = count_masters(topology) < 2;
   for (const ShardStatus* const shard : in_slot_order(topology)) {
-    const Topology::Member* const master = topology.leader(*shard);
-    auto entry = master != nullptr ? std::ranges::find(entries, master, &ShardsOfMaster::master) : entries.end();
+    const Topology::Member* const master = &topology.owner(*shard);
+    auto entry = std::ranges::find(entries, master, &ShardsOfMaster::master);
     if (entry == entries.end()) entry = entries.insert(entry, ShardsOfMaster{master});
     entry->ranges.push_back(topology.slot_table().slots_of(shard->id));
-    for (const Topology::Holder& holder : advertised(topology.holders(*shard), as_seeds)) {
+    for (const Topology::Holder& holder : advertised(owner_and_replicas(topology, *shard), as_seeds)) {
       const auto known = std::ranges::find(entry->holders, holder.member, &Topology::Holder::member);
       if (known == entry->holders.end()) {
         entry->holders.push_back(holder);
@@ -392,7 +438,6 @@ std::vector<ShardsOfMaster> shards_by_master(const Topology& topology) {
       }
     }
   }
-  std::stable_partition(entries.begin(), entries.end(), [](const auto& entry) { return entry.master != nullptr; });
   return entries;
 }
 
@@ -409,7 +454,6 @@ void write_slot_ranges(const Topology& topology, bool as_seeds, resp::Writer& wr
   size_t ranges = 0;
   for (const ShardStatus* const shard : in_slot_order(topology)) {
     const std::vector<Topology::Holder> holders = advertised(useful_holders(topology, *shard), as_seeds);
-    if (holders.empty()) continue;
     const SlotRange range = topology.slot_table().slots_of(shard->id);
     ++ranges;
     writer.array(2 + holders.size());

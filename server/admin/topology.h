@@ -10,9 +10,11 @@
 // - epoch: the term of the groups; of a node that leads, the highest one of the shards that it leads.
 // - offset: an index of log R. A node's offset is the sum of those of the shards that it leads or follows its master
 // in.
-// - fail?, failed: a node that this one is not connected to, or that gossip has declared dead; or a replica of shards
-// that this node leads, of which it
-//   has answered in none for an election timeout, and which is not known as the leader of another shard.
+//   Just after a start, not even that one is known, and one of the shard's replicas stands in for it.
+// - fail?, failed: a node that this one is not connected to, or that gossip has declared dead. Also a replica of shards
+//   that this node leads, which has answered in none of them for an election timeout, and leads no other shard.
+// - fail: gossip has declared the node dead, and this one reaches a majority of the nodes. Only then do some libraries
+//   stop reading there.
 #pragma once
 
 #include <cstdint>
@@ -24,9 +26,9 @@
 #include "cluster/map/nodes.h"
 #include "cluster/map/slot_table.h"
 #include "resp/writer.h"
+#include "server/client/reported_role.h"
 #include "server/node/sentinel/client_address.h"
 #include "server/node/sentinel/node_id.h"
-#include "server/node/sentinel/reported_role.h"
 #include "server/replication/shard_status.h"
 
 namespace capstan {
@@ -38,12 +40,15 @@ class Topology {
     const cluster::Node* node = nullptr;
     std::string id;
     ClientAddress address;
-    std::vector<ShardId> leads;    // in ascending order
-    std::vector<ShardId> follows;  // the others that it holds
-    std::vector<ShardId> led;      // of these: led by it until lately, and by nobody since, as far as is known
+    std::vector<ShardId> leads;      // in ascending order
+    std::vector<ShardId> follows;    // the others that it holds
+    std::vector<ShardId> led;        // of these: led by it until lately, and by nobody since, as far as is known
+    std::vector<ShardId> stands_in;  // for the unknown leaders of these shards
     const Member* master = nullptr;
     consensus::Term epoch = 0;
     bool failing = false;
+    bool has_failed = false;
+    bool owns_slots() const { return !leads.empty() || !led.empty() || !stands_in.empty(); }
     bool replicates() const { return leads.empty() && !follows.empty(); }
   };
   // Who holds a shard, as this node knows it.
@@ -57,9 +62,9 @@ class Topology {
 
   // nodes: nullptr of a single node; else it outlives this. shards: in any order; of one that other nodes hold the
   // leader and the replicas' nodes. connected: by node in the configuration's order, this one aside; empty: that is not
-  // known.
+  // known. dead: in the same order, as gossip has declared.
   Topology(const cluster::Nodes* nodes, SlotTable table, std::vector<ShardStatus> shards,
-           const std::vector<bool>& connected = {});
+           const std::vector<bool>& connected = {}, const std::vector<bool>& dead = {});
   Topology(const Topology&) = delete;
   Topology(Topology&&) = default;
 
@@ -81,6 +86,9 @@ class Topology {
   const ShardStatus* shard(ShardId id) const;
   // nullptr: none is known.
   const Member* leader(const ShardStatus& shard) const;
+  // The node that cluster clients are to ask: the leader, else the last one, else the one that stands in.
+  // Precondition: clustered().
+  const Member& owner(const ShardStatus& shard) const;
   // Those of the configuration: the shard's leader first if one is known, then the others in order of their names. Each
   // once, also while a group has two replicas on a node, of which one takes the other's place: the one that answers.
   std::vector<Holder> holders(const ShardStatus& shard) const;
@@ -91,6 +99,8 @@ class Topology {
   const Member* find(std::string_view name) const;
   void place_shard(const ShardStatus& shard);
   void find_failing(const std::vector<bool>& connected);
+  void find_failed(const std::vector<bool>& dead);
+  void choose_stand_ins();
   void choose_masters();
   consensus::Index offset(const ShardStatus& shard, const ReplicaStatus& replica, const Member& member) const;
 

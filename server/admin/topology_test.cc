@@ -152,6 +152,23 @@ BOOST_AUTO_TEST_CASE(a_replica_is_that_of_the_first_leader_it_knows) {
   BOOST_CHECK(contains(cluster_nodes_text(View("n3", shards).topology), "myself,slave - 0 0 0 connected\n"));
 }
 
+BOOST_AUTO_TEST_CASE(a_replica_that_answers_stands_in_for_an_unknown_leader) {
+  const cluster::Nodes nodes = three_nodes("n3");
+  const Topology topology(&nodes, SlotTable::even(1), {shard_of_three(0, "", 5)}, {false, true, true});
+  BOOST_CHECK(contains(cluster_nodes_text(topology), "@17002 master - 0 0 0 connected 0-16383\n"));
+  BOOST_CHECK(topology.owner(topology.shards()[0]).node->name == "n2");
+  BOOST_CHECK(cluster_info_text(topology).starts_with("cluster_state:fail\r\n"));
+}
+
+BOOST_AUTO_TEST_CASE(a_dead_node_has_failed_only_for_a_node_that_reaches_a_majority) {
+  const cluster::Nodes nodes = three_nodes("n1");
+  const auto nodes_text = [&](const std::vector<bool>& connected) {
+    return cluster_nodes_text(Topology(&nodes, SlotTable::even(3), seen_by_n1(), connected, {false, false, true}));
+  };
+  BOOST_CHECK(contains(nodes_text({true, true, false}), "slave,fail "));
+  BOOST_CHECK(contains(nodes_text({true, false, false}), "slave,fail? "));
+}
+
 BOOST_AUTO_TEST_CASE(slots_stay_with_the_last_leader_until_there_is_another) {
   std::vector<ShardStatus> shards = seen_by_n3();
   shards[1].leader.clear();

@@ -26,6 +26,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
                        PeerTransport& peers)
     : shared_(shared),
       base_(base),
+      peers_(peers),
       turn_(index),
       random_(static_cast<uint64_t>(monotonic_ns()) + index),
       stats_(command_count()),
@@ -205,6 +206,18 @@ void ClientHost::collect_unsettled_writes(const Task& task, absl::AnyInvocable<v
       });
     });
   }
+}
+
+bool ClientHost::reaches_most_nodes() const {
+  const std::optional<cluster::Nodes>& nodes = settings().cluster;
+  if (!nodes) return true;
+  int balance = 0;
+  for (unsigned number = 0; number < nodes->all.size(); ++number) {
+    const cluster::Node& node = nodes->all[number];
+    const bool is_reached = node.name == nodes->me || (peers_.connected(number) && !peers_.is_dead(number));
+    if (!node.removed) balance += is_reached ? 1 : -1;
+  }
+  return balance > 0;
 }
 
 void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }

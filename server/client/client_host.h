@@ -100,6 +100,9 @@ class ClientHost final : public ReplySink {
   uint32_t flags() const { return flags_; }
   void set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : flags_ & ~flag; }
 
+  // More than half of the nodes, itself included, are connected and alive. True on a single node.
+  bool reaches_most_nodes() const;
+
   // --- messages between workers
   // Calls action(ClientHost&) on that worker, with the guarantees of Mailbox::post().
   template <typename F>
@@ -183,6 +186,7 @@ class ClientHost final : public ReplySink {
 
   SharedClientState& shared_;
   event_base* const base_;
+  const PeerTransport& peers_;
   SettingsSnapshot settings_;
   TurnContext turn_;
   resp::Limits limits_;

@@ -1,65 +1,65 @@
-// Recognises the client libraries that would misread the usual replies (docs/clients.md).
+// Recognises the client libraries that would misread the usual replies (docs/clients.md). client_library.cc has the one
+// table of them; other code asks for a quirk, and never for a library.
 #pragma once
 
-#include <charconv>
 #include <cstdint>
+#include <span>
 #include <string_view>
-#include <utility>
 
 #include "server/config/settings.h"
 #include "server/process/error_table.h"
-#include "server/process/text.h"
 
 namespace capstan {
 
+// The table gives the reason for each.
+enum class Quirk : uint8_t {
+  kRetriesRefusals,
+  kResendsSoon,
+  kNeedsStandalone,
+  kRemembersRole,
+  kNeedsOnePrimary,
+  kScansAtReplicas,
+  kMayReadByZone,
+  kAsksRandomSeeds,
+  kIgnoresNamingErrors,
+  kAsksEveryNode,
+};
+
 class ClientLibrary {
  public:
-  enum class Kind : uint8_t { kOther, kGoRedis, kGlide, kStackExchange };
+  bool has(Quirk quirk) const { return ((quirks_ | quirks_of_name_) & bit_of(quirk)) != 0; }
+  // Whether a library that gives this name to CLIENT SETINFO has the quirk.
+  static bool has(std::string_view library_name, Quirk quirk);
+  static constexpr uint32_t bit_of(Quirk quirk) { return uint32_t{1} << static_cast<unsigned>(quirk); }
 
-  Kind kind() const { return kind_; }
-  // go-redis retries more errors than the others, and since 9.18 also NOREPLICAS.
   RetryGuard retry_guard() const {
-    if (kind_ != Kind::kGoRedis) return RetryGuard::kUnavailable;
-    return before_9_18_ ? RetryGuard::kRefusals : RetryGuard::kAll;
+    if (!has(Quirk::kRetriesRefusals)) return RetryGuard::kUnavailable;
+    return retries_no_replicas_ ? RetryGuard::kAll : RetryGuard::kRefusals;
   }
-  // go-redis resends a command that is unanswered after 3 s. So the default timeout must end first, even if forwarded.
+  // The default timeout must end before the library resends a command, even if that is forwarded.
   void fit_timeout(BasicConsistency& consistency, const Settings& settings) const {
     constexpr int64_t kDefaultTimeoutMs = 5000;
-    constexpr int64_t kGoRedisTimeoutMs = 2000;
+    constexpr int64_t kShortTimeoutMs = 2000;
     consistency.has_default_timeout = consistency.timeout_ms < 0;
-    if (kind_ == Kind::kGoRedis && consistency.timeout_ms < 0 && settings.strong_timeout_ms == kDefaultTimeoutMs)
-      consistency.timeout_ms = kGoRedisTimeoutMs;
+    if (has(Quirk::kResendsSoon) && consistency.timeout_ms < 0 && settings.strong_timeout_ms == kDefaultTimeoutMs)
+      consistency.timeout_ms = kShortTimeoutMs;
+  }
+  bool has_zone_affinity() const { return has(Quirk::kMayReadByZone) && sent_early_info_; }
+  // The ready check of ioredis has this spelling. It repeats while the reply has `loading:1`.
+  static bool is_ready_check(std::span<const std::string_view> words) {
+    return words.size() == 1 && words[0] == "info";
   }
 
-  // With AZ affinity, valkey-glide reads the node's zone from INFO before it names itself.
-  void note_info_command() { sent_early_info_ |= kind_ == Kind::kOther; }
-  bool has_zone_affinity() const { return kind_ == Kind::kGlide && sent_early_info_; }
-
-  // The arguments of CLIENT SETINFO. Frameworks append to the library's name, so only its start counts.
-  void note_info(std::string_view attribute, std::string_view value) {
-    if (same_word(attribute, "lib-ver")) before_9_18_ = version_of(value) < std::pair(9, 18);
-    if (!same_word(attribute, "lib-name")) return;
-    if (value.starts_with("go-redis")) kind_ = Kind::kGoRedis;
-    if (value.starts_with("Glide")) kind_ = Kind::kGlide;
-    if (value.starts_with("SE.Redis")) kind_ = Kind::kStackExchange;
-  }
-  // The argument of CLIENT SETNAME. StackExchange.Redis also puts its name there, unless the application sets one.
-  void note_client_name(std::string_view name) {
-    if (name.find("(SE.Redis-v") != std::string_view::npos) kind_ = Kind::kStackExchange;
-  }
+  void note_info_command() { sent_early_info_ |= quirks_ == 0; }
+  // The arguments of CLIENT SETINFO.
+  void note_info(std::string_view attribute, std::string_view value);
+  // The connection's new name, which may be empty.
+  void note_client_name(std::string_view name);
 
  private:
-  // Major and minor. An unreadable version counts as the newest.
-  static std::pair<int, int> version_of(std::string_view text) {
-    std::pair version(INT32_MAX, INT32_MAX);
-    const char* const end = text.data() + text.size();
-    const char* const dot = std::from_chars(text.data(), end, version.first).ptr;
-    if (dot != end && *dot == '.') std::from_chars(dot + 1, end, version.second);
-    return version;
-  }
-
-  Kind kind_ = Kind::kOther;
-  bool before_9_18_ = false;
+  uint32_t quirks_ = 0;
+  uint32_t quirks_of_name_ = 0;  // they end when the connection is renamed
+  bool retries_no_replicas_ = true;
   bool sent_early_info_ = false;
 };
 

@@ -8,13 +8,13 @@
 namespace capstan {
 namespace {
 
-// Tools and probes send these as they connect. node-redis and ioredis keep the application's commands queued only until
-// their handshake succeeds, so theirs must not. node-redis names itself. ioredis waits while INFO reports `loading:1`
+// Tools and probes send these as they connect. Some libraries keep the application's commands queued only until their
+// handshake succeeds, so theirs must not. One that polls INFO waits while that reports `loading:1`
 // (admin/commands/info.cc), but goes on after NOPERM.
 bool is_allowed_greeting(const Session& session, std::string_view name, const CommandSpec& spec,
                          std::span<const std::string_view> words) {
   constexpr std::string_view kGreetings[] = {"auth", "client", "command", "hello", "quit", "select"};
-  if (spec.is(kNamesLibrary)) return !words[3].starts_with("node-redis");
+  if (spec.is(kNamesLibrary)) return !ClientLibrary::has(words[3], Quirk::kIgnoresNamingErrors);
   if (name == "info") return session.has(kStranger) || AccessControl::allows(session, spec, words);
   return std::ranges::count(kGreetings, name) > 0;
 }

@@ -197,6 +197,7 @@ void ClientSet::tick(int64_t now_ms) {
   if (paused_until_ms_ != 0 && now_ms >= paused_until_ms_) pause(0, false);
   if ((host_.flags() & kSlotsClosed) != 0) resume_postponed();  // so that they can time out
   shares_.tick();
+  promotions_.tick();
   if (now_ms - last_check_ms_ < 1000) return;
   last_check_ms_ = now_ms;
   uint64_t small_bytes = 0;

@@ -13,6 +13,7 @@
 #include "server/client/client_shares.h"
 #include "server/client/connection.h"
 #include "server/client/dispatcher.h"
+#include "server/client/promotion_notices.h"
 
 namespace capstan {
 
@@ -61,6 +62,7 @@ class ClientSet {
   ClientEviction& eviction() { return eviction_; }
   ClientShares& shares() { return shares_; }
   ClientReserve& reserve() { return reserve_; }
+  PromotionNotices& promotions() { return promotions_; }
   HandshakeQueue& handshakes() { return handshakes_; }
   // Of all connections. The figure for small ones is up to a second old.
   uint64_t memory_bytes() const { return eviction_.counted_bytes() + uncounted_bytes_; }
@@ -88,6 +90,7 @@ class ClientSet {
   ClientEviction eviction_{host_};
   ClientShares shares_{host_};
   ClientReserve reserve_{host_};
+  PromotionNotices promotions_{host_};
   HandshakeQueue handshakes_;
   std::vector<event*> accept_events_;
   absl::flat_hash_map<int, ClientPort> ports_;  // by descriptor

@@ -189,7 +189,7 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
   if (!arity_fits(spec, request.words.size())) {
     error = wrong_arity(spec);
   } else if (session.has(kInReserve) && !host_.clients().reserve().admits(connection, spec, request.words)) {
-    // node-redis ignores an error here, but notices that the connection closes without a reply.
+    // The connection closes without a reply: see Quirk::kIgnoresNamingErrors.
     if (spec.is(kNamesLibrary)) return Next::kAnswered;
     error = kTooManyClientsError;
   } else if (session.has(kStranger) && (spec.flags & kNoAuth) == 0) {

@@ -1,6 +1,7 @@
 #include "server/client/connection.h"
 
 #include <poll.h>
+#include <sys/socket.h>
 
 #include <algorithm>
 #include <cerrno>
@@ -553,7 +554,7 @@ void Connection::send() {
     want_writes(session.tls ? channel_.unsent() > 0 || (left > 0 && !channel_.handshaking()) : left > 0);
   // Fill the socket's buffer, so that room in it later means that the client has read.
   if (may_have_room && writing_) event_active(write_event_, EV_WRITE, 0);
-  if (session.has(kClosing) && all_sent()) return close_now();
+  if (session.has(kClosing) && all_sent()) return end_output();
   if (left > 0) check_output_limit();
   ClientEviction& eviction = host_.clients().eviction();
   counted_bytes != 0 ? eviction.recount(*this) : eviction.count(*this);
@@ -714,6 +715,12 @@ void Connection::close_after_output() {
   session.set(kClosing);
   host_.pubsub().unsubscribe_all(*this);
   host_.clients().list_output(*this);
+}
+
+void Connection::end_output() {
+  if (!awaits_client_close_ || has_ended()) return close_now();
+  channel_.notify_close();
+  shutdown(descriptor_, SHUT_WR);
 }
 
 void Connection::close_now() {

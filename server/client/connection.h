@@ -161,6 +161,12 @@ class Connection {
   // --- the end
   // After the output was sent; no further command is taken.
   void close_after_output();
+  // The same for a client that may still be sending. Closing a socket with unread input would discard the replies in
+  // it, so this ends only the output, and waits for the client to close. The caller bounds that wait.
+  void close_gracefully() {
+    awaits_client_close_ = true;
+    close_after_output();
+  }
   // At once, without sending anything.
   void close_now();
   // The client sends no more, though some of its input may still be unread.
@@ -219,6 +225,7 @@ class Connection {
   void close_for_tls(const Error& error);
   bool all_sent() const { return output_.empty() && outstanding() == 0 && (socket_lost_ || channel_.unsent() == 0); }
   void end_of_input();
+  void end_output();
   void lose_socket();
   void give_up_waiting();
   void announce_departure();
@@ -265,6 +272,7 @@ class Connection {
   bool reading_ = false;
   bool ended_ = false;  // the client sends no more
   bool has_hung_up_ = false;
+  bool awaits_client_close_ = false;
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped
   bool writing_ = false;
   bool dead_ = false;

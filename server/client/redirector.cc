@@ -93,7 +93,7 @@ void Redirector::narrow(const CommandSpec& spec, std::vector<Part>& parts) const
 }
 
 bool Redirector::scans_all_shards(const Session& session, const CommandSpec& spec) const {
-  return session.library.kind() == ClientLibrary::Kind::kGlide && spec.join == Join::kCursor &&
+  return session.library.has(Quirk::kScansAtReplicas) && spec.join == Join::kCursor &&
          std::ranges::none_of(host_.slot_table().ids(), [this](ShardId id) { return leads(id); });
 }
 

@@ -42,6 +42,8 @@ class Redirector {
     return shard < shards_.size() ? shards_[shard].route.leader : std::string_view();
   }
   bool leads(ShardId shard) const { return shards_[shard].route.leads; }
+  // This node has a replica of the shard, and reaches its leader.
+  bool follows(ShardId shard) const { return shards_[shard].route.has_replica && !leader_of(shard).empty(); }
   // Whether scans, key counts and key events include the shard. With a single shard every node stands for the whole
   // keyspace, as a Redis replica does.
   bool covers(ShardId shard) const;
@@ -56,7 +58,7 @@ class Redirector {
                 const BasicConsistency& consistency);
   // Limits the parts of DBSIZE, SCAN, FLUSHALL and similar commands to the covered shards. None may be left.
   void narrow(const CommandSpec& spec, std::vector<Part>& parts) const;
-  // valkey-glide scans a shard at one of its replicas, which leads nothing, and so would report no key.
+  // See Quirk::kScansAtReplicas.
   bool scans_all_shards(const Session& session, const CommandSpec& spec) const;
   // Whether it is a read of the keyspace with an ID. It is one transaction, whose reply survives splits and failovers.
   bool scans_once(const CommandSpec& spec, const Consistency& consistency) const;

@@ -30,7 +30,7 @@ uint64_t public_client_id(ClientHost& host, std::string_view node, uint64_t id) 
 bool has_cluster_scope(const Session& session) {
   const Settings& settings = session.host.settings();
   return settings.cluster && settings.commands_cover_cluster && !session.asks_every_node &&
-         session.listener == ListenerKind::kPlain && session.name != "redis_exporter";
+         session.listener == ListenerKind::kPlain && !session.library.has(Quirk::kAsksEveryNode);
 }
 
 void LaterReply::send(std::string_view bytes) const { host_->deliver(address_, bytes, 0); }

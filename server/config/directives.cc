@@ -116,6 +116,7 @@ Result<std::string> parse_rules(Words words, const std::string& old, Check check
 }
 
 Result<std::string> parse_consistency_rules(Words words, const std::string& old) {
+  if (words.empty() || (words.size() == 1 && words[0].empty())) return std::string("strong");  // clears the rules
   return parse_rules(words, old, [](Words rule) -> Result<> {
     LevelPolicy policy;
     Result<> added = policy.add(rule);
@@ -191,6 +192,7 @@ void store_sentinel(Settings& settings, std::string_view value) {
 }
 
 Result<std::string> parse_sentinel(Words words, const std::string& old) {
+  if (words.empty()) return wrong("there is no sentinel mode. " + std::string(kSentinelAdvice));
   Settings so_far;
   store_sentinel(so_far, old);
   return parse_rules(words, old, [&so_far](Words rule) { return so_far.sentinel.add(rule); });

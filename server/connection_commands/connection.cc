@@ -143,6 +143,7 @@ Outcome reset(Call& call) {
   session.database = 0;
   session.protocol = resp::Protocol::kResp2;
   session.name.clear();
+  session.library.note_client_name({});
   session.no_evict = session.no_touch = false;
   session.consistency = Consistency();
   session.set(kOwnLevel, false);

@@ -65,13 +65,14 @@ Outcome consistency_help(Call& call) {
                      "    Runs the command at that level. Without a command, sets the connection's level.",
                      "    Options: W <replicas>, R <replicas>, TIMEOUT <ms>, MAXAGE <ms>, SESSION, AFTER <token>,",
                      "    ONCE <token>, ID <client> <serial>, TRACEPARENT <value>. w=2 is the same as W 2.", "GET",
-                     "    Shows the connection's level.", "ORDER CONNECTION|KEY|STRONG|SHARD",
-                     "    Chooses which requests of a pipeline keep their order.", "RESET",
-                     "    Returns to the level of the user, or of the node.", "TOKEN",
+                     "    Shows the connection's level, as CONSISTENCY alone does.",
+                     "ORDER CONNECTION|KEY|STRONG|SHARD", "    Chooses which requests of a pipeline keep their order.",
+                     "RESET", "    Returns to the level of the user, or of the node.", "TOKEN",
                      "    Returns a token for AFTER that covers all that this connection has seen."});
 }
 
 Outcome consistency(Call& call) {
+  if (call.args.size() == 1) return get_level(call);
   if (call.args.size() == 3 && same_word(call.args[1], "order")) return set_order(call);
   if (call.args.size() == 2) {
     if (same_word(call.args[1], "get")) return get_level(call);
@@ -83,12 +84,10 @@ Outcome consistency(Call& call) {
 }
 
 Outcome readonly(Call& call) {
-  // Only valkey-glide's cluster client connects without asking for the role. Its reads keep their level, as on the
-  // redirect port.
+  // A client that reads by zone and has not asked for the role is a cluster client. It sends READONLY on its own, so
+  // its reads keep their level, as on the redirect port.
   Session& session = *call.session;
-  session.asks_every_node |=
-      session.library.has_zone_affinity() && !session.asked_for_role && !session.is_confined() &&
-      (session.tls ? session.host.settings().tls_redirect_port : session.host.settings().redirect_port) != 0;
+  session.asks_every_node |= session.library.has_zone_affinity() && !session.asked_for_role && !session.is_confined();
   session.set(kLocalReads, !session.asks_every_node);
   call.reply().ok();
   return Outcome::kDone;
@@ -102,7 +101,7 @@ Outcome readwrite(Call& call) {
 
 constexpr CommandSpec kCommands[] = {
     {.name = "consistency",
-     .arity = -2,
+     .arity = -1,
      .flags = kLoading | kStale | kFast | kMovableKeys | kAfterOthers,
      .traits = kLevelPrefix,
      .run = consistency,
@@ -111,7 +110,7 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1), or that of the command",
      .summary = "Chooses the consistency level of one command, or of the connection",
-     .syntax = "GET|HELP|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL [CONNECTION|KEY|STRONG|SHARD] [W <replicas:string>] "
+     .syntax = "[GET|HELP|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL] [CONNECTION|KEY|STRONG|SHARD] [W <replicas:string>] "
                "[R <replicas:string>] "
                "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
                "[ONCE <token:string>] [ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT "

@@ -214,6 +214,8 @@ inline void make_spanning(Task& task, ReplySink& sink) {
 class PeerTransport {
  public:
   virtual bool connected(unsigned node) const = 0;
+  // As gossip has declared.
+  virtual bool is_dead(unsigned node) const = 0;
   // Messages appended here leave in order at the end of the loop iteration, and are lost if the link is down.
   virtual MessageBuffer& buffer_for(unsigned node) = 0;
   resp::OutputBuffer& to_peer(unsigned node) { return buffer_for(node).messages(); }

@@ -134,6 +134,20 @@ ApiResult readiness(const Json& replies, FailedProbes probe, bool is_strict) {
   return result;
 }
 
+Exchange answer_at_once(const ApiResult& result) {
+  return {.respond = [result](Json&) { return result.response(); }};
+}
+
+// Asks whether clients would be better off at another node. It runs no command unless this node is cut off, so it is
+// also answered during CLIENT PAUSE. Returns nothing if trial reads have to decide.
+std::optional<ApiResult> readiness_of_node(ClientHost& host, Level level) {
+  const ApiResult ready{200, {{"status", "ready"}}};
+  const auto has_leader = [&host](ShardId shard) { return host.has_leader(shard); };
+  if (host.reaches_most_nodes() || std::ranges::all_of(host.slot_table().ids(), has_leader)) return ready;
+  if (level == Level::kStrong) return api_error(503, "CLUSTERDOWN", "this node is cut off from the majority");
+  return (host.flags() & kPausedAll) != 0 ? std::optional(ready) : std::nullopt;
+}
+
 }  // namespace
 
 Exchange get_cluster_status(ApiCall& call) {
@@ -159,9 +173,7 @@ Exchange get_cluster_leader(ApiCall& call) {
   });
 }
 
-Exchange get_health(ApiCall&) {
-  return {.respond = [](Json&) { return ApiResult{200, {{"status", "healthy"}}}.response(); }};
-}
+Exchange get_health(ApiCall&) { return answer_at_once({200, {{"status", "healthy"}}}); }
 
 Exchange get_ready(ApiCall& call) {
   const std::string strict = call.parameters.take("strict").value_or("false");
@@ -169,12 +181,18 @@ Exchange get_ready(ApiCall& call) {
   const std::optional<Level> level = parse_level(call.parameters.take("consistency").value_or("strong"));
   if (!level) throw Refusal("'consistency' must be strong, eventual or local");
   const FailedProbes probe = level == Level::kStrong ? FailedProbes::kStrong : FailedProbes::kWeak;
+  const std::optional<Quorum> quorum = probe == FailedProbes::kWeak ? take_quorum(call.parameters, "r") : std::nullopt;
+  const std::string scope = call.parameters.take("scope").value_or("cluster");
+  if (scope != "cluster" && scope != "node") throw Refusal("scope must be cluster or node");
+  if (scope == "node") {
+    if (strict == "true") throw Refusal("strict=true needs scope=cluster");
+    if (const auto result = readiness_of_node(call.session.host, *level)) return answer_at_once(*result);
+  }
   Exchange exchange;
   exchange.add({"CAPSTAN", "HEALTH", "LOCAL"});  // first, so that a reserve connection may run the reads
   if (probe == FailedProbes::kWeak) {
     const Router& router = call.session.host.router();
     const Settings& settings = call.session.host.settings();
-    const std::optional<Quorum> quorum = take_quorum(call.parameters, "r");
     add_trial_reads(exchange, router, *level, quorum.value_or(Quorum()));
     // A probe must not write, so it reads from as many replicas as a write needs.
     if (level == Level::kEventual && !quorum && settings.eventual_write_quorum != settings.eventual_read_quorum)

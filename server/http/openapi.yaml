@@ -286,6 +286,10 @@ paths:
           in: query
           description: With a weak level, the replicas that must answer, in place of the default quorums.
           schema: {type: string, example: local_quorum}
+        - name: scope
+          in: query
+          description: With node, fail only if this node is cut off. That suits a load balancer. The default is cluster.
+          schema: {type: string, enum: [cluster, node], example: cluster}
         - name: strict
           in: query
           description: Also fail for an incomplete restore or import, damaged data and a full disk.

@@ -57,6 +57,7 @@ struct ErrorClass {
   bool is_retried(RetryGuard guard) const { return retried_from != RetryGuard::kNone && guard >= retried_from; }
   bool is_temporary_refusal() const { return cause != Cause::kRequest && effect == Effect::kNone; }
   bool is_unavailability() const { return cause >= Cause::kReplicas; }
+  bool is_lack_of_capacity() const { return reason == Reason::kOverload || reason == Reason::kFullDisk; }
   bool interrupts_pipeline() const { return cause >= Cause::kShardDown; }
 };
 

@@ -31,6 +31,7 @@
 #include "server/process/memory_use.h"
 #include "server/process/rejoin.h"
 #include "server/process/version.h"
+#include "server/startup/sentinel_hint.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -140,6 +141,7 @@ Result<Settings> read_settings(const std::vector<std::string_view>& words, Confi
   if (const Result<> valid = settings->tls_contexts->check_validity_periods(); !valid)
     warnings.push_back(valid.error().message);
   if (const std::optional<std::string> hint = order_hint(*settings)) warnings.push_back(*hint);
+  if (const std::optional<std::string> hint = sentinel_hint(*settings)) warnings.push_back(*hint);
   if (const std::optional<std::string> lack = memory_warning(*settings)) warnings.push_back(*lack);
   return settings;
 }

@@ -8,7 +8,9 @@
 namespace capstan {
 
 void OperationStats::note_outcome(PendingOperation& operation, std::string_view reply) {
-  if (classify_reply(reply).is_unavailability()) unavailable_[operation.level].add();
+  const ErrorClass& error = classify_reply(reply);
+  if (error.is_unavailability()) unavailable_[operation.level].add();
+  if (error.is_lack_of_capacity()) refused_[operation.level].add();
   if (!operation.span) return;
   operation.span->note_reply(reply);
   spans_.push_back({std::move(operation.span)});

@@ -55,6 +55,7 @@ class OperationStats {
 
   uint64_t operations(size_t command, size_t level) const { return counts_[command][level].get(); }
   uint64_t unavailable(size_t level) const { return unavailable_[level].get(); }
+  uint64_t refused(size_t level) const { return refused_[level].get(); }
   const DurationHistogram& durations(size_t level) const { return durations_[level]; }
 
  private:
@@ -84,6 +85,7 @@ class OperationStats {
   std::vector<WaitingSpan> spans_;
   std::array<DurationHistogram, kLevelCount> durations_;
   std::array<Counter, kLevelCount> unavailable_;
+  std::array<Counter, kLevelCount> refused_;
 };
 
 }  // namespace capstan

@@ -110,6 +110,19 @@ Result<> check_options(const Consistency& consistency) {
 
 std::string quoted_word(std::string_view word) { return "'" + std::string(word.substr(0, 128)) + "'"; }
 
+// IMPORT is left out, because only capstan-admin uses it.
+Error unknown_option(std::string_view word) {
+  const std::string_view name = word.substr(0, word.find('='));
+  std::string message = "unknown consistency option " + quoted_word(name);
+  if (same_word(name, "WAIT"))
+    return invalid(message + ": to wait for replicas, use W <replicas> TIMEOUT <milliseconds>");
+  std::string known;
+  for (const OptionSpec& spec : kOptions) {
+    if (spec.option != Option::kImport) known.append(known.empty() ? "" : ", ").append(spec.name);
+  }
+  return invalid(message + ", use one of " + known);
+}
+
 }  // namespace
 
 std::optional<Quorum> parse_quorum(std::string_view word) {
@@ -204,8 +217,7 @@ Result<Consistency> parse_whole_consistency(std::span<const std::string_view> wo
   Result<ParsedConsistency> parsed = parse_consistency(words);
   if (!parsed) return parsed.error();
   if (parsed->used == words.size()) return std::move(parsed->consistency);
-  const std::string_view word = words[parsed->used];
-  return invalid("unknown consistency option " + quoted_word(word.substr(0, word.find('='))));
+  return unknown_option(words[parsed->used]);
 }
 
 Result<Consistency> parse_default_consistency(std::span<const std::string_view> words) {

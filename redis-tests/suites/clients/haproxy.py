@@ -124,3 +124,14 @@ def test_a_cut(context):
     cluster.heal()
     client = balancer.client_of_each_node("strong")[leader]
     wait_for(lambda: client.call("GET", "views").value == b"3", "the writes of both sides count", DEADLINE_S)
+
+
+def test_a_pause_of_all_nodes_drops_no_client(context):
+    """The pause outlasts the checks that it would take to mark a node as down."""
+    balancer = Balancer(context)
+    clients = [client for level in balancer.ports for client in balancer.client_of_each_node(level).values()]
+    for node in balancer.cluster.nodes:
+        assert node.call("CLIENT", "PAUSE", 20_000, "ALL").value == b"OK"
+    for client in clients:
+        client.socket.settimeout(2 * DEADLINE_S)
+        assert client.call("PING").value == b"PONG"

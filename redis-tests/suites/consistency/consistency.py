@@ -109,7 +109,6 @@ def test_prefix_keeps_the_commands_errors(context):
 def test_prefix_errors(context):
     client = fresh(context)
     for words in (
-        [],
         ["NOTHING"],
         ["NOTHING", "GET", "k"],
         ["STRONG", "W"],
@@ -573,3 +572,23 @@ def test_refused_transactions_answer_once(context):
         expect(client, "-STALE ", "CONSISTENCY", "STRONG", "AFTER", token, "EXEC")
         expect(client, "$next", "ECHO", "next")
     expect(client, ":0", "EXISTS", "k")
+
+
+def test_an_unknown_option_gets_a_hint(context):
+    with fresh(context) as client:
+        reply = client.call("SET", "a", 1, "CONSISTENCY", "EVENTUAL", "WAIT", 2)
+        assert reply.is_error and reply.value.endswith(b"use W <replicas> TIMEOUT <milliseconds>")
+        reply = client.call("SET", "a", 1, "CONSISTENCY", "EVENTUAL", "quorum=2")
+        assert reply.is_error and b"option 'quorum', use one of W, R, TIMEOUT, MAXAGE, AFTER, SESSION" in reply.value
+        expect(client, "null", "GET", "a")
+
+
+def test_consistency_alone_shows_the_level_and_an_empty_setting_clears_the_rules(context):
+    context.require_capstan()
+    with context.server().connect() as client:
+        expect(client, "$STRONG", "CONSISTENCY")
+        expect(client, "+OK", "CONFIG", "SET", "consistency", "local ; cache:* eventual")
+        expect(client, "$LOCAL", "CONSISTENCY")
+        expect(client, "+OK", "CONFIG", "SET", "consistency", "")
+        expect(client, "$STRONG", "CONSISTENCY")
+        assert client.call("CONFIG", "GET", "consistency").plain() == [b"consistency", b"strong"]

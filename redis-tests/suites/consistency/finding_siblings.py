@@ -162,10 +162,18 @@ def test_glide_misses_no_key_when_it_scans_a_replica(context):
 
 
 def test_glide_reads_in_its_zone_where_every_node_leads(context):
+    glide_reads_in_its_zone(context, has_redirect_port=True)
+
+
+def test_glide_keeps_the_level_of_its_reads_without_a_redirect_port(context):
+    glide_reads_in_its_zone(context, has_redirect_port=False)
+
+
+def glide_reads_in_its_zone(context, has_redirect_port):
     zones = ["a", "b", "c"]
     directives = {**CALM, "shards": 3, "consistency": "near:* local"}
     cluster = context.cluster(3, directives, network="loopback", zones=zones, start=False)
-    for node in cluster.nodes:
+    for node in cluster.nodes if has_redirect_port else []:
         node.directives["redirect-port"] = free_port()
     cluster.start().place_leaders()
     wait_for(lambda: not any(node.is_catching_up() for node in cluster.nodes), "all replicas serve", DEADLINE_S)

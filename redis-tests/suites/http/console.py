@@ -60,6 +60,10 @@ def test_follows_a_node_failure_and_a_split(context):
         console.wait_for_all(".slots .shard", ["0", "3", "1", "2"])
         console.wait_for("#moves", "No move")
         console.wait_for("#health", "Healthy")
+        for name in ("n2", "n3"):
+            cluster[name].kill()
+        console.wait_until("#problems .notice", lambda banners: banners and "LOCAL still works" in banners[0],
+                           "says first which levels work")
         cluster["n1"].kill()
         console.wait_for("#health", "No answer")
         console.wait_for("#nodes", "does not answer")
@@ -80,6 +84,7 @@ def test_during_and_after_a_cut_between_sites(context):
         console.visit(west[0], "cluster")
         console.wait_for("#problems", "has no leader")
         console.wait_for("#problems .bad", "Do not delete its data")
+        console.wait_for("#problems .bad", "LOCAL still works")
         console.wait_for_all("#problems .bad b", ["This node cannot reach east (n1, n2)."])
         console.wait_for("#problems .warn", "no-fault-tolerance")
         console.wait_for("#shards td", "|n1 n2 n3 n4 |n1 n2 |")

@@ -7,6 +7,7 @@ from testbed.harness import info
 from testbed.http_client import Api, http_cluster, http_server
 
 LOCAL, EVENTUAL = "GET /ready?consistency=local", "GET /ready?consistency=eventual"
+NODE = "GET /ready?scope=node"
 
 
 def test_a_probe_needs_no_login_or_free_connection_and_is_no_cache_miss(context):
@@ -15,7 +16,8 @@ def test_a_probe_needs_no_login_or_free_connection_and_is_no_cache_miss(context)
         assert client.call("CONFIG", "SET", "requirepass", "secret", "maxclients", 1).value == b"OK"
         for line in (LOCAL, EVENTUAL, EVENTUAL + "&r=local_quorum", "GET /ready?consistency=strong"):
             assert api.expect(200, line)["status"] == "ready"
-        for line in (LOCAL + "ly", LOCAL + "&r=0", LOCAL + "&timeout=1h", "GET /ready?r=1"):
+        for line in (LOCAL + "ly", LOCAL + "&r=0", LOCAL + "&timeout=1h", "GET /ready?r=1", NODE + "s",
+                     NODE + "&strict=true", NODE + "&r=1"):
             api.expect(400, line)
         assert int(info(client)["keyspace_misses"]) == 0
 
@@ -28,6 +30,9 @@ def test_a_cut_off_replica(context):
     api.eventually(503, "GET /ready")
     assert "no-leader" in api.expect(200, LOCAL)["problems"]
     assert api.expect(503, EVENTUAL)["code"] == "NOREPLICAS"
+    assert api.eventually(503, NODE)["code"] == "CLUSTERDOWN"
+    api.expect(200, NODE + "&consistency=local")
+    api.expect(503, NODE + "&consistency=eventual")
     api.eventually(200, EVENTUAL + "&r=1")
     for setting, status in (("eventual-read-quorum", 503), ("eventual-write-quorum", 200)):
         assert node.call("CONFIG", "SET", setting, 1).value == b"OK"
@@ -55,3 +60,32 @@ def test_a_node_that_forwards(context):
     assert node.call(*local("TIMEOUT", 100, "DBSIZE")).is_error
     cluster.heal()
     api.eventually(200, LOCAL)
+
+
+def test_the_scope_node_fails_while_the_other_nodes_are_frozen(context):
+    """Their links stay open."""
+    cluster = http_cluster(context, 3)
+    api = Api(cluster["n1"])
+    for node in cluster.others(cluster["n1"]):
+        node.pause()
+    assert api.eventually(503, NODE)["code"] == "CLUSTERDOWN"
+    cluster["n2"].resume()
+    api.eventually(200, NODE)
+
+
+def test_the_scope_node_passes_a_pause_and_a_shard_without_a_leader(context):
+    cluster = http_cluster(context, 5, {"shards": 8})
+    held = Api(cluster["n1"]).expect(200, "GET /cluster/status")["shards"][0]["replicas"]
+    for name in held[:2]:
+        cluster[name].kill()
+    for node in cluster.up():
+        api = Api(node)
+        api.eventually(503, "GET /ready")
+        assert node.call("CLIENT", "PAUSE", 600_000, "ALL").value == b"OK"
+        for level in ("strong", "eventual", "local"):
+            api.expect(200, NODE + "&consistency=" + level)
+        node.kill()
+        node.start()
+        api.eventually(200, NODE)
+        for other in cluster.up():
+            Api(other).eventually(200, NODE)

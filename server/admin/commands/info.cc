@@ -62,16 +62,32 @@ std::vector<ShardStatus> statuses(const NodeReport& report) {
 
 using ReportText = std::function<std::string(const InfoContext&)>;
 
+// What a report needs of its session, which may be gone by then.
+struct ReportReader {
+  SentinelView::Client client;
+  BasicConsistency level;
+  bool is_standalone = false;
+  std::optional<uint64_t> remembering_client;  // it will act on the reported role for long
+};
+
 // Returns the function that gathers the report and replies, once the node's role is chosen.
-std::function<void(ReportedRole)> report_sender(const Session& session, const ReportText& text_of) {
-  const SentinelView::Client client{session.listener, session.local_address, session.tls};
-  return [&home = worker_of(session), text_of, client, later = LaterReply(session),
-          standalone = appears_standalone(session)](ReportedRole role) {
-    gather_report(home, [text_of, client, later, standalone, role](Worker& worker, const NodeReport& report) {
+std::function<void(ReportedRole)> report_sender(const Session& session, const ReportText& text_of, bool shows_role) {
+  ReportReader reader{{session.listener, session.local_address, session.tls},
+                      session.default_level(session.host.settings()),
+                      appears_standalone(session),
+                      std::nullopt};
+  if (shows_role && session.library.has(Quirk::kRemembersRole)) reader.remembering_client = session.id;
+  return [&home = worker_of(session), text_of, reader, later = LaterReply(session)](ReportedRole rule) {
+    gather_report(home, [text_of, reader, later, rule](Worker& worker, const NodeReport& report) {
       const SettingsSnapshot settings = worker.node().settings();
+      const SentinelView::Client& client = reader.client;
       const Topology topology = topology_of(worker, statuses(report), client.tls);
-      const std::string text = text_of(
-          {worker.node(), *settings, report, topology, memory_use(), worker.now_ms(), client, role, standalone});
+      const ReportedRole role = role_for_level(rule, reader.level, topology, *settings);
+      if (reader.remembering_client)
+        worker.clients().promotions().note_report(*reader.remembering_client, role,
+                                                  replication_of(topology, role).leads);
+      const std::string text = text_of({worker.node(), *settings, report, topology, memory_use(), worker.now_ms(),
+                                        client, role, reader.is_standalone});
       later.compose([&](resp::Writer& writer) {
         client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);
       });
@@ -82,18 +98,19 @@ std::function<void(ReportedRole)> report_sender(const Session& session, const Re
 Outcome info(Call& call) {
   call.session->library.note_info_command();
   const auto choose = call.session->listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
-  // Beyond maxclients, ioredis has to wait for a place. Its ready check has this spelling, and repeats while `loading`
-  // is 1.
-  const bool must_wait = call.session->has(kInReserve) && call.args.size() == 1 && call.args[0] == "info";
+  // Beyond maxclients, a client that checks the server's readiness has to wait for a place.
+  const bool must_wait = call.session->has(kInReserve) && ClientLibrary::is_ready_check(call.args);
   const std::vector<const InfoSection*> sections = choose(call.args.subspan(1));
-  auto send = report_sender(*call.session, [sections, must_wait](const InfoContext& context) {
+  const auto text_of = [sections, must_wait](const InfoContext& context) {
     InfoText text;
     for (const InfoSection* const section : sections) {
       text.title(section->title);
       section->write(text, context);
     }
     return must_wait ? absl::StrReplaceAll(text.text(), {{"\nloading:0", "\nloading:1"}}) : text.text();
-  });
+  };
+  const auto is_replication = [](const InfoSection* section) { return same_word(section->title, "replication"); };
+  auto send = report_sender(*call.session, text_of, std::ranges::any_of(sections, is_replication));
   const bool only_replication = call.args.size() == 2 && same_word(call.args[1], "replication");
   only_replication ? choose_reported_role(*call.session, std::move(send)) : send(reported_role(*call.session));
   return Outcome::kLater;
@@ -117,7 +134,7 @@ constexpr CommandSpec kCommands[] = {
 }  // namespace
 
 Outcome capstan_metrics(Call& call) {
-  report_sender(*call.session, metrics_text)(ReportedRole::kOwn);
+  report_sender(*call.session, metrics_text, false)(ReportedRole::kOwn);
   return Outcome::kLater;
 }
 

@@ -32,10 +32,13 @@ Outcome monitor(Call& call) {
 
 Outcome role(Call& call) {
   if (call.session->listener != ListenerKind::kSentinel) {
-    return reply_from_topology(call,
-                               [role = reported_role(*call.session)](const Topology& topology, resp::Writer& out) {
-                                 write_reported_role(topology, role, out);
-                               });
+    const Session& session = *call.session;
+    const BasicConsistency level = session.default_level(session.host.settings());
+    const auto write = [role = reported_role(session), level, &host = session.host](const Topology& topology,
+                                                                                    resp::Writer& out) {
+      write_reported_role(topology, role_for_level(role, level, topology, host.settings()), out);
+    };
+    return reply_from_topology(call, write);
   }
   call.reply().array(2);
   call.reply().bulk("sentinel");

@@ -129,6 +129,11 @@ Outcome client_tracking(Call& call) {
   if (!same_word(call.args[2], "on")) return reply_syntax_error(call);
   if (const std::string error = check_tracking(*request, tracked_client(call)); !error.empty())
     return reply_error(call, error);
+  // That port has no keys, so nothing is ever invalidated. Its clients must not learn the names of keys either.
+  if (call.session->listener == ListenerKind::kSentinel) {
+    call.reply().ok();
+    return Outcome::kDone;
+  }
   if (call.session->connection.gateway() != nullptr) return reply_error(call, "ERR tracking needs a RESP connection");
   if (call.node->peers() != nullptr && !supports(call.node->peers()->compatibility().version(), Capability::kTracking))
     return reply_error(call, "ERR CLIENT TRACKING is not available until all nodes are upgraded to protocol version 2");

@@ -36,6 +36,7 @@ inline constexpr CommandSpec kClientTracking = {
     .name = "tracking",
     .arity = -3,
     .flags = kNoscript | kLoading | kStale | kAfterOthers,
+    .traits = kOnSentinelPort,
     .run = client_tracking,
     .categories = "connection",
     .group = "connection",

@@ -173,6 +173,8 @@ void GossipService::publish() {
 void GossipService::apply_changes(const cluster::Node& peer, const MemberView& before, const MemberView& now) {
   links_.set_announced(peer.name, announced_endpoint(peer, now.announcement));
   if ((before.health == cluster::Health::kDead) != (now.health == cluster::Health::kDead)) {
+    if (const std::optional<unsigned> number = node_.peer_states().find(peer.name))
+      node_.peer_states().set_dead(*number, now.health == cluster::Health::kDead);
     log_info("gossip: " + peer.name + " is " + std::string(cluster::health_name(now.health)));
   }
   const uint32_t events = now.announcement.notify_events;

@@ -21,7 +21,7 @@
 #include <vector>
 
 #include "base/result.h"
-#include "server/node/sentinel/reported_role.h"
+#include "server/client/reported_role.h"
 
 namespace capstan {
 

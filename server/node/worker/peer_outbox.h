@@ -24,6 +24,7 @@ class PeerOutbox final : public PeerTransport {
   explicit PeerOutbox(const PeerStates& peers) : peers_(peers) {}
 
   bool connected(unsigned node) const override { return peers_.connected(node); }
+  bool is_dead(unsigned node) const override { return peers_.is_dead(node); }
   MessageBuffer& buffer_for(unsigned node) override { return buffer(node, Lane::kOrdered); }
   resp::OutputBuffer& to_peer_urgently(unsigned node) override { return buffer(node, Lane::kUrgent).messages(); }
 

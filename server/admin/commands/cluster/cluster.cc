@@ -35,14 +35,12 @@ Outcome nodes(Call& call) {
   });
 }
 
-// After losing a master, ioredis sends commands to random listed nodes until one answers MOVED. It remembers its
-// start-up nodes, so it needs no replicas as seeds.
 Outcome slots(Call& call) {
   if (call.session->library.has_zone_affinity() && !call.session->is_confined() &&
       call.session->host.slot_table().size() > 1)
     return reply_if_clustered(call, write_cluster_slots_as_one_shard);
-  const bool is_ioredis = call.session->name.starts_with("ioredis-cluster(");
-  return reply_if_clustered(call, is_ioredis ? write_cluster_slots_without_seeds : write_cluster_slots);
+  const bool hides_seeds = call.session->library.has(Quirk::kAsksRandomSeeds);
+  return reply_if_clustered(call, hides_seeds ? write_cluster_slots_without_seeds : write_cluster_slots);
 }
 
 Outcome shards(Call& call) { return reply_if_clustered(call, write_cluster_shards); }

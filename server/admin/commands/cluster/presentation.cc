@@ -1,5 +1,7 @@
 #include "server/admin/commands/cluster/presentation.h"
 
+#include <algorithm>
+#include <map>
 #include <utility>
 
 #include "server/node/node.h"
@@ -7,34 +9,74 @@
 namespace capstan {
 namespace {
 
-bool uses_plain_port(const Session& session, ClientLibrary::Kind library) {
-  return session.library.kind() == library && session.listener == ListenerKind::kPlain &&
+bool uses_plain_port(const Session& session, Quirk quirk) {
+  return session.library.has(quirk) && session.listener == ListenerKind::kPlain &&
          session.host.settings().cluster.has_value();
+}
+
+struct ReplicaCount {
+  uint32_t all = 0;
+  uint32_t reached = 0;
+};
+
+// Hints do not count, because reads do not see them.
+bool reaches_quorum(const Topology& topology, const ShardStatus& shard, const Quorum& quorum) {
+  const auto site_of = [&](const Topology::Member& member) {
+    return quorum.per_data_centre() ? member.node->data_centre() : std::string_view();
+  };
+  std::map<std::string_view, ReplicaCount> sites;
+  for (const Topology::Holder& holder : topology.holders(shard)) {
+    ReplicaCount& count = sites[site_of(*holder.member)];
+    ++count.all;
+    if (!holder.member->failing && !holder.rebuilding) ++count.reached;
+  }
+  const auto is_met = [&quorum](const auto& site) { return site.second.reached >= quorum.needed(site.second.all); };
+  const auto own = sites.find(site_of(topology.self()));
+  if (quorum.kind == Quorum::Kind::kLocalQuorum && own != sites.end()) return is_met(*own);
+  return !sites.empty() && std::ranges::all_of(sites, is_met);
+}
+
+bool serves_weak_level(const BasicConsistency& level, const Topology& topology, const Settings& settings) {
+  if (level.level == Level::kStrong) return false;
+  const auto or_default = [&level](const Quorum& given, const Quorum& of_eventual) {
+    return given.is_set() ? given : level.level == Level::kEventual ? of_eventual : Quorum{Quorum::Kind::kNumber, 1};
+  };
+  const Quorum read = or_default(level.read, settings.eventual_read_quorum);
+  const Quorum write = or_default(level.write, settings.eventual_write_quorum);
+  const Quorum good{Quorum::Kind::kNumber, 1 + (settings.min_replicas.enabled() ? settings.min_replicas.replicas : 0)};
+  return std::ranges::all_of(topology.shards(), [&](const ShardStatus& shard) {
+    return reaches_quorum(topology, shard, read) && reaches_quorum(topology, shard, write) &&
+           reaches_quorum(topology, shard, good);
+  });
 }
 
 }  // namespace
 
-bool appears_standalone(const Session& session) {
-  return uses_plain_port(session, ClientLibrary::Kind::kStackExchange);
-}
+bool appears_standalone(const Session& session) { return uses_plain_port(session, Quirk::kNeedsStandalone); }
 
 ReportedRole reported_role(const Session& session) {
   const bool standalone = appears_standalone(session);
-  if (!standalone && !uses_plain_port(session, ClientLibrary::Kind::kGlide)) return ReportedRole::kOwn;
+  if (!standalone && !uses_plain_port(session, Quirk::kNeedsOnePrimary)) return ReportedRole::kOwn;
   const ReportedPrimary configured = session.host.settings().reported_primary;
   if (configured == ReportedPrimary::kSelf) return ReportedRole::kPrimary;
   if (configured == ReportedPrimary::kLeader) return ReportedRole::kSolePrimary;
-  // StackExchange.Redis picks one of several primaries. It should pass over a node that is cut off.
+  // A standalone client picks one of several primaries. It should pass over a node that is cut off.
   return standalone ? ReportedRole::kPrimaryInMajority : ReportedRole::kOwn;
 }
 
+ReportedRole role_for_level(ReportedRole role, const BasicConsistency& level, const Topology& topology,
+                            const Settings& settings) {
+  const bool stays = role == ReportedRole::kPrimaryInMajority && serves_weak_level(level, topology, settings);
+  return stays ? ReportedRole::kPrimary : role;
+}
+
 void choose_reported_role(Session& session, std::function<void(ReportedRole)> done) {
-  // valkey-glide looks for its primary once, as the last step of connecting.
+  // The client looks for its primary once, as the last step of connecting.
   constexpr int64_t kHandshakeMs = 5000;
   Worker& home = worker_of(session);
   const bool connecting =
       !std::exchange(session.asked_for_role, true) && home.monotonic_now_ms() - session.created_ms < kHandshakeMs;
-  if (!connecting || !uses_plain_port(session, ClientLibrary::Kind::kGlide) ||
+  if (!connecting || !uses_plain_port(session, Quirk::kNeedsOnePrimary) ||
       home.settings().reported_primary != ReportedPrimary::kAuto) {
     return done(reported_role(session));
   }

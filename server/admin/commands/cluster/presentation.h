@@ -3,8 +3,9 @@
 
 #include <functional>
 
+#include "server/admin/topology.h"
+#include "server/client/reported_role.h"
 #include "server/client/session.h"
-#include "server/node/sentinel/reported_role.h"
 
 namespace capstan {
 
@@ -12,6 +13,11 @@ namespace capstan {
 bool appears_standalone(const Session& session);
 
 ReportedRole reported_role(const Session& session);
+
+// A node that is cut off stays a primary for a client whose level it can still serve, because some libraries refuse to
+// write without one. `level` is the connection's.
+ReportedRole role_for_level(ReportedRole role, const BasicConsistency& level, const Topology& topology,
+                            const Settings& settings);
 
 // For INFO REPLICATION: as reported_role(), but asks the RoleArbiter if the client is looking for its primary.
 // Calls `done` on the session's worker, perhaps before it returns; the session may be gone by then.

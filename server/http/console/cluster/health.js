@@ -9,17 +9,29 @@ const EFFECTS_OF_A_CUT = ["no-leader", "writes-unsettled", "hints-undelivered", 
 export const problemList = element("div#problems.stack");
 
 const isCritical = (problem) => problem.severity === "critical";
+const lacksLeader = ({ problem }) => problem === "no-leader";
 
 function verdict({ entries, missing }) {
   if (entries.length > 0) return badge(entries.some(isCritical) ? "bad" : "warn", plural(entries.length, "problem"));
   return missing.length > 0 ? badge("warn", "Health unknown") : badge("good", "Healthy");
 }
 
+// Says what still works, because the problems say only what does not.
+const levelsNode = (problems) =>
+  problems.some(lacksLeader)
+    ? element(
+        "p",
+        "STRONG commands fail on the shards without a leader. LOCAL still works wherever a replica is reachable, and " +
+          "EVENTUAL where enough replicas are reachable for its R and W.",
+      )
+    : [];
+
 function problemNode(problem) {
   const age = problem["age-seconds"] < 60 ? "under a minute" : duration(problem["age-seconds"] * 1000);
   return element(
     isCritical(problem) ? "div.notice.bad" : "div.notice.warn",
     element("b", sentence(problem.message)),
+    levelsNode([problem]),
     element("p", sentence(problem.remedy)),
     element("small", `${problem.severity} · ${problem.problem} · for ${age} · reported by ${problem.nodes.join(", ")}`),
   );
@@ -43,6 +55,7 @@ const cutNode = ({ sites, names, effects }) =>
   element(
     "div.notice.bad",
     element("b", `This node cannot reach ${sites} (${names.join(", ")}).`),
+    levelsNode(effects),
     element("p", "Check the link and the nodes there, which may still serve. For a lost site, see docs/regions.md."),
     [...new Set(effects.map(({ remedy }) => remedy))].map((remedy) => {
       const messages = effects.filter((effect) => effect.remedy === remedy).map(({ message }) => message);
@@ -65,7 +78,7 @@ export function watchHealth(header) {
   poll(REFRESH_MS, null, async () => {
     try {
       const health = await call(["CAPSTAN", "HEALTH"]);
-      const problems = health.entries.sort((a, b) => isCritical(b) - isCritical(a));
+      const problems = health.entries.sort((a, b) => isCritical(b) - isCritical(a) || lacksLeader(b) - lacksLeader(a));
       const cut = await findCut(health);
       refill(header, cut ? badge("bad", "Site unreachable") : verdict(health));
       if (cut) refill(problemList, cutNode(cut), cut.others.map(problemNode));

@@ -20,7 +20,7 @@ function levelRow(level, earlier, now) {
   const latencies = [0.5, 0.99].map((quantile) =>
     now.quantileSince(earlier, quantile, "operation_duration_seconds", labels),
   );
-  const failures = rate("operations_unavailable_total");
+  const failures = now === earlier ? null : rate("operations_unavailable_total") + rate("operations_refused_total");
   return [
     level.toUpperCase(),
     compact(rate("operations_total")),
