@@ -19,6 +19,7 @@ INTENDED_DIFFERENCES: dict[str, str] = {
     "disk_reserve/one_record_that_fills_the_disk_can_be_deleted":
         "a stored result that the disk cannot hold is refused, where it made every later flush fail",
     "consistency/prefix_errors": "a bare CONSISTENCY is answered, where it was refused",
+    "consistency/config_set_consistency": "an empty value clears the rules, where it was refused",
 }
 
 

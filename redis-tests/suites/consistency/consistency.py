@@ -348,7 +348,7 @@ def test_config_set_consistency(context):
         for level in LEVELS:
             expect(client, "+OK", "CONSISTENCY", level, "SET", "session:1", "v")
             expect(client, "$v", "GET", "session:1")
-        for bad in ("nothing", '"x:*" nothing', '"x:*" eventual w=abc', '"x:*" eventual nothing=1', "", '"x:*"'):
+        for bad in ("nothing", '"x:*" nothing', '"x:*" eventual w=abc', '"x:*" eventual nothing=1', '"x:*"'):
             expect(client, "-ERR CONFIG SET failed", "CONFIG", "SET", "consistency", bad)
         expect(client, "$v", "GET", "session:1")
 

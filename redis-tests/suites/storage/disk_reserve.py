@@ -187,21 +187,18 @@ def test_a_removal_of_too_many_long_members_works_in_steps(context):
         assert "a flush failed" not in server.log()
 
 
-def test_one_record_that_fills_the_disk_can_be_deleted(context):
-    """Without bulk writes, the copy is one record. The largest is refused, and the others fail to flush."""
-    for shards, count in ((1, 4200), (4, 4200), (1, 7500)):
+def test_one_record_is_refused_if_its_flush_would_fill_the_disk(context):
+    """Without bulk writes, the copy is one record."""
+    for shards, count, fits in ((1, 500, True), (1, 4200, False), (4, 4200, False), (1, 7500, False)):
         with small_server(context, {"shards": shards, "bulk-threshold": 0}) as server, server.connect() as client:
             for first in range(0, count, 50):
                 assert client.call("SADD", "a", *(incompressible(3000, first + n) for n in range(50))).value == 50
             while not client.call("SAVE").is_error and shutil.disk_usage(server.directory).free > 20 << 20:
                 assert not client.call("RPUSH", "{a}filler", *[VALUE] * 10).is_error
             reply = client.call("SUNIONSTORE", "{a}copy", "a")
-            if count == 4200:
-                assert reply.value == count and client.call("SAVE").is_error
-            else:
-                assert error_word(reply) == "MISCONF"
-            wait_for(lambda: shutil.disk_usage(server.directory).free > 0, "some space is left", DEADLINE_S)
-            assert not client.call("DEL", "{a}copy").is_error
+            assert reply.value == count if fits else error_word(reply) == "MISCONF", (shards, count, reply.value)
+            assert not client.call("SAVE").is_error
+            assert client.call("DEL", "{a}copy").value == (1 if fits else 0)
             expect_writes(server, 20)
 
 
