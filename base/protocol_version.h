@@ -85,6 +85,7 @@ enum class Capability : ProtocolVersion {
   kStopNotices = 8,  // a replica that shuts down says which weak writes it has
   kFairParts = 8,    // a node names the clients that read too slowly, and says how large a request it can take
   kCopySizes = 8,    // a replica tells one that needs a state transfer how large its keys are
+  kGroups = 8,       // a Raft entry may have the receipts and events of several writes
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -90,7 +90,8 @@ class Effects {
   // An estimate, without the bytes that it borrows.
   size_t memory_bytes() const;
   // Whether the effects, or copies of their values, may take so much memory that it should not wait for reset().
-  bool is_large() const { return added_bytes_ + record_.keys.size() * sizeof(KeyEffect) >= kMaxKeptBytes; }
+  bool is_large() const { return estimated_bytes() >= kMaxKeptBytes; }
+  size_t estimated_bytes() const { return added_bytes_ + record_.keys.size() * sizeof(KeyEffect); }
   // Frees the keys' effects and the kept bytes. The record's head stays.
   void drop_keys();
 

@@ -159,6 +159,9 @@ struct Record {
 // trailer: bytes to append behind the record. The output of a large record grows only once.
 void encode_record(const Record& record, const Clock& context, Encoder& out, std::string_view trailer = {});
 inline void encode_record(const Record& record, Encoder& out) { encode_record(record, record.context, out); }
+// The two parts of that encoding. The number of keys stands between them, as a varint.
+void encode_record_head(const Record& record, const Clock& context, Encoder& out);
+void encode_key_effects(const Record& record, Encoder& out);
 // A list of dots, ascending and each once. Any other list fails the decoder.
 void encode_dots(const std::vector<Dot>& dots, Encoder& out);
 void decode_dots(Decoder& in, std::vector<Dot>& out);

@@ -492,12 +492,10 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
   }
 }
 
-[[gnu::flatten]] void encode_record(const Record& record, const Clock& context, Encoder& encoder,
-                                    std::string_view trailer) {
+namespace {
+
+void write_head(const Record& record, const Clock& context, Writer& out) {
   CHECK(names_a_record(record.dot));
-  Writer::Buffer buffer;
-  Reservation reservation{&record, encoder.out().size(), trailer.size()};
-  Writer out(encoder.out(), buffer, &reservation);
   const bool own = is_own(context, record.dot.log, record.dot.number);
   out.varint(record.dot.number);
   out.u64(record.hlc.value);
@@ -517,9 +515,31 @@ void decode_dots(Decoder& in, std::vector<Dot>& out) {
     out.varint(record.retires->number);
   }
   if (record.evaluated) encode_evaluation(*record.evaluated, out.encoder());
+}
+
+}  // namespace
+
+[[gnu::flatten]] void encode_record(const Record& record, const Clock& context, Encoder& encoder,
+                                    std::string_view trailer) {
+  Writer::Buffer buffer;
+  Reservation reservation{&record, encoder.out().size(), trailer.size()};
+  Writer out(encoder.out(), buffer, &reservation);
+  write_head(record, context, out);
   out.varint(record.keys.size());
   for (const KeyEffect& key : record.keys) encode_key(key, record.dot.log, out);
   if (!trailer.empty()) out.raw(trailer);
+}
+
+void encode_record_head(const Record& record, const Clock& context, Encoder& encoder) {
+  Writer::Buffer buffer;
+  Writer out(encoder.out(), buffer);
+  write_head(record, context, out);
+}
+
+[[gnu::flatten]] void encode_key_effects(const Record& record, Encoder& encoder) {
+  Writer::Buffer buffer;
+  Writer out(encoder.out(), buffer);
+  for (const KeyEffect& key : record.keys) encode_key(key, record.dot.log, out);
 }
 
 bool decode_record_head_into(LogId log, Decoder& in, Record& out) {

@@ -35,6 +35,12 @@ bool changes_user_databases(const Record& record) {
          std::ranges::any_of(record.keys, is_users, &KeyEffect::database);
 }
 
+// These subscribers only copy the data.
+bool is_internal_subscriber(std::string_view name) {
+  return name == kArchiveSubscriber || name == kTransferSubscriber || name.starts_with(kBackupSubscriberPrefix) ||
+         name.starts_with(kLinkSubscriberPrefix);
+}
+
 }  // namespace
 
 ChangeFeed::ChangeFeed(lmdb_store::Keyspace& keyspace, lmdb_store::FileSystem& files,
@@ -133,6 +139,9 @@ void ChangeFeed::load_control() {
 void ChangeFeed::maintain(int64_t now_ms) {
   now_ms_ = now_ms;
   if (stored_control_digest() != control_digest_) load_control();
+  has_user_reader_ = std::ranges::any_of(control_.subscribers, [now_ms](const Subscriber& each) {
+    return each.expires_ms > now_ms && !is_internal_subscriber(each.name);
+  });
   const bool was_capturing = log_.recording() && !replaying_ && log_.end() == keyspace_.meta().applied();
   replaying_ = replaying_ && log_.recording() && keyspace_.meta().has_newer_rows() && !keyspace_.meta().rebuilding();
   if (replaying_) return;

@@ -35,6 +35,8 @@ class ChangeFeed {
   bool read_only() const { return target_.read_only(); }
   const FeedControl& control() const { return control_; }
   TargetGuard& target() { return target_; }
+  // Whether a subscriber shows its transactions to a user, and so needs one for each command.
+  bool has_user_reader() const { return has_user_reader_; }
 
   // What to fetch before the next read from this cursor.
   lmdb_store::WantedRows plan_read(const FeedCursor& cursor, SlotRange slots);
@@ -73,6 +75,7 @@ class ChangeFeed {
   bool replaying_;          // the journal is being replayed up to the end of the log
   bool loading_ = false;    // as the log's marks have it (load_marks.h)
   bool feeds_transfer_ = false;
+  bool has_user_reader_ = false;
   int64_t now_ms_ = 0;
   int64_t snapshot_read_ms_ = 0;
   std::string changes_;

@@ -106,8 +106,12 @@ void ClientHost::receive_batches() {
       worker.executor_.run_forwarded(command, arguments);
     }
     void reply(const ForwardedReply& reply, std::string_view bytes) { worker.deliver(reply.to, bytes, reply.weight); }
-    void action(Action& action) { action(); }
+    void action(Action& action) {
+      const RequestGrouper::Scope scope = worker.executor_.suspend_groups();
+      action();
+    }
   };
+  const RequestGrouper::Scope scope = executor_.allow_groups();
   mailbox_.receive(Receiver{*this});
 }
 

@@ -51,7 +51,10 @@ size_t Dispatcher::process(Connection& connection, std::string_view input) {
   watch_.lap_ns();
   meter_.set_start(watch_.lap_start_ns());
   input_bytes_ = input.size();
-  while (connection.takes_commands() && take_batch(connection, input, done)) {
+  {
+    const RequestGrouper::Scope scope = host_.executor().allow_groups();
+    while (connection.takes_commands() && take_batch(connection, input, done)) {
+    }
   }
   input_bytes_ = 0;
   StalledReads::input_consumed(connection.session, done);
@@ -539,6 +542,7 @@ void Dispatcher::run_connection_command(Connection& connection, const CommandSpe
 Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec& spec,
                                       std::span<const std::string_view> words, resp::OutputBuffer& out, uint64_t place,
                                       uint32_t part) {
+  const RequestGrouper::Scope scope = host_.executor().suspend_groups();  // the command may use shards directly
   Session& session = connection.session;
   session.reply_address = {host_.index(), part, session.id, place};
   resp::Writer writer(out, session.protocol);
@@ -629,6 +633,10 @@ void Dispatcher::scatter(Connection& connection, const Request& request, std::ve
 // To a place that is open already. To other workers as a message in the batch, where that can say everything.
 void Dispatcher::send_part(Connection& connection, const Request& request, ShardId shard,
                            std::span<const std::string_view> words, const RequestOrigin& origin) {
+  if (!request.consistency.needs_task() &&
+      host_.executor().forward_in_group(origin, shard, request.consistency, *request.spec, words)) {
+    return connection.add_outstanding_bytes(size_of_words(words));
+  }
   const unsigned owner = host_.owner(shard);
   if (may_block(*request.spec, words) || owner == host_.index() || request.consistency.needs_task()) {
     return host_.submit_to_owner(begin_task(connection, request, shard, words, origin));

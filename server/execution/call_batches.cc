@@ -53,29 +53,66 @@ Quorum read_batch_quorum(Decoder& in) {
   return quorum;
 }
 
+// Writes the part of the head that every batch has.
+void write_call_head(const PlainCall& call, FieldWriter& fields) {
+  fields.u8(static_cast<uint8_t>(call.consistency.level));
+  fields.u8(static_cast<uint8_t>(call.origin.protocol));
+  fields.u8(call.origin.database);
+  fields.u8((call.origin.no_touch ? kBatchNoTouch : 0) | (call.ticket.number != 0 ? kBatchHasTickets : 0) |
+            (call.consistency.has_default_timeout ? kBatchHasDefaultTimeout : 0));
+  fields.varint(static_cast<uint64_t>(call.consistency.timeout_ms));
+  fields.varint(call.origin.max_reply_bytes);
+  if (call.ticket.number == 0) return;
+  fields.varint(call.ticket.term);
+  fields.u64(call.ticket.caller - call.origin.reply_to.client);
+}
+
+void write_call_item(uint64_t id, const PlainCall& call, FieldWriter& fields) {
+  fields.u64(id);
+  fields.varint(call.origin.reply_to.client);
+  if (call.ticket.number != 0) fields.varint(2 * call.ticket.number + (call.ticket.follows_calls ? 1 : 0));
+  fields.bytes(call.spec.name);
+  fields.varint(call.words.size());
+  for (const std::string_view argument : call.words) fields.bytes(argument);
+}
+
+void write_answer_item(uint64_t id, uint64_t weight, std::string_view reply, Encoder& item) {
+  FieldWriter fields;
+  fields.u64(id);
+  fields.varint(weight);
+  fields.bytes(reply);
+  fields.move_to(item);
+}
+
 }  // namespace
+
+bool fits_in_batch(const CommandSpec& spec, std::span<const std::string_view> words) {
+  if (words.size() > kMaxItemArguments) return false;
+  size_t bytes = 0;
+  for (const std::string_view word : words) bytes += word.size();
+  return bytes <= kMaxItemBytes && container_of(spec) == nullptr;
+}
+
+void batch_call(uint64_t id, const PlainCall& call, MessageBuffer& out) {
+  FieldWriter fields;
+  Encoder item = out.add_item(kCallsMessage, call.shard, [&](Encoder& head) {
+    write_call_head(call, fields);
+    fields.move_to(head);
+  });
+  write_call_item(id, call, fields);
+  fields.move_to(item);
+}
 
 bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_options) {
   const bool has_options = needs_batch_options(task);
-  const OwnedArguments* const arguments = task.as<OwnedArguments>();
-  if (arguments == nullptr || arguments->bytes() > kMaxItemBytes || arguments->words().size() > kMaxItemArguments ||
-      needs_own_message(task) || (has_options && !allows_options) || container_of(*task.spec) != nullptr) {
+  if (task.as<OwnedArguments>() == nullptr || !fits_in_batch(*task.spec, task.words()) || needs_own_message(task) ||
+      (has_options && !allows_options)) {
     return false;
   }
-  const CallTicket& ticket = task.ticket;
+  const PlainCall call{task, task.shard, task.consistency, task.ticket, *task.spec, task.words()};
   FieldWriter fields;
   Encoder item = out.add_item(kCallsMessage, task.shard, [&](Encoder& head) {
-    fields.u8(static_cast<uint8_t>(task.level()));
-    fields.u8(static_cast<uint8_t>(task.protocol));
-    fields.u8(task.database);
-    fields.u8((task.no_touch ? kBatchNoTouch : 0) | (ticket.number != 0 ? kBatchHasTickets : 0) |
-              (task.consistency.has_default_timeout ? kBatchHasDefaultTimeout : 0));
-    fields.varint(static_cast<uint64_t>(task.consistency.timeout_ms));
-    fields.varint(task.max_reply_bytes);
-    if (ticket.number != 0) {
-      fields.varint(ticket.term);
-      fields.u64(ticket.caller - task.reply_to.client);
-    }
+    write_call_head(call, fields);
     if (!has_options) return fields.move_to(head);
     fields.u8(task.confined || !task.invokes_script() ? 1 : 0);
     for (const Quorum& quorum : {task.consistency.write, task.consistency.read}) {
@@ -84,12 +121,7 @@ bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_o
     }
     fields.move_to(head);
   });
-  fields.u64(id);
-  fields.varint(task.reply_to.client);
-  if (ticket.number != 0) fields.varint(2 * ticket.number + (ticket.follows_calls ? 1 : 0));
-  fields.bytes(task.spec->name);
-  fields.varint(arguments->words().size());
-  for (const std::string_view argument : arguments->words()) fields.bytes(argument);
+  write_call_item(id, call, fields);
   if (has_options) {
     fields.varint(task.freshness.chain);
     fields.u8(task.freshness.seen ? 1 : 0);
@@ -168,13 +200,17 @@ bool batch_answer(const Task& task, std::string_view reply, uint64_t weight, con
   Encoder item = out.add_item(kAnswersMessage, calling_worker(id), [&](Encoder& head) {
     if (!task.remote->has_options) seen.encode(head);
   });
-  FieldWriter fields;
-  fields.u64(id);
-  fields.varint(weight);
-  fields.bytes(reply);
-  fields.move_to(item);
+  write_answer_item(id, weight, reply, item);
   if (task.remote->has_options) seen.encode(item);
   return true;
+}
+
+void batch_answers(uint64_t first_id, const FollowingReplies& replies, uint64_t weight, const Clock& seen,
+                   MessageBuffer& out) {
+  static_assert(FollowingReplies::kMaxBytes <= kMaxItemBytes);
+  Encoder items = out.add_item(kAnswersMessage, calling_worker(first_id), [&](Encoder& head) { seen.encode(head); });
+  replies.for_each(first_id,
+                   [&](uint64_t id, std::string_view reply, bool) { write_answer_item(id, weight, reply, items); });
 }
 
 Result<> read_answers(std::span<const std::string_view> message, absl::FunctionRef<void(const Answer&)> take) {

@@ -22,6 +22,7 @@
 #include <absl/container/inlined_vector.h>
 #include <absl/functional/function_ref.h>
 
+#include "server/execution/following_replies.h"
 #include "server/execution/forwarding.h"
 #include "server/execution/message_buffer.h"
 
@@ -29,6 +30,23 @@ namespace capstan {
 
 inline constexpr std::string_view kCallsMessage = "calls";
 inline constexpr std::string_view kAnswersMessage = "answers";
+
+// Whether a batch can name the command, and the arguments are short enough.
+bool fits_in_batch(const CommandSpec& spec, std::span<const std::string_view> words);
+
+// A call without a task and without options. Precondition: fits_in_batch().
+struct PlainCall {
+  const RequestOrigin& origin;
+  ShardId shard;
+  const BasicConsistency& consistency;
+  const CallTicket& ticket;
+  const CommandSpec& spec;
+  std::span<const std::string_view> words;
+};
+void batch_call(uint64_t id, const PlainCall& call, MessageBuffer& out);
+// Answers the calls that follow the call `first_id`. They came in a batch without options.
+void batch_answers(uint64_t first_id, const FollowingReplies& replies, uint64_t weight, const Clock& seen,
+                   MessageBuffer& out);
 
 // Both return false, and write nothing, if the task needs a message of its own.
 bool batch_call(uint64_t id, const Task& task, MessageBuffer& out, bool allows_options = false);

@@ -124,6 +124,7 @@ void Executor::run_forwarded(const ForwardedCommand& command, std::span<const st
   };
   if (!shards_.accepts(command.shard)) [[unlikely]]
     return refuse_for_closed_shard(as_task());
+  if (forward_in_group(command, command.shard, command.consistency, *command.spec, arguments)) return;
   Shard& shard = shards_[command.shard];
   if (!runs_at_once(shard, *command.spec, command.consistency, command.reply_to.client)) return submit(as_task());
   std::unique_ptr<CommandState> state;
@@ -186,6 +187,7 @@ CommandResult Executor::try_now(Task& task, resp::OutputBuffer& out) {
 
 CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   Shard& shard = shards_[task.shard];
+  if (grouper_.is_allowed()) grouper_.take_request(shard, task.reply_to.client, is_groupable(task));
   std::unique_ptr<LockOwner> reservations = std::move(task.reservations);
   std::optional<TaskOutcome> early = screen(task, out);
   if (!early) early = pass_gate(task, out);
@@ -207,7 +209,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return refuse_as_late(task, out);
   if (is_delayed) return delay(task, shard, verdict.kind == Kind::kForward, out);
   if (const std::optional<TaskOutcome> outcome = admit(task, shard, out)) return *outcome;
-  blocking_.serve();
+  serve_blocked();
   CommandResult result = task.trace ? run_traced(host_, runner_, task, shard, out) : runner_.run(task, shard, out);
   // Time spent in or behind a sliced command that advances does not count towards the timeouts.
   if (result.outcome == TaskOutcome::kAgain && shard.records().evaluation().locks().any_held())
@@ -433,6 +435,7 @@ TaskOutcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
 }
 
 void Executor::client_departed(uint64_t client) {
+  grouper_.end();
   forwarder_.client_departed(client);
   for (const auto& shard : shards_) {
     queues_.client_departed({client, shard->id()});
@@ -487,8 +490,17 @@ void Executor::proceed(std::unique_ptr<Task> task, CommandResult&& result, std::
   if (outcome == TaskOutcome::kSpan) return span(std::move(task));
   if (outcome == TaskOutcome::kMoved) return reroute(std::move(task));
   const std::optional<unsigned> node = outcome == TaskOutcome::kForward ? forwarder_.destination(*task) : std::nullopt;
-  if (node) return forwarder_.send(std::move(task), *node);
+  if (node) return forward(std::move(task), *node);
   enqueue(std::move(task), outcome);
+}
+
+// The requests that follow a new task would be admitted like it, unless a split or merge looks at their keys, or their
+// connection has had failures.
+void Executor::forward(std::unique_ptr<Task> task, unsigned node) {
+  const bool may_be_followed = grouper_.is_open() && !task->remote && !task->forwarded && !follows_transfer_ &&
+                               !queues_.contains(ClientShard(*task)) && !timeouts_.has_failures(task->reply_to.client);
+  forwarder_.send(std::move(task), node);
+  if (may_be_followed) grouper_.note_forwarded();
 }
 
 void Executor::enqueue(std::unique_ptr<Task> task, TaskOutcome why) {
@@ -537,6 +549,7 @@ void Executor::prefetch(Task& task) {
 }
 
 void Executor::run_queue(const ClientShard& key) {
+  const RequestGrouper::Scope scope = allow_groups();
   while (Task* const task = queues_.runnable_front(key)) {
     scratch_.clear();
     const bool blocks = task->fetches >= Task::kMaxFetches;
@@ -581,6 +594,7 @@ void Executor::on_call(unsigned node, std::unique_ptr<Task> task) {
 
 // The keys of several calls are prefetched together, as for a local pipeline.
 Result<> Executor::on_calls(unsigned node, std::span<const std::string_view> message) {
+  const RequestGrouper::Scope scope = allow_groups();
   CallBatchReader reader(message);
   Shard* const shard = shards_.find(reader.shard());
   std::array<std::unique_ptr<Task>, 16> ahead;
@@ -686,6 +700,7 @@ void Executor::on_peer_lost(unsigned node) {
 void Executor::adopt_layout(cluster::LayoutSnapshot layout) {
   host_.turn.set_slot_table(layout->slot_table().value());
   follows_transfer_ = !layout->is_initial();
+  forwarder_.split_groups();  // the transfer's reports look at the keys of each call
   gate_.adopt(std::move(layout));
   blocking_.leave_if([this](const Task& task) { return gate_.check(task) != SlotGate::Verdict::kRun; });
   queues_.wake();

@@ -19,6 +19,7 @@
 #include "server/execution/lost_calls.h"
 #include "server/execution/parked_writes.h"
 #include "server/execution/read_grants.h"
+#include "server/execution/request_grouper.h"
 #include "server/execution/shutdown_barrier.h"
 #include "server/execution/timer.h"
 #include "server/shard/lock_gate.h"
@@ -58,6 +59,10 @@ class Executor {
   // At shutdown, when no thread uses the executor any more.
   void clear();
 
+  // The requests that arrive while the result exists may form groups.
+  RequestGrouper::Scope allow_groups() { return {grouper_, host_.turn.settings().cluster.has_value()}; }
+  RequestGrouper::Scope suspend_groups() { return {grouper_, false}; }
+
   // --- commands without a task
   bool runs_at_once(Shard& shard, const CommandSpec& spec, const BasicConsistency& consistency, uint64_t client) const {
     if (queues_.contains({client, shard.id()}) ||
@@ -71,7 +76,8 @@ class Executor {
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
   // nothing was replied: make a task and proceed() with it.
   CommandResult run(Shard& shard, Call& call, const BasicConsistency& consistency, uint64_t client) {
-    blocking_.serve();
+    serve_blocked();
+    if (grouper_.is_allowed()) grouper_.take_request(shard, client, is_groupable(*call.spec, call.args, consistency));
     shard.notices().set_caller(client, consistency.level);
     call.client = client;
     CommandResult result = runner_.run(shard, call, consistency);
@@ -87,6 +93,12 @@ class Executor {
                             uint64_t client) {
     return follower_reads_.offers(shard, spec, consistency) && !queues_.contains({client, shard.id()}) &&
            replies_.is_open();
+  }
+  // Forwards a command if it continues the group of the previous one. Otherwise it returns false.
+  bool forward_in_group(const RequestOrigin& origin, ShardId shard, const BasicConsistency& consistency,
+                        const CommandSpec& spec, std::span<const std::string_view> words) {
+    return grouper_.is_forwarded() && is_groupable(spec, words, consistency) &&
+           forwarder_.send_in_group(origin, shard, consistency, spec, words);
   }
   // A command from another worker.
   void run_forwarded(const ForwardedCommand& command, std::span<const std::string_view> arguments);
@@ -183,6 +195,14 @@ class Executor {
   uint64_t memory_bytes() const { return call_bytes_ + replies_.window().bytes(); }
 
  private:
+  // Blocked clients take their elements before the next command runs, in records of their own.
+  void serve_blocked() {
+    if (!blocked_.any_ready()) [[likely]]
+      return;
+    grouper_.end();
+    blocking_.serve();
+  }
+  void forward(std::unique_ptr<Task> task, unsigned node);
   TaskOutcome refuse_as_late(Task& task, resp::OutputBuffer& out);
   CommandResult attempt(Task& task, resp::OutputBuffer& out);
   std::optional<TaskOutcome> screen(Task& task, resp::OutputBuffer& out);
@@ -217,6 +237,7 @@ class Executor {
   TimerQueue timers_;
   ShardSet shards_;
   SlotGate gate_;
+  RequestGrouper grouper_;
   ClientQueues queues_;
   Timeouts timeouts_{host_, shards_, queues_};
   BlockedTasks blocked_;

@@ -71,7 +71,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   task->no_touch &= supports(version, Capability::kNewCommands);
   task->confined |= !supports(version, Capability::kTransactions);
   last_call_ = (last_call_ + 1) & ((uint64_t{1} << kCallNumberBits) - 1);
-  const uint64_t id = uint64_t{host_.turn.worker()} << kCallNumberBits | last_call_;
+  const uint64_t id = call_id(last_call_);
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   if (task->trace) [[unlikely]] {
     task->consistency.trace = task->trace->enter("forward", SpanKind::kClient).context();
@@ -86,6 +86,82 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   const bool may_retry = !std::exchange(task->forwarded, true) && task->level() != Level::kStrong && !task->writes();
   if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
   calls_.emplace(id, SentTask{std::move(task), node, may_retry ? now_ms + kFirstReadMs : INT64_MAX});
+}
+
+// The calls that follow need no clock only if this node has no unsettled weak writes, whatever their keys. And their
+// time begins now, so that of the first must too.
+bool Forwarder::can_lead_group(const SentTask& sent) const {
+  const Task& task = *sent.task;
+  return task.ticket.number == last_ticket_ && !task.freshness.seen && !task.client_departed &&
+         task.deadline.since_ms == host_.turn.monotonic_now_ms() &&
+         !shards_.peek(task.shard).clocks().unsettled_own_write();
+}
+
+bool Forwarder::send_in_group(const RequestOrigin& origin, ShardId shard, const BasicConsistency& consistency,
+                              const CommandSpec& spec, std::span<const std::string_view> words) {
+  const uint64_t last_id = call_id(last_call_);
+  if (calling_worker(last_id + 1) != host_.turn.worker() || spec.protocol > host_.turn.protocol_version()) return false;
+  auto found = groups_.empty() ? groups_.end() : std::prev(groups_.end());
+  if (found == groups_.end() || found->second.end_id() != last_id + 1) {
+    const auto first = calls_.find(last_id);
+    if (first == calls_.end() || !can_lead_group(first->second)) return false;
+    CallGroup group(*first->second.task, last_id, first->second.node);
+    if (!group.takes(origin, shard, consistency)) return false;
+    found = groups_.emplace_hint(groups_.end(), last_id + 1, std::move(group));
+  } else if (!found->second.takes(origin, shard, consistency)) {
+    return false;
+  }
+  CallGroup& group = found->second;
+  const uint64_t id = call_id(++last_call_);
+  const CallTicket ticket = group.add(spec, words);
+  CHECK(ticket.number == last_ticket_ + 1);
+  last_ticket_ = ticket.number;
+  sessions_.grouped_call_sent(group.client(), id, (spec.flags & kWrite) != 0);
+  batch_call(id, {origin, shard, consistency, ticket, spec, words}, host_.peers.buffer_for(group.node()));
+  host_.sink.count_forwarded();
+  if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(shard, origin.reply_to.client, group.node());
+  return true;
+}
+
+// Returns the group in which that call is unanswered, or end().
+Forwarder::Groups::iterator Forwarder::find_group(uint64_t id) {
+  const auto next = groups_.upper_bound(id);
+  if (next == groups_.begin()) return groups_.end();
+  const auto found = std::prev(next);
+  return id >= found->second.first_id() && id < found->second.end_id() ? found : groups_.end();
+}
+
+// Returns false unless the answer is the plain reply to a group's next call. Any other answer splits its group.
+bool Forwarder::take_grouped_answer(unsigned node, const Answer& answer) {
+  const auto found = find_group(answer.id);
+  if (found == groups_.end()) return false;
+  CallGroup& group = found->second;
+  if (answer.id != group.first_id() || node != group.node() || answer.outcome != Answer::Outcome::kDone ||
+      !answer.positions.empty() || answer.reply.size() >= ReplyWindow::kLargeReplyBytes) {
+    split_group(found);
+    return false;
+  }
+  const ReplyAddress to = group.reply_to();
+  sessions_.grouped_call_answered(group.client(), answer.seen);
+  timeouts_.note_end(group.timed(), answer.reply);
+  group.drop_first();
+  if (group.empty()) groups_.erase(found);
+  queues_.wake();
+  host_.sink.deliver(to, answer.reply, answer.weight);
+  return true;
+}
+
+Forwarder::Groups::iterator Forwarder::split_group(Groups::iterator group) {
+  const unsigned node = group->second.node();
+  group->second.split([&](uint64_t id, std::unique_ptr<Task> task) {
+    calls_.emplace(id, SentTask{std::move(task), node});
+  });
+  return groups_.erase(group);
+}
+
+void Forwarder::split_groups(absl::FunctionRef<bool(const CallGroup&)> matches) {
+  for (auto group = groups_.begin(); group != groups_.end();)
+    group = matches(group->second) ? split_group(group) : std::next(group);
 }
 
 void Forwarder::issue_ticket(Task& task, const Shard& shard) {
@@ -112,6 +188,7 @@ Result<> Forwarder::on_answered(ShardId shard, std::span<const std::string_view>
   if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed report of answered calls"};
   Answered& known = answered_[shard];
   if (known.term != reported.term) {
+    split_groups();
     for (auto& [id, sent] : calls_) skip_answered(*sent.task);
   }
   if (known.term != reported.term || known.index < reported.index) known = reported;
@@ -156,6 +233,7 @@ bool Forwarder::has_broken_chain(const Task& task) const {
 
 // A new process numbers its calls anew. The reports on the new link must not count for calls on the old one.
 void Forwarder::on_new_link(unsigned node) {
+  split_groups();
   lose_calls([node](const SentTask& sent) { return sent.node == node && sent.task->ticket.number != 0; });
   silent_.erase(node);
   stopping_.erase(node);
@@ -165,6 +243,7 @@ void Forwarder::on_new_link(unsigned node) {
 
 void Forwarder::on_answer(unsigned node, const Answer& answer) {
   if (!silent_.empty()) silent_.erase(node);
+  if (!groups_.empty() && take_grouped_answer(node, answer)) return;
   if (answer.outcome == Answer::Outcome::kBlocked) return on_blocked(answer, node);
   const auto sent = calls_.find(answer.id);
   if (sent == calls_.end() || sent->second.node != node) return;  // the call has timed out
@@ -244,6 +323,7 @@ bool Forwarder::unblock(const ClientShard& key, Unblock how) {
 
 // A blocking command may be waiting at the leader before this node hears of it.
 void Forwarder::client_departed(uint64_t client) {
+  split_groups([client](const CallGroup& group) { return group.client().client == client; });
   for (auto& [id, sent] : calls_) {
     if (sent.task->reply_to.client != client || std::exchange(sent.task->client_departed, true)) continue;
     if (sent.task->as<OwnedArguments>() && may_block(*sent.task->spec, sent.task->words()))
@@ -252,6 +332,7 @@ void Forwarder::client_departed(uint64_t client) {
 }
 
 void Forwarder::on_peer_lost(unsigned node) {
+  split_groups();
   lose_calls([node](const SentTask& sent) { return sent.node == node; });
 }
 
@@ -272,6 +353,7 @@ bool Forwarder::has_stepped_down(unsigned node, ShardId shard) const {
 // A leader that has stepped down is alive and will answer, however long the election and the next commits take.
 void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
   constexpr int64_t kLastAnswerMs = 1000;
+  split_groups();
   const std::optional<unsigned> leader = host_.find_node(shards_.leader_of(shard));
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   const auto at_old_leader = [&](const SentTask& sent) {
@@ -295,6 +377,7 @@ void Forwarder::on_new_leader(ShardId shard, bool after_silence) {
 }
 
 void Forwarder::check_deadlines() {
+  split_groups([this](const CallGroup& group) { return timeouts_.left_ms(group.timed()) < 0; });
   lose_calls([this](const SentTask& sent) {
     if (!is_overdue(sent)) return false;
     silent_[sent.node] = INT64_MAX;
@@ -330,10 +413,13 @@ void Forwarder::lose_call(Calls::iterator sent) {
 }
 
 bool Forwarder::has_calls(ShardId shard) const {
-  return std::ranges::any_of(calls_, [shard](const auto& call) { return call.second.task->shard == shard; });
+  return std::ranges::any_of(calls_, [shard](const auto& call) { return call.second.task->shard == shard; }) ||
+         std::ranges::any_of(groups_, [shard](const auto& group) { return group.second.shard() == shard; });
 }
 
 bool Forwarder::has_call_at(unsigned node, ShardId shard) const {
+  const auto is_there = [&](const auto& group) { return group.second.node() == node && group.second.shard() == shard; };
+  if (std::ranges::any_of(groups_, is_there)) return true;
   return std::any_of(calls_.begin(), calls_.end(), [node, shard](const auto& call) {
     const SentTask& sent = call.second;
     return sent.node == node && sent.task->shard == shard && (sent.task->level() == Level::kStrong || !sent.blocked);
@@ -341,12 +427,13 @@ bool Forwarder::has_call_at(unsigned node, ShardId shard) const {
 }
 
 bool Forwarder::has_call(absl::FunctionRef<bool(const Task&)> matches) const {
+  CHECK(groups_.empty());
   return std::any_of(calls_.begin(), calls_.end(),
                      [matches](const auto& call) { return !call.second.blocked && matches(*call.second.task); });
 }
 
 bool Forwarder::idle() const {
-  return std::all_of(calls_.begin(), calls_.end(), [](const auto& call) { return call.second.blocked; });
+  return groups_.empty() && std::ranges::all_of(calls_, [](const auto& call) { return call.second.blocked; });
 }
 
 }  // namespace capstan

@@ -10,9 +10,11 @@
 #include <absl/container/flat_hash_map.h>
 #include <absl/container/flat_hash_set.h>
 
+#include <map>
 #include <memory>
 #include <optional>
 
+#include "server/execution/call_group.h"
 #include "server/execution/forwarding.h"
 #include "server/execution/session_tracker.h"
 
@@ -43,6 +45,14 @@ class Forwarder {
   std::optional<unsigned> destination(Task& task) const;
   std::optional<unsigned> nearest_replica(ShardId shard) const;
   void send(std::unique_ptr<Task> task, unsigned node);
+  // Sends a request without a task, behind the previous call. Returns false if it does not continue that call's group.
+  // Precondition: both are groupable, and the worker has done nothing else since that call.
+  bool send_in_group(const RequestOrigin& origin, ShardId shard, const BasicConsistency& consistency,
+                     const CommandSpec& spec, std::span<const std::string_view> words);
+  // Gives every call a task.
+  void split_groups() {
+    split_groups([](const CallGroup&) { return true; });
+  }
 
   // Returns another node's task to that node.
   void refuse(const Task& task);
@@ -71,7 +81,7 @@ class Forwarder {
   bool idle() const;
   bool has_calls(ShardId shard) const;
   bool has_call_at(unsigned node, ShardId shard) const;
-  // Whether there is such a call that does not wait for elements.
+  // Whether there is such a call that does not wait for elements. Precondition: no group was sent since split_groups().
   bool has_call(absl::FunctionRef<bool(const Task&)> matches) const;
 
  private:
@@ -89,7 +99,14 @@ class Forwarder {
   };
 
   using Calls = absl::flat_hash_map<uint64_t, SentTask>;
+  using Groups = std::map<uint64_t, CallGroup>;  // by the id of the call that each began with
 
+  uint64_t call_id(uint64_t number) const { return uint64_t{host_.turn.worker()} << kCallNumberBits | number; }
+  bool can_lead_group(const SentTask& sent) const;
+  Groups::iterator find_group(uint64_t id);
+  bool take_grouped_answer(unsigned node, const Answer& answer);
+  void split_groups(absl::FunctionRef<bool(const CallGroup&)> matches);
+  Groups::iterator split_group(Groups::iterator group);
   std::unique_ptr<Task> take_call(Calls::iterator sent);
   void issue_ticket(Task& task, const Shard& shard);
   void skip_answered(Task& task) const;
@@ -108,6 +125,7 @@ class Forwarder {
   SessionTracker& sessions_;
   Timeouts& timeouts_;
   Calls calls_;
+  Groups groups_;  // none is empty
   absl::flat_hash_map<ClientShard, uint64_t> blocked_calls_;
   absl::flat_hash_set<unsigned> stopping_;
   absl::flat_hash_set<std::pair<unsigned, ShardId>> stepped_down_;

@@ -90,7 +90,7 @@ void LostCalls::before_answer(const Task& task, std::string_view reply, CommandR
     return;
   result.outcome = TaskOutcome::kHeld;
   completion.follows_commit = pending_.awaits_commit(key);
-  if (completion.follows_commit) completion.gate.point.index = shards_.peek(task.shard).replica().raft().log().last();
+  if (completion.follows_commit) completion.gate.point.index = shards_.peek(task.shard).replica().last_proposed_index();
 }
 
 void LostCalls::tick() {

@@ -26,12 +26,25 @@ size_t bytes_of(std::span<const Event> events) {
 }
 
 // Returns by how much a call's Raft entry exceeds its arguments. The link has paced those on their way here.
-size_t added_bytes(const Task& task, const Shard& shard, const ReplyGate& gate) {
-  if (!task.is_ticketed_call() || !gate.wrote) return 0;
-  const consensus::Log& log = shard.replica().raft().log();
-  const size_t bytes =
-      gate.point.index > log.base() && gate.point.index <= log.last() ? log.bytes_at(gate.point.index) : 0;
+size_t added_bytes(const Task& task, const ReplyGate& gate) {
+  const size_t bytes = task.is_ticketed_call() ? gate.written_bytes : 0;
   return bytes < ReplyWindow::kLargeEntryBytes ? 0 : bytes - std::min(bytes, forwarded_bytes(task));
+}
+
+// Whether the task's answer needs nothing but its id and the reply.
+bool is_plain_call(const Task& task) {
+  return task.is_ticketed_call() && task.remote->batched && !task.remote->has_options && !task.state;
+}
+
+// Returns a task for answering the call with that id, which has run in the group of `first`.
+std::unique_ptr<Task> task_for_answer(const Task& first, uint64_t id) {
+  std::unique_ptr<Task> task = make_task(first, first.shard, first.consistency, *first.spec, OwnedArguments());
+  task->reply_to.place = id;
+  task->remote = RemotePart{.node = first.remote->node, .batched = true};
+  task->ticket = first.ticket;
+  task->ticket.number += id - first.reply_to.place;
+  task->deadline = first.deadline;
+  return task;
 }
 
 }  // namespace
@@ -41,12 +54,18 @@ size_t added_bytes(const Task& task, const Shard& shard, const ReplyGate& gate) 
 // A command that failed has written nothing, so it waits for no acknowledgements.
 void PendingReplies::hold(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency,
                           std::string_view reply, CommandResult&& result) {
+  const RequestDeadline deadline{host_.turn.monotonic_now_ms(), consistency.timeout_ms};
+  if (add_to_group({origin, consistency, deadline, shard.id(), nullptr}, reply, result)) return;
   BasicConsistency wanted = consistency;
   if (reply.starts_with('-')) wanted.write = {};
   add(shard, origin, wanted, reply, std::move(result));
 }
 
 void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, CommandResult&& result) {
+  const size_t paced_bytes = added_bytes(*task, result.completion.gate);
+  const bool is_paced = paced_bytes >= ReplyWindow::kLargeEntryBytes;
+  if (!is_paced && is_plain_call(*task) && add_to_group(timed(*task), reply, result))
+    return replies_.turns().note_reply(*task, reply.size());
   Shard& shard = shards_[task->shard];
   BasicConsistency wanted = task->consistency;
   const Transaction* const transaction = task->as<Transaction>();
@@ -55,9 +74,50 @@ void PendingReplies::hold(std::unique_ptr<Task> task, std::string_view reply, Co
   Reply& held = add(shard, *task, wanted, reply, std::move(result));
   if (!task->has_blocked()) held.deadline = task->deadline;
   held.deadline.give_grace(host_.turn.monotonic_now_ms());
-  if (const size_t bytes = added_bytes(*task, shard, held.completion.gate); bytes >= ReplyWindow::kLargeEntryBytes)
-    held.paced_entry = replies_.window().pace(ClientShard(*task), bytes);
+  if (is_paced) held.paced_entry = replies_.window().pace(ClientShard(*task), paced_bytes);
   held.task = std::move(task);
+}
+
+// Adds the reply to the last held one, if it is the connection's next and waits for exactly the same. An error goes
+// alone, because it may count towards the timeouts of later requests.
+bool PendingReplies::add_to_group(const TimedRequest& request, std::string_view bytes, const CommandResult& result) {
+  if (!holds_any(request.shard) || by_shard_[request.shard]->for_commit.empty()) return false;
+  Reply& first = by_shard_[request.shard]->for_commit.back();
+  ReplyAddress next = first.origin.reply_to;
+  next.place += first.following.size() + 1;
+  if (request.origin.reply_to != next || request.origin.database != first.origin.database) return false;
+  const ReplyGate& gate = result.completion.gate;
+  const ReplyGate& awaited = first.completion.gate;
+  const bool waits_for_same = result.completion.kind == Completion::Kind::kRaft && gate.term == awaited.term &&
+                              gate.point.index == awaited.point.index && gate.point.round == awaited.point.round &&
+                              request.consistency == first.consistency && !request.consistency.write.is_set() &&
+                              request.deadline.since_ms == first.deadline.since_ms;
+  const bool has_events =
+      !result.events.empty() || published_at_once_.delivered || !first.events.empty() || first.publications.delivered;
+  const bool is_same_kind = request.task != nullptr ? first.task && is_plain_call(*first.task) : !first.task;
+  if (!waits_for_same || has_events || !is_same_kind || bytes.starts_with('-') || !first.following.has_room_for(bytes))
+    return false;
+  first.following.add(bytes, gate.wrote);
+  return true;
+}
+
+// Returns the replies of a group one by one, so that each can fail in its own way.
+std::vector<PendingReplies::Reply> PendingReplies::split_group(Reply&& first) {
+  const FollowingReplies following = std::exchange(first.following, {});
+  std::vector<Reply> replies;
+  replies.reserve(following.size() + 1);
+  const Reply& model = replies.emplace_back(std::move(first));
+  following.for_each(model.origin.reply_to.place, [&](uint64_t place, std::string_view, bool wrote) {
+    Reply& reply = replies.emplace_back();
+    reply.origin = model.origin;
+    reply.origin.reply_to.place = place;
+    reply.consistency = model.consistency;
+    reply.completion = model.completion;
+    reply.completion.gate.wrote = wrote;
+    reply.deadline = model.deadline;
+    if (model.task) reply.task = task_for_answer(*model.task, place);
+  });
+  return replies;
 }
 
 void PendingReplies::hold_events(Shard& shard, CommandResult&& result) { add(shard, {}, {}, {}, std::move(result)); }
@@ -172,7 +232,7 @@ void PendingReplies::release_completed(Shard& shard, std::deque<Reply>& queue) {
     if (reply.completion.kind == Completion::Kind::kRaft) end_strong_command(shard, reply);
     if (reply.consistency.level == Level::kStrong) queues_.wake();  // the client's weak commands may wait for this one
     if (fate != ReplyFate::kTrue) {
-      end_without_commit(shard, reply, fate);
+      for (Reply& each : split_group(std::move(reply))) end_without_commit(shard, each, fate);
     } else if (reply.consistency.write.is_set()) {
       if (reply.task && reply.task->trace) reply.task->trace->enter("quorum.write");
       if (reply.round == 0 && shard.clustered()) reply.round = shard.quorums()->begin_write();
@@ -247,9 +307,15 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
     return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
   }
   release_queue(shard, reply);
-  if (reply.task) return replies_.complete(std::move(reply.task), reply.bytes);
-  timeouts_.note_end(reply.timed(shard), reply.bytes);
-  host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keys_in(reply.origin.database));
+  std::optional<unsigned> node;
+  if (reply.task) {
+    if (reply.task->remote) node = reply.task->remote->node;
+    replies_.complete(std::move(reply.task), reply.bytes);
+  } else {
+    timeouts_.note_end(reply.timed(shard), reply.bytes);
+    host_.sink.deliver(reply.origin.reply_to, reply.bytes, shard.keys_in(reply.origin.database));
+  }
+  if (!reply.following.empty()) replies_.complete_following(shard, reply.origin, node, reply.following);
 }
 
 // A deposed leader leaves a call, or the end of a transaction, to the next leader.
@@ -305,9 +371,11 @@ void PendingReplies::expire_uncommitted(Shard& shard, std::deque<Reply>& queue) 
   std::erase_if(queue, [](const Reply& reply) { return reply.only_events() && reply.events.empty(); });
   for (Reply& reply : overdue) {
     end_strong_command(shard, reply);
-    const ReplyGate& gate = reply.completion.gate;
-    const bool leads = shard.replica().leads_in(gate.term);
-    give_up(shard, reply, gate.wrote ? (leads ? kNotAgreed : kLeaderLostError) : leads ? kNotConfirmed : kTryAgain);
+    for (Reply& each : split_group(std::move(reply))) {
+      const ReplyGate& gate = each.completion.gate;
+      const bool leads = shard.replica().leads_in(gate.term);
+      give_up(shard, each, gate.wrote ? (leads ? kNotAgreed : kLeaderLostError) : leads ? kNotConfirmed : kTryAgain);
+    }
   }
 }
 

@@ -75,6 +75,7 @@ class PendingReplies {
     std::unique_ptr<Task> task;  // nullptr: the command ran at once, without a task
     std::vector<Event> events;
     Publications publications;
+    FollowingReplies following;
 
     bool only_events() const { return task == nullptr && origin.reply_to.client == 0; }
     TimedRequest timed(const Shard& shard) const { return {origin, consistency, deadline, shard.id(), task.get()}; }
@@ -108,6 +109,8 @@ class PendingReplies {
   void for_each_reply(ShardId id, absl::FunctionRef<void(Reply&)> visit) const;
   Reply& add(Shard& shard, const RequestOrigin& origin, const BasicConsistency& consistency, std::string_view bytes,
              CommandResult&& result);
+  bool add_to_group(const TimedRequest& request, std::string_view bytes, const CommandResult& result);
+  static std::vector<Reply> split_group(Reply&& first);
   std::deque<Reply>& quorum_queue(ShardReplies& replies, const Quorum& write, Level level);
   void release_completed(Shard& shard, std::deque<Reply>& queue);
   void end_strong_command(const Shard& shard, const Reply& reply);

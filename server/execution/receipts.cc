@@ -87,7 +87,10 @@ ReceiptIndex::Finding ReceiptIndex::find(const consensus::Log& log, LogId id, co
   for (Receipt& each : read_entry(log, id, found.index)) {
     is_carried |= each.caller == ticket.caller && each.number > ticket.number;
     if (each.number == kEventsNumber && !is_carried) found.events = events_in(each);
-    if (each.caller == ticket.caller && each.number == ticket.number) found.receipt = std::move(each);
+    if (each.caller != ticket.caller || each.number != ticket.number) continue;
+    // In a shared record, the events so far are those of earlier calls.
+    if (!found.receipt) found.events.clear();
+    found.receipt = std::move(each);
   }
   found.time = record_.hlc;
   return found;

@@ -180,7 +180,7 @@ SessionTracker::Client& SessionTracker::count_call(const Task& task, int change)
     (task.writes() ? client.weak_writes : client.weak_reads) += change;
     replica_has_forwarded_ |= !shards_.held_elsewhere(task.shard);
   }
-  if (client.strong_calls + client.weak_reads + client.weak_writes == 0) client.called_node.reset();
+  if (!client.has_calls()) client.called_node.reset();
   return client;
 }
 
@@ -188,18 +188,35 @@ void SessionTracker::call_answered(const Task& task, unsigned node, const Clock&
   if (task.is_internal()) return;
   seen_elsewhere_[task.shard].merge(shown);
   Client& client = clients_[ClientShard(task)];
-  const LogId raft_log = shards_.peek(task.shard).log();
   if (task.level() == Level::kStrong) {
-    client.raft_index = std::max(client.raft_index, shown[raft_log]);
-    client.raft_index_ms = host_.turn.monotonic_now_ms();
-    if (shown.covers(client.unsettled)) client.unsettled.clear();
+    note_strong_answer(client, task.shard, shown);
   } else if (task.writes()) {
     client.unsettled.merge(shown);
-    client.unsettled.set(raft_log, 0);
+    client.unsettled.set(shards_.peek(task.shard).log(), 0);
     // A write with a larger W may be answered after a later one.
     if (client.last_writer != node || !client.last_write.covers(shown)) client.last_write = shown;
     client.last_writer = node;
   }
+}
+
+void SessionTracker::note_strong_answer(Client& client, ShardId shard, const Clock& shown) {
+  client.raft_index = std::max(client.raft_index, shown[shards_.peek(shard).log()]);
+  client.raft_index_ms = host_.turn.monotonic_now_ms();
+  if (shown.covers(client.unsettled)) client.unsettled.clear();
+}
+
+void SessionTracker::grouped_call_sent(const ClientShard& key, uint64_t id, bool writes) {
+  Client& client = clients_[key];
+  ++client.strong_calls;
+  if (writes) client.last_write_call = id;
+}
+
+void SessionTracker::grouped_call_answered(const ClientShard& key, const Clock& shown) {
+  seen_elsewhere_[key.shard].merge(shown);
+  Client& client = clients_[key];
+  --client.strong_calls;
+  if (!client.has_calls()) client.called_node.reset();
+  note_strong_answer(client, key.shard, shown);
 }
 
 void SessionTracker::transaction_ended(const ClientShard& key, const Dot& position, bool may_have_swapped) {

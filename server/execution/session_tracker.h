@@ -65,6 +65,9 @@ class SessionTracker {
   }
   // `shown`: the records that the reply of that node may show.
   void call_answered(const Task& task, unsigned node, const Clock& shown);
+  // The same for the calls of a CallGroup, which are STRONG and have no task.
+  void grouped_call_sent(const ClientShard& key, uint64_t id, bool writes);
+  void grouped_call_answered(const ClientShard& key, const Clock& shown);
   // A transaction of the client has read or written the shard at that record of log R.
   void transaction_ended(const ClientShard& key, const Dot& position, bool may_have_swapped = false);
   void wrote_blindly(const Task& task, const Dot& dot);
@@ -94,6 +97,8 @@ class SessionTracker {
     Clock unsettled;            // its weak writes
     Clock last_write;
     std::optional<unsigned> last_writer;  // the node that took it; nullopt: this one, as a blind write
+
+    bool has_calls() const { return strong_calls + weak_reads + weak_writes > 0; }
   };
 
   // A client is one more key in the index of this node's writes.
@@ -106,6 +111,7 @@ class SessionTracker {
                                     bool writes) const;
   Clock predecessors(const Client& client, LogId raft_log) const;
   Clock seen_elsewhere(ShardId shard) const;
+  void note_strong_answer(Client& client, ShardId shard, const Clock& shown);
   Client& count_call(const Task& task, int change);
 
   const ExecutorHost& host_;

@@ -36,6 +36,7 @@ struct ReplyAddress {
   uint32_t part = 0;
   uint64_t client = 0;
   uint64_t place = 0;
+  bool operator==(const ReplyAddress&) const = default;
 };
 
 // Who sent a request, and how to answer it.
@@ -52,6 +53,7 @@ struct RequestOrigin {
   bool was_queued = false;    // at its connection, where later requests may have passed it
   int64_t arrived_ms = 0;     // at this node; 0: the request shares no time with the others of its connection
 
+  bool operator==(const RequestOrigin&) const = default;
   resp::Writer reply_writer(resp::OutputBuffer& out) const { return {out, protocol, max_reply_bytes}; }
 };
 

@@ -64,6 +64,20 @@ void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply, u
   send_window_message(node, task->shard, "sent", window_.sent({node, true}, task->reply_to.client, reply.size()));
 }
 
+void TaskReplies::complete_following(Shard& shard, const RequestOrigin& first, std::optional<unsigned> node,
+                                     const FollowingReplies& replies) {
+  const uint64_t weight = shard.keys_in(first.database);
+  if (node) {
+    const Clock shown = shard.clocks().visible_at(Level::kStrong);
+    return batch_answers(first.reply_to.place, replies, weight, shown, host_.peers.buffer_for(*node));
+  }
+  ReplyAddress to = first.reply_to;
+  replies.for_each(first.reply_to.place, [&](uint64_t place, std::string_view reply, bool) {
+    to.place = place;
+    host_.sink.deliver(to, reply, weight);
+  });
+}
+
 void TaskReplies::note_commit(const Task& task, ReplyWindow::PacedEntry entry) {
   if (const uint64_t total = window_.committed(task.remote->node, std::move(entry)); total != 0)
     send_window_message(task.remote->node, task.shard, "sent", total);

@@ -7,6 +7,7 @@
 #include <set>
 #include <string_view>
 
+#include "server/execution/following_replies.h"
 #include "server/execution/reply_turns.h"
 #include "server/execution/reply_window.h"
 #include "server/execution/timeouts.h"
@@ -38,6 +39,9 @@ class TaskReplies {
   // `weight`: for Join::kPick.
   void complete(std::unique_ptr<Task> task, std::string_view reply, uint64_t weight);
   void fail(std::unique_ptr<Task> task, std::string_view message);
+  // Call it right after the reply to `first` has left. `node`: the calling node, unless the client is on this one.
+  void complete_following(Shard& shard, const RequestOrigin& first, std::optional<unsigned> node,
+                          const FollowingReplies& replies);
 
   // The Raft entry of another node's call has committed.
   void note_commit(const Task& task, ReplyWindow::PacedEntry entry);

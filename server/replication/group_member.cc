@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/clock.h"
 #include "lmdb-store/keyspace/prefetcher.h"
 #include "quorum/model/contribution_folding.h"
 #include "server/process/log.h"
@@ -44,6 +45,17 @@ Index prefetch_entries(const consensus::Group& group, Index first, lmdb_store::K
   for (Index i = first; i <= last; ++i) prefetcher.add(keyspace, peek_first_key(group.log().entry(i).record), true);
   prefetcher.run();
   return last;
+}
+
+// For the keys of a shared record. The applier itself prefetches those of a large one.
+void prefetch_keys(const Record& record, lmdb_store::Keyspace& keyspace) {
+  constexpr size_t kMaxKeys = 32;
+  if (record.keys.size() > kMaxKeys) return;
+  lmdb_store::Prefetcher prefetcher;
+  for (const KeyEffect& effect : record.keys) {
+    prefetcher.add(keyspace, effect.key, true, effect.elements.empty() ? std::string_view() : effect.elements[0].id);
+  }
+  prefetcher.run();
 }
 
 }  // namespace
@@ -185,7 +197,7 @@ bool GroupMember::serves() const {
 }
 
 Result<> GroupMember::propose(const Record& record, Time now, std::string_view receipts) {
-  CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
+  CHECK(record.dot.number == next_number() && !shared_.is_open(), "STRONG: a command has seen all pending records");
   if (replica_.applied() < inherited_) return Error{ErrorCode::kFull, "the leader serves only reads"};
   const RecordEncoder::Encoded encoded = encoder_.encode(record, retired_writers_.shorten(record.context), receipts);
   if (encoded.bytes.size() > options_.record_bytes) {
@@ -195,6 +207,7 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
   const std::optional<Index> index = replica_.propose(encoded.bytes, now, encoded.shared());
   if (!index) return Error{ErrorCode::kFull, "no room in the journal"};
   CHECK(*index == record.dot.number);
+  proposed_bytes_ = encoded.bytes.size();
   credit().note_proposed(encoded.bytes.size(), record.keys.size());
   services_.clock.advance_to(record.hlc);
   settler_.proposed(record.context, *index);
@@ -207,17 +220,42 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
   return {};
 }
 
+// The journal's room is reserved here, so that a full disk refuses this record and not the earlier ones.
+Result<> GroupMember::propose_shared(const Record& record, std::string_view receipts) {
+  CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
+  const bool opens = !shared_.is_open();
+  if (opens) shared_.open(record, retired_writers_.shorten(record.context));
+  const auto reserve = [this](size_t bytes) { return replica_.reserve_proposal(proposed_bytes_ = bytes); };
+  if (!shared_.add(record, receipts, reserve)) return Error{ErrorCode::kFull, "no room in the journal"};
+  if (opens) {
+    services_.clock.advance_to(record.hlc);
+    settler_.proposed(record.context, record.dot.number);
+  }
+  pending_.add(record);
+  if (shared_.is_full()) append_shared();
+  return {};
+}
+
+void GroupMember::append_shared() {
+  const uint64_t number = next_number();
+  const size_t keys = shared_.keys();
+  const RecordEncoder::Encoded entry = shared_.close();
+  CHECK(group().propose(entry.bytes, boot_ns(), entry.shared()) == number, "groups rule 1: the leader still serves");
+  credit().note_proposed(entry.bytes.size(), keys);
+}
+
 // A record's own commit proves that this was the leader when the command came; anything else has to be confirmed
 // (model, "Levels").
 ReplyGate GroupMember::reply_gate(bool wrote, Saw saw, Time now) {
   constexpr ReplyGate kNever{0, {0, 1}, false};
   // A read-only leader has evaluated without its inherited entries, so their commit would not make the reply true.
   if (!wrote && saw.unsettled && (replica_.applied() < inherited_ || !settle(now))) return kNever;
-  const Index last = group().log().last();
+  if (wrote) return {group().term(), {last_number(), 0}, true, proposed_bytes_};
   const bool waits = saw.pending || saw.unsettled;
-  ReadPoint point = wrote ? ReadPoint{last, 0} : group().read(waits ? last : 0, now);
+  ReadPoint point = group().read(0, now);
+  if (waits) point.index = std::max(point.index, last_number());
   if (!waits && replica_.applied() < inherited_ && leads_in(read_only_term_)) point.index = 0;
-  return {group().term(), point, wrote};
+  return {group().term(), point, false};
 }
 
 // An entry is named by its index and term, and all before it come with it: if the last one that the reply saw has
@@ -351,6 +389,7 @@ void GroupMember::note_settled(Clock clock) {
 // ---- the turn
 
 void GroupMember::end_turn(Time now) {
+  CHECK(!shared_.is_open(), "groups rule 1: nothing waits to fill a group");
   // What this node writes alone leaves it, in whatever form, once a crash of the process cannot take it any more.
   if (writers_.unwritten()) {
     CHECK(services_.journal.write().ok(), "the journal can be written");
@@ -416,6 +455,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
     if (!join_context(record_.context, cold)) return false;
     CHECK(keyspace.meta().applied().covers(record_.context), "join step 1: a record's context is applied first");
   }
+  if (record_.keys.size() > 1) prefetch_keys(record_, keyspace);
   if (in.remaining() > 0) large_receipts_.note_applied(index, in.rest());
   keyspace.applier().apply(record_, keyspace.meta().has_newer_rows() ? Replay::kYes : Replay::kNo);
   credit().note_applied(answers ? Flow::kClients : Flow::kReplication, entry.record.size(), record_.keys.size());
@@ -521,7 +561,9 @@ void GroupMember::note_joined(const Record& record) {
 }
 
 Result<> GroupMember::settle(Time now) {
-  return unsettled().unproposed() ? propose(blank_record(next_number()), now) : Result<>();
+  if (!unsettled().unproposed()) return {};
+  close_shared();
+  return propose(blank_record(next_number()), now);
 }
 
 void GroupMember::settle_all(Time now) {

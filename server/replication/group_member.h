@@ -39,6 +39,7 @@
 #include "server/replication/record_encoder.h"
 #include "server/replication/recovery_state.h"
 #include "server/replication/shard_status.h"
+#include "server/replication/shared_record.h"
 #include "server/replication/transfer/rebuild_driver.h"
 #include "server/replication/writers/writer_logs.h"
 
@@ -48,7 +49,8 @@ namespace capstan {
 struct ReplyGate {
   consensus::Term term = 0;  // in which this replica led, and evaluated the command
   consensus::ReadPoint point;
-  bool wrote = false;  // the last entry that the reply saw is its own
+  bool wrote = false;        // the last entry that the reply saw is its own
+  size_t written_bytes = 0;  // with `wrote`: its part of that entry
 };
 
 // What may be said of such a command: nothing yet; its reply; that it took no effect, or that its reply may not be true
@@ -142,6 +144,16 @@ class GroupMember {
   // for the client. Precondition: its number and context are the next ones.
   // `receipts` follow the record in its entry (receipt.h).
   Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
+  // The same for a record that joins the shared one, or opens it. Its effects are pending at once, but next_number()
+  // and the Raft log stay the same until close_shared(). Nothing else may use the group before that.
+  // Precondition: serves(), and shared().can_add() if that is open.
+  Result<> propose_shared(const Record& record, std::string_view receipts);
+  const SharedRecord& shared() const { return shared_; }
+  void close_shared() {
+    if (shared_.is_open()) append_shared();
+  }
+  // The number of the last record that was proposed, which may be the shared one.
+  uint64_t last_number() const { return group().log().last() + (shared_.is_open() ? 1 : 0); }
   // May a reply leave that saw applied state, pending state (all of it), and perhaps the last record proposed, which is
   // its own? That is what fate() says, now and later, also when this replica does not lead any more. What it saw that
   // has not settled settles with the record, or with one that is proposed here.
@@ -246,6 +258,7 @@ class GroupMember {
 
  private:
   std::vector<consensus::PeerId> peers_on(std::string_view node) const;
+  void append_shared();
   // Without an effect.
   Record blank_record(consensus::Index index);
   std::string encode_own(const Record& record);
@@ -290,6 +303,8 @@ class GroupMember {
   consensus::Index prefetched_ = 0;
   Record record_;  // scratch
   RecordEncoder encoder_;
+  SharedRecord shared_;
+  size_t proposed_bytes_ = 0;     // what the last proposal has added to the log
   bool skew_told_ = false;        // that some clock is wrong
   consensus::Term led_term_ = 0;  // whose pending state this is; 0: it does not lead
   consensus::PeerId leader_seen_ = consensus::kNoPeer;

@@ -25,9 +25,13 @@ class RecordEncoder {
     buffer_.clear();
     Encoder out(buffer_);
     encode_record(record, context, out, trailer);
-    if (buffer_.size() < kLargeBytes) [[likely]]
-      return {buffer_};
-    SharedBytes large(std::exchange(buffer_, {}));
+    return from_buffer(buffer_);
+  }
+  // A large record takes the buffer's memory.
+  static Encoded from_buffer(std::string& buffer) {
+    if (buffer.size() < kLargeBytes) [[likely]]
+      return {buffer};
+    SharedBytes large(std::exchange(buffer, {}));
     const std::string_view bytes = large.view();
     return {bytes, std::move(large)};
   }

@@ -11,6 +11,8 @@ namespace capstan::backup {
 
 inline constexpr uint8_t kFeedVersion = 1;
 inline constexpr std::string_view kArchiveSubscriber = "archive";
+inline constexpr std::string_view kBackupSubscriberPrefix = "backup ";
+inline constexpr std::string_view kLinkSubscriberPrefix = "link ";  // of a standby
 inline constexpr std::string_view kChangesSubscriberPrefix = "changes ";
 inline constexpr std::string_view kExportSubscriberPrefix = "export ";  // the target's address follows
 // Shard 0's note with the Unix milliseconds of the last complete backup. It sorts last, so a full list keeps it.

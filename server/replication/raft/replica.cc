@@ -130,9 +130,11 @@ void Replica::peer_lost(consensus::PeerId peer, Time now) {
   group_.peer_lost(peer, now);
 }
 
+// This waits while the next journal segment is being prepared, because a refusal tells a client that the disk is full.
+bool Replica::reserve_proposal(size_t bytes) { return reserve(bytes, kSpareRoom, !services_.journal.full()); }
+
 std::optional<Index> Replica::propose(std::string_view record, Time now, const SharedBytes* shared) {
-  // Others' entries come again; a client would be told that the disk is full, while the next segment is being prepared.
-  if (!reserve(record.size(), kSpareRoom, !services_.journal.full())) return std::nullopt;
+  if (!reserve_proposal(record.size())) return std::nullopt;
   return group_.propose(record, now, shared);
 }
 

@@ -86,6 +86,8 @@ class Replica final : private consensus::Host {
   // `shared`: see consensus::Entry.
   std::optional<consensus::Index> propose(std::string_view record, consensus::Time now,
                                           const SharedBytes* shared = nullptr);
+  // Reserves journal room for a record, or a part of one, that group().propose() gets in this loop iteration.
+  bool reserve_proposal(size_t bytes);
 
   void end_turn(consensus::Time now);
   // After end_turn(). Closes the gate while too many entries wait to be applied or synced.

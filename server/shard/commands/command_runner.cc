@@ -77,12 +77,36 @@ CommandResult CommandRunner::run(Call& call, Level level) {
   if ((spec.flags & (kScripting | kChangeFeed)) != 0 ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, level, true, &call, {call.once}})) [[unlikely]]
     return run_checked(call, level, true);
+  if (parts_.records.shares_records() && level == Level::kStrong) return run_in_group(call);
   const size_t reply_start = call.reply().position();
   OpenRecord record = parts_.records.begin(level, call.now_ms, (spec.flags & kWrite) != 0);
   call.evaluation = &parts_.evaluation;
   if (const Outcome outcome = run_data_command(spec, call); outcome != Outcome::kDone) [[unlikely]]
     return suspend(call, level, outcome);
   return conclude(call, record, reply_start, true);
+}
+
+// Only the effects show whether a command can join the shared record. One that cannot is evaluated a second time, with
+// the next dot. The usual reason, a repeated key, is found beforehand.
+[[gnu::noinline]] CommandResult CommandRunner::run_in_group(Call& call) {
+  const CommandSpec& spec = *call.spec;
+  RecordCommitter& records = parts_.records;
+  for_each_key(spec, call.args, [&](size_t i) {
+    if (records.shared_record_has(call.args[i])) records.close_shared_record();
+  });
+  const size_t reply_start = call.reply().position();
+  call.evaluation = &parts_.evaluation;
+  while (true) {
+    OpenRecord record = records.begin_shared(call.now_ms, (spec.flags & kWrite) != 0);
+    if (const Outcome outcome = run_data_command(spec, call); outcome != Outcome::kDone) [[unlikely]]
+      return suspend(call, Level::kStrong, outcome);
+    if (records.try_sharing(record)) [[likely]]
+      return conclude(call, record, reply_start, true);
+    call.reply().out().truncate(reply_start);
+    call.eval().lookups().take();
+    if (call.state != nullptr) call.state->reset();
+    records.close_shared_record();
+  }
 }
 
 CommandResult CommandRunner::run_at_once(Call& call, Level level) {

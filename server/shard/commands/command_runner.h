@@ -35,6 +35,7 @@ class CommandRunner {
  private:
   bool enter_database(Call& call, Level level);
   bool translate(Call& call, Level level);
+  CommandResult run_in_group(Call& call);
   CommandResult run_checked(Call& call, Level level, bool can_wait);
   Outcome evaluate(Call& call, OpenRecord& record);
   Outcome evaluate_feed_command(Call& call, OpenRecord& record);

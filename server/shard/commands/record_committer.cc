@@ -42,14 +42,51 @@ bool RecordCommitter::is_still_closing() const {
   return is_closing_;
 }
 
-[[gnu::flatten]] OpenRecord RecordCommitter::begin(Level level, int64_t now_ms, bool by_write) {
+[[gnu::always_inline]] inline OpenRecord RecordCommitter::begin_at(Level level, int64_t now_ms, bool by_write,
+                                                                   std::optional<Hlc> shared_timestamp) {
   // The shard's clock advances to this timestamp only if the record is proposed.
   const int64_t time_ms = shard_.clock.time(now_ms);
-  const Hlc timestamp = std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms));
+  const Hlc timestamp = shared_timestamp.value_or(std::max(Hlc{shard_.clock.last().value + 1}, Hlc::at_ms(time_ms)));
   ReplicationLog& log = level == Level::kStrong ? *strong_log_ : *weak_log_;
   const Dot dot = log.next_dot(by_write);
   evaluation_.begin(level == Level::kStrong, std::max(time_ms, timestamp.ms()), {dot, timestamp, log.next_context()});
   return {&log, level, by_write};
+}
+
+[[gnu::flatten]] OpenRecord RecordCommitter::begin(Level level, int64_t now_ms, bool by_write) {
+  close_shared_record();
+  return begin_at(level, now_ms, by_write, std::nullopt);
+}
+
+// A pending change of the feed's control key may be a user's subscription.
+void RecordCommitter::begin_group() {
+  shares_records_ = shard_.member && shard_.member->serves() && !feed_.has_user_reader() &&
+                    !ReplicaView(shard_).has_pending_write(kFeedDatabase, backup::kControlKey);
+}
+
+void RecordCommitter::end_group() {
+  close_shared_record();
+  shares_records_ = false;
+}
+
+[[gnu::flatten]] OpenRecord RecordCommitter::begin_shared(int64_t now_ms, bool by_write) {
+  const SharedRecord& shared = shard_.member->shared();
+  return begin_at(Level::kStrong, now_ms, by_write,
+                  shared.is_open() ? std::optional(shared.timestamp()) : std::nullopt);
+}
+
+// The effects of a read go alone, because tracking must not take an expiry for the client's own write. So does a
+// command that has met damage, because it may hand over the leadership.
+bool RecordCommitter::try_sharing(OpenRecord& record) {
+  constexpr size_t kMaxEffectBytes = 64 << 10;
+  const Effects& effects = evaluation_.effects();
+  const SharedRecord& shared = shard_.member->shared();
+  if (evaluation_.damage() != Damage::kNone) return !shared.is_open();
+  if (effects.empty()) return true;
+  record.is_shared = record.by_write && effects.record().clears.empty() &&
+                     effects.estimated_bytes() <= kMaxEffectBytes &&
+                     (shared.is_open() ? shared.can_add(effects.record()) : shard_.member->serves());
+  return record.is_shared || !shared.is_open();
 }
 
 Result<> RecordCommitter::propose(OpenRecord& record) {
@@ -76,7 +113,9 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   if (!effects.record().clears.empty()) [[unlikely]]
     spoil_hidden_copy(shard_, effects);
   observers_.announce_proposal(effects.record(), record.by_write);
-  if (Result<> committed = record.log->commit(effects.record(), receipts); !committed) [[unlikely]] {
+  Result<> committed = record.is_shared ? shard_.member->propose_shared(effects.record(), receipts)
+                                        : record.log->commit(effects.record(), receipts);
+  if (!committed) [[unlikely]] {
     evaluation_.events().clear();
     const bool is_too_large = committed.error().code == ErrorCode::kFull && effects.is_large() && !record.completes &&
                               shard_.journal->space().in_reserve && has_room();

@@ -6,6 +6,7 @@
 #include <absl/functional/function_ref.h>
 
 #include <memory>
+#include <optional>
 #include <utility>
 #include <vector>
 
@@ -37,6 +38,7 @@ struct OpenRecord {
   bool completes = false;  // a prepared branch or a committed bulk write, which nothing may refuse any more
   bool proposed = false;
   bool ends_request = false;  // the request has replied, so the record carries its receipt
+  bool is_shared = false;     // it joins the Raft entry of its group
 };
 
 class RecordCommitter {
@@ -91,6 +93,22 @@ class RecordCommitter {
   // Instead of propose() and finish().
   void discard();
 
+  // --- groups (docs/model.md)
+  // Between these two calls, all commands come from one connection, and may share records.
+  void begin_group();
+  void end_group();
+  bool shares_records() const { return shares_records_; }
+  // As begin() at STRONG, but with the dot and timestamp of the shared record if that is open. begin() closes it.
+  // Precondition of these three: shares_records().
+  OpenRecord begin_shared(int64_t now_ms, bool by_write);
+  bool shared_record_has(std::string_view key) const { return shard_.member->shared().has_key(key); }
+  // Call it after the evaluation. It sets record.is_shared if the effects fit. It returns false if they do not, and the
+  // shared record has taken their dot. Then close that record, and evaluate the command again.
+  bool try_sharing(OpenRecord& record);
+  void close_shared_record() {
+    if (shares_records_) shard_.member->close_shared();
+  }
+
   // --- background work: expiry, eviction and bulk writes
   // Proposes and finishes the record. Returns false if it has no effect or was refused.
   bool commit_in_background(OpenRecord record);
@@ -108,6 +126,7 @@ class RecordCommitter {
   // A write must find this much room before it is evaluated. Larger records are checked when they are encoded.
   static constexpr uint64_t kMinimalRoom = uint64_t{64} << 10;
 
+  OpenRecord begin_at(Level level, int64_t now_ms, bool by_write, std::optional<Hlc> shared_timestamp);
   void await(CommandResult& result, const Completion& completion) const;
   bool is_still_closing() const;
   void free_effects();
@@ -121,6 +140,7 @@ class RecordCommitter {
   std::shared_ptr<ReplicationLog> weak_log_;
   const ReceiptSource* receipt_source_ = nullptr;
   std::vector<CommandResult> background_results_;
+  bool shares_records_ = false;
   mutable bool is_closing_ = false;
   const std::shared_ptr<const bool> closers_ = std::make_shared<bool>();  // shared with the states of begin_closing()
 };

@@ -118,7 +118,7 @@ StandbyLink::StandbyLink(FeedClient& source, FeedClient& target, const ReadOptio
       options_(options),
       log_(std::move(log)),
       target_name_(std::to_string(target.status(0).log.value)),
-      subscription_(source, "link " + target_name_, kStandbyLeaseMs, options) {
+      subscription_(source, std::string(kLinkSubscriberPrefix) + target_name_, kStandbyLeaseMs, options) {
   if (source.status(0).log == target.status(0).log) throw std::runtime_error("source and target are the same cluster");
   check_standby_target(target, log_);
   const auto attach = [&](ShardId shard) {

@@ -248,7 +248,7 @@ Backup take_backup(FeedClient& source, const JsonTransport& commands, ObjectStor
   constexpr int64_t kLeaseMs = 300'000;
   const Catalog catalog(store);
   require_owner(catalog, source);
-  Subscription subscription(source, "backup " + Backup::new_id(), kLeaseMs, options);
+  Subscription subscription(source, std::string(kBackupSubscriberPrefix) + Backup::new_id(), kLeaseMs, options);
   const absl::Cleanup unsubscribe = [&] { subscription.try_cancel(); };
   for (int attempt = 1;; ++attempt) {
     const auto show = [&](double done) { progress(done, attempt == 1 ? "copying" : "copying again after a gap"); };

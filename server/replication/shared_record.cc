@@ -1,0 +1,70 @@
+#include "server/replication/shared_record.h"
+
+#include <algorithm>
+#include <utility>
+
+#include "base/check.h"
+#include "base/hash.h"
+
+namespace capstan {
+namespace {
+
+// The command that reaches a limit is the entry's last.
+constexpr size_t kMaxSharedKeys = 64;
+constexpr size_t kMaxSharedBytes = 16 << 10;
+
+}  // namespace
+
+bool SharedRecord::is_full() const {
+  return keys() >= kMaxSharedKeys || keys_.size() + receipts_.size() >= kMaxSharedBytes;
+}
+
+bool SharedRecord::has_key(std::string_view key) const {
+  return std::ranges::find(key_hashes_, hash64(key)) != key_hashes_.end();
+}
+
+bool SharedRecord::can_add(const Record& record) const {
+  return record.dot == dot_ && record.hlc == timestamp_ && record.context == context_ &&
+         std::ranges::none_of(record.keys, [this](const KeyEffect& effect) { return has_key(effect.key); });
+}
+
+void SharedRecord::open(const Record& record, const Clock& wire_context) {
+  CHECK(!is_open());
+  dot_ = record.dot;
+  timestamp_ = record.hlc;
+  context_ = record.context;
+  Encoder out(head_);
+  encode_record_head(record, wire_context, out);
+}
+
+bool SharedRecord::add(const Record& record, std::string_view receipts, absl::FunctionRef<bool(size_t)> reserve) {
+  CHECK(record.clears.empty() && !record.retires && !record.evaluated, "a shared record only changes keys");
+  const size_t before = keys_.size();
+  Encoder out(keys_);
+  encode_key_effects(record, out);
+  const size_t head_bytes = records_ == 0 ? head_.size() : 0;
+  if (!reserve(head_bytes + keys_.size() - before + receipts.size())) {
+    keys_.resize(before);
+    if (records_ == 0) head_.clear();
+    return false;
+  }
+  ++records_;
+  for (const KeyEffect& effect : record.keys) key_hashes_.push_back(hash64(effect.key));
+  receipts_ += receipts;
+  return true;
+}
+
+RecordEncoder::Encoded SharedRecord::close() {
+  entry_.swap(head_);
+  Encoder(entry_).varint(keys());
+  entry_.append(keys_).append(receipts_);
+  head_.clear();
+  keys_.clear();
+  receipts_.clear();
+  key_hashes_.clear();
+  records_ = 0;
+  if (entry_.size() >= kLargeBytes) receipts_.shrink_to_fit();
+  return RecordEncoder::from_buffer(entry_);
+}
+
+}  // namespace capstan

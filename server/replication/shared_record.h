@@ -1,0 +1,51 @@
+// The Raft entry that consecutive commands of one connection share (docs/model.md, "Groups"), until the leader appends
+// it. The commands' records have the same dot, timestamp and context, and distinct keys. So the entry is an ordinary
+// record with all their keys, followed by all their receipts.
+#pragma once
+
+#include <absl/functional/function_ref.h>
+
+#include <string>
+#include <string_view>
+#include <vector>
+
+#include "quorum/model/record.h"
+#include "server/replication/record_encoder.h"
+
+namespace capstan {
+
+class SharedRecord {
+ public:
+  bool is_open() const { return !head_.empty(); }
+  // Precondition of the next three: is_open().
+  Hlc timestamp() const { return timestamp_; }
+  size_t keys() const { return key_hashes_.size(); }
+  // Whether it has reached its limit of keys or bytes.
+  bool is_full() const;
+  // In any database. A collision of hashes only ends the record early.
+  bool has_key(std::string_view key) const;
+  // Whether the record has the same head, and none of the keys.
+  bool can_add(const Record& record) const;
+
+  // `wire_context`: the record's context as it is encoded. Precondition: !is_open().
+  void open(const Record& record, const Clock& wire_context);
+  // Asks `reserve` for the bytes by which the entry grows. If that refuses, nothing is added, and an entry that was
+  // empty is no longer open. Precondition: can_add().
+  bool add(const Record& record, std::string_view receipts, absl::FunctionRef<bool(size_t)> reserve);
+  // Returns the entry, which is no longer open then. A small one is valid until the next call.
+  RecordEncoder::Encoded close();
+
+ private:
+  Dot dot_;
+  Hlc timestamp_;
+  Clock context_;
+  std::vector<uint64_t> key_hashes_;
+  size_t records_ = 0;
+  // The parts of the encoded entry.
+  std::string head_;
+  std::string keys_;
+  std::string receipts_;
+  std::string entry_;
+};
+
+}  // namespace capstan
