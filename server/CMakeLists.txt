@@ -58,7 +58,7 @@ capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipel
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
     execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
-    shard/quorums/home_replica.cc
+    shard/quorums/home_replica.cc replication/shared_record.cc
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)
@@ -195,6 +195,7 @@ if(CAPSTAN_TESTS)
             testing/simulation/catch_up_simulation_test.cc testing/simulation/site_transfer_simulation_test.cc
             testing/simulation/renewal_simulation_test.cc testing/simulation/backlog_simulation_test.cc
       BATCH testing/simulation/small_disk_simulation_test.cc testing/simulation/window_messages_simulation_test.cc
+            testing/simulation/request_groups_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc

@@ -6,6 +6,7 @@
 
 #include "base/clock.h"
 #include "server/backup/format/database_marks.h"
+#include "server/backup/format/standby_messages.h"
 #include "server/backup/format/transfer_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/backup/part_capture.h"
@@ -38,7 +39,7 @@ bool changes_user_databases(const Record& record) {
 // These subscribers only copy the data.
 bool is_internal_subscriber(std::string_view name) {
   return name == kArchiveSubscriber || name == kTransferSubscriber || name.starts_with(kBackupSubscriberPrefix) ||
-         name.starts_with(kLinkSubscriberPrefix);
+         name.starts_with(kLinkSubscriberPrefix) || name.starts_with(kReleasedLinkPrefix);
 }
 
 }  // namespace

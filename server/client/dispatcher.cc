@@ -76,7 +76,7 @@ bool Dispatcher::take_batch(Connection& connection, std::string_view input, size
     if (parsed.in_parser) break;
   }
   batch_size_ = count;
-  look_ahead(count);
+  look_ahead(connection.session, count);
   if (connection.session.listener != ListenerKind::kPlain) limit_fast_path(connection.session.listener, count);
   const size_t notable_output_bytes = std::min(ClientEviction::kSmallBytes, host_.lowest_output_limit());
   for (size_t i = 0; i < count; ++i) {
@@ -138,12 +138,13 @@ void Dispatcher::prefetch(std::span<const Received> received) {
   prefetcher_.run();
 }
 
-// Finds out which commands can take the fast path, and prefetches their keys.
-void Dispatcher::look_ahead(size_t commands) {
+// Finds out which commands can take the fast path, and prefetches the keys that they will use on this node.
+void Dispatcher::look_ahead(const Session& session, size_t commands) {
   size_t keys = 0;
   for (Parsed& parsed : std::span(ahead_).first(commands)) {
     classify(parsed);
     if (commands == 1 || !parsed.fast || parsed.spec->scope == Scope::kConnection) continue;
+    if (is_write_for_leader(session, parsed)) continue;
     const CommandSpec& spec = *parsed.spec;
     const std::string_view element = named_element(spec, parsed.command);
     for_each_key(spec, parsed.command, [&](size_t key) {
@@ -154,6 +155,12 @@ void Dispatcher::look_ahead(size_t commands) {
     });
   }
   prefetcher_.run();
+}
+
+[[gnu::always_inline]] inline bool Dispatcher::is_write_for_leader(const Session& session, const Parsed& parsed) const {
+  if (parsed.shard == nullptr || !parsed.shard->clustered() || (parsed.spec->flags & kWrite) == 0) return false;
+  const Level level = parsed.level ? parsed.level->level : session.default_level(host_.settings()).level;
+  return level == Level::kStrong && !parsed.shard->replica().leads();
 }
 
 [[gnu::always_inline]] inline void Dispatcher::classify(Parsed& parsed) {

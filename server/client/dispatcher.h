@@ -87,7 +87,8 @@ class Dispatcher {
   bool take_batch(Connection& connection, std::string_view input, size_t& done);
   bool refuses_for_size(Connection& connection);
   bool take_unfinished(Connection& connection, resp::Outcome outcome);
-  void look_ahead(size_t commands);
+  void look_ahead(const Session& session, size_t commands);
+  bool is_write_for_leader(const Session& session, const Parsed& parsed) const;
   void classify(Parsed& parsed);
   void take_level_prefix(Parsed& parsed);
   bool runs_fast(const Session& session, const Parsed& parsed) const;

@@ -184,7 +184,7 @@ void PendingKeys::add(const Record& record, const KeyEffect& effect) try {
   add(record, effect);  // now on an absent row
 }
 
-// ---- large records
+// ---- large and shared records
 //
 // Joining a lazy key later gives the same result, because its row stays the same: no earlier pending record changes it,
 // and a writer's record makes the key stale.
@@ -210,6 +210,19 @@ void PendingKeys::add_lazily(const Record& record, const SharedBytes& encoded) {
     } else {
       lazy_keys_.emplace(name, LazyKey{&lazy, found.bytes});
     }
+  }
+  reserve_for_lazy();
+}
+
+void PendingKeys::extend_lazily(const Record& head, std::string_view effects) {
+  LazyRecord& lazy = lazy_records_.emplace_back(LazyRecord{head, SharedBytes(std::string(effects))});
+  for (Decoder in(lazy.encoded.view()); in.remaining() > 0;) {
+    const EncodedKeyEffect found = EncodedKeyEffect::skip(head.dot.log, in);
+    const NameView name{found.database, found.key};
+    const bool is_new = clears_ == 0 && !keys_.contains(name);
+    if (is_new && lazy_keys_.try_emplace(name, LazyKey{&lazy, found.bytes}).second) continue;
+    join_if_lazy(name);
+    add(head, EncodedKeyEffect::decode(head.dot.log, found.bytes));
   }
   reserve_for_lazy();
 }

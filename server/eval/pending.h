@@ -3,7 +3,7 @@
 // lost all of it is taken back by forgetting it: the keyspace never had it.
 //
 // Holds short strings that were touched, and what was changed of other keys, so it is as large as what is under way.
-// A large record's keys stay in its encoding until they are asked for. Most are applied before that.
+// The keys of a large or shared record stay in its encoding until they are asked for. Most are applied before that.
 // Belongs to the shard's worker.
 #pragma once
 
@@ -92,6 +92,8 @@ class PendingKeys {
   void add(const Record& record);
   // The same for a large record, which `encoded` begins with. Each key is joined only when it is needed.
   void add_lazily(const Record& record, const SharedBytes& encoded);
+  // The same for further keys of the last record that was added, as encode_key_effects() has written them.
+  void extend_lazily(const Record& head, std::string_view effects);
   // The keyspace has joined a writer's record, which none of them has seen: what they make of its keys has to be joined
   // anew, by rejoin(), before anything else happens here.
   void note_joined(const Record& joined);

@@ -164,6 +164,10 @@ void Forwarder::split_groups(absl::FunctionRef<bool(const CallGroup&)> matches) 
     group = matches(group->second) ? split_group(group) : std::next(group);
 }
 
+void Forwarder::split_groups() {
+  split_groups([](const CallGroup&) { return !is_mutant(ForwarderMutant::kKeepsGroups); });
+}
+
 void Forwarder::issue_ticket(Task& task, const Shard& shard) {
   CallTicket& ticket = task.ticket;
   ticket.caller = incarnation_ + task.reply_to.client;

@@ -25,6 +25,7 @@ enum class ForwarderMutant : uint8_t {
   kIgnoresChains,
   kIgnoresStepDowns,
   kRepeatsOvertakenReads,
+  kKeepsGroups,
 };
 
 class Forwarder {
@@ -50,9 +51,7 @@ class Forwarder {
   bool send_in_group(const RequestOrigin& origin, ShardId shard, const BasicConsistency& consistency,
                      const CommandSpec& spec, std::span<const std::string_view> words);
   // Gives every call a task.
-  void split_groups() {
-    split_groups([](const CallGroup&) { return true; });
-  }
+  void split_groups();
 
   // Returns another node's task to that node.
   void refuse(const Task& task);

@@ -230,8 +230,8 @@ Result<> GroupMember::propose_shared(const Record& record, std::string_view rece
   if (opens) {
     services_.clock.advance_to(record.hlc);
     settler_.proposed(record.context, record.dot.number);
+    pending_.add(record);  // a hot key then costs no more than without a group
   }
-  pending_.add(record);
   if (shared_.is_full()) append_shared();
   return {};
 }
@@ -239,6 +239,7 @@ Result<> GroupMember::propose_shared(const Record& record, std::string_view rece
 void GroupMember::append_shared() {
   const uint64_t number = next_number();
   const size_t keys = shared_.keys();
+  if (!shared_.later_effects().empty()) pending_.extend_lazily(shared_.head(), shared_.later_effects());
   const RecordEncoder::Encoded entry = shared_.close();
   CHECK(group().propose(entry.bytes, boot_ns(), entry.shared()) == number, "groups rule 1: the leader still serves");
   credit().note_proposed(entry.bytes.size(), keys);

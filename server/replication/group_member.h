@@ -144,8 +144,8 @@ class GroupMember {
   // for the client. Precondition: its number and context are the next ones.
   // `receipts` follow the record in its entry (receipt.h).
   Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
-  // The same for a record that joins the shared one, or opens it. Its effects are pending at once, but next_number()
-  // and the Raft log stay the same until close_shared(). Nothing else may use the group before that.
+  // The same for a record that joins the shared one, or opens it. Until close_shared(), next_number() and the Raft log
+  // stay the same, and pending() may lack its keys. Nothing else may use the group or those keys before that.
   // Precondition: serves(), and shared().can_add() if that is open.
   Result<> propose_shared(const Record& record, std::string_view receipts);
   const SharedRecord& shared() const { return shared_; }

@@ -5,6 +5,7 @@
 
 #include "base/check.h"
 #include "base/hash.h"
+#include "base/mutant.h"
 
 namespace capstan {
 namespace {
@@ -20,20 +21,21 @@ bool SharedRecord::is_full() const {
 }
 
 bool SharedRecord::has_key(std::string_view key) const {
+  if (is_mutant(SharedRecordMutant::kIgnoresRepeatedKeys)) return false;
   return std::ranges::find(key_hashes_, hash64(key)) != key_hashes_.end();
 }
 
 bool SharedRecord::can_add(const Record& record) const {
-  return record.dot == dot_ && record.hlc == timestamp_ && record.context == context_ &&
+  return record.dot == head_.dot && record.hlc == head_.hlc && record.context == head_.context &&
          std::ranges::none_of(record.keys, [this](const KeyEffect& effect) { return has_key(effect.key); });
 }
 
 void SharedRecord::open(const Record& record, const Clock& wire_context) {
   CHECK(!is_open());
-  dot_ = record.dot;
-  timestamp_ = record.hlc;
-  context_ = record.context;
-  Encoder out(head_);
+  head_.dot = record.dot;
+  head_.hlc = record.hlc;
+  head_.context = record.context;
+  Encoder out(encoded_head_);
   encode_record_head(record, wire_context, out);
 }
 
@@ -42,23 +44,23 @@ bool SharedRecord::add(const Record& record, std::string_view receipts, absl::Fu
   const size_t before = keys_.size();
   Encoder out(keys_);
   encode_key_effects(record, out);
-  const size_t head_bytes = records_ == 0 ? head_.size() : 0;
+  const size_t head_bytes = records_ == 0 ? encoded_head_.size() : 0;
   if (!reserve(head_bytes + keys_.size() - before + receipts.size())) {
     keys_.resize(before);
-    if (records_ == 0) head_.clear();
+    if (records_ == 0) encoded_head_.clear();
     return false;
   }
-  ++records_;
+  if (++records_ == 1) first_bytes_ = keys_.size();
   for (const KeyEffect& effect : record.keys) key_hashes_.push_back(hash64(effect.key));
   receipts_ += receipts;
   return true;
 }
 
 RecordEncoder::Encoded SharedRecord::close() {
-  entry_.swap(head_);
+  entry_.swap(encoded_head_);
   Encoder(entry_).varint(keys());
   entry_.append(keys_).append(receipts_);
-  head_.clear();
+  encoded_head_.clear();
   keys_.clear();
   receipts_.clear();
   key_hashes_.clear();

@@ -14,11 +14,15 @@
 
 namespace capstan {
 
+enum class SharedRecordMutant : uint8_t { kNone, kIgnoresRepeatedKeys };
+
 class SharedRecord {
  public:
-  bool is_open() const { return !head_.empty(); }
-  // Precondition of the next three: is_open().
-  Hlc timestamp() const { return timestamp_; }
+  bool is_open() const { return !encoded_head_.empty(); }
+  // Precondition of the next four: is_open().
+  const Record& head() const { return head_; }
+  // The encoded keys of all records but the first.
+  std::string_view later_effects() const { return std::string_view(keys_).substr(first_bytes_); }
   size_t keys() const { return key_hashes_.size(); }
   // Whether it has reached its limit of keys or bytes.
   bool is_full() const;
@@ -36,13 +40,12 @@ class SharedRecord {
   RecordEncoder::Encoded close();
 
  private:
-  Dot dot_;
-  Hlc timestamp_;
-  Clock context_;
+  Record head_;  // without keys
   std::vector<uint64_t> key_hashes_;
   size_t records_ = 0;
+  size_t first_bytes_ = 0;  // of the first record's keys
   // The parts of the encoded entry.
-  std::string head_;
+  std::string encoded_head_;
   std::string keys_;
   std::string receipts_;
   std::string entry_;

@@ -38,10 +38,10 @@ void add_transactions(const Facts& facts, Rows& rows) {
 Row subscriber_row(const backup::Subscriber& subscriber, int64_t now_ms) {
   const std::string& name = subscriber.name;
   const std::string rest = name.substr(name.find(' ') + 1);
-  if (name.starts_with("backup ")) return activity_row("backup", {}, "a backup is being taken");
+  if (name.starts_with(backup::kBackupSubscriberPrefix)) return activity_row("backup", {}, "a backup is being taken");
   if (name.starts_with(backup::kExportSubscriberPrefix))
     return activity_row("export", {}, "export to " + rest, std::max<int64_t>(now_ms - subscriber.acknowledged_ms, 0));
-  if (name.starts_with("link ") || name.starts_with(backup::kReleasedLinkPrefix))
+  if (name.starts_with(backup::kLinkSubscriberPrefix) || name.starts_with(backup::kReleasedLinkPrefix))
     return activity_row("standby", {}, "changes are kept for the standby " + rest);
   return activity_row("feed", {}, "changes are kept for the reader " + rest);
 }

@@ -74,10 +74,10 @@ CommandResult CommandRunner::run(Call& call, Level level) {
   parts_.missing_rows.clear();
   parts_.missing_rows.add_keys_of(call, level);
   if (!parts_.missing_rows.empty()) return TaskOutcome::kFetch;
+  if (parts_.records.shares_records() && level == Level::kStrong) return run_in_group(call);
   if ((spec.flags & (kScripting | kChangeFeed)) != 0 ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, level, true, &call, {call.once}})) [[unlikely]]
     return run_checked(call, level, true);
-  if (parts_.records.shares_records() && level == Level::kStrong) return run_in_group(call);
   const size_t reply_start = call.reply().position();
   OpenRecord record = parts_.records.begin(level, call.now_ms, (spec.flags & kWrite) != 0);
   call.evaluation = &parts_.evaluation;
@@ -91,13 +91,21 @@ CommandResult CommandRunner::run(Call& call, Level level) {
 [[gnu::noinline]] CommandResult CommandRunner::run_in_group(Call& call) {
   const CommandSpec& spec = *call.spec;
   RecordCommitter& records = parts_.records;
+  const CheckedRequest request{spec.flags, Level::kStrong, true, &call};
+  const bool is_checked = parts_.checks.any_active<kBeforeCommand | kAtCommand>(request);
+  if (is_checked) {
+    if (const std::optional<Outcome> outcome = check_before(request)) return *outcome;
+  }
   for_each_key(spec, call.args, [&](size_t i) {
     if (records.shared_record_has(call.args[i])) records.close_shared_record();
   });
   const size_t reply_start = call.reply().position();
   call.evaluation = &parts_.evaluation;
   while (true) {
-    OpenRecord record = records.begin_shared(call.now_ms, (spec.flags & kWrite) != 0);
+    OpenRecord record = records.begin_shared(call.now_ms, request.has(kWrite));
+    if (is_checked) {
+      if (std::optional<CommandResult> result = check_in_record(request, record)) return std::move(*result);
+    }
     if (const Outcome outcome = run_data_command(spec, call); outcome != Outcome::kDone) [[unlikely]]
       return suspend(call, Level::kStrong, outcome);
     if (records.try_sharing(record)) [[likely]]
@@ -156,20 +164,29 @@ TaskOutcome CommandRunner::read_at_follower(Call& call) {
   return TaskOutcome::kFetch;
 }
 
+// These two return nullopt if the command may go on.
+std::optional<Outcome> CommandRunner::check_before(const CheckedRequest& request) {
+  const std::optional<Objection> objection = parts_.checks.check(kBeforeCommand, request);
+  if (!objection) return std::nullopt;
+  if (objection->outcome == Outcome::kDone) reply_objection(*request.call, *objection);
+  return objection->outcome;
+}
+
+std::optional<CommandResult> CommandRunner::check_in_record(const CheckedRequest& request, const OpenRecord& record) {
+  const std::optional<Objection> objection = parts_.checks.check(kAtCommand, request);
+  if (!objection) return std::nullopt;
+  if (objection->outcome != Outcome::kDone) return suspend(*request.call, request.level, objection->outcome);
+  reply_objection(*request.call, *objection);
+  return parts_.records.finish(record);
+}
+
 [[gnu::noinline]] CommandResult CommandRunner::run_checked(Call& call, Level level, bool can_wait) {
   const CheckedRequest request{call.spec->flags, level, can_wait, &call, identity_of(call)};
-  if (const std::optional<Objection> objection = parts_.checks.check(kBeforeCommand, request)) {
-    if (objection->outcome == Outcome::kDone) reply_objection(call, *objection);
-    return objection->outcome;
-  }
+  if (const std::optional<Outcome> outcome = check_before(request)) return *outcome;
   const size_t reply_start = call.reply().position();
   OpenRecord record = parts_.records.begin(level, call.now_ms, request.has(kWrite));
   call.evaluation = &parts_.evaluation;
-  if (const std::optional<Objection> objection = parts_.checks.check(kAtCommand, request)) {
-    if (objection->outcome != Outcome::kDone) return suspend(call, level, objection->outcome);
-    reply_objection(call, *objection);
-    return parts_.records.finish(record);
-  }
+  if (std::optional<CommandResult> result = check_in_record(request, record)) return std::move(*result);
   if (const Outcome outcome = evaluate(call, record); outcome != Outcome::kDone) return suspend(call, level, outcome);
   CommandResult result = conclude(call, record, reply_start, can_wait);
   if (record.from_feed && !record.by_write && !parts_.shard.member) hold_until_synced(result, *parts_.shard.journal);

@@ -3,11 +3,14 @@
 // shard's worker.
 #pragma once
 
+#include <optional>
+
 #include "server/shard/commands/command_result.h"
 #include "server/table/level.h"
 
 namespace capstan {
 
+struct CheckedRequest;
 struct CommandParts;
 struct OpenRecord;
 
@@ -36,6 +39,8 @@ class CommandRunner {
   bool enter_database(Call& call, Level level);
   bool translate(Call& call, Level level);
   CommandResult run_in_group(Call& call);
+  std::optional<Outcome> check_before(const CheckedRequest& request);
+  std::optional<CommandResult> check_in_record(const CheckedRequest& request, const OpenRecord& record);
   CommandResult run_checked(Call& call, Level level, bool can_wait);
   Outcome evaluate(Call& call, OpenRecord& record);
   Outcome evaluate_feed_command(Call& call, OpenRecord& record);

@@ -15,6 +15,12 @@ bool changes_user_keys(const Record& record) {
                      [](const KeyEffect& key) { return key.database < kUserDatabases; });
 }
 
+// Only these keys are used by no command that does not name them.
+bool changes_only_user_keys(const Record& record) {
+  return record.clears.empty() &&
+         std::ranges::all_of(record.keys, [](const KeyEffect& key) { return key.database < kUserDatabases; });
+}
+
 // A clear also removes the hidden keys that a merge has copied so far. Without this key, the copy starts again.
 [[gnu::noinline]] void spoil_hidden_copy(const ShardState& shard, Effects& effects) {
   const std::string_view key = backup::kIntactCopyKey;
@@ -71,8 +77,7 @@ void RecordCommitter::end_group() {
 
 [[gnu::flatten]] OpenRecord RecordCommitter::begin_shared(int64_t now_ms, bool by_write) {
   const SharedRecord& shared = shard_.member->shared();
-  return begin_at(Level::kStrong, now_ms, by_write,
-                  shared.is_open() ? std::optional(shared.timestamp()) : std::nullopt);
+  return begin_at(Level::kStrong, now_ms, by_write, shared.is_open() ? std::optional(shared.head().hlc) : std::nullopt);
 }
 
 // The effects of a read go alone, because tracking must not take an expiry for the client's own write. So does a
@@ -83,7 +88,7 @@ bool RecordCommitter::try_sharing(OpenRecord& record) {
   const SharedRecord& shared = shard_.member->shared();
   if (evaluation_.damage() != Damage::kNone) return !shared.is_open();
   if (effects.empty()) return true;
-  record.is_shared = record.by_write && effects.record().clears.empty() &&
+  record.is_shared = record.by_write && changes_only_user_keys(effects.record()) &&
                      effects.estimated_bytes() <= kMaxEffectBytes &&
                      (shared.is_open() ? shared.can_add(effects.record()) : shard_.member->serves());
   return record.is_shared || !shared.is_open();

@@ -94,10 +94,11 @@ class RecordCommitter {
   void discard();
 
   // --- groups (docs/model.md)
-  // Between these two calls, all commands come from one connection, and may share records.
+  // Between these two calls, all commands are groupable and come from one connection.
   void begin_group();
   void end_group();
-  bool shares_records() const { return shares_records_; }
+  // While keys are locked, a proposal may add effects to a record.
+  bool shares_records() const { return shares_records_ && !lock_gate_.active(); }
   // As begin() at STRONG, but with the dot and timestamp of the shared record if that is open. begin() closes it.
   // Precondition of these three: shares_records().
   OpenRecord begin_shared(int64_t now_ms, bool by_write);

@@ -1,0 +1,221 @@
+"""A connection's pipelined STRONG commands share Raft entries, and programs see no difference."""
+
+import random
+import tempfile
+
+from testbed.backup_tools import assert_same, dump, moment, wait_archived
+from testbed.cluster import CALM, DEADLINE_S, error_word, fields
+from testbed.harness import info, wait_for
+from testbed.load import Load
+from testbed.released_server import SEVENTH, needs_release
+from testbed.resp import encode
+
+from suites.backup.backup import archive, restore
+from suites.changes.changes import present, transactions
+from suites.upgrading.rolling_upgrade import released_cluster, upgrade, wait_for_version
+
+KEYS = ["k%d" % number for number in range(16)]
+
+
+def start(context, directives=()):
+    """Returns a new cluster's leader and one of its followers."""
+    cluster = context.cluster(3, {**CALM, "shards": 1, **dict(directives)})
+    wait_for_version(cluster)
+    leader = cluster.settle()
+    return leader, cluster.others(leader)[0]
+
+
+def values(client, commands):
+    replies = client.pipeline(commands)
+    assert not any(reply.is_error for reply in replies), [str(reply) for reply in replies]
+    return [reply.plain() for reply in replies]
+
+
+def applied(node):
+    return fields(node.call("CAPSTAN", "SHARD", 0).plain())["applied"]
+
+
+def wait_for_one_entry(leader, node):
+    """Other entries, such as an archiver's acknowledgement, may fall between the two counts."""
+    def count_entries():
+        before = applied(leader)
+        values(client, [("SET", key, 1) for key in KEYS])
+        return applied(leader) - before
+
+    with node.connect() as client:
+        wait_for(lambda: count_entries() == 1, "16 SETs through %s share an entry" % node)
+
+
+def random_command(draw, prefix=""):
+    key, other = (prefix + name for name in draw.choices(KEYS, k=2))
+    number = draw.randrange(100)
+    plain = [("SET", key, number), ("SET", key, number, "NX", "GET"), ("GET", key), ("INCR", key), ("DEL", key, other),
+             ("MGET", key, other), ("MSET", key, 1, other, 2), ("APPEND", key, 1), ("RENAME", key, other),
+             ("COPY", key, other, "REPLACE"), ("EXPIRE", key, draw.choice((0, 1000))), ("PERSIST", key),
+             ("RPUSH", key + "l", *range(number + 1)), ("LPOP", key + "l", 40), ("LLEN", key + "l"),
+             ("LMOVE", key + "l", other + "l", "LEFT", "RIGHT"), ("HINCRBY", key + "h", number % 3, 1),
+             ("HVALS", key), ("HLEN", key + "h"), ("ZINCRBY", key + "z", 1, number), ("ZPOPMIN", key + "z"),
+             ("ZUNIONSTORE", key + "z", 2, key + "z", other + "z", "AGGREGATE", "MAX"), ("SETRANGE", key, 70000, "x")]
+    alone = [("PING",), ("GET",), ("SET", key, "x" * 5000), ("SORT", key + "l", "LIMIT", 0, 3),
+             ("EVAL", "return redis.call('llen', ARGV[1])", 0, key + "l")]
+    return draw.choice(alone if draw.random() < 0.05 else plain)
+
+
+def compare_with_redis(ours, theirs, draw, prefix=""):
+    commands = [random_command(draw, prefix) for _ in range(100)]
+    for command, got, expected in zip(commands, ours.pipeline(commands), theirs.pipeline(commands)):
+        assert (error_word(got) or got.plain()) == (error_word(expected) or expected.plain()), command
+
+
+def test_replies_are_those_of_redis(context):
+    leader, follower = start(context)
+    reference = context.reference_server()
+    for node in (leader, follower):
+        wait_for_one_entry(leader, node)
+    with reference.connect() as theirs:
+        values(theirs, [("SET", key, 1) for key in KEYS])
+        for node in (leader, follower) * (100 if context.deep else 10):
+            with node.connect() as ours:
+                compare_with_redis(ours, theirs, context.random)
+
+
+def compare_during(context, node, actions):
+    """Two clients of the node compare their replies with those of Redis, before, during and after each action."""
+    reference = context.reference_server()
+    rounds = [0, 0]
+
+    def client(number):
+        ours, theirs = (context.enter(server.connect(timeout=2 * DEADLINE_S)) for server in (node, reference))
+        draw = random.Random(context.random.random())
+
+        def step():
+            compare_with_redis(ours, theirs, draw, "%s:%d:" % (node, number))
+            rounds[number] += 1
+        return step
+
+    with Load().repeat(client(0)).repeat(client(1)) as load:
+        for action in actions:
+            load.wait_for_growth(lambda: rounds, 3, "pipelines of each client")
+            action()
+        load.wait_for_growth(lambda: rounds, 3, "pipelines of each client")
+
+
+def test_failovers_change_no_reply(context):
+    cluster = context.cluster(3, {"shards": 1})
+    first = cluster.settle()
+    survivor, second = cluster.others(first)
+
+    def hand_over(node):
+        def leads():
+            node.ask("CAPSTAN", "TRANSFER", 0, node.name)
+            return node.role() == "master"
+        return lambda: wait_for(leads, "%s leads" % node, DEADLINE_S, 0.05)
+
+    compare_during(context, survivor, [hand_over(second), second.kill, second.start, hand_over(first), first.pause,
+                                       first.resume, hand_over(second)])
+
+
+@needs_release(SEVENTH)
+def test_an_upgrade_changes_no_reply(context):
+    cluster = released_cluster(context, SEVENTH, 1)
+    first, *others = cluster.others(cluster.settle()) + [cluster.settle()]
+    upgrade(context, cluster, first)
+    steps = [lambda node=node: upgrade(context, cluster, node) for node in others]
+    compare_during(context, first, [*steps, lambda: wait_for_version(cluster)])
+    wait_for_one_entry(cluster.settle(), first)
+
+
+def test_each_request_is_counted_shown_and_announced(context):
+    leader, follower = start(context, {"notify-keyspace-events": "KA"})
+    commands = [("INCR", key) for key in KEYS]
+    for node in (leader, follower):
+        with node.connect() as client, node.connect() as subscriber, node.connect() as monitor:
+            subscriber.call("PSUBSCRIBE", "__keyspace@0__:k*")
+            client.call("CONFIG", "RESETSTAT")
+            values(client, commands)
+            assert [subscriber.read().plain()[2].decode().split(":")[1] for _ in KEYS] == KEYS
+            assert info(node, "commandstats")["cmdstat_incr"].startswith("calls=16,")
+            monitor.call("MONITOR")
+            values(client, commands)
+            assert [monitor.read().value.decode().split('"')[3] for _ in KEYS] == KEYS
+        wait_for_one_entry(leader, node)
+
+
+def test_a_refused_request_does_not_fail_the_others(context):
+    leader, follower = start(context, {"maxmemory-policy": "volatile-lru"})
+    commands = [("DEL", "k0"), ("SET", "k1", "new"), ("DEL", "k2"), ("DEL", "secret"), ("DEL", "k3"),
+                ("LPOP", "k4"), ("DEL", "k5")]
+    assert not leader.call("ACL", "SETUSER", "app", "on", ">password", "~k*", "+@all").is_error
+    for node in (leader, follower):
+        with node.connect() as client:
+            wait_for(lambda: not client.call("AUTH", "app", "password").is_error, "the node knows the user")
+            leader.call("CONFIG", "SET", "maxmemory", 0)
+            wait_for(lambda: not client.call("MSET", *(word for key in KEYS for word in (key, "old"))).is_error,
+                     "writes are accepted")
+            leader.call("SET", "ballast", "x" * (4 << 20))
+            leader.call("CONFIG", "SET", "maxmemory", "2mb")
+            wait_for(lambda: error_word(client.call("SET", "k9", "old")) == "OOM", "the memory is full")
+            got = [error_word(reply) or reply.value for reply in client.pipeline(commands)]
+            assert got == [1, "OOM", 1, "NOPERM", 1, "WRONGTYPE", 1]
+            assert client.call("MGET", *KEYS[:6]).plain() == [None, b"old", None, None, b"old", None]
+
+
+def test_a_blocked_client_is_served_between_two_requests(context):
+    leader, follower = start(context)
+    for node in (leader, follower):
+        with node.connect() as client, leader.connect() as waiter:
+            client.call("DEL", "a", "b", "source", "target")
+            waiter.send("BLMOVE", "source", "target", "LEFT", "LEFT", 0)
+            wait_for(lambda: info(leader, "clients")["blocked_clients"] == "1", "the client is blocked")
+            commands = [("INCR", "a"), ("RPUSH", "source", "x"), ("RPUSH", "target", "y"), ("INCR", "b")]
+            assert values(client, commands) == [1, 1, 2, 1]
+            assert waiter.read().value == b"x"
+
+
+def test_watch_versions_and_tracking_follow_each_key(context):
+    leader, follower = start(context)
+    for node in (leader, follower):
+        with node.connect() as client, node.connect() as watcher, node.connect(protocol=3) as tracker:
+            values(client, [("SET", key, 1) for key in KEYS])
+            versions = values(client, [("VERSION", key) for key in KEYS])
+            tracker.call("CLIENT", "TRACKING", "ON")
+            tracker.call("MGET", "k3", "k12")
+            for watched, reply in (("k12", [b"PONG"]), ("k3", None)):
+                watcher.call("WATCH", watched)
+                values(client, [("SET", key, 1) for key in KEYS[:8]])
+                assert values(watcher, [("MULTI",), ("PING",), ("EXEC",)])[2] == reply
+            assert tracker.read().plain() == [b"invalidate", [b"k3"]]
+            conditional = [("SET", key, 2, "IFVERSION", version) for key, version in zip(KEYS, versions)]
+            assert values(client, conditional) == [None] * 8 + [b"OK"] * 8
+
+
+def test_the_requests_of_a_departed_client_still_run(context):
+    leader, follower = start(context)
+    with follower.connect() as client:
+        client.send_raw(b"".join(encode("INCR", key) for key in KEYS))
+    wait_for(lambda: leader.call("MGET", *KEYS).plain() == [b"1"] * 16, "each command has run once")
+
+
+def test_a_reader_of_the_change_feed_gets_a_line_for_each_command(context):
+    leader, follower = start(context)
+    cursor = present(context, [leader])
+    for node in (leader, follower):
+        with node.connect() as client:
+            values(client, [("INCR", key) for key in KEYS])
+    lines = transactions(context, [leader], cursor, "--match", "k*")
+    assert [[change["key"] for change in line] for line in lines] == [[key] for key in KEYS] * 2
+
+
+def test_an_archive_keeps_shared_records(context):
+    leader, follower = start(context)
+    target = context.server()
+    place = context.enter(tempfile.TemporaryDirectory())
+    with archive(context, leader, place) as archiver:
+        wait_archived(context, archiver, place)
+        wait_for_one_entry(leader, follower)
+        expected, until = dump(leader), moment()
+        with follower.connect() as client:
+            values(client, [("APPEND", key, "later") for key in KEYS])
+        wait_archived(context, archiver, place)
+    assert restore(context, place, target, "--until", until)["ok"]
+    assert_same(dump(target), expected)
