@@ -6,8 +6,8 @@ redis-benchmark, HSET, SADD and ZADD write random elements of one key, and LPUSH
 and XREADGROUP consume a queue that is filled before each turn, with 250,000 elements for each of --seconds. The row
 "limit" compares GET with a server that makes only the socket calls. The other rows compare three nodes with a master
 and two replicas, and "shards" compares 16 shards with one. `./capstan bench sustained` measures the target for
-sustained writes. "follower-set" and "local" get a turn to warm up, and each of their turns lasts 20 times --seconds and
-until all replicas have applied the writes.
+sustained writes. "follower-set", "leader-set" and "local" get a turn to warm up, and each of their turns lasts 20 times
+--seconds and until all replicas have applied the writes.
 
 Writes targets.md and targets.json into --out.
 """
@@ -34,7 +34,8 @@ ONE_NODE = {"get": (Load("GET", 16), None), "set": (Load("SET", 16), 1.5), "incr
                                 reset=("DEL queue", "XGROUP CREATE queue workers 0 MKSTREAM"),
                                 fill="XADD queue * field <value>"), 1.3),
             "set-p1": (Load("SET", 1), None), "get-p1": (Load("GET", 1), None)}
-THREE_NODES = ("follower-get", "follower-get-p1", "follower-set", "strong", "strong-p99", "eventual", "local", "shards")
+THREE_NODES = ("follower-get", "follower-get-p1", "follower-set", "leader-set", "strong", "strong-p99", "eventual",
+               "local", "shards")
 ROWS = (*ONE_NODE, "limit", *THREE_NODES, "memory")
 
 
@@ -102,7 +103,8 @@ def three_nodes(report: Report) -> None:
     asynchronous, synced = comparison.peers_with(others), comparison.peers_with(others, "always", wait=1)
     rows = {"follower-get": Row(Load("GET", 16), follower, asynchronous, 1.0),
             "follower-get-p1": Row(Load("GET", 1), follower, asynchronous, 1.0),
-            "follower-set": Row(Load("SET", 16, sustained=True), follower, asynchronous, 0.7),
+            "follower-set": Row(Load("SET", 16, sustained=True), follower, asynchronous, 1.2),
+            "leader-set": Row(Load("SET", 16, sustained=True), strong, asynchronous, 1.5),
             "strong": Row(Load("SET", 1), strong, synced, 2.5),
             "strong-p99": Row(Load("SET", 1, clients=1), strong, synced, p99_target=1.0),
             "eventual": Row(Load("SET", 1), eventual, comparison.peers_with(others, wait=1), 1.6),
