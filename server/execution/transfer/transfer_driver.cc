@@ -127,6 +127,24 @@ void TransferDriver::cancel_attempt() {
   });
 }
 
+// A replica may lag, because it reads the erased keys from its disk. Its report takes up to 300 ms, so the limit on
+// slices bounds how far a fast leader gets ahead meanwhile.
+bool TransferDriver::take_turn_to_erase() {
+  constexpr int64_t kLongestWaitMs = 2000;
+  constexpr int64_t kWindowMs = 90;  // just under the interval of tick()
+  constexpr unsigned kSlicesPerWindow = 6;
+  const int64_t now_ms = monotonic_ms();
+  if (!conditions_.phase_completed && now_ms < next_attempt_ms_) return false;
+  if (now_ms >= erase_window_end_ms_) {
+    erase_window_end_ms_ = now_ms + kWindowMs;
+    erased_slices_ = 0;
+  }
+  if (erased_slices_ == kSlicesPerWindow) return false;
+  ++erased_slices_;
+  next_attempt_ms_ = now_ms + kLongestWaitMs;
+  return true;
+}
+
 // Returns true once the shard has left the transfer. Erasing ends with a pass that finds nothing.
 bool TransferDriver::clean_up(ShardId shard, bool erases) {
   if (!progress_.ended.contains(shard)) {
@@ -140,9 +158,7 @@ bool TransferDriver::clean_up(ShardId shard, bool erases) {
     return false;
   }
   if (!erases || !progress_.position) return true;
-  constexpr int64_t kLongestWaitMs = 2000;  // for a replica that lags, because it reads the erased keys from its disk
-  if (!conditions_.phase_completed && monotonic_ms() < next_attempt_ms_) return false;
-  next_attempt_ms_ = monotonic_ms() + kLongestWaitMs;
+  if (!take_turn_to_erase()) return false;
   TransferRequest request = transfer_request(layout_, shard, Step::kErase);
   request.position = *progress_.position;
   sender_.send(shard, request, [this, from_start = request.position == 0](const TransferReply* reply) {

@@ -55,6 +55,7 @@ class TransferDriver {
   void advance();
   void measure();
   void cancel_attempt();
+  bool take_turn_to_erase();
   bool clean_up(ShardId shard, bool erases);
   void repeat_postponed_end();
   void count_subscribers();
@@ -69,6 +70,8 @@ class TransferDriver {
   std::vector<uint64_t> bytes_;  // by slot
   int64_t closed_since_ms_ = 0;  // of this attempt
   int64_t next_attempt_ms_ = 0;  // or of the next erasure, if a replica lags
+  int64_t erase_window_end_ms_ = 0;
+  unsigned erased_slices_ = 0;  // in that window
   int64_t counted_ms_ = 0;
   std::set<ShardId> unread_;                      // retired shards without subscribers
   std::optional<TransferRequest> postponed_end_;  // for the source of a cancelled split, whose disk was full
