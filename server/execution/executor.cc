@@ -34,12 +34,6 @@ bool is_strong_scan(const Task& task, const Shard& shard) {
          (task.level() == Level::kStrong || !shard.clustered());
 }
 
-// The high bits tell other nodes' clients from this node's, and from each other.
-uint64_t remote_client_id(unsigned node, uint64_t client) {
-  constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
-  return (client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
-}
-
 }  // namespace
 
 Executor::Executor(const ExecutorHost& host, uint64_t seed)
@@ -648,23 +642,12 @@ Result<> Executor::on_read_index_message(unsigned node, Shard& shard, std::span<
   return {};
 }
 
-Result<> Executor::on_window_message(unsigned node, ShardId shard, WordReader in) {
-  const std::string_view kind = in.next();
-  const auto number = in.number<uint64_t>();
-  if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
-  if (kind == "sent") replies_.acknowledge(node, shard, number);
-  if (kind == "received") reply_window().acknowledged({node, true}, number);
-  if (kind == "holders") reply_turns().set_holders(node, number);
-  if (kind == "pause") reply_turns().paused().pause(remote_client_id(node, number), host_.turn.monotonic_now_ms());
-  if (kind == "resume") reply_turns().paused().resume(remote_client_id(node, number));
-  if (kind == "full") reply_turns().set_full(node, number);
-  if (kind == "turn") grant_turn({remote_client_id(node, number), shard}, UINT64_MAX);
-  return {};
-}
-
 Result<> Executor::on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words) {
   if (words[0] == kCommitMessage) return follower_reads_.on_commit(shards_[shard], words.subspan(3));
-  if (words[0] == kWindowMessage) return on_window_message(node, shard, WordReader(words.subspan(3)));
+  if (words[0] == kWindowMessage) {
+    const auto grant = [&](uint64_t client) { grant_turn({client, shard}, UINT64_MAX); };
+    return replies_.on_window_message(node, shard, words.subspan(3), grant);
+  }
   if (words[0] == kAnsweredMessage) return forwarder_.on_answered(shard, words.subspan(3));
   if (words[0] == kQuorumMessage) return on_quorum_message(node, shard, words);
   if (words[0] == kReadIndexMessage) return on_read_index_message(node, shards_[shard], words);

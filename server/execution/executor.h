@@ -209,7 +209,6 @@ class Executor {
   TaskOutcome delay(Task& task, Shard& shard, bool forwards, resp::OutputBuffer& out);
   TaskOutcome wait_or_fail(Task& task, resp::OutputBuffer& out, std::string_view error);
   Result<> on_quorum_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
-  Result<> on_window_message(unsigned node, ShardId shard, WordReader in);
   std::optional<TaskOutcome> pass_gate(Task& task, resp::OutputBuffer& out);
   std::optional<TaskOutcome> read_at_follower(Task& task, Shard& shard, resp::OutputBuffer& out);
   Result<> on_read_index_message(unsigned node, Shard& shard, std::span<const std::string_view> words);

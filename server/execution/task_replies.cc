@@ -5,6 +5,7 @@
 #include "server/execution/call_batches.h"
 #include "server/execution/receipts.h"
 #include "server/replication/peer_message.h"
+#include "server/shard/change_notices.h"
 
 namespace capstan {
 
@@ -28,6 +29,11 @@ void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& o
   } else {
     writer.null_array();
   }
+}
+
+uint64_t remote_client_id(unsigned node, uint64_t client) {
+  constexpr unsigned kClientBits = ChangeNotices::kClientIdBits;
+  return (client & ((uint64_t{1} << kClientBits) - 1)) | uint64_t{node + 1} << kClientBits;
 }
 
 void TaskReplies::complete(std::unique_ptr<Task> task, std::string_view reply) {
@@ -98,6 +104,22 @@ void TaskReplies::send_turns_message(unsigned node, ShardId shard, std::string_v
                                      Capability needed) {
   if (supports(host_.turn.protocol_version(), needed) && host_.peers.connected(node) && shards_.accepts(shard))
     send_window_message(node, shard, kind, number);
+}
+
+Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words,
+                                        absl::FunctionRef<void(uint64_t client)> grant_turn) {
+  WordReader in(words);
+  const std::string_view kind = in.next();
+  const auto number = in.number<uint64_t>();
+  if (!in.ok()) return Error{ErrorCode::kInvalid, "malformed window message"};
+  if (kind == "sent") acknowledge(node, shard, number);
+  if (kind == "received") window_.acknowledged({node, true}, number);
+  if (kind == "holders") turns_.set_holders(node, number);
+  if (kind == "pause") turns_.paused().pause(remote_client_id(node, number), host_.turn.monotonic_now_ms());
+  if (kind == "resume") turns_.paused().resume(remote_client_id(node, number));
+  if (kind == "full") turns_.set_full(node, number);
+  if (kind == "turn") grant_turn(remote_client_id(node, number));
+  return {};
 }
 
 void TaskReplies::acknowledge(unsigned node, ShardId shard, uint64_t total) {

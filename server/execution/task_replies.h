@@ -30,6 +30,9 @@ TaskOutcome refuse_task(Task& task, resp::OutputBuffer& out, std::string_view me
 void write_unblocked(Unblock how, resp::Protocol protocol, resp::OutputBuffer& out);
 inline constexpr std::string_view kUnblockedReply = "-UNBLOCKED client unblocked via CLIENT UNBLOCK";
 
+// The id under which this node knows a client of another node. The high bits name that node.
+uint64_t remote_client_id(unsigned node, uint64_t client);
+
 class TaskReplies {
  public:
   TaskReplies(const ExecutorHost& host, const ShardSet& shards, Timeouts& timeouts)
@@ -53,12 +56,15 @@ class TaskReplies {
   void announce_room();
   // When that or ReplyTurns::resume() is due, on the monotonic clock.
   int64_t next_turn_ms() const;
-  // These send a kWindowMessage.
-  void acknowledge(unsigned node, ShardId shard, uint64_t total);
+  // Takes the words of a kWindowMessage that follow the shard. kInvalid: malformed.
+  Result<> on_window_message(unsigned node, ShardId shard, std::span<const std::string_view> words,
+                             absl::FunctionRef<void(uint64_t client)> grant_turn);
+  // Sends a kWindowMessage.
   void send_turns_message(unsigned node, ShardId shard, std::string_view kind, uint64_t number,
                           Capability needed = Capability::kReplyTurns);
 
  private:
+  void acknowledge(unsigned node, ShardId shard, uint64_t total);
   void send_commit(unsigned node, Shard& shard);
   void send_window_message(unsigned node, ShardId shard, std::string_view kind, uint64_t total);
 

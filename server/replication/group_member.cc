@@ -5,7 +5,6 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
-#include "base/clock.h"
 #include "lmdb-store/keyspace/prefetcher.h"
 #include "quorum/model/contribution_folding.h"
 #include "server/process/log.h"
@@ -232,16 +231,15 @@ Result<> GroupMember::propose_shared(const Record& record, std::string_view rece
     settler_.proposed(record.context, record.dot.number);
     pending_.add(record);  // a hot key then costs no more than without a group
   }
-  if (shared_.is_full()) append_shared();
   return {};
 }
 
-void GroupMember::append_shared() {
+void GroupMember::append_shared(Time now) {
   const uint64_t number = next_number();
   const size_t keys = shared_.keys();
   if (!shared_.later_effects().empty()) pending_.extend_lazily(shared_.head(), shared_.later_effects());
   const RecordEncoder::Encoded entry = shared_.close();
-  CHECK(group().propose(entry.bytes, boot_ns(), entry.shared()) == number, "groups rule 1: the leader still serves");
+  CHECK(group().propose(entry.bytes, now, entry.shared()) == number, "groups rule 1: the leader still serves");
   credit().note_proposed(entry.bytes.size(), keys);
 }
 
@@ -563,7 +561,7 @@ void GroupMember::note_joined(const Record& record) {
 
 Result<> GroupMember::settle(Time now) {
   if (!unsettled().unproposed()) return {};
-  close_shared();
+  if (shared_.is_open()) append_shared(now);
   return propose(blank_record(next_number()), now);
 }
 

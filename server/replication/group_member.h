@@ -144,14 +144,13 @@ class GroupMember {
   // for the client. Precondition: its number and context are the next ones.
   // `receipts` follow the record in its entry (receipt.h).
   Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
-  // The same for a record that joins the shared one, or opens it. Until close_shared(), next_number() and the Raft log
+  // The same for a record that joins the shared one, or opens it. Until append_shared(), next_number() and the Raft log
   // stay the same, and pending() may lack its keys. Nothing else may use the group or those keys before that.
   // Precondition: serves(), and shared().can_add() if that is open.
   Result<> propose_shared(const Record& record, std::string_view receipts);
   const SharedRecord& shared() const { return shared_; }
-  void close_shared() {
-    if (shared_.is_open()) append_shared();
-  }
+  // Closes it, and appends it to the Raft log. Precondition: it is open.
+  void append_shared(consensus::Time now);
   // The number of the last record that was proposed, which may be the shared one.
   uint64_t last_number() const { return group().log().last() + (shared_.is_open() ? 1 : 0); }
   // May a reply leave that saw applied state, pending state (all of it), and perhaps the last record proposed, which is
@@ -258,7 +257,6 @@ class GroupMember {
 
  private:
   std::vector<consensus::PeerId> peers_on(std::string_view node) const;
-  void append_shared();
   // Without an effect.
   Record blank_record(consensus::Index index);
   std::string encode_own(const Record& record);

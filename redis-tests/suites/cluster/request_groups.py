@@ -4,7 +4,7 @@ import random
 import tempfile
 
 from testbed.backup_tools import assert_same, dump, moment, wait_archived
-from testbed.cluster import CALM, DEADLINE_S, error_word, fields
+from testbed.cluster import CALM, DEADLINE_S, error_word, fields, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.released_server import SEVENTH, needs_release
@@ -77,6 +77,36 @@ def test_replies_are_those_of_redis(context):
         for node in (leader, follower) * (100 if context.deep else 10):
             with node.connect() as ours:
                 compare_with_redis(ours, theirs, context.random)
+
+
+def test_commands_of_a_group_settle_weak_writes(context):
+    leader, follower = start(context)
+    meeting = [(("GET", "weak"), b"1"), (("SETNX", "weak", 2), 0), (("INCR", "weak"), 2), (("DEL", "weak"), 1)]
+    for node in (leader, follower):
+        with node.connect() as client:
+            for command, reply in meeting * 20:
+                commands = [local("SET", "weak", 1), ("SET", "a", 1), ("SET", "b", 1), command, ("INCR", "b")]
+                assert values(client, commands) == [b"OK", b"OK", b"OK", reply, 2]
+
+
+def test_weak_writers_share_the_keys_of_groups(context):
+    leader, follower = start(context)
+    sums = dict.fromkeys(("local", "leader", "follower"), 0)
+
+    def counter(name, node, level):
+        client, draw = context.enter(node.connect()), random.Random(context.random.random())
+
+        def step():
+            commands = [(draw.choice(("INCR", "INCR", "GET")), draw.choice(KEYS)) for _ in range(16)]
+            values(client, [("CONSISTENCY", level, *command) for command in commands])
+            sums[name] += sum(command[0] == "INCR" for command in commands)
+        return step
+
+    values(context.enter(leader.connect()), [("SET", key, 0) for key in KEYS])
+    load = Load().repeat(counter("local", follower, "LOCAL"))
+    with load.repeat(counter("leader", leader, "STRONG")).repeat(counter("follower", follower, "STRONG")):
+        load.wait_for_growth(sums.values, 2000, "increments of each client")
+    assert sum(map(int, follower.call("MGET", *KEYS).plain())) == sum(sums.values())
 
 
 def compare_during(context, node, actions):

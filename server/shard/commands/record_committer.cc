@@ -128,6 +128,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   }
   // In a cluster the replica announces the record when it applies it.
   if (!shard_.member) observers_.announce_applied(effects.record());
+  if (record.is_shared && shard_.member->shared().is_full()) close_shared_record();
   record.proposed = true;
   ++shard_.stats.records;
   shard_.stats.expired_keys += evaluation_.expired().keys;

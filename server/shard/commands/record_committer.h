@@ -10,6 +10,7 @@
 #include <utility>
 #include <vector>
 
+#include "base/clock.h"
 #include "server/shard/commands/command_result.h"
 #include "server/shard/commands/record_observers.h"
 #include "server/shard/lock_gate.h"
@@ -107,7 +108,7 @@ class RecordCommitter {
   // shared record has taken their dot. Then close that record, and evaluate the command again.
   bool try_sharing(OpenRecord& record);
   void close_shared_record() {
-    if (shares_records_) shard_.member->close_shared();
+    if (shares_records_ && shard_.member->shared().is_open()) shard_.member->append_shared(boot_ns());
   }
 
   // --- background work: expiry, eviction and bulk writes
