@@ -12,6 +12,7 @@ from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.regions import PAGE, quoted
 from suites.consistency.cluster_conflicts import wait_until_upgraded
 from suites.consistency.login_levels import rule_of
+from testbed.backup_tools import moment
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
 from testbed.surveys import survey
@@ -94,6 +95,7 @@ def caches(east, west):
     east.cache.set_many(dict.fromkeys(keys, "old"))
     yield
     east.cache.set("both", "east")
+    moment()  # within one millisecond, either write may count as the later one
     west.cache.set_many({"refilled": "west", "both": "west"})
     east.cache.delete_many(["deleted", "refilled"])
     assert east.cache.get_many(keys) == {"both": "east"} and west.cache.get("deleted") == "old"

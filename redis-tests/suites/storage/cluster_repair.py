@@ -106,7 +106,8 @@ def test_missing_wrong_and_extra_keys_are_repaired(context):
         client.pipeline([["RPUSH", "list", *range(3000)], ["ZADD", "zset", 1, "a"], ["EXPIRE", "zset", 1000],
                          ["SETRANGE", "long", 200_000, "end"], ["SELECT", 9], ["HSET", "hash", "f", "v"]])
     assert wait_until_equal(cluster, damaged)["transferred-bytes"] < 3000
-    for arguments in (["k1"], ["k2", "k3"], ["extra", "k4"], ["list"], ["zset", "long"], ["long"]):
+    # A digest covers versions, not values. So the wrong copy comes from a key that another record has written.
+    for arguments in (["k1"], ["k2", "k300"], ["extra", "k4"], ["list"], ["zset", "long"], ["long"]):
         diverge(damaged, *arguments)
     with damaged.connect() as client:
         client.pipeline([["SELECT", 9], ["DEBUG", "DIVERGE", "hash"]])
