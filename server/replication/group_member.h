@@ -144,12 +144,13 @@ class GroupMember {
   // for the client. Precondition: its number and context are the next ones.
   // `receipts` follow the record in its entry (receipt.h).
   Result<> propose(const Record& record, consensus::Time now, std::string_view receipts = {});
-  // The same for a record that joins the shared one, or opens it. Until append_shared(), next_number() and the Raft log
-  // stay the same, and pending() may lack its keys. Nothing else may use the group or those keys before that.
+  // Like propose(), but adds the record to the shared record, which it opens if necessary. Until append_shared(), the
+  // Raft log and next_number() do not change, and pending() may lack the keys. So the caller must call append_shared()
+  // before anything else uses the Raft group or those keys.
   // Precondition: serves(), and shared().can_add() if that is open.
   Result<> propose_shared(const Record& record, std::string_view receipts);
   const SharedRecord& shared() const { return shared_; }
-  // Closes it, and appends it to the Raft log. Precondition: it is open.
+  // Closes the shared record, and appends it to the Raft log. Precondition: it is open.
   void append_shared(consensus::Time now);
   // The number of the last record that was proposed, which may be the shared one.
   uint64_t last_number() const { return group().log().last() + (shared_.is_open() ? 1 : 0); }

@@ -40,17 +40,19 @@ void SharedRecord::open(const Record& record, const Clock& wire_context) {
 }
 
 bool SharedRecord::add(const Record& record, std::string_view receipts, absl::FunctionRef<bool(size_t)> reserve) {
-  CHECK(record.clears.empty() && !record.retires && !record.evaluated, "a shared record only changes keys");
+  CHECK(!record.keys.empty() && record.clears.empty() && !record.retires && !record.evaluated,
+        "a shared record only changes keys");
+  const bool is_first = keys_.empty();
   const size_t before = keys_.size();
   Encoder out(keys_);
   encode_key_effects(record, out);
-  const size_t head_bytes = records_ == 0 ? encoded_head_.size() : 0;
+  const size_t head_bytes = is_first ? encoded_head_.size() : 0;
   if (!reserve(head_bytes + keys_.size() - before + receipts.size())) {
     keys_.resize(before);
-    if (records_ == 0) encoded_head_.clear();
+    if (is_first) encoded_head_.clear();
     return false;
   }
-  if (++records_ == 1) first_bytes_ = keys_.size();
+  if (is_first) first_bytes_ = keys_.size();
   for (const KeyEffect& effect : record.keys) key_hashes_.push_back(hash64(effect.key));
   receipts_ += receipts;
   return true;
@@ -64,7 +66,6 @@ RecordEncoder::Encoded SharedRecord::close() {
   keys_.clear();
   receipts_.clear();
   key_hashes_.clear();
-  records_ = 0;
   if (entry_.size() >= kLargeBytes) receipts_.shrink_to_fit();
   return RecordEncoder::from_buffer(entry_);
 }

@@ -42,7 +42,6 @@ class SharedRecord {
  private:
   Record head_;  // without keys
   std::vector<uint64_t> key_hashes_;
-  size_t records_ = 0;
   size_t first_bytes_ = 0;  // of the first record's keys
   // The parts of the encoded entry.
   std::string encoded_head_;

@@ -12,6 +12,7 @@ from testbed.resp import encode
 
 from suites.backup.backup import archive, restore
 from suites.changes.changes import present, transactions
+from suites.transactions.pipeline_runs import values
 from suites.upgrading.rolling_upgrade import released_cluster, upgrade, wait_for_version
 
 KEYS = ["k%d" % number for number in range(16)]
@@ -23,12 +24,6 @@ def start(context, directives=()):
     wait_for_version(cluster)
     leader = cluster.settle()
     return leader, cluster.others(leader)[0]
-
-
-def values(client, commands):
-    replies = client.pipeline(commands)
-    assert not any(reply.is_error for reply in replies), [str(reply) for reply in replies]
-    return [reply.plain() for reply in replies]
 
 
 def applied(node):

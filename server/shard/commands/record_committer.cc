@@ -15,7 +15,7 @@ bool changes_user_keys(const Record& record) {
                      [](const KeyEffect& key) { return key.database < kUserDatabases; });
 }
 
-// Only these keys are used by no command that does not name them.
+// A command may read system keys without naming them, and so would miss their changes in an open shared record.
 bool changes_only_user_keys(const Record& record) {
   return record.clears.empty() &&
          std::ranges::all_of(record.keys, [](const KeyEffect& key) { return key.database < kUserDatabases; });

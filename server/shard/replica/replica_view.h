@@ -39,7 +39,7 @@ class ReplicaView {
   bool in_state_transfer() const { return exists() && member_->recovery() == RecoveryState::kTransferring; }
   // The replica has applied all entries that had committed at `time`.
   bool current_since(consensus::Time time) const { return exists() && member_->current_since(time); }
-  // It may be that of a shared record, which is not in the log yet. Precondition: exists().
+  // The index of the last proposed entry, including an open shared record. Precondition: exists().
   consensus::Index last_proposed_index() const { return member_->last_number(); }
   // An uncommitted Raft entry changes the key.
   bool has_pending_write(Database database, std::string_view key) const {
