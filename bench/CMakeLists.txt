@@ -6,4 +6,8 @@ target_compile_definitions(bench-main PRIVATE CAPSTAN_VERSION="${PROJECT_VERSION
 target_link_libraries(bench-main PRIVATE capstan-bench)
 add_executable(capstan-socket-baseline load/socket_baseline.cc)
 target_link_libraries(capstan-socket-baseline PRIVATE capstan-base)
+if(TARGET PkgConfig::FUSE)
+  add_executable(capstan-cloud-volume cloud_volume.cc)
+  target_link_libraries(capstan-cloud-volume PRIVATE PkgConfig::FUSE)
+endif()
 capstan_tests(bench load/driver_test.cc load/histogram_test.cc load/workload_test.cc)

@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
 """Gigabytes on small cloud machines, whose disks allow 3,000 requests and 125 MiB a second. Needs root.
+Reads and writes share that budget, and take 0.6 and 0.9 ms.
 
 The nodes have default settings. Values have 500 bytes and compress to half, and a dozen flushes have aged the files.
 The steady load is STRONG, has a fixed rate, 20 % writes and Zipfian keys, and is spread over the nodes. Latency counts
@@ -21,12 +22,12 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
+import large_collections
 import large_ratios
 import peers
 import servers
-from large_servers import AMPLE_MIB, BYTES_PER_SET, VALUES, LimitedServer
+from large_servers import AMPLE_MIB, BYTES_PER_SET, PORTS, VALUES, LimitedServer, cluster_arguments, leader_of
 from testbed.cloud_machines import Host, Machine, Missing, disk_gib_for, isolated_host, run
-from testbed.cluster import address, as_arguments
 from testbed.harness import wait_for
 
 
@@ -41,17 +42,16 @@ class Size(NamedTuple):
 SIZES = {"fits": Size(2048, 1_100_000, 1_100_000, 5000, "steady,crash,reboot,writes,heavy,stop"),
          "exceeds": Size(1024, 5_000_000, 300_000, 2000,
                          "steady,crash,misses,insert,tidy,scan,backup,restore,load,rdb")}
-PORTS = {"n1": 7001, "n2": 7002, "n3": 7003}  # the same in every run, because a kept directory has the cluster map
 # In a tmpfs of the private mount namespace. The host's disk carries the nodes' disks, so a sync there would delay them.
 BACKUP = Path("/dev/shm/backup")
+KEPT = servers.ROOT / "build/bench-large"
 INFO_COUNTERS = ("lmdb_flushes", "lmdb_merges", "worker_disk_waits")
 COUNTERS = ("reads", "MiB read", "writes", "MiB written", "syncs", *INFO_COUNTERS)
 
 
 class Node(LimitedServer):
     def __init__(self, machine: Machine, log_path: Path, is_single: bool, shards: int) -> None:
-        members = [f"node {name} {address('127.0.0.1', port, port + 10000)}" for name, port in PORTS.items()]
-        role = ["--appendfsync", "always"] if is_single else as_arguments([f"me {machine.disk.name}", *members])
+        role = ["--appendfsync", "always"] if is_single else cluster_arguments(machine.disk.name)
         super().__init__(machine, servers.CAPSTAN, [*role, "--shards", str(shards)], PORTS[machine.disk.name], log_path)
         self.baseline: dict[str, int] = {}
 
@@ -61,10 +61,6 @@ class Node(LimitedServer):
 
     def counted(self) -> dict[str, int]:
         return {name: count - self.baseline[name] for name, count in self.counters().items()}
-
-    def check_memory(self) -> None:
-        if self.machine.killed_for_memory():
-            sys.exit(f"{self.label} was killed for lack of memory")
 
     def serves(self) -> bool:
         self.check_alive()
@@ -80,11 +76,7 @@ class Bench:
         self.seed = 100  # rises, so that no load repeats the keys of an earlier one
 
     def leader(self) -> Node:
-        """Of the first shard."""
-        if len(self.nodes) == 1:
-            return self.nodes[0]
-        port = self.nodes[0].command("CLUSTER", "SLOTS")[0][2][1]
-        return next(node for node in self.nodes if node.port == port)
+        return leader_of(self.nodes)
 
     def reboot(self, nodes: list[Node]) -> float:
         """Returns the seconds from the start of these servers until each has answered a STRONG write."""
@@ -448,11 +440,18 @@ def ratios(text: str) -> list[float]:
     return values
 
 
+def refuse(options: argparse.Namespace, mode: str, *names: str) -> None:
+    for name in names:
+        if getattr(options, name) not in (None, False):
+            raise ValueError(f"--{name.replace('_', '-')} does not apply to {mode}")
+
+
 def complete_step_options(options: argparse.Namespace) -> None:
     if options.peer or options.only:
-        raise ValueError("--peer and --only need --ratios")
+        raise ValueError("--peer and --only need --ratios or --collections")
+    refuse(options, "a run without --collections", "server")
     options.nodes, options.shards, options.seconds = options.nodes or 3, options.shards or 1, options.seconds or 60
-    options.data = options.data or servers.ROOT / "build/bench-large"
+    options.data = options.data or KEPT
     options.sizes = [options.size] if options.size else list(SIZES)
     steps = {step for name in options.sizes for step in size_of(name, options).steps.split(",")}
     if options.steps == "" or not steps <= set(STEPS):
@@ -465,30 +464,54 @@ def complete_step_options(options: argparse.Namespace) -> None:
         raise ValueError("--pin-cache needs one shard that fits the memory")
 
 
-def complete_ratio_options(options: argparse.Namespace) -> None:
-    for name in ("size", "keys", "hot_keys", "rate", "steps", "nodes", "shards", "fresh", "pin_cache", "data"):
-        if getattr(options, name) not in (None, False):
-            raise ValueError(f"--{name.replace('_', '-')} does not apply to --ratios")
+def choose_servers(options: argparse.Namespace, default_peers: list[str]) -> None:
     if options.only == "capstan" and options.peer:
         raise ValueError("--only capstan excludes --peer")
-    options.memory_mib, options.seconds = options.memory_mib or 1024, options.seconds or 15
     options.servers = [] if options.only == "peers" else [large_ratios.CAPSTAN]
     if options.only != "capstan":
-        options.servers += [peers.identify(program) for program in options.peer or ["redis-server"]]
+        options.servers += [peers.identify(program) for program in options.peer or default_peers]
+    if not options.servers:
+        raise ValueError("--only peers needs --peer")
+
+
+def complete_ratio_options(options: argparse.Namespace) -> None:
+    refuse(options, "--ratios", "size", "keys", "hot_keys", "rate", "steps", "nodes", "shards", "fresh", "pin_cache",
+           "data", "collections", "server")
+    options.memory_mib, options.seconds = options.memory_mib or 1024, options.seconds or 15
+    choose_servers(options, ["redis-server"])
+
+
+def complete_collection_options(options: argparse.Namespace) -> None:
+    refuse(options, "--collections", "size", "hot_keys", "rate", "shards", "fresh", "pin_cache")
+    if options.only == "peers":
+        refuse(options, "--only peers", "server")
+    options.memory_mib, options.seconds = options.memory_mib or 256, options.seconds or 8
+    options.nodes, options.keys = options.nodes or 1, options.keys or 1_000_000
+    options.data, options.server = options.data or KEPT, options.server or servers.CAPSTAN
+    options.steps = ",".join(large_collections.LOADS) if options.steps is None else options.steps
+    large_collections.check_steps(options.steps.split(","))
+    if options.keys % large_collections.ELEMENTS:
+        raise ValueError(f"--keys must be a multiple of {large_collections.ELEMENTS}")
+    if options.peer and options.nodes > 1:
+        raise ValueError("--peer needs --nodes 1")
+    if not (options.server.is_file() and os.access(options.server, os.X_OK)):
+        raise ValueError(f"{options.server} is not an executable")
+    choose_servers(options, [])
 
 
 def parse_options() -> argparse.Namespace:
     epilog = ["steps:", *(f"  {name:9}{step.__doc__}" for name, step in STEPS.items()),
               "sizes:", *(f"  {name:9}{str(size)[5:-1]}" for name, size in SIZES.items()),
-              "", str(large_ratios.__doc__)]
+              "", str(large_ratios.__doc__), large_collections.HELP]
     parser = argparse.ArgumentParser(description=__doc__, epilog="\n".join(epilog),
                                      formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--size", choices=SIZES, help="only this size; the next five options replace its values")
     for name in ("--memory-mib", "--keys", "--hot-keys", "--rate"):
         parser.add_argument(name, type=int, metavar="N")
     parser.add_argument("--steps", help="with commas between them")
-    parser.add_argument("--seconds", type=float, help="of each load (60, or 15 with --ratios)")
-    parser.add_argument("--nodes", type=int, choices=(1, 3), help="a single node has `appendfsync always` (3)")
+    parser.add_argument("--seconds", type=float, help="of each load (60; 15 with --ratios; 8 with --collections)")
+    parser.add_argument("--nodes", type=int, choices=(1, 3),
+                        help="(3, or 1 with --collections); in the steps, a single node has `appendfsync always`")
     parser.add_argument("--shards", type=int, metavar="N", help="(1)")
     parser.add_argument("--disk-gib", type=int, metavar="N", help="of each machine (12, plus 2 kB a key)")
     parser.add_argument("--fresh", action="store_true", help="do not age the files, which shortens the filling")
@@ -499,14 +522,24 @@ def parse_options() -> argparse.Namespace:
     parser.add_argument("--out", type=Path, default=servers.RESULTS)
     parser.add_argument("--ratios", type=ratios, nargs="?", const="0.25,1,2,4", metavar="R,R",
                         help="instead of the steps, compare servers at these ratios of data to memory (%(const)s)")
+    parser.add_argument("--collections", action="store_true",
+                        help="instead of the steps, measure collections and a script with cold caches")
+    parser.add_argument("--server", type=Path, metavar="PATH",
+                        help="with --collections, another build of capstan-server, such as an earlier release")
     parser.add_argument("--peer", action="append", metavar="PATH",
-                        help="Kvrocks, or a server that takes redis-server's options; repeatable (redis-server)")
+                        help="Kvrocks, or a server that takes redis-server's options; repeatable "
+                             "(redis-server with --ratios)")
     parser.add_argument("--only", choices=("capstan", "peers"), help="leave the other servers out")
     options = parser.parse_args()
     if any(type(value) in (int, float) and value <= 0 for value in vars(options).values()):
         parser.error("numbers must be above 0")
     try:
-        (complete_ratio_options if options.ratios else complete_step_options)(options)
+        if options.ratios:
+            complete_ratio_options(options)
+        elif options.collections:
+            complete_collection_options(options)
+        else:
+            complete_step_options(options)
     except (ValueError, OSError) as error:
         parser.error(str(error))
     return options
@@ -519,12 +552,16 @@ def main() -> None:
 
     options = parse_options()
     try:
-        with isolated_host() as host:
+        with isolated_host(servers.BIN) as host:
             run("mount", "-t", "tmpfs", "backup", BACKUP.parent)
             options.out.mkdir(parents=True, exist_ok=True)
-            with open(options.out / ("large-ratios.md" if options.ratios else "large.md"), "w") as report:
+            suffix = "-ratios" if options.ratios else "-collections" if options.collections else ""
+            with open(options.out / f"large{suffix}.md", "w") as report:
                 show(f"{servers.machine()}; cgroup v{host.version}; loads of {options.seconds:g} s.")
-                if not options.ratios:
+                if options.collections:
+                    for peer in options.servers:
+                        large_collections.measure_server(host, peer, options, show)
+                elif not options.ratios:
                     for name in options.sizes:
                         measure(host, name, options, show)
                 elif not large_ratios.measure(host, options, show):

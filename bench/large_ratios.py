@@ -39,13 +39,16 @@ PATIENCE_S = 120  # a server that lacks memory may stall for long before it is k
 
 
 def settings(peer: Peer, memory_mib: int) -> list[str]:
-    if peer is CAPSTAN:
-        return ["--appendfsync", "always"]
+    return ["--appendfsync", "always"] if peer is CAPSTAN else peer_settings(peer, memory_mib, syncs=True)
+
+
+def peer_settings(peer: Peer, memory_mib: int, syncs: bool) -> list[str]:
+    """With `syncs`, the peer syncs before each reply."""
     if not peer.name.lower().startswith("kvrocks"):
-        return servers.REDIS_DURABILITY["always"]
+        return servers.REDIS_DURABILITY["always" if syncs else "everysec"]
     values = {
         "workers": 64,  # a worker waits for each read and sync, so this bounds how many writes share a sync
-        "rocksdb.write_options.sync": "yes",
+        "rocksdb.write_options.sync": "yes" if syncs else "no",
         "rocksdb.compression": "lz4",
         "rocksdb.compression_start_level": 0,
         "rocksdb.block_size": 4096,  # a GET decompresses a whole block

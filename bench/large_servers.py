@@ -1,4 +1,4 @@
-"""A server on a small cloud machine, and the loads that both modes of large.py use."""
+"""A server on a small cloud machine, and what else the modes of large.py share."""
 import contextlib
 import json
 import os
@@ -6,14 +6,22 @@ import subprocess
 import sys
 from collections.abc import Sequence
 from pathlib import Path
+from typing import TypeVar
 
 import servers
 from testbed.cloud_machines import Machine
+from testbed.cluster import address, as_arguments
 
 VALUES = ("--value-size", 500, "--compressible", 50)
 BYTES_PER_SET = 516
 AMPLE_MIB = os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 5 >> 20  # for all machines while they fill
 BATCH = 16  # keys in a request that only prepares a measurement
+PORTS = {"n1": 7001, "n2": 7002, "n3": 7003}  # the same in every run, because a kept directory has the cluster map
+
+
+def cluster_arguments(label: str) -> list[str]:
+    members = [f"node {name} {address('127.0.0.1', port, port + 10000)}" for name, port in PORTS.items()]
+    return list(as_arguments([f"me {label}", *members]))
 
 
 class LimitedServer(servers.Server):
@@ -26,6 +34,10 @@ class LimitedServer(servers.Server):
         self.arguments, self.port = list(arguments), port
         self.seed = 10_000  # rises, so that no load repeats the keys of an earlier one
         log_path.write_text("")
+
+    def check_memory(self) -> None:
+        if self.machine.killed_for_memory():
+            sys.exit(f"{self.label} was killed for lack of memory")
 
     def disk_mib(self) -> int:
         while True:
@@ -53,3 +65,14 @@ class LimitedServer(servers.Server):
                 return
             self.saturate(keys, "--request", "MSET" + " <key> <value>" * BATCH,
                           "--requests", writes // rounds // BATCH + 1)
+
+
+AnyServer = TypeVar("AnyServer", bound=LimitedServer)
+
+
+def leader_of(nodes: list[AnyServer]) -> AnyServer:
+    """Returns the leader of the first shard."""
+    if len(nodes) == 1:
+        return nodes[0]
+    port = nodes[0].command("CLUSTER", "SLOTS")[0][2][1]
+    return next(node for node in nodes if node.port == port)

@@ -95,6 +95,9 @@ endif()
 if(CAPSTAN_TESTS)
   require_package(Boost Boost.Test libboost-test-dev 1.74 COMPONENTS unit_test_framework)
   require_module(HIREDIS hiredis hiredis libhiredis-dev 0.14)
+  require_module(FUSE fuse3 libfuse libfuse3-dev 3.14)
+elseif(CAPSTAN_TOOLS)  # optional, because only `bench large` and the large soak need it
+  pkg_check_modules(FUSE QUIET IMPORTED_TARGET fuse3>=3.14)
 endif()
 
 if(unmet)

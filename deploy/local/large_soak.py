@@ -201,7 +201,7 @@ def run(options: argparse.Namespace) -> None:
     with contextlib.ExitStack() as stack:
         file = stack.enter_context(open(options.samples, "w", encoding="utf-8"))
         try:
-            host = stack.enter_context(cloud_machines.isolated_host())
+            host = stack.enter_context(cloud_machines.isolated_host(Path(options.server).parent))
             # /tmp is a tmpfs on some systems, and a disk must not be.
             disks = Path(stack.enter_context(tempfile.TemporaryDirectory(prefix="soak.", dir="build"))).resolve()
             machines = {name: stack.enter_context(Machine(host, disks / name, options.memory_mib,

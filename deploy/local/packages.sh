@@ -8,7 +8,7 @@ server_packages=(g++ cmake ninja-build pkg-config ccache libevent-dev liblmdb-de
 build_packages=("${server_packages[@]}" libcli11-dev libcurl4-openssl-dev libpugixml-dev libzstd-dev zlib1g-dev
   python3)
 packaging_packages=(dpkg-dev file)
-test_libraries=(libboost-test-dev libhiredis-dev)
+test_libraries=(libboost-test-dev libhiredis-dev libfuse3-dev)
 # With nodejs and npm besides, unless `node` and `npm` are there already.
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
   python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
@@ -17,7 +17,7 @@ test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl p
 {
   lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)
   sanitizer_packages=(clang libclang-rt-dev)
-  machine_packages=(iproute2 e2fsprogs mount)  # for `bench large` and `chaos soak --large`
+  machine_packages=(iproute2 e2fsprogs mount libfuse3-dev)  # for `bench large` and `chaos soak --large`
 }
 
 as_root() {

@@ -1,11 +1,12 @@
 """Small cloud machines on one host: a memory limit that covers the page cache, and a disk with a budget of requests.
 
-    with isolated_host() as host, Machine(host, folder, memory_mib=1024) as machine:
+    with isolated_host(programs) as host, Machine(host, folder, memory_mib=1024) as machine:
         subprocess.Popen([*machine.wrap, program, "--dir", machine.disk])
 
-A machine has a loop device with ext4, and cgroups (v1 or v2) below the caller's. The budget is that of a default gp3
-volume, but kinder: reads and writes have one each, no latency is added, and under v1 background writeback escapes it.
-The kernel releases the mounts, devices and images when the last process ends, also after SIGKILL.
+A machine has a loop device with ext4, and a memory cgroup (v1 or v2) below the caller's. Below the device,
+bench/cloud_volume.cc imitates a default gp3 volume: reads and writes share one budget, and each has a latency.
+That program and the host's cache of the image count for the caller's memory, not for the machine's.
+If the caller of isolated_host() is killed, the mounts, devices and images are released and the queue settings restored.
 """
 import contextlib
 import ctypes
@@ -16,12 +17,14 @@ import subprocess
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from testbed.harness import wait_for
 from testbed.memory_limit import write
 
 IOPS, BYTES_PER_S = 3000, 125 << 20
+READ_LATENCY_S, WRITE_LATENCY_S = 0.0006, 0.0009
+QUEUE_SETTINGS = {"max_sectors_kb": 256, "read_ahead_kb": 128, "nr_requests": 64}  # as with such a volume
 libc = ctypes.CDLL(None, use_errno=True)
 
 
@@ -30,10 +33,9 @@ class Missing(Exception):
 
 
 class Host(NamedTuple):
-    """The caller's cgroups. Under v2 they are the same."""
-    version: int
-    memory: Path
-    io: Path
+    version: int  # of cgroups
+    memory: Path  # the caller's cgroup
+    volume_program: Path
 
 
 def disk_gib_for(keys: int) -> int:
@@ -53,29 +55,32 @@ def uninterrupted() -> Iterator[None]:
         signal.pthread_sigmask(signal.SIG_SETMASK, before)
 
 
-def find_host() -> Host:
-    missing = [name for name in ("losetup", "mkfs.ext4", "mount", "ip") if not shutil.which(name)]
+def find_host(programs: Path) -> Host:
+    """`programs` is the folder with capstan-cloud-volume."""
+    volume_program = programs.absolute() / "capstan-cloud-volume"
+    missing = [name for name in ("losetup", "mkfs.ext4", "mount", "ip", str(volume_program)) if not shutil.which(name)]
     missing += ["root"] * (os.geteuid() != 0) + ["loop devices"] * (not os.path.exists("/dev/loop-control"))
+    missing += ["/dev/fuse"] * (not os.path.exists("/dev/fuse"))
     own = dict(line.split(":", 2)[1:] for line in Path("/proc/self/cgroup").read_text().splitlines())
-    if "memory" in own and "blkio" in own:
-        host = Host(1, Path("/sys/fs/cgroup/memory" + own["memory"]), Path("/sys/fs/cgroup/blkio" + own["blkio"]))
+    if "memory" in own:
+        host = Host(1, Path("/sys/fs/cgroup/memory" + own["memory"]), volume_program)
     else:
         group = Path("/sys/fs/cgroup" + own.get("", ""))
-        host, listed = Host(2, group, group), group / "cgroup.controllers"
+        host, listed = Host(2, group, volume_program), group / "cgroup.controllers"
         is_alone = listed.exists() and (group / "cgroup.procs").read_text().split() == [str(os.getpid())]
-        if not is_alone or not {"memory", "io"} <= set(listed.read_text().split()):
-            missing.append("a cgroup of its own with the controllers memory and io "
+        if not is_alone or "memory" not in listed.read_text().split():
+            missing.append("a cgroup of its own with the memory controller "
                            "(put `systemd-run --scope -p Delegate=yes` before the command)")
-    missing += [f"write access to {path}" for path in {host.memory, host.io} if not os.access(path, os.W_OK)]
+    missing += [f"write access to {host.memory}"] * (not os.access(host.memory, os.W_OK))
     if missing:
         raise Missing(", ".join(missing))
     return host
 
 
 @contextlib.contextmanager
-def isolated_host() -> Iterator[Host]:
+def isolated_host(programs: Path) -> Iterator[Host]:
     """Moves this process into new mount and network namespaces for good. Enter it before any thread starts."""
-    host, new_mounts, new_network = find_host(), 0x20000, 0x40000000
+    host, new_mounts, new_network = find_host(programs), 0x20000, 0x40000000
     if libc.unshare(new_mounts | new_network) != 0:
         raise Missing(f"mount and network namespaces ({os.strerror(ctypes.get_errno())})")
     run("mount", "--make-rprivate", "/")
@@ -87,9 +92,16 @@ def isolated_host() -> Iterator[Host]:
             undo.callback(leaf.rmdir)
             write(leaf / "cgroup.procs", os.getpid())
             undo.callback(write, host.memory / "cgroup.procs", os.getpid())
-            write(host.memory / "cgroup.subtree_control", "+memory +io")
-            undo.callback(write, host.memory / "cgroup.subtree_control", "-memory -io")
+            write(host.memory / "cgroup.subtree_control", "+memory")
+            undo.callback(write, host.memory / "cgroup.subtree_control", "-memory")
         yield host
+
+
+def start_helper(*words: object, **options: Any) -> subprocess.Popen:
+    """Starts a program that cleans up when its input ends, which it also does if this process or its group is killed.
+
+    Leaving the result's `with` block ends the input and waits."""
+    return subprocess.Popen(list(map(str, words)), stdin=subprocess.PIPE, bufsize=0, start_new_session=True, **options)
 
 
 class Machine:
@@ -97,17 +109,15 @@ class Machine:
 
     def __init__(self, host: Host, disk: Path, memory_mib: int, disk_gib: int = 20) -> None:
         self.version, self.disk, self.memory_mib, self.disk_gib = host.version, disk, memory_mib, disk_gib
-        self._memory, self._io = (parent / f"capstan-{os.getpid()}-{disk.name}" for parent in (host.memory, host.io))
-        enter = 'echo $$ > "$0/cgroup.procs"; echo $$ > "$1/cgroup.procs"; shift; exec "$@"'
-        self.wrap = ["sh", "-ec", enter, str(self._memory), str(self._io)]
+        self._volume_program, self._memory = host.volume_program, host.memory / f"capstan-{os.getpid()}-{disk.name}"
+        self.wrap = ["sh", "-ec", 'echo $$ > "$0/cgroup.procs"; exec "$@"', str(self._memory)]
 
     def __enter__(self) -> "Machine":
         with contextlib.ExitStack() as undo:
             with uninterrupted():
                 self._make_disk(undo)
-                for group in {self._memory, self._io}:
-                    group.mkdir()
-                    undo.callback(group.rmdir)
+                self._memory.mkdir()
+                undo.callback(self._memory.rmdir)
             try:
                 self.limit(self.memory_mib)
                 self.throttle(True)
@@ -118,27 +128,35 @@ class Machine:
 
     def __exit__(self, *_: object) -> None:
         with uninterrupted(), self._undo:
-            self.throttle(False)
+            with contextlib.suppress(OSError):  # the processes must end even if the volume has
+                self.throttle(False)
             self.kill()
 
     def _make_disk(self, undo: contextlib.ExitStack) -> None:
-        def attach(file: Path) -> Path:
-            device = Path(run("losetup", "--find", "--show", "--direct-io=on", file))
-            undo.enter_context(device.open("rb"))
-            run("losetup", "--detach", device)  # takes effect when the device is closed
-            return device
-
         self.disk.mkdir(parents=True)
         undo.callback(self.disk.rmdir)
-        image = self.disk / "image"
-        try:
-            run("truncate", "-s", f"{self.disk_gib}G", image)
+        image, file = self.disk / "image", self.disk / "volume"
+        with contextlib.ExitStack() as names:  # the volume and the device keep their files open, and need no names
+            for path in (image, file):
+                path.touch()
+                names.callback(path.unlink)
+            os.truncate(image, self.disk_gib << 30)
             run("mkfs.ext4", "-q", "-T", "largefile", "-E", "lazy_itable_init=0", image)
-            self._volume = attach(image)
-        finally:
-            image.unlink(missing_ok=True)
-        # The budget applies below a second device, whose queue is bounded and merges requests, as a real disk's does.
-        self._device = attach(self._volume)
+            # With its priority, a busy host adds little to the latency.
+            self._volume = undo.enter_context(start_helper("nice", "-n", -10, self._volume_program, image, file,
+                                                           stdout=subprocess.PIPE))
+            if not self._volume.stdout.readline():
+                raise Missing("permission to mount with /dev/fuse")
+            names.callback(run, "umount", "--lazy", file)
+            self._device = Path(run("losetup", "--find", "--show", "--direct-io=on", file))
+            opened = undo.enter_context(self._device.open("rb"))
+            run("losetup", "--detach", self._device)  # takes effect when the device is closed
+        # Queue settings outlast the detachment. The helper keeps the device open until it has restored them.
+        queue = Path(f"/sys/block/{self._device.name}/queue")
+        restore = [f"echo {(queue / name).read_text().strip()} > {queue / name}" for name in QUEUE_SETTINGS]
+        undo.enter_context(start_helper("sh", "-c", "; ".join(["read _", *restore]), pass_fds=[opened.fileno()]))
+        for name, value in QUEUE_SETTINGS.items():
+            write(queue / name, value)
         run("mount", self._device, self.disk)
         undo.callback(subprocess.call, ["umount", "--lazy", "--quiet", self.disk])
 
@@ -148,13 +166,11 @@ class Machine:
             write(self._memory / ("memory.swap.max" if self.version == 2 else "memory.swappiness"), 0)
 
     def throttle(self, on: bool, read_bytes_per_s: int = BYTES_PER_S) -> None:
-        number = Path(f"/sys/block/{self._volume.name}/dev").read_text().strip()
-        for way, bytes_per_s in (("read", read_bytes_per_s), ("write", BYTES_PER_S)):
-            for unit, budget in (("iops", IOPS), ("bps", bytes_per_s)):
-                if self.version == 2:
-                    write(self._io / "io.max", f"{number} {way[0]}{unit}={budget if on else 'max'}")
-                else:
-                    write(self._io / f"blkio.throttle.{way}_{unit}_device", f"{number} {budget if on else 0}")
+        """Switches the disk's budget and latency on or off."""
+        limits = (IOPS, BYTES_PER_S, read_bytes_per_s, READ_LATENCY_S, WRITE_LATENCY_S)
+        self._volume.stdin.write(" ".join(str(limit if on else 0) for limit in limits).encode() + b"\n")
+        if not self._volume.stdout.readline():
+            raise OSError(f"the volume of {self.disk.name} has ended")
 
     def kill(self) -> None:
         """Sends SIGKILL to the machine's processes, and waits for their end."""

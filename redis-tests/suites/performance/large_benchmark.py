@@ -9,6 +9,7 @@ import sys
 from testbed.entry_tree import ROOT
 from testbed.harness import Skip, wait_for
 from testbed.programs import scratch_folder
+from suites.storage.cloud_disks import host_or_skip
 
 SCRIPT = [sys.executable, os.path.join(ROOT, "bench/large.py")]
 # Without `misses` and `tidy`, which need a file that exceeds the memory.
@@ -18,9 +19,9 @@ STEPS = ["steady", "insert", "scan", "backup", "reboot", "crash", "writes", "hea
 def leftovers(pid):
     found = [*pathlib.Path(ROOT).glob(f"build/bench-{pid}")]
     found += [path for path, _, _ in os.walk("/sys/fs/cgroup") if f"/capstan-{pid}-" in path]
-    for path in pathlib.Path("/sys/block").glob("loop*/loop/backing_file"):
-        with contextlib.suppress(OSError):  # another test has detached its device
-            found += [path] * (f"/bench-{pid}/" in path.read_text())
+    for path in pathlib.Path("/proc").glob("[0-9]*/cmdline"):  # the servers and the volumes
+        with contextlib.suppress(OSError):  # the process has ended
+            found += [path] * (f"/bench-{pid}/".encode() in path.read_bytes())
     return found
 
 
@@ -70,9 +71,24 @@ def test_it_says_what_is_missing(context):
 
 def test_options_that_do_not_apply_are_refused(context):
     for line, reason in (("--nodes=1 --steps=steady,replace", "need three nodes: replace"),
-                         ("--ratios --keys=5", "--keys does not apply"), ("--only=peers", "need --ratios")):
+                         ("--ratios --keys=5", "--keys does not apply"), ("--only=peers", "need --ratios"),
+                         ("--server=x", "--server does not apply"), ("--collections --rate=5", "--rate does not apply"),
+                         ("--collections --steps=hset,hget-again", "must follow hget")):
         done = subprocess.run([*SCRIPT, *line.split()], capture_output=True, text=True)
         assert done.returncode == 2 and reason in done.stderr, done.stderr
+
+
+def test_the_loads_on_collections(context):
+    context.require_capstan()
+    host_or_skip(context)
+    with scratch_folder() as folder:
+        options = ("--collections", "--keys=2000", "--disk-gib=4", "--data", folder)
+        rows = run_to_the_end(context, folder, *options)
+        assert len(rows) == 10 and all(row["errors"] == "0" != row["per second"] for row in rows), rows
+        for step in ("hset", "zincrby", "lpush", "xadd"):  # no load has missed the filled keys
+            assert "db0:keys=11," in (folder / f"large-collections-Capstan-{step}-n1.info").read_text(), step
+        [row] = run_to_the_end(context, folder, *options, "--nodes=3", "--steps=script", "--server", context.program)
+        assert row["errors"] == "0" and len(row["reads"].split(" / ")) == 3, row
 
 
 def test_all_steps_and_an_interruption(context):

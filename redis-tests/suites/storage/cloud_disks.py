@@ -1,10 +1,13 @@
 """Nodes on machines with a memory limit and a throttled disk."""
 
+import mmap
 import os
 import pathlib
 import subprocess
 import sys
 import tempfile
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 from testbed import cloud_machines
 from testbed.cluster import CALM, MOVE_DEADLINE_S
@@ -18,9 +21,9 @@ from suites.monitoring.health import QUIET, expect_end, expect_problem, problems
 SMALL_SEGMENTS = False
 
 
-def host_or_skip():
+def host_or_skip(context):
     try:
-        return cloud_machines.find_host()
+        return cloud_machines.find_host(pathlib.Path(context.program).parent)
     except cloud_machines.Missing as missing:
         raise Skip(f"it needs {missing}") from None
 
@@ -31,6 +34,35 @@ def soak(context, *arguments):
     return done.returncode, done.stdout
 
 
+def seconds_for(file, calls, size):
+    """Each of the calls, os.preadv or os.pwritev, gets a thread that makes 100 requests of this size to the disk."""
+    def repeat(number, call):
+        with mmap.mmap(-1, size) as aligned, open(os.open(file, os.O_RDWR | os.O_DIRECT), "rb", 0) as opened:
+            for _ in range(100):
+                assert call(opened.fileno(), [aligned], number * size) == size
+
+    began = time.monotonic()
+    with ThreadPoolExecutor(len(calls)) as pool:
+        list(pool.map(repeat, range(len(calls)), calls))
+    return time.monotonic() - began
+
+
+def test_the_disk_has_a_latency_and_one_budget_for_reads_and_writes(context):
+    """It checks only lower bounds of times, which a busy host cannot break."""
+    with (tempfile.TemporaryDirectory(dir=os.path.join(ROOT, "build")) as folder,
+          cloud_machines.Machine(host_or_skip(context), pathlib.Path(folder) / "timed", 256, 1) as machine):
+        file, both, large = machine.disk / "file", [os.preadv, os.pwritev], 128 << 10
+        file.write_bytes(bytes(1 << 20))
+        machine.reboot()
+        assert seconds_for(file, [os.preadv], 4096) > 100 * cloud_machines.READ_LATENCY_S
+        assert seconds_for(file, [os.pwritev], 4096) > 100 * cloud_machines.WRITE_LATENCY_S
+        # Separate budgets would need less than half of the full time.
+        assert seconds_for(file, both * 12, 4096) > 0.6 * 2400 / cloud_machines.IOPS
+        assert seconds_for(file, both * 4, large) > 0.6 * 800 * large / cloud_machines.BYTES_PER_S
+        machine.throttle(True, read_bytes_per_s=20 << 20)
+        assert seconds_for(file, [os.preadv], large) > 0.6 * 100 * large / (20 << 20)
+
+
 def test_the_sizes_of_a_soak_are_checked(context):
     assert "--keys needs --large" in soak(context, "--keys", "5000")[1]
     assert "--memory-mib must be at least" in soak(context, "--large", "--memory-mib", "1")[1]
@@ -38,7 +70,7 @@ def test_the_sizes_of_a_soak_are_checked(context):
 
 def test_reads_saturate_the_disk(context):
     with (tempfile.TemporaryDirectory(dir=os.path.join(ROOT, "build")) as folder,
-          cloud_machines.Machine(host_or_skip(), pathlib.Path(folder) / "saturated", 256, 4) as machine,
+          cloud_machines.Machine(host_or_skip(context), pathlib.Path(folder) / "saturated", 256, 4) as machine,
           Server(context.program, QUIET, directory=str(machine.disk / "data"), wrap=machine.wrap) as server):
         bench = [os.path.join(os.path.dirname(context.program), "capstan-bench"), "--port", str(server.port),
                  "--keys", "100000", "--value-size", "3000"]
@@ -68,7 +100,7 @@ def test_a_split_erases_at_the_pace_of_a_follower_with_a_slow_disk(context):
 
     cluster = context.cluster(3, {**CALM, "io-threads": 1}, network="loopback", start=False)
     with (tempfile.TemporaryDirectory(dir=os.path.join(ROOT, "build")) as folder,
-          cloud_machines.Machine(host_or_skip(), pathlib.Path(folder) / "slow", 256, 4) as machine):
+          cloud_machines.Machine(host_or_skip(context), pathlib.Path(folder) / "slow", 256, 4) as machine):
         slow = cluster["n3"]
         slow.wrap, slow.directory = machine.wrap, str(machine.disk / "data")
         machine.throttle(False)
@@ -88,7 +120,7 @@ def test_a_split_erases_at_the_pace_of_a_follower_with_a_slow_disk(context):
 
 
 def test_a_short_soak_makes_every_check(context):
-    host_or_skip()
+    host_or_skip(context)
     with scratch_folder() as folder:
         status, said = soak(context, "--large", "--keys", "5000", "--minutes", "0.05", "--rate", "50",
                             "--seed", str(context.seed), "--samples", folder / "samples")
