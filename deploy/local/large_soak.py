@@ -17,7 +17,8 @@ from testbed.backup_tools import address
 from testbed.cloud_machines import Machine
 from testbed.cluster import Cluster, Node, fields
 from testbed.harness import Server, free_port, info, wait_for
-from testbed.soak_ledger import VALUE_BYTES, SoakLedger
+from testbed.soak_ledger import SoakLedger
+from testbed.soak_windows import VALUE_BYTES
 from soak import Soak, Tool, judge, leaders
 from temporary_cluster import temporary_cluster
 
@@ -148,8 +149,7 @@ class LargeSoak(Soak):
         super().check()
         wait_for(self.is_settled, "the weak writes settle", self.deadline_s, 0.1)
         settled = time.monotonic()
-        print(f"After a crash of all nodes, no key is missing, and {self.ledger.check(self.victim):,} overwritten "
-              "values are right.", flush=True)
+        print(f"All nodes have crashed and restarted. {self.ledger.check(self.victim)}", flush=True)
         self.compare_replicas()
         wait_for(lambda: time.monotonic() - settled > self.archive_lag_s() + 1, "all is archived", self.deadline_s, 0.2)
         self.check_restore()

@@ -17,7 +17,7 @@ from testbed.resp import Closed, Connection, Reply, encode
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 RETRYABLE = (*NOT_APPLIED, *MAYBE_APPLIED, "NOREPLICAS", "LOADING")
-READS = ("GET", "HGET", "ZSCORE", "LRANGE")  # sent without an ID
+READS = ("GET", "HGET", "ZSCORE", "LRANGE", "XRANGE")  # sent without an ID
 KEYS = 200  # of each permanent kind
 TTL_S = 20
 MAX_BACKLOG = 500  # jobs per queue

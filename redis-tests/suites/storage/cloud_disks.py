@@ -125,5 +125,6 @@ def test_a_short_soak_makes_every_check(context):
         status, said = soak(context, "--large", "--keys", "5000", "--minutes", "0.05", "--rate", "50",
                             "--seed", str(context.seed), "--samples", folder / "samples")
     assert status == 2 and "too short" in said, said
-    for text in ("a shard was split", "lost its disk", "values are right", "backup equals", "gave no error"):
+    for text in ("a shard was split", "lost its disk", "values are right", "lists and streams are right",
+                 "backup equals", "gave no error"):
         assert text in said, said
