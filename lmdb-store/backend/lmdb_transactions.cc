@@ -70,6 +70,16 @@ LmdbView::~LmdbView() {
 
 void LmdbView::prefetch(Table table, std::span<const std::string> keys) { prefetch_keys(transaction_, table, keys); }
 
+bool LmdbView::is_cached(Table table, std::string_view key) {
+  const auto has_path = [this](Table of_key, std::string_view wanted) {
+    return transaction_.loader.is_key_cached(transaction_.table_record(of_key), wanted);
+  };
+  const bool cached =
+      has_path(table, key) && (!is_chunk(table, key) || has_path(Table::kMeta, chunk_checksum_key(key)));
+  cached ? environment_.cache().note_hits(1) : environment_.note_cache_miss();
+  return cached;
+}
+
 std::optional<std::string_view> LmdbView::get(Table table, std::string_view key) {
   if (key.empty()) return {};
   LmdbCursor at(transaction_, table);

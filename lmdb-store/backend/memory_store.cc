@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/hash.h"
 #include "lmdb-store/backend/memory_table.h"
 #include "lmdb-store/backend/store_rewrite.h"
 
@@ -58,12 +59,14 @@ class MemoryCursor final : public Cursor {
 
 class MemoryView final : public WalkableView {
  public:
-  explicit MemoryView(MemorySnapshot snapshot) : snapshot_(std::move(snapshot)) {}
+  MemoryView(MemorySnapshot snapshot, RecentEntries& recent) : snapshot_(std::move(snapshot)), recent_(recent) {}
   ~MemoryView() override { CHECK(uses_.cursors == 0, "a cursor outlives its view"); }
 
   std::optional<std::string_view> get(Table table, std::string_view key) override {
+    recent_.add(table, key);
     return snapshot_[index_of(table)]->get(key);
   }
+  bool is_cached(Table table, std::string_view key) override { return recent_.contains(table, key); }
   std::unique_ptr<Cursor> cursor(Table table) override {
     return std::make_unique<MemoryCursor>(*snapshot_[index_of(table)], uses_);
   }
@@ -77,10 +80,23 @@ class MemoryView final : public WalkableView {
 
  private:
   const MemorySnapshot snapshot_;
+  RecentEntries& recent_;
   Uses uses_;
 };
 
 }  // namespace
+
+// ---- the page cache
+
+void RecentEntries::add(Table table, std::string_view key) {
+  const uint64_t hash = hash64(key) + index_of(table);
+  hashes_[hash % hashes_.size()].store(hash, std::memory_order_relaxed);
+}
+
+bool RecentEntries::contains(Table table, std::string_view key) const {
+  const uint64_t hash = hash64(key) + index_of(table);
+  return hashes_[hash % hashes_.size()].load(std::memory_order_relaxed) == hash;
+}
 
 // ---- files
 
@@ -323,7 +339,7 @@ Result<std::unique_ptr<ReadView>> MemoryStore::read() {
 Result<std::unique_ptr<WalkableView>> MemoryStore::read_walkable() {
   ++reads_;
   if (fails_reads_) return Error{ErrorCode::kIo, "memory store: a planned failure"};
-  return std::unique_ptr<WalkableView>(std::make_unique<MemoryView>(content_->file()->snapshot()));
+  return std::unique_ptr<WalkableView>(std::make_unique<MemoryView>(content_->file()->snapshot(), recent_));
 }
 
 Result<std::unique_ptr<WriteBatch>> MemoryStore::write(uint64_t) {

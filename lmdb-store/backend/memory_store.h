@@ -50,6 +50,16 @@ class MemoryDirectory {
   std::optional<Error> fatal_;
 };
 
+// Stands for the page cache: it has some of the entries that were read last. Any thread.
+class RecentEntries {
+ public:
+  void add(Table table, std::string_view key);
+  bool contains(Table table, std::string_view key) const;
+
+ private:
+  std::array<std::atomic<uint64_t>, 1024> hashes_{};
+};
+
 class MemoryStore final : public Store {
  public:
   MemoryStore() : MemoryStore(std::make_shared<MemoryDirectory>(), "(memory)", nullptr) {}
@@ -84,6 +94,7 @@ class MemoryStore final : public Store {
   std::atomic<bool> writing_{false};
   std::atomic<bool> fails_reads_{false};
   std::atomic<uint64_t> reads_{0};
+  RecentEntries recent_;
 };
 
 }  // namespace capstan::lmdb_store

@@ -61,21 +61,27 @@ uint64_t PageLoader::cost() const { return std::max(requests_, requested_bytes_ 
 
 // ---- requests
 
+// Precondition: the offset begins a page of the kernel, and bytes <= kRequestPieceBytes.
+std::optional<uint64_t> PageLoader::uncached_bytes(uint64_t offset, uint64_t bytes) const {
+  std::array<unsigned char, kRequestPieceBytes / 4096> cached{};
+  const auto flags = std::span(cached).first((bytes + kernel_page_bytes() - 1) / kernel_page_bytes());
+  if (::mincore(const_cast<char*>(map_.data()) + offset, bytes, flags.data()) != 0) return std::nullopt;
+  const auto missing = std::ranges::count_if(flags, [](unsigned char flag) { return (flag & 1U) == 0; });
+  return static_cast<uint64_t>(missing) * kernel_page_bytes();
+}
+
 // A sandbox may refuse mincore(). The thread's count of blocks read then shows whether the advice went to the disk.
 uint64_t PageLoader::request_piece(uint64_t offset, uint64_t bytes) const {
   const auto advise = [&] {
     ::posix_fadvise(descriptor_, static_cast<off_t>(offset), static_cast<off_t>(bytes), POSIX_FADV_WILLNEED);
   };
-  std::array<unsigned char, kRequestPieceBytes / 4096> cached{};
-  const auto flags = std::span(cached).first((bytes + kernel_page_bytes() - 1) / kernel_page_bytes());
-  if (::mincore(const_cast<char*>(map_.data()) + offset, bytes, flags.data()) != 0) {
-    const uint64_t before = thread_bytes_read();
-    advise();
-    return thread_bytes_read() - before;
+  if (const std::optional<uint64_t> missing = uncached_bytes(offset, bytes)) {
+    if (*missing != 0) advise();
+    return *missing;
   }
-  const auto missing = std::ranges::count_if(flags, [](unsigned char flag) { return (flag & 1U) == 0; });
-  if (missing != 0) advise();
-  return static_cast<uint64_t>(missing) * kernel_page_bytes();
+  const uint64_t before = thread_bytes_read();
+  advise();
+  return thread_bytes_read() - before;
 }
 
 void PageLoader::request_bytes(uint64_t offset, uint64_t bytes) {
@@ -140,6 +146,51 @@ PageLoader::Run PageLoader::run_towards(std::string_view key, uint64_t page_numb
     if (node && node->key.starts_with(key)) return run_below(page, index);
   }
   return {};
+}
+
+// Of a long value, it checks only the beginning. It avoids requesting pages, because that waits if the disk's queue is
+// full.
+bool PageLoader::is_cached(Run run) const {
+  if (run.pages == 0) return true;
+  const uint64_t begin = run.first * page_bytes_;
+  const uint64_t offset = begin - begin % kernel_page_bytes();
+  const uint64_t bytes = std::min(begin + run.pages * page_bytes_ - offset, kRequestPieceBytes);
+  const std::optional<uint64_t> missing = uncached_bytes(offset, bytes);
+  return (missing ? *missing : request_piece(offset, bytes)) == 0;
+}
+
+bool PageLoader::is_path_cached(uint64_t root, std::string_view key) const {
+  if (mapped_page(root).empty()) return true;
+  if (!is_cached({root, 1})) return false;
+  std::string_view parent;
+  std::string_view page = mapped_page(root);
+  size_t child = 0;
+  for (size_t depth = 0; depth < kMaxTreeDepth && page_kind(page) == kBranchPage; ++depth) {
+    parent = page;
+    child = child_for_key(parent, key);
+    const Run below = run_below(parent, child);
+    if (below.pages == 0) return true;
+    if (!is_cached(below)) return false;
+    page = mapped_page(below.first);
+  }
+  const size_t index = child_for_key(page, key);
+  const std::optional<PageNode> node = index < node_count(page) ? node_at(page, index) : std::nullopt;
+  if (!node || node->key == key) return is_cached(run_below(page, index));
+  // A look-up verifies an absent key by both its neighbours, and one of them may be in the next leaf.
+  const auto is_value_cached = [&](size_t at) {
+    const Run value = run_below(page, at);
+    return is_cached({value.first, std::min<uint64_t>(value.pages, 1)});
+  };
+  const auto is_leaf_cached = [&](size_t at) { return parent.empty() || is_cached(run_below(parent, at)); };
+  if (!is_value_cached(index)) return false;
+  if (key < node->key) return child == 0 || is_leaf_cached(child - 1);
+  return index + 1 < node_count(page) ? is_value_cached(index + 1) : is_leaf_cached(child + 1);
+}
+
+bool PageLoader::is_key_cached(std::string_view table_record, std::string_view key) const {
+  bool cached = true;  // if a page is damaged, the look-up reports that
+  (void)run_guarded([&] { cached = is_path_cached(root_page(table_record), key); });
+  return cached;
 }
 
 // Descends one level at a time for all keys.

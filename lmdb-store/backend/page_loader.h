@@ -3,6 +3,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -19,6 +20,8 @@ class PageLoader {
   // Reads the paths to the keys in parallel, and the values of the first entries that begin with them.
   // table_record: the table's value in LMDB's main database.
   void load_keys(std::string_view table_record, std::span<const std::string> keys);
+  // Whether the page cache has what a look-up of the key reads. It does not wait.
+  bool is_key_cached(std::string_view table_record, std::string_view key) const;
   // Reads a part of the file.
   void load_bytes(uint64_t offset, uint64_t bytes);
   // Requests a part of the map, without waiting. Ignores other memory.
@@ -51,10 +54,13 @@ class PageLoader {
   std::string_view mapped_page(uint64_t number) const;
   Run run_below(std::string_view page, size_t index) const;
   Run run_towards(std::string_view key, uint64_t page_number, bool& is_value) const;
+  bool is_cached(Run run) const;
+  bool is_path_cached(uint64_t root, std::string_view key) const;
   void load_paths(uint64_t root, std::span<const std::string> keys);
   void request(std::span<Run> runs);
   void request_bytes(uint64_t offset, uint64_t bytes);
-  // Returns how many of the bytes were not in the page cache.
+  // Both return how many of the bytes were not in the page cache. nullopt: the kernel does not tell.
+  std::optional<uint64_t> uncached_bytes(uint64_t offset, uint64_t bytes) const;
   uint64_t request_piece(uint64_t offset, uint64_t bytes) const;
 
   const int descriptor_;

@@ -53,7 +53,7 @@ inline constexpr uint32_t kCompressedFormat = 4;  // every entry of format 3 is 
 inline constexpr uint32_t kJsonEditsFormat = 5;   // the same entries; JSON documents may have edits
 inline constexpr uint32_t kNewestFormat = 6;      // the same entries; their text may be compacted
 
-// Thrown by every read, also within a batch, that meets damage. It is the one exception that leaves this library,
+// Thrown by every read, also within a batch, that meets damage. It is an exception, like ColdData,
 // because pages are loaded deep inside commands. Where nothing catches it, the process ends rather than use the data.
 struct DamagedData : std::runtime_error {
   using std::runtime_error::runtime_error;
@@ -88,6 +88,8 @@ class ReadView {
   virtual std::unique_ptr<Cursor> cursor(Table table) = 0;
   // Reads into the page cache, in parallel, what look-ups of these keys will need.
   virtual void prefetch(Table /*table*/, std::span<const std::string> /*keys*/) {}
+  // Whether get() of this key would find its pages in the page cache. It does not wait for the disk.
+  virtual bool is_cached(Table /*table*/, std::string_view /*key*/) { return true; }
   // What its prefetches and cursors have asked of the disk, in units of one small request.
   virtual uint64_t disk_cost() const { return 0; }
 };

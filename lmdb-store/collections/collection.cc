@@ -25,20 +25,33 @@ std::string page_row_key(uint64_t generation, uint64_t number) {
   return key;
 }
 
-Page* Collection::Pages::load(const PageRef& ref, bool /*at_once*/) {
+Page* Collection::Pages::load(const PageRef& ref, bool at_once) {
   Result<std::unique_ptr<ReadView>> view = store_.read();
   CHECK(view.ok(), view.error().message);
-  const auto row = (*view)->get(Table::kElements, page_row_key(generation_, ref.number));
+  const std::string key = page_row_key(generation_, ref.number);
+  if (at_once) {
+    throw_if_cold(store_, **view, Table::kElements, key);
+  } else if (!(*view)->is_cached(Table::kElements, key)) {
+    return nullptr;
+  }
+  const auto row = (*view)->get(Table::kElements, key);
   if (!row) store_.fail_damaged("a page of a collection is missing in LMDB");
   Result<Page*> page = decode_page(ref, *row);
   if (!page) store_.fail_damaged(page.error().message);
   return *page;
 }
 
-void Collection::Pages::prefetch(std::span<const uint64_t> numbers) {
+bool Collection::Pages::prefetch(std::span<const uint64_t> numbers) {
   std::vector<std::string> keys;
   for (const uint64_t number : numbers) keys.push_back(page_row_key(generation_, number));
-  if (const auto view = store_.read()) (*view)->prefetch(Table::kElements, keys);
+  const auto view = store_.read();
+  if (!view) return false;
+  if (ColdReadScope::covers(store_)) {
+    if ((*view)->is_cached(Table::kElements, keys.front())) return false;
+    throw ColdData{Table::kElements, std::move(keys)};
+  }
+  (*view)->prefetch(Table::kElements, keys);
+  return true;
 }
 
 Collection::Collection(Store& store, ElementKind kind, uint64_t generation, size_t bucket)
@@ -226,6 +239,46 @@ uint64_t Collection::rank(const Place& place) {
     complete(element);
     if (!f(element)) return;
   }
+}
+
+void Collection::want(std::string_view id, Missing missing) {
+  ElementView unused;
+  by_id_.find(place_of(id), unused, missing);
+}
+
+void Collection::want_for_join(const ElementEffect& effect, Missing missing) {
+  using Action = ElementEffect::Action;
+  ElementView old;
+  const bool exists = by_id_.find(place_of(effect.id), old, missing) == Sequence::Answer::kYes;
+  if (!index_) return;
+  const auto want_in_index = [&](const Place& place) {
+    ElementView unused;
+    index_->find(place, unused, missing);
+  };
+  if (is_sorted_set()) {
+    const double old_score = exists ? score_in(old) : 0;
+    if (exists) want_in_index(place_by_score(old_score, effect.id));
+    if (effect.action == Action::kAdd && exists) {
+      want_in_index(place_by_score(old_score + static_cast<double>(effect.addend.as_real()), effect.id));
+    } else if (effect.value.size() == sizeof(double)) {
+      want_in_index(place_by_score(std::bit_cast<double>(load_le<uint64_t>(effect.value.data())), effect.id));
+    }
+    return;
+  }
+  if (effect.deadline.at_ms != kNeverExpires) want_in_index({static_cast<uint64_t>(effect.deadline.at_ms), effect.id});
+  if (!exists || old.deadline.at_ms == kNeverExpires) return;
+  want_in_index({static_cast<uint64_t>(old.deadline.at_ms), effect.id});
+  // The key's row has the first and the last deadline.
+  want_in_index({0, {}});
+  want_in_index({UINT64_MAX, {}});
+}
+
+ColdData Collection::cold_data(std::span<const MissingPage> missing) const {
+  ColdData cold{Table::kElements, {}};
+  for (const MissingPage& each : missing) cold.keys.push_back(page_row_key(generation_, each.page.number));
+  std::ranges::sort(cold.keys);
+  cold.keys.erase(std::unique(cold.keys.begin(), cold.keys.end()), cold.keys.end());
+  return cold;
 }
 
 void Collection::measure(uint64_t& budget) {

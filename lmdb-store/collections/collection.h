@@ -11,7 +11,7 @@
 #include <string>
 #include <vector>
 
-#include "lmdb-store/backend/store.h"
+#include "lmdb-store/backend/cold_reads.h"
 #include "lmdb-store/collections/collection_form.h"
 #include "lmdb-store/collections/collection_join.h"
 #include "lmdb-store/collections/page_store.h"
@@ -80,6 +80,14 @@ class Collection final : public Elements {
   // In the order of place_by_id(), from the first at or behind that place on.
   void visit_from(const Place& place, Visitor f);
 
+  // --- these load pages only from the page cache, and note the others
+  // What find() reads.
+  void want(std::string_view id, Missing missing);
+  // What the join of this effect reads, in all trees.
+  void want_for_join(const ElementEffect& effect, Missing missing);
+  // The rows of these pages, each once.
+  ColdData cold_data(std::span<const MissingPage> missing) const;
+
   CollectionSize& size() { return size_; }
   // Adds further elements to size(), until it is complete or they have used up `budget` bytes.
   void measure(uint64_t& budget);
@@ -112,7 +120,7 @@ class Collection final : public Elements {
     Pages(Store& store, uint64_t generation) : store_(store), generation_(generation) {}
     Page* load(const PageRef& ref, bool at_once) override;
     bool is_cold() const override { return !store_.cache().is_warm(); }
-    void prefetch(std::span<const uint64_t> numbers) override;
+    bool prefetch(std::span<const uint64_t> numbers) override;
 
    private:
     Store& store_;

@@ -69,9 +69,10 @@ class PageStore {
   // The page, now the caller's; nullptr: it would have to be read from the disk, and need not be at once. A page that
   // cannot be read or is damaged is the implementation's matter: it must not return then.
   virtual Page* load(const PageRef& ref, bool at_once) = 0;
-  // Whether load() may have to wait for the disk. If so, prefetch() reads these pages in parallel.
+  // Whether load() may have to wait for the disk.
   virtual bool is_cold() const { return false; }
-  virtual void prefetch(std::span<const uint64_t> /*numbers*/) {}
+  // A walk is about to load the first of these pages. Returns true if it has read them all, in parallel.
+  virtual bool prefetch(std::span<const uint64_t> /*numbers*/) { return true; }
 
   // --- for sequences
   PageState state(const Page& page) const;

@@ -232,17 +232,16 @@ void Sequence::leave_leaf(const Path& path) {
   parent->set_page(index, nullptr);
 }
 
-// The cursor is about to load this leaf. The more it has loaded, the more of the following ones are read with it.
+// The cursor is about to load this leaf. The longer it has walked, the more of the following ones are read with it.
 void Sequence::read_ahead(Cursor& cursor, const InnerPage& parent, size_t index, bool forward) {
-  const uint32_t window = std::min(8 * cursor.loaded_leaves_++, 32U);
+  const uint32_t window = 8 * std::min(cursor.entered_leaves_, 4U);
   if (cursor.prefetched_leaves_ > 0 && --cursor.prefetched_leaves_ > 0) return;
   if (window == 0 || !store_.is_cold()) return;
   std::vector<uint64_t> numbers;
   for (; index < parent.count && numbers.size() < window; forward ? ++index : --index) {
     if (parent.page(index) == nullptr) numbers.push_back(parent.child(index).number);
   }
-  cursor.prefetched_leaves_ = static_cast<uint32_t>(numbers.size());
-  store_.prefetch(numbers);
+  if (store_.prefetch(numbers)) cursor.prefetched_leaves_ = static_cast<uint32_t>(numbers.size());
 }
 
 // Up to where there is another child in that direction, and down again along its edge.
@@ -264,6 +263,7 @@ void Sequence::read_ahead(Cursor& cursor, const InnerPage& parent, size_t index,
       page->set(Page::kUsed);
       path.leaf = static_cast<LeafPage*>(page);
       if (!keeps_found_leaves_ || cursor.loaded_leaf_ == cursor.path_.leaf) leave_leaf(cursor.path_);
+      ++cursor.entered_leaves_;
       cursor.loaded_leaf_ = was_in_memory ? nullptr : page;
       put_cursor(cursor, path, edge_index);
       return Answer::kYes;

@@ -58,7 +58,7 @@ class Sequence {
     unsigned root_level_ = 0;
     size_t slot_ = 0;
     const Page* loaded_leaf_ = nullptr;  // the leaf, if moving there has read it from disk
-    uint32_t loaded_leaves_ = 0;
+    uint32_t entered_leaves_ = 0;
     uint32_t prefetched_leaves_ = 0;  // that it has not reached yet
   };
 

@@ -44,6 +44,7 @@ bool CacheBudget::evict(size_t rows) {
   const uint64_t due = std::min<uint64_t>(pages_due_, rows);
   pages_due_ -= due;
   const bool evicted_pages = collections_.evict(rows / 8 + 1 + due, room_beside(rows_.memory_bytes()));
+  if (evicted_pages) rows_.set_complete(false);
   return more_to_free || ((evicted_rows || evicted_pages || pages_due_ > 0) && exceeded());
 }
 

@@ -134,6 +134,7 @@ bool RecordApplier::may_defer(const KeyEffect& effect) {
 }
 
 void RecordApplier::join_deferred(std::list<Deferred>::iterator deferred, uint64_t limit) {
+  const BlockingReads changes_rows;  // a command may be waiting for the key
   KeyEffect slice{.database = deferred->database, .key = deferred->key};
   slice.elements.reserve(std::min(limit, deferred->rest.count));
   deferred->rest.take(limit, [&](const ElementEffect& element) { slice.elements.push_back(element); });

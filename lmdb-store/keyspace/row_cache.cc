@@ -16,12 +16,18 @@ std::string_view read_payload(ReadView& view, const RowKeys& row_keys, uint64_t 
   return value ? row_payload(stored_key, key, *value) : std::string_view();
 }
 
+void add_entries(ColdData cold, WantedRows& wanted) {
+  for (std::string& key : cold.keys) wanted.push_back({.key = std::move(key), .table = cold.table});
+}
+
 void prefetch_wanted(ReadView& view, const RowKeys& row_keys, std::span<const WantedRow* const> rows) {
   std::vector<std::string> keys;
   std::vector<std::string> elements;
   for (const WantedRow* const row : rows) {
-    if (row->element) {
+    if (row->element || row->table == Table::kElements) {
       elements.push_back(row->key);
+    } else if (row->table) {
+      keys.push_back(row->key);
     } else if (!row->read_ahead) {
       keys.emplace_back(row_keys.row_key(SortKeyRange::of_key(row->database, row->key).first, row->key).view());
     }
@@ -105,30 +111,49 @@ size_t RowCache::visit_dirty_keys(size_t bucket, absl::FunctionRef<void(const Ta
 TableRow* RowCache::read_key_row(Database database, std::string_view key, uint64_t hash) {
   const uint64_t sort = sort_key(database, slot_of(key), hash);
   const std::unique_ptr<ReadView> view = open_view();
+  // The server's own keys are few, and their readers keep state.
+  if (ColdReadScope::is_open() && database < kUserDatabases)
+    throw_if_cold(store_, *view, Table::kKeys, row_keys_.row_key(sort, key));
   return add_read(keys_, sort, key, hash, read_payload(*view, row_keys_, sort, key));
 }
 
 TableRow* RowCache::read_element_row(std::string_view key) {
   const std::unique_ptr<ReadView> view = open_view();
+  throw_if_cold(store_, *view, Table::kElements, key);
   const std::string_view payload = view->get(Table::kElements, key).value_or(std::string_view());
   return add_read(elements_, load_be64(key.data()), key, hash64(key), payload);
 }
 
 bool RowCache::lacks(const WantedRow& row) const {
   if (row.read_ahead) return false;
+  if (row.table) return true;
   if (row.element) return cached_element(row.key) == nullptr;
   const uint64_t hash = hash64(row.key);
   return keys_.find(row.database, row.key, hash) == nullptr && !is_not_stored(row.database, row.key, hash);
 }
 
+void RowCache::throw_if_any_cold(const WantedRows& wanted) const {
+  if (!ColdReadScope::covers(store_)) return;
+  const std::unique_ptr<ReadView> view = open_view();
+  ColdData cold{Table::kElements, {}};
+  for (const WantedRow& row : wanted) {
+    if (row.element && !view->is_cached(Table::kElements, row.key)) cold.keys.push_back(row.key);
+  }
+  if (!cold.keys.empty()) throw ColdData(std::move(cold));
+}
+
 void RowCache::read_now(std::vector<WantedRow>& wanted) {
+  throw_if_any_cold(wanted);
+  const BlockingReads all_are_cached;
   std::vector<const WantedRow*> missing;
   for (const WantedRow& row : wanted) {
     if (lacks(row)) missing.push_back(&row);
   }
   if (missing.size() > 1) prefetch_wanted(*open_view(), row_keys_, missing);
   for (const WantedRow* const row : missing) {
-    if (!row->element) {
+    if (row->table) {
+      open_view()->get(*row->table, row->key);
+    } else if (!row->element) {
       target(row->database, row->key);
     } else if (cached_element(row->key) == nullptr) {
       read_element_row(row->key);

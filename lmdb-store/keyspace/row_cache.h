@@ -8,13 +8,14 @@
 #include <cstdint>
 #include <functional>
 #include <memory>
+#include <optional>
 #include <string>
 #include <string_view>
 #include <utility>
 #include <vector>
 
 #include "base/ids.h"
-#include "lmdb-store/backend/store.h"
+#include "lmdb-store/backend/cold_reads.h"
 #include "lmdb-store/keyspace/flush.h"
 #include "lmdb-store/rows/dirty_set.h"
 #include "lmdb-store/rows/lost_keys.h"
@@ -34,9 +35,12 @@ struct WantedRow {
   std::string key;
   ReadAhead read_ahead = {};   // if set, it runs instead, and no row is loaded
   bool is_background = false;  // the read-ahead gives way to clients
+  // If set, `key` is that of an entry in this table, which is only read into the page cache.
+  std::optional<Table> table = {};
 };
 using WantedRows = std::vector<WantedRow>;
 inline WantedRows as_wanted(ReadAhead job) { return {WantedRow{.read_ahead = std::move(job)}}; }
+void add_entries(ColdData cold, WantedRows& wanted);
 
 enum class Presence { kPresent, kAbsent, kUnknown };
 struct FoundRow {
@@ -120,6 +124,8 @@ class RowCache {
   // --- loading
   // Whether only LMDB can tell the row.
   bool lacks(const WantedRow& row) const;
+  // Within a ColdReadScope, throws ColdData with all of these element rows that are not in the page cache.
+  void throw_if_any_cold(const WantedRows& wanted) const;
   // Reads the rows on this thread, and empties the list.
   void read_now(std::vector<WantedRow>& wanted);
   // Adds a row that was read from LMDB, unless memory has a newer one.
@@ -129,7 +135,7 @@ class RowCache {
   void borrow(Database database, std::string_view key, std::string_view payload, absl::FunctionRef<void()> use);
   // Caches as absent a key whose row cannot be read. Precondition: it has no row in memory.
   KeyTarget assume_absent(Database database, std::string_view key);
-  // Complete: every row of LMDB is in memory, so a miss needs no read.
+  // Complete: every row and page of LMDB is in memory, so a miss needs no read.
   void set_complete(bool complete) { complete_ = complete; }
   StoredKeyFilter& filter() { return filter_; }
   // The look-ups since the last call for which the filter has saved a read, or could have.

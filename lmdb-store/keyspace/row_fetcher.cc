@@ -67,6 +67,9 @@ struct RowFetcher::Batch {
       const WantedRow& row = *rows[i];
       if (row.read_ahead) {
         row.read_ahead(view);
+      } else if (row.table) {
+        view.get(*row.table, row.key);
+        payloads[i]->emplace();
       } else if (row.element) {
         request.count(payloads[i]->emplace(view.get(Table::kElements, row.key).value_or(std::string_view())).size());
       } else {
@@ -168,16 +171,28 @@ void RowFetcher::put_back_unread(Batch& batch, Queue& queue) {
   }
 }
 
+// Returns the rows that this thread still has to read. After a flush, a newer row may have been written and evicted.
+// Asking the pool again might never end, and the pages are cached now.
+WantedRows RowFetcher::take_payloads(Request& request) {
+  WantedRows unread;
+  for (size_t i = 0; i < request.wanted.size(); ++i) {
+    WantedRow& row = request.wanted[i];
+    const std::optional<std::string> payload = std::exchange(request.payloads[i], {});
+    if (!payload || (!row.table && request.store_version != rows_.store_version())) {
+      unread.push_back(std::move(row));
+    } else if (!row.table) {
+      rows_.add_fetched(row, *payload);
+    }
+  }
+  request.wanted.clear();
+  return unread;
+}
+
 void RowFetcher::finish(const Batch& batch) {
   for (const std::shared_ptr<Request>& request : batch.requests) {
     if (--request->jobs != 0 || request->taken < request->wanted.size()) continue;
     if (request->is_too_large) request->wanted.clear();
-    // After a flush, a newer row may have been written and evicted. Asking the pool again might never end, and the
-    // pages are cached now.
-    for (size_t i = 0; i < request->wanted.size() && request->store_version == rows_.store_version(); ++i) {
-      if (const auto payload = std::exchange(request->payloads[i], {})) rows_.add_fetched(request->wanted[i], *payload);
-    }
-    fetch_now(std::exchange(request->wanted, {}));
+    fetch_now(take_payloads(*request));
     has_given_up_ = request->is_too_large && request->bytes > request->max_bytes / 2;
     if (const auto ready = std::exchange(request->ready, nullptr)) ready();
     has_given_up_ = false;

@@ -51,6 +51,7 @@ class RowFetcher {
   void start_jobs(Queue& queue);
   std::shared_ptr<Batch> take_batch(Queue& queue);
   static void put_back_unread(Batch& batch, Queue& queue);
+  WantedRows take_payloads(Request& request);
   void finish(const Batch& batch);
 
   RowCache& rows_;

@@ -193,6 +193,19 @@ uint8_t CollectionOperations::encoding_flags(const KeyRef& key) {
   return flags;
 }
 
+// Changes that are not applied yet may hide some of the stored elements. Fetching those too does no harm.
+void CollectionOperations::throw_if_any_cold(const KeyRef& key, std::span<const std::string_view> ids) {
+  const LoadedKey& loaded = state_.view.load(key);
+  lmdb_store::CollectionForm form;
+  if (!loaded.exists || loaded.row == nullptr || !lmdb_store::parse_collection_form(loaded.row->payload(), form))
+    return;
+  if (!form.large || form.kind != loaded.kind) return;
+  lmdb_store::Collection& pages = state_.keyspace.collections().pages(form, loaded.row->sort_key);
+  std::vector<lmdb_store::MissingPage> missing;
+  for (const std::string_view id : ids) pages.want(id, {&missing, ids.size()});
+  if (!missing.empty()) throw pages.cold_data(missing);
+}
+
 bool CollectionOperations::read_ahead(const KeyRef& key, uint64_t rank, uint64_t count) {
   const LoadedKey& loaded = state_.view.load(key);
   const lmdb_store::CollectionForm& form = loaded.collection_form;

@@ -12,10 +12,12 @@
 #include <algorithm>
 #include <cstdint>
 #include <deque>
+#include <functional>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "quorum/model/number.h"
 #include "server/eval/evaluation_state.h"
@@ -75,6 +77,16 @@ class CollectionOperations {
   void for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last, Visitor visit);
   // Returns the kMet bits (collection_form.h), from which OBJECT ENCODING derives its answer. The key must exist.
   uint8_t encoding_flags(const KeyRef& key);
+  // Call it before looking up several elements, so that their pages can be fetched together. `id_of` returns the id of
+  // one of the items.
+  template <typename Items, typename IdOf = std::identity>
+  void expect(const KeyRef& key, const Items& items, IdOf id_of = {}) {
+    if (!lmdb_store::ColdReadScope::is_open() || std::size(items) < 2) [[likely]]
+      return;
+    std::vector<std::string_view> ids;
+    for (const auto& item : items) ids.push_back(std::invoke(id_of, item));
+    throw_if_any_cold(key, ids);
+  }
   // True: these ranks may be only on disk, and the read pool was asked for them. The command then returns
   // Outcome::kFetch, and must not ask for the same range again.
   bool read_ahead(const KeyRef& key, uint64_t rank, uint64_t count);
@@ -117,6 +129,7 @@ class CollectionOperations {
   }
 
  private:
+  void throw_if_any_cold(const KeyRef& key, std::span<const std::string_view> ids);
   void charge_read(const lmdb_store::ElementView& element);
   void prepare_put(const KeyRef& key, const LoadedKey& loaded, std::span<const Element> elements);
   void report_replaced_expired(const KeyRef& key, std::span<const Element> fields);

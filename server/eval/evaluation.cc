@@ -71,6 +71,12 @@ void Evaluation::note_damage(Damage damage) {
   drop_caches();
 }
 
+void Evaluation::abandon_command(lmdb_store::ColdData cold) {
+  lmdb_store::add_entries(std::move(cold), state_.rows.missing());
+  state_.conflicts.reset();
+  drop_caches();
+}
+
 WriteSet Evaluation::suspend() {
   WriteSet writes = std::exchange(state_.writes, WriteSet());
   writes.memory.suspend();

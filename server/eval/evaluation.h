@@ -18,6 +18,7 @@
 #include "server/eval/collection_operations.h"
 #include "server/eval/database_operations.h"
 #include "server/eval/document_source.h"
+#include "server/eval/held_reports.h"
 #include "server/eval/key_operations.h"
 #include "server/eval/key_usage.h"
 #include "server/eval/lock_table.h"
@@ -58,6 +59,7 @@ class Evaluation {
   RandomDraws& random() { return state_.random; }
   LookupCounter& lookups() { return state_.view.lookups(); }
   LockTable& locks() { return locks_; }
+  HeldReports& reports() { return reports_; }
   MemoryMeter& memory() { return state_.writes.memory; }
   // Returns a copy that lives as long as the write set.
   std::string_view keep(std::string_view bytes) {
@@ -107,6 +109,8 @@ class Evaluation {
   Damage damage() const { return state_.writes.damage; }
   // Call it when lmdb_store::DamagedData has ended a command.
   void note_damage(Damage damage);
+  // Call it when lmdb_store::ColdData has ended a command. The entries go to RowReader::missing().
+  void abandon_command(lmdb_store::ColdData cold);
 
   // Takes back all effects and events, and frees what the commands have read. The record's head stays.
   void start_again();
@@ -154,6 +158,7 @@ class Evaluation {
   DatabaseOperations databases_{state_};
   VersionEditor version_editor_{state_, strings_};
   LockTable locks_;
+  HeldReports reports_;
   KeyUsage* usage_ = nullptr;
   BranchServices* branch_ = nullptr;
   bool blind_ = false;

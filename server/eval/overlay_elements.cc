@@ -159,6 +159,7 @@ OverlayOrder::Mark OverlayElements::mark_at(const Place& at) {
 
 void OverlayElements::place_all() {
   if (placed_) return;
+  building_.reset();  // its part of the order is lost if a cold page ends this loop
   order_.clear();
   for (auto& [id, change] : changes_) {
     hide_below(change);

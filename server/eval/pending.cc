@@ -244,6 +244,7 @@ std::vector<PendingKeys::NameView> PendingKeys::lazy_names(Database database) co
 void PendingKeys::join_if_lazy(const NameView& name) {
   const auto lazy = lazy_keys_.extract(name);
   if (!lazy) return;
+  const lmdb_store::BlockingReads changes_pending_state;
   const Record& head = lazy.mapped().record->head;
   add(head, EncodedKeyEffect::decode(head.dot.log, lazy.mapped().effect));
 }

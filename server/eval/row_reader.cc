@@ -17,6 +17,13 @@ bool RowReader::decode(const lmdb_store::TableRow& row, KeyState& out) {
   return true;
 }
 
+bool RowReader::can_read(ChangedString& string, uint64_t offset, uint64_t size) {
+  if (!at_once_) return string.resident(offset, size, missing_);
+  if (lmdb_store::WantedRows pieces; lmdb_store::ColdReadScope::is_open() && !string.resident(offset, size, pieces))
+    keyspace_.rows().throw_if_any_cold(pieces);
+  return true;
+}
+
 // A range that would displace much of the cache bypasses it.
 bool RowReader::read_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out) {
   constexpr uint64_t kAlwaysCachedBytes = 4 << 20;

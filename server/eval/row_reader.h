@@ -16,7 +16,8 @@ class RowReader {
  public:
   explicit RowReader(lmdb_store::Keyspace& keyspace) : keyspace_(keyspace) {}
 
-  // True: blocks on the disk instead of reporting missing rows. For commands that cannot run again (MULTI, scripts).
+  // True: reads missing rows instead of reporting them, for commands that cannot return Outcome::kFetch themselves
+  // (MULTI, scripts). Such a read waits for the disk, except within a ColdReadScope.
   void read_at_once(bool yes) { at_once_ = yes; }
   bool reads_at_once() const { return at_once_; }
   // The rows to fetch after a command has returned Outcome::kFetch.
@@ -30,9 +31,7 @@ class RowReader {
   // These three return false if they have added rows to missing().
   bool decode(const lmdb_store::TableRow& row, KeyState& out);
   bool read_chunks(const lmdb_store::StringForm& form, uint64_t offset, uint64_t size, std::string& out);
-  bool can_read(ChangedString& string, uint64_t offset, uint64_t size) {
-    return at_once_ || string.resident(offset, size, missing_);
-  }
+  bool can_read(ChangedString& string, uint64_t offset, uint64_t size);
 
   // Frees a row that the caller has just read from the disk, if that is safe. It may be nullptr.
   void unload(lmdb_store::TableRow* row);

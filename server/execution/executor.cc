@@ -524,7 +524,7 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
   queues_.begin_fetch(key);
   if (!lacks_earlier_writes(task)) {
     return shards_[key.shard].fetch([this, key, &task] {
-      if (shards_[key.shard].keyspace().fetcher().has_given_up()) task.fetches = Task::kMaxFetches;
+      if (shards_[key.shard].keyspace().fetcher().has_given_up()) task.fetches.use_up();
       queues_.end_fetch(key);
     });
   }
@@ -546,12 +546,8 @@ void Executor::run_queue(const ClientShard& key) {
   const RequestGrouper::Scope scope = allow_groups();
   while (Task* const task = queues_.runnable_front(key)) {
     scratch_.clear();
-    const bool blocks = task->fetches >= Task::kMaxFetches;
-    if (blocks) shards_[key.shard].keyspace().rows().set_blocking(true);
-    CommandResult result = attempt(*task, scratch_);
-    if (blocks) shards_[key.shard].keyspace().rows().set_blocking(false);
+    CommandResult result = task->fetches.attempt(shards_[key.shard], [&] { return attempt(*task, scratch_); });
     const TaskOutcome outcome = result.outcome;
-    task->fetches = outcome == TaskOutcome::kFetch ? task->fetches + 1 : 0;
     const std::optional<unsigned> node =
         outcome == TaskOutcome::kForward ? forwarder_.destination(*task) : std::nullopt;
     const bool stays =

@@ -16,6 +16,7 @@
 #include "quorum/model/clock.h"
 #include "quorum/quorums/coordinator.h"
 #include "resp/writer.h"
+#include "server/execution/fetch_budget.h"
 #include "server/execution/lazy_part.h"
 #include "server/execution/request_deadline.h"
 #include "server/process/error_table.h"
@@ -233,10 +234,7 @@ struct Task : RequestOrigin {
   std::unique_ptr<CommandState> state;
   RequestDeadline deadline;  // started by the first executor that gets the task
   size_t argument_bytes = 0;
-  // A task that needs more rows than the cache holds loses some of them during each fetch. So after this many attempts
-  // in a row have lacked rows, the worker reads them itself.
-  static constexpr uint8_t kMaxFetches = 8;
-  uint8_t fetches = 0;
+  FetchBudget fetches;
   int64_t elapsed_ns = 0;
 
   Level level() const { return consistency.level; }

@@ -5,6 +5,7 @@
 #include "server/execution/task_replies.h"
 #include "server/process/stopwatch.h"
 #include "server/scripting/script_engine.h"
+#include "server/shard/commands/cold_attempt.h"
 #include "server/shard/commands/key_digests.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/lock_gate.h"
@@ -71,15 +72,10 @@ CommandResult TransactionRunner::run() {
     if (*unchanged) run_commands();
   };
   const auto evaluate = [&] { run_checked(*unchanged ? flags_to_check(task_) : 0, run_or_abort); };
-  if ((flags & kScripting) == 0) {
-    evaluate();
-  } else if (std::optional<CommandResult> stopped = attempt_with_scripts(evaluate)) {
-    return std::move(*stopped);
-  }
-  if (is_large_) {
+  if (const Result<Outcome> outcome = attempt(flags, evaluate); !outcome || *outcome != Outcome::kDone) {
     shard_transaction_.discard();
     discard_replies();
-    return Outcome::kSpan;
+    return outcome ? CommandResult(*outcome) : fail(std::string(kExecAbortPrefix) + outcome.error().message);
   }
   Result<CommandResult> result = shard_transaction_.commit();
   if (!result) return fail(result.error().message);
@@ -103,17 +99,22 @@ CommandResult TransactionRunner::fail(const std::string& error) {
   return Outcome::kDone;
 }
 
-// Returns nullopt if the transaction is to be committed. A script that is stopped takes all its commands back.
-std::optional<CommandResult> TransactionRunner::attempt_with_scripts(absl::FunctionRef<void()> evaluate) {
-  const auto run_command = [this](Call& call) { return shard_transaction_.run(call); };
-  const ScriptReach reach = script_reach(shard_transaction_.evaluation(), task_.invokes_script(), task_.confined);
-  const Result<Outcome> outcome =
-      host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command, reach}, evaluate);
-  if (outcome && *outcome == Outcome::kDone) return std::nullopt;
-  shard_transaction_.discard();
-  discard_replies();
-  if (outcome) return CommandResult(*outcome);
-  return fail(std::string(kExecAbortPrefix) + outcome.error().message);
+// Returns kDone if the transaction is to be committed. A script that is stopped takes all its commands back.
+Result<Outcome> TransactionRunner::attempt(uint32_t flags, absl::FunctionRef<void()> evaluate) {
+  ColdAttempt& cold = shard_transaction_.cold_attempt();
+  if (task_.state == nullptr) cold.begin();
+  Result<Outcome> outcome = Outcome::kDone;
+  if ((flags & kScripting) == 0) {
+    evaluate();
+  } else {
+    const auto run_command = [this](Call& call) { return shard_transaction_.run(call); };
+    const ScriptReach reach = script_reach(shard_transaction_.evaluation(), task_.invokes_script(), task_.confined);
+    outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command, reach}, evaluate);
+  }
+  if (is_large_ && outcome && *outcome == Outcome::kDone) outcome = Outcome::kSpan;
+  if (!cold.end(outcome && *outcome == Outcome::kDone)) return outcome;
+  task_.state.reset();
+  return Outcome::kFetch;
 }
 
 void TransactionRunner::discard_replies() {
@@ -175,6 +176,15 @@ bool TransactionRunner::may_restart_with_locks() {
          supports(shard_.protocol_version(), Capability::kLargeTransactions);
 }
 
+// The command's reply is the end of `out_`.
+void TransactionRunner::account(const Call& call, int64_t elapsed_ns, size_t reply_start) {
+  HeldReports& reports = shard_transaction_.evaluation().reports();
+  if (!reports.is_holding()) return host_.account(task_, call, elapsed_ns, out_.view().substr(reply_start));
+  reports.add([this, call, elapsed_ns, reply_start, reply_bytes = out_.size() - reply_start] {
+    host_.account(task_, call, elapsed_ns, out_.view().substr(reply_start, reply_bytes));
+  });
+}
+
 void TransactionRunner::run_commands() {
   const bool may_restart = may_restart_with_locks();
   std::unique_ptr<CommandState> slices;
@@ -186,13 +196,21 @@ void TransactionRunner::run_commands() {
     // Further reads would only load values for a reply that is dropped.
     if (transaction_.instead == kReplyOverLimit && (command.spec->flags & (kReadonly | kScripting)) == kReadonly) {
       out_.append(kReplyOverLimit);
-    } else if (const Outcome outcome = shard_transaction_.run(call);
-               outcome != Outcome::kDone || (may_restart && has_changed_much(call))) {
-      CHECK(may_restart && (outcome == Outcome::kDone || outcome == Outcome::kAgain));
-      is_large_ = true;
-      return;
+    } else {
+      const Outcome outcome = shard_transaction_.run(call);
+      if (shard_transaction_.cold_attempt().take_miss()) {
+        // The attempt is lost. The other commands still run, so that their pages are fetched together.
+        shard_transaction_.evaluation().start_again();
+        slices.reset();
+        continue;
+      }
+      if (outcome != Outcome::kDone || (may_restart && has_changed_much(call))) {
+        CHECK(may_restart && (outcome == Outcome::kDone || outcome == Outcome::kAgain));
+        is_large_ = true;
+        return;
+      }
     }
-    host_.account(task_, call, watch.lap_ns(), out_.view().substr(before));
+    account(call, watch.lap_ns(), before);
     if (out_.view().substr(before) == kReplyOverLimit) transaction_.instead = kReplyOverLimit;
     transaction_.reply_ends.push_back(out_.size());
   }

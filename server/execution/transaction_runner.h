@@ -33,8 +33,9 @@ class TransactionRunner {
  private:
   std::optional<bool> watched_keys_unchanged();
   std::optional<Outcome> obstacle();
-  std::optional<CommandResult> attempt_with_scripts(absl::FunctionRef<void()> evaluate);
+  Result<Outcome> attempt(uint32_t flags, absl::FunctionRef<void()> evaluate);
   void run_checked(uint32_t flags, absl::FunctionRef<void()> evaluate);
+  void account(const Call& call, int64_t elapsed_ns, size_t reply_start);
   void run_commands();
   bool may_restart_with_locks();
   void discard_replies();

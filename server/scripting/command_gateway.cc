@@ -48,9 +48,24 @@ void CommandGateway::end(bool was_stopped) {
   sampled_.reset();
 }
 
-void CommandGateway::sample_call(const CommandSpec& spec, Words words) {
-  sampled_->add_script_call(spec, words);
-  if (TrafficSampler* const sampler = host_.traffic_sampler()) sampler->count_keys(spec, words);
+void CommandGateway::report_call(Call& command, int64_t elapsed_ns) {
+  const auto report = [&host = host_, elapsed_ns, is_sampled = sampled_.has_value()](const Call& call,
+                                                                                     std::string_view reply) {
+    TrafficSampler* const sampler = is_sampled ? host.traffic_sampler() : nullptr;
+    if (sampler != nullptr) sampler->count_keys(*call.spec, call.args);
+    host.script_called(call, elapsed_ns, reply);
+  };
+  HeldReports& reports = command.eval().reports();
+  if (!reports.is_holding()) return report(command, reply_.view());
+  // Only the code of an error is reported. The record has a copy of all words but the first.
+  constexpr size_t kReportedReplyBytes = 64;
+  std::vector<std::string_view> words(command.args.begin(), command.args.end());
+  words[0] = command.eval().keep(words[0]);
+  reports.add([report, command, words = std::move(words),
+               reply = std::string(reply_.view().substr(0, kReportedReplyBytes))]() mutable {
+    command.args = words;
+    report(command, reply);
+  });
 }
 
 const CommandSpec* CommandGateway::find(Words words) {
@@ -77,7 +92,11 @@ std::string CommandGateway::refusal(const CommandSpec* spec, Words words) const 
   if (!arity_fits(*spec, words.size())) return "ERR Wrong number of args calling Redis command from script";
   if ((spec->flags & (kNoscript | kAdmin)) != 0 && !is_for_scripts(*spec)) return kNotFromScript;
   if (const std::optional<acl::Denial> denial = check_permissions(*spec, words)) {
-    host_.script_denied(*script_.caller, *denial);
+    script_.evaluation->reports().add(
+        [&host = host_, caller = script_.caller, denied = *denial, argument = std::string(denial->argument)]() mutable {
+          denied.argument = argument;
+          host.script_denied(*caller, denied);
+        });
     return denial->script_error();
   }
   if (!is_for_scripts(*spec)) return kNotFromScript;
@@ -104,7 +123,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   if (shard_->reach.other_shards && spec->scope != Scope::kConnection &&
       script_.router->only_shard(*spec, words, shard_->id) != shard_->id)
     return {};
-  if (sampled_) sample_call(*spec, words);
+  if (sampled_) sampled_->add_script_call(*spec, words);
   // Effects view their arguments, and Evaluation recognises a key by its address, which Lua may reuse.
   for (std::string_view& word : words.subspan(1)) word = script_.eval().keep(word);
   Call command = script_;
@@ -124,7 +143,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   } else if (shard_->run(command) != Outcome::kDone) {
     return {};
   }
-  host_.script_called(command, watch.lap_ns(), reply_.view());
+  report_call(command, watch.lap_ns());
   return reply_.view();
 }
 

@@ -43,7 +43,7 @@ class CommandGateway {
  private:
   std::string refusal(const CommandSpec* spec, Words words) const;
   bool may_leave_shard() const;
-  void sample_call(const CommandSpec& spec, Words words);
+  void report_call(Call& command, int64_t elapsed_ns);
   // These two return false if the script has to stop.
   bool run_without_connection(Call& call);
   bool await_reply(Call& call, const ScriptHost::FutureReply& reply);

@@ -132,7 +132,11 @@ int redis_log(lua_State* lua) {
   for (int i = 2; i <= lua_gettop(lua) && line.size() < kMaxLogLineBytes; ++i) {
     if (lua_isstring(lua, i)) line.append(" ").append(check_text(lua, i).substr(0, kMaxLogLineBytes));
   }
-  (level == 3 ? log_warning : level == 2 ? log_info : log_verbose)(as_log_line(line));
+  const auto write = [level, text = as_log_line(line)] {
+    (level == 3 ? log_warning : level == 2 ? log_info : log_verbose)(text);
+  };
+  CommandGateway* const gateway = binding_of(lua).gateway;
+  gateway != nullptr ? gateway->evaluation().reports().add(write) : write();
   return 0;
 }
 

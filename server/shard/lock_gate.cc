@@ -44,6 +44,7 @@ bool LockGate::take_branch_conflict(LockOwner* reservations) {
 
 void LockGate::check(const KeyRef& key) try {
   if (key.database >= kUserDatabases) return;
+  const lmdb_store::BlockingReads may_load_locks;
   if (branch_ != nullptr) {
     branch_->check(key);
   } else if (strong_ && branch_blocks(key, LockMode::kShared)) {

@@ -68,7 +68,7 @@ Result<> ShardRecovery::replay(uint8_t entry_type, uint64_t position, std::strin
   if (entry_type != kRecordEntry) return corrupt("unknown entry type " + std::to_string(entry_type));
   if (!decode_record_into(shard_.log, in, record_)) return corrupt("malformed record");
   shard_.keyspace->rows().update_read_mode();
-  add_missing_rows(record_, shard_.keyspace->rows(), batch_rows_);
+  batch_needs_more_ |= add_missing_rows(record_, *shard_.keyspace, batch_rows_);
   if (batch_rows_.empty()) return apply_record(position);
   constexpr uint64_t kMaxBatchBytes = 1 << 20;
   batch_.emplace_back(position, payload);
@@ -85,8 +85,20 @@ void ShardRecovery::report_progress(uint64_t bytes) {
            " MiB of the journal");
 }
 
+void ShardRecovery::fetch_batch() {
+  for (unsigned round = 1;; ++round) {
+    shard_.keyspace->fetcher().fetch_now(std::exchange(batch_rows_, {}));
+    if (!std::exchange(batch_needs_more_, false) || round == kMaxFetchRounds) return;
+    for (const auto& [position, payload] : batch_) {
+      Decoder in(payload);
+      CHECK(decode_record_into(shard_.log, in, record_));
+      batch_needs_more_ |= add_missing_rows(record_, *shard_.keyspace, batch_rows_);
+    }
+  }
+}
+
 Result<> ShardRecovery::apply_batch() {
-  shard_.keyspace->fetcher().fetch_now(std::exchange(batch_rows_, {}));
+  fetch_batch();
   batch_bytes_ = 0;
   for (const auto& [position, payload] : std::exchange(batch_, {})) {
     Decoder in(payload);

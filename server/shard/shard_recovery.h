@@ -41,6 +41,7 @@ class ShardRecovery {
  private:
   Result<> check_kind_of_data() const;
   void report_progress(uint64_t bytes);
+  void fetch_batch();
   Result<> apply_record(uint64_t position);
 
   ShardState& shard_;
@@ -51,6 +52,7 @@ class ShardRecovery {
   std::vector<std::pair<uint64_t, std::string>> batch_;  // positions and records
   uint64_t batch_bytes_ = 0;
   lmdb_store::WantedRows batch_rows_;
+  bool batch_needs_more_ = false;  // than batch_rows_
   uint64_t replayed_bytes_ = 0;
   bool takes_single_node_data_ = false;
   // All three or none.

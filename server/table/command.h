@@ -244,12 +244,13 @@ struct Call {
   Database database = 0;
   std::optional<Database> translated_from = {};
   bool from_script = false;
-  bool confined = false;     // RequestOrigin::confined
-  bool no_touch = false;     // RequestOrigin::no_touch
-  bool denies_oom = false;   // of a script's command: the script has not written yet, and must not on a full shard
-  uint8_t reply_route = 0;   // ReplyRoute
-  bool can_postpone = true;  // its evaluation may be dropped and repeated for the sake of memory
-  int64_t now_ms = 0;        // the node's wall clock at the start of the turn
+  bool confined = false;       // RequestOrigin::confined
+  bool no_touch = false;       // RequestOrigin::no_touch
+  bool denies_oom = false;     // of a script's command: the script has not written yet, and must not on a full shard
+  uint8_t reply_route = 0;     // ReplyRoute
+  bool can_postpone = true;    // its evaluation may be dropped and repeated for the sake of memory
+  bool may_set_aside = false;  // a read of a cold page ends it with kFetch (cold_attempt.h)
+  int64_t now_ms = 0;          // the node's wall clock at the start of the turn
   // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
   Evaluation* evaluation = nullptr;
   // Scope kConnection; nullptr for the others.

@@ -14,6 +14,7 @@ inline constexpr std::string_view kCorruptError =
 
 // Use this instead of spec.run(call): it limits the reply and the memory, adds the fixes of STRONG reads to the record,
 // and answers CONFLICT and CORRUPT. If the evaluation's MemoryMeter is stopped afterwards, the record must be dropped.
+// So must it after kFetch with Call::may_set_aside, because the command may have ended halfway.
 inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   ConflictResolver& conflicts = call.eval().conflicts();
   conflicts.begin_command(call.resolve_rules);
@@ -23,6 +24,7 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
   const size_t reply_start = call.reply().position();
   RequestGuard guard(call, reply_start);
   try {
+    const lmdb_store::ColdReadScope cold_reads(call.may_set_aside ? &call.eval().keyspace().rows().store() : nullptr);
     const Outcome outcome =
         spec.is(kRemovesData) && call.eval().is_weak() ? run_weak_removal(spec, call) : spec.run(call);
     guard.finish(outcome);
@@ -33,6 +35,11 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
     if (!refused) return outcome;
   } catch (const CommandCutShort&) {
     return guard.end_command();
+  } catch (lmdb_store::ColdData& cold) {
+    RequestGuard::stop_watching();
+    call.eval().abandon_command(std::move(cold));
+    call.reply().out().truncate(reply_start);
+    return Outcome::kFetch;
   } catch (const lmdb_store::DamagedData&) {
     RequestGuard::stop_watching();
     const bool writes = (spec.flags & kWrite) != 0 || call.once != nullptr || !call.eval().effects().empty();

@@ -5,6 +5,7 @@
 #include <string>
 
 #include "server/shard/change_notices.h"
+#include "server/shard/commands/cold_attempt.h"
 #include "server/shard/commands/key_digests.h"
 #include "server/shard/commands/read_accounting.h"
 #include "server/shard/commands/shard_checks.h"
@@ -28,6 +29,7 @@ struct CommandParts {
   LockGate lock_gate{shard, evaluation.locks()};
   RecordCommitter records{shard, evaluation, feed, lock_gate, observers};
   MissingRows missing_rows{shard};
+  ColdAttempt cold{shard, evaluation, missing_rows};
   KeyDigests digests{shard, lock_gate, missing_rows, evaluation.numbers()};
   ReadAccounting reads{shard.stats, catalog};
   RememberedReplies replies{evaluation};

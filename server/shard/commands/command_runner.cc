@@ -48,6 +48,12 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
   return true;
 }
 
+// A command that is neither a script nor a part of a script or transaction.
+[[gnu::always_inline]] inline Outcome CommandRunner::run_alone(Call& call, size_t reply_start) {
+  parts_.cold.begin_command(call);
+  return parts_.cold.end_command(call, run_data_command(*call.spec, call), reply_start);
+}
+
 // The second half of a command that has replied.
 [[gnu::always_inline]] inline CommandResult CommandRunner::conclude(Call& call, OpenRecord& record, size_t reply_start,
                                                                     bool can_wait) {
@@ -81,7 +87,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
   const size_t reply_start = call.reply().position();
   OpenRecord record = parts_.records.begin(level, call.now_ms, (spec.flags & kWrite) != 0);
   call.evaluation = &parts_.evaluation;
-  if (const Outcome outcome = run_data_command(spec, call); outcome != Outcome::kDone) [[unlikely]]
+  if (const Outcome outcome = run_alone(call, reply_start); outcome != Outcome::kDone) [[unlikely]]
     return suspend(call, level, outcome);
   return conclude(call, record, reply_start, true);
 }
@@ -106,7 +112,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
     if (is_checked) {
       if (std::optional<CommandResult> result = check_in_record(request, record)) return std::move(*result);
     }
-    if (const Outcome outcome = run_data_command(spec, call); outcome != Outcome::kDone) [[unlikely]]
+    if (const Outcome outcome = run_alone(call, reply_start); outcome != Outcome::kDone) [[unlikely]]
       return suspend(call, Level::kStrong, outcome);
     if (records.try_sharing(record)) [[likely]]
       return conclude(call, record, reply_start, true);
@@ -144,7 +150,7 @@ TaskOutcome CommandRunner::read_at_follower(Call& call) {
   evaluation.begin(true, call.now_ms,
                    {{parts_.shard.log, parts_.shard.member->next_number()}, Hlc::at_ms(call.now_ms), kNoContext});
   call.evaluation = &evaluation;
-  const Outcome outcome = run_data_command(spec, call);
+  const Outcome outcome = run_alone(call, reply_start);
   const bool is_postponed = evaluation.memory().is_stopped() && evaluation.memory().is_postponed();
   const bool needs_leader = evaluation.saw_unsettled() || !evaluation.effects().empty() ||
                             evaluation.damage() != Damage::kNone || is_postponed;
@@ -198,10 +204,12 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
   if ((spec.flags & kChangeFeed) != 0) return evaluate_feed_command(call, record);
   const bool is_script = (spec.flags & kScripting) != 0;
   LockGate& guard = parts_.lock_gate;
-  if (!guard.active()) return is_script ? evaluate_script(call, record) : run_data_command(spec, call);
-  // The command may reach a locked key that its arguments do not name.
   const size_t reply_start = call.reply().position();
-  const Outcome outcome = is_script ? evaluate_script(call, record) : guard.run(spec, call);
+  if (!guard.active()) return is_script ? evaluate_script(call, record) : run_alone(call, reply_start);
+  // The command may reach a locked key that its arguments do not name.
+  parts_.cold.begin_command(call);
+  const Outcome outcome =
+      is_script ? evaluate_script(call, record) : parts_.cold.end_command(call, guard.run(spec, call), reply_start);
   const bool interrupted = guard.take_interrupted();
   if (!interrupted && !(outcome == Outcome::kDone && guard.blocks(call.eval().effects().record()))) return outcome;
   // A command that works in slices has used up what it had collected.
@@ -234,14 +242,22 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
   const size_t reply_start = call.reply().position();
   const auto run_command = [this](Call& command) { return run_nested(command); };
   const auto run_script = [&call] { CHECK(run_data_command(*call.spec, call) == Outcome::kDone); };
+  if (*call.state == nullptr && !call.eval().rows().reads_at_once()) parts_.cold.begin();
   call.eval().rows().read_at_once(true);
   const ScriptShard shard{parts_.shard.id, run_command,
                           script_reach(call.eval(), call.spec->is(kInvokesScript), call.confined)};
   const Result<Outcome> outcome = call.scripts->attempt(*call.state, shard, run_script);
   call.eval().rows().read_at_once(false);
-  if (outcome && *outcome == Outcome::kDone) return Outcome::kDone;
+  const bool is_complete = outcome && *outcome == Outcome::kDone;
+  const bool is_set_aside = parts_.cold.end(is_complete);
+  if (is_complete && !is_set_aside) return Outcome::kDone;
   call.reply().out().truncate(reply_start);
   record = parts_.records.begin(record.level, call.now_ms, record.by_write);  // drops the effects
+  if (is_set_aside) {
+    call.state->reset();
+    call.eval().rows().request_all(parts_.missing_rows.take());
+    return Outcome::kFetch;
+  }
   return outcome ? *outcome : reply_error(call, outcome.error().message);
 }
 
@@ -265,8 +281,14 @@ Outcome CommandRunner::run_nested(Call& call) {
   if (call.from_script && parts_.notices.active() && (spec.flags & kReadonly) != 0)
     for_each_key(spec, call.args, [&](size_t i) { parts_.notices.read_by_script(call.args[i]); });
   const size_t reply_start = call.reply().position();
+  if (parts_.cold.is_open() && !parts_.cold.begin_nested(call)) [[unlikely]]
+    return Outcome::kFetch;
   const Outcome outcome = parts_.lock_gate.active() ? parts_.lock_gate.run(spec, call) : run_data_command(spec, call);
   if (outcome == Outcome::kAgain) return outcome;
+  if (outcome == Outcome::kFetch && call.may_set_aside) [[unlikely]] {
+    parts_.cold.note_nested_miss();
+    return outcome;
+  }
   // The replies of a branch's own commands, which have no group, do not go to the client.
   if (!call.from_script && !spec.group.empty()) memory.add_reply(call.reply().position() - reply_start);
   parts_.reads.count(call);

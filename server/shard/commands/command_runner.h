@@ -32,12 +32,13 @@ class CommandRunner {
   // A STRONG read on a follower's applied state, at the time call.now_ms. Precondition: FollowerReads allows it.
   // Returns kDone, kFetch, or kForward if only the leader can answer.
   TaskOutcome read_at_follower(Call& call);
-  // Runs a command of a transaction or script within the record that has begun.
+  // Runs a command of a transaction or script within the record that has begun. See ColdAttempt for kFetch.
   Outcome run_nested(Call& call);
 
  private:
   bool enter_database(Call& call, Level level);
   bool translate(Call& call, Level level);
+  Outcome run_alone(Call& call, size_t reply_start);
   CommandResult run_in_group(Call& call);
   std::optional<Outcome> check_before(const CheckedRequest& request);
   std::optional<CommandResult> check_in_record(const CheckedRequest& request, const OpenRecord& record);

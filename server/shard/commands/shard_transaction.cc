@@ -33,6 +33,8 @@ std::optional<Objection> ShardTransaction::check(uint32_t flags, const RequestId
   return parts_.checks.check(kAtTransaction, {flags, level_, false, nullptr, identity});
 }
 
+ColdAttempt& ShardTransaction::cold_attempt() { return parts_.cold; }
+
 Evaluation& ShardTransaction::evaluation() { return parts_.evaluation; }
 
 void ShardTransaction::remember(const RequestIdentity& identity, Remembered reply) {

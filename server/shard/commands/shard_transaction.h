@@ -1,5 +1,5 @@
 // Several commands on one shard as one atomic record; each sees the effects of the earlier ones. From begin() to
-// commit() or discard(), nothing else may run on the shard, and missing rows are read on this thread. A short-lived
+// commit() or discard(), nothing else may run on the shard. A short-lived
 // value from Shard::transaction(). Belongs to the shard's worker.
 #pragma once
 
@@ -9,6 +9,8 @@
 #include "server/shard/commands/shard_checks.h"
 
 namespace capstan {
+
+class ColdAttempt;
 
 class ShardTransaction {
  public:
@@ -26,6 +28,8 @@ class ShardTransaction {
   Result<> begin(int64_t now_ms, bool writes);
   // Checks the transaction as a whole, by the flags of all its commands. An objection has a reply.
   std::optional<Objection> check(uint32_t flags, const RequestIdentity& identity);
+  // Without it, missing rows are read on this thread.
+  ColdAttempt& cold_attempt();
   Outcome run(Call& call) { return CommandRunner(parts_).run_nested(call); }
   // For reads and writes that are not commands.
   Evaluation& evaluation();

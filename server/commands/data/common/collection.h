@@ -44,6 +44,7 @@ inline Outcome reply_whether_there(Call& call, const KeyRef& key, uint64_t /*siz
 
 // Removes the elements that args[2] and those behind it name, and replies how many were there (SREM, HDEL, …).
 inline Outcome take_named_elements(Call& call, const KeyRef& key, ElementKind kind, std::string_view event) {
+  call.eval().collections().expect(key, call.args.subspan(2));
   absl::InlinedVector<std::string_view, 8> gone;
   absl::flat_hash_set<std::string_view> seen;
   for (const std::string_view id : call.args.subspan(2)) {

@@ -3,6 +3,7 @@
 
 #include <cmath>
 #include <limits>
+#include <ranges>
 #include <string>
 
 #include "base/extended_float.h"
@@ -23,6 +24,8 @@ constexpr ElementKind kField = ElementKind::kField;
 
 // Puts the pairs from args[2] on; returns how many fields are new.
 uint64_t put_fields(Call& call, const KeyRef& key) {
+  const auto field_of = [&call](size_t pair) { return call.args[2 * pair]; };
+  call.eval().collections().expect(key, std::views::iota(size_t{1}, call.args.size() / 2), field_of);
   absl::InlinedVector<Element, 4> known, fresh;
   for (size_t i = 2; i < call.args.size(); i += 2) {
     const Element element{call.args[i], call.args[i + 1]};
@@ -121,6 +124,7 @@ Outcome hget(Call& call, const KeyRef& key, uint64_t /*size*/) {
 }
 
 Outcome hmget(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.eval().collections().expect(key, call.args.subspan(2));
   call.reply().array(call.args.size() - 2);
   for (const std::string_view field : call.args.subspan(2))
     reply_value(call, call.eval().collections().element(key, field));

@@ -22,6 +22,7 @@ using Members = std::vector<std::string_view>;
 // --- one set
 
 Outcome sadd(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.eval().collections().expect(key, call.args.subspan(2));
   absl::InlinedVector<Element, 8> fresh;
   for (const std::string_view member : call.args.subspan(2)) {
     if (!call.eval().collections().element(key, member)) fresh.push_back({member, {}});
@@ -37,6 +38,7 @@ Outcome srem(Call& call, const KeyRef& key, uint64_t /*size*/) {
 }
 
 Outcome smismember(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.eval().collections().expect(key, call.args.subspan(2));
   call.reply().array(call.args.size() - 2);
   for (const std::string_view member : call.args.subspan(2)) {
     call.reply().integer(call.eval().collections().element(key, member).has_value());

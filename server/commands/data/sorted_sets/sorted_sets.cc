@@ -115,6 +115,7 @@ Outcome zscore(Call& call, const KeyRef& key, uint64_t /*size*/) {
 }
 
 Outcome zmscore(Call& call, const KeyRef& key, uint64_t /*size*/) {
+  call.eval().collections().expect(key, call.args.subspan(2));
   call.reply().array(call.args.size() - 2);
   for (const std::string_view member : call.args.subspan(2)) reply_score(call, key, member);
   return Outcome::kDone;

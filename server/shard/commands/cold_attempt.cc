@@ -1,0 +1,81 @@
+#include "server/shard/commands/cold_attempt.h"
+
+#include <algorithm>
+#include <iterator>
+
+#include "lmdb-store/keyspace/join_pages.h"
+#include "server/table/key_positions.h"
+
+namespace capstan {
+namespace {
+
+// Other commands keep state outside their record, and read ahead themselves.
+bool is_on_named_keys(const Call& call) {
+  const CommandSpec& spec = *call.spec;
+  if ((spec.flags & (kScripting | kChangeFeed | kAdmin)) != 0 || spec.is(kSpansKeyspace)) return false;
+  bool has_key = false;
+  for_each_key(spec, call.args, [&has_key](size_t) { has_key = true; });
+  return has_key;
+}
+
+}  // namespace
+
+// A command with a state holds the results of earlier slices, or has a place among blocked clients.
+bool ColdAttempt::can_start_again(const Call& call) const {
+  return call.state != nullptr && *call.state == nullptr && !evaluation_.rows().reads_at_once() &&
+         is_on_named_keys(call);
+}
+
+Outcome ColdAttempt::set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start) {
+  lmdb_store::WantedRows& missing = evaluation_.rows().missing();
+  if (outcome == Outcome::kDone) {
+    missing.clear();
+    add_pages_of_join(missing);
+    if (missing.empty()) return outcome;
+  } else if (outcome != Outcome::kFetch || missing.empty() || !missing.back().table) {
+    return outcome;  // the command has chosen it, and may have a state to go on with
+  }
+  call.state->reset();
+  call.reply().out().truncate(reply_start);
+  return Outcome::kFetch;
+}
+
+void ColdAttempt::add_pages_of_join(lmdb_store::WantedRows& wanted) {
+  if (evaluation_.memory().is_stopped() || evaluation_.damage() != Damage::kNone) return;
+  for (const KeyEffect& effect : evaluation_.effects().record().keys)
+    lmdb_store::add_cold_pages(*shard_.keyspace, effect, wanted);
+}
+
+void ColdAttempt::open() {
+  counters_ = {shard_.stats.commands, shard_.stats.keyspace_hits, shard_.stats.keyspace_misses};
+  evaluation_.reports().hold();
+}
+
+bool ColdAttempt::begin_nested(Call& call) {
+  call.may_set_aside = is_on_named_keys(call);
+  return !has_new_miss_;
+}
+
+void ColdAttempt::note_nested_miss() {
+  std::ranges::move(std::exchange(evaluation_.rows().missing(), {}), std::back_inserter(missed_));
+  has_new_miss_ = true;
+  evaluation_.reports().drop();
+}
+
+bool ColdAttempt::close(bool is_complete) {
+  has_new_miss_ = false;
+  if (is_complete && missed_.empty()) add_pages_of_join(missed_);
+  if (missed_.empty()) {
+    evaluation_.reports().release();
+    return false;
+  }
+  evaluation_.reports().drop();
+  evaluation_.reports().release();
+  shard_.stats.commands = counters_.commands;
+  shard_.stats.keyspace_hits = counters_.keyspace_hits;
+  shard_.stats.keyspace_misses = counters_.keyspace_misses;
+  missing_rows_.assign(std::exchange(missed_, {}));
+  return true;
+}
+
+}  // namespace capstan

@@ -1,0 +1,66 @@
+// Sets an evaluation aside when it would wait for the disk (docs/storage.md, "Reading from disk"). Its record is
+// dropped, the read pool fetches the pages, and it runs again. That also covers the pages that the join of its record
+// will need. Nothing here is used while the shard's data are in memory. Belongs to the shard's worker.
+#pragma once
+
+#include "server/shard/commands/missing_rows.h"
+
+namespace capstan {
+
+class ColdAttempt {
+ public:
+  // The references outlive the object.
+  ColdAttempt(ShardState& shard, Evaluation& evaluation, MissingRows& missing_rows)
+      : shard_(shard), evaluation_(evaluation), missing_rows_(missing_rows) {}
+
+  // --- a command on its own
+  // Before it runs. It may set Call::may_set_aside.
+  void begin_command(Call& call) const {
+    if (may_meet_cold_pages()) [[unlikely]]
+      call.may_set_aside = can_start_again(call);
+  }
+  // After it has run. Returns its outcome, or kFetch with RowReader::missing() and without a reply.
+  Outcome end_command(Call& call, Outcome outcome, size_t reply_start) {
+    return call.may_set_aside ? set_aside_if_cold(call, outcome, reply_start) : outcome;
+  }
+
+  // --- a script or transaction whose record can be dropped
+  void begin() {
+    if (may_meet_cold_pages()) [[unlikely]]
+      open();
+  }
+  bool is_open() const { return evaluation_.reports().is_holding(); }
+  // Before each of its commands. Returns false if no command may run until take_miss(). Precondition: is_open().
+  bool begin_nested(Call& call);
+  // The command has returned kFetch. The attempt is lost, and the write set may hold half of the command.
+  void note_nested_miss();
+  // Whether there was a miss since the last call.
+  bool take_miss() { return std::exchange(has_new_miss_, false); }
+  // `is_complete`: the record is about to be proposed. Returns true if it has to be dropped instead, and the request
+  // run again after Shard::fetch().
+  bool end(bool is_complete) { return is_open() && close(is_complete); }
+
+ private:
+  // Of ShardStats.
+  struct Counters {
+    uint64_t commands = 0;
+    uint64_t keyspace_hits = 0;
+    uint64_t keyspace_misses = 0;
+  };
+
+  bool may_meet_cold_pages() const { return !shard_.keyspace->rows().reads_at_once(); }
+  bool can_start_again(const Call& call) const;
+  Outcome set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start);
+  void add_pages_of_join(lmdb_store::WantedRows& wanted);
+  void open();
+  bool close(bool is_complete);
+
+  ShardState& shard_;
+  Evaluation& evaluation_;
+  MissingRows& missing_rows_;
+  lmdb_store::WantedRows missed_;
+  bool has_new_miss_ = false;
+  Counters counters_;  // before the attempt
+};
+
+}  // namespace capstan
