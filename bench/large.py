@@ -72,6 +72,7 @@ class Bench:
 
     def __init__(self, nodes: list[Node], size: Size, seconds: float) -> None:
         self.nodes, self.size, self.seconds, self.pins_cache = nodes, size, seconds, False
+        self.rests = True  # before each step
         self.loads: list[dict[str, float]] = []  # the summaries of capstan-bench
         self.seed = 100  # rises, so that no load repeats the keys of an earlier one
 
@@ -158,7 +159,8 @@ class Bench:
 
         counted = [node.counted() for node in self.nodes]
         load = [f"{total('per_second'):,}", f"{max(load['p99_us'] for load in self.loads) / 1000:,.1f}",
-                f"{total('errors') + total('lost'):,}"] if self.loads else [""] * 3
+                f"{max(load['max_us'] for load in self.loads) / 1000:,.0f}",
+                f"{total('errors') + total('lost'):,}"] if self.loads else [""] * 4
         counters = [" / ".join(f"{each[name]:,}" for each in counted if name in each) for name in COUNTERS]
         return [*load, *counters, " / ".join(f"{node.disk_mib():,}" for node in self.nodes)]
 
@@ -182,9 +184,10 @@ def crash(bench: Bench) -> str:
 
 
 def reboot(bench: Bench) -> str:
-    """after a steady load, the leader's machine reboots; the load goes on at the others"""
-    steady(bench)
-    bench.begin_measuring()
+    """after a steady load, or the previous step, the leader's machine reboots; the load goes on at the others"""
+    if bench.rests:
+        steady(bench)
+        bench.begin_measuring()
     leader = bench.leader()
     with bench.load(nodes=[node for node in bench.nodes if node is not leader]):
         seconds = bench.reboot([leader])
@@ -410,6 +413,7 @@ def measure(host: Host, name: str, options: argparse.Namespace, show: Callable[[
         for node in nodes:
             stack.callback(node.check_memory)
         bench = Bench(nodes, size, options.seconds)
+        bench.rests = not options.without_rest
         with bench.unthrottled():
             if STEPS[size.steps.split(",")[0]] in EMPTY_STEPS:
                 pass
@@ -422,10 +426,10 @@ def measure(host: Host, name: str, options: argparse.Namespace, show: Callable[[
             bench.reboot(nodes)
         show(f"\n{name}: {size.memory_mib} MiB a node, {size.keys:,} keys, {size.rate:,} requests a second on "
              f"{size.hot_keys:,} of them. Shards: {options.shards}. Counters are of {' / '.join(labels)}.\n")
-        show(f"| step | result | per second | p99 ms | errors | {' | '.join(COUNTERS)} | MiB on disk |")
-        show("|---|---|" + "---:|" * (4 + len(COUNTERS)))
+        show(f"| step | result | per second | p99 ms | longest ms | errors | {' | '.join(COUNTERS)} | MiB on disk |")
+        show("|---|---|" + "---:|" * (5 + len(COUNTERS)))
         for step in size.steps.split(","):
-            if STEPS[step] not in EMPTY_STEPS:
+            if STEPS[step] not in EMPTY_STEPS and bench.rests:
                 bench.warm_up()
             bench.begin_measuring()
             show(f"| {' | '.join([step, STEPS[step](bench), *bench.cells()])} |")
@@ -476,13 +480,13 @@ def choose_servers(options: argparse.Namespace, default_peers: list[str]) -> Non
 
 def complete_ratio_options(options: argparse.Namespace) -> None:
     refuse(options, "--ratios", "size", "keys", "hot_keys", "rate", "steps", "nodes", "shards", "fresh", "pin_cache",
-           "data", "collections", "server")
+           "without_rest", "data", "collections", "server")
     options.memory_mib, options.seconds = options.memory_mib or 1024, options.seconds or 15
     choose_servers(options, ["redis-server"])
 
 
 def complete_collection_options(options: argparse.Namespace) -> None:
-    refuse(options, "--collections", "size", "hot_keys", "rate", "shards", "fresh", "pin_cache")
+    refuse(options, "--collections", "size", "hot_keys", "rate", "shards", "fresh", "pin_cache", "without_rest")
     if options.only == "peers":
         refuse(options, "--only peers", "server")
     options.memory_mib, options.seconds = options.memory_mib or 256, options.seconds or 8
@@ -514,6 +518,8 @@ def parse_options() -> argparse.Namespace:
                         help="(3, or 1 with --collections); in the steps, a single node has `appendfsync always`")
     parser.add_argument("--shards", type=int, metavar="N", help="(1)")
     parser.add_argument("--disk-gib", type=int, metavar="N", help="of each machine (12, plus 2 kB a key)")
+    parser.add_argument("--without-rest", action="store_true",
+                        help="do not flush and read the hot keys before a step, so it meets the work of the last one")
     parser.add_argument("--fresh", action="store_true", help="do not age the files, which shortens the filling")
     parser.add_argument("--pin-cache", action="store_true",
                         help="in `fits`, lock cached pages of the data file; for hosts that drop idle pages")

@@ -143,7 +143,8 @@ set_source_files_properties(admin/compatibility_test.cc config/config_test.cc pr
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
     BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc json/editor_test.cc
-    BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/replica/replica_parts_test.cc
+    BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/commands/cold_attempt_test.cc
+          shard/replica/replica_parts_test.cc
     BATCH commands/data/common/sliced_command_test.cc eval/request_memory_test.cc table/request_guard_test.cc
     BATCH tools/backup/catalog_test.cc tools/backup/flush_tracker_test.cc tools/backup/restored_size_test.cc
           tools/backup/feed_cut_test.cc tools/backup/aws_roles_test.cc

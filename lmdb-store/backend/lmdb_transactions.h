@@ -29,6 +29,9 @@ class LmdbView final : public WalkableView {
   std::optional<std::string_view> get(Table table, std::string_view key) override;
   std::unique_ptr<Cursor> cursor(Table table) override;
   void prefetch(Table table, std::span<const std::string> keys) override;
+  bool load_in_order(Table table, std::string_view key, uint64_t bytes) override {
+    return transaction_.loader.load_in_order(transaction_.table_record(table), key, bytes);
+  }
   bool is_cached(Table table, std::string_view key) override;
   uint64_t disk_cost() const override { return transaction_.loader.cost(); }
   bool walk(Table table, std::string_view from, const TableVisitor& visitor) override;

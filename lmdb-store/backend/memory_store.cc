@@ -90,12 +90,22 @@ class MemoryView final : public WalkableView {
 
 void RecentEntries::add(Table table, std::string_view key) {
   const uint64_t hash = hash64(key) + index_of(table);
-  hashes_[hash % hashes_.size()].store(hash, std::memory_order_relaxed);
+  const std::lock_guard lock(mutex_);
+  if (std::ranges::find(hashes_, hash) != hashes_.end()) return;
+  ++misses_;
+  if (hashes_.size() == kEntries) hashes_.pop_front();
+  hashes_.push_back(hash);
+}
+
+void RecentEntries::clear() {
+  const std::lock_guard lock(mutex_);
+  hashes_.clear();
 }
 
 bool RecentEntries::contains(Table table, std::string_view key) const {
   const uint64_t hash = hash64(key) + index_of(table);
-  return hashes_[hash % hashes_.size()].load(std::memory_order_relaxed) == hash;
+  const std::lock_guard lock(mutex_);
+  return std::ranges::find(hashes_, hash) != hashes_.end();
 }
 
 // ---- files

@@ -4,6 +4,7 @@
 
 #include <array>
 #include <atomic>
+#include <deque>
 #include <functional>
 #include <memory>
 #include <mutex>
@@ -55,9 +56,16 @@ class RecentEntries {
  public:
   void add(Table table, std::string_view key);
   bool contains(Table table, std::string_view key) const;
+  void clear();
+  // How many added entries it did not have.
+  uint64_t misses() const { return misses_; }
 
  private:
-  std::array<std::atomic<uint64_t>, 1024> hashes_{};
+  static constexpr size_t kEntries = 256;
+
+  mutable std::mutex mutex_;     // guards hashes_
+  std::deque<uint64_t> hashes_;  // the oldest first
+  std::atomic<uint64_t> misses_{0};
 };
 
 class MemoryStore final : public Store {
@@ -82,6 +90,7 @@ class MemoryStore final : public Store {
   void fail_commits(uint64_t after, ErrorCode code, uint64_t count = 1) { content_->fail_commits(after, code, count); }
   // Reads fail from now on.
   void fail_reads() { fails_reads_ = true; }
+  RecentEntries& page_cache() { return recent_; }
   // So many times somebody began to read.
   uint64_t reads() const { return reads_; }
 

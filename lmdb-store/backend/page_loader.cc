@@ -136,16 +136,19 @@ PageLoader::Run PageLoader::run_below(std::string_view page, size_t index) const
   return mapped_page(run.first).empty() || mapped_page(run.first + run.pages - 1).empty() ? Run{} : run;
 }
 
-PageLoader::Run PageLoader::run_towards(std::string_view key, uint64_t page_number, bool& is_value) const {
-  const std::string_view page = mapped_page(page_number);
-  const size_t found = child_for_key(page, key);
-  is_value = page_kind(page) != kBranchPage;
-  if (!is_value) return run_below(page, found);
-  for (size_t index = found; index < std::min(found + 2, node_count(page)); ++index) {
-    const std::optional<PageNode> node = node_at(page, index);
-    if (node && node->key.starts_with(key)) return run_below(page, index);
+// The value of the first entry that begins with the key. If there is none, a look-up reads the checksums at the start
+// of both neighbours' values.
+std::array<PageLoader::Run, 2> PageLoader::values_near(std::string_view leaf, std::string_view key) const {
+  const size_t found = child_for_key(leaf, key);
+  std::array<Run, 2> runs{};
+  for (size_t i = 0; i < runs.size() && found + i < node_count(leaf); ++i) {
+    const std::optional<PageNode> node = node_at(leaf, found + i);
+    runs[i] = run_below(leaf, found + i);
+    if (node && node->key.starts_with(key)) return {runs[i], Run{}};
+    runs[i].pages = std::min<uint64_t>(runs[i].pages, 1);
+    if (node && node->key > key) break;
   }
-  return {};
+  return runs;
 }
 
 // Of a long value, it checks only the beginning. It avoids requesting pages, because that waits if the disk's queue is
@@ -173,18 +176,13 @@ bool PageLoader::is_path_cached(uint64_t root, std::string_view key) const {
     if (!is_cached(below)) return false;
     page = mapped_page(below.first);
   }
-  const size_t index = child_for_key(page, key);
-  const std::optional<PageNode> node = index < node_count(page) ? node_at(page, index) : std::nullopt;
-  if (!node || node->key == key) return is_cached(run_below(page, index));
-  // A look-up verifies an absent key by both its neighbours, and one of them may be in the next leaf.
-  const auto is_value_cached = [&](size_t at) {
-    const Run value = run_below(page, at);
-    return is_cached({value.first, std::min<uint64_t>(value.pages, 1)});
-  };
-  const auto is_leaf_cached = [&](size_t at) { return parent.empty() || is_cached(run_below(parent, at)); };
-  if (!is_value_cached(index)) return false;
-  if (key < node->key) return child == 0 || is_leaf_cached(child - 1);
-  return index + 1 < node_count(page) ? is_value_cached(index + 1) : is_leaf_cached(child + 1);
+  if (!std::ranges::all_of(values_near(page, key), [this](Run value) { return is_cached(value); })) return false;
+  if (parent.empty() || node_count(page) == 0) return true;
+  // A look-up verifies an absent key by both its neighbours, and one of them may be in another leaf.
+  const std::optional<PageNode> first = node_at(page, 0);
+  const std::optional<PageNode> last = node_at(page, node_count(page) - 1);
+  if (first && key < first->key && child > 0) return is_cached(run_below(parent, child - 1));
+  return !last || key <= last->key || is_cached(run_below(parent, child + 1));
 }
 
 bool PageLoader::is_key_cached(std::string_view table_record, std::string_view key) const {
@@ -196,18 +194,27 @@ bool PageLoader::is_key_cached(std::string_view table_record, std::string_view k
 // Descends one level at a time for all keys.
 void PageLoader::load_paths(uint64_t root, std::span<const std::string> keys) {
   if (mapped_page(root).empty()) return;
-  std::array<Run, kParallelReads> paths{};
-  std::fill_n(paths.begin(), keys.size(), Run{root, 1});
-  bool at_values = false;
-  for (size_t depth = 0; depth < kMaxTreeDepth && !at_values; ++depth) {
+  std::array<uint64_t, kParallelReads> paths{};  // the page that each key has reached; 0: none
+  std::fill_n(paths.begin(), keys.size(), root);
+  for (size_t depth = 0; depth < kMaxTreeDepth; ++depth) {
+    std::array<Run, 2 * kParallelReads> runs{};
+    size_t count = 0;
     for (size_t i = 0; i < keys.size(); ++i) {
-      if (paths[i].pages != 0) paths[i] = run_towards(keys[i], paths[i].first, at_values);
+      if (paths[i] == 0) continue;
+      const std::string_view page = mapped_page(std::exchange(paths[i], 0));
+      if (page_kind(page) == kBranchPage) {
+        runs[count] = run_below(page, child_for_key(page, keys[i]));
+        if (runs[count].pages != 0) paths[i] = runs[count++].first;
+        continue;
+      }
+      for (const Run value : values_near(page, keys[i])) {
+        if (value.pages != 0) runs[count++] = value;
+      }
     }
-    std::array<Run, kParallelReads> sorted = paths;
-    request(std::span(sorted).first(keys.size()));
+    if (count == 0) return;
+    request(std::span(runs).first(count));
     // Waits for the last request, so that the thread wakes up only once.
-    const Run last = sorted[keys.size() - 1];
-    if (last.pages == 0) return;
+    const Run last = runs[count - 1];
     [[maybe_unused]] const volatile char touched = mapped_page(last.first + last.pages - 1).front();
   }
 }
@@ -267,16 +274,44 @@ void PageLoader::walk_to(std::string_view page, size_t index) {
   request(std::span(runs).first(count));
 }
 
+// Returns the branch above the key's leaf, and the leaf's index there. The branch is empty if the root is a leaf.
+std::pair<std::string_view, size_t> PageLoader::parent_of_leaf(uint64_t root, std::string_view key) const {
+  std::string_view parent;
+  std::string_view page = mapped_page(root);
+  size_t index = 0;
+  for (size_t depth = 0; depth < kMaxTreeDepth && !page.empty() && page_kind(page) == kBranchPage; ++depth) {
+    parent = page;
+    index = child_for_key(parent, key);
+    page = mapped_page(run_below(parent, index).first);
+  }
+  return {parent, index};
+}
+
+bool PageLoader::load_in_order(std::string_view table_record, std::string_view key, uint64_t bytes) {
+  constexpr uint64_t kMaxGapPages = 64;  // the large values of a leaf
+  uint64_t first_page = 0;
+  (void)run_guarded([&] {
+    const auto [parent, index] = parent_of_leaf(root_page(table_record), key);
+    size_t in_order = 0;
+    uint64_t start = 0;
+    for (size_t i = 1; !parent.empty() && i < node_count(parent); ++i) {
+      const uint64_t previous = run_below(parent, i - 1).first;
+      if (run_below(parent, i).first - previous > kMaxGapPages) continue;
+      ++in_order;
+      if (start == 0 || i <= index + 1) start = previous;
+    }
+    if (in_order != 0 && 4 * in_order >= 3 * (node_count(parent) - 1)) first_page = start;
+  });
+  if (first_page == 0) return false;
+  load_bytes(first_page * page_bytes_, std::min(bytes, map_.size() - first_page * page_bytes_));
+  return true;
+}
+
 void PageLoader::walk_to_key(std::string_view table_record, std::string_view key) {
   (void)run_guarded([&] {
-    std::string_view parent;
-    std::string_view page = mapped_page(root_page(table_record));
-    size_t index = 0;
-    for (size_t depth = 0; depth < kMaxTreeDepth && !page.empty() && page_kind(page) == kBranchPage; ++depth) {
-      parent = page;
-      index = child_for_key(parent, key);
-      page = mapped_page(run_below(parent, index).first);
-    }
+    const uint64_t root = root_page(table_record);
+    const auto [parent, index] = parent_of_leaf(root, key);
+    const std::string_view page = mapped_page(parent.empty() ? root : run_below(parent, index).first);
     if (!parent.empty()) walk_to(parent, index);
     if (!page.empty()) walk_to(page, child_for_key(page, key));
   });

@@ -2,11 +2,13 @@
 // their numbers in the branch pages. It only warms the page cache, so it ignores damage. Each transaction has one.
 #pragma once
 
+#include <array>
 #include <cstdint>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
+#include <utility>
 
 #include "lmdb-store/backend/store.h"
 
@@ -24,6 +26,8 @@ class PageLoader {
   bool is_key_cached(std::string_view table_record, std::string_view key) const;
   // Reads a part of the file.
   void load_bytes(uint64_t offset, uint64_t bytes);
+  // See ReadView::load_in_order().
+  bool load_in_order(std::string_view table_record, std::string_view key, uint64_t bytes);
   // Requests a part of the map, without waiting. Ignores other memory.
   void request_mapped(std::string_view bytes);
 
@@ -53,7 +57,8 @@ class PageLoader {
 
   std::string_view mapped_page(uint64_t number) const;
   Run run_below(std::string_view page, size_t index) const;
-  Run run_towards(std::string_view key, uint64_t page_number, bool& is_value) const;
+  std::array<Run, 2> values_near(std::string_view leaf, std::string_view key) const;
+  std::pair<std::string_view, size_t> parent_of_leaf(uint64_t root, std::string_view key) const;
   bool is_cached(Run run) const;
   bool is_path_cached(uint64_t root, std::string_view key) const;
   void load_paths(uint64_t root, std::span<const std::string> keys);

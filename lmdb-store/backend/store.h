@@ -88,6 +88,8 @@ class ReadView {
   virtual std::unique_ptr<Cursor> cursor(Table table) = 0;
   // Reads into the page cache, in parallel, what look-ups of these keys will need.
   virtual void prefetch(Table /*table*/, std::span<const std::string> /*keys*/) {}
+  // If the entries from this key on lie in the file in their order, reads so many bytes of it, and returns true.
+  virtual bool load_in_order(Table /*table*/, std::string_view /*key*/, uint64_t /*bytes*/) { return false; }
   // Whether get() of this key would find its pages in the page cache. It does not wait for the disk.
   virtual bool is_cached(Table /*table*/, std::string_view /*key*/) { return true; }
   // What its prefetches and cursors have asked of the disk, in units of one small request.

@@ -15,21 +15,31 @@ double per_second(uint64_t cost, int64_t took_ns) {
   return static_cast<double>(cost) * kNsPerSecond / static_cast<double>(std::max<int64_t>(took_ns, 1));
 }
 
+int64_t at_cloud_speed_ns(uint64_t cost) {
+  return static_cast<int64_t>(static_cast<double>(cost) * kNsPerSecond / DiskPacer::kCloudSpeed);
+}
+
 }  // namespace
 
-// Never destroyed, because another thread may be in a sync when the process exits.
 int64_t DiskPacer::usual_sync_ns() const { return std::ranges::min(last_syncs_ns_); }
 
+// A sync that has waited behind this node's own requests does not show that the disk is slow. Otherwise such delays
+// would count as usual, and make the bursts larger, which lengthens the delays again.
 void DiskPacer::note_sync(int64_t took_ns, int64_t now_ns) {
   const std::lock_guard lock(mutex_);
+  const uint64_t cost = total_cost_ - cost_at_syncs_.front();
+  cost_at_syncs_ = {cost_at_syncs_.back(), total_cost_};
+  const bool was_queued = usual_sync_ns() > 0 && 2 * at_cloud_speed_ns(cost) >= took_ns;
+  const int64_t sample_ns = was_queued ? std::min(took_ns, usual_sync_ns()) : took_ns;
   std::shift_left(last_syncs_ns_.begin(), last_syncs_ns_.end(), 1);
-  last_syncs_ns_.back() = took_ns;
+  last_syncs_ns_.back() = sample_ns;
   note_foreground(took_ns, usual_sync_ns(), now_ns);
 }
 
 void DiskPacer::note_read(uint64_t cost, int64_t took_ns, int64_t now_ns) {
   const std::lock_guard lock(mutex_);
-  note_foreground(took_ns, static_cast<int64_t>(static_cast<double>(cost) * kNsPerSecond / kCloudSpeed), now_ns);
+  note_foreground(took_ns, at_cloud_speed_ns(cost), now_ns);
+  total_cost_ += cost;
   reads_ += cost;
   if (took_ns >= 3 * kNsPerMs)
     slow_reads_end_ns_ = std::clamp(slow_reads_end_ns_ + took_ns, now_ns, now_ns + 2 * kReadQueueNs);
@@ -70,6 +80,7 @@ int64_t DiskPacer::reserve(uint64_t cost, bool is_urgent, int64_t now_ns) {
   const std::lock_guard lock(mutex_);
   adapt_rate(now_ns);
   window_.cost += cost;
+  total_cost_ += cost;
   if (now_ns >= contended_until_ns_) return now_ns;
   // A caller that was late may catch up a little.
   const int64_t start_ns = std::max(next_start_ns_, now_ns - kPacingWindowNs / 10);

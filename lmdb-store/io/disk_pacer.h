@@ -65,6 +65,8 @@ class DiskPacer {
   int64_t next_start_ns_ = 0;
   int64_t contended_until_ns_ = 0;
   std::array<int64_t, 4> last_syncs_ns_{};
+  uint64_t total_cost_ = 0;                  // of all reads and background work
+  std::array<uint64_t, 2> cost_at_syncs_{};  // its value when the last two syncs ended
   double speed_ = kCloudSpeed;
   double request_speed_ = kCloudSpeed;
   int64_t speed_recent_until_ns_ = 0;

@@ -75,6 +75,20 @@ BOOST_AUTO_TEST_CASE(bursts_grow_only_if_every_sync_is_slow) {
   BOOST_TEST(pacer.burst(true, 0) > 10'000U);
 }
 
+BOOST_AUTO_TEST_CASE(syncs_that_wait_behind_an_urgent_flush_do_not_enlarge_its_bursts) {
+  DiskPacer pacer;
+  int64_t now_ns = 0;
+  for (int i = 0; i < 4; ++i) pacer.note_sync(kMs, now_ns += kMs);
+  for (int i = 0; i < 100; ++i) {
+    const uint64_t burst = pacer.burst(true, now_ns);
+    pacer.reserve(burst, true, now_ns);
+    const auto took_ns = static_cast<int64_t>(burst) * 1000 * kMs / 3000;
+    BOOST_REQUIRE(took_ns <= 100 * kMs);
+    pacer.note_sync(took_ns, now_ns += took_ns);
+  }
+  BOOST_TEST(pacer.rate() == DiskPacer::kMinRate);
+}
+
 BOOST_AUTO_TEST_CASE(a_paced_flush_does_not_make_the_disk_look_slow) {
   DiskPacer pacer;
   pacer.note_flush(2000, 2000, 4000 * kMs, true, 0);

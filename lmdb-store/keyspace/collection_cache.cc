@@ -147,6 +147,14 @@ void CollectionCache::keep_sizes(bool keep) {
   if (std::exchange(keeps_sizes_, keep) && !keep) discarded_sizes_.take(kept_sizes_);
 }
 
+uint64_t CollectionCache::dirty_bytes_in(size_t bucket) const {
+  const auto found = dirty_.find(bucket);
+  if (found == dirty_.end()) return 0;
+  uint64_t bytes = 0;
+  for (const Entry* const entry : found->second) bytes += entry->dirty_bytes;
+  return bytes;
+}
+
 uint64_t CollectionCache::replaced_pages() const {
   size_t samples_left = 1000;
   uint64_t pages = 0;

@@ -53,6 +53,7 @@ class CollectionCache {
   // Of deleted collections that are not freed yet, which memory_bytes() leaves out. It visits each of them.
   uint64_t dropped_bytes() const;
   uint64_t dirty_bytes() const { return dirty_bytes_; }
+  uint64_t dirty_bytes_in(size_t bucket) const;
   // An estimate of the dirty pages that take the place of stored ones.
   uint64_t replaced_pages() const;
   // An estimate of the pages in memory.

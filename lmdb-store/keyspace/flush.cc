@@ -44,6 +44,17 @@ uint64_t thread_write_calls() {
   return 0;
 }
 
+constexpr size_t kPrefetchedEntries = 64;
+
+// The rows of the collection's obsolete pages from this index on, as many as are read together.
+std::vector<std::string> obsolete_keys(const CollectionJob& collection, size_t first) {
+  const std::vector<uint64_t>& numbers = collection.pages->obsolete;
+  std::vector<std::string> keys;
+  for (size_t i = first; i < numbers.size() && keys.size() < kPrefetchedEntries; ++i)
+    keys.push_back(page_row_key(collection.generation, numbers[i]));
+  return keys;
+}
+
 }  // namespace
 
 // It sorts copies of the sort keys, because the rows are not in the processor's caches.
@@ -207,7 +218,7 @@ Result<> FlushJob::write_all() try {
   rows_written_ = prefetched_rows_ = 0;
   slot_prefix_ = kNoSlot;
   slot_change_ = {};
-  first_collection_ = next_collection_ = 0;
+  first_collection_ = next_collection_ = prefetched_collections_ = 0;
   if (Result<> begun = begin(); !begun) return begun;
   if (Result<> done = write_names(*batch_, state); !done) return done;
   for (Database database = 0; database < kDatabases; ++database) {
@@ -321,6 +332,7 @@ Result<> FlushJob::write_bucket(size_t index) {
   const DirtySet::Bucket& bucket = buckets[index];
   first_collection_ = next_collection_;
   while (next_collection_ < collections.size() && collections[next_collection_].bucket == first_bucket + index) {
+    if (next_collection_ == prefetched_collections_) prefetch_pages();
     if (Result<> done = write_pages(collections[next_collection_++]); !done) return done;
   }
   if (!bucket.elements.empty()) {
@@ -399,10 +411,16 @@ Result<> FlushJob::write_ahead(std::span<TableRow* const> chunks) {
 Result<> FlushJob::erase_orphans() {
   const auto has_orphans = [](const CollectionJob& collection) { return collection.orphans_from != 0; };
   if (std::none_of(collections.begin(), collections.end(), has_orphans)) return {};
-  for (const CollectionJob& collection : collections) {
-    if (!has_orphans(collection)) continue;
-    if (Result<> done = erase_elements(collection.generation, collection.orphans_from, Together::kNo); !done) {
-      return done;
+  for (size_t first = 0; first < collections.size(); first += kPrefetchedEntries) {
+    const auto some = std::span(collections).subspan(first, std::min(kPrefetchedEntries, collections.size() - first));
+    std::vector<std::string> keys;
+    for (const CollectionJob& each : some) {
+      if (has_orphans(each)) keys.push_back(page_row_key(each.generation, each.orphans_from));
+    }
+    prefetch(Table::kElements, keys);
+    for (const CollectionJob& each : some) {
+      if (!has_orphans(each)) continue;
+      if (Result<> done = erase_elements(each.generation, each.orphans_from, Together::kNo); !done) return done;
     }
   }
   if (Result<> done = next_batch(); !done) return done;
@@ -434,28 +452,48 @@ Result<> FlushJob::write_pages(const CollectionJob& collection) {
 
 // Behind the key row, which does not name them any more.
 Result<> FlushJob::forget_pages(const CollectionJob& collection) {
-  for (const uint64_t number : collection.pages->obsolete) {
-    const std::string key = page_row_key(collection.generation, number);
-    if (Result<> done = batch_->erase(Table::kElements, key); !done) return done;
-    if (Result<> done = next_batch_if_full(); !done) return done;
+  for (size_t first = 0; first < collection.pages->obsolete.size(); first += kPrefetchedEntries) {
+    const std::vector<std::string> keys = obsolete_keys(collection, first);
+    if (first > 0) prefetch(Table::kElements, keys);  // prefetch_pages() has read the others
+    for (const std::string& key : keys) {
+      if (Result<> done = batch_->erase(Table::kElements, key); !done) return done;
+      if (Result<> done = next_batch_if_full(); !done) return done;
+    }
   }
   return {};
 }
 
+// Reads the entries in parallel, because LMDB would wait for one after another.
+void FlushJob::prefetch(Table table, std::span<const std::string> keys) {
+  const uint64_t cost_before = batch_->disk_cost();
+  // With no keys, the batch only checks that the file is still cached.
+  batch_->prefetch(table, store_.cache().is_warm() ? keys.first(0) : keys);
+  batch_was_paced_ |= pace.spend(batch_->disk_cost() - cost_before);
+}
+
+// For the next collections: the place of their new pages, and the first of their obsolete ones.
+void FlushJob::prefetch_pages() {
+  std::vector<std::string> keys;
+  while (prefetched_collections_ < collections.size() && keys.size() < kPrefetchedEntries) {
+    const CollectionJob& collection = collections[prefetched_collections_++];
+    keys.push_back(page_row_key(collection.generation, UINT64_MAX));
+    std::ranges::move(obsolete_keys(collection, 0), std::back_inserter(keys));
+  }
+  prefetch(Table::kElements, keys);
+}
+
 // Reads the leaves of the next rows in parallel: those of the rest of this bucket, and of further buckets that fit.
 void FlushJob::prefetch_keys(size_t bucket, std::span<TableRow* const> rest) {
-  constexpr size_t kRows = 64;
+  constexpr size_t kRows = kPrefetchedEntries;
   std::vector<TableRow*> rows(rest.begin(), rest.begin() + static_cast<ptrdiff_t>(std::min(rest.size(), kRows)));
   while (++bucket < buckets.size() && rows.size() + buckets[bucket].keys.size() < kRows)
     rows.insert(rows.end(), buckets[bucket].keys.begin(), buckets[bucket].keys.end());
   prefetched_rows_ = rows.size();
-  if (store_.cache().is_warm()) rows.clear();  // the batch then only checks that this still holds
+  if (store_.cache().is_warm()) rows.clear();  // saves making their keys
   std::vector<std::string> keys;
   keys.reserve(rows.size());
   for (const TableRow* const row : rows) keys.emplace_back(row_keys_.row_key(row->sort_key, row->key()).view());
-  const uint64_t cost_before = batch_->disk_cost();
-  batch_->prefetch(Table::kKeys, keys);
-  batch_was_paced_ |= pace.spend(batch_->disk_cost() - cost_before);
+  prefetch(Table::kKeys, keys);
 }
 
 Result<> FlushJob::write_key(const TableRow& row) {

@@ -159,6 +159,8 @@ class FlushJob {
   Result<> erase_orphans();
   Result<> write_pages(const CollectionJob& collection);
   Result<> forget_pages(const CollectionJob& collection);
+  void prefetch(Table table, std::span<const std::string> keys);
+  void prefetch_pages();
   void prefetch_keys(size_t bucket, std::span<TableRow* const> rest);
   Result<> write_key(const TableRow& row);
   Result<> put_payload(Table table, const RowKey& key, std::string_view id, std::string_view payload);
@@ -189,6 +191,7 @@ class FlushJob {
   // Of the bucket that is being written: its collections, and of those the ones that key rows of this batch name.
   size_t first_collection_ = 0;
   size_t next_collection_ = 0;
+  size_t prefetched_collections_ = 0;
   absl::flat_hash_set<CollectionJob*> naming_;
   // Expiry entries above the table's last key wait for the end of the transaction. In order they fill whole pages.
   std::optional<std::string> last_expiry_;

@@ -41,7 +41,9 @@ std::shared_ptr<FlushJob> Flusher::begin(Position position, uint64_t bytes) {
 
 void Flusher::take_buckets(FlushJob& job, uint64_t bytes) {
   DirtySet& dirty = rows_.dirty();
-  for (job.first_bucket = next_bucket_; next_bucket_ < DirtySet::kBuckets && job.bytes < bytes; ++next_bucket_) {
+  uint64_t page_bytes = 0;  // CollectionCache::begin_flush() adds them to the job
+  job.first_bucket = next_bucket_;
+  for (; next_bucket_ < DirtySet::kBuckets && job.bytes + page_bytes < bytes; ++next_bucket_) {
     if (dirty.empty()) {
       next_bucket_ = DirtySet::kBuckets;
       return;
@@ -49,6 +51,7 @@ void Flusher::take_buckets(FlushJob& job, uint64_t bytes) {
     job.buckets.push_back(dirty.take(next_bucket_));
     round_taken_ += job.buckets.back().size();
     job.bytes += job.buckets.back().bytes;
+    if (bytes != kWhole) page_bytes += collections_.dirty_bytes_in(next_bucket_);
   }
 }
 

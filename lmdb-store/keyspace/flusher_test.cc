@@ -19,6 +19,14 @@ BOOST_FIXTURE_TEST_CASE(a_round_takes_the_rows_in_several_jobs, Fixture) {
   BOOST_TEST((!flusher.needs_flush() && keyspace->meta().flushed() == state.applied()));
 }
 
+BOOST_FIXTURE_TEST_CASE(the_pages_of_collections_count_towards_the_size_of_a_job, Fixture) {
+  for (int i = 0; i < 10; ++i) add_members("key" + std::to_string(i), 1000);
+  const uint64_t dirty = keyspace->memory().dirty_bytes();
+  flush(dirty / 4);
+  const uint64_t left = keyspace->memory().dirty_bytes();
+  BOOST_TEST((left > dirty / 2 && left < dirty));
+}
+
 BOOST_FIXTURE_TEST_CASE(a_failed_job_returns_its_rows_and_ends_the_round, Fixture) {
   for (int i = 0; i < 10; ++i) set("key" + std::to_string(i), "value");
   const uint64_t dirty = keyspace->memory().dirty_bytes();

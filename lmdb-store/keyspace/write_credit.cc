@@ -64,14 +64,15 @@ void WriteCredit::note_applied(Flow flow, uint64_t entry_bytes, uint64_t entry_k
 }
 
 void WriteCredit::begin_round(const Round& round) {
+  constexpr double kGrantedAtOnce = 0.75;
   round_ = round;
-  granted_ = 0.25;
+  granted_ = kGrantedAtOnce;
   progress_ = 0;
   entry_bytes_ = 0;
 }
 
 bool WriteCredit::update(double round_progress, int64_t now_ms) {
-  constexpr double kShareOfCopying = 0.9;  // the rest is for the final syncs
+  constexpr double kShareOfCopying = 0.95;  // the rest is for the final syncs
   constexpr int64_t kLongestWaitMs = 1000;
   constexpr int64_t kLowLastsMs = 10'000;
   now_ms_ = now_ms;

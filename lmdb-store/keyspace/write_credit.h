@@ -27,8 +27,9 @@ class WriteCredit {
     uint64_t dirty_rows = UINT64_MAX;
     bool flushes_fail = false;
   };
-  // A round of flush jobs releases the journal only at its end, and a merge also the memory. What may be written
-  // meanwhile is granted as the round advances, so that writes slow down instead of stopping.
+  // A round of flush jobs releases the journal only at its end, and a merge also the memory. Most of what may be
+  // written meanwhile is granted at once, so that a burst does not wait. The rest follows as the round advances, so
+  // that writes that would fill it slow down instead of stopping.
   struct Round {
     uint64_t entry_bytes = UINT64_MAX;  // of Raft entries, which a start holds in memory
     uint64_t merge_bytes = 0;           // of dirty rows; 0 for a flush in place

@@ -42,12 +42,12 @@ BOOST_FIXTURE_TEST_CASE(replication_leaves_a_reserve_to_clients, Credited) {
   BOOST_TEST(fill(Flow::kClients) / 10 == 103U);
 }
 
-BOOST_FIXTURE_TEST_CASE(a_merge_grants_its_credit_evenly_also_after_a_large_write, Credited) {
+BOOST_FIXTURE_TEST_CASE(a_merge_lets_a_burst_pass_and_spreads_the_rest_also_after_a_large_write, Credited) {
   credit().begin_round({.merge_bytes = 100'000});
-  BOOST_TEST(fill(Flow::kClients) == 25U);
-  credit().update(5.0 / 13, 0);
-  BOOST_TEST(fill(Flow::kClients) == 50U);
-  set("large", std::string(20'000, 'v'));
+  BOOST_TEST(fill(Flow::kClients) == 75U);
+  credit().update(0.25, 0);
+  BOOST_TEST(fill(Flow::kClients) == 80U);
+  set("large", std::string(10'000, 'v'));
   credit().update(0.4, 999);
   BOOST_TEST(!credit().allows(Flow::kClients));
   credit().update(0.4, 1000);
@@ -60,7 +60,7 @@ BOOST_FIXTURE_TEST_CASE(a_merge_grants_its_credit_evenly_also_after_a_large_writ
 BOOST_FIXTURE_TEST_CASE(entries_that_add_no_dirty_rows_are_spread_over_the_round, Credited) {
   credit().begin_round({.entry_bytes = 1000});
   int bytes = 0;
-  for (const auto& [progress, granted] : {std::pair(0.0, 250), std::pair(0.5, 580)}) {
+  for (const auto& [progress, granted] : {std::pair(0.0, 750), std::pair(0.48, 850)}) {
     credit().update(progress, 0);
     for (; credit().allows(Flow::kReplication); bytes += 10) credit().note_applied(Flow::kReplication, 10);
     BOOST_TEST((bytes == granted && credit().is_low() && credit().allows(Flow::kClients)));

@@ -352,6 +352,7 @@ bool Executor::has_left_while_waiting(const Task& task) {
 std::optional<TaskOutcome> Executor::await_credit(Task& task, resp::OutputBuffer& out) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
   const uint64_t bytes = task.argument_bytes != 0 ? task.argument_bytes : forwarded_bytes(task);
+  if (task.fetches.has_fetched() && ParkedWrites::keeps_turn_during_fetch(bytes)) return std::nullopt;
   const std::optional<int64_t> moved_ms = parked_.park(ClientShard(task), task.level(), bytes, now_ms);
   if (!moved_ms) return std::nullopt;
   if (task.branch_request() != nullptr) task.branch_request()->was_parked = task.consistency.has_default_timeout;

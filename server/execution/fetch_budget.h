@@ -15,6 +15,8 @@ class FetchBudget {
  public:
   // Calls `run`, which makes one attempt at the task on this shard.
   CommandResult attempt(Shard& shard, absl::FunctionRef<CommandResult()> run);
+  // The last attempt has ended with kFetch.
+  bool has_fetched() const { return spent_ != 0; }
   void use_up() { spent_ = kWhole; }
 
  private:

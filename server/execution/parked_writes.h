@@ -25,6 +25,9 @@ class ParkedWrites {
   // Precondition: holds(). Returns nullopt if it is the queue's turn. Otherwise the queue is parked, and this returns
   // since when its line has not moved.
   std::optional<int64_t> park(const ClientShard& key, Level level, uint64_t bytes, int64_t now_ms);
+  // A write that had to fetch rows in its turn would often find them evicted again in its next one. Only small writes
+  // may go on at once, because all waiters can be fetching at the same time.
+  static bool keeps_turn_during_fetch(uint64_t bytes) { return bytes <= 16 << 10; }
   bool empty() const { return lines_.empty(); }
   bool can_resume() const;
   // Runs the queues whose turn it is, and from time to time all others, for their timeouts.

@@ -57,9 +57,11 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
   if (!sizes) return {};
   const auto cost = lmdb_store::FlushCost::estimate(keyspace, *sizes);
   DiskPacer& pacer = file.pacer();
-  // A busy processor makes a fast disk look slower, so only a low speed is taken at face value.
-  const bool trusts_speed =
-      (is_one_job || pacer.is_speed_recent(monotonic_ns())) && pacer.speed() < 3 * DiskPacer::kCloudSpeed;
+  // A busy processor makes a fast disk look slower, so only a low speed is taken at face value. Clients' reads that
+  // queue up confirm it as well as a flush does, which could not measure the disk beside them.
+  const int64_t now_ns = monotonic_ns();
+  const bool trusts_speed = (is_one_job || pacer.is_speed_recent(now_ns) || pacer.are_reads_queued(now_ns)) &&
+                            pacer.speed() < 3 * DiskPacer::kCloudSpeed;
   const uint64_t dirty_bytes = keyspace.memory().dirty_bytes();
   // Where memory limits the writes, a merge must be clearly faster. A continuous flush in place finds twice as many
   // changes on each page, and frees memory as it goes.
@@ -70,7 +72,7 @@ FlushPlanner::Plan FlushPlanner::plan(bool is_one_job) {
     if (auto merge = claim_merge(sizes->used_bytes)) return {.merge = std::move(merge)};
   }
   // About a second of work, because writes and other shards may wait for the job.
-  const auto job_pages = static_cast<double>(10 * pacer.burst(true, monotonic_ns()));
+  const auto job_pages = static_cast<double>(10 * pacer.burst(true, now_ns));
   if (is_one_job || cost.scattered_pages <= job_pages) return {};
   return {.bytes = static_cast<uint64_t>(static_cast<double>(dirty_bytes) * job_pages / cost.scattered_pages) + 1};
 }
