@@ -18,6 +18,7 @@
 #include <cstdio>
 #include <cstring>
 #include <utility>
+#include <vector>
 
 #include "lmdb-store/io/fault_guard.h"
 #include "lmdb-store/io/sync_timer.h"
@@ -59,7 +60,7 @@ class Window {
   void move(int descriptor, uint64_t offset, size_t size) {
     unmap();
     struct stat status {};
-    if (!usable_ || ::fstat(descriptor, &status) != 0) return;
+    if (!usable_ || offset < uncached_end_ || ::fstat(descriptor, &status) != 0) return;
     const uint64_t begin = offset & ~(system_page_bytes() - 1), file = static_cast<uint64_t>(status.st_size);
     const uint64_t end = std::min(begin + kBytes, file & ~(system_page_bytes() - 1));
     if (offset + size > end) return;
@@ -74,6 +75,15 @@ class Window {
     bytes_ = static_cast<char*>(mapped);
     begin_ = begin;
     size_ = end - begin;
+    if (is_cached()) return;
+    unmap();
+    uncached_end_ = end;
+  }
+  // A write to a mapped page that is not in the page cache would wait until the disk has read it.
+  bool is_cached() const {
+    std::vector<unsigned char> pages(size_ / system_page_bytes());
+    return ::mincore(bytes_, size_, pages.data()) != 0 ||
+           std::ranges::all_of(pages, [](unsigned char flags) { return (flags & 1U) != 0; });
   }
   void unmap() {
     if (bytes_ != nullptr) ::munmap(bytes_, size_);
@@ -86,6 +96,7 @@ class Window {
   char* bytes_ = nullptr;
   uint64_t begin_ = 0;
   uint64_t size_ = 0;
+  uint64_t uncached_end_ = 0;  // nothing before it is mapped
 };
 
 class PosixFile : public File {

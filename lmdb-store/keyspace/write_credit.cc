@@ -63,10 +63,10 @@ void WriteCredit::note_applied(Flow flow, uint64_t entry_bytes, uint64_t entry_k
   if (!is_recovering_) entry_bytes_ += std::min(entry_bytes, round_.entry_bytes / 16);
 }
 
+// Writes that have just been waiting are no burst, and would use the grant up. They fare better at an even pace.
 void WriteCredit::begin_round(const Round& round) {
-  constexpr double kGrantedAtOnce = 0.75;
   round_ = round;
-  granted_ = kGrantedAtOnce;
+  granted_ = now_ms_ - closed_at_ms_ < kPauseMs ? 0.25 : 0.75;
   progress_ = 0;
   entry_bytes_ = 0;
 }

@@ -57,6 +57,14 @@ BOOST_FIXTURE_TEST_CASE(a_merge_lets_a_burst_pass_and_spreads_the_rest_also_afte
   BOOST_TEST(credit().is_round_exhausted());
 }
 
+BOOST_FIXTURE_TEST_CASE(a_merge_paces_writes_from_its_start_if_they_have_just_waited, Credited) {
+  fill(Flow::kClients);
+  credit().update(0, 0);
+  flush();
+  credit().begin_round({.merge_bytes = 100'000});
+  BOOST_TEST(fill(Flow::kClients) == 25U);
+}
+
 BOOST_FIXTURE_TEST_CASE(entries_that_add_no_dirty_rows_are_spread_over_the_round, Credited) {
   credit().begin_round({.entry_bytes = 1000});
   int bytes = 0;
