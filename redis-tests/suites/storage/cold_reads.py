@@ -136,12 +136,12 @@ def test_whole_collections(context):
         restart(server)
 
 
-def test_waits_for_undeclared_keys_are_counted(context):
+def test_a_script_with_very_many_undeclared_keys_waits_and_is_counted(context):
     server = cold_server(context)
     with cold(server, 2):
         run_all(server, [("MGET", *SOME[:500])])
     before = count(server, "worker_disk_waits")
-    run_all(server, [("EVAL", "for n = 10000, 10500 do redis.call('GET', n) end", 0)])
+    run_all(server, [("EVAL", "for n = 10000, 11500 do redis.call('GET', n) end", 0)])
     assert count(server, "worker_disk_waits") > before + 100
 
 

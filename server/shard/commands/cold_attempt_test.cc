@@ -15,7 +15,7 @@ BOOST_AUTO_TEST_SUITE(cold_attempt_test)
 namespace {
 
 // In these, # is a number, $ a long value, and @ the number of a key.
-constexpr std::string_view kColdTemplates[] = {
+constexpr const char* kColdTemplates[] = {
     "HSET h@ # $ # $",
     "HINCRBY h@ n# 1",
     "HDEL h@ # #",
