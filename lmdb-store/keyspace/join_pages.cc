@@ -23,17 +23,21 @@ void add_collection_pages(Collection& collection, ElementKind kind, const KeyEff
   add_entries(collection.cold_data(missing), wanted);
 }
 
-void add_string_pieces(StoredString& string, const KeyEffect& effect, WantedRows& wanted) {
-  // A splice beyond the end fills up the last piece.
-  const auto want = [&](uint64_t offset, uint64_t bytes) {
-    string.resident(std::min(offset, std::max<uint64_t>(string.size(), 1) - 1), bytes, wanted);
+// The join also looks up the rows that it creates.
+void add_string_pieces(StringChunks& chunks, const StringRows& string, const KeyEffect& effect, WantedRows& wanted) {
+  const auto want_splice = [&](uint64_t offset, std::string_view bytes) {
+    const uint64_t first = std::min(offset, string.base_size) / kChunkBytes;  // it fills a gap with zeros
+    const uint64_t end = std::min((offset + bytes.size() + kChunkBytes - 1) / kChunkBytes, first + kMaxPlannedElements);
+    chunks.find_missing(string.generation, static_cast<uint32_t>(first), static_cast<uint32_t>(end), wanted);
+  };
+  const auto want_patches = [&](uint32_t block) {
+    chunks.find_missing(string.generation, kFirstPatchRow + block, kFirstPatchRow + block + 1, wanted);
   };
   for (const ElementEffect& element : effect.elements) {
     if (element.splices()) {
-      for_each_splice(element, [&](uint64_t offset, std::string_view bytes) { want(offset, bytes.size()); });
+      for_each_splice(element, want_splice);
     } else if (element.action == ElementEffect::Action::kBits) {
-      constexpr uint64_t kBytes = LongString::kBlockBytes;
-      for_each_patched_block(element.value, kBytes, [&](uint32_t block) { want(block * kBytes, kBytes); });
+      for_each_patched_block(element.value, LongString::kBlockBytes, want_patches);
     }
   }
 }
@@ -53,9 +57,8 @@ void add_cold_pages(Keyspace& keyspace, const KeyEffect& effect, WantedRows& wan
   if (row == nullptr || row->absent()) return;
   if (CollectionForm form; parse_collection_form(row->payload(), form)) {
     if (form.large) add_collection_pages(keyspace.collections().pages(form, row->sort_key), form.kind, effect, wanted);
-  } else if (StoredString::can_open(keyspace.chunks(), row)) {
-    StoredString string(keyspace.chunks(), *row);
-    add_string_pieces(string, effect, wanted);
+  } else if (const std::optional<StringRows> string = string_rows(row->payload())) {
+    add_string_pieces(keyspace.chunks(), *string, effect, wanted);
   }
 } catch (const DamagedData&) {
   // The join meets the damage itself.

@@ -132,7 +132,7 @@ def test_a_script_that_is_set_aside_counts_once(context):
                 redis.call('PUBLISH', 'channel', 'once')
                 redis.log(redis.LOG_WARNING, 'a line of the script')
                 local bytes = 0
-                for n = 0, 3999, 100 do
+                for n = 0, 3999, 50 do
                   local ok, value = pcall(redis.call, 'GET', n)
                   bytes = bytes + (ok and #value or redis.call('INCR', 'swallowed'))
                 end
@@ -143,15 +143,15 @@ def test_a_script_that_is_set_aside_counts_once(context):
         with without_waits(server, "EVAL"):
             monitor.call("MONITOR")
             hits = count(server, "keyspace_hits")
-            assert run_all(server, [("MULTI",), ("STRLEN", 7), ("EVAL", script, 0), ("EXEC",)])[-1] == [500, 40 * 500]
-        assert count(server, "keyspace_hits") == hits + 41
-        assert [calls(server, name) for name in ("incr", "get", "strlen", "eval")] == [1, 40, 1, 1]
+            assert run_all(server, [("MULTI",), ("STRLEN", 7), ("EVAL", script, 0), ("EXEC",)])[-1] == [500, 80 * 500]
+        assert count(server, "keyspace_hits") == hits + 81
+        assert [calls(server, name) for name in ("incr", "get", "strlen", "eval")] == [1, 80, 1, 1]
         assert run_all(server, [("MGET", "runs", "swallowed"), ("PUBLISH", "channel", "end")]) == [[b"1", None], 1]
         assert [subscriber.read().plain()[2] for _ in range(2)] == [b"once", b"end"]
         lines = [monitor.read().value]
         while b'"end"' not in lines[-1]:
             lines.append(monitor.read().value)
-    assert sum(b"lua]" in line for line in lines) == 42
+    assert sum(b"lua]" in line for line in lines) == 82
     assert server.log().count("script: a line of the script") == 1
 
 
