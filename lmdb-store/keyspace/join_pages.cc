@@ -44,6 +44,13 @@ void add_string_pieces(StringChunks& chunks, const StringRows& string, const Key
 
 }  // namespace
 
+bool has_pages(Keyspace& keyspace, Database database, std::string_view key) {
+  const TableRow* const row = keyspace.rows().key_rows().find(database, key, hash64(key));
+  if (row == nullptr || row->absent()) return false;
+  CollectionForm form;
+  return parse_collection_form(row->payload(), form) ? form.large : string_rows(row->payload()).has_value();
+}
+
 bool may_need_pages(const KeyEffect& effect) {
   const auto is_in_page = [](const ElementEffect& element) {
     return is_collection(element.kind) || element.splices() || element.action == ElementEffect::Action::kBits;

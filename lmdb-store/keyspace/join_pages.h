@@ -7,6 +7,8 @@
 
 namespace capstan::lmdb_store {
 
+// Whether the key's row is in memory, and is that of a large collection or a long string.
+bool has_pages(Keyspace& keyspace, Database database, std::string_view key);
 // Whether the effect may need more than its key's row.
 bool may_need_pages(const KeyEffect& effect);
 // Adds the pages that are only on disk, as far as those in memory name them. So call it again after the fetch, until it

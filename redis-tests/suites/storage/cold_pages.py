@@ -41,9 +41,9 @@ def reboot(context, server):
     start_on(context, server, MEMORY_BYTES=4 * TOO_LITTLE_MEMORY)
 
 
-def cold_server(context):
+def cold_server(context, **directives):
     context.require_capstan()
-    server = context.server(QUIET)
+    server = context.server({**QUIET, **directives})
     run_all(server, [*filling(), ("CAPSTAN", "COMPACT")])
     reboot(context, server)
     return server
@@ -100,8 +100,8 @@ def in_a_transaction(server, commands):
     return run_all(server, [("MULTI",), *commands, ("EXEC",)])[-1]
 
 
-def try_each_case(context, run):
-    server = cold_server(context)
+def try_each_case(context, run, **directives):
+    server = cold_server(context, **directives)
     for case in (*READS, *WRITES):
         commands, replies = zip(*map(case, COLLECTIONS))
         with without_waits(server, commands[0][0]):
@@ -120,6 +120,10 @@ def test_scripts_with_undeclared_keys(context):
 
 def test_transactions(context):
     try_each_case(context, in_a_transaction)
+
+
+def test_transactions_across_shards(context):
+    try_each_case(context, in_a_transaction, shards="2")
 
 
 def calls(server, name):

@@ -33,8 +33,9 @@ def fill(server):
 
 
 def evict(server):
-    with data_file(server).open("rb") as file:
-        os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+    for path in data_file(server).parents[1].glob("*/data.mdb"):
+        with path.open("rb") as file:
+            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
 
 def restart(server):

@@ -7,18 +7,15 @@
 #include "server/table/key_positions.h"
 
 namespace capstan {
-namespace {
 
 // Other commands keep state outside their record, and read ahead themselves.
-bool is_on_named_keys(const Call& call) {
+bool ColdAttempt::is_on_named_keys(const Call& call) {
   const CommandSpec& spec = *call.spec;
   if ((spec.flags & (kScripting | kChangeFeed | kAdmin)) != 0 || spec.is(kSpansKeyspace)) return false;
   bool has_key = false;
   for_each_key(spec, call.args, [&has_key](size_t) { has_key = true; });
   return has_key;
 }
-
-}  // namespace
 
 // A command with a state holds the results of earlier slices, or has a place among blocked clients.
 bool ColdAttempt::can_start_again(const Call& call) const {

@@ -13,6 +13,12 @@ class ColdAttempt {
   ColdAttempt(ShardState& shard, Evaluation& evaluation, MissingRows& missing_rows)
       : shard_(shard), evaluation_(evaluation), missing_rows_(missing_rows) {}
 
+  bool may_meet_cold_pages() const { return !shard_.keyspace->rows().reads_at_once(); }
+  // Only such a command may be abandoned.
+  static bool is_on_named_keys(const Call& call);
+  // Adds the cold pages that the join of the evaluation's record will need.
+  void add_pages_of_join(lmdb_store::WantedRows& wanted);
+
   // --- a command on its own
   // Before it runs. It may set Call::may_set_aside.
   void begin_command(Call& call) const {
@@ -48,10 +54,8 @@ class ColdAttempt {
     uint64_t keyspace_misses = 0;
   };
 
-  bool may_meet_cold_pages() const { return !shard_.keyspace->rows().reads_at_once(); }
   bool can_start_again(const Call& call) const;
   Outcome set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start);
-  void add_pages_of_join(lmdb_store::WantedRows& wanted);
   void open();
   bool close(bool is_complete);
 

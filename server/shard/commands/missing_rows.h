@@ -3,6 +3,7 @@
 #pragma once
 
 #include <algorithm>
+#include <iterator>
 #include <utility>
 #include <vector>
 
@@ -34,6 +35,7 @@ class MissingRows {
     if (!shard_.keyspace->rows().reads_at_once()) collect(call, level);
   }
   void add(const KeyRef& key) { rows_.push_back({false, key.database, std::string(key.name)}); }
+  void add(Rows rows) { std::ranges::move(rows, std::back_inserter(rows_)); }
   void assign(Rows rows) { rows_ = std::move(rows); }
   Rows take() { return std::exchange(rows_, {}); }
 

@@ -10,6 +10,7 @@
 #include "server/shard/transactions/branch_commands.h"
 #include "server/shard/transactions/branch_work.h"
 #include "server/shard/transactions/key_copy.h"
+#include "server/shard/transactions/rehearsal.h"
 #include "server/shard/transactions/transaction_mutant.h"
 #include "server/table/key_positions.h"
 #include "server/table/router.h"
@@ -239,10 +240,20 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, BranchReq
     if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
   }
   if (!std::exchange(branch.waits_for_lock, waits) && waits) ++statistics_.lock_waits;
+  if (!waits && parts_.missing_rows.empty() && parts_.cold.may_meet_cold_pages()) find_cold_pages(request, environment);
   if (!waits) return parts_.missing_rows.empty() ? std::nullopt : std::optional(Step{{}, Outcome::kFetch});
   if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up_waiting();
   parts_.lock_gate.expect_retry();
   return Step{{}, Outcome::kWait};
+}
+
+void Participant::find_cold_pages(const BranchRequest& request, const Environment& environment) {
+  for (const BranchCall& sent : request.calls) {
+    if (!sent.guests.empty() || sent.exports || is_branch_command(*sent.spec)) continue;
+    Call call = call_of(sent, environment.call);
+    call.translate(parts_.evaluation.numbers().at(true));
+    rehearse(parts_, call);
+  }
 }
 
 // ---- the second phase

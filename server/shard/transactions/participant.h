@@ -51,6 +51,7 @@ class Participant {
   Step dispatch(BranchRequest& request, const Environment& environment);
   Step take_calls(BranchRequest& request, const Environment& environment);
   Branch* branch_for_calls(BranchRequest& request, const Environment& environment);
+  void find_cold_pages(const BranchRequest& request, const Environment& environment);
   std::optional<Step> obstacle(Branch& branch, BranchRequest& request, const Environment& environment);
   Step work(Branch& branch, BranchRequest& request, const Environment& environment);
   Step answer_calls(Branch& branch, BranchRequest& request, const Environment& environment);
