@@ -175,6 +175,7 @@ void CollectionCache::begin_flush(FlushJob& job) {
   for (auto bucket = begin; bucket != end; ++bucket) {
     for (Entry* const entry : bucket->second) {
       job.bytes += entry->dirty_bytes;
+      job.page_bytes += entry->dirty_bytes;
       job.collections.push_back(entry->collection->begin_flush());
       flushing_.push_back(entry->collection.get());
       account(*entry);

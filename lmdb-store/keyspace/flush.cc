@@ -206,6 +206,7 @@ void FlushJob::write_merged() {
 void FlushJob::write_in_place() {
   for (const LogId log : state.logs) logs_.add(log);
   for (CollectionJob& collection : collections) by_generation_.emplace(collection.generation, &collection);
+  for (const CollectionJob& each : collections) pages_ += each.pages->pages.size() + each.pages->obsolete.size();
   // A map that was full has grown when the next transaction begins; each time it doubles.
   for (int attempt = 0; attempt < 24; ++attempt) {
     result_ = write_all();
@@ -215,7 +216,7 @@ void FlushJob::write_in_place() {
 }
 
 Result<> FlushJob::write_all() try {
-  rows_written_ = prefetched_rows_ = 0;
+  rows_written_ = done_pages_ = prefetched_rows_ = 0;
   slot_prefix_ = kNoSlot;
   slot_change_ = {};
   first_collection_ = next_collection_ = prefetched_collections_ = 0;
@@ -437,6 +438,7 @@ Result<> FlushJob::write_pages(const CollectionJob& collection) {
     page->encode(encoded_);
     const std::string key = page_row_key(collection.generation, page->number);
     if (Result<> done = batch_->put(Table::kElements, key, encoded_); !done) return done;
+    count_page();
     if (Result<> done = next_batch_if_full(); !done) return done;
     if (--left == 0 || batch_->touched_pages() > 0) continue;
     // If the rest cannot fit, it stops before the disk is full, because deleting the collection needs new pages too.
@@ -457,10 +459,15 @@ Result<> FlushJob::forget_pages(const CollectionJob& collection) {
     if (first > 0) prefetch(Table::kElements, keys);  // prefetch_pages() has read the others
     for (const std::string& key : keys) {
       if (Result<> done = batch_->erase(Table::kElements, key); !done) return done;
+      count_page();
       if (Result<> done = next_batch_if_full(); !done) return done;
     }
   }
   return {};
+}
+
+void FlushJob::count_page() {
+  progress_.store(static_cast<double>(++done_pages_) / static_cast<double>(pages_), std::memory_order_relaxed);
 }
 
 // Reads the entries in parallel, because LMDB would wait for one after another.

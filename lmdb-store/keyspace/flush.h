@@ -109,6 +109,7 @@ class FlushJob {
   std::vector<CollectionJob> collections;  // ascending by bucket
   std::array<bool, kDatabases> cleared{};  // erased before anything is written
   uint64_t bytes = 0;                      // of the rows, in memory
+  uint64_t page_bytes = 0;                 // the part of them that is pages of collections
   StoredState state;                       // up to `position` as of the round's beginning, the rest as of the job's
   bool last = false;                       // of its round: the state holds when this job has ended
   bool frees_memory = false;               // LMDB's, afterwards
@@ -118,7 +119,7 @@ class FlushJob {
   std::optional<Merge> merge;  // only for a store with checksums, and without clears()
 
   bool clears() const { return std::ranges::count(cleared, true) != 0; }
-  // Of a merge, from 0 to 1. Any thread.
+  // From 0 to 1. In place, it counts only the pages of collections. Any thread.
   double progress() const { return progress_.load(std::memory_order_relaxed); }
 
   // The rows of a bucket; nullptr: it is not this job's. Flusher::finish() sets the rows that it has finished to null.
@@ -159,6 +160,7 @@ class FlushJob {
   Result<> erase_orphans();
   Result<> write_pages(const CollectionJob& collection);
   Result<> forget_pages(const CollectionJob& collection);
+  void count_page();
   void prefetch(Table table, std::span<const std::string> keys);
   void prefetch_pages();
   void prefetch_keys(size_t bucket, std::span<TableRow* const> rest);
@@ -192,6 +194,8 @@ class FlushJob {
   size_t first_collection_ = 0;
   size_t next_collection_ = 0;
   size_t prefetched_collections_ = 0;
+  uint64_t pages_ = 0;  // to write or erase
+  uint64_t done_pages_ = 0;
   absl::flat_hash_set<CollectionJob*> naming_;
   // Expiry entries above the table's last key wait for the end of the transaction. In order they fill whole pages.
   std::optional<std::string> last_expiry_;

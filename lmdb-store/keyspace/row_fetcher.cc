@@ -90,6 +90,13 @@ uint64_t RowFetcher::bytes_in_flight() { return bytes_of_large_requests; }
 
 void RowFetcher::fetch(WantedRows wanted, std::function<void()> ready) {
   if (wanted.empty()) return ready();
+  if (wanted.front().table) {
+    ++first_entries_[wanted.front().key];
+    ready = [this, key = wanted.front().key, callback = std::move(ready)] {
+      if (const auto found = first_entries_.find(key); --found->second == 0) first_entries_.erase(found);
+      callback();
+    };
+  }
   Queue& walks = wanted.front().is_background ? background_walks_ : walks_;
   Queue& queue = wanted.back().read_ahead ? walks : awaited_;
   queue.requests.push_back(std::make_shared<Request>(std::move(wanted), std::move(ready), max_bytes_));

@@ -2,6 +2,8 @@
 // being read share the next job, which reads all their rows in parallel.
 #pragma once
 
+#include <absl/container/flat_hash_map.h>
+
 #include <algorithm>
 #include <deque>
 #include <functional>
@@ -32,6 +34,8 @@ class RowFetcher {
   // Calls `ready` on the worker when the rows are in memory, perhaps before it returns. A damaged row is left for the
   // next lookup to report. Rows that exceed the limit together only reach the page cache.
   void fetch(WantedRows wanted, std::function<void()> ready);
+  // Whether a fetch that begins with this entry of a table (WantedRow::table) is under way.
+  bool is_fetching(const WantedRow& entry) const { return entry.table && first_entries_.contains(entry.key); }
   // During `ready`: the rows were left in the page cache mostly for their own size, so another fetch would not help.
   bool has_given_up() const { return has_given_up_; }
   // Blocks this thread instead, and runs no read-ahead job.
@@ -59,6 +63,7 @@ class RowFetcher {
   bool has_given_up_ = false;
   ReadPool* pool_ = nullptr;
   Completions* completions_ = nullptr;
+  absl::flat_hash_map<std::string, size_t> first_entries_;  // with the number of their requests
   Queue awaited_{4};
   Queue prefetched_{1};
   Queue walks_{4};

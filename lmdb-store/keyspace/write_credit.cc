@@ -29,9 +29,16 @@ double WriteCredit::round_used() const {
   return granted_ * std::max(round_.merge_bytes != 0 ? load() : 0, entry_load());
 }
 
+// Half of the room that a long job leaves. It is no part of the load, which would make the job urgent without writes.
+double WriteCredit::withheld_load() const {
+  if (job_progress_ >= 1) return 0;
+  const uint64_t limit = std::min(2 * memory_.dirty_limit(), limits_.unflushed_bytes);
+  return (1 - job_progress_) * std::max(1 - used_share(flusher_.flushing_bytes(), limit), 0.0) / 2;
+}
+
 bool WriteCredit::has_room(Flow flow, const Unapplied& more) const {
   const double lead = flow == Flow::kClients ? clients_lead_ : -clients_lead_;
-  return load(more) < 1 + kReserve - std::max(lead, 0.0) && (flow != entry_flow_ || entry_load() < 1);
+  return load(more) + withheld_load() < 1 + kReserve - std::max(lead, 0.0) && (flow != entry_flow_ || entry_load() < 1);
 }
 
 bool WriteCredit::allows(Flow flow) const {

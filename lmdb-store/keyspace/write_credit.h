@@ -64,6 +64,9 @@ class WriteCredit {
 
   // --- the flush's side
   void set_limits(const DiskLimits& limits) { limits_ = limits; }
+  // A job cannot end within a collection, and frees its memory only at its end. So while a large one runs, the last
+  // part of the memory is granted as it advances. Otherwise its progress counts as 1.
+  void set_job_progress(double progress) { job_progress_ = progress; }
   void begin_round(const Round& round);
   void end_round() { begin_round({}); }
   // Once per loop iteration. Returns true if a flow may go on that could not at the last call.
@@ -87,6 +90,7 @@ class WriteCredit {
   double load() const { return load(Unapplied()); }
   double memory_load() const;
   double entry_load() const;
+  double withheld_load() const;
   bool has_room(Flow flow, const Unapplied& more) const;
 
   const RowCache& rows_;
@@ -96,6 +100,7 @@ class WriteCredit {
   Round round_;
   double granted_ = 1;  // share of the round's grant
   double progress_ = 0;
+  double job_progress_ = 1;
   uint64_t entry_bytes_ = 0;  // in this round
   Flow entry_flow_ = Flow::kClients;
   Unapplied proposed_;

@@ -65,6 +65,15 @@ BOOST_FIXTURE_TEST_CASE(a_merge_paces_writes_from_its_start_if_they_have_just_wa
   BOOST_TEST(fill(Flow::kClients) == 25U);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_long_job_grants_half_of_the_room_as_it_advances, Credited) {
+  credit().set_job_progress(0);
+  BOOST_TEST(fill(Flow::kClients) == 500U);
+  credit().set_job_progress(0.5);
+  BOOST_TEST(fill(Flow::kClients) == 750U);
+  credit().set_job_progress(1);
+  BOOST_TEST(fill(Flow::kClients) == 1000U);
+}
+
 BOOST_FIXTURE_TEST_CASE(entries_that_add_no_dirty_rows_are_spread_over_the_round, Credited) {
   credit().begin_round({.entry_bytes = 1000});
   int bytes = 0;

@@ -194,7 +194,7 @@ uint8_t CollectionOperations::encoding_flags(const KeyRef& key) {
 }
 
 // Changes that are not applied yet may hide some of the stored elements. Fetching those too does no harm.
-void CollectionOperations::throw_if_any_cold(const KeyRef& key, std::span<const std::string_view> ids) {
+void CollectionOperations::throw_if_any_cold(const KeyRef& key, size_t count, IdAt id_at) {
   const LoadedKey& loaded = state_.view.load(key);
   lmdb_store::CollectionForm form;
   if (!loaded.exists || loaded.row == nullptr || !lmdb_store::parse_collection_form(loaded.row->payload(), form))
@@ -202,7 +202,7 @@ void CollectionOperations::throw_if_any_cold(const KeyRef& key, std::span<const 
   if (!form.large || form.kind != loaded.kind) return;
   lmdb_store::Collection& pages = state_.keyspace.collections().pages(form, loaded.row->sort_key);
   std::vector<lmdb_store::MissingPage> missing;
-  for (const std::string_view id : ids) pages.want(id, {&missing, ids.size()});
+  for (size_t i = 0; i < count; ++i) pages.want(id_at(i), {&missing, count});
   if (!missing.empty()) throw pages.cold_data(missing);
 }
 

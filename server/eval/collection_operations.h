@@ -12,12 +12,10 @@
 #include <algorithm>
 #include <cstdint>
 #include <deque>
-#include <functional>
 #include <optional>
 #include <span>
 #include <string>
 #include <string_view>
-#include <vector>
 
 #include "quorum/model/number.h"
 #include "server/eval/evaluation_state.h"
@@ -43,6 +41,7 @@ struct ElementChange {
 class CollectionOperations {
  public:
   using Visitor = absl::FunctionRef<void(const Element&)>;
+  using IdAt = absl::FunctionRef<std::string_view(size_t index)>;
   // A record removes no further expired fields once it has so many bytes of names.
   static constexpr uint64_t kMaxExpiredNameBytes = 2 << 20;
 
@@ -77,15 +76,13 @@ class CollectionOperations {
   void for_each_hashed(const KeyRef& key, uint64_t first, uint64_t last, Visitor visit);
   // Returns the kMet bits (collection_form.h), from which OBJECT ENCODING derives its answer. The key must exist.
   uint8_t encoding_flags(const KeyRef& key);
-  // Call it before looking up several elements, so that their pages can be fetched together. `id_of` returns the id of
-  // one of the items.
-  template <typename Items, typename IdOf = std::identity>
-  void expect(const KeyRef& key, const Items& items, IdOf id_of = {}) {
-    if (!lmdb_store::ColdReadScope::is_open() || std::size(items) < 2) [[likely]]
-      return;
-    std::vector<std::string_view> ids;
-    for (const auto& item : items) ids.push_back(std::invoke(id_of, item));
-    throw_if_any_cold(key, ids);
+  // Call it before looking up several elements, so that their pages can be fetched together.
+  void expect(const KeyRef& key, size_t count, IdAt id_at) {
+    if (count > 1 && lmdb_store::ColdReadScope::is_open()) [[unlikely]]
+      throw_if_any_cold(key, count, id_at);
+  }
+  void expect(const KeyRef& key, std::span<const std::string_view> ids) {
+    expect(key, ids.size(), [ids](size_t index) { return ids[index]; });
   }
   // True: these ranks may be only on disk, and the read pool was asked for them. The command then returns
   // Outcome::kFetch, and must not ask for the same range again.
@@ -129,7 +126,7 @@ class CollectionOperations {
   }
 
  private:
-  void throw_if_any_cold(const KeyRef& key, std::span<const std::string_view> ids);
+  void throw_if_any_cold(const KeyRef& key, size_t count, IdAt id_at);
   void charge_read(const lmdb_store::ElementView& element);
   void prepare_put(const KeyRef& key, const LoadedKey& loaded, std::span<const Element> elements);
   void report_replaced_expired(const KeyRef& key, std::span<const Element> fields);

@@ -524,6 +524,7 @@ void Executor::wait(const ClientShard& key, TaskOutcome why) {
   Task& task = *queues_.runnable_front(key);
   queues_.begin_fetch(key);
   if (!lacks_earlier_writes(task)) {
+    task.fetches.spend(shards_[key.shard]);
     return shards_[key.shard].fetch([this, key, &task] {
       if (shards_[key.shard].keyspace().fetcher().has_given_up()) task.fetches.use_up();
       queues_.end_fetch(key);

@@ -1,31 +1,41 @@
 #include "server/execution/fetch_budget.h"
 
 #include "base/clock.h"
+#include "server/shard/commands/cold_attempt.h"
 #include "server/shard/shard.h"
 
 namespace capstan {
 
-// A task that needs more rows than the cache holds loses some during each fetch, so it gets only a few attempts. A
-// script meets one cold page at a time, so it gets many, unless repeating it takes longer than reading would.
-uint16_t FetchBudget::cost(size_t cold_pages, int64_t attempt_ns) {
-  constexpr int64_t kDiskReadNs = 1'000'000;
-  if (cold_pages == 0) return kWhole / 8;
-  return attempt_ns > static_cast<int64_t>(cold_pages) * kDiskReadNs ? kWhole / 2 : 1;
-}
-
 // Most tasks never fetch, so a first attempt is not timed.
 CommandResult FetchBudget::attempt(Shard& shard, absl::FunctionRef<CommandResult()> run) {
-  const bool is_first = spent_ == 0;
-  const int64_t begin_ns = is_first ? 0 : monotonic_ns();
-  if (!is_first) shard.keyspace().rows().set_blocking(spent_ >= kWhole);
+  if (!has_fetched()) return run();
+  const int64_t begin_ns = monotonic_ns();
+  shard.keyspace().rows().set_blocking(spent_ >= kWhole);
+  shard.cold_attempt().repeat_draws(seed_);
   CommandResult result = run();
-  if (!is_first) shard.keyspace().rows().set_blocking(false);
-  if (result.outcome == TaskOutcome::kFetch) {
-    spent_ += cost(shard.cold_pages(), is_first ? 0 : monotonic_ns() - begin_ns);
-  } else {
-    spent_ = 0;
-  }
+  shard.cold_attempt().repeat_draws(0);
+  shard.keyspace().rows().set_blocking(false);
+  attempt_us_ = static_cast<uint32_t>((monotonic_ns() - begin_ns) / 1000);
+  if (result.outcome != TaskOutcome::kFetch) *this = {};
   return result;
+}
+
+void FetchBudget::spend(Shard& shard) {
+  constexpr uint64_t kDiskReadUs = 1000;
+  const ColdAttempt::Miss miss = shard.cold_attempt().last_miss();
+  if (miss.pages == 0) {
+    // A task that needs more rows than the cache holds loses some during each fetch.
+    spent_ += kWhole / 8;
+    return;
+  }
+  seed_ = miss.seed;
+  if (attempt_us_ > miss.pages * kDiskReadUs) {
+    spent_ += kWhole / 2;  // repeating it takes longer than reading would
+  } else if (miss.is_shared) {
+    spent_ += kWhole / 3 + 1;  // the consumers of a queue all need its first page, and a few of them use it up
+  } else {
+    ++spent_;  // a script meets one page at a time
+  }
 }
 
 }  // namespace capstan

@@ -3,7 +3,6 @@
 
 #include <absl/functional/function_ref.h>
 
-#include <cstddef>
 #include <cstdint>
 
 namespace capstan {
@@ -15,16 +14,18 @@ class FetchBudget {
  public:
   // Calls `run`, which makes one attempt at the task on this shard.
   CommandResult attempt(Shard& shard, absl::FunctionRef<CommandResult()> run);
+  // An attempt has ended with kFetch. Call it before Shard::fetch().
+  void spend(Shard& shard);
+  void use_up() { spent_ = kWhole; }
   // The last attempt has ended with kFetch.
   bool has_fetched() const { return spent_ != 0; }
-  void use_up() { spent_ = kWhole; }
 
  private:
   static constexpr uint16_t kWhole = 256;
 
-  static uint16_t cost(size_t cold_pages, int64_t attempt_ns);
-
-  uint16_t spent_ = 0;  // since the task last made progress
+  uint16_t spent_ = 0;       // since the task last made progress
+  uint32_t attempt_us_ = 0;  // of the last attempt; 0 for a first one
+  uint64_t seed_ = 0;        // of its random draws
 };
 
 }  // namespace capstan

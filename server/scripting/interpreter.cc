@@ -81,6 +81,8 @@ void Interpreter::run(const Callable& callable, Call& call, size_t keys, const S
     return call.reply().error(kNoReplicasError);
   gateway_.begin(call, callable.name, shard, command_writes && script_writes, allow_oom);
   binding_ = {.gateway = &gateway_};
+  if (RandomDraws& random = call.eval().random(); random.is_seeded())
+    sandbox_.seed_random(static_cast<uint32_t>(random.below(UINT32_MAX)));
   const size_t reply_start = call.reply().position();
   const Result<> ran = sandbox_.protect([&](lua_State* lua) {
     lua_rawgeti(lua, LUA_REGISTRYINDEX, callable.reference);

@@ -71,6 +71,8 @@ bool FlushScheduler::update_credit() {
   } else {
     credit.set_limits({2 * std::min(shard_.journal->space().dirty_bytes, UINT64_MAX / 2), planner_.max_rows()});
   }
+  const bool is_long_job = job_ && !job_->merge && job_->page_bytes > shard_.keyspace->memory().dirty_limit() / 2;
+  credit.set_job_progress(is_long_job ? job_->progress() : 1);
   const double progress = is_merging()         ? job_->progress()
                           : job_ && job_->last ? 1
                                                : shard_.keyspace->flusher().progress();

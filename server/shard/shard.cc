@@ -193,7 +193,7 @@ CommandResult Shard::transfer_step(std::string_view request, int64_t now_ms, res
   return run_transfer_step(parts_, impl_->participant.table(), request, now_ms, out);
 }
 
-size_t Shard::cold_pages() const { return parts_.missing_rows.cold_pages(); }
+ColdAttempt& Shard::cold_attempt() { return parts_.cold; }
 
 void Shard::fetch(std::function<void()> ready) {
   impl_->keyspace->fetcher().fetch(parts_.missing_rows.take(), std::move(ready));

@@ -40,6 +40,7 @@
 
 namespace capstan {
 
+class ColdAttempt;
 class BulkApplier;
 class LockGate;
 class KeyDigests;
@@ -156,8 +157,7 @@ class Shard {
   CommandResult transfer_step(std::string_view request, int64_t now_ms, resp::OutputBuffer& out);
 
   // --- rows
-  // After TaskOutcome::kFetch: how many of the missing rows are cold pages.
-  size_t cold_pages() const;
+  ColdAttempt& cold_attempt();
   // After TaskOutcome::kFetch: reads the missing rows, inline or by the pool. It then calls `ready` on this thread,
   // perhaps before it returns.
   void fetch(std::function<void()> ready);

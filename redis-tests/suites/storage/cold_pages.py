@@ -126,6 +126,18 @@ def test_transactions_across_shards(context):
     try_each_case(context, in_a_transaction, shards="2")
 
 
+def test_an_attempt_repeats_its_random_draws(context):
+    """With new ones, it would go on until it drew a cached page, and so prefer those."""
+    server = cold_server(context)
+    for commands in ([("SRANDMEMBER", f"set:{c}") for c in COLLECTIONS],
+                     [("EVAL", f"return redis.call('LINDEX', 'list:{c}', math.random(199))", 0) for c in COLLECTIONS]):
+        make_cold(server)
+        before = count(server, "disk_client_reads")
+        assert all(server.call(*command).value in ITEMS for command in commands)
+        assert count(server, "disk_client_reads") - before < 5 * len(COLLECTIONS), commands[0]
+        reboot(context, server)
+
+
 def calls(server, name):
     with server.connect() as client:
         return int(re.match(r"calls=(\d+)", info(client, "commandstats").get(f"cmdstat_{name}", "calls=0"))[1])

@@ -309,3 +309,13 @@ def test_new_keys_cost_no_reads(context):
     wait_for(lambda: insert() >= 0 and count(server, "lmdb_filtered_shards") == 1, "the filter is built", DEADLINE_S)
     assert insert() < 50
     assert run_all(server, [("SETNX", n, 1) for n in SOME]) == [0] * len(SOME)
+
+
+def test_a_few_new_keys_pay_for_the_filter_of_a_file_in_key_order(context):
+    """At one read for four look-ups, it would take over 600 of them."""
+    server = cold_server(context)
+    server.terminate()
+    evict(server)
+    start_on(context, server, MEMORY_BYTES=TOO_LITTLE_MEMORY)
+    assert run_all(server, [("EXISTS", *[f"absent:{n}" for n in range(250)])]) == [0]
+    wait_for(lambda: count(server, "lmdb_filtered_shards") == 1, "the filter is built", DEADLINE_S)

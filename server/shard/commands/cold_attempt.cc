@@ -18,12 +18,21 @@ bool ColdAttempt::is_on_named_keys(const Call& call) {
 }
 
 // A command with a state holds the results of earlier slices, or has a place among blocked clients.
-bool ColdAttempt::can_start_again(const Call& call) const {
-  return call.state != nullptr && *call.state == nullptr && !evaluation_.rows().reads_at_once() &&
-         is_on_named_keys(call);
+void ColdAttempt::allow_setting_aside(Call& call) {
+  call.may_set_aside =
+      call.state != nullptr && *call.state == nullptr && !evaluation_.rows().reads_at_once() && is_on_named_keys(call);
+  if (call.may_set_aside) seed_draws();
+}
+
+ColdAttempt::Miss ColdAttempt::last_miss() const {
+  Miss miss{.seed = last_seed_};
+  for (const lmdb_store::WantedRow& row : missing_rows_.rows()) miss.pages += row.table ? 1 : 0;
+  miss.is_shared = miss.pages != 0 && shard_.keyspace->fetcher().is_fetching(missing_rows_.rows().front());
+  return miss;
 }
 
 Outcome ColdAttempt::set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start) {
+  evaluation_.random().unseed();
   lmdb_store::WantedRows& missing = evaluation_.rows().missing();
   if (outcome == Outcome::kDone) {
     missing.clear();
@@ -46,6 +55,7 @@ void ColdAttempt::add_pages_of_join(lmdb_store::WantedRows& wanted) {
 void ColdAttempt::open() {
   counters_ = {shard_.stats.commands, shard_.stats.keyspace_hits, shard_.stats.keyspace_misses};
   evaluation_.reports().hold();
+  seed_draws();
 }
 
 bool ColdAttempt::begin_nested(Call& call) {
@@ -56,6 +66,7 @@ bool ColdAttempt::begin_nested(Call& call) {
 void ColdAttempt::note_nested_miss() {
   std::ranges::move(std::exchange(evaluation_.rows().missing(), {}), std::back_inserter(missed_));
   has_new_miss_ = true;
+  evaluation_.lookups().take();
   evaluation_.reports().drop();
 }
 

@@ -9,6 +9,13 @@ namespace capstan {
 
 class ColdAttempt {
  public:
+  // Why a request has got kFetch.
+  struct Miss {
+    uint64_t pages = 0;      // 0: it lacks only rows
+    bool is_shared = false;  // its first page is being fetched for another request
+    uint64_t seed = 0;       // for repeat_draws()
+  };
+
   // The references outlive the object.
   ColdAttempt(ShardState& shard, Evaluation& evaluation, MissingRows& missing_rows)
       : shard_(shard), evaluation_(evaluation), missing_rows_(missing_rows) {}
@@ -19,11 +26,18 @@ class ColdAttempt {
   // Adds the cold pages that the join of the evaluation's record will need.
   void add_pages_of_join(lmdb_store::WantedRows& wanted);
 
+  // Before Shard::fetch().
+  Miss last_miss() const;
+  // The next attempts draw the random numbers of an earlier one. 0 ends that.
+  void repeat_draws(uint64_t seed) { repeated_seed_ = seed; }
+  // Call RandomDraws::unseed() after the attempt.
+  void seed_draws() { last_seed_ = evaluation_.random().seed(repeated_seed_); }
+
   // --- a command on its own
   // Before it runs. It may set Call::may_set_aside.
-  void begin_command(Call& call) const {
+  void begin_command(Call& call) {
     if (may_meet_cold_pages()) [[unlikely]]
-      call.may_set_aside = can_start_again(call);
+      allow_setting_aside(call);
   }
   // After it has run. Returns its outcome, or kFetch with RowReader::missing() and without a reply.
   Outcome end_command(Call& call, Outcome outcome, size_t reply_start) {
@@ -44,7 +58,10 @@ class ColdAttempt {
   bool take_miss() { return std::exchange(has_new_miss_, false); }
   // `is_complete`: the record is about to be proposed. Returns true if it has to be dropped instead, and the request
   // run again after Shard::fetch().
-  bool end(bool is_complete) { return is_open() && close(is_complete); }
+  bool end(bool is_complete) {
+    evaluation_.random().unseed();
+    return is_open() && close(is_complete);
+  }
 
  private:
   // Of ShardStats.
@@ -54,7 +71,7 @@ class ColdAttempt {
     uint64_t keyspace_misses = 0;
   };
 
-  bool can_start_again(const Call& call) const;
+  void allow_setting_aside(Call& call);
   Outcome set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start);
   void open();
   bool close(bool is_complete);
@@ -64,6 +81,8 @@ class ColdAttempt {
   MissingRows& missing_rows_;
   lmdb_store::WantedRows missed_;
   bool has_new_miss_ = false;
+  uint64_t repeated_seed_ = 0;
+  uint64_t last_seed_ = 0;
   Counters counters_;  // before the attempt
 };
 

@@ -72,7 +72,7 @@ struct ColdNode {
       waits += store().page_cache().misses() - cold_reads;
       if (outcome == TaskOutcome::kDone) return command.reply();
       BOOST_REQUIRE(command.out.empty());
-      set_aside += node.parts.missing_rows.cold_pages() != 0 ? 1 : 0;
+      set_aside += node.parts.cold.last_miss().pages != 0 ? 1 : 0;
       for (const lmdb_store::WantedRow& row : node.parts.missing_rows.take()) fetch(row);
     }
     BOOST_FAIL("a command makes no progress: " << words[0]);

@@ -21,10 +21,7 @@ class MissingRows {
   explicit MissingRows(ShardState& shard) : shard_(shard) {}
 
   bool empty() const { return rows_.empty(); }
-  // Those that are only to be read into the page cache.
-  size_t cold_pages() const {
-    return static_cast<size_t>(std::ranges::count_if(rows_, [](const auto& row) { return row.table.has_value(); }));
-  }
+  const Rows& rows() const { return rows_; }
   // Call it before each request.
   void clear() {
     rows_.clear();

@@ -35,7 +35,9 @@ void rehearse(CommandParts& parts, Call call) {
   call.transaction = 0;
   parts.records.begin(Level::kStrong, call.now_ms, false);
   evaluation.rows().read_at_once(true);
+  parts.cold.seed_draws();
   if (run_data_command(*call.spec, call) == Outcome::kDone) parts.cold.add_pages_of_join(evaluation.rows().missing());
+  evaluation.random().unseed();
   evaluation.rows().read_at_once(false);
   parts.missing_rows.add(std::move(evaluation.rows().missing()));
   slices.reset();

@@ -3,7 +3,6 @@
 
 #include <cmath>
 #include <limits>
-#include <ranges>
 #include <string>
 
 #include "base/extended_float.h"
@@ -24,8 +23,7 @@ constexpr ElementKind kField = ElementKind::kField;
 
 // Puts the pairs from args[2] on; returns how many fields are new.
 uint64_t put_fields(Call& call, const KeyRef& key) {
-  const auto field_of = [&call](size_t pair) { return call.args[2 * pair]; };
-  call.eval().collections().expect(key, std::views::iota(size_t{1}, call.args.size() / 2), field_of);
+  call.eval().collections().expect(key, call.args.size() / 2 - 1, [&](size_t i) { return call.args[2 + 2 * i]; });
   absl::InlinedVector<Element, 4> known, fresh;
   for (size_t i = 2; i < call.args.size(); i += 2) {
     const Element element{call.args[i], call.args[i + 1]};
