@@ -10,6 +10,14 @@ namespace {
 // The CLOCK hand passes a used row or page twice before it frees it.
 constexpr uint64_t kClockPasses = 2;
 
+// Where pages take most of the cache, a whole slice would pass all rows in each call, and evict even the busiest ones.
+// So the rows get their share of the slice, unless the excess is large.
+size_t slice_for_rows(size_t slice, uint64_t row_bytes, uint64_t clean_page_bytes, uint64_t excess_bytes) {
+  if (excess_bytes >= clean_page_bytes / 4) return slice;
+  const double share = static_cast<double>(row_bytes) / static_cast<double>(row_bytes + clean_page_bytes);
+  return static_cast<size_t>(static_cast<double>(slice) * share) + 1;
+}
+
 }  // namespace
 
 void CacheBudget::set_limits(uint64_t cache_limit, uint64_t dirty_limit) {
@@ -40,7 +48,12 @@ bool CacheBudget::evict(size_t rows) {
     return more_to_free;
   }
   if (!rows_.can_evict()) return more_to_free;
-  const bool evicted_rows = rows_.evict(rows, room_beside(collections_.memory_bytes()));
+  const uint64_t page_bytes = collections_.memory_bytes();
+  const uint64_t row_room = room_beside(page_bytes);
+  const uint64_t clean_page_bytes = page_bytes - std::min(page_bytes, collections_.dirty_bytes());
+  const uint64_t excess_bytes = used_bytes() - std::min(used_bytes(), current_limit());
+  const bool evicted_rows =
+      rows_.evict(slice_for_rows(rows, rows_.memory_bytes(), clean_page_bytes, excess_bytes), row_room);
   const uint64_t due = std::min<uint64_t>(pages_due_, rows);
   pages_due_ -= due;
   const bool evicted_pages = collections_.evict(rows / 8 + 1 + due, room_beside(rows_.memory_bytes()));

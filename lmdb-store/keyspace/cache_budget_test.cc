@@ -58,6 +58,17 @@ BOOST_FIXTURE_TEST_CASE(eviction_waits_until_a_finished_flush_has_marked_its_row
   BOOST_TEST(keyspace->rows().size() == 2u);
 }
 
+BOOST_FIXTURE_TEST_CASE(pages_that_fill_the_cache_do_not_displace_all_rows, keyspace_testing::Fixture) {
+  for (int i = 0; i < 100; ++i) set("key" + std::to_string(i), "value");
+  add_members("set", 100'000);
+  flush();
+  CacheBudget& memory = keyspace->memory();
+  memory.evict(1000);
+  memory.set_limits(memory.used_bytes() / 10 * 9, options.dirty_bytes);
+  for (int turn = 0; turn < 100 && memory.exceeded(); ++turn) memory.evict(1000);
+  BOOST_TEST((!memory.exceeded() && keyspace->rows().size() > 50));
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan::lmdb_store
