@@ -64,9 +64,10 @@ BOOST_FIXTURE_TEST_CASE(pages_that_fill_the_cache_do_not_displace_all_rows, keys
   flush();
   CacheBudget& memory = keyspace->memory();
   memory.evict(1000);
-  memory.set_limits(memory.used_bytes() / 10 * 9, options.dirty_bytes);
-  for (int turn = 0; turn < 100 && memory.exceeded(); ++turn) memory.evict(1000);
-  BOOST_TEST((!memory.exceeded() && keyspace->rows().size() > 50));
+  const uint64_t limit = memory.used_bytes() / 10 * 9;
+  memory.set_limits(limit, options.dirty_bytes);
+  for (int turn = 0; turn < 100 && memory.used_bytes() > limit; ++turn) memory.evict(1000);
+  BOOST_TEST((memory.used_bytes() <= limit && keyspace->rows().size() > 50));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

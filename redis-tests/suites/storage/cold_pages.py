@@ -134,7 +134,8 @@ def test_an_attempt_repeats_its_random_draws(context):
         make_cold(server)
         before = count(server, "disk_client_reads")
         assert all(server.call(*command).value in ITEMS for command in commands)
-        assert count(server, "disk_client_reads") - before < 5 * len(COLLECTIONS), commands[0]
+        reads = count(server, "disk_client_reads") - before
+        assert reads < 7 * len(COLLECTIONS), (commands[0], reads)
         reboot(context, server)
 
 

@@ -364,15 +364,15 @@ def test_another_shard_flushes(context):
 
 
 def test_writes_slow_down_and_do_not_fail(context):
-    """They get dirty-memory bit by bit, as the merge advances."""
+    """They get three quarters of dirty-memory at once, and the rest as the merge advances."""
     server, disk = ready_to_merge(context, {"dirty-memory": "16mb", "overload-timeout": 100})
     disk.hold_merge()
     with server.connect() as client:
         taken = next(n for n in range(1000) if error_word(client.call("SET", f"new:{n}", bytes(50000))) == "OVERLOADED")
-        assert 2 * MEGABYTE < taken * 50000 < 8 * MEGABYTE
+        assert 9 * MEGABYTE < taken * 50000 < 14 * MEGABYTE
         client.call("CONFIG", "SET", "overload-timeout", 30000)
     disk.follow("hold", FILE_SYNC)
-    write(server, 2, range(KEYS // 2))
+    write(server, 2, range(KEYS // 8))
     assert merges(server) == 0
     disk.follow("delay", WRITING, 10)
     for version in (3, 4):
