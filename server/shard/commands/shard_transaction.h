@@ -1,6 +1,6 @@
 // Several commands on one shard as one atomic record; each sees the effects of the earlier ones. From begin() to
-// commit() or discard(), nothing else may run on the shard. A short-lived
-// value from Shard::transaction(). Belongs to the shard's worker.
+// commit() or discard(), nothing else may run on the shard. A short-lived value from Shard::transaction(). Belongs to
+// the shard's worker.
 #pragma once
 
 #include <optional>
@@ -28,7 +28,7 @@ class ShardTransaction {
   Result<> begin(int64_t now_ms, bool writes);
   // Checks the transaction as a whole, by the flags of all its commands. An objection has a reply.
   std::optional<Objection> check(uint32_t flags, const RequestIdentity& identity);
-  // Without it, missing rows are read on this thread.
+  // Reads wait for the disk on this thread, unless the caller calls ColdAttempt::begin() before the first command.
   ColdAttempt& cold_attempt();
   Outcome run(Call& call) { return CommandRunner(parts_).run_nested(call); }
   // For reads and writes that are not commands.
