@@ -155,12 +155,23 @@ if(CAPSTAN_TESTS)
   target_link_libraries(test-main PRIVATE test-options)
 endif()
 
-# capstan_tests(library x_test.cc …): one Boost.Test executable per library, one CTest entry folder/x_test per test file.
-# The word BATCH begins a unity batch; files before the first one compile alone. A test's label is its library.
+# capstan_tests(library [QUICK] [NO_CLOCK] x_test.cc …): one Boost.Test executable per library, and one CTest entry
+# folder/x_test per test file. The word BATCH begins a unity batch; files before the first one compile alone.
+# A test has its library as a label. Two words give all tests of the library a further label:
+#   QUICK     "quick": `./capstan test` runs them without --all.
+#   NO_CLOCK  "no-clock": they never read the real clock, so they may run in the CPU time that other tests leave.
 add_custom_target(unit-tests)
 function(capstan_tests library)
   if(NOT CAPSTAN_TESTS)
     return()
+  endif()
+  cmake_parse_arguments(PARSE_ARGV 1 arg "QUICK;NO_CLOCK" "" "")
+  set(labels ${library})
+  if(arg_QUICK)
+    list(APPEND labels quick)
+  endif()
+  if(arg_NO_CLOCK OR library STREQUAL simulation)
+    list(APPEND labels no-clock)
   endif()
   set(target ${library}-tests)
   get_filename_component(folder ${CMAKE_CURRENT_SOURCE_DIR} NAME)
@@ -175,7 +186,7 @@ function(capstan_tests library)
     add_dependencies(unit-tests ${target})
   endif()
   set(batch 0)
-  foreach(source ${ARGN})
+  foreach(source ${arg_UNPARSED_ARGUMENTS})
     if(source STREQUAL BATCH)
       math(EXPR batch "${batch} + 1")
       continue()
@@ -187,7 +198,7 @@ function(capstan_tests library)
     get_filename_component(suite ${source} NAME_WE)
     # Each x_test.cc holds exactly one BOOST_AUTO_TEST_SUITE(x_test).
     add_test(NAME ${folder}/${suite} COMMAND ${target} --run_test=${suite} --log_level=test_suite --color_output=no)
-    set_tests_properties(${folder}/${suite} PROPERTIES DISABLED ${left_out} LABELS ${library})
+    set_tests_properties(${folder}/${suite} PROPERTIES DISABLED ${left_out} LABELS "${labels}")
     if(suite MATCHES simulation)  # the longest tests start first, so that no core idles at the end
       set_tests_properties(${folder}/${suite} PROPERTIES COST 1000)
     endif()

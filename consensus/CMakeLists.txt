@@ -11,7 +11,7 @@ if(CAPSTAN_TESTS)
   target_link_libraries(capstan-consensus-testing PUBLIC capstan-base absl::inlined_vector absl::btree
                         absl::flat_hash_map)
   set_source_files_properties(script_test.cc PROPERTIES COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-  capstan_tests(consensus-testing script_test.cc testing/simulation_test.cc lease_test.cc membership_test.cc
-      rebuild_test.cc replication_test.cc slow_disk_test.cc
+  capstan_tests(consensus-testing QUICK NO_CLOCK script_test.cc testing/simulation_test.cc lease_test.cc
+      membership_test.cc rebuild_test.cc replication_test.cc slow_disk_test.cc
       BATCH configuration_test.cc election_test.cc log_test.cc mutant_test.cc progress_test.cc)
 endif()

@@ -1,7 +1,7 @@
 add_library(capstan-resp)
 capstan_unity_group(capstan-resp all glob.cc inline.cc number.cc output_buffer.cc parser.cc reply.cc writer.cc)
 target_link_libraries(capstan-resp PUBLIC capstan-base)
-capstan_tests(resp parser_fuzz_test.cc parser_test.cc reply_test.cc writer_test.cc
+capstan_tests(resp QUICK NO_CLOCK parser_fuzz_test.cc parser_test.cc reply_test.cc writer_test.cc
     BATCH glob_test.cc number_test.cc)
 if(CAPSTAN_TESTS)
   target_sources(resp-tests PRIVATE parser_fuzz.cc)
