@@ -1,10 +1,11 @@
 #!/usr/bin/env python3
 """Checks what a compiler does not: who includes whom, sizes, formatting, that every test is listed and can run.
 
-usage: tidy.py [--no-linters | --deep | --format]
+usage: tidy.py [--no-linters | --deep | --deep-only | --format]
 
 --no-linters leaves out the checks whose results depend on the version of another program, and the advice on sizes.
---deep adds clang-tidy. --format formats the C++ files, and checks nothing.
+--deep adds clang-tidy and the tests of the linters, and --deep-only runs nothing else.
+--format formats the C++ files, and checks nothing.
 
 Prints one line per breach, and at the end "N passed, N failed", counting rules. Each rule is a function from the tree
 to its breaches; tidy_test.py holds a bad and a good sample for each and runs first.
@@ -395,14 +396,13 @@ def main():
     if sys.argv[1:] == ["--format"]:
         formatter = linters.clang_format() or sys.exit(linters.NO_FORMATTER)
         return subprocess.call([formatter, "-i", *tree.cpp()], cwd=ROOT)
-    if sys.argv[1:] not in ([], ["--no-linters"], ["--deep"]):
-        sys.exit(__doc__)
-    rules = [tidy_test.every_rule_bites] + RULES
-    if "--no-linters" not in sys.argv[1:]:
-        rules += [advice_on_sizes, formatted, linters_pass]
-    if "--deep" in sys.argv[1:]:
-        rules += [linters_test.exemptions_follow_moves, linters_test.every_linter_bites,
-                  linters_test.merging_units_changes_no_finding, clang_tidy_is_content]
+    structure = [tidy_test.every_rule_bites, *RULES]
+    linting = [advice_on_sizes, formatted, linters_pass]
+    deep = [linters_test.exemptions_follow_moves, linters_test.every_linter_bites,
+            linters_test.merging_units_changes_no_finding, clang_tidy_is_content]
+    rules_by_option = {"--no-linters": structure, "": structure + linting, "--deep": structure + linting + deep,
+                       "--deep-only": deep}
+    rules = rules_by_option.get(" ".join(sys.argv[1:])) or sys.exit(__doc__)
     results = [check(rule, tree) for rule in rules]
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if all(results) else 1

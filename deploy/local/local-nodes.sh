@@ -312,10 +312,6 @@ how_to() {
   echo "  stop:     ./capstan down"
 }
 
-check_count() {  # option, value, maximum
-  [[ $2 =~ ^[1-9][0-9]{0,5}$ && $2 -le $3 ]] || die "$1 takes a number from 1 to $3, not \"$2\""
-}
-
 # The ports between nodes are 10000 higher.
 check_port() {  # value
   [[ $1 =~ ^[1-9][0-9]{3,4}$ && $1 -ge 1024 && $1 -le 55000 ]] || die "--port takes a number from 1024 to 55000, not \"$1\""

@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Finds or installs the programs and libraries that the project needs. Sourced by ./capstan.
+# Finds or installs the programs and libraries that the project needs. Needs settings.sh.
 
 # The Debian packages, by purpose. `up` needs only the first list, in which redis-tools is for talking to the nodes.
 server_packages=(g++ cmake ninja-build pkg-config ccache libevent-dev liblmdb-dev libxxhash-dev libspdlog-dev libfmt-dev
@@ -13,7 +13,7 @@ test_libraries=(libboost-test-dev libhiredis-dev libfuse3-dev)
 test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl python3-pytest python3-pytest-xdist
   python3-pytest-timeout python3-celery python3-rq ruby-sidekiq btrfs-progs e2fsprogs xfsprogs curl prometheus
   openapi-specification python3-jsonschema python3-yaml spin python3-django-redis haproxy python3-seccomp)
-# shellcheck disable=SC2034  # ./capstan uses these
+# shellcheck disable=SC2034  # the scripts that source this file use these
 {
   lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)
   sanitizer_packages=(clang libclang-rt-dev)
@@ -24,10 +24,16 @@ as_root() {
   if ((EUID == 0)); then "$@"; else sudo "$@"; fi
 }
 
-missing() {
+are_installed() {  # packages…
+  local states
+  states=$(dpkg-query -W -f '${db:Status-Status}\n' "$@" 2>/dev/null) && [[ $(sort -u <<<"$states") == installed ]]
+}
+
+missing() {  # packages…
   local package
+  if are_installed "$@"; then return; fi  # one query for all is much faster
   for package in "$@"; do
-    [[ $(dpkg-query -W -f '${db:Status-Status}' "$package" 2>/dev/null) == installed ]] || printf '%s\n' "$package"
+    are_installed "$package" || printf '%s\n' "$package"
   done
 }
 

@@ -449,6 +449,7 @@ def test_warnings_are_errors_only_if_strict(context):
 def test_a_pattern_selects_tests(context):
     here = context.tree()
     os.symlink(os.path.join(ROOT, "bench"), here.path("bench"))  # one suite imports from it
+    os.symlink(os.path.join(ROOT, ".ci"), here.path(".ci"))
     with open(here.path("build/release/CTestTestfile.cmake"), "w", encoding="ascii") as file:
         for name, program in (("sample/good_test", "true"), ("sample/bad_test", "false")):
             file.write('add_test([=[%s]=] "%s")\n' % (name, shutil.which(program)))
