@@ -1,4 +1,5 @@
 """A small reader of C++: enough to strip comments and strings and to find function bodies. No parser, no compiler."""
+import functools
 import re
 from typing import NamedTuple
 
@@ -80,6 +81,7 @@ def _kind(header):
     return "scope" if _SCOPE.search(shape) else "other"
 
 
+@functools.cache
 def functions(text):
     """Every function with a body outside of other functions. Lambdas count as part of the function around them."""
     code = _BESIDE.sub(lambda match: "\n" * match.group().count("\n"), strip(text))

@@ -5,6 +5,7 @@ import re
 import shutil
 import subprocess
 from collections.abc import Collection, Iterator, Mapping
+from concurrent.futures import ThreadPoolExecutor
 from typing import Optional
 
 EXEMPT = [line for line in pathlib.Path(__file__).with_name("lint-exempt.txt").read_text().splitlines()
@@ -38,10 +39,11 @@ def findings(root: pathlib.Path, files: Mapping[str, str]) -> Iterator[str]:
     typed = [path for path in python if not path.startswith("redis-tests/") and not path.endswith("_test.py")]
     shell = [path for path, text in files.items()
              if path.endswith((".sh", ".bash")) or re.match(r"#!.*\b(ba)?sh\b", text)]
-    for command, paths in ((FLAKE8, python), (MYPY, typed), (SHELLCHECK, shell)):
-        if not paths:
-            continue
-        result = subprocess.run([*command, *paths], cwd=root, capture_output=True, text=True)
+    with ThreadPoolExecutor() as pool:
+        runs = [(command, pool.submit(subprocess.run, [*command, *paths], cwd=root, capture_output=True, text=True))
+                for command, paths in ((FLAKE8, python), (MYPY, typed), (SHELLCHECK, shell)) if paths]
+    for command, run in runs:
+        result = run.result()
         if result.returncode != 0:
             # tidy.py does not count a line that calls itself a warning.
             output = (result.stdout + result.stderr).replace("warning: ", "")

@@ -17,6 +17,7 @@ import re
 import subprocess
 import sys
 from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
 
 import clang_tidy
 import cpp
@@ -378,10 +379,17 @@ def project():
     return Tree({name: (ROOT / name).read_text(encoding="utf-8", errors="replace") for name in project_files(ROOT)})
 
 
-def check(rule, tree):
+def check_all(rules, tree):
+    """Returns whether each rule holds. The rules that wait for other programs run beside the others."""
+    with ThreadPoolExecutor() as pool:
+        started = {rule: pool.submit(list, rule(tree)) for rule in (formatted, linters_pass) if rule in rules}
+        return [check(rule, started[rule].result() if rule in started else rule(tree)) for rule in rules]
+
+
+def check(rule, findings):
     """True if the rule has no breach; warnings are printed but are none."""
     breaches = 0
-    for line in rule(tree):
+    for line in findings:
         print(f"tidy: {line}")
         breaches += WARNING not in line
     if breaches:
@@ -403,7 +411,7 @@ def main():
     rules_by_option = {"--no-linters": structure, "": structure + linting, "--deep": structure + linting + deep,
                        "--deep-only": deep}
     rules = rules_by_option.get(" ".join(sys.argv[1:])) or sys.exit(__doc__)
-    results = [check(rule, tree) for rule in rules]
+    results = check_all(rules, tree)
     print(f"{results.count(True)} passed, {results.count(False)} failed")
     return 0 if all(results) else 1
 
