@@ -1,6 +1,6 @@
 // capstan-cloud-volume IMAGE FILE: makes FILE show the bytes of IMAGE, with the latency and the budget of a cloud disk.
-// redis-tests/testbed/cloud_machines.py puts it below a loop device. A sync is free, because such a disk has no
-// volatile cache.
+// redis-tests/testbed/machines/cloud_machines.py puts it below a loop device. A sync is free, because such a disk has
+// no volatile cache.
 //
 // Each line of the standard input replaces the limits. It has five numbers, of which 0 means no limit or no latency:
 //   requests a second, bytes a second, bytes read a second, seconds for a read, seconds for a write

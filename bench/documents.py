@@ -17,8 +17,8 @@ import subprocess
 import time
 
 import servers
-from testbed.data_files import journal_bytes
 from testbed.resp import encode
+from testbed.storage.data_files import journal_bytes
 
 MEMBERS = {f"member{number}": "x" * 85 for number in range(1000)}
 REQUESTS = 500_000

@@ -27,8 +27,8 @@ import large_ratios
 import peers
 import servers
 from large_servers import AMPLE_MIB, BYTES_PER_SET, PORTS, VALUES, LimitedServer, cluster_arguments, leader_of
-from testbed.cloud_machines import Host, Machine, Missing, disk_gib_for, isolated_host, run
 from testbed.harness import wait_for
+from testbed.machines.cloud_machines import Host, Machine, Missing, disk_gib_for, isolated_host, run
 
 
 class Size(NamedTuple):

@@ -23,8 +23,8 @@ import large_ratios
 import servers
 from large_servers import AMPLE_MIB, PORTS, LimitedServer, cluster_arguments, leader_of
 from peers import Peer
-from testbed.cloud_machines import Host, Machine, disk_gib_for, run
 from testbed.harness import wait_for
+from testbed.machines.cloud_machines import Host, Machine, disk_gib_for, run
 from testbed.resp import Closed, Connection
 
 ELEMENTS = 200  # of each collection

@@ -27,8 +27,8 @@ from random import Random
 import servers
 from large_servers import AMPLE_MIB, BYTES_PER_SET, LimitedServer
 from peers import Peer
-from testbed.cloud_machines import Host, Machine, disk_gib_for
 from testbed.harness import ServerFailed, wait_for
+from testbed.machines.cloud_machines import Host, Machine, disk_gib_for
 from testbed.resp import Closed
 
 CAPSTAN = Peer(str(servers.CAPSTAN), "Capstan")

@@ -9,8 +9,8 @@ from pathlib import Path
 from typing import TypeVar
 
 import servers
-from testbed.cloud_machines import Machine
 from testbed.cluster import address, as_arguments
+from testbed.machines.cloud_machines import Machine
 
 VALUES = ("--value-size", 500, "--compressible", 50)
 BYTES_PER_SET = 516

@@ -23,7 +23,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import servers
 from testbed.harness import free_port
-from testbed.memory_limit import write
+from testbed.machines.memory_limit import write
 
 KEYS = 100_000
 WORKERS = 4

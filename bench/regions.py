@@ -19,7 +19,7 @@ from collections.abc import Iterator
 
 import servers
 from testbed.cluster import Cluster, Node
-from testbed.namespaces import NetworkFailed
+from testbed.network.namespaces import NetworkFailed
 from testbed.resp import encode
 
 LEVELS = ["STRONG", "EVENTUAL", "LOCAL"]

@@ -3,7 +3,7 @@
 
 Runs each command family on one node, and on three nodes at each level. One thing grows to 1 x, 10 x and 100 x: the key,
 with commands sent alone or in MULTI, or the length of a MULTI or pipeline. The cost is the servers' CPU time per
-command, which should stay flat. Then the populations of testbed/populations.py grow in the same way (clients,
+command, which should stay flat. Then the populations of testbed/workloads/populations.py grow in the same way (clients,
 channels, users and so on), and the number of shards. Prints the rows that grow, and writes all rows to scaling.md in
 --out.
 """
@@ -17,7 +17,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 
 import servers
 from testbed.harness import wait_for
-from testbed.populations import POPULATIONS, Population, Site
+from testbed.workloads.populations import POPULATIONS, Population, Site
 from scaling_cases import FAMILIES, Family
 
 SCALES = (1, 10, 100)

@@ -14,8 +14,8 @@ import time
 from testbed import harness
 from testbed.cluster import as_arguments, bootstrap_lines
 from testbed.harness import free_port, wait_for
-from testbed.memory_limit import MemoryLimit
-from testbed.proxies import Loopback
+from testbed.machines.memory_limit import MemoryLimit
+from testbed.network.proxies import Loopback
 from testbed.resp import Closed, Connection
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent

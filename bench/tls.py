@@ -13,7 +13,7 @@ from typing import Callable
 
 import peers
 import servers
-from testbed.certificates import Authority
+from testbed.security.certificates import Authority
 
 CASES = [("set", 1, 64), ("get", 1, 64), ("set", 16, 64), ("get", 16, 64), ("get", 1, 65536)]
 

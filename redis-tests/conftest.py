@@ -25,8 +25,8 @@ import pytest
 from testbed import guarantees
 from testbed.builds import run_build
 from testbed.context import Context
-from testbed.entry_tree import ROOT
 from testbed.harness import Skip
+from testbed.paths import ROOT
 
 DEFAULT_SEED = 12
 DEADLINE_S, DEEP_DEADLINE_S = 900, 3600

@@ -3,8 +3,8 @@ import os
 import subprocess
 import sys
 
-from testbed.entry_tree import ROOT
-from testbed.released_server import RELEASES, compile_release, released_server, variable_of
+from testbed.paths import ROOT
+from testbed.releases.released_server import RELEASES, compile_release, released_server, variable_of
 
 LATEST_RELEASE = list(RELEASES)[-1]
 

@@ -8,7 +8,7 @@ from collections.abc import Sequence
 import servers
 from everyday_use.clients import FOLLOWER, LEADER, OTHER_FOLLOWER
 from testbed.cluster import Cluster, Node
-from testbed.proxies import ThinLink
+from testbed.network.proxies import ThinLink
 
 
 class Condition:

@@ -11,14 +11,15 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from testbed import directories, growth
+from suites.consistency import cluster_histories as histories
+from suites.recovery.cluster_rebuild import lose_disk, votes
+from testbed.checkers import growth
+from testbed.checkers.survivors import Outages
 from testbed.cluster import Cluster, Node, error_word, local
 from testbed.harness import wait_for
 from testbed.load import Load
 from testbed.resp import Closed, Connection
-from testbed.survivors import Outages
-from suites.consistency import cluster_histories as histories
-from suites.recovery.cluster_rebuild import lose_disk, votes
+from testbed.storage import directories
 import large_soak
 import soak
 from temporary_cluster import temporary_cluster

@@ -12,13 +12,14 @@ import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
-from testbed import cloud_machines, growth
-from testbed.backup_tools import address
-from testbed.cloud_machines import Machine
+from testbed.backup.backup_tools import address
+from testbed.checkers import growth
 from testbed.cluster import Cluster, Node, fields
 from testbed.harness import Server, free_port, info, wait_for
-from testbed.soak_ledger import SoakLedger
-from testbed.soak_windows import VALUE_BYTES
+from testbed.machines import cloud_machines
+from testbed.machines.cloud_machines import Machine
+from testbed.workloads.soak_ledger import SoakLedger
+from testbed.workloads.soak_windows import VALUE_BYTES
 from soak import Soak, Tool, judge, leaders
 from temporary_cluster import temporary_cluster
 

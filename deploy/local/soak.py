@@ -13,11 +13,11 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TextIO
 
-from testbed import growth
-from testbed.backup_tools import address
+from testbed.backup.backup_tools import address
+from testbed.checkers import growth
 from testbed.cluster import Cluster, Node, fields
 from testbed.harness import Process, free_port, info, wait_for
-from testbed.soak_load import LEVELS, SoakLoad
+from testbed.workloads.soak_load import LEVELS, SoakLoad
 from temporary_cluster import temporary_cluster
 
 SHARDS = 3

@@ -16,7 +16,7 @@ from compare.normalise import equal, normalised
 from compare.recording import (LONGEST_TEXT, RECORD_COMMAND, Placeholders, commands_path, digest, parse_reply,
                                recorded_commands, recorded_replies, replies_path)
 from testbed.harness import Server, Skip, command_names
-from testbed.import_tools import other_server
+from testbed.migration.import_tools import other_server
 from testbed.resp import Reply
 
 FIRST_CLIENT_ID = 3100  # so that no count in a reply is mistaken for a client's id

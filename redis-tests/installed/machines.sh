@@ -1,6 +1,6 @@
 #!/bin/bash
 # usage: machines.sh ADDRESS...    as process 1 of new network, mount and process namespaces, in an empty folder
-# Creates a machine for each address (testbed/machines.py), and keeps them until its input ends.
+# Creates a machine for each address (testbed/machines/machines.py), and keeps them until its input ends.
 set -euo pipefail
 stand_ins=$(dirname "$0")/stand_ins
 

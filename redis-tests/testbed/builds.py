@@ -6,8 +6,8 @@ import pathlib
 import shutil
 from typing import Any, Callable, Optional
 
-from testbed.entry_tree import ROOT
 from testbed.harness import Skip
+from testbed.paths import ROOT
 from testbed.programs import output
 
 Build = Callable[[Any], None]  # takes a context, and does nothing if its output is there

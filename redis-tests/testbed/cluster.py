@@ -15,8 +15,8 @@ import os
 import signal
 
 from testbed.harness import Server, Skip, free_port, wait_for
-from testbed.namespaces import Namespaces, NetworkFailed
-from testbed.proxies import Loopback, Proxies
+from testbed.network.namespaces import Namespaces, NetworkFailed
+from testbed.network.proxies import Loopback, Proxies
 from testbed.resp import Closed, Connection, show
 
 DEADLINE_S = 30.0  # for what takes an election or a recovery, many times what it should

@@ -4,10 +4,10 @@ import contextlib
 import random
 import zlib
 
-from testbed.certificates import Authority
 from testbed.cluster import SECRET, Cluster
-from testbed.entry_tree import Tree
 from testbed.harness import SMALL_SEGMENTS, Server, Skip, is_redis
+from testbed.project.entry_tree import Tree
+from testbed.security.certificates import Authority
 
 # A test's name selects one of these pairs of io-threads and stall-timeout. None keeps the server's default, and
 # 0 replaces a silent leader sooner.

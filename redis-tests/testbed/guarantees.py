@@ -5,7 +5,7 @@ import pathlib
 import re
 from typing import NamedTuple
 
-from testbed.entry_tree import ROOT
+from testbed.paths import ROOT
 
 
 class Row(NamedTuple):

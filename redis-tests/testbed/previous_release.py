@@ -5,8 +5,8 @@ import os
 import subprocess
 import sys
 
-from testbed.entry_tree import ROOT
-from testbed.released_server import PROTOCOL_VERSIONS, has_commit, run
+from testbed.paths import ROOT
+from testbed.releases.released_server import PROTOCOL_VERSIONS, has_commit, run
 
 PREVIOUS = list(PROTOCOL_VERSIONS)[-1]
 # These folders of suites test the release's own scripts, manual, manifests and testbed.

@@ -8,9 +8,9 @@ import subprocess
 import tempfile
 from typing import Any, Iterator
 
-from testbed.entry_tree import ROOT
 from testbed.harness import Skip
-from testbed.namespaces import Namespace, NetworkFailed
+from testbed.network.namespaces import Namespace, NetworkFailed
+from testbed.paths import ROOT
 
 DEPLOY = pathlib.Path(ROOT, "deploy")
 

@@ -23,11 +23,11 @@ import tempfile
 import time
 import types
 
-from testbed.backup_tools import LIBRARY, Tool, address, succeed, wait_archived
+from testbed.backup.backup_tools import LIBRARY, Tool, address, succeed, wait_archived
 from testbed.cluster import CALM, DEADLINE_S, Cluster, Node, NotNow, local, wait_until_right
-from testbed.export_tools import exporting
 from testbed.harness import Server, info, wait_for
-from testbed.resharding import merge, split
+from testbed.migration.export_tools import exporting
+from testbed.nodes.resharding import merge, split
 
 ARCHIVES = os.path.join(os.path.dirname(os.path.dirname(os.path.abspath(__file__))), "released")
 # Archive name: (nodes, shards, the Server method that stops them).

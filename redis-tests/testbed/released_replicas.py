@@ -13,13 +13,11 @@ from pathlib import Path
 from typing import Any, Callable
 
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, SECRET, Cluster, Node, fields
-from testbed.data_files import incompressible
 from testbed.harness import wait_for
-from testbed.memory_limit import MemoryLimit
-from testbed.released_data import (
-    ARCHIVES, TOKEN_PROTOCOL, changes, compress, creations, describe, large_replies, save_json, wait_for_protocol,
-    wait_until_equal, write,
-)
+from testbed.machines.memory_limit import MemoryLimit
+from testbed.released_data import (ARCHIVES, TOKEN_PROTOCOL, changes, compress, creations, describe, large_replies,
+                                   save_json, wait_for_protocol, wait_until_equal, write)
+from testbed.storage.data_files import incompressible
 
 MEMORY_BYTES = 96 << 20
 VALUE = incompressible(1 << 16)  # for a data file, while xz removes the repetitions

@@ -5,12 +5,12 @@ import signal
 import tempfile
 import time
 
-from testbed.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment,
-                                  repeatedly, run_all, siblings, succeed, wait_archived, write_randomly)
-from testbed.cluster import error_word, local
-from testbed.data_files import maintain
-from testbed.harness import wait_for
 from suites.storage.damage import damage_values, filled_server
+from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment,
+                                         repeatedly, run_all, siblings, succeed, wait_archived, write_randomly)
+from testbed.cluster import error_word, local
+from testbed.harness import wait_for
+from testbed.storage.data_files import maintain
 
 
 def back_up(context, node, place, *more):

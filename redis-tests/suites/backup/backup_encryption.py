@@ -3,8 +3,8 @@
 import pathlib
 import tempfile
 
-from testbed.backup_tools import Tool, address, assert_same, attempt, dump, run_all, succeed, write_randomly
 from suites.backup.backup import archive, back_up, files, restore
+from testbed.backup.backup_tools import Tool, address, assert_same, attempt, dump, run_all, succeed, write_randomly
 
 HEADER_BYTES, CHUNK_BYTES = 60, (64 << 10) + 16
 

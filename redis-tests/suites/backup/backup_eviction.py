@@ -3,12 +3,12 @@
 import re
 import tempfile
 
-from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all,
-                                  wait_archived, write_randomly)
-from testbed.harness import free_port, info, wait_for
-from testbed.import_tools import TargetRelay
 from suites.backup.backup import archive, back_up, restore
 from suites.standby.standby import catch_up, link, promote
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all,
+                                         wait_archived, write_randomly)
+from testbed.harness import free_port, info, wait_for
+from testbed.migration.import_tools import TargetRelay
 
 CACHE = {"maxmemory": "1mb", "maxmemory-policy": "allkeys-lru"}
 KEYS = 2000

@@ -5,11 +5,12 @@ import datetime
 import re
 import tempfile
 
-from testbed.backup_tools import PATIENCE_S, Tool, address, assert_same, dump, moment, run_all, succeed, wait_archived
-from testbed.client_ports import REDIRECT, call, cluster_with_ports, settle
-from testbed.harness import wait_for
-from testbed.s3_stand_in import s3_stand_in
 from suites.backup.backup import archive, back_up, files, restore
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, dump, moment, run_all, succeed,
+                                         wait_archived)
+from testbed.backup.s3_stand_in import s3_stand_in
+from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, settle
+from testbed.harness import wait_for
 
 
 def milliseconds(text):

@@ -5,14 +5,14 @@ import pathlib
 import shutil
 import tempfile
 
-from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, output, run_all,
-                                  succeed, wait_archived)
-from testbed.cluster import local
-from testbed.data_files import maintain
-from testbed.harness import wait_for
 from suites.backup.backup import archive, back_up, files, restore
 from suites.storage.damage import damage_values, filled_server
 from suites.upgrading.released_data import extract
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, output, run_all,
+                                         succeed, wait_archived)
+from testbed.cluster import local
+from testbed.harness import wait_for
+from testbed.storage.data_files import maintain
 
 
 def fill(server, prefix="key", count=60):

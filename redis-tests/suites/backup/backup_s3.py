@@ -16,10 +16,10 @@ import tempfile
 import threading
 import types
 
-from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all, succeed,
-                                  write_randomly)
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all,
+                                         succeed, write_randomly)
+from testbed.backup.s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 from testbed.harness import Skip, free_port, wait_for
-from testbed.s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 
 PLACE = "s3://bucket/night & day/ü"
 

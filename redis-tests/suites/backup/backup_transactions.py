@@ -2,15 +2,14 @@
 
 import tempfile
 
-from testbed.backup_tools import moment, run_all, wait_archived
-from testbed.bank import ACCOUNTS, TOTAL, Bank, open_accounts
-from testbed.client_ports import cluster_with_ports, settle
-from testbed.ledger import SLOTS, slot_of
-from testbed.link_relay import Relay, after
-
 from suites.backup.backup import archive, back_up, files, restore
 from suites.changes.changes import lines, present
 from suites.standby.standby import catch_up, link
+from testbed.backup.backup_tools import moment, run_all, wait_archived
+from testbed.backup.link_relay import Relay, after
+from testbed.clients.client_ports import cluster_with_ports, settle
+from testbed.workloads.bank import ACCOUNTS, TOTAL, Bank, open_accounts
+from testbed.workloads.ledger import SLOTS, slot_of
 
 
 def transfers(context, node):

@@ -2,9 +2,9 @@
 
 import time
 
-from testbed.backup_tools import moment, run_all
-from testbed.drill import Supervisor, run_drills, seconds
-from testbed.ledger import LANES, writing
+from testbed.backup.backup_tools import moment, run_all
+from testbed.backup.drill import Supervisor, run_drills, seconds
+from testbed.workloads.ledger import LANES, writing
 
 CLOCK_STEP_S = 0.002  # records and --until count in milliseconds
 

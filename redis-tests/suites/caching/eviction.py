@@ -2,12 +2,12 @@
 
 import functools
 
-from testbed.cluster import CALM, error_word, local
-from testbed.harness import info, wait_for
-from testbed.released_data import directives
-from testbed.resharding import merge, split
 from suites.recovery.cluster_rebuild import lose_disk, votes
 from suites.upgrading.released_data import unpack, wait_until_holds
+from testbed.cluster import CALM, error_word, local
+from testbed.harness import info, wait_for
+from testbed.nodes.resharding import merge, split
+from testbed.released_data import directives
 
 LIMIT = 1 << 20
 VALUE = "v" * 2020  # about 400 fit

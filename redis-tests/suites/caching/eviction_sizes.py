@@ -1,10 +1,10 @@
 """A cache keeps what fits: sizes are exact, and only live keys count, in whichever shards they are."""
 
-from testbed.backup_tools import run_all
-from testbed.cluster import CALM, error_word, local
-from testbed.harness import wait_for
 from suites.caching.eviction import LIMIT, VALUE, field, fill, names, wait_until_fits
 from suites.recovery.cluster_rebuild import lose_disk, votes
+from testbed.backup.backup_tools import run_all
+from testbed.cluster import CALM, error_word, local
+from testbed.harness import wait_for
 
 LRU = {"maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"}
 LARGE = "x" * 300_000

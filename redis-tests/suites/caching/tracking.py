@@ -5,7 +5,7 @@ import functools
 import shlex
 
 from compare.versions import in_older_words
-from testbed.caching_client import CachingClient
+from testbed.clients.caching_client import CachingClient
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 

@@ -6,7 +6,7 @@ import signal
 import subprocess
 import threading
 
-from testbed.backup_tools import PATIENCE_S, address, figure, repeatedly, run_all
+from testbed.backup.backup_tools import PATIENCE_S, address, figure, repeatedly, run_all
 from testbed.cluster import local
 from testbed.harness import wait_for
 

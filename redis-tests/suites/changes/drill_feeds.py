@@ -5,9 +5,9 @@ import math
 import threading
 import time
 
-from testbed.backup_tools import figure, run_all
-from testbed.drill import Supervisor, let_run, outcome, run_drills
-from testbed.ledger import COUNTER, LANES, count_of, key_of, read_lanes, writing
+from testbed.backup.backup_tools import figure, run_all
+from testbed.backup.drill import Supervisor, let_run, outcome, run_drills
+from testbed.workloads.ledger import COUNTER, LANES, count_of, key_of, read_lanes, writing
 
 FOLLOWING, AFTER_GAP, DURING_COPY = "while the link follows", "during the copy after a gap", "during the copy"
 

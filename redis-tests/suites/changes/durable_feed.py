@@ -4,8 +4,8 @@ import pathlib
 import shutil
 import tempfile
 
-from testbed.backup_tools import (PATIENCE_S, Tool, address, assert_same, dump, figure, repeatedly, run_all, succeed,
-                                  wait_archived, write_randomly)
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, dump, figure, repeatedly, run_all,
+                                         succeed, wait_archived, write_randomly)
 from testbed.cluster import local
 from testbed.harness import info, wait_for
 

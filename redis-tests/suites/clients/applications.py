@@ -7,13 +7,12 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from testbed.cluster import CALM
-from testbed.harness import info
-from testbed.resharding import begin, slots_by_shard, transfer
-
 from suites.clients.clients import NODE, install_node_packages
 from suites.consistency.cluster_conflicts import wait_until_upgraded
 from suites.start.manual import output_of
+from testbed.cluster import CALM
+from testbed.harness import info
+from testbed.nodes.resharding import begin, slots_by_shard, transfer
 
 PROGRAMS = os.path.join(os.path.dirname(__file__), "..", "..", "applications")
 # Each takes a URL and a number, and prints twice the number.

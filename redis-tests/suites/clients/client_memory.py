@@ -7,11 +7,11 @@ import pathlib
 import socket
 import time
 
+from suites.clients.greedy_clients import statistic
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, info, wait_for
-from testbed.memory_limit import MemoryLimit
+from testbed.machines.memory_limit import MemoryLimit
 from testbed.resp import encode
-from suites.clients.greedy_clients import statistic
 
 MB = 1 << 20
 VALUE = b"x" * (5 * MB)

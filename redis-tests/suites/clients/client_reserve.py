@@ -6,8 +6,8 @@ import subprocess
 from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.admin_tool import report
 from suites.consistency.login_levels import run, send
+from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.harness import info, wait_for
-from testbed.http_client import Api, http_cluster, http_server
 
 REFUSAL = b"-ERR max number of clients reached\r\n"
 PLACES = 16  # of each worker

@@ -8,11 +8,10 @@ import redis
 from redis.cluster import ClusterNode, RedisCluster
 from redis.exceptions import RedisClusterException
 
-from testbed.client_ports import REDIRECT, cluster_with_ports
+from suites.clients.clients import NODE, install_node_packages, run
+from testbed.clients.client_ports import REDIRECT, cluster_with_ports
 from testbed.cluster import CALM
 from testbed.harness import wait_for
-
-from suites.clients.clients import NODE, install_node_packages, run
 
 shared = {}
 

@@ -15,11 +15,10 @@ import redis
 from redis.exceptions import RedisClusterException
 from redis.sentinel import Sentinel
 
-from testbed.client_ports import SENTINEL, cluster_with_ports, settle, wait_for_ports
-from testbed.cluster import CALM, wait_until_right
-
 from suites.clients.clients import NODE, install_node_packages
 from suites.clients.cluster_clients import redis_cluster
+from testbed.clients.client_ports import SENTINEL, cluster_with_ports, settle, wait_for_ports
+from testbed.cluster import CALM, wait_until_right
 
 ROUNDS = 10
 NUMBERS = [str(number) for number in range(20)]

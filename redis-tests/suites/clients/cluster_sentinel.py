@@ -6,13 +6,13 @@ import re
 import pytest
 from redis.sentinel import Sentinel
 
-from testbed.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
+from suites.start.manual import code_blocks
+from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
 from testbed.cluster import DEADLINE_S
+from testbed.harness import ServerFailed, free_port, info, wait_for
+from testbed.paths import ROOT
 from compare.normalise import equal
 from compare.versions import in_older_words
-from testbed.entry_tree import ROOT
-from testbed.harness import ServerFailed, free_port, info, wait_for
-from suites.start.manual import code_blocks
 
 NAME = "capstan"
 OF_A_MASTER = ("MASTER", "REPLICAS", "SLAVES", "SENTINELS", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM", "FAILOVER")

@@ -8,8 +8,8 @@ import time
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.machines.small_nodes import MIB, SmallNodes, memory_figure
 from testbed.resp import encode
-from testbed.small_nodes import MIB, SmallNodes, memory_figure
 
 SMALL_SEGMENTS = False
 PAGE = b"p" * 20_000

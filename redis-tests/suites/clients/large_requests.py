@@ -3,8 +3,8 @@
 import re
 
 from testbed.harness import wait_for
+from testbed.machines.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
 from testbed.resp import encode
-from testbed.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
 
 SMALL_SEGMENTS = False
 TOO_LARGE = re.compile(rb"ERR request too large: its (\d+) bytes in (\d+) arguments need (\d+) bytes of memory, "

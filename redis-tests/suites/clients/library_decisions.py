@@ -6,8 +6,8 @@ import socket
 import subprocess
 import threading
 
-from testbed.client_ports import (REDIRECT, SENTINEL, agreed_leaders, call, cluster_with_ports, connect, fields,
-                                  hand_over, settle)
+from testbed.clients.client_ports import (REDIRECT, SENTINEL, agreed_leaders, call, cluster_with_ports, connect, fields,
+                                          hand_over, settle)
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.resp import Closed

@@ -7,12 +7,12 @@ from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.admin_tool import until_ok
 from suites.consistency.login_levels import run, send
 from suites.monitoring.unsafe_setups import ANY_DISK
-from testbed.client_ports import REDIRECT, connect
+from testbed.clients.client_ports import REDIRECT, connect
+from testbed.clients.http_client import Api
 from testbed.cluster import CALM, DEADLINE_S, error_word, local, wait_until_right
 from testbed.harness import free_port, info, wait_for
-from testbed.http_client import Api
+from testbed.monitoring.surveys import survey
 from testbed.programs import output
-from testbed.surveys import survey
 
 NAMES = ["n1", "n2", "n3"]
 shared = {}

@@ -12,10 +12,10 @@ from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.regions import PAGE, quoted
 from suites.consistency.cluster_conflicts import wait_until_upgraded
 from suites.consistency.login_levels import rule_of
-from testbed.backup_tools import moment
+from testbed.backup.backup_tools import moment
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
-from testbed.surveys import survey
+from testbed.monitoring.surveys import survey
 
 (LIMITER_SCRIPT,) = re.findall(r"customIncrTtlLuaScript: `(.*?)`", PAGE, re.DOTALL)
 SHORT_SESSION_S = 6

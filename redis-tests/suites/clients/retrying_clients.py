@@ -6,7 +6,7 @@ the first reply is one of certain errors.
 
 import contextlib
 
-from testbed.client_ports import REDIRECT, cluster_with_ports, connect, settle
+from testbed.clients.client_ports import REDIRECT, cluster_with_ports, connect, settle
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import wait_for
 from testbed.resp import encode

@@ -9,9 +9,10 @@ import collections
 import re
 from typing import NamedTuple
 
-from testbed.client_ports import settle
+from testbed.clients.client_ports import settle
+from testbed.clients.replica_sets import (HOST, MASTER_NAME, SLOTS, Capstan, RedisCluster, RedisSentinel, ask,
+                                          cluster_nodes)
 from testbed.cluster import NotNow, fields, wait_until_right
-from testbed.replica_sets import HOST, MASTER_NAME, SLOTS, Capstan, RedisCluster, RedisSentinel, ask, cluster_nodes
 from testbed.resp import Connection
 
 STEP_DEADLINE_S = 90.0  # Redis may need several rounds of votes

@@ -1,10 +1,9 @@
 """The events of Redis Sentinel, and node-redis, which relies on them."""
 
-from testbed.client_ports import SENTINEL, call, cluster_with_ports, connect, hand_over, settle, wait_for_ports
+from suites.clients.cluster_clients import run_node
+from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, connect, hand_over, settle, wait_for_ports
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
-
-from suites.clients.cluster_clients import run_node
 
 
 class Events:

@@ -3,11 +3,10 @@
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
-from testbed.client_ports import REDIRECT, SENTINEL, agreed_leaders, cluster_with_ports, connect, fields, settle
+from suites.clients.cluster_clients import run_node
+from testbed.clients.client_ports import REDIRECT, SENTINEL, agreed_leaders, cluster_with_ports, connect, fields, settle
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
-
-from suites.clients.cluster_clients import run_node
 
 GLIDE = ("CLIENT", "SETINFO", "LIB-NAME", "GlideJS")
 STACK_EXCHANGE = ("CLIENT", "SETINFO", "lib-name", "SE.Redis")

@@ -8,12 +8,12 @@ import pathlib
 import signal
 import time
 
-from testbed.cluster import CALM, DEADLINE_S
-from testbed.harness import Skip, free_port, info, wait_for
-from testbed.http_client import Api
-from testbed.resp import encode
 from suites.clients.client_memory import slow_client, total_memory
 from suites.clients.greedy_clients import statistic
+from testbed.clients.http_client import Api
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import Skip, free_port, info, wait_for
+from testbed.resp import encode
 
 MB = 1 << 20
 VALUE = b"x" * (MB // 2)

@@ -9,11 +9,11 @@ import socket
 import time
 
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, outcome, strong, wait_until_right
-from testbed.cluster_load import Book, Readers, fill
-from compare.cases import DIRECTIVES, all_cases, read_differences
-from compare.engine import Comparison
 from testbed.harness import info, wait_for
 from testbed.resp import encode, show
+from testbed.workloads.cluster_load import Book, Readers, fill
+from compare.cases import DIRECTIVES, all_cases, read_differences
+from compare.engine import Comparison
 
 
 # What is about keys, not about one process.

@@ -2,11 +2,11 @@
 
 import random
 
+from suites.cluster.cluster_relay import cut_link, wait_for_relay
 from testbed.cluster import DEADLINE_S
-from testbed.feature_mix import WORKLOADS
 from testbed.harness import info
 from testbed.load import Load
-from suites.cluster.cluster_relay import cut_link, wait_for_relay
+from testbed.workloads.feature_mix import WORKLOADS
 
 DIRECTIVES = {"shards": 2, "bulk-threshold": 64, "maxmemory": "1mb", "maxmemory-policy": "volatile-lru"}
 

@@ -2,11 +2,11 @@
 
 import shutil
 
+from suites.cluster.admin_tool import until_ok
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
-from testbed.mixed_load import MixedLoad
 from testbed.resp import show
-from suites.cluster.admin_tool import until_ok
+from testbed.workloads.mixed_load import MixedLoad
 
 KEYS = ["key:%d" % number for number in range(200)]
 PATIENT = {"strong-timeout": "60000"}  # so that a change is never UNCERTAIN

@@ -6,12 +6,11 @@ import os
 import threading
 import time
 
+from suites.cluster.cluster import expect_unavailable
 from testbed.cluster import APPLIED, local, outcome, strong
-from testbed.cluster_load import Book, Readers
 from testbed.harness import Skip, wait_for
 from testbed.resp import Connection, encode, show
-
-from suites.cluster.cluster import expect_unavailable
+from testbed.workloads.cluster_load import Book, Readers
 
 
 def through(context, cut, nodes=3, rounds=None):

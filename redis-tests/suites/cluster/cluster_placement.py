@@ -3,11 +3,11 @@
 import collections
 import itertools
 
+from suites.recovery.cluster_rebuild import lose_disk, votes
 from testbed.cluster import CALM, local, strong
-from testbed.cluster_load import Book
 from testbed.harness import wait_for
 from testbed.resp import show
-from suites.recovery.cluster_rebuild import lose_disk, votes
+from testbed.workloads.cluster_load import Book
 
 NODES = 5
 REPLICAS = 3

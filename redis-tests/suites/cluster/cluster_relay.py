@@ -2,11 +2,11 @@
 
 import functools
 
-from testbed.cluster import DEADLINE_S, REFUSED, local, outcome, strong
-from testbed.cluster_load import Book
-from testbed.harness import wait_for
 from suites.cluster.cluster_gossip import view, wait_for_view, wait_until_linked
 from suites.security.cluster_tls import SECRET
+from testbed.cluster import DEADLINE_S, REFUSED, local, outcome, strong
+from testbed.harness import wait_for
+from testbed.workloads.cluster_load import Book
 
 
 def cut_link(cluster, one, other):

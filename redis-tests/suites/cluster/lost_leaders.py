@@ -10,16 +10,15 @@ import os
 import subprocess
 import sys
 
-from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, fields
-from testbed.exact_clients import ExactClient, expect_reply
-from testbed.harness import free_port, info, wait_for
-from testbed.load import Load
-from testbed.namespaces import Namespaces
-
 from suites.clients.applications import PROGRAMS
 from suites.clients.clients import NODE, install_node_packages
 from suites.cluster.cluster_gossip import view, wait_until_linked
 from suites.cluster.cluster_relay import cut_link
+from testbed.clients.exact_clients import ExactClient, expect_reply
+from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, fields
+from testbed.harness import free_port, info, wait_for
+from testbed.load import Load
+from testbed.network.namespaces import Namespaces
 
 WITHOUT_DEEP = ["pool_on_four_shards", "pipelined_transactions_publish_once_on_four_shards",
                 "pool_without_a_replica_on_one_shard", "ioredis_on_one_shard", "job_queues_on_four_shards"]

@@ -13,8 +13,8 @@ import threading
 
 from suites.deployment.init import admin, init
 from testbed.cluster import DEADLINE_S, error_word, wait_until_right
-from testbed.entry_tree import ROOT
 from testbed.harness import wait_for
+from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 from testbed.resp import Closed
 

@@ -7,7 +7,7 @@ from suites.cluster.cluster_membership import PATIENT, fails_to_start
 from suites.cluster.regions import BOTH_SITES, EXAMPLE, TWO_MACHINES, TWO_SITES, WEAK, Layout, Writers, quoted
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, local, wait_until_right
 from testbed.harness import wait_for
-from testbed.released_server import SIXTH, needs_release, released_server
+from testbed.releases.released_server import SIXTH, needs_release, released_server
 
 STEPS = [1, 2, 3, 4, 5]
 MISTAKES = [

@@ -9,8 +9,8 @@ from suites.cluster.regions import WEAK, Writers
 from suites.cluster.site_failover import flag, wait_for_log
 from suites.storage.full_disks import small_disks
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, local
-from testbed.data_files import incompressible
 from testbed.harness import info, wait_for
+from testbed.storage.data_files import incompressible
 
 SMALL_SEGMENTS = False
 MB = 1 << 20

@@ -2,12 +2,11 @@
 
 import contextlib
 
-from testbed.cluster import CALM
-from testbed.cluster_load import transferring
-
 from suites.compatibility.differential import LIMITS, Pair, Strings, compare_hyperloglogs, run_rounds
 from suites.compatibility.differential_collections import LargeHashes, Lists, Sets, SmallHashes
 from suites.compatibility.differential_sorted_sets import MEASURED, SetGenerator, SetPair, compare_places
+from testbed.cluster import CALM
+from testbed.workloads.cluster_load import transferring
 
 ROUNDS = 4  # so that leaders are stopped and killed
 

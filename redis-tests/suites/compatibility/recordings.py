@@ -9,7 +9,7 @@ from compare.engine import Comparison
 from compare.record import command_lines
 from compare.recording import (Placeholders, commands_path, outdated, parse_reply, read_lines, read_replies,
                                recorded_replies)
-from testbed.import_tools import other_server
+from testbed.migration.import_tools import other_server
 from testbed.resp import Reply
 
 shared = {}

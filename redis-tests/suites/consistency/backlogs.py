@@ -5,8 +5,8 @@ import os
 
 from testbed.cluster import DEADLINE_S, error_word, fields, local, strong
 from testbed.harness import info, wait_for
-from testbed.proxies import ThinLink
-from testbed.resharding import keys_in, slots_by_shard
+from testbed.network.proxies import ThinLink
+from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.resp import show
 
 SMALL_SEGMENTS = False

@@ -10,9 +10,9 @@ import itertools
 import math
 import time
 
+from testbed.checkers.command_model import COLLECTIONS, is_read, on_collections, send, whole
+from testbed.checkers.linearizability import NEVER, Operation, check, record, shortest, show
 from testbed.cluster import APPLIED, REFUSED, outcome, strong
-from testbed.command_model import COLLECTIONS, is_read, on_collections, send, whole
-from testbed.linearizability import NEVER, Operation, check, record, shortest, show
 from testbed.load import Load, NextNode
 
 REPLY_TIMEOUT_S = 3.0

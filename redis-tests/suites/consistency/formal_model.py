@@ -7,7 +7,7 @@ import shutil
 
 import pytest
 
-from testbed.entry_tree import ROOT
+from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder
 
 MODEL = pathlib.Path(ROOT, "quorum/formal/one_key.pml")

@@ -7,7 +7,7 @@ from suites.cluster.admin_tool import admin, report, until_ok
 from suites.consistency.login_levels import run, send, set_level
 from suites.monitoring.unsafe_setups import ANY_DISK
 from testbed.cluster import CALM, error_word, local
-from testbed.surveys import survey
+from testbed.monitoring.surveys import survey
 
 shared = {}
 

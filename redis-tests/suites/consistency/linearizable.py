@@ -2,9 +2,9 @@
 
 import random
 
-from testbed.command_model import on_collections, send
+from testbed.checkers.command_model import on_collections, send
+from testbed.checkers.linearizability import NEVER, Operation, check, record, show
 from testbed.harness import durable
-from testbed.linearizability import NEVER, Operation, check, record, show
 from testbed.load import Load
 
 

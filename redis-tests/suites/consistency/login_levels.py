@@ -14,9 +14,9 @@ from suites.backup.backup import back_up, restore
 from suites.backup.backup_encryption import key_file, new_key
 from suites.clients.clients import NODE, install_node_packages
 from suites.consistency.consistency import level_of
+from testbed.clients.http_client import Api, http_cluster
 from testbed.cluster import DEADLINE_S, error_word, fields
 from testbed.harness import wait_for
-from testbed.http_client import Api, http_cluster
 from testbed.programs import output
 
 EVERYTHING = "on >secret ~* &* +@all"

@@ -2,12 +2,12 @@
 
 import functools
 
-from testbed.cluster import CALM, local
-from testbed.harness import info, wait_for
-from testbed.released_data import directives
-from testbed.resharding import keys_in, slots_by_shard, split
 from suites.cluster.cluster_placement import shards_as_seen
 from suites.upgrading.released_data import unpack
+from testbed.cluster import CALM, local
+from testbed.harness import info, wait_for
+from testbed.nodes.resharding import keys_in, slots_by_shard, split
+from testbed.released_data import directives
 
 REFUSAL = b"NOREPLICAS Not enough good replicas to write."
 DISCARDED = b"EXECABORT Transaction discarded because of: " + REFUSAL

@@ -2,10 +2,10 @@
 
 import itertools
 
-from testbed.client_ports import REDIRECT, agreed_leaders, cluster_with_ports, connect
-from testbed.harness import wait_for
-from testbed.resharding import merge, slot_of, split
 from suites.transactions.shard_transactions import block
+from testbed.clients.client_ports import REDIRECT, agreed_leaders, cluster_with_ports, connect
+from testbed.harness import wait_for
+from testbed.nodes.resharding import merge, slot_of, split
 
 
 def once(client, *command):

@@ -2,9 +2,9 @@
 
 import itertools
 
+from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.harness import info, wait_for
-from testbed.http_client import Api, http_cluster, http_server
-from testbed.resharding import merge, split
+from testbed.nodes.resharding import merge, split
 
 
 def once(token, *command):

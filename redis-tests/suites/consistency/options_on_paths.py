@@ -9,12 +9,12 @@ import itertools
 from concurrent.futures import ThreadPoolExecutor
 from typing import Callable, NamedTuple
 
-from testbed.client_ports import REDIRECT, connect, wait_for_ports
+from suites.transactions.shard_transactions import HOLD, SHARDED, kill_script, wait_until_locked
+from testbed.clients.client_ports import REDIRECT, connect, wait_for_ports
+from testbed.clients.http_client import Api
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, wait_for
-from testbed.http_client import Api
-from testbed.resharding import begin, held_in_copying, transfer, wait_for_phase
-from suites.transactions.shard_transactions import HOLD, SHARDED, kill_script, wait_until_locked
+from testbed.nodes.resharding import begin, held_in_copying, transfer, wait_for_phase
 
 shared = {}
 numbers = itertools.count(1)

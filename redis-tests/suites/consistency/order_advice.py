@@ -9,8 +9,8 @@ from suites.cluster.admin_tool import admin, report, until_ok
 from suites.deployment.config_files import check
 from suites.monitoring.unsafe_setups import ANY_DISK
 from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.entry_tree import ROOT
 from testbed.harness import info, wait_for
+from testbed.paths import ROOT
 from testbed.resp import encode
 
 HINT = "`pipeline-order key`"

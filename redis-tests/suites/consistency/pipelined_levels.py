@@ -3,7 +3,7 @@
 import collections
 import random
 
-from testbed.http_client import http_server
+from testbed.clients.http_client import http_server
 
 LEVELS = ["strong", "eventual", "local"]
 

@@ -7,7 +7,7 @@ import tempfile
 
 from testbed.cluster import CALM
 from testbed.harness import Skip, free_port, info
-from testbed.memory_limit import MemoryLimit
+from testbed.machines.memory_limit import MemoryLimit
 
 MB = 1 << 20
 CACHE = {"maxmemory": "96mb", "maxmemory-policy": "allkeys-lru"}

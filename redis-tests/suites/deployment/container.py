@@ -4,9 +4,9 @@ import itertools
 import signal
 
 from testbed.builds import needs_build
-from testbed.container_image import built_image
-from testbed.container_specs import SECRETS, Spec, backup_pod, compose_service, image_instruction, server_pod
-from testbed.containers import container_engine
+from testbed.containers.container_image import built_image
+from testbed.containers.container_specs import SECRETS, Spec, backup_pod, compose_service, image_instruction, server_pod
+from testbed.containers.containers import container_engine
 from testbed.harness import wait_for
 from testbed.resp import Connection
 

@@ -7,12 +7,12 @@ import pathlib
 import re
 import signal
 
-from testbed.container_client import writing
-from testbed.container_specs import image_instruction
-from testbed.docker_daemon import IDLE_IMAGE, IMAGE, client_container, docker_machine, suite_machine
-from testbed.entry_tree import ROOT
+from testbed.containers.container_client import writing
+from testbed.containers.container_specs import image_instruction
+from testbed.containers.docker_daemon import IDLE_IMAGE, IMAGE, client_container, docker_machine, suite_machine
 from testbed.harness import wait_for
-from testbed.machine_boot import KUBELET_SETTINGS
+from testbed.machines.machine_boot import KUBELET_SETTINGS
+from testbed.paths import ROOT
 from testbed.programs import DEPLOY
 from testbed.resp import Connection
 

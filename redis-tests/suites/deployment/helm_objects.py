@@ -6,10 +6,10 @@ import shutil
 import subprocess
 
 from suites.deployment.helm_values import USUAL
-from testbed.control_plane import PORT, PROGRAMS, control_plane
+from testbed.containers.control_plane import PORT, PROGRAMS, control_plane
 from testbed.harness import wait_for
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
-from testbed.released_server import FIFTH
+from testbed.releases.released_server import FIFTH
 
 CHART = DEPLOY / "helm"
 LABELS = {"app.kubernetes.io/name": "capstan", "app.kubernetes.io/instance": "capstan"}

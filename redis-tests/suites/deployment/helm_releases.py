@@ -10,14 +10,14 @@ import re
 import socket
 import ssl
 
-from testbed.certificates import NEW_KEY, Authority
-from testbed.docker_daemon import suite_machine
-from testbed.entry_tree import ROOT
-from testbed.helm_release import KEYS, NO_BACKUPS, NODES, SMALL_NODES, Release
-from testbed.kubernetes import kubernetes_machine
-from testbed.kubernetes_namespace import container_status, eventually
+from testbed.containers.docker_daemon import suite_machine
+from testbed.containers.helm_release import KEYS, NODES, NO_BACKUPS, SMALL_NODES, Release
+from testbed.containers.kubernetes import kubernetes_machine
+from testbed.containers.kubernetes_namespace import container_status, eventually
+from testbed.paths import ROOT
 from testbed.programs import output
-from testbed.released_server import FIFTH
+from testbed.releases.released_server import FIFTH
+from testbed.security.certificates import NEW_KEY, Authority
 
 machine = None
 

@@ -7,10 +7,10 @@ import subprocess
 
 import yaml
 
-from testbed.container_specs import spec_of
-from testbed.helm_release import CHART
+from testbed.backup.s3_stand_in import CREDENTIALS, s3_stand_in
+from testbed.containers.container_specs import spec_of
+from testbed.containers.helm_release import CHART
 from testbed.programs import DEPLOY, output, require, scratch_folder
-from testbed.s3_stand_in import CREDENTIALS, s3_stand_in
 
 S3 = {"url": "s3://bucket/prefix", "existingSecret": "keys"}
 EVERYTHING = {

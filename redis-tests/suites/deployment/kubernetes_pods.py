@@ -3,12 +3,12 @@
 import datetime
 import json
 
-from testbed.container_client import writing
-from testbed.container_specs import SECRETS
-from testbed.docker_daemon import client_container, suite_machine
-from testbed.helm_release import KEYS, NO_BACKUPS, NODES, SMALL_NODES, Release, fields
-from testbed.kubernetes import CACHED_NAMESPACE, DNS, kubernetes_machine
-from testbed.kubernetes_namespace import eventually
+from testbed.containers.container_client import writing
+from testbed.containers.container_specs import SECRETS
+from testbed.containers.docker_daemon import client_container, suite_machine
+from testbed.containers.helm_release import KEYS, NODES, NO_BACKUPS, SMALL_NODES, Release, fields
+from testbed.containers.kubernetes import CACHED_NAMESPACE, DNS, kubernetes_machine
+from testbed.containers.kubernetes_namespace import eventually
 
 ADMIN = ("deploy/helm/admin.sh", "capstan")
 machine = None

@@ -9,8 +9,8 @@ import shutil
 
 import yaml
 
-from testbed.container_specs import compose_service
-from testbed.control_plane import PROGRAMS, control_plane
+from testbed.containers.container_specs import compose_service
+from testbed.containers.control_plane import PROGRAMS, control_plane
 from testbed.harness import Skip, wait_for
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 

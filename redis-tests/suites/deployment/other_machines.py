@@ -4,9 +4,9 @@ import functools
 import os
 import struct
 
-from testbed.data_files import PAGE_BYTES, data_file, inspect, maintain
 from testbed.harness import Skip
-from testbed.sample_data import assert_holds, contents, fill
+from testbed.storage.data_files import PAGE_BYTES, data_file, inspect, maintain
+from testbed.workloads.sample_data import assert_holds, contents, fill
 
 MAX_LMDB_PAGE_BYTES = 32768
 

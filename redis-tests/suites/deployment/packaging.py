@@ -7,12 +7,12 @@ import platform
 import re
 import shutil
 
-from testbed.builds import build_from_head, needs_build
-from testbed.debian_roots import in_root, new_root
-from testbed.entry_tree import ROOT
-from testbed.harness import Skip, free_port, info
-from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 from suites.start.manual_links import links, resolves
+from testbed.builds import build_from_head, needs_build
+from testbed.harness import Skip, free_port, info
+from testbed.machines.debian_roots import in_root, new_root
+from testbed.paths import ROOT
+from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 
 SCRIPTS = pathlib.Path(ROOT, "redis-tests/installed")
 PROGRAMS = ["capstan-admin", "capstan-bench", "capstan-inspect", "capstan-server"]

@@ -1,17 +1,17 @@
-"""Runs every block of commands in docs/production.md, in order, on testbed/machines.py, which has stand-ins for the
-machines, ssh, scp, apt-get and systemctl. The package comes from CPack on the existing build. If the test's files are
-on tmpfs or an overlay, `--strict` replaces `--production`."""
+"""Runs every block of commands in docs/production.md, in order, on testbed/machines/machines.py, which has stand-ins
+for the machines, ssh, scp, apt-get and systemctl. The package comes from CPack on the existing build. If the test's
+files are on tmpfs or an overlay, `--strict` replaces `--production`."""
 
 import contextlib
 import pathlib
 import re
 import subprocess
 
-from testbed.entry_tree import ROOT
+from suites.deployment.packaging import make_package
 from testbed.harness import wait_for
 from testbed.machines import machines
+from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder
-from suites.deployment.packaging import make_package
 
 ADMIN, REDIS = "10.0.0.10", "10.0.0.9"
 AT_REDIS = f"REDISCLI_AUTH=REDIS_PASSWORD redis-cli -h {REDIS} "

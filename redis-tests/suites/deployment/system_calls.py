@@ -10,21 +10,20 @@ from pathlib import Path
 
 import pytest
 
-from testbed.backup_tools import address, run_all, wait_archived
-from testbed.call_filter import CallFilter, unit_filter
-from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S
-from testbed.data_files import data_file, flip, incompressible, lmdb_field, maintain
-from testbed.harness import free_port, wait_for
-from testbed.http_client import Api
-from testbed.listeners import next_message, subscriber
-from testbed.programs import output
-from testbed.released_data import creations, later_features
-from testbed.resharding import merge, split
-from testbed.s3_stand_in import s3_stand_in
-
 from suites.deployment.tool_units import start_unit
 from suites.monitoring.tracing import collector
 from suites.storage.cold_reads import ITEMS, KEYS, QUIET, SOME, cache_programs, count, evict, fill, restart
+from testbed.backup.backup_tools import address, run_all, wait_archived
+from testbed.backup.s3_stand_in import s3_stand_in
+from testbed.clients.http_client import Api
+from testbed.clients.listeners import next_message, subscriber
+from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S
+from testbed.harness import free_port, wait_for
+from testbed.machines.call_filter import CallFilter, unit_filter
+from testbed.nodes.resharding import merge, split
+from testbed.programs import output
+from testbed.released_data import creations, later_features
+from testbed.storage.data_files import data_file, flip, incompressible, lmdb_field, maintain
 
 SERVER_UNIT = "capstan.service"
 SMALL_CACHE = {"cache-memory": "2mb", "dirty-memory": "1mb"}

@@ -3,7 +3,7 @@
 import os
 import re
 
-from testbed.backup_tools import Tool, address, succeed, wait_archived
+from testbed.backup.backup_tools import Tool, address, succeed, wait_archived
 from testbed.programs import DEPLOY, output, require, scratch_folder
 
 UNITS = DEPLOY / "debian"

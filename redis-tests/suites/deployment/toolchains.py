@@ -9,9 +9,9 @@ import subprocess
 
 from suites.deployment.packaging import build_clone, install_from_clone
 from testbed.builds import build_from_head, needs_build
-from testbed.debian_roots import CURRENT_DEBIAN, in_root, new_root
-from testbed.entry_tree import ROOT
 from testbed.harness import Skip
+from testbed.machines.debian_roots import CURRENT_DEBIAN, in_root, new_root
+from testbed.paths import ROOT
 from testbed.programs import offline, output, scratch_folder
 
 STRICT = os.environ.get("CAPSTAN_STRICT") == "yes"

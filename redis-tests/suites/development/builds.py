@@ -5,7 +5,7 @@ import shutil
 import subprocess
 import sys
 
-from testbed.entry_tree import ROOT
+from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 
 SUITE = '''

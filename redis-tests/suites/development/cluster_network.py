@@ -8,8 +8,8 @@ import time
 
 from testbed.cluster import Cluster, Node, make_network
 from testbed.harness import Skip, wait_for
-from testbed.namespaces import Namespaces, NetworkFailed
-from testbed.proxies import Proxies
+from testbed.network.namespaces import Namespaces, NetworkFailed
+from testbed.network.proxies import Proxies
 
 HERE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
 NAMES = ["a", "b", "c"]
@@ -22,7 +22,7 @@ class Peer:
 
     def __init__(self, network, name):
         self.network, self.name = network, name
-        command = [sys.executable, os.path.join(HERE, "testbed/messenger.py"), network.host(name), str(self.port_of(name))]
+        command = [sys.executable, os.path.join(HERE, "testbed/network/messenger.py"), network.host(name), str(self.port_of(name))]
         self.process = subprocess.Popen(
             network.wrap(name) + command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0
         )

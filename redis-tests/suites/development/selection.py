@@ -6,7 +6,7 @@ import re
 import shutil
 import subprocess
 
-from testbed.entry_tree import ROOT
+from testbed.paths import ROOT
 
 SUITE = '''
 def log(name):

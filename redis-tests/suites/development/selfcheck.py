@@ -6,9 +6,9 @@ import threading
 from compare.cases import Case, parse_step
 from compare.engine import Comparison
 from compare.record import record_case
-from testbed.crash_load import CrashLoad
-from testbed.harness import durable, require_commands
 from suites.clients.malformed import Bystander, refused
+from testbed.harness import durable, require_commands
+from testbed.workloads.crash_load import CrashLoad
 
 
 class Proxy:

@@ -5,10 +5,10 @@ import re
 import threading
 
 from suites.cluster.admin_tool import admin
-from testbed.browser import ENTER, ESCAPE, MARKUP, TAB, UP, open_console
+from testbed.clients.browser import ENTER, ESCAPE, MARKUP, TAB, UP, open_console
+from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, info, wait_for
-from testbed.http_client import Api, http_cluster, http_server
 from testbed.load import Load
 
 

@@ -6,13 +6,13 @@ import os
 import re
 import threading
 
-from testbed.browser import CONTROL, DOWN, ENTER, MARKUP, open_console
-from testbed.cluster import CALM, DEADLINE_S
-from testbed.entry_tree import ROOT
-from testbed.harness import free_port, wait_for
-from testbed.http_client import http_cluster, http_server
-from testbed.released_server import SECOND, needs_release, released_server
 from suites.consistency.cluster_conflicts import wait_until_upgraded
+from testbed.clients.browser import CONTROL, DOWN, ENTER, MARKUP, open_console
+from testbed.clients.http_client import http_cluster, http_server
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import free_port, wait_for
+from testbed.paths import ROOT
+from testbed.releases.released_server import SECOND, needs_release, released_server
 
 CHANGED = "Another client has changed this"
 SAMPLES = {"string": ["SET", "one"], "hash": ["HSET", "f", "one"], "list": ["RPUSH", "one"], "set": ["SADD", "one"],

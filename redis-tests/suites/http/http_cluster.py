@@ -1,8 +1,8 @@
 """The HTTP API on clusters: levels, failures, siblings and the view of every replica."""
 
+from testbed.clients.http_client import Api, http_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, wait_for
-from testbed.http_client import Api, http_cluster
 
 
 def values_by_replica(api, key):

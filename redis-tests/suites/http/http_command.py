@@ -8,9 +8,9 @@ import json
 import socket
 import struct
 
+from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
-from testbed.http_client import Api, http_cluster, http_server
 
 SHARDED = {"shards": 3, "io-threads": 2, "appendfsync": "always"}
 

@@ -2,9 +2,9 @@
 
 import time
 
+from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import local
 from testbed.harness import info
-from testbed.http_client import Api, http_cluster, http_server
 
 LOCAL, EVENTUAL = "GET /ready?consistency=local", "GET /ready?consistency=eventual"
 NODE = "GET /ready?scope=node"

@@ -5,14 +5,13 @@ import itertools
 import json
 import signal
 
-from testbed.backup_tools import Tool, attempt
-from testbed.export_tools import Exporter, assert_exported, exporting, replica_of, run_export
-from testbed.harness import info, wait_for
-from testbed.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
-from testbed.load import Load
-from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
-
 from suites.migration.export_live import figure, run
+from testbed.backup.backup_tools import Tool, attempt
+from testbed.harness import info, wait_for
+from testbed.load import Load
+from testbed.migration.export_tools import Exporter, assert_exported, exporting, replica_of, run_export
+from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 WEEK_MS = 7 * 86_400_000
 HELD_MS = 5_432_100_000_000_000  # an import stores a postponed time as this plus the real one

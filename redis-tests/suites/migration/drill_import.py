@@ -5,11 +5,11 @@ import shutil
 import signal
 import time
 
-from testbed.backup_tools import PATIENCE_S
-from testbed.drill import Site, outcome, run_drills
-from testbed.harness import wait_for
-from testbed.ledger import LANES, count_of, read_lanes, writing
 from suites.migration.migration import SOURCE, save
+from testbed.backup.backup_tools import PATIENCE_S
+from testbed.backup.drill import Site, outcome, run_drills
+from testbed.harness import wait_for
+from testbed.workloads.ledger import LANES, count_of, read_lanes, writing
 
 
 class Import:

@@ -3,16 +3,16 @@
 import json
 import signal
 
-from testbed.export_tools import Exporter, assert_exported, exporting, run_export
-from testbed.harness import info, wait_for
-from testbed.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, other_server, run_import
-from testbed.load import Load
-from testbed.resharding import merge, split
-from testbed.sample_data import FAR_MS, LIBRARY, fill, run_all
-from testbed.write_commands import NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted
 from suites.cluster.admin_tool import report as admin_report
 from suites.consistency.cluster_hints import homes_and_fallbacks
 from suites.monitoring.health import QUIET, expect_problem
+from testbed.harness import info, wait_for
+from testbed.load import Load
+from testbed.migration.export_tools import Exporter, assert_exported, exporting, run_export
+from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, other_server, run_import
+from testbed.nodes.resharding import merge, split
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, fill, run_all
+from testbed.workloads.write_commands import NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted
 
 
 def setup(context):

@@ -3,12 +3,12 @@
 import contextlib
 import random
 
-from testbed.export_tools import Exporter, assert_exported, exporting
 from testbed.harness import wait_for
-from testbed.import_tools import DEADLINE_S, SOURCE, address, following, other_servers
 from testbed.load import Load
-from testbed.resharding import merge, slots_by_shard, split
-from testbed.sample_data import FAR_MS, as_map, run_all
+from testbed.migration.export_tools import Exporter, assert_exported, exporting
+from testbed.migration.import_tools import DEADLINE_S, SOURCE, address, following, other_servers
+from testbed.nodes.resharding import merge, slots_by_shard, split
+from testbed.workloads.sample_data import FAR_MS, as_map, run_all
 
 # K and L are keys, mostly of the line's type. V is a value, M a member, N a number, I an index and T an expiry time.
 # G is a consumer group, and E the ID of a recent entry.

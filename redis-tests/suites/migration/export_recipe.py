@@ -5,10 +5,10 @@ import pathlib
 import re
 import subprocess
 
-from testbed.export_tools import Exporter
-from testbed.import_tools import DEADLINE_S, SOURCE, Importer, address
 from testbed.load import Load
-from testbed.sample_data import as_map, run_all
+from testbed.migration.export_tools import Exporter
+from testbed.migration.import_tools import DEADLINE_S, SOURCE, Importer, address
+from testbed.workloads.sample_data import as_map, run_all
 
 MANUAL = pathlib.Path(__file__).parents[3] / "docs/export.md"
 DISPATCH = """local job = redis.call('RPOP', KEYS[1])

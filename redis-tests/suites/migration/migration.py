@@ -9,13 +9,12 @@ import subprocess
 import threading
 
 from compare.versions import DISPUTED_STREAM_ENTRY, is_newer, loads_streams_of_wrong_length
+from suites.cluster.admin_tool import admin, report, until_ok
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
-from testbed.import_tools import (
-    DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key, rdb_string, with_trailer)
-from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
-
-from suites.cluster.admin_tool import admin, report, until_ok
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key,
+                                            rdb_string, with_trailer)
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
 
 shared = {}
 

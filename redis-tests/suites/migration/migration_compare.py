@@ -5,16 +5,15 @@ import os
 import subprocess
 import time
 
-from testbed.backup_tools import Tool, attempt
-from testbed.export_tools import exporting, run_export
-from testbed.harness import info, wait_for
-from testbed.import_tools import SOURCE, address, following, other_servers, run_import
-from testbed.link_relay import Relay
-from testbed.sample_data import FAR_MS, LIBRARY, fill, run_all
-from testbed.write_commands import parsed
-
 from suites.cluster.admin_tool import admin
 from suites.migration.migration_follow import cluster_node
+from testbed.backup.backup_tools import Tool, attempt
+from testbed.backup.link_relay import Relay
+from testbed.harness import info, wait_for
+from testbed.migration.export_tools import exporting, run_export
+from testbed.migration.import_tools import SOURCE, address, following, other_servers, run_import
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, fill, run_all
+from testbed.workloads.write_commands import parsed
 
 NUMBERS = " ".join(map(str, range(1200)))
 ENTRIES = ";".join(f"XADD $k {i}-1 f v" for i in range(1, 41))

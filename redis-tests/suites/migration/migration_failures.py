@@ -3,16 +3,14 @@
 import pathlib
 import signal
 
-from testbed.backup_tools import Tool, attempt
+from suites.cluster.admin_tool import report
+from testbed.backup.backup_tools import Tool, attempt
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
-from testbed.import_tools import (
-    DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, TargetRelay, address, following, rdb_file, rdb_key,
-    rdb_string, run_import)
-from testbed.released_server import SECOND, needs_release, released_server
-from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
-
-from suites.cluster.admin_tool import report
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, TargetRelay,
+                                            address, following, rdb_file, rdb_key, rdb_string, run_import)
+from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 SHORT_S = 3  # --timeout, where a test has to wait for it
 OWN = {(0, b"own"): (-1, b"1")}

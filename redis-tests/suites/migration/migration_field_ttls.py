@@ -4,17 +4,16 @@ import pathlib
 import re
 import signal
 
-from testbed.backup_tools import attempt
-from testbed.harness import wait_for
-from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, address, following, other_servers,
-                                  rdb_file, rdb_string, run_import)
-from testbed.released_server import SECOND, needs_release, released_server
-from testbed.sample_data import FAR_MS, assert_holds, contents, run_all, value_of
-from testbed.write_commands import parsed, run_accepted
-
 from suites.migration.migration import rdb_path, save, succeeds
 from suites.migration.migration_failures import written
 from suites.migration.migration_memory import memory_used
+from testbed.backup.backup_tools import attempt
+from testbed.harness import wait_for
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, address, following,
+                                            other_servers, rdb_file, rdb_string, run_import)
+from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all, value_of
+from testbed.workloads.write_commands import parsed, run_accepted
 
 LATEST_MS = 2**46 - 1
 SAMPLE = f"HSET h a one b 2 c 3; HPEXPIREAT h {FAR_MS} FIELDS 1 a; HPEXPIREAT h {FAR_MS - 123} FIELDS 1 c"

@@ -2,13 +2,12 @@
 
 import pathlib
 
-from testbed.harness import info
-from testbed.import_tools import other_servers, run_import
-from testbed.sample_data import FAR_MS, LIBRARY, as_map, assert_holds, contents, fill, run_all
-from testbed.write_commands import parsed
-
 from suites.cluster.admin_tool import admin, report
 from suites.migration.migration import rdb_path, succeeds
+from testbed.harness import info
+from testbed.migration.import_tools import other_servers, run_import
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, as_map, assert_holds, contents, fill, run_all
+from testbed.workloads.write_commands import parsed
 
 VALKEY_LIBRARY = "#!lua name=fork\nserver.register_function('fork', function() return 1 end)"
 NEWER = f"""HSET fields a 1 b 2; HPEXPIREAT fields {FAR_MS} FIELDS 1 a; XGROUP CREATE once g 0 MKSTREAM;

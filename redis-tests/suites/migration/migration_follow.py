@@ -6,11 +6,11 @@ from compare.recording import recorded_commands
 from compare.versions import replicas_lose_field_ttls
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
-from testbed.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, following, other_servers, rdb_file,
-                                  rdb_key, with_trailer)
-from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
-from testbed.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
-                                    write_commands_of)
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, following, other_servers,
+                                            rdb_file, rdb_key, with_trailer)
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
+from testbed.workloads.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
+                                              write_commands_of)
 
 OLD_COPIED_KEYS = {"p4", "g2", "g3", "g4"}  # for PFDEBUG and the geographic searches
 COPIED_KEYS = OLD_COPIED_KEYS | {"c11", "g5", "x5", "x8"}  # and for AGGREGATE COUNT, BYPOLYGON and MAXLEN with ACKED

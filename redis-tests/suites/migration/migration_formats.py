@@ -8,9 +8,9 @@ import pathlib
 import random
 import struct
 
-from testbed.import_tools import (FakeSource, following, module_value, rdb_file, rdb_key, rdb_string, run_import,
-                                  with_trailer)
-from testbed.sample_data import FAR_MS, run_all
+from testbed.migration.import_tools import (FakeSource, following, module_value, rdb_file, rdb_key, rdb_string,
+                                            run_import, with_trailer)
+from testbed.workloads.sample_data import FAR_MS, run_all
 
 V15 = b"REDIS0015"
 TAGS = {"B": 64, "H": 69, "I": 70, "Q": 71, "b": 72, "h": 77, "i": 78, "q": 79, "e": 84, "f": 85, "d": 86}

@@ -2,13 +2,12 @@
 
 import re
 
+from suites.migration.migration_failures import OWN, downloads, target_with_data, written
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
-from testbed.import_tools import (
-    DEADLINE_S, SOURCE, Importer, TargetRelay, address, following, rdb_file, rdb_key, rdb_string, run_import)
-from testbed.sample_data import FAR_MS, assert_holds, contents, run_all
-
-from suites.migration.migration_failures import OWN, downloads, target_with_data, written
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, Importer, TargetRelay, address, following, rdb_file,
+                                            rdb_key, rdb_string, run_import)
+from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all
 
 CACHE = {"maxmemory": "1mb", "maxmemory-policy": "allkeys-lru"}
 VALUE = "v" * 50_000

@@ -6,9 +6,9 @@ import pathlib
 import random
 import struct
 
-from testbed.import_tools import (FakeSource, TargetRelay, following, rdb_file, rdb_key, rdb_string,
-                                  run_import, with_trailer)
-from testbed.sample_data import FAR_MS, run_all
+from testbed.migration.import_tools import (FakeSource, TargetRelay, following, rdb_file, rdb_key, rdb_string,
+                                            run_import, with_trailer)
+from testbed.workloads.sample_data import FAR_MS, run_all
 
 NOISE = random.Random(1).randbytes(200_000)  # fills several blocks, also when compressed
 BODY = b"REDIS0010" + rdb_key("noise", NOISE) + rdb_key("zeros", bytes(200_000))

@@ -3,13 +3,13 @@
 import pathlib
 import re
 
-from testbed.backup_tools import attempt
-from testbed.export_tools import Exporter, replica_of, run_export
-from testbed.harness import info, wait_for
-from testbed.import_tools import DEADLINE_S, SOURCE, Importer, address, bulk, following, old_servers, run_import
-from testbed.link_relay import Relay
-
 from suites.migration.export_live import run
+from testbed.backup.backup_tools import attempt
+from testbed.backup.link_relay import Relay
+from testbed.harness import info, wait_for
+from testbed.migration.export_tools import Exporter, replica_of, run_export
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, Importer, address, bulk, following, old_servers,
+                                            run_import)
 
 PUSH = ["EVAL", "return redis.call('RPUSH', KEYS[1], 1)", 1, "jobs"]
 

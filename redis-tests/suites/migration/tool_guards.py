@@ -3,14 +3,14 @@
 import pathlib
 import re
 
-from testbed.backup_tools import Tool, attempt
-from testbed.export_tools import AS_USERS, RELEASED_USERS, Exporter, assert_exported, exported_data, run_export
-from testbed.harness import wait_for
-from testbed.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
-from testbed.resp import Closed
-from testbed.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
-
 from suites.migration.export_live import run
+from testbed.backup.backup_tools import Tool, attempt
+from testbed.harness import wait_for
+from testbed.migration.export_tools import (AS_USERS, RELEASED_USERS, Exporter, assert_exported, exported_data,
+                                            run_export)
+from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
+from testbed.resp import Closed
+from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 MANUAL = pathlib.Path(__file__).parents[3] / "docs"
 CONTAINERS = (b"CAPSTAN", b"CHANGEFEED", b"CONFIG", b"FUNCTION", b"INFO", b"RDB.IMPORTS", b"CONSISTENCY")

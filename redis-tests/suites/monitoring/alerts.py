@@ -8,14 +8,14 @@ import time
 
 import yaml
 
-from testbed.backup_tools import address, attempt, figure, succeed
-from testbed.cluster import CALM, DEADLINE_S
-from testbed.harness import free_port, wait_for
-from testbed.programs import skewed_clock
-from testbed.resharding import merge, split
 from suites.backup.backup import archive, back_up, restore
 from suites.monitoring.health import QUIET, configure, expect_end, expect_problem, problems
 from suites.monitoring.monitoring import DEPLOY, promtool
+from testbed.backup.backup_tools import address, attempt, figure, succeed
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import free_port, wait_for
+from testbed.nodes.resharding import merge, split
+from testbed.programs import skewed_clock
 
 DAY_S = 86_400
 DAILY = {**QUIET, "health-max-backup-age": 93_600}

@@ -1,8 +1,8 @@
 """A command shows once in the statistics of its client's node, wherever it ran."""
 
+from testbed.clients.listeners import linked_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
-from testbed.listeners import linked_cluster
 
 DELAY_MS = 20
 SHARDED = {"shards": "4", "io-threads": "2", "slowlog-max-len": "1000"}

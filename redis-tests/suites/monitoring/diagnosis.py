@@ -2,16 +2,16 @@
 
 import tempfile
 
-from testbed.backup_tools import run_all, wait_archived
-from testbed.cluster import CALM, DEADLINE_S, error_word, local
-from testbed.harness import info, wait_for
-from testbed.http_client import Api, http_cluster
-from testbed.resharding import split
-from testbed.surveys import as_dict, survey
 from suites.backup.backup import archive
 from suites.cluster.admin_tool import admin, report
 from suites.consistency.cluster_conflicts import wait_until_upgraded
 from suites.monitoring.monitoring import make_siblings
+from testbed.backup.backup_tools import run_all, wait_archived
+from testbed.clients.http_client import Api, http_cluster
+from testbed.cluster import CALM, DEADLINE_S, error_word, local
+from testbed.harness import info, wait_for
+from testbed.monitoring.surveys import as_dict, survey
+from testbed.nodes.resharding import split
 
 
 def sharded_cluster(context, **more):

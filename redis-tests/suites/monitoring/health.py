@@ -8,17 +8,6 @@ import tempfile
 
 import yaml
 
-from testbed.backup_tools import Tool, address, succeed, wait_archived
-from testbed.cluster import CALM, DEADLINE_S, error_word, local
-from testbed.data_files import data_file, flip, incompressible, maintain
-from testbed.entry_tree import ROOT
-from testbed.harness import Skip, free_port, info, wait_for
-from testbed.http_client import Api, http_cluster, http_server
-from testbed.link_relay import Relay, after
-from testbed.memory_limit import MemoryLimit
-from testbed.programs import skewed_clock
-from testbed.released_data import directives
-from testbed.surveys import survey
 from suites.backup.backup import archive, back_up, restore
 from suites.backup.backup_flushes import fill
 from suites.cluster.admin_tool import admin, report, until_ok
@@ -31,6 +20,17 @@ from suites.standby.standby import catch_up, link
 from suites.storage.cluster_repair import diverge, filled_cluster, repair
 from suites.storage.full_disks import SMALL, fill as fill_disk, free, small_disks
 from suites.upgrading.released_data import unpack
+from testbed.backup.backup_tools import Tool, address, succeed, wait_archived
+from testbed.backup.link_relay import Relay, after
+from testbed.clients.http_client import Api, http_cluster, http_server
+from testbed.cluster import CALM, DEADLINE_S, error_word, local
+from testbed.harness import Skip, free_port, info, wait_for
+from testbed.machines.memory_limit import MemoryLimit
+from testbed.monitoring.surveys import survey
+from testbed.paths import ROOT
+from testbed.programs import skewed_clock
+from testbed.released_data import directives
+from testbed.storage.data_files import data_file, flip, incompressible, maintain
 
 QUIET = {"loglevel": "warning", "health-min-free-disk": 0, "health-max-lag": 1}
 

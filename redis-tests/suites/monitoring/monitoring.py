@@ -11,12 +11,12 @@ from urllib.parse import quote
 
 import yaml
 
-from testbed.backup_tools import address, succeed
+from testbed.backup.backup_tools import address, succeed
+from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
-from testbed.entry_tree import ROOT
 from testbed.harness import free_port, wait_for
-from testbed.http_client import Api, http_cluster, http_server
-from testbed.services import fetch_data, running
+from testbed.monitoring.services import fetch_data, running
+from testbed.paths import ROOT
 
 DEPLOY = pathlib.Path(ROOT, "deploy")
 LEVELS = ("strong", "eventual", "local")

@@ -5,9 +5,9 @@ import re
 import subprocess
 import time
 
-from testbed.backup_tools import Tool, address
-from testbed.import_tools import SOURCE
+from testbed.backup.backup_tools import Tool, address
 from testbed.load import Load
+from testbed.migration.import_tools import SOURCE
 
 
 def test_a_log_gets_lines_at_growing_pauses(context):

@@ -10,12 +10,12 @@ import socket
 import subprocess
 import threading
 
-from testbed.cluster import DEADLINE_S
-from testbed.entry_tree import ROOT
-from testbed.harness import Skip, free_port, wait_for
-from testbed.http_client import Api, http_cluster, http_server
-from testbed.services import fetch_data, running
 from suites.monitoring.monitoring import make_siblings, stale_replica
+from testbed.clients.http_client import Api, http_cluster, http_server
+from testbed.cluster import DEADLINE_S
+from testbed.harness import Skip, free_port, wait_for
+from testbed.monitoring.services import fetch_data, running
+from testbed.paths import ROOT
 
 CALLER = "00f067aa0ba902b7"
 

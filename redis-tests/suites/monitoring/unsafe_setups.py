@@ -3,13 +3,13 @@
 import pathlib
 import re
 
-from testbed.cluster import CALM, DEADLINE_S
-from testbed.entry_tree import ROOT
-from testbed.harness import Skip, info, wait_for
-from testbed.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
-from testbed.surveys import survey
 from suites.cluster.admin_tool import admin, report
 from suites.deployment.other_machines import start_on
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import Skip, info, wait_for
+from testbed.monitoring.surveys import survey
+from testbed.paths import ROOT
+from testbed.releases.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 
 ANY_DISK = {"health-min-free-disk": 0, "health-max-sync-time": 60_000}
 EXT4, TMPFS, NFS = "ef53", "01021994", "6969"

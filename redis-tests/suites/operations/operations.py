@@ -4,16 +4,15 @@ import functools
 import itertools
 import pathlib
 
-from testbed.backup_tools import address, succeed
-from testbed.cluster import CALM, SECRET, error_word, strong, wait_until_right
-from testbed.export_tools import exporting
-from testbed.harness import wait_for
-from testbed.import_tools import SOURCE, following
-from testbed.load import Load
-from testbed.shape_load import BULK_THRESHOLD, TABLE, USER, ShapeLoad
-
 from suites.security.secret_reload import reload, secret_file, wait_until_retired
 from suites.standby.standby import catch_up, link
+from testbed.backup.backup_tools import address, succeed
+from testbed.cluster import CALM, SECRET, error_word, strong, wait_until_right
+from testbed.harness import wait_for
+from testbed.load import Load
+from testbed.migration.export_tools import exporting
+from testbed.migration.import_tools import SOURCE, following
+from testbed.workloads.shape_load import BULK_THRESHOLD, TABLE, USER, ShapeLoad
 
 ACTIONS = [action for action in TABLE["action"] if action.all("real")]
 DIRECTIVES = {"shards": 3, "bulk-threshold": BULK_THRESHOLD}

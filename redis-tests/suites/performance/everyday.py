@@ -9,7 +9,7 @@ import subprocess
 import sys
 
 from testbed.cluster import CALM
-from testbed.entry_tree import ROOT
+from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 
 sys.path.append(os.path.join(ROOT, "bench"))

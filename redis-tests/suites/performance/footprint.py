@@ -4,12 +4,12 @@ import json
 import pathlib
 import re
 
-from testbed.backup_tools import run_all
+from suites.upgrading.released_data import unpack, wait_until_holds
+from testbed.backup.backup_tools import run_all
 from testbed.cluster import DEADLINE_S
-from testbed.data_files import data_file, incompressible, inspect, maintain
 from testbed.harness import Skip, info, wait_for
 from testbed.released_data import SCENARIOS, directives
-from suites.upgrading.released_data import unpack, wait_until_holds
+from testbed.storage.data_files import data_file, incompressible, inspect, maintain
 
 
 def test_compressed_values_are_read_changed_and_expired_from_disk(context):

@@ -6,10 +6,10 @@ import pathlib
 import subprocess
 import sys
 
-from testbed.entry_tree import ROOT
-from testbed.harness import Skip, wait_for
-from testbed.programs import scratch_folder
 from suites.storage.cloud_disks import host_or_skip
+from testbed.harness import Skip, wait_for
+from testbed.paths import ROOT
+from testbed.programs import scratch_folder
 
 SCRIPT = [sys.executable, os.path.join(ROOT, "bench/large.py")]
 # Without `misses` and `tidy`, which need a file that exceeds the memory.

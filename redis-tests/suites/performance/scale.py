@@ -3,7 +3,7 @@
 import random
 
 from testbed.harness import durable, info
-from testbed.memory_limit import MemoryLimit
+from testbed.machines.memory_limit import MemoryLimit
 from testbed.resp import Closed, encode, show
 
 SMALL_SEGMENTS = False  # these tests measure the default configuration

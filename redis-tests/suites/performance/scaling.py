@@ -6,12 +6,12 @@ import json
 import tempfile
 import time
 
-from testbed.backup_tools import moment, run_all, wait_archived
+from suites.backup.backup import archive, restore
+from testbed.backup.backup_tools import moment, run_all, wait_archived
 from testbed.cluster import CALM, local
 from testbed.harness import wait_for
-from testbed.populations import POPULATIONS, Site
 from testbed.resp import encode
-from suites.backup.backup import archive, restore
+from testbed.workloads.populations import POPULATIONS, Site
 
 SET_BITS = "for _, bit in ipairs(ARGV) do redis.call('SETBIT', KEYS[1], bit, 1) end"
 RUN_ALL = "for _, command in ipairs(cjson.decode(ARGV[1])) do redis.call(unpack(command)) end"

@@ -2,9 +2,9 @@
 
 import itertools
 
+from testbed.clients.listeners import linked_cluster, next_message, subscriber
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
-from testbed.listeners import linked_cluster, next_message, subscriber
 from testbed.resp import encode
 
 SHARDED = {"shards": "4", "io-threads": "2"}

@@ -4,14 +4,14 @@ import os
 import re
 from pathlib import Path
 
-from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.data_files import incompressible
-from testbed.harness import info, wait_for
 from suites.cluster.admin_tool import report
 from suites.consistency.cluster_restarts import shard_field
 from suites.recovery.cluster_rebuild import lose_disk
 from suites.storage.faults import give_fault
 from suites.storage.full_disks import small_disks
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import info, wait_for
+from testbed.storage.data_files import incompressible
 
 SMALL_SEGMENTS = False
 MB = 1 << 20

@@ -5,9 +5,9 @@ import re
 import shutil
 
 from testbed.cluster import CALM, error_word, local
-from testbed.cluster_load import Book, fill
 from testbed.harness import wait_for
 from testbed.resp import show
+from testbed.workloads.cluster_load import Book, fill
 
 
 def lose_disk(node):

@@ -2,12 +2,12 @@
 
 import os
 
-from testbed.cluster import CALM, local
-from testbed.directories import copy_directory, restore_directory, set_aside
-from testbed.harness import info, wait_for
 from suites.consistency.cluster_hints import homes_and_fallbacks
 from suites.recovery.cluster_rebuild import lose_disk, votes
 from suites.recovery.recovery import expect_required
+from testbed.cluster import CALM, local
+from testbed.harness import info, wait_for
+from testbed.storage.directories import copy_directory, restore_directory, set_aside
 
 
 def write_everywhere(cluster, key):

@@ -6,11 +6,11 @@ import os
 import shutil
 import time
 
-from testbed.data_files import inspect
-from testbed.directories import refused_start
-from testbed.harness import Skip, wait_for
-from testbed.resharding import split
 from suites.storage.faults import give_fault, touch
+from testbed.harness import Skip, wait_for
+from testbed.nodes.resharding import split
+from testbed.storage.data_files import inspect
+from testbed.storage.directories import refused_start
 
 
 def setup(context):

@@ -3,15 +3,14 @@
 import functools
 import os
 
-from testbed.backup_tools import run_all
-from testbed.bulk_writes import add
+from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S
-from testbed.data_files import data_file, incompressible, inspect
+from testbed.datatypes.bulk_writes import add
 from testbed.harness import info, wait_for
-from testbed.resharding import (
-    MIDDLE, PHASES, SLOTS, begin, held_in_copying, keys_in, merge, slot_of, slots_by_shard, split, transfer,
-    wait_for_phase, wait_for_transfer, wait_until_copied,
-)
+from testbed.nodes.resharding import (MIDDLE, PHASES, SLOTS, begin, held_in_copying, keys_in, merge, slot_of,
+                                      slots_by_shard, split, transfer, wait_for_phase, wait_for_transfer,
+                                      wait_until_copied)
+from testbed.storage.data_files import data_file, incompressible, inspect
 
 DIRECTIVES = {**CALM, "io-threads": 2}
 KEYS = ["key:%d" % number for number in range(4000)]

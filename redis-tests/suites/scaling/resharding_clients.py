@@ -12,19 +12,17 @@ from concurrent.futures import ThreadPoolExecutor
 
 from redis.cluster import RedisCluster
 
-from testbed import sample_data
-from testbed.backup_tools import run_all
-from testbed.bank import Bank, open_accounts
-from testbed.bulk_writes import KINDS, SLICED, add, set_applying, wait_for_in_progress
-from testbed.caching_client import CachingClient
-from testbed.client_ports import REDIRECT, call, cluster_with_ports
-from testbed.cluster import CALM, DEADLINE_S, REFUSED, error_word, local, outcome, strong
-from testbed.harness import info, wait_for
-from testbed.resharding import (
-    MIDDLE, begin, held_in_copying, merge, merge_all, slot_of, split, transfer, wait_for_transfer, wait_until_copied,
-)
-
 from suites.transactions.shard_transactions import block, transact
+from testbed.backup.backup_tools import run_all
+from testbed.clients.caching_client import CachingClient
+from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports
+from testbed.cluster import CALM, DEADLINE_S, REFUSED, error_word, local, outcome, strong
+from testbed.datatypes.bulk_writes import KINDS, SLICED, add, set_applying, wait_for_in_progress
+from testbed.harness import info, wait_for
+from testbed.nodes.resharding import (MIDDLE, begin, held_in_copying, merge, merge_all, slot_of, split, transfer,
+                                      wait_for_transfer, wait_until_copied)
+from testbed.workloads import sample_data
+from testbed.workloads.bank import Bank, open_accounts
 
 DIRECTIVES = {**CALM, **SLICED, "io-threads": 2}
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")

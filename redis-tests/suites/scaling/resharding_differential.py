@@ -3,12 +3,11 @@
 import functools
 import random
 
-from testbed.cluster import CALM
-from testbed.resharding import resharding
-
 from suites.compatibility.cluster_differential import of, sorted_sets
 from suites.compatibility.differential import LIMITS, Strings, round_of
 from suites.compatibility.differential_collections import LargeHashes, Lists, Sets, SmallHashes
+from testbed.cluster import CALM
+from testbed.nodes.resharding import resharding
 
 DIRECTIVES = {**LIMITS, **CALM, "io-threads": 2, "cache-memory": "1mb", "dirty-memory": "256kb"}
 

@@ -2,19 +2,16 @@
 
 import itertools
 
-from testbed import linearizability
-from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, local, outcome, wait_until_right
-from testbed.harness import Skip, wait_for
-from testbed.mixed_load import MixedLoad
-from testbed.namespaces import Namespaces, NetworkFailed
-from testbed.released_data import describe, differences, wait_until_equal, write_conflicts
-from testbed.resharding import (
-    MIDDLE, PHASES, begin, keys_in, merge, merge_all, slots_by_shard, split, transfer, wait_for_phase,
-    wait_for_transfer,
-)
-
 from suites.recovery.cluster_rebuild import lose_disk
 from suites.scaling.resharding import KEYS, expect_keys, fill, wait_for_folders
+from testbed.checkers import linearizability
+from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, local, outcome, wait_until_right
+from testbed.harness import Skip, wait_for
+from testbed.network.namespaces import Namespaces, NetworkFailed
+from testbed.nodes.resharding import (MIDDLE, PHASES, begin, keys_in, merge, merge_all, slots_by_shard, split, transfer,
+                                      wait_for_phase, wait_for_transfer)
+from testbed.released_data import describe, differences, wait_until_equal, write_conflicts
+from testbed.workloads.mixed_load import MixedLoad
 
 DIRECTIVES = {"io-threads": 2, "strong-timeout": 10_000}
 

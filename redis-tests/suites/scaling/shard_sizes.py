@@ -6,15 +6,15 @@ import re
 import subprocess
 import threading
 
-from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, fields
-from testbed.data_files import incompressible, inspect
-from testbed.harness import info, wait_for
-from testbed.http_client import http_server
-from testbed.resharding import (MIDDLE, SLOTS, begin, held_in_copying, keys_in, merge, slots_by_shard, split, transfer,
-                                wait_for_transfer, wait_until_copied)
 from suites.cluster.admin_tool import admin, report
 from suites.storage.faults import fill_up
 from suites.storage.full_disks import free, small_disks
+from testbed.clients.http_client import http_server
+from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, fields
+from testbed.harness import info, wait_for
+from testbed.nodes.resharding import (MIDDLE, SLOTS, begin, held_in_copying, keys_in, merge, slots_by_shard, split,
+                                      transfer, wait_for_transfer, wait_until_copied)
+from testbed.storage.data_files import incompressible, inspect
 
 MEGABYTE = 1 << 20
 UNSAMPLED = ("--sample", "0")

@@ -1,10 +1,9 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
-from testbed.crash_load import CrashLoad
+from suites.consistency import concurrency
 from testbed.harness import durable
 from testbed.resp import show
-
-from suites.consistency import concurrency
+from testbed.workloads.crash_load import CrashLoad
 
 SHARDED = {"shards": "4", "io-threads": "2"}
 

@@ -8,13 +8,13 @@ import tempfile
 
 from compare.recording import recorded_commands
 from compare.versions import IN_OTHER_CATEGORIES, in_older_words, is_newer
-from testbed.acl_users import basic, login, ok
-from testbed.backup_tools import address, attempt
+from suites.backup.backup import back_up, restore
+from testbed.backup.backup_tools import address, attempt
+from testbed.clients.http_client import http_server, openapi
 from testbed.cluster import CALM, fields
 from testbed.harness import command_names, wait_for
-from testbed.http_client import http_server, openapi
 from testbed.resp import encode
-from suites.backup.backup import back_up, restore
+from testbed.security.acl_users import basic, login, ok
 
 CALL = "return redis.pcall(unpack(ARGV))"
 LIBRARY = "#!lua name=walk\nredis.register_function('call', function(_, words) return redis.pcall(unpack(words)) end)"

@@ -12,11 +12,11 @@ import subprocess
 import pytest
 import redis
 
-from testbed.acl_users import accepts, login, ok
 from testbed.cluster import DEADLINE_S
-from testbed.entry_tree import ROOT
 from testbed.harness import ServerFailed, free_port, wait_for
+from testbed.paths import ROOT
 from testbed.resp import Closed, Connection
+from testbed.security.acl_users import accepts, login, ok
 
 HASH = hashlib.sha256(b"secret").hexdigest()
 

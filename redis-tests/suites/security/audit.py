@@ -5,10 +5,10 @@ import json
 import re
 import tempfile
 
+from suites.backup.backup import back_up, restore
+from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
-from testbed.http_client import http_server
-from suites.backup.backup import back_up, restore
 
 FLUSHING_SCRIPT = ["EVAL", "return redis.call('flushdb')", 0]
 

@@ -9,9 +9,9 @@ import ssl
 import time
 
 from testbed.cluster import APPLIED, local, outcome, strong
-from testbed.cluster_load import Book, fill
 from testbed.harness import wait_for
 from testbed.resp import Connection, encode, show
+from testbed.workloads.cluster_load import Book, fill
 
 SECRET = {"cluster": "secret a-long-random-word"}
 MEGABYTE = 1 << 20

@@ -6,14 +6,13 @@ import re
 
 import redis
 
-from testbed.backup_tools import attempt
-from testbed.client_ports import hand_over, settle
+from suites.clients.clients import NODE, install_node_packages
+from suites.start.manual import output_of
+from testbed.backup.backup_tools import attempt
+from testbed.clients.client_ports import hand_over, settle
 from testbed.cluster import CALM, DEADLINE_S, wait_until_right
 from testbed.harness import free_port, wait_for
 from testbed.resp import Connection
-
-from suites.clients.clients import NODE, install_node_packages
-from suites.start.manual import output_of
 
 PORTS = ("redirect-port", "sentinel-port", "tls-port", "tls-redirect-port", "tls-sentinel-port")
 NAME = "mymaster"

@@ -4,10 +4,10 @@ import os
 import pathlib
 import subprocess
 
-from testbed.backup_tools import address, succeed
-from testbed.programs import DEPLOY, output, scratch_folder
 from suites.backup.backup_s3 import KEY, PLACE, SECRET, s3_stand_in
 from suites.deployment.config_files import check, unstarted
+from testbed.backup.backup_tools import address, succeed
+from testbed.programs import DEPLOY, output, scratch_folder
 
 MISTYPED_COMMANDS = [
     ("CONFIG SET requirepas hunter2", "CONFIG SET requirepas ?"),

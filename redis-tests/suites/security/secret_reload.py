@@ -4,12 +4,12 @@ import os
 import pathlib
 import signal
 
-from testbed.cluster import DEADLINE_S, SECRET
-from testbed.harness import wait_for
-from testbed.mixed_load import MixedLoad
-from testbed.released_server import FOURTH, needs_release, released_server
 from suites.cluster.cluster_gossip import wait_until_linked
 from suites.monitoring.health import expect_end, expect_problem, problems
+from testbed.cluster import DEADLINE_S, SECRET
+from testbed.harness import wait_for
+from testbed.releases.released_server import FOURTH, needs_release, released_server
+from testbed.workloads.mixed_load import MixedLoad
 
 OLD = SECRET.split()[1]
 RETIRED = "the old cluster secret is no longer accepted"

@@ -3,12 +3,12 @@
 import functools
 import pathlib
 
-from testbed.cluster import DEADLINE_S, SECRET
-from testbed.harness import wait_for
-from testbed.mixed_load import MixedLoad
-from testbed.released_server import SECOND, needs_release, released_server
 from suites.cluster.cluster_gossip import wait_until_linked
 from suites.cluster.cluster_relay import cut_link, wait_for_relay
+from testbed.cluster import DEADLINE_S, SECRET
+from testbed.harness import wait_for
+from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.workloads.mixed_load import MixedLoad
 
 NEW = "secret brand-new"
 BOTH = f"{NEW} ; previous-{SECRET}"

@@ -5,7 +5,7 @@ import pathlib
 import shutil
 import signal
 
-from testbed.backup_tools import Tool, address, wait_archived
+from testbed.backup.backup_tools import Tool, address, wait_archived
 from testbed.harness import wait_for
 
 shared = {}

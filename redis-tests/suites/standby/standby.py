@@ -5,14 +5,13 @@ import shutil
 import tempfile
 import time
 
-from testbed.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, repeatedly,
-                                  run_all, succeed, write_randomly)
-from testbed.cluster import error_word, local, strong
-from testbed.directories import copy_directory, restore_directory
-from testbed.harness import wait_for
-from testbed.link_relay import Relay, after
-
 from suites.consistency.cluster_hints import homes_and_fallbacks
+from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure,
+                                         repeatedly, run_all, succeed, write_randomly)
+from testbed.backup.link_relay import Relay, after
+from testbed.cluster import error_word, local, strong
+from testbed.harness import wait_for
+from testbed.storage.directories import copy_directory, restore_directory
 
 MARKERS = ["marker:%d" % n for n in range(24)]  # in every pair of a source shard and a target shard
 

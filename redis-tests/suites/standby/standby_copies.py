@@ -2,16 +2,15 @@
 
 import tempfile
 
-from testbed.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, dump, figure, repeatedly, run_all,
-                                  siblings, succeed, write_randomly)
-from testbed.cluster import error_word, local, strong
-from testbed.data_files import maintain
-from testbed.directories import copy_directory, restore_directory
-from testbed.harness import wait_for
-from testbed.link_relay import Relay, after
-
 from suites.standby.standby import catch_up, drop_changes, link, promote
 from suites.storage.damage import NO_SCRUB, WRITES, damage_values
+from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, dump, figure, repeatedly, run_all,
+                                         siblings, succeed, write_randomly)
+from testbed.backup.link_relay import Relay, after
+from testbed.cluster import error_word, local, strong
+from testbed.harness import wait_for
+from testbed.storage.data_files import maintain
+from testbed.storage.directories import copy_directory, restore_directory
 
 CHANGES = (b"APPLY", b"ERASE", b"STAGE")
 SMALL = {"journal-segment-size": "1mb"}

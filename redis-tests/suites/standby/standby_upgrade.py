@@ -2,16 +2,15 @@
 
 import copy
 
-from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
-from testbed.bulk_writes import in_progress, set_applying
-from testbed.cluster import error_word
-from testbed.harness import wait_for
-from testbed.released_server import SECOND, needs_release, released_admin, released_server
-from testbed.sample_data import assert_holds, contents
-
 from suites.standby.standby import catch_up, drop_changes, link, promote, refusal
 from suites.types.bulk import sliced_server
 from suites.types.bulk_streams import creation
+from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
+from testbed.cluster import error_word
+from testbed.datatypes.bulk_writes import in_progress, set_applying
+from testbed.harness import wait_for
+from testbed.releases.released_server import SECOND, needs_release, released_admin, released_server
+from testbed.workloads.sample_data import assert_holds, contents
 
 SMALL_SEGMENTS = False
 

@@ -6,10 +6,9 @@ import pathlib
 import re
 import time
 
-from testbed.survivors import Outages
-
 from suites.start.demo import expect_nothing_left
 from suites.start.soak_verdict import run_of
+from testbed.checkers.survivors import Outages
 
 
 def run_scenario(context, scenario, rounds):

@@ -7,9 +7,10 @@ import shutil
 import socket
 import subprocess
 
-from testbed.client_ports import PREFERRED_LEADERS, fields
-from testbed.entry_tree import NODES, ROOT
+from testbed.clients.client_ports import PREFERRED_LEADERS, fields
 from testbed.harness import free_port, is_own_port, wait_for
+from testbed.paths import ROOT
+from testbed.project.entry_tree import NODES
 from testbed.resp import Connection
 
 KEYS = ["key:%d" % number for number in range(20)]  # of all shards

@@ -9,11 +9,10 @@ import sys
 
 import redis
 
-from testbed.cluster import CALM, DEADLINE_S
-from testbed.entry_tree import ROOT
-from testbed.harness import Skip, wait_for
-
 from suites.clients.clients import NODE, install_node_packages
+from testbed.cluster import CALM, DEADLINE_S
+from testbed.harness import Skip, wait_for
+from testbed.paths import ROOT
 
 ADMIN = "build/release/bin/capstan-admin"
 # Follows the code of recipes.md and conflicts.md. The suite `recipes` tests that code under failures.

@@ -4,10 +4,9 @@ import pathlib
 import re
 import sys
 
-from testbed import guarantees
-from testbed.entry_tree import ROOT
-
 from suites.start.manual import output_of
+from testbed import guarantees
+from testbed.paths import ROOT
 
 TOP = pathlib.Path(ROOT)
 

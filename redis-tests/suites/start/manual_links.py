@@ -3,7 +3,7 @@
 import pathlib
 import re
 
-from testbed.entry_tree import ROOT
+from testbed.paths import ROOT
 
 TOP = pathlib.Path(ROOT)
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/*.md"), TOP / "lmdb-store/FORMAT.md"])

@@ -17,8 +17,8 @@ import re
 import subprocess
 
 from testbed.cluster import DEADLINE_S
-from testbed.entry_tree import ROOT
 from testbed.harness import free_port, wait_for
+from testbed.paths import ROOT
 
 DOCS = pathlib.Path(ROOT, "docs")
 SCREEN_LINES = 50

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from testbed.growth import MACHINE_LOAD, MIB, CannotJudge, judge
-from testbed.soak_load import Queue
+from testbed.checkers.growth import MACHINE_LOAD, MIB, CannotJudge, judge
+from testbed.workloads.soak_load import Queue
 
 
 def run_of(kind, value_at, seconds=3600, step=5):

@@ -9,14 +9,14 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from testbed import cloud_machines
-from testbed.cluster import CALM, MOVE_DEADLINE_S
-from testbed.entry_tree import ROOT
-from testbed.harness import Server, Skip, info, wait_for
-from testbed.programs import scratch_folder
-from testbed.resharding import MIDDLE, begin, transfer, wait_for_phase
 from suites.consistency.cluster_restarts import shard_field
 from suites.monitoring.health import QUIET, expect_end, expect_problem, problems
+from testbed.cluster import CALM, MOVE_DEADLINE_S
+from testbed.harness import Server, Skip, info, wait_for
+from testbed.machines import cloud_machines
+from testbed.nodes.resharding import MIDDLE, begin, transfer, wait_for_phase
+from testbed.paths import ROOT
+from testbed.programs import scratch_folder
 
 SMALL_SEGMENTS = False
 

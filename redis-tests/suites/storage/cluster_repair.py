@@ -6,11 +6,11 @@ import contextlib
 import itertools
 import threading
 
+from suites.recovery.cluster_rebuild import info
 from testbed.cluster import APPLIED, CALM, DEADLINE_S, error_word, fields, local, outcome
-from testbed.cluster_load import Book, fill
 from testbed.harness import wait_for
 from testbed.resp import show
-from suites.recovery.cluster_rebuild import info
+from testbed.workloads.cluster_load import Book, fill
 
 DIRECTIVES = {**CALM, "enable-debug-command": "yes", "anti-entropy-interval": "0"}
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")

@@ -3,12 +3,12 @@
 import contextlib
 import re
 
-from testbed.backup_tools import run_all
-from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.data_files import incompressible
-from testbed.harness import info, wait_for
 from suites.deployment.other_machines import start_on
 from suites.storage.cold_reads import ITEMS, QUIET, TOO_LITTLE_MEMORY, bytes_read, count, evict, make_cold
+from testbed.backup.backup_tools import run_all
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import info, wait_for
+from testbed.storage.data_files import incompressible
 
 COLLECTIONS = range(40)
 SIZE = 200

@@ -7,13 +7,13 @@ import os
 import pathlib
 import re
 
-from testbed.backup_tools import address, output, run_all, succeed
-from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.data_files import data_file, incompressible
-from testbed.harness import Skip, info, wait_for
-from testbed.resharding import split
 from suites.deployment.other_machines import start_on
 from suites.recovery.cluster_rebuild import lose_disk
+from testbed.backup.backup_tools import address, output, run_all, succeed
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import Skip, info, wait_for
+from testbed.nodes.resharding import split
+from testbed.storage.data_files import data_file, incompressible
 
 QUIET = {"io-threads": "1", "shards": "1", "scrub-rate": "0"}
 KEYS = 20000

@@ -4,15 +4,15 @@ import os
 import re
 import shutil
 
-from testbed.cluster import CALM, DEADLINE_S, error_word, local
-from testbed.data_files import (PAGE_BYTES, data_file, flip, incompressible, inspect, lmdb_field, lose_write, maintain,
-                                overwrite)
-from testbed.harness import ServerFailed, wait_for
-from testbed.released_data import SCENARIOS, directives
 from suites.consistency.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
 from suites.consistency.cluster_quorums import eventually
 from suites.recovery.cluster_rebuild import lose_disk
 from suites.upgrading.released_data import unpack, wait_until_holds
+from testbed.cluster import CALM, DEADLINE_S, error_word, local
+from testbed.harness import ServerFailed, wait_for
+from testbed.released_data import SCENARIOS, directives
+from testbed.storage.data_files import (PAGE_BYTES, data_file, flip, incompressible, inspect, lmdb_field, lose_write,
+                                        maintain, overwrite)
 
 NO_SCRUB = {"scrub-rate": "0"}
 STRINGS = {"name-%03d" % i: b"value-%03d" % i + b"." * 60 for i in range(300)}

@@ -8,12 +8,12 @@ import signal
 import subprocess
 from pathlib import Path
 
-from testbed.backup_tools import run_all
+from suites.storage.faults import MEGABYTE, fill_up, server_with_fsync, touch
+from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, error_word
-from testbed.data_files import data_file, incompressible, inspect, lmdb_field, maintain
 from testbed.harness import Skip, info, wait_for
 from testbed.resp import Closed
-from suites.storage.faults import MEGABYTE, fill_up, server_with_fsync, touch
+from testbed.storage.data_files import data_file, incompressible, inspect, lmdb_field, maintain
 
 
 def write_keys(server, count, value):

@@ -2,8 +2,8 @@
 
 import signal
 
-from testbed.crash_load import CrashLoad
 from testbed.harness import Skip, durable, wait_for
+from testbed.workloads.crash_load import CrashLoad
 
 
 def crash_under_load(context, server, rounds, stop=None):

@@ -7,11 +7,11 @@ import re
 import shutil
 import subprocess
 
-from testbed.cluster_load import Book
-from testbed.crash_load import CrashLoad
-from testbed.directories import refused_start
 from testbed.harness import Skip, durable, wait_for
 from testbed.resp import Closed, encode
+from testbed.storage.directories import refused_start
+from testbed.workloads.cluster_load import Book
+from testbed.workloads.crash_load import CrashLoad
 
 SMALL_SEGMENTS = False  # disk sizes and amounts written here assume the default
 MEGABYTE = 1 << 20

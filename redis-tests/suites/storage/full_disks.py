@@ -4,13 +4,13 @@ import contextlib
 import os
 import shutil
 
-from testbed.cluster import DEADLINE_S, error_word, local, strong
-from testbed.data_files import incompressible
-from testbed.harness import wait_for
 from suites.consistency.cluster_quorums import eventually
 from suites.consistency.cluster_restarts import shard_field
 from suites.storage.disk_space import server_on
 from suites.storage.faults import change_byte, fill_up, find_in_journal, give_fault, journal_files, small_filesystem
+from testbed.cluster import DEADLINE_S, error_word, local, strong
+from testbed.harness import wait_for
+from testbed.storage.data_files import incompressible
 
 SMALL = {"journal-segment-size": "1mb", "io-threads": 1, "disk-reserve": 0}
 

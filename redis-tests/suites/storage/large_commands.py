@@ -1,7 +1,7 @@
 """No request with small arguments kills a node: it is served, or refused as too large and without effect.
 
-testbed/large_cases.py has the requests. The quick tests run some of them on nodes that only believe they have 256 MiB.
-With --deep, all of them run at every level under the kernel's limits of 256 MiB and 1 GiB.
+testbed/workloads/large_cases.py has the requests. The quick tests run some of them on nodes that only believe they have
+256 MiB. With --deep, all of them run at every level under the kernel's limits of 256 MiB and 1 GiB.
 """
 
 import contextlib
@@ -10,12 +10,12 @@ import itertools
 import threading
 import time
 
+from suites.clients.taking_turns import shrink
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, info, wait_for
-from testbed import large_cases
-from testbed.large_cases import COLLECTION_FAMILIES, MIB, OTHER_FAMILIES, loop, served, shapes
-from testbed.memory_limit import MemoryLimit
-from suites.clients.taking_turns import shrink
+from testbed.machines.memory_limit import MemoryLimit
+from testbed.workloads import large_cases
+from testbed.workloads.large_cases import COLLECTION_FAMILIES, MIB, OTHER_FAMILIES, loop, served, shapes
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 # The number of nodes and of shards.

@@ -5,12 +5,12 @@ import contextlib
 import os
 import threading
 
+from suites.clients.taking_turns import receives, shrink
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import Skip, wait_for
-from testbed.memory_limit import MemoryLimit
-from testbed.resharding import keys_in, slots_by_shard
+from testbed.machines.memory_limit import MemoryLimit
+from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.resp import encode
-from suites.clients.taking_turns import receives, shrink
 
 SMALL_SEGMENTS = False
 

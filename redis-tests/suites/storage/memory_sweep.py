@@ -10,11 +10,11 @@ import itertools
 import json
 import os
 
+from suites.clients.taking_turns import ask_together
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.machines.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
 from testbed.resp import encode
-from testbed.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
-from suites.clients.taking_turns import ask_together
 
 SMALL_SEGMENTS = False
 TIMEOUT_S = 180

@@ -7,16 +7,16 @@ import itertools
 import os
 import time
 
-from testbed.cluster import DEADLINE_S, local
-from testbed.harness import Skip, info, wait_for
-from testbed.load import Load
-from testbed.memory_limit import MemoryLimit
-from testbed.resharding import keys_in, slots_by_shard
-from testbed.resp import show
 from suites.consistency.cluster_restarts import shard_field
 from suites.monitoring.health import problems
 from suites.storage.faults import give_fault, touch
 from suites.storage.slow_disks import SlowCluster
+from testbed.cluster import DEADLINE_S, local
+from testbed.harness import Skip, info, wait_for
+from testbed.load import Load
+from testbed.machines.memory_limit import MemoryLimit
+from testbed.nodes.resharding import keys_in, slots_by_shard
+from testbed.resp import show
 
 SMALL_SEGMENTS = False
 MIB = 1 << 20

@@ -6,9 +6,9 @@ import re
 
 from suites.storage.full_disks import small_disks
 from testbed.cluster import CALM, DEADLINE_S, error_word
-from testbed.data_files import data_file, incompressible
 from testbed.harness import wait_for
-from testbed.released_server import SEVENTH, needs_release, released_server
+from testbed.releases.released_server import SEVENTH, needs_release, released_server
+from testbed.storage.data_files import data_file, incompressible
 
 SMALL_SEGMENTS = False
 MIB = 1 << 20

@@ -3,14 +3,14 @@
 import contextlib
 import os
 
-from testbed.cluster import DEADLINE_S, fields, local
-from testbed.harness import info, wait_for
-from testbed.load import Load
-from testbed.resharding import keys_in, slots_by_shard
-from testbed.resp import encode, show
 from suites.consistency.cluster_restarts import shard_field
 from suites.storage.faults import give_fault, touch
 from suites.storage.full_disks import small_disks
+from testbed.cluster import DEADLINE_S, fields, local
+from testbed.harness import info, wait_for
+from testbed.load import Load
+from testbed.nodes.resharding import keys_in, slots_by_shard
+from testbed.resp import encode, show
 
 SMALL_SEGMENTS = False
 PATIENCE_MS = 20000

@@ -6,7 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from suites.changes.changes import present, transactions
 from suites.transactions.pipeline_runs import counted, keys, sets, values
 from suites.transactions.shard_transactions import settled_cluster
-from testbed.backup_tools import address, succeed
+from testbed.backup.backup_tools import address, succeed
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.load import Load

@@ -5,13 +5,13 @@ import itertools
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
+from suites.cluster.admin_tool import report
+from suites.transactions.shard_transactions import HOLD, SHARDED, kill_script, settled_cluster, wait_until_locked
 from testbed.cluster import CALM, DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 from testbed.load import Load
-from testbed.resharding import merge, split
+from testbed.nodes.resharding import merge, split
 from testbed.resp import encode
-from suites.cluster.admin_tool import report
-from suites.transactions.shard_transactions import HOLD, SHARDED, kill_script, settled_cluster, wait_until_locked
 
 shared = {}
 ADD = "local sum = 0 for _, key in ipairs(KEYS) do sum = sum + redis.call('incr', key) end return sum"

@@ -2,12 +2,11 @@
 
 import time
 
-from testbed.bank import Bank, audit, open_accounts
-from testbed.client_ports import agreed_leaders, hand_over
+from suites.transactions.shard_transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
+from testbed.clients.client_ports import agreed_leaders, hand_over
 from testbed.cluster import DEADLINE_S, strong
 from testbed.harness import durable, wait_for
-
-from suites.transactions.shard_transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
+from testbed.workloads.bank import Bank, audit, open_accounts
 
 QUICK = {"script-time-limit": "60000", "election-timeout": "300", "strong-timeout": "3000"}
 

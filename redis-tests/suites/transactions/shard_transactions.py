@@ -5,10 +5,10 @@ import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from testbed.bank import Bank, open_accounts
-from testbed.client_ports import REDIRECT, call, cluster_with_ports, connect
+from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, connect
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.workloads.bank import Bank, open_accounts
 
 shared = {}
 serials = itertools.count(1)

@@ -2,8 +2,8 @@
 
 import struct
 
-from testbed.import_tools import rdb_string, with_trailer
 from suites.types.bloom import ask, has_all, refusal, start
+from testbed.migration.import_tools import rdb_string, with_trailer
 
 LAST_ITERATOR = 2**52
 # After BF.INSERT k CAPACITY 1 ERROR 0.000004 ITEMS apple pear: the two layers, and the set bits by block address.

@@ -2,14 +2,14 @@
 
 import tempfile
 
-from testbed.backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
-from testbed.bulk_writes import KINDS, SLICED, add, in_progress, large_write, set_applying, wait_for_in_progress
-from testbed.caching_client import CachingClient
-from testbed.cluster import error_word, local, strong
-from testbed.data_files import data_file, flip, incompressible, maintain
-from testbed.harness import info, wait_for
-
 from suites.standby.standby import catch_up, link
+from testbed.backup.backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
+from testbed.clients.caching_client import CachingClient
+from testbed.cluster import error_word, local, strong
+from testbed.datatypes.bulk_writes import (KINDS, SLICED, add, in_progress, large_write, set_applying,
+                                           wait_for_in_progress)
+from testbed.harness import info, wait_for
+from testbed.storage.data_files import data_file, flip, incompressible, maintain
 
 
 def sliced_server(context, **directives):

@@ -4,13 +4,12 @@ import collections
 import math
 
 from compare.versions import as_dumped
-from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all
-from testbed.bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
-from testbed.cluster import error_word
-
 from suites.migration.migration import with_trailer
 from suites.types.bulk import events_until_now, sliced_server
 from suites.types.bulk_streams import creation, state
+from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all
+from testbed.cluster import error_word
+from testbed.datatypes.bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
 
 
 def places(draw, count):

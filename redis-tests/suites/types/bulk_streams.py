@@ -4,16 +4,15 @@ import random
 import re
 import tempfile
 
-from testbed.backup_tools import PATIENCE_S, address, moment, run_all, succeed
-from testbed.bulk_writes import SLICED, in_one_record, in_progress, set_applying, wait_for_in_progress
-from testbed.cluster import CALM, error_word, local, strong
-from testbed.harness import info, wait_for
-
 from suites.cluster.cluster_freeze import newest_term
 from suites.performance.scaling import assert_flat, cpu_s
 from suites.types.bulk import sliced_server
 from suites.types.cluster_bulk import PATIENT, wait_until_spread
 from suites.types.streams import compare_rounds
+from testbed.backup.backup_tools import PATIENCE_S, address, moment, run_all, succeed
+from testbed.cluster import CALM, error_word, local, strong
+from testbed.datatypes.bulk_writes import SLICED, in_one_record, in_progress, set_applying, wait_for_in_progress
+from testbed.harness import info, wait_for
 
 KEY = object()
 LARGE_CHANGES = [

@@ -4,17 +4,16 @@ import contextlib
 import itertools
 import random
 
-from testbed.backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
-from testbed.bulk_writes import (KINDS, SLICED, add, in_one_record, in_progress, large_write, set_applying,
-                                 wait_for_in_progress)
-from testbed.cluster import CALM, error_word, local
-from testbed.cluster_load import transferring
-from testbed.harness import wait_for
-from testbed.load import Load
-from testbed.resharding import keys_in, slots_by_shard
-
 from suites.recovery.cluster_rebuild import lose_disk, votes
 from suites.storage.slow_disks import SlowCluster
+from testbed.backup.backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
+from testbed.cluster import CALM, error_word, local
+from testbed.datatypes.bulk_writes import (KINDS, SLICED, add, in_one_record, in_progress, large_write, set_applying,
+                                           wait_for_in_progress)
+from testbed.harness import wait_for
+from testbed.load import Load
+from testbed.nodes.resharding import keys_in, slots_by_shard
+from testbed.workloads.cluster_load import transferring
 
 PATIENT = {**SLICED, "strong-timeout": "120000"}
 

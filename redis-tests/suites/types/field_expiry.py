@@ -4,13 +4,13 @@ conflicts.scenarios the concurrent writes."""
 import tempfile
 import time
 
-from testbed.backup_tools import PATIENCE_S, assert_same, dump, run_all
-from testbed.bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
-from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.harness import info, wait_for
-from testbed.resharding import merge, split
 from suites.backup.backup import back_up, restore
 from suites.changes.changes import present, transactions, update
+from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.datatypes.bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
+from testbed.harness import info, wait_for
+from testbed.nodes.resharding import merge, split
 
 LATER = 4_000_000_000_000
 DEBUG = {"enable-debug-command": "yes"}

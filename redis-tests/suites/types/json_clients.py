@@ -25,13 +25,13 @@ def run_client(command, protocols):
 
 
 def test_redis_py(context):
-    run_client([sys.executable, "-m", "testbed.json_redis_py"], [2])
+    run_client([sys.executable, "-m", "testbed.clients.json_redis_py"], [2])
 
 
 def test_current_redis_py(context):
     if not os.environ.get("REDIS_PY_PYTHON"):
         raise Skip("REDIS_PY_PYTHON names no Python with a current redis-py")
-    run_client([os.environ["REDIS_PY_PYTHON"], "-m", "testbed.json_redis_py"], [2, 3])
+    run_client([os.environ["REDIS_PY_PYTHON"], "-m", "testbed.clients.json_redis_py"], [2, 3])
 
 
 def test_node_redis(context):

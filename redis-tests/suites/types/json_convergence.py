@@ -4,7 +4,7 @@ import json
 
 from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes
 from testbed.cluster import local
-from testbed.json_generator import Generator, words
+from testbed.differential.json_generator import Generator, words
 
 
 def ask(node, text):

@@ -7,13 +7,13 @@ from suites.changes.changes import present, transactions
 from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes, wait_until_upgraded
 from suites.performance.scaling import assert_flat, cpu_s
 from suites.types.json_convergence import agreed_documents, ask
-from testbed.backup_tools import address, run_all, succeed
+from testbed.backup.backup_tools import address, run_all, succeed
 from testbed.cluster import CALM, local
-from testbed.data_files import journal_bytes
-from testbed.export_tools import exporting
+from testbed.differential.json_generator import Generator, words
 from testbed.harness import wait_for
-from testbed.json_generator import Generator, words
-from testbed.resharding import split
+from testbed.migration.export_tools import exporting
+from testbed.nodes.resharding import split
+from testbed.storage.data_files import journal_bytes
 
 
 def track(points, note_bytes=80):

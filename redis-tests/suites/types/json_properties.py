@@ -4,8 +4,8 @@ import json
 import re
 
 from testbed.cluster import CALM
-from testbed.json_generator import Generator, Path, words
-from testbed.json_model import ERROR, Model
+from testbed.differential.json_generator import Generator, Path, words
+from testbed.differential.json_model import ERROR, Model
 
 KEYS = ["a", "b", "c", "d"]
 READ_ALL = ["JSON.MGET", *KEYS, Path(".", True)]

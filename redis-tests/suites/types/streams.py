@@ -2,17 +2,16 @@
 
 import redis
 
-from testbed.backup_tools import run_all
-from testbed.cluster import CALM, DEADLINE_S, local
-from compare.cases import all_cases, read_differences
-from compare.engine import Comparison
-from testbed.harness import durable, info, wait_for
-from testbed.stream_generator import HOUR_MS, OlderStreamPair, StreamGenerator
-
 from suites.compatibility.differential import round_of
 from suites.recovery.cluster_rebuild import lose_disk
 from suites.start.manual import code_blocks
 from suites.types.cluster_blocking import block, expect
+from testbed.backup.backup_tools import run_all
+from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.differential.stream_generator import HOUR_MS, OlderStreamPair, StreamGenerator
+from testbed.harness import durable, info, wait_for
+from compare.cases import all_cases, read_differences
+from compare.engine import Comparison
 
 LITTLE_MEMORY = {"cache-memory": "1mb", "dirty-memory": "256kb"}
 

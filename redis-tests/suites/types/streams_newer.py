@@ -3,14 +3,13 @@
 import tempfile
 
 from compare.normalise import NOT_IN_REDIS_7_0, stream_8
-from testbed.backup_tools import PATIENCE_S, address, run_all, succeed
-from testbed.harness import durable, info, wait_for
-from testbed.import_tools import SOURCE, following, other_server, with_trailer
-from testbed.sample_data import as_map
-from testbed.stream_generator import HOUR_MS, NewerStreamGenerator, StreamPair, same_reply
-
 from suites.types.bulk import sliced_server
 from suites.types.streams import run_rounds
+from testbed.backup.backup_tools import PATIENCE_S, address, run_all, succeed
+from testbed.differential.stream_generator import HOUR_MS, NewerStreamGenerator, StreamPair, same_reply
+from testbed.harness import durable, info, wait_for
+from testbed.migration.import_tools import SOURCE, following, other_server, with_trailer
+from testbed.workloads.sample_data import as_map
 
 AHEAD = 4 * 10**12  # records of entries with such IDs do not expire
 # Redis ends a trim with ACKED and MAXLEN at the end of a node.

@@ -10,22 +10,20 @@ import tempfile
 import time
 import types
 
-from testbed.backup_tools import address, run_all, succeed
-from testbed.cluster import DEADLINE_S, local, wait_until_right
-from testbed.data_files import incompressible, lmdb_field, maintain
-from testbed.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
-from testbed.harness import info, wait_for
-from testbed.programs import skewed_clock
-from testbed.released_data import (
-    ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations, describe, describe_users, differences,
-    directives, expect_first_replies, exported_keys, write,
-)
-from testbed.released_replicas import DIRECTIVES, LAYOUTS, shard_files
-from testbed.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
-from testbed.resharding import merge, split
-
 from suites.cluster.cluster_membership import fails_to_start
 from suites.cluster.site_failover import flag, wait_for_log
+from testbed.backup.backup_tools import address, run_all, succeed
+from testbed.cluster import DEADLINE_S, local, wait_until_right
+from testbed.harness import info, wait_for
+from testbed.migration.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
+from testbed.nodes.resharding import merge, split
+from testbed.programs import skewed_clock
+from testbed.released_data import (ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations,
+                                   describe, describe_users, differences, directives, expect_first_replies,
+                                   exported_keys, write)
+from testbed.released_replicas import DIRECTIVES, LAYOUTS, shard_files
+from testbed.releases.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
+from testbed.storage.data_files import incompressible, lmdb_field, maintain
 
 PREFIXES = ("strong:", "local:")
 

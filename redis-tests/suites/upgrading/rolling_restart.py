@@ -1,12 +1,12 @@
 """capstan-admin safe-to-stop."""
 
-from testbed.backup_tools import Tool
-from testbed.cluster import CALM, local
-from testbed.cluster_load import Book
-from testbed.harness import wait_for
-from testbed.released_server import SECOND, needs_release, released_server
 from suites.cluster.admin_tool import report
 from suites.recovery.cluster_rebuild import lose_disk, votes
+from testbed.backup.backup_tools import Tool
+from testbed.cluster import CALM, local
+from testbed.harness import wait_for
+from testbed.releases.released_server import SECOND, needs_release, released_server
+from testbed.workloads.cluster_load import Book
 
 
 def refusal(context, node, *arguments):

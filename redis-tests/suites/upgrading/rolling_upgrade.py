@@ -4,29 +4,25 @@ import functools
 import itertools
 import os
 
-from testbed.backup_tools import address, attempt, succeed
-from testbed.bank import Bank, open_accounts
-from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
-from testbed.cluster_load import Book, Readers
-from testbed.data_files import inspect
-from testbed.harness import info, wait_for
-from testbed.import_tools import with_trailer
-from testbed.load import Load
-from testbed.mixed_load import MixedLoad
-from testbed.released_data import (
-    changes, creations, describe, differences, expect_first_replies, json_compactions, remember_replies,
-    wait_until_equal, write, write_conflicts,
-)
-from testbed.released_server import (
-    FIFTH, FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server,
-)
-from testbed.resharding import split
-
 from suites.clients.load_balancer import do, named_clients, rows, settings, wait_for_setting
 from suites.consistency.login_levels import set_level
 from suites.recovery.cluster_rebuild import lose_disk, votes
 from suites.transactions.pipeline_runs import counted, keys, run_without_errors, values
 from suites.types.module_types import module_value
+from testbed.backup.backup_tools import address, attempt, succeed
+from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
+from testbed.harness import info, wait_for
+from testbed.load import Load
+from testbed.migration.import_tools import with_trailer
+from testbed.nodes.resharding import split
+from testbed.released_data import (changes, creations, describe, differences, expect_first_replies, json_compactions,
+                                   remember_replies, wait_until_equal, write, write_conflicts)
+from testbed.releases.released_server import (FIFTH, FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release,
+                                              released_server)
+from testbed.storage.data_files import inspect
+from testbed.workloads.bank import Bank, open_accounts
+from testbed.workloads.cluster_load import Book, Readers
+from testbed.workloads.mixed_load import MixedLoad
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
 NEWEST_VERSION = 8

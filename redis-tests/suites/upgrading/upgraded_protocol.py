@@ -2,19 +2,17 @@
 
 import itertools
 
-from testbed.bank import Bank, audit, open_accounts
-from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, outcome
-from testbed.harness import info, wait_for
-from testbed.load import Load
-from testbed.mixed_load import MixedLoad
-from testbed.released_server import SEVENTH, SIXTH, needs_release, released_server
-
 from suites.monitoring.unsafe_setups import wait_for_versions
 from suites.recovery.catching_up import Trio
 from suites.recovery.cluster_rebuild import lose_disk
-from suites.upgrading.rolling_upgrade import (
-    expect_quorums, expect_version_of, released_cluster, upgrade, wait_for_version,
-)
+from suites.upgrading.rolling_upgrade import (expect_quorums, expect_version_of, released_cluster, upgrade,
+                                              wait_for_version)
+from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, outcome
+from testbed.harness import info, wait_for
+from testbed.load import Load
+from testbed.releases.released_server import SEVENTH, SIXTH, needs_release, released_server
+from testbed.workloads.bank import Bank, audit, open_accounts
+from testbed.workloads.mixed_load import MixedLoad
 
 SMALL_SEGMENTS = False
 

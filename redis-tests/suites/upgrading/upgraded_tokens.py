@@ -1,12 +1,11 @@
 """Tokens and Idempotency-Key while a cluster is upgraded."""
 
-from testbed.harness import free_port
-from testbed.http_client import Api
-from testbed.released_data import expect_first_replies, remember_replies
-from testbed.released_server import FIFTH, PROTOCOL_VERSIONS, SIXTH, needs_release, released_server
-
 from suites.consistency.once_tokens import post, statuses
 from suites.upgrading.rolling_upgrade import upgrade, wait_for_version
+from testbed.clients.http_client import Api
+from testbed.harness import free_port
+from testbed.released_data import expect_first_replies, remember_replies
+from testbed.releases.released_server import FIFTH, PROTOCOL_VERSIONS, SIXTH, needs_release, released_server
 
 COUNTS = [["INCR", key] for key in "abc"]
 BODIES = [{"command": COUNTS[0]}, {"commands": COUNTS}, {"commands": COUNTS, "atomic": True},

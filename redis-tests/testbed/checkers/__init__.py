@@ -1,0 +1,1 @@
+"""Decide whether a recorded history or a series of measurements is correct."""

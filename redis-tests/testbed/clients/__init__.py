@@ -1,0 +1,1 @@
+"""Clients of every kind, from checked calls to client libraries and a browser."""

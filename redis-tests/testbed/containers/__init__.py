@@ -1,0 +1,1 @@
+"""The container image, Docker, Kubernetes and Helm."""

@@ -1,0 +1,1 @@
+"""Commands and checks for single data types, and for their large values."""

@@ -1,0 +1,1 @@
+"""Simulated machines, and limits on a process's memory, disk and system calls."""

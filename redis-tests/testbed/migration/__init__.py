@@ -1,0 +1,1 @@
+"""Imports from Redis and exports to it."""

@@ -1,0 +1,1 @@
+"""Reads what servers report about themselves, and runs the programs that collect it."""

@@ -1,0 +1,1 @@
+"""Networks that a test can cut, slow down and make lossy."""

@@ -1,0 +1,1 @@
+"""Observes and changes the nodes of a running cluster: their links, shards and replicas."""

@@ -1,0 +1,1 @@
+"""What the project ships besides the server: the script, the manual, packages and capstan-admin."""

@@ -1,0 +1,1 @@
+"""The programs and data of earlier releases, and upgrades from them."""

@@ -1,0 +1,1 @@
+"""A server's files and disks, and their faults."""

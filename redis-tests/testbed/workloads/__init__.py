@@ -1,0 +1,1 @@
+"""Data and background load, most with a record of what the servers must hold afterwards."""
