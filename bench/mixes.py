@@ -34,7 +34,7 @@ import comparison
 import mix_cases
 import servers
 from mix_cases import Mix
-from suites.clients.clients import NODE, install_node_packages
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.resp import Closed, Connection
 
 TARGET = 0.5

@@ -18,7 +18,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 import peers
 import servers
-from suites.clients.clients import NODE, install_node_packages
+from testbed.clients.node_programs import NODE, install_node_packages
 
 KEYS = 100_000
 SET = "SET <key> <value>"

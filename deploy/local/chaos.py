@@ -11,15 +11,18 @@ import sys
 import time
 from collections.abc import Callable, Iterator
 
-from suites.consistency import cluster_histories as histories
-from suites.recovery.cluster_rebuild import lose_disk, votes
+from testbed import environment
 from testbed.checkers import growth
 from testbed.checkers.survivors import Outages
 from testbed.cluster import Cluster, Node, error_word, local
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.nodes.faults import (bridge, cut_minority, cut_one_way, deafen_leader, isolate_leader, kill_all,
+                                  kill_leader, kill_one, lose_packets, restart_leader, stop_leader, stop_one)
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.resp import Closed, Connection
 from testbed.storage import directories
+from testbed.workloads.history_load import HistoryLoad, expect_linearizable, last_reads
 import large_soak
 import soak
 from temporary_cluster import temporary_cluster
@@ -39,13 +42,13 @@ def wipe_disk(cluster: Cluster, choose: random.Random) -> Node:
 
 
 def remove_journal(cluster: Cluster, choose: random.Random) -> str:
-    node = histories.kill_one(cluster, choose)
+    node = kill_one(cluster, choose)
     shutil.rmtree(os.path.join(node.directory, "journal"))
     return replace_refused_disk(node)
 
 
 def truncate_store(cluster: Cluster, choose: random.Random) -> str:
-    node = histories.kill_one(cluster, choose)
+    node = kill_one(cluster, choose)
     os.truncate(os.path.join(node.directory, "shards/0/data.mdb"), 8192)
     return replace_refused_disk(node)
 
@@ -57,7 +60,7 @@ def replace_refused_disk(node: Node) -> str:
 
 
 def restore_old_copy(cluster: Cluster, choose: random.Random) -> str:
-    node = histories.kill_one(cluster, choose)
+    node = kill_one(cluster, choose)
     directories.copy_directory(node)
     cluster.wait_until_serves(node.start())
     node.kill()
@@ -69,10 +72,8 @@ def restore_old_copy(cluster: Cluster, choose: random.Random) -> str:
     return f"{node} notices it and rejoins"
 
 
-PROCESS_FAULTS: list[Fault] = [histories.kill_leader, histories.kill_one, histories.kill_all, histories.stop_leader,
-                               histories.stop_one, histories.restart_leader]
-NETWORK_FAULTS: list[Fault] = [histories.isolate_leader, histories.cut_minority, histories.cut_one_way,
-                               histories.deafen_leader, histories.bridge, histories.lose_packets]
+PROCESS_FAULTS: list[Fault] = [kill_leader, kill_one, kill_all, stop_leader, stop_one, restart_leader]
+NETWORK_FAULTS: list[Fault] = [isolate_leader, cut_minority, cut_one_way, deafen_leader, bridge, lose_packets]
 SCENARIOS: dict[str, list[Fault]] = {
     "random-failures": PROCESS_FAULTS,
     "network-partition": NETWORK_FAULTS,
@@ -145,12 +146,12 @@ def probing(cluster: Cluster, pipeline: int) -> Iterator[tuple[list[Probe], list
         yield probes, callers
 
 
-def inject_faults(cluster: Cluster, options: argparse.Namespace, outages: Outages) -> histories.HistoryLoad:
+def inject_faults(cluster: Cluster, options: argparse.Namespace, outages: Outages) -> HistoryLoad:
     """Runs one fault per round, beside the STRONG clients whose history is checked."""
     choose = random.Random(options.seed)
     scenario = SCENARIOS[options.scenario]
     faults: list[Fault] = []
-    load = histories.HistoryLoad(cluster, choose)
+    load = HistoryLoad(cluster, choose)
     with load:
         for load.round in range(1, options.rounds + 1):
             faults = faults or choose.sample(scenario, len(scenario))
@@ -219,11 +220,11 @@ def run(options: argparse.Namespace) -> None:
             load = inject_faults(cluster, options, outages)
         losers = report_levels(cluster, probes)
         report_survivors(callers, outages)
-        history = load.history() + histories.last_reads(cluster, options.rounds)
+        history = load.history() + last_reads(cluster, options.rounds)
     if options.scenario == "disk-faults":
         losers.discard("LOCAL")  # it promises only one copy
     assert not losers, "acknowledged writes were lost at " + ", ".join(sorted(losers))
-    histories.expect_linearizable(history, options, [])
+    expect_linearizable(history, options, [])
     print(f"\nverdict: PASS. {len(history)} STRONG operations are linearizable, and the replicas have converged.")
 
 
@@ -273,6 +274,7 @@ def parse_options() -> argparse.Namespace:
 
 
 def main() -> None:
+    environment.prepare()
     options = parse_options()
     try:
         if options.judge is not None:

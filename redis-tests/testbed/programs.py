@@ -52,3 +52,14 @@ def skewed_clock(context: Any, milliseconds: int) -> dict[str, str]:
     if not os.path.exists(library):
         raise Skip("not built: " + library)
     return {"LD_PRELOAD": library, "CLOCK_SKEW_MS": str(milliseconds)}
+
+
+def run(command, timeout=60, **more):
+    done = subprocess.run(command, capture_output=True, timeout=timeout, check=False, **more)
+    return done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
+
+
+def output_of(command, **options):
+    done = subprocess.run(command, capture_output=True, text=True, timeout=120, **options)
+    assert done.returncode == 0, "%s%s" % (done.stdout, done.stderr)
+    return done.stdout

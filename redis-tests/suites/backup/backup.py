@@ -5,28 +5,14 @@ import signal
 import tempfile
 import time
 
-from suites.storage.damage import damage_values, filled_server
+from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, moment,
                                          repeatedly, run_all, siblings, succeed, wait_archived, write_randomly)
+from testbed.backup.standby_links import state
 from testbed.cluster import error_word, local
 from testbed.harness import wait_for
+from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
-
-
-def back_up(context, node, place, *more):
-    return succeed(context, "backup", "--from", address(node), "--to", place, "--load-percent", 100, *more)
-
-
-def restore(context, place, node, *more):
-    return attempt(context, "restore", "--from", place, "--to", address(node), *more)
-
-
-def archive(context, node, place):
-    return Tool(context, "archive", "--from", address(node), "--to", place, "--interval", 0.1, "--buffer-mb", 64)
-
-
-def files(place, pattern):
-    return sorted(pathlib.Path(place).glob(pattern))
 
 
 def test_every_type_into_other_shapes(context):
@@ -212,10 +198,6 @@ def test_interruption(context):
             assert b"incomplete" in target.call("CAPSTAN", "PROMOTE").value
             assert restore(context, place, target)["ok"]
         assert target.call("DBSIZE").plain() == 1500
-
-
-def state(role, loader, serial, loading=False):
-    return bytes([role]) + loader.to_bytes(8, "little") + bytes([serial, loading, 0, 0])
 
 
 def test_lost_keys_fail_a_backup_and_an_export(context):

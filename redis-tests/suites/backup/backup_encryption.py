@@ -3,24 +3,11 @@
 import pathlib
 import tempfile
 
-from suites.backup.backup import archive, back_up, files, restore
+from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import Tool, address, assert_same, attempt, dump, run_all, succeed, write_randomly
+from testbed.backup.key_files import is_encrypted, key_file, new_key
 
 HEADER_BYTES, CHUNK_BYTES = 60, (64 << 10) + 16
-
-
-def key_file(server, name, *lines):
-    path = pathlib.Path(server.root, name)
-    path.write_text("".join(line + "\n" for line in lines))
-    return "--key-file", path
-
-
-def new_key(context):
-    return context.random.randbytes(32).hex()
-
-
-def is_encrypted(path):
-    return path.read_bytes()[:12] == b"CAPSTANB\2\0\0\0"
 
 
 def wait_for_segments(archiver, place):

@@ -3,27 +3,14 @@
 import re
 import tempfile
 
-from suites.backup.backup import archive, back_up, restore
-from suites.standby.standby import catch_up, link, promote
+from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all,
                                          wait_archived, write_randomly)
-from testbed.harness import free_port, info, wait_for
+from testbed.backup.cache_sources import CACHE, KEYS, large_source
+from testbed.backup.standby_links import catch_up, link, promote
+from testbed.harness import free_port, wait_for
 from testbed.migration.import_tools import TargetRelay
-
-CACHE = {"maxmemory": "1mb", "maxmemory-policy": "allkeys-lru"}
-KEYS = 2000
-
-
-def large_source(context):
-    context.require_capstan()
-    source = context.server({"shards": "3"})
-    run_all(source, [("SET", "key:%d" % n, "%01000d" % n) for n in range(KEYS)])
-    return source
-
-
-def field(node, section, name):
-    with node.connect() as client:
-        return int(info(client, section)[name])
+from testbed.monitoring.info_fields import field
 
 
 def test_a_restore_that_does_not_fit_changes_nothing(context):

@@ -1,35 +1,21 @@
 """Recovery to a time around a FLUSHALL, a FLUSHDB or a restore gives all keys or none, or is refused."""
 
 import contextlib
-import datetime
 import re
 import tempfile
 
-from suites.backup.backup import archive, back_up, files, restore
+from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, dump, moment, run_all, succeed,
                                          wait_archived)
+from testbed.backup.recovery_points import fill, keys_until, milliseconds
 from testbed.backup.s3_stand_in import s3_stand_in
 from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, settle
 from testbed.harness import wait_for
 
 
-def milliseconds(text):
-    return round(datetime.datetime.fromisoformat(text).timestamp() * 1000)
-
-
-def fill(server, prefix, count, size=1):
-    run_all(server, [("SET", "%s:%d" % (prefix, n), "x" * size) for n in range(count)])
-
-
 def has_frames(place):
     with contextlib.suppress(FileNotFoundError):  # the file is renamed when it is complete
         return any(path.stat().st_size > 1000 for path in files(place, "*"))
-
-
-def keys_until(context, place, target, until):
-    """The number of keys, or the refusal."""
-    report = restore(context, place, target, "--replace", "--until", until)
-    return target.call("DBSIZE").value if report["ok"] else report["error"]
 
 
 def test_one_line_per_command(context):

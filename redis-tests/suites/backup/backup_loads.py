@@ -3,11 +3,11 @@
 import os
 import tempfile
 
-from suites.backup.backup import archive, back_up, restore
-from suites.backup.backup_flushes import fill, keys_until, milliseconds
-from suites.standby.standby import catch_up, link
+from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import Tool, address, attempt, succeed, wait_archived
 from testbed.backup.link_relay import Relay, after
+from testbed.backup.recovery_points import fill, keys_until, milliseconds
+from testbed.backup.standby_links import catch_up, link
 
 
 def assert_one_load(context, place, before, following):

@@ -5,13 +5,13 @@ import pathlib
 import shutil
 import tempfile
 
-from suites.backup.backup import archive, back_up, files, restore
-from suites.storage.damage import damage_values, filled_server
-from suites.upgrading.released_data import extract
+from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, output, run_all,
                                          succeed, wait_archived)
 from testbed.cluster import local
 from testbed.harness import wait_for
+from testbed.releases.saved_directories import extract
+from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
 
 

@@ -3,9 +3,9 @@
 import shutil
 import ssl
 
-from suites.backup.backup_s3 import PLACE, archive_command, backup_command, wait_archived
 from testbed.backup.backup_tools import Tool, attempt, succeed
 from testbed.backup.role_provider import HIDDEN, ROLE, role_provider
+from testbed.backup.s3_commands import PLACE, archive_command, backup_command, wait_archived
 from testbed.backup.s3_stand_in import CREDENTIALS, KEY, SECRET
 from testbed.harness import free_port
 

@@ -1,7 +1,6 @@
 """Backups in S3: against a stand-in that enforces the services' rules, and with --deep against SeaweedFS."""
 
 import contextlib
-import datetime
 import itertools
 import json
 import os
@@ -16,34 +15,15 @@ import tempfile
 import threading
 import types
 
-from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, moment, run_all,
-                                         succeed, write_randomly)
+from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same, attempt, dump, run_all, succeed,
+                                         write_randomly)
+from testbed.backup.s3_commands import PLACE, archive_command, backup_command, wait_archived
 from testbed.backup.s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 from testbed.harness import Skip, free_port, wait_for
-
-PLACE = "s3://bucket/night & day/ü"
-
-
-def backup_command(source, place=PLACE):
-    return "backup", "--from", address(source), "--to", place, "--load-percent", 100
-
-
-def archive_command(source, place=PLACE):
-    return "archive", "--from", address(source), "--to", place, "--interval", 0.5, "--load-percent", 100
 
 
 def add_megabytes(context, server, count):
     run_all(server, [("SET", n, context.random.randbytes(1 << 20)) for n in range(count)])
-
-
-def wait_archived(context, archiver, variables, place=PLACE):
-    now = moment()
-
-    def reached():
-        ends = [each["recoverable-until"] for each in succeed(context, "list", place, **variables)["backups"]]
-        return any(end and datetime.datetime.fromisoformat(end).timestamp() > now for end in ends)
-
-    archiver.wait_for(reached, "the archive reaches the present")
 
 
 def round_trip(context, variables):

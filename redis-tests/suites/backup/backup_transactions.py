@@ -2,27 +2,18 @@
 
 import tempfile
 
-from suites.backup.backup import archive, back_up, files, restore
-from suites.changes.changes import lines, present
-from suites.standby.standby import catch_up, link
+from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import moment, run_all, wait_archived
+from testbed.backup.change_feed import lines, present
 from testbed.backup.link_relay import Relay, after
+from testbed.backup.standby_links import catch_up, link
 from testbed.clients.client_ports import cluster_with_ports, settle
-from testbed.workloads.bank import ACCOUNTS, TOTAL, Bank, open_accounts
+from testbed.workloads.bank import ACCOUNTS, Bank, assert_balanced, balances, open_accounts
 from testbed.workloads.ledger import SLOTS, slot_of
 
 
 def transfers(context, node):
     return Bank([node], context.random.random())
-
-
-def balances(node):
-    return [int(value) for value in run_all(node, [("GET", account) for account in ACCOUNTS])]
-
-
-def assert_balanced(node):
-    found = balances(node)
-    assert sum(found) == TOTAL, found
 
 
 def test_backups_and_recoveries(context):

@@ -3,9 +3,9 @@
 import hashlib
 import tempfile
 
-from suites.backup.backup import back_up, files, restore
-from suites.backup.backup_encryption import is_encrypted, key_file, new_key
+from testbed.backup.backup_commands import back_up, files, restore
 from testbed.backup.backup_tools import Tool, address, attempt, output, run_all, succeed
+from testbed.backup.key_files import is_encrypted, key_file, new_key
 
 EVERYTHING = ("~*", "&*", "+@all")
 

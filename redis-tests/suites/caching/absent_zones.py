@@ -1,8 +1,8 @@
 """Expiry in a cluster of three zones, while the node of one zone is away."""
 
-from suites.monitoring.health import expect_end, expect_problem, problems
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.monitoring.health_problems import expect_end, expect_problem, problems
 
 ZONES = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
 KEYS = [b"session:%d" % number for number in range(20)]

@@ -2,10 +2,10 @@
 
 import contextlib
 
-from suites.cluster.cluster_placement import shards_as_seen
 from testbed.clients.caching_client import CachingClient
 from testbed.cluster import CALM
 from testbed.harness import wait_for
+from testbed.nodes.shard_state import shards_as_seen
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 KEYS = [b"key%d" % number for number in range(6)]

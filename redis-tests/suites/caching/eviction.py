@@ -2,15 +2,15 @@
 
 import functools
 
-from suites.recovery.cluster_rebuild import lose_disk, votes
-from suites.upgrading.released_data import unpack, wait_until_holds
 from testbed.cluster import CALM, error_word, local
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
+from testbed.monitoring.info_fields import info_number
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import merge, split
 from testbed.released_data import directives
+from testbed.releases.saved_directories import unpack, wait_until_holds
+from testbed.workloads.cache_entries import LIMIT, VALUE, fill, names, wait_until_fits
 
-LIMIT = 1 << 20
-VALUE = "v" * 2020  # about 400 fit
 POLICIES = [scope + order for scope in ("allkeys-", "volatile-") for order in ("lru", "lfu", "random")]
 shared = {}
 
@@ -33,25 +33,6 @@ def cache(context, policy):
     return server
 
 
-def field(server, name):
-    return int(info(server)[name])
-
-
-def names(prefix, count):
-    return ["%s:%d" % (prefix, number) for number in range(count)]
-
-
-def fill(server, keys, *options, level="STRONG"):
-    """Returns the kinds of errors."""
-    with server.connect(timeout=90) as client:
-        replies = client.pipeline([("CONSISTENCY", level, "SET", key, VALUE, *options) for key in keys])
-    return {error_word(reply) for reply in replies if reply.is_error}
-
-
-def wait_until_fits(server, limit=LIMIT):
-    wait_for(lambda: limit // 2 < field(server, "maxmemory_used") <= limit, "the keys fit", 60)
-
-
 def evicts_by(policy, context):
     server = cache(context, policy)
     hot, persistent = names("hot", 40), names("persistent", 40)
@@ -62,7 +43,7 @@ def evicts_by(policy, context):
         for batch in range(60):
             client.pipeline([("RESTORE", key, 5_000_000, payload, "IDLETIME", 5000) for key in names(batch, 20)])
     wait_until_fits(server)
-    assert field(server, "evicted_keys") + server.call("DBSIZE").value == 1280
+    assert info_number(server, "evicted_keys") + server.call("DBSIZE").value == 1280
     survivors = server.call("EXISTS", *hot).value
     assert survivors < 30 if policy.endswith("random") else survivors == 40
     if policy.startswith("volatile"):
@@ -93,7 +74,7 @@ def test_large_writes_wait_for_the_eviction_of_small_keys(context):
         client.call("MSET", *names("small", 20_000))
         for key in names("large", 20):
             assert not client.call("SETRANGE", key, LIMIT // 2, "x").is_error
-            assert field(client, "maxmemory_used") < 2 * LIMIT
+            assert info_number(client, "maxmemory_used") < 2 * LIMIT
 
 
 def test_out_of_memory(context):
@@ -138,7 +119,7 @@ def test_keys_on_disk_stay_until_a_policy_is_set(context):
     context.require_capstan()
     server = context.server({"maxmemory": 2 * LIMIT, "shards": 2, "io-threads": 2})
     assert not fill(server, names("k", 4000))
-    wait_for(lambda: field(server, "cache_memory_used") <= 2 * LIMIT, "rows leave memory", 60)
+    wait_for(lambda: info_number(server, "cache_memory_used") <= 2 * LIMIT, "rows leave memory", 60)
     server.restart()
     assert server.call("DBSIZE").value == 4000
     server.call("CONFIG", "SET", "maxmemory-policy", "allkeys-lru")
@@ -155,7 +136,7 @@ def test_old_data_needs_confirmation(context):
     expected = unpack("b7cfa69", "one_node_killed", [server])
     server.start()
     server.restart()
-    assert field(server, "maxmemory_unconfirmed_shards") == 2 and "maxmemory-evict-old-data" in server.log()
+    assert info_number(server, "maxmemory_unconfirmed_shards") == 2 and "maxmemory-evict-old-data" in server.log()
     wait_until_holds([server], "STRONG", expected)
     server.call("CONFIG", "SET", "maxmemory-evict-old-data", "yes")
     wait_for(lambda: server.call("DBSIZE").value == 0, "all keys are evicted", 60)
@@ -169,7 +150,8 @@ def test_old_data_needs_confirmation_in_new_shards(context):
     merge(server, split(server, 1), 1)
     split(server, 2)
     server.crash()
-    wait_for(lambda: field(server, "maxmemory_unconfirmed_shards") == 3, "every shard waits for the confirmation", 60)
+    wait_for(lambda: info_number(server, "maxmemory_unconfirmed_shards") == 3,
+             "every shard waits for the confirmation", 60)
     wait_until_holds([server], "STRONG", expected)
     server.call("CONFIG", "SET", "maxmemory-evict-old-data", "yes")
     wait_for(lambda: server.call("DBSIZE").value == 0, "all keys are evicted", 60)
@@ -184,7 +166,7 @@ def test_old_data_needs_confirmation_on_a_new_disk(context):
     lose_disk(node)
     node.start()
     wait_for(lambda: votes(node), "the new disk votes", 60)
-    assert cluster.settle() is node and field(node, "maxmemory_unconfirmed_shards") == 1
+    assert cluster.settle() is node and info_number(node, "maxmemory_unconfirmed_shards") == 1
     wait_until_holds([node], "STRONG", expected)
     for each in cluster.nodes:
         each.call("CONFIG", "SET", "maxmemory-evict-old-data", "yes")
@@ -207,7 +189,7 @@ def test_cluster(context):
     for level in ("STRONG", "EVENTUAL", "LOCAL"):
         for batch in range(6):
             fill(follower, names(level + str(batch), 100), level=level)
-            wait_for(lambda: field(follower, "maxmemory_used") <= LIMIT, "the leader evicts", 60)
+            wait_for(lambda: info_number(follower, "maxmemory_used") <= LIMIT, "the leader evicts", 60)
     cluster.wait_converged()
     assert cluster.insist(leader, "EXISTS", *hot).value == 20
     if context.deep:

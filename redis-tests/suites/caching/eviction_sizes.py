@@ -1,10 +1,11 @@
 """A cache keeps what fits: sizes are exact, and only live keys count, in whichever shards they are."""
 
-from suites.caching.eviction import LIMIT, VALUE, field, fill, names, wait_until_fits
-from suites.recovery.cluster_rebuild import lose_disk, votes
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
+from testbed.monitoring.info_fields import info_number
+from testbed.nodes.lost_disks import lose_disk, votes
+from testbed.workloads.cache_entries import LIMIT, VALUE, fill, names, wait_until_fits
 
 LRU = {"maxmemory-policy": "allkeys-lru", "enable-debug-command": "yes"}
 LARGE = "x" * 300_000
@@ -39,7 +40,8 @@ def measured_size(server):
 
 
 def wait_until_accounted(server, size, keys):
-    wait_for(lambda: 0 <= field(server, "maxmemory_used") - size < 40 * keys, "%d bytes are accounted for" % size, 60)
+    wait_for(lambda: 0 <= info_number(server, "maxmemory_used") - size < 40 * keys,
+             "%d bytes are accounted for" % size, 60)
 
 
 def test_a_few_large_elements_evict_nothing(context):
@@ -51,7 +53,7 @@ def test_a_few_large_elements_evict_nothing(context):
     wait_until_accounted(server, size, keys)
     server.restart()
     wait_until_accounted(server, size, keys)
-    assert field(server, "evicted_keys") == 0
+    assert info_number(server, "evicted_keys") == 0
 
 
 def test_sizes_stay_exact_under_changes(context):
@@ -87,7 +89,8 @@ def test_replicas_agree_on_sizes(context):
     size, keys = measured_size(leader)
     leader.kill()
     for node in follower, replaced:  # after a state transfer, a key row may list other logs
-        wait_for(lambda: abs(field(node, "maxmemory_used") - size) < 100 * keys, "the same size on " + node.name, 60)
+        wait_for(lambda: abs(info_number(node, "maxmemory_used") - size) < 100 * keys,
+                 "the same size on " + node.name, 60)
     assert cluster.insist(follower, "DBSIZE").value == keys >= 6
 
 
@@ -112,7 +115,7 @@ def test_expired_keys_go_before_live_ones(context):
         assert not fill(server, names("{live}new", 300))
         wait_until_fits(server)
         assert server.call("EXISTS", *names("{live}old", 100), *names("{live}new", 300)).value == 400
-        assert field(server, "evicted_keys") == 0
+        assert info_number(server, "evicted_keys") == 0
 
 
 def test_a_bulk_removal_makes_room_at_once(context):
@@ -121,15 +124,15 @@ def test_a_bulk_removal_makes_room_at_once(context):
     run_all(server, [("RPUSH", "list", *["x" * 100] * 1000)] * 28)
     run_all(server, [("LTRIM", "list", 0, 15_999), ("SETRANGE", "string", 3 * LIMIT // 2, "x")])
     assert server.call("LLEN", "list").value == 16_000
-    wait_for(lambda: 3 * LIMIT < field(server, "maxmemory_used") <= 4 * LIMIT, "both keys count", 60)
-    assert field(server, "evicted_keys") == 0
+    wait_for(lambda: 3 * LIMIT < info_number(server, "maxmemory_used") <= 4 * LIMIT, "both keys count", 60)
+    assert info_number(server, "evicted_keys") == 0
 
 
 def test_one_shard_may_use_all_the_memory(context):
     context.require_capstan()
     server = context.server({**LRU, "maxmemory": LIMIT, "shards": 8, "io-threads": 2})
     assert not fill(server, names("{tag}", 400))
-    assert server.call("DBSIZE").value == 400 and field(server, "evicted_keys") == 0
+    assert server.call("DBSIZE").value == 400 and info_number(server, "evicted_keys") == 0
     assert not fill(server, names("spread", 200))
     wait_until_fits(server)
     assert server.call("DBSIZE").value > 400
@@ -163,5 +166,5 @@ def test_every_node_fits_although_they_hold_different_shards(context):
     for tag in range(12):
         fill(node, names("{%d}" % tag, 150))
         for each in cluster.nodes:
-            wait_for(lambda: field(each, "maxmemory_used") <= LIMIT, "the keys of %s fit" % each.name, 30)
+            wait_for(lambda: info_number(each, "maxmemory_used") <= LIMIT, "the keys of %s fit" % each.name, 30)
     assert cluster.insist(node, "DBSIZE").value > 300

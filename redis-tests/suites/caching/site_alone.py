@@ -4,7 +4,8 @@ import itertools
 import time
 
 from testbed.cluster import CALM, local
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
+from testbed.monitoring.info_fields import info_number
 
 MB = 1 << 20
 BATCH = 100  # of each kind of write
@@ -34,10 +35,6 @@ class Shop:
         self.visits += BATCH
 
 
-def field(node, name):
-    return int(info(node)[name])
-
-
 def cut_off(context, limit, shards, page_bytes, distant=False):
     """Returns the cluster, the application at the majority, and that at the node which is alone."""
     directives = {**CALM, "maxmemory": limit, "maxmemory-policy": "volatile-lru", "shards": shards}
@@ -46,7 +43,7 @@ def cut_off(context, limit, shards, page_bytes, distant=False):
         cluster.network.wan({("n1", "n3"), ("n3", "n1"), ("n2", "n3"), ("n3", "n2")}, 30, 0, context.seed)
     cluster.start().settle()
     near, far = (Shop(cluster[name], context.random, page_bytes) for name in ("n1", "n3"))
-    wait_for(lambda: near.serve() or any(field(node, "evicted_keys") for node in cluster.nodes),
+    wait_for(lambda: near.serve() or any(info_number(node, "evicted_keys") for node in cluster.nodes),
              "the cache is full", 120)
     wait_for(lambda: far.node.call(*local("GET", "visits")).value == b"%d" % near.visits, "the far site has it", 60)
     cluster.isolate(far.node)
@@ -72,7 +69,7 @@ def converge(cluster, near, far, limit, pause_s):
     for node in cluster.nodes:
         wait_for(lambda: node.call("GET", "visits").value == b"%d" % (near.visits + far.visits), "no visit is lost", 60)
         # The leader evicts by its own figure, and a collection's allocation may be slightly larger at a follower.
-        wait_for(lambda: limit // 2 < field(node, "maxmemory_used") <= limit + 256, "the cache is full again", 60)
+        wait_for(lambda: limit // 2 < info_number(node, "maxmemory_used") <= limit + 256, "the cache is full again", 60)
     return merged, fitted
 
 
@@ -81,7 +78,7 @@ def test_a_full_cache(context):
         cluster, near, far = cut_off(context, 2 * MB, shards, 2000)
         for _ in range(40):
             far.serve()
-        assert field(far.node, "maxmemory_used") < 6 * MB, "the eviction index is bounded"
+        assert info_number(far.node, "maxmemory_used") < 6 * MB, "the eviction index is bounded"
         far.node.kill()
         far.node.start()
         for _ in range(20):
@@ -114,7 +111,7 @@ def test_a_backlog_does_not_displace_the_keys_in_use(context):
     for key in hot:
         cluster.insist(near.node, "SET", key, 1, "EX", 86400)
     cluster.heal()
-    wait_for(lambda: near.node.call("EXISTS", "last").value == 1 and field(near.node, "maxmemory_used") <= 2 * MB,
+    wait_for(lambda: near.node.call("EXISTS", "last").value == 1 and info_number(near.node, "maxmemory_used") <= 2 * MB,
              "the excess is evicted", 60)
     assert near.node.call("EXISTS", *hot).value > 80
 
@@ -131,7 +128,7 @@ def test_a_backlog_waits_for_flushes(context):
     cluster.heal()
 
     def has_crossed():
-        assert field(near.node, "dirty_memory_used") < 16 * MB
+        assert info_number(near.node, "dirty_memory_used") < 16 * MB
         return near.serve() or near.node.call(*local("EXISTS", "last")).value == 1
 
     wait_for(has_crossed, "the backlog arrives", 300, 0.1)
@@ -145,7 +142,7 @@ def test_half_an_hour(context):
     for minute in range(30):
         goal = far.visits + 180 * BATCH
         wait_for(lambda: near.serve() or far.serve() or far.visits >= goal, "a minute's writes", 120, 1 / 3)
-        memory.append(field(far.node, "used_memory") // MB)
+        memory.append(info_number(far.node, "used_memory") // MB)
         if minute == 9:
             far.node.kill()
             far.node.start()

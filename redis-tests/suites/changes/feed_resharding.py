@@ -8,21 +8,18 @@ import socket
 import subprocess
 import tempfile
 
-from suites.backup.backup import archive, back_up, files, restore, state
-from suites.backup.backup_transactions import assert_balanced
-from suites.changes.changes import command_line, lines, present, run
-from suites.migration.migration_follow import SOURCE
-from suites.standby.standby import MARKERS, catch_up, link, promote
-from suites.standby.standby_upgrade import with_released_link
+from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, attempt, dump, moment, repeatedly,
                                          run_all, succeed, wait_archived, write_randomly)
+from testbed.backup.change_feed import command_line, lines, present, run
 from testbed.backup.link_relay import Relay
+from testbed.backup.standby_links import MARKERS, catch_up, link, promote, state, with_released_link
 from testbed.harness import wait_for
-from testbed.migration.import_tools import following
+from testbed.migration.import_tools import SOURCE, following
 from testbed.nodes.resharding import (SLOTS, begin, keys_in, merge, slot_of, slots_by_shard, split, transfer,
                                       wait_for_phase, wait_for_transfer, wait_until_copied)
 from testbed.releases.released_server import SECOND, needs_release, released_server
-from testbed.workloads.bank import ACCOUNTS, Bank, open_accounts
+from testbed.workloads.bank import ACCOUNTS, Bank, assert_balanced, open_accounts
 
 COUNTERS = ["hits:%d" % n for n in range(24)]
 

@@ -1,7 +1,7 @@
 """Behaviour that applications and their libraries expect of Redis 7.4, beyond the recorded cases."""
 
-from suites.transactions.shard_transactions import SHARDED, transact
 from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, fields
+from testbed.clients.transactions import SHARDED, transact
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.nodes.resharding import SLOTS

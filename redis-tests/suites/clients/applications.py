@@ -7,19 +7,19 @@ import subprocess
 import sys
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.consistency.cluster_conflicts import wait_until_upgraded
-from suites.start.manual import output_of
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM
 from testbed.harness import info
 from testbed.nodes.resharding import begin, slots_by_shard, transfer
+from testbed.paths import APPLICATIONS
+from testbed.programs import output_of
+from testbed.releases.protocol_versions import wait_until_upgraded
 
-PROGRAMS = os.path.join(os.path.dirname(__file__), "..", "..", "applications")
 # Each takes a URL and a number, and prints twice the number.
 JOBS = {
-    "Celery": [sys.executable, os.path.join(PROGRAMS, "celery_job.py")],
-    "RQ": [sys.executable, os.path.join(PROGRAMS, "rq_job.py")],
-    "Sidekiq": ["ruby", os.path.join(PROGRAMS, "sidekiq_job.rb")],
+    "Celery": [sys.executable, os.path.join(APPLICATIONS, "celery_job.py")],
+    "RQ": [sys.executable, os.path.join(APPLICATIONS, "rq_job.py")],
+    "Sidekiq": ["ruby", os.path.join(APPLICATIONS, "sidekiq_job.rb")],
     "BullMQ": ["node", os.path.join(NODE, "bullmq_job.mjs")],
     "Redlock": ["node", os.path.join(NODE, "redlock_job.mjs")],
 }
@@ -59,7 +59,7 @@ def test_jobs_run_on_one_shard_across_a_failover(context):
 def test_a_celery_worker_processes_every_job_through_a_split_and_a_merge(context):
     cluster = context.cluster(directives=CALM)
     node = cluster.others(cluster.settle())[0]
-    command = [sys.executable, os.path.join(PROGRAMS, "celery_queue.py"), "redis://%s:%d" % (node.host, node.port)]
+    command = [sys.executable, os.path.join(APPLICATIONS, "celery_queue.py"), "redis://%s:%d" % (node.host, node.port)]
     numbers = itertools.count()
     with contextlib.ExitStack() as stack:
         pipe = subprocess.PIPE

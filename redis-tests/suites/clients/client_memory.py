@@ -4,13 +4,13 @@ import concurrent.futures
 import contextlib
 import os
 import pathlib
-import socket
 import time
 
-from suites.clients.greedy_clients import statistic
+from testbed.clients.slow_readers import slow_client
 from testbed.cluster import CALM, DEADLINE_S
-from testbed.harness import Skip, info, wait_for
+from testbed.harness import Skip, wait_for
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.monitoring.info_fields import statistic, total_memory
 from testbed.resp import encode
 
 MB = 1 << 20
@@ -23,17 +23,6 @@ def listed(server, client):
     lines = server.call("CLIENT", "LIST").value.decode().splitlines()
     clients = (dict(field.split("=", 1) for field in line.split()) for line in lines)
     return next((fields for fields in clients if fields["addr"] == client.address), None)
-
-
-def total_memory(server):
-    return int(info(server, "memory")["mem_clients_normal"])
-
-
-def slow_client(stack, server):
-    """Its small receive buffer leaves large replies in the server."""
-    client = stack.enter_context(server.connect())
-    client.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 64 << 10)
-    return client
 
 
 def test_a_client_that_waits_or_reads_is_not_idle(context):

@@ -3,11 +3,11 @@
 import contextlib
 import subprocess
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.cluster.admin_tool import report
-from suites.consistency.login_levels import run, send
+from testbed.clients.command_text import run, send
 from testbed.clients.http_client import Api, http_cluster, http_server
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.harness import info, wait_for
+from testbed.project.admin_tool import report
 
 REFUSAL = b"-ERR max number of clients reached\r\n"
 PLACES = 16  # of each worker

@@ -2,11 +2,9 @@
 
 import fcntl
 import glob
-import json
 import os
 import pty
 import re
-import select
 import select
 import struct
 import subprocess
@@ -15,10 +13,10 @@ import time
 
 import redis
 
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.harness import Skip, info, wait_for
+from testbed.programs import run
 
-HERE = os.path.dirname(os.path.dirname(os.path.dirname(os.path.abspath(__file__))))
-NODE = os.path.join(HERE, "node")
 shared = {}
 
 
@@ -32,11 +30,6 @@ def empty_server():
         server.start()
     server.call("FLUSHALL")
     return server
-
-
-def run(command, timeout=60, **more):
-    done = subprocess.run(command, capture_output=True, timeout=timeout, check=False, **more)
-    return done.returncode, done.stdout.decode("utf-8", "replace"), done.stderr.decode("utf-8", "replace")
 
 
 # -- redis-cli -------------------------------------------------------------------------------------------------------
@@ -381,18 +374,6 @@ def test_redis_py_monitor(context):
 
 
 # -- Node ------------------------------------------------------------------------------------------------------------
-
-
-def install_node_packages():
-    """npm ci installs exactly what package-lock.json names. It first deletes node_modules, so workers take turns."""
-    with open(os.path.join(NODE, "package.json"), encoding="utf-8") as file:
-        fcntl.flock(file, fcntl.LOCK_EX)
-        for name, version in json.load(file)["dependencies"].items():
-            installed = os.path.join(NODE, "node_modules", name, "package.json")
-            if not os.path.exists(installed) or json.load(open(installed, encoding="utf-8"))["version"] != version:
-                code, out, err = run(["npm", "ci", "--no-audit", "--no-fund", "--ignore-scripts"], 300, cwd=NODE)
-                assert code == 0, "npm ci failed:\n" + out + err
-                return
 
 
 def run_node(context, script, restarts):

@@ -1,17 +1,17 @@
 """Client programs and libraries on a cluster, unchanged: plain ones on any node, and those that know Redis Cluster."""
 
 import logging
-import os
-import subprocess
 
 import redis
-from redis.cluster import ClusterNode, RedisCluster
+from redis.cluster import RedisCluster
 from redis.exceptions import RedisClusterException
 
-from suites.clients.clients import NODE, install_node_packages, run
 from testbed.clients.client_ports import REDIRECT, cluster_with_ports
+from testbed.clients.node_programs import run_node
+from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import CALM
 from testbed.harness import wait_for
+from testbed.programs import run
 
 shared = {}
 
@@ -107,18 +107,6 @@ def test_redis_benchmark_cluster(context):
 # -- redis-py --------------------------------------------------------------------------------------------------------
 
 
-class CopyableCluster(RedisCluster):
-    """When it has lost a node, redis-py 4.3 copies its connections' options, of which it is one itself, and cannot."""
-
-    def __deepcopy__(self, memo):
-        return self
-
-
-def redis_cluster(cluster, **more):
-    nodes = [ClusterNode(node.host, node.port) for node in cluster.nodes]
-    return CopyableCluster(startup_nodes=nodes, socket_timeout=5, decode_responses=True, **more)
-
-
 def test_redis_py_cluster(context):
     cluster = empty_cluster(context)
     leader = cluster.wait_for_leader()
@@ -190,28 +178,6 @@ def test_redis_py_on_a_follower(context):
 
 
 # -- Node ------------------------------------------------------------------------------------------------------------
-
-
-def run_node(cluster, script, fault=None, first_arguments=()):
-    """Runs a program that says "restart" where it wants the fault."""
-    install_node_packages()
-    places = ["%s:%d" % (node.host, node.port) for node in cluster.nodes]
-    command = ["node", os.path.join(NODE, script), *first_arguments, *places]
-    process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=subprocess.PIPE)
-    output = []
-    try:
-        for line in process.stdout:
-            output.append(line.decode().rstrip())
-            if output[-1] == "restart":
-                fault()
-                process.stdin.write(b"restarted\n")
-                process.stdin.flush()
-        errors = process.stderr.read().decode()
-        assert process.wait(30) == 0 and output[-1:] == ["done"], "\n".join(output) + "\n" + errors
-        assert ("restart" in output) == (fault is not None)
-    finally:
-        process.kill()
-        process.wait()
 
 
 def kill_the_leader(cluster):

@@ -15,9 +15,9 @@ import redis
 from redis.exceptions import RedisClusterException
 from redis.sentinel import Sentinel
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.clients.cluster_clients import redis_cluster
 from testbed.clients.client_ports import SENTINEL, cluster_with_ports, settle, wait_for_ports
+from testbed.clients.node_programs import NODE, install_node_packages
+from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import CALM, wait_until_right
 
 ROUNDS = 10

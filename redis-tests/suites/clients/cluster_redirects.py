@@ -2,12 +2,12 @@
 
 import contextlib
 
-from suites.clients.clients import run
-from suites.clients.cluster_clients import redis_cluster
 from testbed.clients.client_ports import (REDIRECT, agreed_leaders, call, cluster_with_ports, connect, fields,
                                           hand_over, settle)
+from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.programs import run
 
 KEYS = (b"b", b"c", b"a")  # one in each of three shards
 SLOTS = (3300, 7365, 15495)

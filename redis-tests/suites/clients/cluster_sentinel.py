@@ -6,11 +6,11 @@ import re
 import pytest
 from redis.sentinel import Sentinel
 
-from suites.start.manual import code_blocks
 from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
 from testbed.cluster import DEADLINE_S
 from testbed.harness import ServerFailed, free_port, info, wait_for
 from testbed.paths import ROOT
+from testbed.project.manual_examples import code_blocks
 from compare.normalise import equal
 from compare.versions import in_older_words
 

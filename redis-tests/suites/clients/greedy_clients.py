@@ -3,7 +3,8 @@
 import contextlib
 
 from testbed.cluster import CALM, DEADLINE_S
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
+from testbed.monitoring.info_fields import statistic
 from testbed.resp import encode
 
 MB = 1 << 20
@@ -21,11 +22,6 @@ REQUESTS = {
     "a transaction": encode("MULTI") + encode("GETRANGE", "big", 0, -1) * COUNT + encode("EXEC"),
     "a mixed transaction": encode("MULTI") + encode("PING") + encode("GET", "big") * COUNT + encode("EXEC"),
 }
-
-
-def statistic(node, name):
-    with node.connect() as client:
-        return int(info(client, "stats")[name])
 
 
 def expect_disconnections(entries, nodes):

@@ -3,16 +3,18 @@
 import contextlib
 import os
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.cluster.admin_tool import until_ok
-from suites.consistency.login_levels import run, send
-from suites.monitoring.unsafe_setups import ANY_DISK
+from testbed.clients.client_lists import named_clients, rows
 from testbed.clients.client_ports import REDIRECT, connect
+from testbed.clients.command_text import do, run, send
 from testbed.clients.http_client import Api
-from testbed.cluster import CALM, DEADLINE_S, error_word, local, wait_until_right
+from testbed.clients.node_programs import NODE, install_node_packages
+from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import free_port, info, wait_for
+from testbed.monitoring.admin_status import ANY_DISK
 from testbed.monitoring.surveys import survey
+from testbed.nodes.settings import settings, wait_for_setting
 from testbed.programs import output
+from testbed.project.admin_tool import until_ok
 
 NAMES = ["n1", "n2", "n3"]
 shared = {}
@@ -27,34 +29,8 @@ def setup(context):
     shared.update(cluster=cluster, nodes=cluster.nodes)
 
 
-def do(node, lines):
-    with node.connect() as client:
-        return run(client, lines)
-
-
-def settings(nodes, name):
-    return [node.call("CONFIG", "GET", name).plain()[1].decode() for node in nodes]
-
-
-def wait_for_setting(nodes, name, value):
-    wait_until_right(lambda: [found for found in settings(nodes, name) if found != value], f"{name} is {value}")
-
-
-def rows(text):
-    return [dict(field.split("=", 1) for field in line.split()) for line in text.decode().splitlines()]
-
-
 def nodes_in(text):
     return sorted(row["node"] for row in rows(text))
-
-
-@contextlib.contextmanager
-def named_clients(nodes, name):
-    with contextlib.ExitStack() as stack:
-        clients = [stack.enter_context(node.connect()) for node in nodes]
-        for client in clients:
-            run(client, "CLIENT SETNAME " + name)
-        yield clients
 
 
 def test_a_listener_at_another_node_hears_expiries(context):

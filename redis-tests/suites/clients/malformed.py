@@ -5,58 +5,17 @@ import threading
 import time
 
 from compare.versions import DELAYED_PROTOCOL_ERRORS, in_older_words, is_newer
+from testbed.clients.protocol_errors import MEGABYTE, Bystander, refused
 from testbed.harness import info, wait_for
 from testbed.resp import Connection, encode, show
 
 shared = {}
-MEGABYTE = 1 << 20
 
 
 def setup(context):
     directives = {"proto-max-bulk-len": "64mb"}
     shared["server"] = context.server(directives)
     shared["reference"] = context.reference_server(directives)
-
-
-class Bystander(threading.Thread):
-    """A client that works all the while; what it sees must be right, and memory must stay bounded."""
-
-    def __init__(self, server, growth=300 * MEGABYTE):
-        super().__init__(daemon=True)
-        self.server = server
-        self.growth = growth
-        self.stopping = threading.Event()
-        self.failure = None
-        self.rounds = 0
-
-    def run(self):
-        try:
-            with self.server.connect() as client:
-                while not self.stopping.is_set():
-                    self.rounds += 1
-                    assert client.call("SET", "bystander", self.rounds).raw == b"+OK\r\n"
-                    assert client.call("GET", "bystander").value == b"%d" % self.rounds
-                    assert client.call("INCR", "bystander:count").value == self.rounds
-        except Exception as failure:
-            self.failure = failure
-
-    def __enter__(self):
-        self.server.call("FLUSHALL")
-        self.memory = self.server.rss_bytes()
-        self.start()
-        return self
-
-    def __exit__(self, kind, *_):
-        if kind is None:  # it must still make progress after all that happened
-            goal = self.rounds + 100
-            wait_for(lambda: self.rounds >= goal or self.failure, "the bystander goes on", 30.0)
-        self.stopping.set()
-        self.join()
-        if kind is None:
-            assert self.failure is None, "the bystander failed: %r" % self.failure
-            assert self.server.is_running()
-            grown = self.server.rss_bytes() - self.memory
-            assert grown < self.growth, "memory grew by %d MiB" % (grown >> 20)
 
 
 def dialogue(server, data, patience=10.0):
@@ -196,15 +155,6 @@ def test_random_bytes(context):
             if random.randrange(3) == 0:
                 data = random.choice([b"*1\r\n", b"*3\r\n$3\r\n", b"$5\r\n", b"*-1\r\n"]) + data
             dialogue(server, data)
-
-
-def refused(server, data, text):
-    """The exact error, then the connection is closed."""
-    with server.connect() as client:
-        client.send_raw(data)
-        reply = client.read()
-        assert reply.raw == b"-ERR Protocol error: %s\r\n" % text, show(reply)
-        assert client.is_closed()
 
 
 def test_protocol_errors(context):

@@ -8,14 +8,14 @@ import os
 import re
 import subprocess
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.cluster.regions import PAGE, quoted
-from suites.consistency.cluster_conflicts import wait_until_upgraded
-from suites.consistency.login_levels import rule_of
 from testbed.backup.backup_tools import moment
+from testbed.clients.levels import rule_of
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
 from testbed.monitoring.surveys import survey
+from testbed.nodes.sites import PAGE, quoted
+from testbed.releases.protocol_versions import wait_until_upgraded
 
 (LIMITER_SCRIPT,) = re.findall(r"customIncrTtlLuaScript: `(.*?)`", PAGE, re.DOTALL)
 SHORT_SESSION_S = 6

@@ -1,7 +1,7 @@
 """The events of Redis Sentinel, and node-redis, which relies on them."""
 
-from suites.clients.cluster_clients import run_node
 from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, connect, hand_over, settle, wait_for_ports
+from testbed.clients.node_programs import run_node
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 

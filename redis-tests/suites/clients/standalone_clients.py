@@ -3,8 +3,8 @@
 import contextlib
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.clients.cluster_clients import run_node
 from testbed.clients.client_ports import REDIRECT, SENTINEL, agreed_leaders, cluster_with_ports, connect, fields, settle
+from testbed.clients.node_programs import run_node
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 

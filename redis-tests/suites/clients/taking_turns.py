@@ -8,14 +8,14 @@ import pathlib
 import signal
 import time
 
-from suites.clients.client_memory import slow_client, total_memory
-from suites.clients.greedy_clients import statistic
 from testbed.clients.http_client import Api
+from testbed.clients.slow_readers import MB, ask_together, slow_client
 from testbed.cluster import CALM, DEADLINE_S
-from testbed.harness import Skip, free_port, info, wait_for
+from testbed.harness import free_port, info, wait_for
+from testbed.machines.small_nodes import shrink
+from testbed.monitoring.info_fields import statistic, total_memory
 from testbed.resp import encode
 
-MB = 1 << 20
 VALUE = b"x" * (MB // 2)
 KEYS = ["key%d" % number for number in range(10)]
 ARRAY = encode(*[VALUE] * 10)
@@ -35,18 +35,6 @@ DEEP_READS = {
     "a pipeline for one shard": (encode("GET", KEYS[0]) * 10, ARRAY[5:]),
     "a script": (encode("EVAL", "return redis.call('MGET', unpack(KEYS))", 10, *KEYS), ARRAY),
 }
-
-
-def shrink(context, node):
-    """From its next start on, the node believes that it has 256 MiB."""
-    context.require_capstan()
-    libraries = [os.path.join(context.build, "bin", "libredis-tests-%s.so" % name)
-                 for name in ("other-machine", "fsync-faults")]
-    if not all(map(os.path.exists, libraries)):
-        raise Skip("not built: " + " ".join(libraries))
-    node.environment = {"LD_PRELOAD": " ".join(libraries), "MEMORY_BYTES": str(256 * MB),
-                        "FSYNC_WAITS_WHILE": os.path.join(node.root, "hold")}
-    return node
 
 
 def small_server(context, directives):
@@ -73,28 +61,6 @@ def bounded_growth(context, nodes, name, limit_mb):
     growth = [(node.peak_rss_bytes() - old) // MB for node, old in zip(nodes, before)]
     context.note("%s: %s MiB, %.1f s" % (name, growth, time.monotonic() - began))
     assert max(growth) < limit_mb, (name, growth)
-
-
-def receives(client, expected):
-    client.socket.settimeout(4 * DEADLINE_S)
-    at = 0
-    while at < len(expected) and (data := client.socket.recv(MB)):
-        assert expected.startswith(data, at), data[:200]
-        at += len(data)
-    return at == len(expected)
-
-
-def ask_together(node, count, request, reply):
-    with contextlib.ExitStack() as stack, concurrent.futures.ThreadPoolExecutor(count) as pool:
-        clients = [stack.enter_context(node.connect()) for _ in range(count)]
-        for client in clients:
-            client.call("PING")
-        served = pool.map(lambda client: receives(client, reply), clients)
-        os.kill(node.pid, signal.SIGSTOP)
-        for client in clients:
-            client.socket.sendall(request)
-        os.kill(node.pid, signal.SIGCONT)
-        assert sum(served) == count, request[:50]
 
 
 def store_values(node):

@@ -9,12 +9,13 @@ import socket
 import time
 
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, outcome, strong, wait_until_right
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
+from testbed.monitoring.info_fields import statistic
+from testbed.nodes.availability import expect_unavailable
 from testbed.resp import encode, show
 from testbed.workloads.cluster_load import Book, Readers, fill
 from compare.cases import DIRECTIVES, all_cases, read_differences
 from compare.engine import Comparison
-
 
 # What is about keys, not about one process.
 KEYSPACE_CASES = """
@@ -43,23 +44,6 @@ def empty_cluster(context):
 def expect(client, raw, *command):
     reply = client.call(*command)
     assert reply.raw == raw, "%s answered %s" % (str(command)[:100], show(reply))
-
-
-def expect_unavailable(node):
-    """Without a majority: no write is taken, and no read is answered any more once a lease has run out."""
-
-    def refused():
-        fates = []
-        for command in (("SET", "refused", "x"), ("GET", "refused")):
-            reply = node.ask(*strong(300, *command), timeout=20.0)
-            assert reply is not None, "%s does not answer %s within its TIMEOUT" % (node, command)
-            fates.append(outcome(reply))
-        assert fates[0] != APPLIED, "%s has taken a write" % node
-        return fates[1] != APPLIED
-
-    wait_for(refused, "%s refuses to read" % node, 30.0)
-    for _ in range(3):
-        assert refused(), "%s reads again" % node
 
 
 # -- a cluster forms, and knows itself -------------------------------------------------------------------------------
@@ -269,11 +253,6 @@ def test_expiry(context):
             wait_for(lambda each=each: each.call("GET", "short").value is None, "the key expires at %s" % each)
             assert 900 < each.call("TTL", "long").value <= 1000
             assert each.call("SETNX", "long", "x").value == 0
-
-
-def statistic(node, name):
-    with node.connect() as client:
-        return int(info(client, "stats")[name])
 
 
 def test_expired_keys_are_removed_once(context):

@@ -2,10 +2,10 @@
 
 import random
 
-from suites.cluster.cluster_relay import cut_link, wait_for_relay
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info
 from testbed.load import Load
+from testbed.nodes.links import cut_link, wait_for_relay
 from testbed.workloads.feature_mix import WORKLOADS
 
 DIRECTIVES = {"shards": 2, "bulk-threshold": 64, "maxmemory": "1mb", "maxmemory-policy": "volatile-lru"}

@@ -1,16 +1,12 @@
 """A frozen leader is replaced long before stall-timeout, a hung one only after it, and one that computes stays."""
 
-import re
 import time
 
 from testbed.cluster import CALM
 from testbed.harness import wait_for
+from testbed.nodes.shard_state import newest_term
 
 FROZEN = "cluster: %s seems frozen"
-
-
-def newest_term(cluster):
-    return max(int(term) for node in cluster.nodes for term in re.findall(r", term (\d+)", node.log()))
 
 
 def test_a_busy_leader_stays_and_a_frozen_one_is_replaced(context):

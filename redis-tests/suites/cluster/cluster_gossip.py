@@ -6,34 +6,10 @@ import select
 import socket
 
 from testbed.cluster import DEADLINE_S
-from testbed.harness import Skip, free_port, info, wait_for
+from testbed.harness import Skip, free_port, wait_for
+from testbed.nodes.links import gossip, wait_for_view, wait_until_linked
+from testbed.nodes.starts import edit_command_line
 from testbed.resp import Closed
-
-
-def gossip(node):
-    with node.connect() as client:
-        return info(client, "gossip")
-
-
-def view(viewer, node):
-    return dict(field.split("=") for field in gossip(viewer)["peer_" + node.name].split(","))
-
-
-def wait_for_view(viewer, node, **expected):
-    what = "%s sees %s with %s" % (viewer, node, expected)
-    wait_for(lambda: expected.items() <= view(viewer, node).items(), what, 2 * DEADLINE_S, 0.05)
-
-
-def wait_until_linked(cluster):
-    for viewer in cluster.up():
-        wait_for(lambda: gossip(viewer)["gossip_messages_sent"] != "0", "%s gossips" % viewer, 2 * DEADLINE_S, 0.05)
-        for node in set(cluster.up()) - {viewer}:
-            wait_for_view(viewer, node, health="alive", link="up")
-
-
-def edit_command_line(node, edit):
-    original = node.command_line
-    node.command_line = lambda: [edit(word) for word in original()]
 
 
 def test_a_frozen_node_is_dead_and_one_behind_a_broken_link_is_alive(context):

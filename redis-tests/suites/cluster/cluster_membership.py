@@ -2,14 +2,15 @@
 
 import shutil
 
-from suites.cluster.admin_tool import until_ok
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
+from testbed.nodes.settings import PATIENT
+from testbed.nodes.starts import fails_to_start
+from testbed.project.admin_tool import until_ok
 from testbed.resp import show
 from testbed.workloads.mixed_load import MixedLoad
 
 KEYS = ["key:%d" % number for number in range(200)]
-PATIENT = {"strong-timeout": "60000"}  # so that a change is never UNCERTAIN
 
 
 def fill(cluster, name):
@@ -24,11 +25,6 @@ def has_all_keys(cluster):
 def refuses(server, reason, *command):
     reply = server.call("CAPSTAN", *command)
     assert reply.is_error and reason in reply.value.decode(), show(reply)
-
-
-def fails_to_start(server, reason):
-    server.spawn()
-    assert server.wait_exit(MOVE_DEADLINE_S) != 0 and reason in server.log(), server.log()[-2000:]
 
 
 def kill(cluster, name, observer):

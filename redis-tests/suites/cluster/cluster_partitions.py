@@ -6,9 +6,9 @@ import os
 import threading
 import time
 
-from suites.cluster.cluster import expect_unavailable
 from testbed.cluster import APPLIED, local, outcome, strong
 from testbed.harness import Skip, wait_for
+from testbed.nodes.availability import expect_unavailable
 from testbed.resp import Connection, encode, show
 from testbed.workloads.cluster_load import Book, Readers
 

@@ -3,9 +3,10 @@
 import collections
 import itertools
 
-from suites.recovery.cluster_rebuild import lose_disk, votes
 from testbed.cluster import CALM, local, strong
 from testbed.harness import wait_for
+from testbed.nodes.lost_disks import lose_disk, votes
+from testbed.nodes.shard_state import shards_as_seen, wait_until_placed
 from testbed.resp import show
 from testbed.workloads.cluster_load import Book
 
@@ -31,20 +32,6 @@ def setup(context):
 def whole(context):
     context.require_capstan()
     return shared["cluster"]
-
-
-def shards_as_seen(node):
-    """Shard → (leader, set of the nodes that hold it)."""
-    seen = {}
-    for fields in node.call("CAPSTAN", "SHARDS").plain():
-        shard = dict(zip(fields[::2], fields[1::2]))
-        seen[shard[b"id"]] = (shard[b"leader"], frozenset(shard[b"replicas"]))
-    return seen
-
-
-def wait_until_placed(node):
-    """It knows who leads each of the shards."""
-    wait_for(lambda: all(leader for leader, _ in shards_as_seen(node).values()), "%s knows all leaders" % node, 60.0)
 
 
 def test_every_shard_is_on_three_nodes(context):

@@ -2,24 +2,11 @@
 
 import functools
 
-from suites.cluster.cluster_gossip import view, wait_for_view, wait_until_linked
-from suites.security.cluster_tls import SECRET
 from testbed.cluster import DEADLINE_S, REFUSED, local, outcome, strong
 from testbed.harness import wait_for
+from testbed.nodes.links import cut_link, view, wait_for_relay, wait_for_view, wait_until_linked
+from testbed.security.cluster_secrets import SECRET
 from testbed.workloads.cluster_load import Book
-
-
-def cut_link(cluster, one, other):
-    cluster.one_way(one, other)
-    cluster.one_way(other, one)
-
-
-def wait_for_relay(one, other):
-    """Returns the relay's name."""
-    for viewer, node in ((one, other), (other, one)):
-        wait_for(lambda: "relay" in view(viewer, node) and view(viewer, node)["link"] == "up",
-                 "%s reaches %s through a relay" % (viewer, node), DEADLINE_S, 0.05)
-    return view(one, other)["relay"]
 
 
 def tests(_context):

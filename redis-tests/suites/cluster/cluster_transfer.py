@@ -2,9 +2,9 @@
 
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.consistency.cluster_hints import homes_and_fallbacks
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, outcome
 from testbed.harness import wait_for
+from testbed.nodes.hints import homes_and_fallbacks
 from testbed.resp import encode, show
 from testbed.workloads.cluster_load import Book, transferring
 

@@ -14,7 +14,8 @@ import time
 from testbed.cluster import SECRET, fields
 from testbed.harness import Skip, wait_for
 from testbed.load import Load
-from suites.cluster.cluster_gossip import edit_command_line, view, wait_until_linked
+from testbed.nodes.links import view, wait_until_linked
+from testbed.nodes.starts import edit_command_line
 
 DEADLINE_S = 120.0
 DEFAULTS = {"stall-timeout": "3000"}  # which the harness may lower

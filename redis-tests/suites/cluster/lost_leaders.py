@@ -10,15 +10,14 @@ import os
 import subprocess
 import sys
 
-from suites.clients.applications import PROGRAMS
-from suites.clients.clients import NODE, install_node_packages
-from suites.cluster.cluster_gossip import view, wait_until_linked
-from suites.cluster.cluster_relay import cut_link
 from testbed.clients.exact_clients import ExactClient, expect_reply
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, fields
 from testbed.harness import free_port, info, wait_for
 from testbed.load import Load
 from testbed.network.namespaces import Namespaces
+from testbed.nodes.links import cut_link, view, wait_until_linked
+from testbed.paths import APPLICATIONS
 
 WITHOUT_DEEP = ["pool_on_four_shards", "pipelined_transactions_publish_once_on_four_shards",
                 "pool_without_a_replica_on_one_shard", "ioredis_on_one_shard", "job_queues_on_four_shards"]
@@ -123,8 +122,8 @@ def ioredis(clients):
 def job_queues(clients):
     install_node_packages()
     clients.add_program("BullMQ", ["node", os.path.join(NODE, "bullmq_queue.mjs")], 5)
-    clients.add_program("Sidekiq", ["ruby", os.path.join(PROGRAMS, "sidekiq_queue.rb")], 5)
-    clients.add_program("Celery", [sys.executable, os.path.join(PROGRAMS, "celery_queue.py")], 3)
+    clients.add_program("Sidekiq", ["ruby", os.path.join(APPLICATIONS, "sidekiq_queue.rb")], 5)
+    clients.add_program("Celery", [sys.executable, os.path.join(APPLICATIONS, "celery_queue.py")], 3)
 
 
 def start_cluster(context, nodes, shards):

@@ -3,15 +3,16 @@
 import random
 import tempfile
 
-from suites.backup.backup import archive, restore
-from suites.changes.changes import present, transactions
-from suites.transactions.pipeline_runs import values
-from suites.upgrading.rolling_upgrade import released_cluster, upgrade, wait_for_version
+from testbed.backup.backup_commands import archive, restore
 from testbed.backup.backup_tools import assert_same, dump, moment, wait_archived
+from testbed.backup.change_feed import present, transactions
+from testbed.clients.checked_calls import values
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.released_server import SEVENTH, needs_release
+from testbed.releases.upgrades import released_cluster, upgrade
 from testbed.resp import encode
 
 KEYS = ["k%d" % number for number in range(16)]

@@ -3,10 +3,11 @@
 import contextlib
 import random
 
-from suites.cluster.cluster_membership import PATIENT, fails_to_start
-from suites.cluster.regions import BOTH_SITES, EXAMPLE, TWO_MACHINES, TWO_SITES, WEAK, Layout, Writers, quoted
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, local, wait_until_right
 from testbed.harness import wait_for
+from testbed.nodes.settings import PATIENT
+from testbed.nodes.sites import BOTH_SITES, EXAMPLE, TWO_MACHINES, TWO_SITES, WEAK, Layout, Writers, quoted
+from testbed.nodes.starts import fails_to_start, flag, wait_for_log
 from testbed.releases.released_server import SIXTH, needs_release, released_server
 
 STEPS = [1, 2, 3, 4, 5]
@@ -15,19 +16,6 @@ MISTAKES = [
     *(STEPS[:at + 1] + STEPS[at:] for at in range(5)),
     *(STEPS[:at] + [STEPS[at + 1], STEPS[at]] + STEPS[at + 2:] for at in range(4)),
 ]
-
-
-@contextlib.contextmanager
-def flag(node, text="--force-new-cluster"):
-    """Stops the node. Within the block, it starts with this flag."""
-    node.terminate()
-    node.directives[text[2:]] = []
-    yield node
-    del node.directives[text[2:]]
-
-
-def wait_for_log(node, text):
-    wait_for(lambda: text in node.log(), f"{node} logs '{text}'", DEADLINE_S)
 
 
 def exported(context, layout):

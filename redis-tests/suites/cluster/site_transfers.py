@@ -4,13 +4,13 @@ import os
 import re
 from pathlib import Path
 
-from suites.cluster.admin_tool import report
-from suites.cluster.regions import WEAK, Writers
-from suites.cluster.site_failover import flag, wait_for_log
-from suites.storage.full_disks import small_disks
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.nodes.sites import WEAK, Writers
+from testbed.nodes.starts import flag, wait_for_log
+from testbed.project.admin_tool import report
 from testbed.storage.data_files import incompressible
+from testbed.storage.small_disks import small_disks
 
 SMALL_SEGMENTS = False
 MB = 1 << 20

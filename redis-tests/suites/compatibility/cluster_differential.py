@@ -2,10 +2,10 @@
 
 import contextlib
 
-from suites.compatibility.differential import LIMITS, Pair, Strings, compare_hyperloglogs, run_rounds
-from suites.compatibility.differential_collections import LargeHashes, Lists, Sets, SmallHashes
-from suites.compatibility.differential_sorted_sets import MEASURED, SetGenerator, SetPair, compare_places
 from testbed.cluster import CALM
+from testbed.differential.collection_generators import LargeHashes, Lists, Sets, SmallHashes
+from testbed.differential.sequences import LIMITS, Strings, compare_hyperloglogs, of, run_rounds
+from testbed.differential.sorted_set_generator import compare_places, sorted_sets
 from testbed.workloads.cluster_load import transferring
 
 ROUNDS = 4  # so that leaders are stopped and killed
@@ -55,18 +55,6 @@ def compared(make_pair, protocol):
             run_rounds(context, pair, generator, ROUNDS * (5 if context.deep else 1), 2000 if context.deep else 500)
 
     return run
-
-
-def sorted_sets(context, server, reference, protocol):
-    return SetPair(server, reference, protocol, MEASURED), SetGenerator(context.random)
-
-
-def of(kind):
-    def make(context, server, reference, protocol):
-        generator = kind(context.random)
-        return Pair(server, reference, protocol, generator.measured), generator
-
-    return make
 
 
 def tests(_):

@@ -1,8 +1,8 @@
 """Every command and subcommand answers alike through the leader, a follower and a node without a replica."""
 
-from suites.cluster.cluster_placement import shards_as_seen
 from testbed.clients.client_ports import fields
 from testbed.cluster import CALM
+from testbed.nodes.shard_state import shards_as_seen
 
 # By COMMAND DOCS' group: the commands that create the key.
 KEYS = {"hash": "HSET k 1 1", "list": "RPUSH k 1 2", "set": "SADD k 1", "sorted-set": "ZADD k 1 1", "bf": "BF.ADD k 1",

@@ -3,12 +3,13 @@
 import re
 import subprocess
 
-from compare.cases import DIRECTIVES, ENVIRONMENT, NEWER_SOURCES, SOURCES, all_cases, cases_of, read_differences
+from compare.cases import DIRECTIVES, NEWER_SOURCES, SOURCES, all_cases, cases_of
 from compare.engine import Comparison, PipelinedSide
 from compare.normalise import deep
 from compare.recording import newer_commands, recorded_commands
 from compare.versions import in_older_words
-from testbed.harness import Skip, command_names, require_commands, info, wait_for
+from testbed.differential.recorded_cases import run_case, shared, start_server
+from testbed.harness import Skip, info, wait_for
 from testbed.resp import show
 
 # Commands whose tests are not in the *.cases files, with the suite that has them.
@@ -76,8 +77,6 @@ COVERED_ELSEWHERE = {
     "monitor": "compare/monitor",
 }
 
-shared = {}
-
 
 def setup(context):
     # With several workers, a subscriber's own notifications may follow the reply.
@@ -85,24 +84,8 @@ def setup(context):
     shared["reference"] = context.reference_server(DIRECTIVES)
 
 
-def start_server(context, own_directives):
-    server = context.server({**DIRECTIVES, **own_directives}, environment=ENVIRONMENT)
-    shared["differences"] = read_differences()
-    shared["comparison"] = Comparison(server, shared["differences"])
-    with server.connect() as client:
-        shared["commands"] = command_names(client)
-
-
 def missing_for(case):
     return [name for name in case.needs if name not in shared["commands"]]
-
-
-def run_case(case):
-    def run(context):
-        require_commands(shared["comparison"].server, case.needs)
-        shared["comparison"].check(case)
-
-    return run
 
 
 def tests(context):

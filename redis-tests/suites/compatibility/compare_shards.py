@@ -2,7 +2,7 @@
 
 from compare.cases import all_cases
 
-from suites.compatibility import compare
+from testbed.differential.recorded_cases import run_case, start_server
 
 # The files with commands on several keys. The others run with --deep.
 SPANNING = ("blocking", "functions", "scripts", "sort", "swapdb", "transactions")
@@ -16,7 +16,7 @@ KEYS_IN_ONE_COMMAND = {
 
 def setup(context):
     context.require_capstan()
-    compare.start_server(context, {"shards": "4", "io-threads": "2"})
+    start_server(context, {"shards": "4", "io-threads": "2"})
 
 
 def depends_on_one_shard(case):
@@ -32,4 +32,4 @@ def spans_shards(case):
 def tests(context):
     for case in all_cases():
         if not depends_on_one_shard(case) and (context.deep or spans_shards(case)):
-            yield case.name, compare.run_case(case)
+            yield case.name, run_case(case)

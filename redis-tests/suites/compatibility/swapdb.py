@@ -5,15 +5,16 @@ import socket
 import tempfile
 from pathlib import Path
 
-from suites.backup.backup import archive, back_up, restore
-from suites.changes.changes import change, present, transactions
-from suites.consistency.cluster_hints import homes_and_fallbacks
-from suites.consistency.cluster_quorums import NEVER, eventually, expect
-from suites.standby.standby import catch_up, link, promote
+from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import assert_same, dump, moment, repeatedly, run_all, wait_archived
+from testbed.backup.change_feed import change, present, transactions
+from testbed.backup.standby_links import catch_up, link, promote
 from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, settle
+from testbed.clients.command_text import eventually, expect
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.nodes.availability import NEVER
+from testbed.nodes.hints import homes_and_fallbacks
 from testbed.nodes.resharding import begin, held_in_copying, merge, wait_for_transfer, wait_until_copied
 from testbed.storage.data_files import data_file, flip, maintain
 

@@ -2,19 +2,18 @@
 
 import fnmatch
 import functools
-import itertools
 import os
 import time
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
+from testbed.nodes.conflicts import conflict_cluster, exchange_writes, next_timestamp
+from testbed.nodes.links import wait_for_links
+from testbed.releases.protocol_versions import wait_until_upgraded
 
 SCENARIOS = os.path.join(os.path.dirname(__file__), "..", "..", "conflicts.scenarios")
 PHASES = ("connected", "A is cut off", "B is cut off", "healed")
-RULES = " ; ".join("%s:* %s" % (policy, policy) for policy in ("max", "min", "union", "concat", "manual"))
 PAIRS = [number for number in range(1000, 6000) for _ in range(2)]
-
-barriers = itertools.count()
 
 
 def as_text(value):
@@ -53,11 +52,6 @@ class Scenario:
         assert not self.failures, "\n".join(self.failures)
 
 
-def next_timestamp():
-    later = time.time() + 0.002
-    wait_for(lambda: time.time() > later, "the clock advances", interval=0.002)
-
-
 @functools.cache
 def scenarios():
     found = []
@@ -71,35 +65,6 @@ def scenarios():
             elif line and not line.startswith("#"):
                 found[-1].lines[phase].append(line)
     return found
-
-
-def wait_until_upgraded(cluster):
-    for node in cluster.nodes:
-        wait_for(lambda: b"cluster_protocol_version:1" not in node.call("INFO").value, "versions agree", DEADLINE_S)
-
-
-def exchange_writes(cluster, nodes):
-    """Waits until each of the nodes has applied all that the others have written."""
-    key = "barrier:%d" % next(barriers)
-    cluster.insist(cluster.wait_for_leader(nodes), "SADD", key, "strong")
-    for node in nodes:
-        cluster.insist(node, *local("SADD", key, node.name))
-    for node in nodes:
-        wait_for(lambda: node.call(*local("SCARD", key)).value == len(nodes) + 1, "%s catches up" % node, DEADLINE_S)
-
-
-def wait_for_links(nodes):
-    """Writes also spread through a third node, so their arrival does not show that every link is up."""
-    read = ("CONSISTENCY", "EVENTUAL", "R", len(nodes), "GET", "barrier")
-    for node in nodes:
-        wait_for(lambda: not node.call(*read).is_error, "%s reaches the others" % node, DEADLINE_S)
-
-
-def conflict_cluster(context):
-    cluster = context.cluster(directives={**CALM, "resolve": RULES})
-    leader = cluster.settle()
-    wait_until_upgraded(cluster)
-    return cluster, leader, *cluster.others(leader)
 
 
 def expect_equal_replicas_after_restarts(cluster):

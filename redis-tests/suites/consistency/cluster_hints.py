@@ -1,26 +1,12 @@
 """Sloppy quorums and hinted handoff, on five nodes of which three are home replicas."""
 
+from testbed.clients.command_text import eventually, expect, transaction
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
-from suites.cluster.cluster_placement import shards_as_seen
-from suites.consistency.cluster_quorums import KEPT, NEVER, counter, eventually, expect, transaction
-from suites.recovery.cluster_rebuild import lose_disk
-
-
-def homes_and_fallbacks(context, directives=()):
-    cluster = context.cluster(5, directives, replicas=3)
-    cluster.wait_until_serves()
-    homes = [cluster[name.decode()] for name in sorted(shards_as_seen(cluster.nodes[0])[0][1])]
-    expect(homes[0], "CONSISTENCY STRONG W ALL MSET counter 10 text old", b"OK")
-    return cluster, homes, cluster.others(*homes)
-
-
-def hints(node):
-    return [dict(zip(shard[::2], shard[1::2])) for shard in node.call("CAPSTAN", "HINTS").plain()]
-
-
-def wait_until_delivered(fallbacks):
-    wait_for(lambda: not any(hints(node) for node in fallbacks), "all hints are delivered and deleted", DEADLINE_S)
+from testbed.monitoring.info_fields import counter
+from testbed.nodes.availability import KEPT, NEVER
+from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
+from testbed.nodes.lost_disks import lose_disk
 
 
 def test_hints_outlive_their_coordinator_and_a_crash_of_their_holder(context):

@@ -7,18 +7,15 @@ of it, on all nodes.
 import itertools
 import time
 
-from testbed.cluster import APPLIED, CALM, DEADLINE_S, NotNow, local, outcome, strong, wait_until_right
+from testbed.clients.blocked_clients import block, expect, wait_until_blocked
+from testbed.clients.checked_calls import expect_no_errors
+from testbed.cluster import APPLIED, CALM, DEADLINE_S, local, outcome, strong, wait_until_right
 from testbed.harness import Skip, wait_for
+from testbed.nodes.availability import expect_unavailable
+from testbed.nodes.lost_disks import lose_disk
+from testbed.nodes.shard_state import identity_of, shards_as_seen, wait_until_placed, writers
 from testbed.resp import Closed, encode, show
-
-from suites.cluster.cluster import expect_unavailable
-from suites.cluster.cluster_placement import shards_as_seen, wait_until_placed
-from suites.recovery.cluster_rebuild import lose_disk
-from suites.types.cluster_blocking import block, expect, wait_until_blocked
-
-LEVELS = ("LOCAL", "STRONG")
-OK = b"+OK\r\n"
-COUNT = 100  # of what one add() adds to each key
+from testbed.workloads.additions import COUNT, LEVELS, OK, add, additions, wait_until_added, wait_until_all_answer
 
 shared = {}
 
@@ -34,56 +31,6 @@ def calm_cluster(context):
     """For tests that harm no node. Each has keys of its own: what an earlier one wrote may still be on its way."""
     context.require_capstan()
     return shared["cluster"]
-
-
-def additions(key, who):
-    """Commands of which each adds something that no other one does."""
-    commands = []
-    for member in ("%s:%d" % (who, number) for number in range(COUNT)):
-        commands += [("INCR", key + ":counter"), ("SADD", key + ":set", member)]
-        commands += [("HSET", key + ":hash", member, "x"), ("RPUSH", key + ":list", member)]
-    return commands
-
-
-def add(node, key, who, level="LOCAL"):
-    """Returns when all of it is acknowledged."""
-    with node.connect() as client:
-        assert client.call("CONSISTENCY", level).raw == OK
-        expect_no_errors(node, client.pipeline(additions(key, who)))
-
-
-def expect_no_errors(node, replies):
-    errors = [show(reply) for reply in replies if reply.is_error]
-    assert not errors, "%s answers %d of %d with errors: %s" % (node, len(errors), len(replies), errors[:3])
-
-
-def wait_until_all_answer(cluster, wanted, timeout=DEADLINE_S):
-    """Until every node gives these answers (command → value) at LOCAL, then at STRONG: not earlier, lest that help."""
-
-    def complaints():
-        for level in LEVELS:
-            wrong = []
-            for node in cluster.up():
-                with node.connect(timeout=10.0) as client:
-                    replies = client.pipeline([("CONSISTENCY", level, "TIMEOUT", 1000, *words) for words in wanted])
-                for (words, value), reply in zip(wanted.items(), replies):
-                    if reply.plain() != value:
-                        wrong.append("%s: %s %s is %s, not %s" % (node, level, " ".join(words), show(reply), value))
-            if wrong:
-                return wrong
-        return []
-
-    wait_until_right(complaints, "all nodes have all of it", timeout)
-
-
-def wait_until_added(cluster, key, times, timeout=DEADLINE_S):
-    """Until what so many add() have added is on every node, nothing lost and nothing twice, and alike."""
-    total = times * COUNT
-    wanted = {("GET", key + ":counter"): b"%d" % total}
-    wanted.update({("SCARD", key + ":set"): total, ("HLEN", key + ":hash"): total, ("LLEN", key + ":list"): total})
-    wait_until_all_answer(cluster, wanted, timeout)
-    orders = {tuple(node.call(*local("LRANGE", key + ":list", "0", "-1")).plain()) for node in cluster.up()}
-    assert len(orders) == 1, "the nodes' lists differ; their lengths are %s" % [len(order) for order in orders]
 
 
 # -- what a client sees ----------------------------------------------------------------------------------------------
@@ -545,16 +492,6 @@ def test_a_large_value_on_a_slow_network(context):
 # -- writers ---------------------------------------------------------------------------------------------------------
 
 
-def writers(node):
-    """Identity → what the node says of that writer's log."""
-    reply = node.call("CAPSTAN", "SHARD", "0")
-    if reply.is_error:
-        raise NotNow("%s answers %s" % (node, show(reply)))
-    fields = reply.plain()
-    entries = [dict(zip(entry[::2], entry[1::2])) for entry in fields[fields.index(b"writers") + 1]]
-    return {entry[b"id"]: entry for entry in entries}
-
-
 def wait_until_listed(cluster, identity, name, records, retired, timeout=DEADLINE_S):
     """Until every node says of the writer that this node writes under it, and that it has at least so many records."""
 
@@ -567,14 +504,6 @@ def wait_until_listed(cluster, identity, name, records, retired, timeout=DEADLIN
 
     what = "all nodes have writer %s at node %r, %d records, retired %d" % (identity.decode(), name, records, retired)
     wait_until_right(complaints, what, timeout)
-
-
-def identity_of(node):
-    """Under which it writes now."""
-    listed = writers(node)
-    found = [identity for identity, entry in listed.items() if entry[b"node"] == node.name.encode()]
-    assert len(found) == 1, "%s lists %s" % (node, listed)
-    return found[0]
 
 
 def test_a_flush_across_shards_follows_other_connections(context):

@@ -7,12 +7,13 @@ import random
 import threading
 import time
 
-from suites.consistency import cluster_histories as faults
-from suites.consistency.cluster_conflicts import exchange_writes, wait_until_upgraded
 from testbed.checkers.linearizability import NEVER
 from testbed.checkers.mixed_register import INCREMENT_BITS, Access, is_linearizable
 from testbed.cluster import NOT_APPLIED, error_word, local
 from testbed.load import Load, NextNode
+from testbed.nodes import faults
+from testbed.nodes.conflicts import exchange_writes
+from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.resp import show
 
 WEAK_LEVELS = [("LOCAL",), ("EVENTUAL", "W", 1)] * 4 + [("EVENTUAL",)]  # quorum writes stall in a minority

@@ -8,8 +8,8 @@ import functools
 import itertools
 
 from testbed.cluster import CALM, local
+from testbed.nodes.links import wait_for_links
 from testbed.resp import show
-from suites.consistency.cluster_conflicts import wait_for_links
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 DELAY_MS = 20

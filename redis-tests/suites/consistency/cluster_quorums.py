@@ -2,13 +2,13 @@
 
 import itertools
 
+from testbed.clients.command_text import eventually, expect, transaction
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.monitoring.info_fields import counter
+from testbed.nodes.availability import KEPT, NEVER
+from testbed.nodes.lost_disks import lose_disk
 from testbed.resp import show
-from suites.recovery.cluster_rebuild import lose_disk
-
-KEPT = "-NOREPLICAS %d of %d replicas acknowledged; the write is kept"
-NEVER = 3_600_000  # a TIMEOUT that the client does not outwait: the reply must come for another reason
 
 shared = {}
 
@@ -23,28 +23,6 @@ def healthy(context):
     """Five nodes with three replicas, so every key has coordinators with and without a replica."""
     context.require_capstan()
     return shared["cluster"]
-
-
-def expect(client, line, wanted):
-    """`wanted`: the value, or the beginning of an error with its "-"."""
-    reply = client.call(*line.split())
-    is_prefix = isinstance(wanted, str)
-    right = reply.raw.startswith(wanted.encode()) if is_prefix else not reply.is_error and reply.plain() == wanted
-    assert right, "%s: %s answered %s, not %r" % (client, line, show(reply), wanted)
-
-
-def eventually(node, line, wanted):
-    wait_for(lambda: node.call(*line.split()).plain() == wanted, "%s: %s is %r" % (node, line, wanted), DEADLINE_S)
-
-
-def counter(node, name):
-    return int(info(node, "quorum")[name])
-
-
-def transaction(client, lines, last="EXEC"):
-    replies = client.pipeline([line.split() for line in ("MULTI", *lines, last)])
-    assert all(reply.plain() == b"QUEUED" for reply in replies[1:-1]), [show(reply) for reply in replies]
-    return replies[-1]
 
 
 def lone_survivor(context, directives=()):

@@ -7,12 +7,12 @@ import shutil
 import subprocess
 import time
 
+from testbed.clients.checked_calls import expect_no_errors
 from testbed.cluster import CALM, local, strong
 from testbed.harness import wait_for
+from testbed.nodes.shard_state import identity_of, shard_field, writers
 from testbed.resp import show
-
-from suites.consistency.cluster_local_writes import (
-    OK, add, expect_no_errors, identity_of, wait_until_added, wait_until_all_answer, writers)
+from testbed.workloads.additions import OK, add, wait_until_added, wait_until_all_answer
 
 MB = 1 << 20
 
@@ -27,11 +27,6 @@ def start_cluster(context, **directives):
 def expect_local(node, command, value):
     reply = node.call(*local(*command))
     assert reply.plain() == value, "%s answers %s to %s" % (node, show(reply), command)
-
-
-def shard_field(node, name):
-    fields = node.call("CAPSTAN", "SHARD", "0").plain()
-    return fields[fields.index(name) + 1]
 
 
 def test_a_node_serves_alone_after_all_were_killed(context):

@@ -1,9 +1,9 @@
 """Commands and options that are ours: CONSISTENCY in all its forms, READONLY, VERSION, IFEQ, IFVERSION, WAITAOF."""
 
+from testbed.clients.levels import LEVELS, flat, level_of
 from testbed.harness import wait_for
 from testbed.resp import show
 
-LEVELS = ["STRONG", "EVENTUAL", "LOCAL"]
 shared = {}
 
 
@@ -29,21 +29,6 @@ def expect(client, wanted, *command):
     matches = text.startswith(wanted) if wanted.startswith("-") else text == wanted
     assert matches, "%s answered %s instead of %s" % (command, show(reply), wanted)
     return reply
-
-
-def level_of(client):
-    reply = client.call("CONSISTENCY", "GET")
-    assert not reply.is_error, show(reply)
-    words = flat(reply).upper()
-    found = [level for level in LEVELS if level in words]
-    assert len(found) == 1, "CONSISTENCY GET names no single level: " + show(reply)
-    return found[0]
-
-
-def flat(reply):
-    if isinstance(reply.value, list):
-        return " ".join(flat(item) for item in reply.value)
-    return reply.value.decode() if isinstance(reply.value, bytes) else str(reply.value)
 
 
 # -- the prefix ------------------------------------------------------------------------------------------------------

@@ -1,11 +1,11 @@
 """SCAN with SIBLINGS, the nodes of writers, and the zone that a node reports."""
 
-from suites.clients.cluster_clients import run_node
-from suites.cluster.admin_tool import admin
 from testbed.clients.browser import open_console
 from testbed.clients.http_client import Api
+from testbed.clients.node_programs import run_node
 from testbed.cluster import CALM, DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
+from testbed.project.admin_tool import admin
 
 ZONES = {"n1": "east/a", "n2": "west", "n3": "north", "n4": "south"}
 PAIRS = [number for number in range(7000) for _ in range(2)]

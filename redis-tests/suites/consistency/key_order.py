@@ -2,10 +2,11 @@
 
 import itertools
 
-from suites.transactions.pipeline_runs import counted, keys, values
+from testbed.clients.checked_calls import values
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
+from testbed.workloads.pipelines import counted, keys
 
 shared = {}
 

@@ -3,11 +3,12 @@
 import shlex
 import time
 
-from suites.cluster.admin_tool import admin, report, until_ok
-from suites.consistency.login_levels import run, send, set_level
-from suites.monitoring.unsafe_setups import ANY_DISK
+from testbed.clients.command_text import run, send
+from testbed.clients.levels import set_level
 from testbed.cluster import CALM, error_word, local
+from testbed.monitoring.admin_status import ANY_DISK
 from testbed.monitoring.surveys import survey
+from testbed.project.admin_tool import admin, report, until_ok
 
 shared = {}
 

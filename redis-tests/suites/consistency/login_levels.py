@@ -6,20 +6,19 @@ import contextlib
 import os
 import pathlib
 import re
-import shlex
 
 import redis
 
-from suites.backup.backup import back_up, restore
-from suites.backup.backup_encryption import key_file, new_key
-from suites.clients.clients import NODE, install_node_packages
-from suites.consistency.consistency import level_of
+from testbed.backup.backup_commands import back_up, restore
+from testbed.backup.key_files import key_file, new_key
+from testbed.clients.command_text import run, send
 from testbed.clients.http_client import Api, http_cluster
-from testbed.cluster import DEADLINE_S, error_word, fields
+from testbed.clients.levels import EVERYTHING, level_of, rule_of, set_level
+from testbed.clients.node_programs import NODE, install_node_packages
+from testbed.cluster import error_word
 from testbed.harness import wait_for
 from testbed.programs import output
 
-EVERYTHING = "on >secret ~* &* +@all"
 LOGINS = {"views": "local", "profiles": "eventual,w=1,r=1", "orders": "strong"}
 SCRIPT = "EVAL \"return redis.call('incr', KEYS[1])\""
 shared = {}
@@ -32,29 +31,6 @@ def setup(context):
     for name, level in LOGINS.items():
         set_level(cluster.nodes, name, level)
     shared.update(cluster=cluster)
-
-
-def send(client, lines):
-    """Pipelines commands that are separated by semicolons."""
-    return client.pipeline([shlex.split(line) for line in lines.split(";")])
-
-
-def run(client, lines):
-    """Returns the last reply's value. No command may fail."""
-    replies = send(client, lines)
-    assert not any(reply.is_error for reply in replies), (lines, list(map(str, replies)))
-    return replies[-1].plain()
-
-
-def rule_of(node, user):
-    return fields(node.call("ACL", "GETUSER", user).plain() or []).get("consistency")
-
-
-def set_level(nodes, user, level):
-    with nodes[0].connect() as client:
-        run(client, f"ACL SETUSER {user} {EVERYTHING} consistency={level}")
-    rule = rule_of(nodes[0], user)
-    wait_for(lambda: all(rule_of(node, user) == rule for node in nodes), "all nodes have the rule", DEADLINE_S)
 
 
 def login(node, user):

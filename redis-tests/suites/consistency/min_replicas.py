@@ -2,12 +2,12 @@
 
 import functools
 
-from suites.cluster.cluster_placement import shards_as_seen
-from suites.upgrading.released_data import unpack
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
 from testbed.nodes.resharding import keys_in, slots_by_shard, split
+from testbed.nodes.shard_state import shards_as_seen
 from testbed.released_data import directives
+from testbed.releases.saved_directories import unpack
 
 REFUSAL = b"NOREPLICAS Not enough good replicas to write."
 DISCARDED = b"EXECABORT Transaction discarded because of: " + REFUSAL

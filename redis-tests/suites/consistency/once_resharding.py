@@ -2,8 +2,8 @@
 
 import itertools
 
-from suites.transactions.shard_transactions import block
 from testbed.clients.client_ports import REDIRECT, agreed_leaders, cluster_with_ports, connect
+from testbed.clients.transactions import block
 from testbed.harness import wait_for
 from testbed.nodes.resharding import merge, slot_of, split
 

@@ -3,17 +3,14 @@
 import itertools
 
 from testbed.clients.http_client import Api, http_cluster, http_server
-from testbed.harness import info, wait_for
+from testbed.clients.http_tokens import post, statuses
+from testbed.harness import wait_for
+from testbed.monitoring.info_fields import statistic
 from testbed.nodes.resharding import merge, split
 
 
 def once(token, *command):
     return ("CONSISTENCY", "STRONG", "ONCE", token, *command)
-
-
-def stat(server, name):
-    with server.connect() as client:
-        return int(info(client, "stats")[name])
 
 
 def replies(server, commands):
@@ -118,8 +115,8 @@ def test_tokens_expire_also_after_a_split_and_a_restart(context):
     split(server, 0)
     server.kill()
     server.start()
-    wait_for(lambda: stat(server, "request_ids") == 2, "only the first token is left, in both shards")
-    assert stat(server, "expired_keys") == 0
+    wait_for(lambda: statistic(server, "request_ids") == 2, "only the first token is left, in both shards")
+    assert statistic(server, "expired_keys") == 0
     assert replies(server, commands[:100]) == [b":2\r\n"] * 100
     assert server.call(*once("kept", "INCR", "kept")).value == 1
 
@@ -128,12 +125,12 @@ def test_ids_are_counted_and_old_ones_deleted(context):
     server, api = http_server(context, {"shards": 2})
     commands = [("CONSISTENCY", "STRONG", "ID", f"{i:036}", 1, "INCR", "n") for i in range(15_000)]
     replies(server, commands)
-    assert stat(server, "request_ids") == api.metric("request_ids") == len(commands)
-    assert 50 < stat(server, "request_id_bytes") / len(commands) < 70
+    assert statistic(server, "request_ids") == api.metric("request_ids") == len(commands)
+    assert 50 < statistic(server, "request_id_bytes") / len(commands) < 70
     server.call("SAVE")
     assert server.call("CAPSTAN", "FORGETIDS", 3600).value == 0 and server.call("CAPSTAN", "FORGETIDS", -1).is_error
     assert sum(iter(lambda: server.call("CAPSTAN", "FORGETIDS", 0).value, 0)) == len(commands)
-    assert stat(server, "request_ids") == api.metric("request_id_bytes") == 0
+    assert statistic(server, "request_ids") == api.metric("request_id_bytes") == 0
     assert server.call(*commands[0]).value == len(commands) + 1
 
 
@@ -148,14 +145,6 @@ def test_http_takes_an_idempotency_key(context):
         key = {"Idempotency-Key": f"key {number}"}
         assert api.expect(200, line, body, key) == api.expect(200, line, body, key)
     assert server.call("GET", "n").value == b"5"
-
-
-def post(api, key, body):
-    return api.send("POST /command", body, {"Idempotency-Key": str(key)})
-
-
-def statuses(response):
-    return [each["status"] for each in response.body.get("results", [])] or [response.status]
 
 
 def test_a_request_that_cannot_use_its_key_runs_and_says_so(context):

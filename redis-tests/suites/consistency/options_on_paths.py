@@ -9,9 +9,9 @@ import itertools
 from concurrent.futures import ThreadPoolExecutor
 from typing import Callable, NamedTuple
 
-from suites.transactions.shard_transactions import HOLD, SHARDED, kill_script, wait_until_locked
 from testbed.clients.client_ports import REDIRECT, connect, wait_for_ports
 from testbed.clients.http_client import Api
+from testbed.clients.transactions import HOLD, SHARDED, kill_script, wait_until_locked
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, wait_for
 from testbed.nodes.resharding import begin, held_in_copying, transfer, wait_for_phase

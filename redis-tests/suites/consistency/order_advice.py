@@ -5,12 +5,12 @@ import pathlib
 import re
 import subprocess
 
-from suites.cluster.admin_tool import admin, report, until_ok
-from suites.deployment.config_files import check
-from suites.monitoring.unsafe_setups import ANY_DISK
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.monitoring.admin_status import ANY_DISK
 from testbed.paths import ROOT
+from testbed.project.admin_tool import admin, report, until_ok
+from testbed.project.config_files import check
 from testbed.resp import encode
 
 HINT = "`pipeline-order key`"

@@ -10,8 +10,7 @@ import redis
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
-
-from suites.start.manual import add_logins, code_blocks, program_for
+from testbed.project.manual_examples import add_logins, code_blocks, program_for
 
 HOUR_MS = 3_600_000
 # With LOCAL as the default, a recipe is STRONG only if its code says so.

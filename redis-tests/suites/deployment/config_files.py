@@ -1,25 +1,11 @@
 """Configuration files as editors save them, environment variables and secrets in files."""
 
 import os
-import pathlib
 import re
-import subprocess
+
+from testbed.project.config_files import check, unstarted
 
 TEXT = 'timeout 12\n# a comment\nrequirepass "pa\u00a0ss"\nmaxclients 321\n'
-
-
-def unstarted(context, content=b"", **more):
-    context.require_capstan()
-    server = context.server(start=False, **more)
-    path = pathlib.Path(server.root, "test.conf")
-    path.write_bytes(content)
-    server.config_file = str(path)
-    return server, path
-
-
-def check(context, *arguments):
-    line = [context.program, "--check-config", *arguments]
-    return subprocess.run(line, capture_output=True, text=True, timeout=60, check=False)
 
 
 def values(server, password, *names):

@@ -5,7 +5,7 @@ import json
 import shutil
 import subprocess
 
-from suites.deployment.helm_values import USUAL
+from testbed.containers.chart_values import USUAL
 from testbed.containers.control_plane import PORT, PROGRAMS, control_plane
 from testbed.harness import wait_for
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder

@@ -8,6 +8,7 @@ import subprocess
 import yaml
 
 from testbed.backup.s3_stand_in import CREDENTIALS, s3_stand_in
+from testbed.containers.chart_values import FOR_ALL_PODS, MACHINES, REQUIRED, USUAL
 from testbed.containers.container_specs import spec_of
 from testbed.containers.helm_release import CHART
 from testbed.programs import DEPLOY, output, require, scratch_folder
@@ -26,26 +27,6 @@ EVERYTHING = {
     "spread": {"zones": "required", "machines": "required"}, "resources": {"limits": {"memory": "8Gi"}},
     "nodeSelector": {"disk": "1"}, "tolerations": [{"operator": "Exists"}], "priorityClassName": "high",
     "podAnnotations": {"note": '"{{ .Release.Name }}"\n'}, "podSecurityContext": {"fsGroup": 1000680000},
-}
-TERM = {"topologyKey": "rack", "labelSelector": {"matchLabels": {"app": "other"}}}
-REQUIRED = "requiredDuringSchedulingIgnoredDuringExecution"
-MACHINES = {REQUIRED: {"nodeSelectorTerms": [{"matchExpressions": [{"key": "pool", "operator": "Exists"}]}]}}
-FOR_ALL_PODS = {"schedulerName": "mine", "dnsConfig": {"options": [{"name": "ndots", "value": "2"}]},
-                "runtimeClassName": "sandbox", "hostAliases": [{"ip": "192.0.2.1", "hostnames": ["s3"]}]}
-USUAL = FOR_ALL_PODS | {
-    "fullnameOverride": "store", "commonLabels": {"team": "1"}, "podLabels": {"tier": "true"},
-    "image": {"pullPolicy": "Always", "pullSecrets": ["b"]}, "imagePullSecrets": [{"name": "a"}],
-    "storage": {"size": "1.5Ti"}, "spread": {"zones": "required", "machines": "required"},
-    "affinity": {"nodeAffinity": MACHINES, "podAntiAffinity": {REQUIRED: [TERM]}},
-    "topologySpreadConstraints": [TERM | {"maxSkew": 2, "whenUnsatisfiable": "ScheduleAnyway"}],
-    "securityContext": {"readOnlyRootFilesystem": False}, "managerResources": {"limits": {"cpu": "300m"}},
-    "podSecurityContext": dict.fromkeys(("runAsUser", "runAsGroup", "fsGroup")),
-    "service": {"type": "LoadBalancer", "labels": {"lb": "on"}, "loadBalancerSourceRanges": ["192.0.2.0/24"],
-                "loadBalancerClass": "a/b", "externalTrafficPolicy": "Local", "trafficDistribution": "PreferClose"},
-    "backup": {"volume": {"size": "0.5Ti"}, "resources": {"limits": {"cpu": "700m"}},
-               "extraEnv": [{"name": "AWS_CA_BUNDLE", "value": "/ca/file"}],
-               "extraVolumes": [{"name": "ca", "configMap": {"name": "my-ca"}}],
-               "extraVolumeMounts": [{"name": "ca", "mountPath": "/ca"}]},
 }
 FOR_SITES = {"readiness": "local", "reportMachineZone": True}
 REFUSED = [

@@ -8,7 +8,7 @@ import shutil
 import yaml
 
 from testbed.programs import scratch_folder
-from suites.deployment.init import HOSTS, admin, check_node, files, init
+from testbed.project.init_command import HOSTS, admin, check_node, files, init
 
 ADMIN, TARGETS = "admin/admin.conf", "prometheus/capstan-nodes.yml"
 

@@ -1,22 +1,13 @@
 """Other kernels and file systems, as other_machine.cc imitates them."""
 
 import functools
-import os
 import struct
 
-from testbed.harness import Skip
+from testbed.machines.other_machine import start_on
 from testbed.storage.data_files import PAGE_BYTES, data_file, inspect, maintain
 from testbed.workloads.sample_data import assert_holds, contents, fill
 
 MAX_LMDB_PAGE_BYTES = 32768
-
-
-def start_on(context, server, **machine):
-    library = os.path.join(context.build, "bin", "libredis-tests-other-machine.so")
-    if not os.path.exists(library):
-        raise Skip("not built: " + library)
-    server.environment = {"LD_PRELOAD": library, **{name: str(value) for name, value in machine.items()}}
-    return server.start()
 
 
 def page_bytes_of(server):

@@ -7,11 +7,11 @@ import pathlib
 import re
 import subprocess
 
-from suites.deployment.packaging import make_package
 from testbed.harness import wait_for
 from testbed.machines import machines
 from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder
+from testbed.project.packages import make_package
 
 ADMIN, REDIS = "10.0.0.10", "10.0.0.9"
 AT_REDIS = f"REDISCLI_AUTH=REDIS_PASSWORD redis-cli -h {REDIS} "

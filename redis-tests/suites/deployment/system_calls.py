@@ -10,9 +10,6 @@ from pathlib import Path
 
 import pytest
 
-from suites.deployment.tool_units import start_unit
-from suites.monitoring.tracing import collector
-from suites.storage.cold_reads import ITEMS, KEYS, QUIET, SOME, cache_programs, count, evict, fill, restart
 from testbed.backup.backup_tools import address, run_all, wait_archived
 from testbed.backup.s3_stand_in import s3_stand_in
 from testbed.clients.http_client import Api
@@ -20,9 +17,13 @@ from testbed.clients.listeners import next_message, subscriber
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.machines.call_filter import CallFilter, unit_filter
+from testbed.monitoring.info_fields import info_number
+from testbed.monitoring.traces import collector
 from testbed.nodes.resharding import merge, split
 from testbed.programs import output
+from testbed.project.tool_units import start_unit
 from testbed.released_data import creations, later_features
+from testbed.storage.cold_data import ITEMS, KEYS, QUIET, SOME, cache_programs, evict, fill, restart
 from testbed.storage.data_files import data_file, flip, incompressible, lmdb_field, maintain
 
 SERVER_UNIT = "capstan.service"
@@ -70,7 +71,7 @@ def test_a_single_node(context):
         maintain(server.start(), "SCRUB")
         assert lmdb_field(server, "damaged_shards") == 1
         run_all(server, [("CONFIG", "SET", "maxmemory", "8mb", "maxmemory-policy", "allkeys-lru")])
-        wait_for(lambda: count(server, "evicted_keys"), "keys are evicted", DEADLINE_S)
+        wait_for(lambda: info_number(server, "evicted_keys"), "keys are evicted", DEADLINE_S)
         run_all(server, [("FLUSHALL",), ("SAVE",)])
         with server.connect() as client:
             client.send("SHUTDOWN")
@@ -125,7 +126,7 @@ def test_a_cluster(context):
         cluster.members["n4"] = joiner.start(MOVE_DEADLINE_S)
         cluster.retry("n1", "CAPSTAN", "LEAVE", third.name)
         cluster.left(third.name)
-        assert count(joiner, "state_transfers") > 0
+        assert info_number(joiner, "state_transfers") > 0
         read_keys(joiner)
         assert [node.terminate() for node in cluster.nodes] == [0] * 3
 
@@ -207,10 +208,10 @@ def expect_no_disk_reads(context, wrap):
     def read_all():
         cache_programs(server)
         data_file(server).read_bytes()  # the kernel may drop idle pages
-        before = [count(server, name) for name in ("lmdb_row_reads", "disk_client_reads")]
+        before = [info_number(server, name) for name in ("lmdb_row_reads", "disk_client_reads")]
         assert run_all(server, [("GET", "text"), *(("GET", n) for n in range(KEYS))]) == [TEXT, *ITEMS]
-        assert count(server, "lmdb_row_reads") - before[0] > KEYS / 2
-        reads = count(server, "disk_client_reads") - before[1]
+        assert info_number(server, "lmdb_row_reads") - before[0] > KEYS / 2
+        reads = info_number(server, "disk_client_reads") - before[1]
         assert reads < KEYS / 100, f"{KEYS} GETs report {reads} disk reads"
         wait_for(lambda: worker_reads_alone(server), "GETs do not go to the read pool")
 

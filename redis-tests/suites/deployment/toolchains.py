@@ -7,12 +7,12 @@ import re
 import shutil
 import subprocess
 
-from suites.deployment.packaging import build_clone, install_from_clone
 from testbed.builds import build_from_head, needs_build
 from testbed.harness import Skip
 from testbed.machines.debian_roots import CURRENT_DEBIAN, in_root, new_root
 from testbed.paths import ROOT
 from testbed.programs import offline, output, scratch_folder
+from testbed.project.packages import build_clone, install_from_clone
 
 STRICT = os.environ.get("CAPSTAN_STRICT") == "yes"
 COMPILER_NAMES = {"gcc": r"g\+\+(-\d+)?|\w+-conda-linux-gnu-g\+\+", "clang": r"clang\+\+(-\d+)?"}

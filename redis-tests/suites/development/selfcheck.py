@@ -6,7 +6,7 @@ import threading
 from compare.cases import Case, parse_step
 from compare.engine import Comparison
 from compare.record import record_case
-from suites.clients.malformed import Bystander, refused
+from testbed.clients.protocol_errors import Bystander, refused
 from testbed.harness import durable, require_commands
 from testbed.workloads.crash_load import CrashLoad
 

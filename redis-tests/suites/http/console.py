@@ -4,12 +4,12 @@ import contextlib
 import re
 import threading
 
-from suites.cluster.admin_tool import admin
 from testbed.clients.browser import ENTER, ESCAPE, MARKUP, TAB, UP, open_console
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, info, wait_for
 from testbed.load import Load
+from testbed.project.admin_tool import admin
 
 
 @contextlib.contextmanager

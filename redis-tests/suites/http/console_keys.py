@@ -6,12 +6,12 @@ import os
 import re
 import threading
 
-from suites.consistency.cluster_conflicts import wait_until_upgraded
 from testbed.clients.browser import CONTROL, DOWN, ENTER, MARKUP, open_console
 from testbed.clients.http_client import http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.paths import ROOT
+from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.releases.released_server import SECOND, needs_release, released_server
 
 CHANGED = "Another client has changed this"

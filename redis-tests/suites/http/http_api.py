@@ -12,10 +12,10 @@ from urllib.parse import quote, urlencode, urljoin
 import jsonschema
 import yaml
 
-from suites.start.manual import code_blocks
 from testbed.clients.http_client import RAW, expanded, http_server, openapi
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, info, wait_for
+from testbed.project.manual_examples import code_blocks
 
 OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.yaml"
 JSON = {"Content-Type": "application/json"}

@@ -5,12 +5,12 @@ import itertools
 import json
 import signal
 
-from suites.migration.export_live import figure, run
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.harness import info, wait_for
 from testbed.load import Load
-from testbed.migration.export_tools import Exporter, assert_exported, exporting, replica_of, run_export
+from testbed.migration.export_tools import Exporter, assert_exported, exporting, replica_of, run, run_export
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
+from testbed.monitoring.info_fields import figure
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 WEEK_MS = 7 * 86_400_000

@@ -2,8 +2,8 @@
 
 import signal
 
-from suites.migration.export_live import run
 from testbed.harness import wait_for
+from testbed.migration.export_tools import run
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, following, other_servers
 from testbed.resp import Closed
 from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all

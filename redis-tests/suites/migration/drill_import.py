@@ -5,10 +5,11 @@ import shutil
 import signal
 import time
 
-from suites.migration.migration import SOURCE, save
 from testbed.backup.backup_tools import PATIENCE_S
 from testbed.backup.drill import Site, outcome, run_drills
 from testbed.harness import wait_for
+from testbed.migration.import_tools import SOURCE
+from testbed.migration.rdb_files import save
 from testbed.workloads.ledger import LANES, count_of, read_lanes, writing
 
 

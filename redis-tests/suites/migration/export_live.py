@@ -3,29 +3,21 @@
 import json
 import signal
 
-from suites.cluster.admin_tool import report as admin_report
-from suites.consistency.cluster_hints import homes_and_fallbacks
-from suites.monitoring.health import QUIET, expect_problem
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
 from testbed.load import Load
-from testbed.migration.export_tools import Exporter, assert_exported, exporting, run_export
+from testbed.migration.export_tools import Exporter, assert_exported, exporting, run, run_export
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, other_server, run_import
+from testbed.monitoring.health_problems import QUIET, expect_problem
+from testbed.monitoring.info_fields import figure
+from testbed.nodes.hints import homes_and_fallbacks
 from testbed.nodes.resharding import merge, split
+from testbed.project.admin_tool import report as admin_report
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, fill, run_all
 from testbed.workloads.write_commands import NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted
 
 
 def setup(context):
     context.require_capstan()
-
-
-def run(server, lines):
-    return run_all(server, parsed(lines))
-
-
-def figure(server, name):
-    with server.connect() as client:
-        return float(info(client)[name])
 
 
 def unsupported(report):

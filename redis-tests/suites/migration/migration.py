@@ -1,7 +1,6 @@
 """Import, export, DUMP, RESTORE and MIGRATE, between Capstan and real servers on loopback."""
 
 import os
-import pathlib
 import random
 import shutil
 import socket
@@ -9,11 +8,12 @@ import subprocess
 import threading
 
 from compare.versions import DISPUTED_STREAM_ENTRY, is_newer, loads_streams_of_wrong_length
-from suites.cluster.admin_tool import admin, report, until_ok
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key,
                                             rdb_string, with_trailer)
+from testbed.migration.rdb_files import rdb_path, save
+from testbed.project.admin_tool import admin, report, succeeds, until_ok
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
 
 shared = {}
@@ -31,24 +31,9 @@ def setup(context):
     shared["file"] = save(redis)
 
 
-def rdb_path(server):
-    return pathlib.Path(server.directory, "dump.rdb")
-
-
-def save(redis):
-    run_all(redis, [["SAVE"]])
-    return rdb_path(redis)
-
-
 def emptied():
     run_all(shared["server"], [["FLUSHALL"], ["FUNCTION", "FLUSH"]])
     return shared["server"]
-
-
-def succeeds(context, server, *arguments):
-    fields = report(context, server, *arguments)
-    assert fields["ok"], fields
-    return fields
 
 
 def strict_redis(context):

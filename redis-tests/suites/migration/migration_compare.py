@@ -5,13 +5,12 @@ import os
 import subprocess
 import time
 
-from suites.cluster.admin_tool import admin
-from suites.migration.migration_follow import cluster_node
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.backup.link_relay import Relay
 from testbed.harness import info, wait_for
 from testbed.migration.export_tools import exporting, run_export
-from testbed.migration.import_tools import SOURCE, address, following, other_servers, run_import
+from testbed.migration.import_tools import SOURCE, address, cluster_node, following, other_servers, run_import
+from testbed.project.admin_tool import admin
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, fill, run_all
 from testbed.workloads.write_commands import parsed
 

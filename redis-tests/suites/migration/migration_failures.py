@@ -3,39 +3,28 @@
 import pathlib
 import signal
 
-from suites.cluster.admin_tool import report
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, TargetRelay,
                                             address, following, rdb_file, rdb_key, rdb_string, run_import)
+from testbed.migration.interrupted_imports import OWN, interrupt_loading, target_with_data
+from testbed.migration.rdb_files import downloads, written
+from testbed.project.admin_tool import report
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
 SHORT_S = 3  # --timeout, where a test has to wait for it
-OWN = {(0, b"own"): (-1, b"1")}
 
 
 def setup(context):
     context.require_capstan()
 
 
-def target_with_data(context, **directives):
-    server = context.server({"shards": "2", **directives})
-    run_all(server, [["SET", "own", 1], ["FUNCTION", "LOAD", LIBRARY]])
-    return server
-
-
 def source_with_ttls(context):
     source = context.reference_server(SOURCE)
     run_all(source, [["SET", "session", 1, "PXAT", FAR_MS], ["SELECT", 3], ["RPUSH", "q", 1], ["EXPIRE", "q", 9000]])
     return source
-
-
-def written(server, data):
-    path = pathlib.Path(server.root, "input.rdb")
-    path.write_bytes(data)
-    return path
 
 
 def library(name, body):
@@ -45,10 +34,6 @@ def library(name, body):
 def error_of(server, *command):
     reply = server.call(*command)
     return reply.value.split()[0] if reply.is_error else None
-
-
-def downloads(server):
-    return list(pathlib.Path(server.root).glob("capstan-import-*"))
 
 
 def test_checks_come_before_deleting(context):
@@ -149,17 +134,6 @@ def test_valkey_functions(context):
     assert server.call("EVAL", script, 0).plain() == [b"true", b"7.4.0", 0x070400]
     assert server.call("EVAL", "server.call = nil", 0).is_error
     assert server.call("EVAL", "local server = 1 return server", 0).value == 1
-
-
-def interrupt_loading(context, server, *options, entry=None):
-    """Kills an import after its first keys. Returns the number of keys in its snapshot."""
-    keys = 5000
-    snapshot = rdb_file(*[b"\1" + rdb_string(i) + b"\1\1v" for i in range(keys)])
-    with FakeSource(snapshot) as source, StallingProxy(entry or server, 4000) as proxy:
-        with Importer(context, proxy, "--from", address(source), *options) as importer:
-            importer.wait_for(lambda: b"cmdstat_rpush" in server.call("INFO", "commandstats").value, "keys arrive")
-            importer.kill()
-    return keys
 
 
 def test_an_interrupted_load_does_not_look_complete(context):

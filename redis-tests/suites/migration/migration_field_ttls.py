@@ -4,13 +4,13 @@ import pathlib
 import re
 import signal
 
-from suites.migration.migration import rdb_path, save, succeeds
-from suites.migration.migration_failures import written
-from suites.migration.migration_memory import memory_used
 from testbed.backup.backup_tools import attempt
 from testbed.harness import wait_for
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, address, following,
                                             other_servers, rdb_file, rdb_string, run_import)
+from testbed.migration.rdb_files import rdb_path, save, written
+from testbed.monitoring.info_fields import memory_used
+from testbed.project.admin_tool import succeeds
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all, value_of
 from testbed.workloads.write_commands import parsed, run_accepted

@@ -2,10 +2,10 @@
 
 import pathlib
 
-from suites.cluster.admin_tool import admin, report
-from suites.migration.migration import rdb_path, succeeds
 from testbed.harness import info
 from testbed.migration.import_tools import other_servers, run_import
+from testbed.migration.rdb_files import rdb_path
+from testbed.project.admin_tool import admin, report, succeeds
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, as_map, assert_holds, contents, fill, run_all
 from testbed.workloads.write_commands import parsed
 

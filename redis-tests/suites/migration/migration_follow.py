@@ -5,9 +5,9 @@ import threading
 from compare.recording import recorded_commands
 from compare.versions import replicas_lose_field_ttls
 from testbed.cluster import CALM
-from testbed.harness import free_port, info, wait_for
-from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, following, other_servers,
-                                            rdb_file, rdb_key, with_trailer)
+from testbed.harness import info, wait_for
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, cluster_node, following,
+                                            other_servers, rdb_file, rdb_key, with_trailer)
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 from testbed.workloads.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
                                               write_commands_of)
@@ -45,14 +45,6 @@ def replicated_contents(server, has_entries_read):
 
 def libraries(server):
     return sorted(row[-1] for row in server.call("FUNCTION", "LIST", "WITHCODE").plain())
-
-
-def cluster_node(context, program):
-    node = context.server({**SOURCE, "cluster-enabled": "yes", "cluster-port": free_port()}, program=program)
-    node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
-    node.call("CONFIG", "SET", "cluster-require-full-coverage", "no")
-    wait_for(lambda: b"cluster_state:ok" in node.call("CLUSTER", "INFO").value, "the node serves", DEADLINE_S)
-    return node
 
 
 def follow_every_command(context, target, program):

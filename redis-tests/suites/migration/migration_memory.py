@@ -2,11 +2,13 @@
 
 import re
 
-from suites.migration.migration_failures import OWN, downloads, target_with_data, written
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, Importer, TargetRelay, address, following, rdb_file,
                                             rdb_key, rdb_string, run_import)
+from testbed.migration.interrupted_imports import OWN, target_with_data
+from testbed.migration.rdb_files import downloads, written
+from testbed.monitoring.info_fields import memory_used
 from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all
 
 CACHE = {"maxmemory": "1mb", "maxmemory-policy": "allkeys-lru"}
@@ -23,10 +25,6 @@ def strings(server, names):
 
 def evicted_keys(server):
     return int(info(server, "stats")["evicted_keys"])
-
-
-def memory_used(server):
-    return int(info(server, "memory")["maxmemory_used"])
 
 
 def test_the_memory_limit_is_checked_before_deleting(context):

@@ -3,11 +3,10 @@
 import pathlib
 import re
 
-from suites.migration.export_live import run
 from testbed.backup.backup_tools import attempt
 from testbed.backup.link_relay import Relay
 from testbed.harness import info, wait_for
-from testbed.migration.export_tools import Exporter, replica_of, run_export
+from testbed.migration.export_tools import Exporter, replica_of, run, run_export
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, Importer, address, bulk, following, old_servers,
                                             run_import)
 

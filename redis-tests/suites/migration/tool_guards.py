@@ -3,10 +3,9 @@
 import pathlib
 import re
 
-from suites.migration.export_live import run
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.harness import wait_for
-from testbed.migration.export_tools import (AS_USERS, RELEASED_USERS, Exporter, assert_exported, exported_data,
+from testbed.migration.export_tools import (AS_USERS, RELEASED_USERS, Exporter, assert_exported, exported_data, run,
                                             run_export)
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
 from testbed.resp import Closed

@@ -8,13 +8,15 @@ import time
 
 import yaml
 
-from suites.backup.backup import archive, back_up, restore
-from suites.monitoring.health import QUIET, configure, expect_end, expect_problem, problems
-from suites.monitoring.monitoring import DEPLOY, promtool
+from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import address, attempt, figure, succeed
+from testbed.clients.checked_calls import configure
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.monitoring.health_problems import QUIET, expect_end, expect_problem, problems
+from testbed.monitoring.prometheus_rules import promtool
 from testbed.nodes.resharding import merge, split
+from testbed.paths import DEPLOY
 from testbed.programs import skewed_clock
 
 DAY_S = 86_400

@@ -2,16 +2,16 @@
 
 import tempfile
 
-from suites.backup.backup import archive
-from suites.cluster.admin_tool import admin, report
-from suites.consistency.cluster_conflicts import wait_until_upgraded
-from suites.monitoring.monitoring import make_siblings
+from testbed.backup.backup_commands import archive
 from testbed.backup.backup_tools import run_all, wait_archived
 from testbed.clients.http_client import Api, http_cluster
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
-from testbed.monitoring.surveys import as_dict, survey
+from testbed.monitoring.surveys import large_keys, survey
+from testbed.nodes.conflicts import make_siblings
 from testbed.nodes.resharding import split
+from testbed.project.admin_tool import admin, report
+from testbed.releases.protocol_versions import wait_until_upgraded
 
 
 def sharded_cluster(context, **more):
@@ -23,15 +23,6 @@ def sharded_cluster(context, **more):
 def hot_keys(node):
     return {(entry["db"], entry["key"]): (entry["reads-per-minute"], entry["writes-per-minute"])
             for entry in survey(node, "HOTKEYS")["entries"]}
-
-
-def large_keys(node, count=1000, level="STRONG", between_steps=lambda: None):
-    found, cursor = [], 0
-    while cursor != b"0":
-        cursor, keys = node.call("CONSISTENCY", level, "CAPSTAN", "BIGKEYS", cursor, "COUNT", count).plain()
-        found += map(as_dict, keys)
-        between_steps()
-    return sorted(found, key=lambda key: -key["bytes"])
 
 
 def test_every_use_of_a_key_counts_once(context):

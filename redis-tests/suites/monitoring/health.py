@@ -6,73 +6,30 @@ import pathlib
 import re
 import tempfile
 
-import yaml
-
-from suites.backup.backup import archive, back_up, restore
-from suites.backup.backup_flushes import fill
-from suites.cluster.admin_tool import admin, report, until_ok
-from suites.cluster.cluster_relay import cut_link
-from suites.consistency.cluster_conflicts import wait_until_upgraded
-from suites.consistency.cluster_hints import homes_and_fallbacks
-from suites.migration.migration_failures import interrupt_loading, target_with_data
-from suites.monitoring.monitoring import DEPLOY, promtool
-from suites.standby.standby import catch_up, link
-from suites.storage.cluster_repair import diverge, filled_cluster, repair
-from suites.storage.full_disks import SMALL, fill as fill_disk, free, small_disks
-from suites.upgrading.released_data import unpack
+from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import Tool, address, succeed, wait_archived
 from testbed.backup.link_relay import Relay, after
+from testbed.backup.recovery_points import fill
+from testbed.backup.standby_links import catch_up, link
+from testbed.clients.checked_calls import configure
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
-from testbed.harness import Skip, free_port, info, wait_for
+from testbed.harness import Skip, free_port, wait_for
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.migration.interrupted_imports import interrupt_loading, target_with_data
+from testbed.monitoring.health_problems import QUIET, assert_alerts, expect_end, expect_problem, problems
 from testbed.monitoring.surveys import survey
+from testbed.nodes.hints import homes_and_fallbacks
+from testbed.nodes.links import cut_link
+from testbed.nodes.repairs import diverge, filled_cluster, repair
 from testbed.paths import ROOT
 from testbed.programs import skewed_clock
+from testbed.project.admin_tool import admin, report, until_ok
 from testbed.released_data import directives
+from testbed.releases.protocol_versions import wait_until_upgraded
+from testbed.releases.saved_directories import unpack
 from testbed.storage.data_files import data_file, flip, incompressible, maintain
-
-QUIET = {"loglevel": "warning", "health-min-free-disk": 0, "health-max-lag": 1}
-
-
-def problems(node, *scope):
-    return {entry["problem"]: entry for entry in survey(node, "HEALTH", *scope)["entries"]}
-
-
-def assert_alerts(metrics, selector, fire):
-    """Lets Prometheus evaluate the shipped rules on a scrape that repeats for 20 minutes."""
-    series = [{"series": '%s{job="capstan",instance="node",%s}' % (name, labels), "values": value + "+0x20"}
-              for name, labels, value in re.findall(r"^(kvstore_(?:problem|peer_up)){(.*)} (\d+)$", metrics, re.M)]
-    query = {"expr": 'max(ALERTS{alertstate="firing",severity=~"critical|warning",%s})' % selector, "eval_time": "20m",
-             "exp_samples": [{"labels": "{}", "value": 1}] if fire else []}
-    with tempfile.NamedTemporaryFile("w") as file:
-        yaml.safe_dump({"rule_files": [str(DEPLOY / "prometheus/alerts.yml")],
-                        "tests": [{"interval": "1m", "input_series": series, "promql_expr_test": [query]}]}, file)
-        promtool("test", "rules", file.name)
-
-
-def expect_problem(context, node, name, text):
-    wait_for(lambda: text in problems(node, "LOCAL").get(name, {}).get("message", ""), "%s: %s" % (name, text),
-             DEADLINE_S, 0.05)
-    wait_for(lambda: "warning: problem %s: " % name in node.log(), name + " is logged", DEADLINE_S, 0.05)
-    problem, status = problems(node)[name], admin(context, node, "status")
-    assert problem["remedy"] in node.log() and problem["remedy"] in status.stdout and "healthy" not in status.stdout
-    assert status.returncode == ("Problem: " in status.stdout) >= (problem["severity"] == "critical")
-    assert name in info(node, "health")["health_" + problem["severity"]].split(",")
-    if "http-port" in node.directives:
-        assert name in Api(node).send("GET /ready").body["problems"]
-    assert_alerts(node.call("CAPSTAN", "METRICS").value.decode(), 'problem="%s"' % name, True)
-    return problem
-
-
-def expect_end(node, *names):
-    for name in names:
-        wait_for(lambda: name not in problems(node) and "resolved %s: " % name in node.log(), name + " ends",
-                 2 * DEADLINE_S, 0.05)
-
-
-def configure(node, *pairs):
-    assert node.call("CONFIG", "SET", *pairs).value == b"OK"
+from testbed.storage.small_disks import SMALL, fill as fill_disk, free, small_disks
 
 
 def test_every_problem_is_documented_and_tested(context):

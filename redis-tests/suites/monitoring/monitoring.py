@@ -5,7 +5,6 @@ import json
 import os
 import pathlib
 import re
-import subprocess
 import tempfile
 from urllib.parse import quote
 
@@ -15,17 +14,14 @@ from testbed.backup.backup_tools import address, succeed
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.monitoring.prometheus_rules import promtool
 from testbed.monitoring.services import fetch_data, running
-from testbed.paths import ROOT
+from testbed.nodes.conflicts import make_siblings
+from testbed.nodes.repairs import stale_replica
+from testbed.paths import DEPLOY, ROOT
 
-DEPLOY = pathlib.Path(ROOT, "deploy")
 LEVELS = ("strong", "eventual", "local")
 VARIABLES = {"$instance": ".*", "$__rate_interval": "10m", "$__range": "10m"}
-
-
-def promtool(*arguments, **options):
-    done = subprocess.run(["promtool", *arguments], capture_output=True, text=True, **options)
-    assert done.returncode == 0, done.stdout + done.stderr
 
 
 @contextlib.contextmanager
@@ -69,23 +65,6 @@ def provoke(nodes, name, event):
 
     before = total()
     wait_for(has_risen, name + " rises", DEADLINE_S, 0.1)
-
-
-def make_siblings(api, key):
-    """Two resolutions of the same state are concurrent."""
-    context = api.expect(200, "GET /siblings/%s?consistency=local" % key)["context"]
-    for value in ("a", "b"):
-        api.expect(200, "PUT /siblings/%s?consistency=local" % key, {"context": context, "value": value})
-
-
-@contextlib.contextmanager
-def stale_replica(cluster, homes, key):
-    """homes[0] lacks the key. It also lags behind homes[1], because replicas with equal clocks compare no digests."""
-    homes[0].call("DEBUG", "DIVERGE", key)
-    cluster.delay(150)
-    homes[1].call("CONSISTENCY", "LOCAL", "INCR", "in-flight")
-    yield
-    cluster.delay(0)
 
 
 def provoke_repairs(cluster, homes):

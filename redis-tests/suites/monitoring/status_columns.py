@@ -1,8 +1,8 @@
 """Scripts read the tables of `capstan-admin status` by position, so a new column must come last."""
 
-from suites.cluster.admin_tool import admin
 from testbed.backup.link_relay import Relay
 from testbed.cluster import CALM
+from testbed.project.admin_tool import admin
 
 # The headers of release 0.7. Only ever append to one.
 NODES = "name address zone health rtt-ms leads follows version"

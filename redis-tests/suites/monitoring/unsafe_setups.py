@@ -1,30 +1,16 @@
 """What capstan-admin status says about versions, and about set-ups that are unsafe for production."""
 
-import pathlib
 import re
 
-from suites.cluster.admin_tool import admin, report
-from suites.deployment.other_machines import start_on
-from testbed.cluster import CALM, DEADLINE_S
-from testbed.harness import Skip, info, wait_for
+from testbed.cluster import CALM
+from testbed.harness import Skip, info
+from testbed.machines.other_machine import start_on
+from testbed.monitoring.admin_status import ANY_DISK, unsafe, wait_for_versions
 from testbed.monitoring.surveys import survey
-from testbed.paths import ROOT
+from testbed.project.admin_tool import admin, report
 from testbed.releases.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release, released_server
 
-ANY_DISK = {"health-min-free-disk": 0, "health-max-sync-time": 60_000}
 EXT4, TMPFS, NFS = "ef53", "01021994", "6969"
-
-
-def unsafe(context, node, *options):
-    entries = report(context, node, "status", *options)["unsafe"]
-    manual = pathlib.Path(ROOT, "docs/admin.md").read_text()
-    assert all(f"| `{entry['problem']}` |" in manual for entry in entries)
-    return {entry["problem"]: entry["nodes"] for entry in entries}
-
-
-def wait_for_versions(context, node, *expected):
-    wait_for(lambda: tuple(row["version"] for row in report(context, node, "status")["nodes"]) == expected,
-             f"the versions are {expected}", DEADLINE_S, 0.05)
 
 
 def test_a_single_node(context):

@@ -4,8 +4,8 @@ import re
 
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import wait_for
-from suites.cluster.admin_tool import admin, report
-from suites.monitoring.unsafe_setups import unsafe
+from testbed.monitoring.admin_status import unsafe
+from testbed.project.admin_tool import admin, report
 
 
 def test_round_trips_and_a_better_leader_zone(context):

@@ -4,14 +4,14 @@ import functools
 import itertools
 import pathlib
 
-from suites.security.secret_reload import reload, secret_file, wait_until_retired
-from suites.standby.standby import catch_up, link
 from testbed.backup.backup_tools import address, succeed
+from testbed.backup.standby_links import catch_up, link
 from testbed.cluster import CALM, SECRET, error_word, strong, wait_until_right
 from testbed.harness import wait_for
 from testbed.load import Load
 from testbed.migration.export_tools import exporting
 from testbed.migration.import_tools import SOURCE, following
+from testbed.security.cluster_secrets import reload, secret_file, wait_until_retired
 from testbed.workloads.shape_load import BULK_THRESHOLD, TABLE, USER, ShapeLoad
 
 ACTIONS = [action for action in TABLE["action"] if action.all("real")]

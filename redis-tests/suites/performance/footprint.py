@@ -4,11 +4,11 @@ import json
 import pathlib
 import re
 
-from suites.upgrading.released_data import unpack, wait_until_holds
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, info, wait_for
 from testbed.released_data import SCENARIOS, directives
+from testbed.releases.saved_directories import unpack, wait_until_holds
 from testbed.storage.data_files import data_file, incompressible, inspect, maintain
 
 

@@ -6,8 +6,8 @@ import pathlib
 import subprocess
 import sys
 
-from suites.storage.cloud_disks import host_or_skip
 from testbed.harness import Skip, wait_for
+from testbed.machines.cloud_hosts import host_or_skip
 from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 

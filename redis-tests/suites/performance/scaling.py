@@ -4,10 +4,10 @@ import contextlib
 import functools
 import json
 import tempfile
-import time
 
-from suites.backup.backup import archive, restore
+from testbed.backup.backup_commands import archive, restore
 from testbed.backup.backup_tools import moment, run_all, wait_archived
+from testbed.checkers.cpu_cost import assert_flat, cpu_s
 from testbed.cluster import CALM, local
 from testbed.harness import wait_for
 from testbed.resp import encode
@@ -23,20 +23,6 @@ REPEATED_COMMANDS = {
     "copy": lambda n: [("SET", n, 1), ("COPY", n, "copy%d" % n)],
     "setrange": lambda n: [("SETRANGE", "long", n * 20, "x")],
 }
-
-
-def cpu_s(servers, action, *arguments):
-    def now():
-        return sum(time.clock_gettime(~server.pid << 3 | 2) for server in servers)  # as clock_getcpuclockid(3)
-
-    before = now()
-    action(*arguments)
-    return now() - before
-
-
-def assert_flat(cost, small, large, what):
-    """Tries again, because a flush may run during any one measurement."""
-    wait_for(lambda: cost(large) < 4 * cost(small), "%s costs about the same at both sizes" % what, 120)
 
 
 def at_level(level, commands):

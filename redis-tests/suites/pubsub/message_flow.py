@@ -2,14 +2,14 @@
 
 import contextlib
 
-from suites.consistency.concurrency import in_parallel
-from suites.upgrading.rolling_upgrade import wait_for_version
 from testbed.clients.client_ports import SENTINEL, cluster_with_ports, connect
 from testbed.clients.listeners import linked_cluster, links_of, next_message, subscriber, wait_until_linked
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.resp import encode
+from testbed.workloads.threads import in_parallel
 
 WORKERS = {"io-threads": "2"}
 LARGE = b"m" * 100000

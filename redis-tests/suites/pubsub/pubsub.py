@@ -10,8 +10,7 @@ from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
 from testbed.harness import info, wait_for, wait_for_no_subscribers
 from testbed.resp import encode, show
-
-from suites.consistency.concurrency import in_parallel
+from testbed.workloads.threads import in_parallel
 
 # Connections are spread over the workers by chance: so many that each worker has some.
 SUBSCRIBERS = 24

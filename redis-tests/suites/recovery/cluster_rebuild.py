@@ -1,20 +1,13 @@
 """Replicas that lack what the others' logs have cut, or that have lost their disks, become like the others by themselves."""
 
-import os
 import re
-import shutil
 
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
+from testbed.monitoring.info_fields import info_number
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.resp import show
 from testbed.workloads.cluster_load import Book, fill
-
-
-def lose_disk(node):
-    """Kill −9, and everything that it knew is gone."""
-    node.kill()
-    shutil.rmtree(node.directory)
-    os.makedirs(node.directory)
 
 
 def wait_until_it_counts(cluster, node):
@@ -25,11 +18,6 @@ def wait_until_it_counts(cluster, node):
         cluster.insist(node, "SET", "counts", other.name, timeout=60.0)
         other.start()
         cluster.wait_converged(60.0)
-
-
-def votes(node):
-    """It has said so since its latest start."""
-    return "cluster: this node votes" in node.log().rsplit("ready to accept connections", 1)[-1]
 
 
 def test_an_emptied_node_accepts_new_commands_from_its_first_moment(context):
@@ -171,7 +159,7 @@ def interrupt_rebuild(context, shards):
     begun = "rebuilding this replica"
     wait_for(lambda: begun in follower.log(), "the rebuild has begun", 30.0)
     if shards == 1:  # with more, the node may already lead a rebuilt shard, and a master's INFO lacks the field
-        wait_for(lambda: info(follower, "master_sync_in_progress") == 1, "it says so", 30.0, 0.001)
+        wait_for(lambda: info_number(follower, "master_sync_in_progress") == 1, "it says so", 30.0, 0.001)
     follower.crash()
     wait_for(lambda: follower.log().count(begun) >= 2, "it has begun again", 30.0)
     source = cluster.wait_for_leader()
@@ -188,11 +176,7 @@ def test_followers_are_not_idle_while_others_write(context):
     cluster = context.cluster()
     leader = cluster.wait_for_leader()
     with Book(cluster.nodes) as book:
-        wait_for(lambda: info(leader, "uptime_in_seconds") >= 25, "the cluster has been up for a while", 60.0)
-        flushes = {node.name: info(node, "rdb_saves") for node in cluster.nodes}
+        wait_for(lambda: info_number(leader, "uptime_in_seconds") >= 25, "the cluster has been up for a while", 60.0)
+        flushes = {node.name: info_number(node, "rdb_saves") for node in cluster.nodes}
         book.wait_for_more(10)
     assert max(flushes.values()) <= 2, flushes
-
-
-def info(node, field):
-    return int(re.search(r"^%s:(\d+)" % field, node.call("INFO").value.decode(), re.M)[1])

@@ -2,11 +2,11 @@
 
 import os
 
-from suites.consistency.cluster_hints import homes_and_fallbacks
-from suites.recovery.cluster_rebuild import lose_disk, votes
-from suites.recovery.recovery import expect_required
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
+from testbed.nodes.hints import homes_and_fallbacks
+from testbed.nodes.lost_disks import lose_disk, votes
+from testbed.storage.data_files import expect_required
 from testbed.storage.directories import copy_directory, restore_directory, set_aside
 
 

@@ -1,33 +1,19 @@
 """A single server meets operator mistakes: missing files, a taken port, a wrong clock, a rotated log."""
 
-import glob
 import json
 import os
 import shutil
 import time
 
-from suites.storage.faults import give_fault, touch
 from testbed.harness import Skip, wait_for
 from testbed.nodes.resharding import split
-from testbed.storage.data_files import inspect
+from testbed.storage.data_files import expect_required, inspect
 from testbed.storage.directories import refused_start
+from testbed.storage.fsync_faults import give_fault, touch
 
 
 def setup(context):
     context.require_capstan()
-
-
-def expect_required(server, *patterns):
-    checks = os.path.exists(os.path.join(server.directory, "manifest"))
-    for pattern in patterns:
-        paths = glob.glob(os.path.join(server.directory, pattern))
-        assert paths, pattern
-        away = os.path.join(server.root, "away")
-        os.rename(min(paths), away)
-        said = refused_start(server)
-        assert "incomplete" in said and min(paths) in said, (pattern, said)
-        assert not checks or inspect(server, "verify").returncode == 1, pattern
-        os.rename(away, min(paths))
 
 
 def killed_after_a_flush(context):

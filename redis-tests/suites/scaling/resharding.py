@@ -1,19 +1,18 @@
 """CAPSTAN SPLIT, MERGE and CANCEL as an operator uses them, and what they leave on the disk."""
 
 import functools
-import os
 
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.datatypes.bulk_writes import add
 from testbed.harness import info, wait_for
 from testbed.nodes.resharding import (MIDDLE, PHASES, SLOTS, begin, held_in_copying, keys_in, merge, slot_of,
-                                      slots_by_shard, split, transfer, wait_for_phase, wait_for_transfer,
-                                      wait_until_copied)
+                                      slots_by_shard, split, transfer, wait_for_folders, wait_for_phase,
+                                      wait_for_transfer, wait_until_copied)
 from testbed.storage.data_files import data_file, incompressible, inspect
+from testbed.workloads.resharded_keys import KEYS, expect_keys, fill
 
 DIRECTIVES = {**CALM, "io-threads": 2}
-KEYS = ["key:%d" % number for number in range(4000)]
 
 
 def tests(context):
@@ -34,27 +33,9 @@ def through_a_follower(test, context):
     test(cluster.others(cluster.settle())[0], cluster.nodes)
 
 
-def fill(node, keys=KEYS, size=10):
-    run_all(node, [("MSET", *(word for key in keys[first:first + 500] for word in (key, key.ljust(size))))
-                   for first in range(0, len(keys), 500)])
-
-
-def expect_keys(node, keys=KEYS):
-    count, values = run_all(node, [("KEYS", "key:*"), ("MGET", *keys)])
-    assert len(count) == len(keys) and [value and value.decode().strip() for value in values] == keys
-
-
 def expect_error(node, line, text):
     reply = node.call("CAPSTAN", *line.split())
     assert reply.is_error and reply.value.startswith(b"ERR") and text.encode() in reply.value, (line, str(reply))
-
-
-def wait_for_folders(nodes, *shards):
-    for node in nodes:
-        def folders():
-            return sorted(int(name) for name in os.listdir(node.directory + "/shards") if name.isdigit())
-
-        wait_for(lambda: folders() == list(shards), "only the folders of %s remain" % (shards,), DEADLINE_S)
 
 
 def errors_give_the_reason(node, nodes):

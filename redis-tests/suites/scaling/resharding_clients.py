@@ -12,10 +12,10 @@ from concurrent.futures import ThreadPoolExecutor
 
 from redis.cluster import RedisCluster
 
-from suites.transactions.shard_transactions import block, transact
 from testbed.backup.backup_tools import run_all
 from testbed.clients.caching_client import CachingClient
 from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports
+from testbed.clients.transactions import block, transact
 from testbed.cluster import CALM, DEADLINE_S, REFUSED, error_word, local, outcome, strong
 from testbed.datatypes.bulk_writes import KINDS, SLICED, add, set_applying, wait_for_in_progress
 from testbed.harness import info, wait_for

@@ -3,10 +3,10 @@
 import functools
 import random
 
-from suites.compatibility.cluster_differential import of, sorted_sets
-from suites.compatibility.differential import LIMITS, Strings, round_of
-from suites.compatibility.differential_collections import LargeHashes, Lists, Sets, SmallHashes
 from testbed.cluster import CALM
+from testbed.differential.collection_generators import LargeHashes, Lists, Sets, SmallHashes
+from testbed.differential.sequences import LIMITS, Strings, of, round_of
+from testbed.differential.sorted_set_generator import sorted_sets
 from testbed.nodes.resharding import resharding
 
 DIRECTIVES = {**LIMITS, **CALM, "io-threads": 2, "cache-memory": "1mb", "dirty-memory": "256kb"}

@@ -2,16 +2,16 @@
 
 import itertools
 
-from suites.recovery.cluster_rebuild import lose_disk
-from suites.scaling.resharding import KEYS, expect_keys, fill, wait_for_folders
 from testbed.checkers import linearizability
 from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, local, outcome, wait_until_right
 from testbed.harness import Skip, wait_for
 from testbed.network.namespaces import Namespaces, NetworkFailed
+from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.resharding import (MIDDLE, PHASES, begin, keys_in, merge, merge_all, slots_by_shard, split, transfer,
-                                      wait_for_phase, wait_for_transfer)
+                                      wait_for_folders, wait_for_phase, wait_for_transfer)
 from testbed.released_data import describe, differences, wait_until_equal, write_conflicts
 from testbed.workloads.mixed_load import MixedLoad
+from testbed.workloads.resharded_keys import KEYS, expect_keys, fill
 
 DIRECTIVES = {"io-threads": 2, "strong-timeout": 10_000}
 

@@ -6,38 +6,18 @@ import re
 import subprocess
 import threading
 
-from suites.cluster.admin_tool import admin, report
-from suites.storage.faults import fill_up
-from suites.storage.full_disks import free, small_disks
 from testbed.clients.http_client import http_server
-from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, fields
+from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S
 from testbed.harness import info, wait_for
 from testbed.nodes.resharding import (MIDDLE, SLOTS, begin, held_in_copying, keys_in, merge, slots_by_shard, split,
                                       transfer, wait_for_transfer, wait_until_copied)
-from testbed.storage.data_files import incompressible, inspect
+from testbed.project.admin_tool import admin, report
+from testbed.storage.data_files import inspect
+from testbed.storage.small_disks import fill_up, free, small_disks
+from testbed.workloads.shard_sizes import VALUE, fill, shards, wait_for_keys
 
 MEGABYTE = 1 << 20
 UNSAMPLED = ("--sample", "0")
-VALUE = incompressible(1000).decode()
-
-
-def fill(server, count, prefix="key"):
-    with server.connect() as client:
-        replies = client.pipeline([("SET", "%s:%d" % (prefix, number), VALUE) for number in range(count)])
-    assert not any(reply.is_error for reply in replies), replies[0]
-
-
-def shards(server):
-    return [fields(row) for row in server.call("CAPSTAN", "SHARDS").plain()]
-
-
-def wait_for_keys(server, count):
-    """Returns the shards once their reported keys add up."""
-    def reported():
-        rows = shards(server)
-        return all(row["keys"] is not None for row in rows) and sum(row["keys"] for row in rows) == count and rows
-
-    return wait_for(reported, "the shards report %d keys" % count, DEADLINE_S)
 
 
 def metric(server, name):

@@ -1,33 +1,47 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
-from suites.consistency import concurrency
 from testbed.harness import durable
 from testbed.resp import show
+from testbed.workloads import concurrent_cases
 from testbed.workloads.crash_load import CrashLoad
 
 SHARDED = {"shards": "4", "io-threads": "2"}
+shared = {}
 
 
 def setup(context):
     if not context.is_redis:
-        concurrency.shared["server"] = context.server(SHARDED)
+        shared["server"] = context.server(SHARDED)
 
 
-def on_shards(test):
-    def run(context):
-        context.require_capstan()
-        test(context)
-
-    return run
+def empty_server(context):
+    context.require_capstan()
+    shared["server"].call("FLUSHALL")
+    return shared["server"]
 
 
-# What concurrency.py shows of single keys holds here, too.
-test_increments_are_counted_once_each = on_shards(concurrency.test_increments_are_counted_once_each)
-test_increments_of_one_connection_grow = on_shards(concurrency.test_increments_of_one_connection_grow)
-test_watched_keys_make_optimistic_locks = on_shards(concurrency.test_watched_keys_make_optimistic_locks)
-test_one_winner_of_a_lock = on_shards(concurrency.test_one_winner_of_a_lock)
-test_what_is_acknowledged_is_seen_by_all = on_shards(concurrency.test_what_is_acknowledged_is_seen_by_all)
-test_scan_while_others_write = on_shards(concurrency.test_scan_while_others_write)
+def test_increments_are_counted_once_each(context):
+    concurrent_cases.increments_are_counted_once_each(empty_server(context))
+
+
+def test_increments_of_one_connection_grow(context):
+    concurrent_cases.increments_of_one_connection_grow(empty_server(context))
+
+
+def test_watched_keys_make_optimistic_locks(context):
+    concurrent_cases.watched_keys_make_optimistic_locks(empty_server(context))
+
+
+def test_one_winner_of_a_lock(context):
+    concurrent_cases.one_winner_of_a_lock(empty_server(context))
+
+
+def test_what_is_acknowledged_is_seen_by_all(context):
+    concurrent_cases.what_is_acknowledged_is_seen_by_all(empty_server(context))
+
+
+def test_scan_while_others_write(context):
+    concurrent_cases.scan_while_others_write(empty_server(context))
 
 
 def test_keys_of_several_shards(context):

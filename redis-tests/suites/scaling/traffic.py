@@ -7,14 +7,14 @@ import os
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.cluster.admin_tool import admin, report
-from suites.scaling.shard_sizes import fill, wait_for_keys
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.nodes.resharding import MIDDLE, SLOTS, keys_in, slot_of, slots_by_shard
+from testbed.project.admin_tool import admin, report
 from testbed.releases.released_server import FOURTH, needs_release, released_server
+from testbed.workloads.shard_sizes import fill, wait_for_keys
 
 LOWER, UPPER = range(MIDDLE), range(MIDDLE, SLOTS)
 TOUCH_ARGUMENT = "return redis.call('INCR', ARGV[1])"

@@ -2,14 +2,15 @@
 
 import re
 
+from testbed.clients.checked_calls import error_of
+from testbed.clients.scripts import WRITE_AND_LOOP, library
 from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.harness import info, wait_for
+from testbed.nodes.conflicts import exchange_writes, next_timestamp
+from testbed.project.manual_examples import code_blocks
+from testbed.releases.protocol_versions import wait_until_upgraded
 from compare.cases import all_cases
 from compare.engine import Comparison
-from testbed.harness import info, wait_for
-
-from suites.consistency.cluster_conflicts import exchange_writes, next_timestamp, wait_until_upgraded
-from suites.scripting.scripting import WRITE_AND_LOOP, error_of, library
-from suites.start.manual import code_blocks
 
 RESOLVERS = {
     "join:*": "return KEYS[1] .. '=' .. table.concat(ARGV, '+')",

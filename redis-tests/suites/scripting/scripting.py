@@ -3,11 +3,11 @@
 import contextlib
 import re
 
+from testbed.clients.checked_calls import error_of
+from testbed.clients.scripts import WRITE_AND_LOOP, library
 from testbed.harness import info, wait_for, wait_for_no_subscribers
 
-
 DEADLINE_S = 60
-WRITE_AND_LOOP = "redis.call('set', 'written', 1) redis.call('publish', 'news', 'lost') while true do end"
 shared = {}
 
 
@@ -15,15 +15,6 @@ def setup(context):
     context.require_capstan()
     shared["server"] = context.server()
     shared["reference"] = context.reference_server()
-
-
-def library(name, body):
-    return "#!lua name=%s\nredis.register_function('%s', function(keys, args) %s end)" % (name, name, body)
-
-
-def error_of(reply):
-    assert reply.is_error, reply
-    return reply.value.decode("latin-1")
 
 
 @contextlib.contextmanager

@@ -8,7 +8,7 @@ import tempfile
 
 from compare.recording import recorded_commands
 from compare.versions import IN_OTHER_CATEGORIES, in_older_words, is_newer
-from suites.backup.backup import back_up, restore
+from testbed.backup.backup_commands import back_up, restore
 from testbed.backup.backup_tools import address, attempt
 from testbed.clients.http_client import http_server, openapi
 from testbed.cluster import CALM, fields

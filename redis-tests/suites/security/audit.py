@@ -5,7 +5,7 @@ import json
 import re
 import tempfile
 
-from suites.backup.backup import back_up, restore
+from testbed.backup.backup_commands import back_up, restore
 from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for

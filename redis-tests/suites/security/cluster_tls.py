@@ -11,12 +11,12 @@ import time
 from testbed.cluster import APPLIED, local, outcome, strong
 from testbed.harness import wait_for
 from testbed.resp import Connection, encode, show
+from testbed.security.cluster_secrets import SECRET
+from testbed.security.tls_ports import HALF_A_HELLO
 from testbed.workloads.cluster_load import Book, fill
 
-SECRET = {"cluster": "secret a-long-random-word"}
 MEGABYTE = 1 << 20
 IS_IT_THE_SAME = "is tls-cluster the same on both nodes?"
-HALF_A_HELLO = bytes.fromhex("1603010200010001fc0303")  # of TLS
 
 shared = {}
 

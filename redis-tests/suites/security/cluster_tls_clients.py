@@ -6,12 +6,12 @@ import re
 
 import redis
 
-from suites.clients.clients import NODE, install_node_packages
-from suites.start.manual import output_of
 from testbed.backup.backup_tools import attempt
 from testbed.clients.client_ports import hand_over, settle
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S, wait_until_right
 from testbed.harness import free_port, wait_for
+from testbed.programs import output_of
 from testbed.resp import Connection
 
 PORTS = ("redirect-port", "sentinel-port", "tls-port", "tls-redirect-port", "tls-sentinel-port")

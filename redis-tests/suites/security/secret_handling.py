@@ -4,10 +4,11 @@ import os
 import pathlib
 import subprocess
 
-from suites.backup.backup_s3 import KEY, PLACE, SECRET, s3_stand_in
-from suites.deployment.config_files import check, unstarted
 from testbed.backup.backup_tools import address, succeed
+from testbed.backup.s3_commands import PLACE
+from testbed.backup.s3_stand_in import KEY, SECRET, s3_stand_in
 from testbed.programs import DEPLOY, output, scratch_folder
+from testbed.project.config_files import check, unstarted
 
 MISTYPED_COMMANDS = [
     ("CONFIG SET requirepas hunter2", "CONFIG SET requirepas ?"),

@@ -1,23 +1,16 @@
 """The cluster secret changes with a reload, as docs/security.md describes."""
 
 import os
-import pathlib
-import signal
 
-from suites.cluster.cluster_gossip import wait_until_linked
-from suites.monitoring.health import expect_end, expect_problem, problems
-from testbed.cluster import DEADLINE_S, SECRET
-from testbed.harness import wait_for
+from testbed.cluster import SECRET
+from testbed.monitoring.health_problems import expect_end, expect_problem, problems
+from testbed.nodes.links import wait_until_linked
 from testbed.releases.released_server import FOURTH, needs_release, released_server
+from testbed.security.cluster_secrets import RETIRED, reload, secret_file, wait_until_retired
 from testbed.workloads.mixed_load import MixedLoad
 
 OLD = SECRET.split()[1]
-RETIRED = "the old cluster secret is no longer accepted"
 UNFINISHED = "secret-rotation-unfinished"
-
-
-def secret_file(node):
-    return pathlib.Path(node.root, "cluster-secret")
 
 
 def with_secret_files(context, directives=(), text=OLD + "\n"):
@@ -27,18 +20,6 @@ def with_secret_files(context, directives=(), text=OLD + "\n"):
         node.directives["cluster-secret-file"] = secret_file(node)
         secret_file(node).write_text(text)
     return cluster
-
-
-def reload(node, text, message="loaded a new cluster secret"):
-    count = node.log().count(message)
-    if text is not None:
-        secret_file(node).write_text(text)
-    os.kill(node.pid, signal.SIGHUP)
-    wait_for(lambda: node.log().count(message) > count, message, DEADLINE_S)
-
-
-def wait_until_retired(*nodes, times=1):
-    wait_for(lambda: all(node.log().count(RETIRED) == times for node in nodes), "the old secret is dropped", DEADLINE_S)
 
 
 def assert_refuses_the_old_secret(cluster, *nodes):

@@ -3,10 +3,9 @@
 import functools
 import pathlib
 
-from suites.cluster.cluster_gossip import wait_until_linked
-from suites.cluster.cluster_relay import cut_link, wait_for_relay
 from testbed.cluster import DEADLINE_S, SECRET
 from testbed.harness import wait_for
+from testbed.nodes.links import cut_link, wait_for_relay, wait_until_linked
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.mixed_load import MixedLoad
 

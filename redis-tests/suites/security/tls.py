@@ -12,13 +12,12 @@ import ssl
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, info, wait_for
+from testbed.monitoring.info_fields import wait_for_field
+from testbed.programs import output_of
+from testbed.project.config_files import check
 from testbed.resp import Closed, Connection, encode
+from testbed.security.tls_ports import HALF_A_HELLO, PORTS
 
-from suites.deployment.config_files import check
-from suites.security.cluster_tls import HALF_A_HELLO
-from suites.start.manual import output_of
-
-PORTS = ("tls-port", "tls-http-port")
 shared = {}
 
 
@@ -54,10 +53,6 @@ def served(server, tls=None):
             answers.add(False)
     (answer,) = answers
     return answer
-
-
-def wait_for_field(admin, name, value):
-    wait_for(lambda: info(admin)[name] == str(value), "%s is %s" % (name, value), DEADLINE_S)
 
 
 def tls12(ciphers="DEFAULT"):

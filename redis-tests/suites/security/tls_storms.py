@@ -7,10 +7,11 @@ import signal
 import socket
 import ssl
 
-from suites.security.tls import PORTS, wait_for_field
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, info
+from testbed.monitoring.info_fields import wait_for_field
 from testbed.resp import Connection
+from testbed.security.tls_ports import PORTS
 
 STORM = 100
 REQUESTS = dict(zip(PORTS, (b"PING\r\n", b"GET /health HTTP/1.0\r\n\r\n")))

@@ -5,9 +5,9 @@ import os
 import socket
 import subprocess
 
-from suites.start.manual import output_of
 from testbed.backup.backup_tools import Tool, address, assert_same, attempt, dump, succeed, write_randomly
 from testbed.harness import free_port
+from testbed.programs import output_of
 
 shared = {}
 

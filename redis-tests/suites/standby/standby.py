@@ -3,43 +3,15 @@
 import os
 import shutil
 import tempfile
-import time
 
-from suites.consistency.cluster_hints import homes_and_fallbacks
-from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, assert_same, attempt, dump, figure,
-                                         repeatedly, run_all, succeed, write_randomly)
+from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, attempt, dump, figure, repeatedly,
+                                         run_all, succeed, write_randomly)
 from testbed.backup.link_relay import Relay, after
+from testbed.backup.standby_links import MARKERS, catch_up, drop_changes, link, promote, refusal
 from testbed.cluster import error_word, local, strong
 from testbed.harness import wait_for
+from testbed.nodes.hints import homes_and_fallbacks
 from testbed.storage.directories import copy_directory, restore_directory
-
-MARKERS = ["marker:%d" % n for n in range(24)]  # in every pair of a source shard and a target shard
-
-
-def link(context, sources, targets):
-    return Tool(context, "standby", "--from", address(*sources), "--to", address(*targets), "--load-percent", 100)
-
-
-def refusal(context, source, target):
-    return attempt(context, "standby", "--from", address(source), "--to", address(target))["error"]
-
-
-def promote(node):
-    assert run_all(node, [("CAPSTAN", "PROMOTE")]) == [b"OK"]
-
-
-def drop_changes(source, target):
-    """Causes a gap in every shard: ends the link's subscription, and writes."""
-    log = int.from_bytes(run_all(target, [("CHANGEFEED", "STATUS", "")])[0][5:13], "little")
-    for name in ("link %d" % log, "standby %d" % log):  # the second is that of the last release
-        run_all(source, [("CHANGEFEED", "SUBSCRIBE", key, name, 0, 0, 0) for key in MARKERS])
-    run_all(source, [("SET", key, "gap") for key in MARKERS])
-
-
-def catch_up(tool, source, target):
-    token = b"%d" % time.time_ns()
-    run_all(source, [("SET", key, token) for key in MARKERS])
-    tool.wait_for(lambda: target.call("MGET", *MARKERS).plain() == [token] * len(MARKERS), "the standby catches up")
 
 
 def test_follows_read_only_until_promoted(context):

@@ -2,13 +2,13 @@
 
 import tempfile
 
-from suites.standby.standby import catch_up, drop_changes, link, promote
-from suites.storage.damage import NO_SCRUB, WRITES, damage_values
 from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, dump, figure, repeatedly, run_all,
                                          siblings, succeed, write_randomly)
 from testbed.backup.link_relay import Relay, after
+from testbed.backup.standby_links import catch_up, drop_changes, link, promote
 from testbed.cluster import error_word, local, strong
 from testbed.harness import wait_for
+from testbed.storage.damaged_values import NO_SCRUB, WRITES, damage_values
 from testbed.storage.data_files import maintain
 from testbed.storage.directories import copy_directory, restore_directory
 

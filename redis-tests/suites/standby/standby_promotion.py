@@ -6,13 +6,14 @@ import shutil
 import signal
 import tempfile
 
-from suites.backup.backup import back_up
-from suites.backup.backup_eviction import CACHE, KEYS, field, large_source
-from suites.standby.standby import MARKERS, catch_up, link, promote
+from testbed.backup.backup_commands import back_up
 from testbed.backup.backup_tools import PATIENCE_S, Tool, address, assert_same, attempt, dump, figure, run_all
+from testbed.backup.cache_sources import CACHE, KEYS, large_source
+from testbed.backup.standby_links import MARKERS, catch_up, link, promote
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
 from testbed.migration.import_tools import SOURCE, following, run_import
+from testbed.monitoring.info_fields import field
 
 SETTINGS = [word for pair in CACHE.items() for word in pair]
 HELD_TIME_MS = 5_432_100_000_000_000 + 4_102_444_800_000  # the year 2100, as an import holds it

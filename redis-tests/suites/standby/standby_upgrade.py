@@ -1,24 +1,15 @@
 """Standby clusters whose link or servers are those of the last release."""
 
-import copy
-
-from suites.standby.standby import catch_up, drop_changes, link, promote, refusal
-from suites.types.bulk import sliced_server
-from suites.types.bulk_streams import creation
 from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all, write_randomly
+from testbed.backup.standby_links import catch_up, drop_changes, link, promote, refusal, with_released_link
 from testbed.cluster import error_word
-from testbed.datatypes.bulk_writes import in_progress, set_applying
+from testbed.datatypes.bulk_streams import creation
+from testbed.datatypes.bulk_writes import in_progress, set_applying, sliced_server
 from testbed.harness import wait_for
-from testbed.releases.released_server import SECOND, needs_release, released_admin, released_server
+from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import assert_holds, contents
 
 SMALL_SEGMENTS = False
-
-
-def with_released_link(context):
-    old = copy.copy(context)
-    old.program = released_admin(SECOND)
-    return old
 
 
 def deliver(node, key):

@@ -6,9 +6,9 @@ import pathlib
 import re
 import time
 
-from suites.start.demo import expect_nothing_left
-from suites.start.soak_verdict import run_of
+from testbed.checkers.growth_samples import run_of
 from testbed.checkers.survivors import Outages
+from testbed.project.entry_tree import expect_nothing_left
 
 
 def run_scenario(context, scenario, rounds):

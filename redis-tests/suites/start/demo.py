@@ -5,6 +5,8 @@ import re
 import signal
 import subprocess
 
+from testbed.project.entry_tree import expect_nothing_left
+
 EXPECTED = [
     ("n1> CONSISTENCY STRONG DECR stock", "(integer) 9"),
     ("n3> CONSISTENCY STRONG TIMEOUT 500 GET stock", "(error) "),
@@ -21,12 +23,6 @@ EXPECTED = [
     ("> CAPSTAN HINTS", '1) 1) "shard"'),
     ("> CONSISTENCY LOCAL GET order", '"paid"'),
 ]
-
-
-def expect_nothing_left(tree):
-    assert tree.pids() == []
-    assert os.listdir(tree.path("tmp")) == []
-    assert not os.path.exists(tree.path("data"))
 
 
 def test_shows_every_level_on_both_sides(context):

@@ -4,15 +4,15 @@ import os
 import re
 import shlex
 import shutil
-import subprocess
 import sys
 
 import redis
 
-from suites.clients.clients import NODE, install_node_packages
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, wait_for
-from testbed.paths import ROOT
+from testbed.programs import output_of
+from testbed.project.manual_examples import add_logins, code_blocks, program_for
 
 ADMIN = "build/release/bin/capstan-admin"
 # Follows the code of recipes.md and conflicts.md. The suite `recipes` tests that code under failures.
@@ -42,19 +42,6 @@ assert add("points", 3) == 3 and book(session, 5) == book(session, 5) == [1, 16]
 strong.delete("orders")
 handle = print
 """
-
-
-def code_blocks(page, language):
-    with open(os.path.join(ROOT, page), encoding="utf-8") as file:
-        blocks = re.findall(r"^```%s\n(.*?)^```$" % language, file.read(), re.MULTILINE | re.DOTALL)
-    assert blocks, "%s has no %s examples" % (page, language)
-    return blocks
-
-
-def output_of(command, **options):
-    done = subprocess.run(command, capture_output=True, text=True, timeout=120, **options)
-    assert done.returncode == 0, "%s%s" % (done.stdout, done.stderr)
-    return done.stdout
 
 
 def run_shell_line(tree, line):
@@ -95,18 +82,6 @@ def test_tutorial(context):
     tree = context.tree()
     shutil.copy(os.path.join(os.path.dirname(context.program), "capstan-admin"), tree.path(ADMIN))
     run_page(tree, "docs/tutorial.md")
-
-
-def add_logins(cluster):
-    """Adds two of the logins of `./capstan up`."""
-    for level in ("strong", "local"):
-        command = ("ACL", "SETUSER", level, "on", ">" + level, "~*", "+@all", "consistency=" + level)
-        wait_for(lambda: not cluster.nodes[0].call(*command).is_error, "the login is stored", DEADLINE_S)
-    wait_for(lambda: all(b"local" in node.call("ACL", "USERS").plain() for node in cluster.nodes), "all have them")
-
-
-def program_for(node, blocks, query=""):
-    return "\n".join(blocks).replace("127.0.0.1:7001", "%s:%d%s" % (node.host, node.port, query))
 
 
 def start_cluster(context):

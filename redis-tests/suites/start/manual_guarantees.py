@@ -4,9 +4,9 @@ import pathlib
 import re
 import sys
 
-from suites.start.manual import output_of
 from testbed import guarantees
 from testbed.paths import ROOT
+from testbed.programs import output_of
 
 TOP = pathlib.Path(ROOT)
 

@@ -4,31 +4,12 @@ import pathlib
 import re
 
 from testbed.paths import ROOT
+from testbed.project.manual_links import links, resolves
 
 TOP = pathlib.Path(ROOT)
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/*.md"), TOP / "lmdb-store/FORMAT.md"])
 SOURCE_FOLDERS = ("base", "bench", "cluster", "conf", "consensus", "deploy", "lmdb-store", "quorum", "resp", "server")
 MAX_SOURCE_BYTES = 1 << 20
-
-
-def prose(page):
-    return re.sub(r"(?ms)^```.*?^```$", "", page.read_text(encoding="utf-8"))
-
-
-def links(page):
-    return re.findall(r"\]\((?!https?:)([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", prose(page)))
-
-
-def anchors(page):
-    """Returns the anchors that GitHub gives the page's headings."""
-    titles = re.findall(r"(?m)^#+ (.*)", prose(page))
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
-
-
-def resolves(source, link):
-    name, _, anchor = link.partition("#")
-    target = source.parent / name if name else source
-    return target.exists() and (not anchor or anchor in anchors(target))
 
 
 def test_links_between_pages(context):

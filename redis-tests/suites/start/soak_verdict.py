@@ -6,11 +6,8 @@ import random
 import pytest
 
 from testbed.checkers.growth import MACHINE_LOAD, MIB, CannotJudge, judge
+from testbed.checkers.growth_samples import run_of
 from testbed.workloads.soak_load import Queue
-
-
-def run_of(kind, value_at, seconds=3600, step=5):
-    return [{"seconds": second, "n1: " + kind: value_at(second)} for second in range(step, seconds + 1, step)]
 
 
 def grows(kind, value_at):

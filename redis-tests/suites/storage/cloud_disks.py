@@ -9,23 +9,17 @@ import tempfile
 import time
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.consistency.cluster_restarts import shard_field
-from suites.monitoring.health import QUIET, expect_end, expect_problem, problems
 from testbed.cluster import CALM, MOVE_DEADLINE_S
-from testbed.harness import Server, Skip, info, wait_for
+from testbed.harness import Server, info, wait_for
 from testbed.machines import cloud_machines
+from testbed.machines.cloud_hosts import host_or_skip
+from testbed.monitoring.health_problems import QUIET, expect_end, expect_problem, problems
 from testbed.nodes.resharding import MIDDLE, begin, transfer, wait_for_phase
+from testbed.nodes.shard_state import shard_field
 from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 
 SMALL_SEGMENTS = False
-
-
-def host_or_skip(context):
-    try:
-        return cloud_machines.find_host(pathlib.Path(context.program).parent)
-    except cloud_machines.Missing as missing:
-        raise Skip(f"it needs {missing}") from None
 
 
 def soak(context, *arguments):

@@ -6,55 +6,14 @@ import contextlib
 import itertools
 import threading
 
-from suites.recovery.cluster_rebuild import info
-from testbed.cluster import APPLIED, CALM, DEADLINE_S, error_word, fields, local, outcome
+from testbed.cluster import APPLIED, DEADLINE_S, error_word, fields, local, outcome
 from testbed.harness import wait_for
-from testbed.resp import show
+from testbed.monitoring.info_fields import info_number
+from testbed.nodes.repairs import DIRECTIVES, diverge, filled_cluster, repair, total, wait_until_equal
 from testbed.workloads.cluster_load import Book, fill
 
-DIRECTIVES = {**CALM, "enable-debug-command": "yes", "anti-entropy-interval": "0"}
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 BEGUN = "rebuilding this replica"
-
-
-def repair(node, *arguments):
-    return report_of(node.call("CAPSTAN", "REPAIR", *arguments))
-
-
-def report_of(reply):
-    assert not reply.is_error, show(reply)
-    return fields(reply.plain())
-
-
-def wait_until_equal(cluster, node):
-    """Until one comparison includes every replica. Returns its report, which must show no difference."""
-
-    def complete():
-        reply = node.call("CAPSTAN", "REPAIR")
-        return error_word(reply) != "TRYAGAIN" and report_of(reply)["unavailable-replicas"] == 0 and report_of(reply)
-
-    before = total(cluster, "anti_entropy_differing_buckets")
-    report = wait_for(complete, "all replicas are compared", DEADLINE_S)
-    assert total(cluster, "anti_entropy_differing_buckets") == before
-    return report
-
-
-def total(cluster, field):
-    return sum(info(node, field) for node in cluster.up())
-
-
-def diverge(node, *arguments):
-    reply = node.call("DEBUG", "DIVERGE", *arguments)
-    assert reply.raw == b"+OK\r\n", show(reply)
-
-
-def filled_cluster(context, nodes=3):
-    """The cluster, its leader and its followers, all with the keys k0 to k399."""
-    cluster = context.cluster(nodes, DIRECTIVES)
-    leader = cluster.settle()
-    fill(leader, 400, 20, keys=400)
-    wait_until_equal(cluster, leader)
-    return cluster, leader, cluster.others(leader)
 
 
 def write_until(stop, node, acknowledged):
@@ -115,8 +74,9 @@ def test_missing_wrong_and_extra_keys_are_repaired(context):
 
     report = repair(damaged, 0)
     assert (report["compared-replicas"], report["differing-buckets"], report["repaired-keys"]) == (3, 7, 7), report
-    assert info(damaged, "anti_entropy_repaired_keys") == info(leader, "anti_entropy_differing_buckets") == 7
-    assert info(damaged, "state_transfer_keys") < 10
+    assert info_number(damaged, "anti_entropy_repaired_keys") == 7
+    assert info_number(leader, "anti_entropy_differing_buckets") == 7
+    assert info_number(damaged, "state_transfer_keys") < 10
     assert BEGUN not in leader.log() + healthy.log()
 
     damaged.crash()
@@ -153,7 +113,7 @@ def test_a_replica_that_does_not_vote_is_repaired_and_decides_between_two_voters
         diverge(cluster[name], "k")
         report = fields(cluster.retry("n3", "CAPSTAN", "REPAIR"))
         assert (report["compared-replicas"], report["unresolved-buckets"]) == (3, 0), report
-        assert info(cluster[name], "anti_entropy_repaired_keys") == 1
+        assert info_number(cluster[name], "anti_entropy_repaired_keys") == 1
         assert [cluster.retry(each, *local("GET", "k")) for each in cluster.members] == ["v"] * 3
 
 
@@ -167,7 +127,8 @@ def check_background_repair_under_load(context, nodes):
         assert total(cluster, "anti_entropy_differing_buckets") == 0
         for node in damaged:
             diverge(node, "k1")
-        wait_for(lambda: all(info(node, "state_transfers") for node in damaged), "the damage is repaired", 60, 0.1)
+        wait_for(lambda: all(info_number(node, "state_transfers") for node in damaged),
+                 "the damage is repaired", 60, 0.1)
     expect_everywhere(cluster, "k1")
     assert not any(BEGUN in node.log() for node in cluster.others(*damaged))
 
@@ -252,8 +213,8 @@ def test_a_lagging_replica_receives_only_the_differing_buckets(context):
     cluster.insist(lagging, *local("SET", keys[4], "unsettled"))
     cluster.heal()
     wait_until_equal(cluster, lagging)
-    assert info(lagging, "state_transfers") == 1
-    assert info(lagging, "state_transfer_bytes") < 30_000
+    assert info_number(lagging, "state_transfers") == 1
+    assert info_number(lagging, "state_transfer_bytes") < 30_000
     for node in cluster.nodes:
         values = node.call(*local("MGET", *keys[:6])).plain()
         assert values == [None, b"new", None, b"v" * 1000 + b"!", b"unsettled", b"v" * 1000], node
@@ -276,5 +237,5 @@ def test_a_partial_transfer_survives_crashes_of_both_sides(context):
         cluster[lagging.log().rsplit(BEGUN + " from ", 1)[1].split()[0]].crash()
         wait_until_equal(cluster, lagging)
     book.check(cluster)
-    assert info(lagging, "state_transfer_keys") < len(keys)
+    assert info_number(lagging, "state_transfer_keys") < len(keys)
     cluster.wait_converged()

@@ -3,11 +3,12 @@
 import contextlib
 import re
 
-from suites.deployment.other_machines import start_on
-from suites.storage.cold_reads import ITEMS, QUIET, TOO_LITTLE_MEMORY, bytes_read, count, evict, make_cold
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.machines.other_machine import start_on
+from testbed.monitoring.info_fields import info_number
+from testbed.storage.cold_data import ITEMS, QUIET, TOO_LITTLE_MEMORY, bytes_read, evict, make_cold
 from testbed.storage.data_files import incompressible
 
 COLLECTIONS = range(40)
@@ -53,9 +54,10 @@ def cold_server(context, **directives):
 def without_waits(server, what):
     """The body must read from the disk, but not on the worker."""
     make_cold(server)
-    read_before, waits_before = bytes_read(server)[0], count(server, "worker_disk_waits")
+    read_before, waits_before = bytes_read(server)[0], info_number(server, "worker_disk_waits")
     yield
-    pages, waits = (bytes_read(server)[0] - read_before) // 4096, count(server, "worker_disk_waits") - waits_before
+    pages = (bytes_read(server)[0] - read_before) // 4096
+    waits = info_number(server, "worker_disk_waits") - waits_before
     assert pages >= len(COLLECTIONS) and waits <= 3 + pages / 50, (what, pages, waits)
 
 
@@ -132,9 +134,9 @@ def test_an_attempt_repeats_its_random_draws(context):
     for commands in ([("SRANDMEMBER", f"set:{c}") for c in COLLECTIONS],
                      [("EVAL", f"return redis.call('LINDEX', 'list:{c}', math.random(199))", 0) for c in COLLECTIONS]):
         make_cold(server)
-        before = count(server, "disk_client_reads")
+        before = info_number(server, "disk_client_reads")
         assert all(server.call(*command).value in ITEMS for command in commands)
-        reads = count(server, "disk_client_reads") - before
+        reads = info_number(server, "disk_client_reads") - before
         assert reads < 7 * len(COLLECTIONS), (commands[0], reads)
         reboot(context, server)
 
@@ -159,9 +161,9 @@ def test_a_script_that_is_set_aside_counts_once(context):
         subscriber.call("SUBSCRIBE", "channel")
         with without_waits(server, "EVAL"):
             monitor.call("MONITOR")
-            hits = count(server, "keyspace_hits")
+            hits = info_number(server, "keyspace_hits")
             assert run_all(server, [("MULTI",), ("STRLEN", 7), ("EVAL", script, 0), ("EXEC",)])[-1] == [500, 80 * 500]
-        assert count(server, "keyspace_hits") == hits + 81
+        assert info_number(server, "keyspace_hits") == hits + 81
         assert [calls(server, name) for name in ("incr", "get", "strlen", "eval")] == [1, 80, 1, 1]
         assert run_all(server, [("MGET", "runs", "swallowed"), ("PUBLISH", "channel", "end")]) == [[b"1", None], 1]
         assert [subscriber.read().plain()[2] for _ in range(2)] == [b"once", b"end"]
@@ -212,5 +214,5 @@ def test_a_replay_reads_pages_in_parallel(context):
     server.kill()
     evict(server)
     start_on(context, server, MEMORY_BYTES=4 * TOO_LITTLE_MEMORY)
-    assert count(server, "worker_disk_waits") < len(COLLECTIONS) * 4, "the replay reads one page at a time"
+    assert info_number(server, "worker_disk_waits") < len(COLLECTIONS) * 4, "the replay reads one page at a time"
     assert run_all(server, [("HGET", f"hash:{c}", 20) for c in COLLECTIONS]) == [b"new"] * len(COLLECTIONS)

@@ -7,50 +7,16 @@ import os
 import pathlib
 import re
 
-from suites.deployment.other_machines import start_on
-from suites.recovery.cluster_rebuild import lose_disk
 from testbed.backup.backup_tools import address, output, run_all, succeed
 from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.harness import Skip, info, wait_for
+from testbed.harness import wait_for
+from testbed.machines.other_machine import start_on
+from testbed.monitoring.info_fields import info_number
+from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.resharding import split
+from testbed.storage.cold_data import (ITEMS, KEYS, QUIET, SOME, TOO_LITTLE_MEMORY, bytes_read, cache_programs, evict,
+                                       fill, make_cold, restart)
 from testbed.storage.data_files import data_file, incompressible
-
-QUIET = {"io-threads": "1", "shards": "1", "scrub-rate": "0"}
-KEYS = 20000
-ITEMS = [incompressible(500, n) for n in range(KEYS)]
-SOME = range(0, KEYS, 10)
-TOO_LITTLE_MEMORY = 16 << 20
-
-
-def count(server, name):
-    with server.connect() as client:
-        return int(info(client)[name])
-
-
-def fill(server):
-    run_all(server, [("MSET", *[word for n in range(first, first + 500) for word in (n, ITEMS[n])])
-                     for first in range(0, KEYS, 500)])
-
-
-def evict(server):
-    for path in data_file(server).parents[1].glob("*/data.mdb"):
-        with path.open("rb") as file:
-            os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-
-
-def restart(server):
-    """Only pages that the server has not mapped can be evicted. In a compacted file, a start maps few."""
-    run_all(server, [("CAPSTAN", "COMPACT")])
-    server.restart()
-    wait_for(lambda: count(server, "lmdb_preloading_shards") == 0, "the preload ends", DEADLINE_S)
-
-
-def bytes_read(server):
-    """From the disk: by all threads, and by the first worker."""
-    paths = (pathlib.Path(f"/proc/{server.pid}", name) for name in ("io", f"task/{server.pid}/io"))
-    if not os.path.exists("/proc/self/io"):
-        raise Skip("the kernel has no I/O accounting")
-    return [int(re.search(r"^read_bytes: (\d+)", path.read_text(), re.M)[1]) for path in paths]
 
 
 def faults(server):
@@ -58,30 +24,15 @@ def faults(server):
     return int(pathlib.Path(f"/proc/{server.pid}/stat").read_text().rpartition(")")[2].split()[9])
 
 
-def cache_programs(server):
-    """A page of code that is read from disk would count too."""
-    for path in set(re.findall(r" r-xp .* (/\S+)$", pathlib.Path(f"/proc/{server.pid}/maps").read_text(), re.M)):
-        pathlib.Path(path).read_bytes()
-
-
-def make_cold(server):
-    cache_programs(server)
-    evict(server)
-    first = bytes_read(server)[0]
-    run_all(server, [local("EXISTS", n) for n in range(1, 200, 10)])  # so the server notices
-    if bytes_read(server)[0] == first:
-        raise Skip("the file system keeps the data in memory")
-
-
 @contextlib.contextmanager
 def cold(server, pages_per_wait=4):
     """The body's reads must come from the pool, and so many at a time."""
     make_cold(server)
-    noticed = count(server, "worker_disk_waits")
+    noticed = info_number(server, "worker_disk_waits")
     before = [*bytes_read(server), faults(server)]
     yield
     total, by_worker, all_waits = (now - then for now, then in zip([*bytes_read(server), faults(server)], before))
-    pages, waits = total // 4096, count(server, "worker_disk_waits") - noticed
+    pages, waits = total // 4096, info_number(server, "worker_disk_waits") - noticed
     assert pages > 200 and by_worker < total / 4 and waits < 10 + pages / 50, (pages, by_worker // 4096, waits)
     assert all_waits * pages_per_wait < pages, (pages, all_waits)
 
@@ -129,9 +80,10 @@ def test_whole_collections(context):
         (("LPOS", "list", items[-1]), 5, lambda reply: reply == len(items) - 1),
     ):
         make_cold(server)
-        read_before, waits_before = bytes_read(server)[0], count(server, "worker_disk_waits")
+        read_before, waits_before = bytes_read(server)[0], info_number(server, "worker_disk_waits")
         assert is_right(server.call(*command).plain()), command[0]
-        pages, waits = (bytes_read(server)[0] - read_before) // 4096, count(server, "worker_disk_waits") - waits_before
+        pages = (bytes_read(server)[0] - read_before) // 4096
+        waits = info_number(server, "worker_disk_waits") - waits_before
         context.note(f"{command[0]}: {waits} waits for {pages} pages")
         assert pages > 200 and waits * pages_per_wait < pages, (command[0], pages, waits)
         restart(server)
@@ -141,9 +93,9 @@ def test_a_script_with_very_many_undeclared_keys_waits_and_is_counted(context):
     server = cold_server(context)
     with cold(server, 2):
         run_all(server, [("MGET", *SOME[:500])])
-    before = count(server, "worker_disk_waits")
+    before = info_number(server, "worker_disk_waits")
     run_all(server, [("EVAL", "for n = 10000, 11500 do redis.call('GET', n) end", 0)])
-    assert count(server, "worker_disk_waits") > before + 100
+    assert info_number(server, "worker_disk_waits") > before + 100
 
 
 def large_values():
@@ -189,18 +141,18 @@ def test_expiry(context):
                      ("CAPSTAN", "COMPACT")])  # the new file is not mapped yet
     with cold(server, 3):
         run_all(server, [("DEBUG", "SET-ACTIVE-EXPIRE", 1)])
-        wait_for(lambda: count(server, "expired_keys") == len(SOME), "the keys expire", DEADLINE_S)
+        wait_for(lambda: info_number(server, "expired_keys") == len(SOME), "the keys expire", DEADLINE_S)
 
 
 def test_eviction(context):
     server = cold_server(context, large_values(), **{"cache-memory": "1mb", "dirty-memory": "256kb"})
     with cold(server):
         run_all(server, [("CONFIG", "SET", "maxmemory", "100mb", "maxmemory-policy", "allkeys-lru")])
-        wait_for(lambda: count(server, "maxmemory_used") > 20_000_000, "the keys are measured", DEADLINE_S)
+        wait_for(lambda: info_number(server, "maxmemory_used") > 20_000_000, "the keys are measured", DEADLINE_S)
     run_all(server, [("DEL", "hash"), ("CAPSTAN", "COMPACT")])
     with cold(server, 2):
         run_all(server, [("CONFIG", "SET", "maxmemory", "12000000")])
-        wait_for(lambda: count(server, "maxmemory_used") <= 12_000_000, "keys are evicted", DEADLINE_S)
+        wait_for(lambda: info_number(server, "maxmemory_used") <= 12_000_000, "keys are evicted", DEADLINE_S)
 
 
 def cold_cluster(context, commands=()):
@@ -241,8 +193,8 @@ def test_the_source_of_a_state_transfer(context):
     lose_disk(follower)
     with cold(leader):
         follower.start()
-        wait_for(lambda: count(follower, "state_transfers") == 1, "the transfer ends", 4 * DEADLINE_S)
-    assert count(follower, "state_transfer_keys") > KEYS
+        wait_for(lambda: info_number(follower, "state_transfers") == 1, "the transfer ends", 4 * DEADLINE_S)
+    assert info_number(follower, "state_transfer_keys") > KEYS
 
 
 def replay(context, server, write):
@@ -255,9 +207,9 @@ def replay(context, server, write):
     start_on(context, server, MEMORY_BYTES=TOO_LITTLE_MEMORY)
     reply = server.call(*local("GET", SOME[-1]))
     assert reply.value == ITEMS[SOME[-1]] + b"!", reply
-    wait_for(lambda: count(server, "entries_to_replay") == 0, "the replay ends", DEADLINE_S)
-    assert count(server, "lmdb_scrubbed_bytes") == 0
-    return count(server, "worker_disk_waits")
+    wait_for(lambda: info_number(server, "entries_to_replay") == 0, "the replay ends", DEADLINE_S)
+    assert info_number(server, "lmdb_scrubbed_bytes") == 0
+    return info_number(server, "worker_disk_waits")
 
 
 def test_replay_of_a_single_node(context):
@@ -280,7 +232,7 @@ def test_a_start_preloads_a_file_that_fits(context):
     server.terminate()
     evict(server)
     server.start()
-    wait_for(lambda: count(server, "lmdb_preloading_shards") == 0, "the preload ends", DEADLINE_S)
+    wait_for(lambda: info_number(server, "lmdb_preloading_shards") == 0, "the preload ends", DEADLINE_S)
     cache_programs(server)
     before = bytes_read(server)[0]
     assert run_all(server, [("GET", n) for n in SOME]) == ITEMS[::10]
@@ -303,10 +255,11 @@ def test_new_keys_cost_no_reads(context):
     serials = itertools.count()
 
     def insert():
-        before = count(server, "lmdb_row_reads")
+        before = info_number(server, "lmdb_row_reads")
         assert run_all(server, [("SETNX", f"new:{next(serials)}", 1) for _ in range(1000)]) == [1] * 1000
-        return count(server, "lmdb_row_reads") - before
-    wait_for(lambda: insert() >= 0 and count(server, "lmdb_filtered_shards") == 1, "the filter is built", DEADLINE_S)
+        return info_number(server, "lmdb_row_reads") - before
+    wait_for(lambda: insert() >= 0 and info_number(server, "lmdb_filtered_shards") == 1,
+             "the filter is built", DEADLINE_S)
     assert insert() < 50
     assert run_all(server, [("SETNX", n, 1) for n in SOME]) == [0] * len(SOME)
 
@@ -318,4 +271,4 @@ def test_a_few_new_keys_pay_for_the_filter_of_a_file_in_key_order(context):
     evict(server)
     start_on(context, server, MEMORY_BYTES=TOO_LITTLE_MEMORY)
     assert run_all(server, [("EXISTS", *[f"absent:{n}" for n in range(250)])]) == [0]
-    wait_for(lambda: count(server, "lmdb_filtered_shards") == 1, "the filter is built", DEADLINE_S)
+    wait_for(lambda: info_number(server, "lmdb_filtered_shards") == 1, "the filter is built", DEADLINE_S)

@@ -4,33 +4,18 @@ import os
 import re
 import shutil
 
-from suites.consistency.cluster_hints import hints, homes_and_fallbacks, wait_until_delivered
-from suites.consistency.cluster_quorums import eventually
-from suites.recovery.cluster_rebuild import lose_disk
-from suites.upgrading.released_data import unpack, wait_until_holds
+from testbed.clients.command_text import eventually
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import ServerFailed, wait_for
+from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
+from testbed.nodes.lost_disks import lose_disk
 from testbed.released_data import SCENARIOS, directives
+from testbed.releases.saved_directories import unpack, wait_until_holds
+from testbed.storage.damaged_values import ITEMS, MARKERS, NO_SCRUB, STRINGS, WRITES, damage_values, filled_server
 from testbed.storage.data_files import (PAGE_BYTES, data_file, flip, incompressible, inspect, lmdb_field, lose_write,
                                         maintain, overwrite)
 
-NO_SCRUB = {"scrub-rate": "0"}
-STRINGS = {"name-%03d" % i: b"value-%03d" % i + b"." * 60 for i in range(300)}
-STRINGS["long"] = b"a" * 66000 + b"in-a-chunk"
-ITEMS = [b"item-%04d" % i for i in range(999)] + [b"the-last-one"]
 READS = {**{("GET", key): value for key, value in STRINGS.items()}, ("LRANGE", "list", 0, -1): ITEMS}
-MARKERS = {"name-007": b"value-007", "long": b"in-a-chunk", "list": b"the-last-one"}
-WRITES = [("MSET", *(word for pair in STRINGS.items() for word in pair)), ("RPUSH", "list", *ITEMS)]
-
-
-def filled_server(context, more=()):
-    """Its keys are on disk, and not in memory."""
-    context.require_capstan()
-    server = context.server({**NO_SCRUB, **dict(more)})
-    for command in (*WRITES, ("EXPIRE", "name-200", 10000)):
-        assert not server.call(*command).is_error
-    server.restart().call("SAVE")  # no flush may move pages while they are being damaged
-    return server
 
 
 def refused_keys(server, level=lambda *command: command, errors=("CORRUPT",)):
@@ -40,11 +25,6 @@ def refused_keys(server, level=lambda *command: command, errors=("CORRUPT",)):
     for read, reply in replies.items():
         assert error_word(reply) in errors or reply.plain() == READS[read], (read, str(reply))
     return {read[1] for read, reply in replies.items() if reply.is_error}
-
-
-def damage_values(server):
-    for marker in MARKERS.values():
-        flip(data_file(server), marker)
 
 
 def test_a_single_node_refuses_damaged_keys_until_they_are_replaced(context):

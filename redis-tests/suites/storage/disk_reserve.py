@@ -7,17 +7,17 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from suites.consistency.cluster_restarts import shard_field
-from suites.monitoring.health import expect_end, expect_problem, problems
-from suites.storage.faults import give_fault, server_with_fsync, touch
-from suites.storage.full_disks import fill as fill_disk, free, restart_without_room, small_disks
-from suites.transactions.shard_transactions import SHARDED, transact
 from testbed.backup.backup_tools import address, attempt, output, succeed
+from testbed.clients.transactions import SHARDED, transact
 from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
+from testbed.monitoring.health_problems import expect_end, expect_problem, problems
 from testbed.nodes.resharding import (begin, held_in_copying, slots_by_shard, wait_for_phase, wait_for_transfer,
                                       wait_until_copied)
+from testbed.nodes.shard_state import shard_field
 from testbed.storage.data_files import incompressible
+from testbed.storage.fsync_faults import give_fault, server_with_fsync, touch
+from testbed.storage.small_disks import fill as fill_disk, free, restart_without_room, small_disks
 
 SMALL_SEGMENTS = False
 VALUE = incompressible(50000)

@@ -3,24 +3,17 @@
 import concurrent.futures
 import contextlib
 import os
-import shutil
 import signal
 import subprocess
 from pathlib import Path
 
-from suites.storage.faults import MEGABYTE, fill_up, server_with_fsync, touch
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, error_word
 from testbed.harness import Skip, info, wait_for
 from testbed.resp import Closed
 from testbed.storage.data_files import data_file, incompressible, inspect, lmdb_field, maintain
-
-
-def write_keys(server, count, value):
-    with server.connect() as client:
-        for first in range(0, count, 500):
-            client.pipeline([["SET", i, value] for i in range(first, min(first + 500, count))])
-        assert client.call("SAVE").value == b"OK"
+from testbed.storage.fsync_faults import server_with_fsync, touch
+from testbed.storage.small_disks import MEGABYTE, fill_up, server_on, write_keys
 
 
 def directory_bytes(server):
@@ -130,24 +123,6 @@ def test_unstored_request_bytes_stay_out_of_the_data_file(context):
             client.pipeline([["MULTI"], *[["ECHO", b"never-stored" * size]] * 5, ["DISCARD"], ["SET", size, "v" * 300]])
     server.terminate()
     assert b"never-stored" not in data_file(server).read_bytes()
-
-
-@contextlib.contextmanager
-def server_on(context, kind, directives=()):
-    """A running server on a small file system of its own, and the mount point."""
-    context.require_capstan()
-    server = context.server({"io-threads": 1, "disk-reserve": 0, **dict(directives)}, start=False)
-    image, path = server.root + "/image", server.root + "/mount"
-    os.mkdir(path)
-    for step in (["truncate", "-s", "300M", image], ["mkfs." + kind, image], ["mount", "-o", "loop", image, path]):
-        if not shutil.which(step[0]) or subprocess.run(step, capture_output=True, check=False).returncode != 0:
-            raise Skip("no %s can be mounted here" % kind)
-    try:
-        server.directory = path + "/data"
-        yield server.start(), path
-    finally:
-        server.kill()
-        subprocess.run(["umount", "-l", path], check=False)
 
 
 def survives_a_full_disk(context, kind, snapshot):

@@ -1,52 +1,23 @@
 """Faults below the server: a full disk, an fsync that fails, damage to the journal's files."""
 
 import contextlib
-import glob
 import os
 import re
 import shutil
-import subprocess
 
 from testbed.harness import Skip, durable, wait_for
 from testbed.resp import Closed, encode
+from testbed.storage.data_files import change_byte, find_in_journal, journal_files
 from testbed.storage.directories import refused_start
+from testbed.storage.fsync_faults import give_fault, server_with_fsync, touch
+from testbed.storage.small_disks import MEGABYTE, fill_up, small_filesystem
 from testbed.workloads.cluster_load import Book
 from testbed.workloads.crash_load import CrashLoad
 
 SMALL_SEGMENTS = False  # disk sizes and amounts written here assume the default
-MEGABYTE = 1 << 20
 
 
 # -- a full disk -----------------------------------------------------------------------------------------------------
-
-
-@contextlib.contextmanager
-def small_filesystem(parent, megabytes):
-    """A file system of the given size; only root can make one."""
-    path = os.path.join(parent, "small")
-    os.makedirs(path, exist_ok=True)
-    done = subprocess.run(
-        ["mount", "-t", "tmpfs", "-o", "size=%dm" % megabytes, "redis-tests", path], capture_output=True, check=False
-    )
-    if done.returncode != 0:
-        raise Skip("no tmpfs can be mounted here: " + done.stderr.decode().strip())
-    try:
-        yield path
-    finally:
-        subprocess.run(["umount", "-l", path], check=False)
-
-
-def fill_up(path):
-    """A file that takes all the space that is left; returns its name."""
-    name = os.path.join(path, "ballast")
-    with open(name, "wb", buffering=0) as file:
-        for piece in (MEGABYTE, 4096, 1):
-            try:
-                while True:
-                    file.write(b"\0" * piece)
-            except OSError:
-                pass
-    return name
 
 
 def write_until_refused(client, written, limit=400):
@@ -152,27 +123,6 @@ def test_crash_while_the_disk_is_full(context):
 # -- an fsync that fails ---------------------------------------------------------------------------------------------
 
 
-def give_fault(context, server, fault):
-    """Of its fsyncs, from its next start on: when the file exists whose name is returned (fsync_faults.cc)."""
-    library = os.path.join(context.build, "bin", "libredis-tests-fsync-faults.so")
-    if not os.path.exists(library):
-        raise Skip("not built: " + library)
-    trigger = os.path.join(server.root, "trigger")
-    server.environment = {"LD_PRELOAD": library, fault: trigger}
-    return trigger
-
-
-def server_with_fsync(context, fault, directives):
-    server = context.server(directives, start=False)
-    trigger = give_fault(context, server, fault)
-    server.start()
-    return server, trigger
-
-
-def touch(path):
-    open(path, "w", encoding="utf-8").close()
-
-
 def test_failed_fsync_stops_the_node(context):
     """What an fsync did not keep is never acknowledged: the node stops; nothing acknowledged is lost."""
     server, trigger = server_with_fsync(context, "FSYNC_FAILS_WHEN", durable(context.program, "always"))
@@ -256,33 +206,6 @@ def test_writers_wait_while_no_flush_ends(context):
 
 
 # -- damage to the journal -------------------------------------------------------------------------------------------
-
-
-def journal_files(server):
-    found = glob.glob(server.directory + "/journal/**", recursive=True)
-    files = sorted(path for path in found if os.path.isfile(path))
-    assert files, "no files below %s/journal" % server.directory
-    return files
-
-
-def find_in_journal(server, marker):
-    """File and offset of the last place where the bytes stand."""
-    found = None
-    for path in journal_files(server):
-        with open(path, "rb") as file:
-            offset = file.read().rfind(marker)
-        if offset >= 0:
-            found = (path, offset)
-    assert found, "the journal does not contain %r" % marker
-    return found
-
-
-def change_byte(path, offset):
-    with open(path, "r+b") as file:
-        file.seek(offset)
-        old = file.read(1)
-        file.seek(offset)
-        file.write(bytes([old[0] ^ 0x01]))
 
 
 def killed_with_a_journal(context, writes=3000):

@@ -1,47 +1,15 @@
 """Elections, replication and journal repairs without any free space."""
 
-import contextlib
 import os
 import shutil
 
-from suites.consistency.cluster_quorums import eventually
-from suites.consistency.cluster_restarts import shard_field
-from suites.storage.disk_space import server_on
-from suites.storage.faults import change_byte, fill_up, find_in_journal, give_fault, journal_files, small_filesystem
+from testbed.clients.command_text import eventually
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import wait_for
-from testbed.storage.data_files import incompressible
-
-SMALL = {"journal-segment-size": "1mb", "io-threads": 1, "disk-reserve": 0}
-
-
-@contextlib.contextmanager
-def small_disks(*servers, megabytes=64):
-    with contextlib.ExitStack() as stack:
-        for server in servers:
-            server.directory = stack.enter_context(small_filesystem(server.root, megabytes)) + "/data"
-            stack.callback(lambda server=server: server.process and server.kill())
-        yield
-
-
-def segments_of(size):
-    return {"journal-min-segment-size": size, "journal-segment-size": size}
-
-
-def fill(server):
-    fill_up(os.path.dirname(server.directory))
-
-
-def free(server):
-    os.remove(os.path.dirname(server.directory) + "/ballast")
-
-
-def restart_without_room(node):
-    """Smaller segments are of no use to it, and no new one fits."""
-    node.kill()
-    fill(node)
-    node.directives.update(segments_of("16mb"))
-    node.start()
+from testbed.nodes.shard_state import shard_field
+from testbed.storage.data_files import change_byte, find_in_journal, incompressible, journal_files
+from testbed.storage.fsync_faults import give_fault
+from testbed.storage.small_disks import SMALL, fill, free, restart_without_room, segments_of, server_on, small_disks
 
 
 def test_a_new_leader_serves_reads_although_the_logs_differ(context):

@@ -10,10 +10,10 @@ import itertools
 import threading
 import time
 
-from suites.clients.taking_turns import shrink
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, info, wait_for
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.machines.small_nodes import shrink
 from testbed.workloads import large_cases
 from testbed.workloads.large_cases import COLLECTION_FAMILIES, MIB, OTHER_FAMILIES, loop, served, shapes
 

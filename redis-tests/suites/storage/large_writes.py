@@ -5,10 +5,11 @@ import contextlib
 import os
 import threading
 
-from suites.clients.taking_turns import receives, shrink
+from testbed.clients.slow_readers import receives
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import Skip, wait_for
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.machines.small_nodes import shrink
 from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.resp import encode
 

@@ -10,7 +10,7 @@ import itertools
 import json
 import os
 
-from suites.clients.taking_turns import ask_together
+from testbed.clients.slow_readers import ask_together
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.machines.small_nodes import MIB, SmallNodes, fill_cache, memory_figure

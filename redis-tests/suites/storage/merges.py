@@ -9,18 +9,18 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from suites.consistency.cluster_quorums import eventually
-from suites.storage.cold_reads import ITEMS, KEYS, QUIET
-from suites.storage.disk_space import write_keys
-from suites.storage.faults import MEGABYTE, fill_up, give_fault, small_filesystem
 from testbed.backup.backup_tools import address, assert_same, dump, run_all, succeed, write_randomly
+from testbed.clients.command_text import eventually
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.datatypes.bulk_writes import KINDS, add
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.nodes.resharding import MIDDLE, begin, keys_in, slot_of, slots_by_shard, wait_for_phase, wait_for_transfer
+from testbed.storage.cold_data import ITEMS, KEYS, QUIET
 from testbed.storage.data_files import (damage_branch_pages, data_file, flip, incompressible, inspect, lmdb_field,
                                         lose_write, maintain, overwrite)
+from testbed.storage.fsync_faults import give_fault
+from testbed.storage.small_disks import MEGABYTE, fill_up, small_filesystem, write_keys
 from testbed.workloads.crash_load import CrashLoad
 
 Event = collections.namedtuple("Event", "moment call path offset size")

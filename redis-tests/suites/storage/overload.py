@@ -7,16 +7,15 @@ import itertools
 import os
 import time
 
-from suites.consistency.cluster_restarts import shard_field
-from suites.monitoring.health import problems
-from suites.storage.faults import give_fault, touch
-from suites.storage.slow_disks import SlowCluster
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import Skip, info, wait_for
 from testbed.load import Load
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.monitoring.health_problems import problems
 from testbed.nodes.resharding import keys_in, slots_by_shard
+from testbed.nodes.shard_state import shard_field
 from testbed.resp import show
+from testbed.storage.fsync_faults import SlowCluster, give_fault, touch
 
 SMALL_SEGMENTS = False
 MIB = 1 << 20

@@ -4,11 +4,11 @@ import contextlib
 import os
 import re
 
-from suites.storage.full_disks import small_disks
 from testbed.cluster import CALM, DEADLINE_S, error_word
 from testbed.harness import wait_for
 from testbed.releases.released_server import SEVENTH, needs_release, released_server
 from testbed.storage.data_files import data_file, incompressible
+from testbed.storage.small_disks import small_disks
 
 SMALL_SEGMENTS = False
 MIB = 1 << 20

@@ -3,41 +3,17 @@
 import contextlib
 import os
 
-from suites.consistency.cluster_restarts import shard_field
-from suites.storage.faults import give_fault, touch
-from suites.storage.full_disks import small_disks
 from testbed.cluster import DEADLINE_S, fields, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.nodes.resharding import keys_in, slots_by_shard
+from testbed.nodes.shard_state import shard_field
 from testbed.resp import encode, show
+from testbed.storage.fsync_faults import PATIENT, SlowCluster, give_fault, touch
+from testbed.storage.small_disks import small_disks
 
 SMALL_SEGMENTS = False
-PATIENCE_MS = 20000
 CLIENTS = 12
-PATIENT = {"stall-timeout": PATIENCE_MS, "strong-timeout": PATIENCE_MS}
-
-
-class SlowCluster:
-    """Three nodes with their preferred leaders. `leader` leads shard 0."""
-
-    def __init__(self, context, directives=(), prepare=lambda nodes: None, fault="FSYNC_IS_SLOW_WHILE"):
-        cluster = context.cluster(3, {**PATIENT, **dict(directives)}, start=False, network="loopback")
-        prepare(cluster.nodes)
-        self._triggers = {node: give_fault(context, node, fault) for node in cluster.nodes}
-        self.leader = cluster.start().settle()
-        self.followers = cluster.others(self.leader)
-
-    def slow_down(self, sync_ms, *nodes):
-        for node in nodes or self._triggers:
-            trigger = self._triggers[node]
-            with open(trigger + ".new", "w", encoding="ascii") as file:
-                file.write(str(sync_ms))
-            os.rename(trigger + ".new", trigger)
-
-    def end_delays(self, *nodes):
-        for node in nodes or self._triggers:
-            os.remove(self._triggers[node])
 
 
 @contextlib.contextmanager

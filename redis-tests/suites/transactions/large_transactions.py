@@ -2,13 +2,13 @@
 
 import tempfile
 
-from suites.performance.scaling import cpu_s
-from suites.standby.standby import catch_up, link
-from suites.types.bulk import events_until_now, random_commands, sliced_server, unsigned_zeros
-from suites.types.cluster_bulk import PATIENT, wait_until_spread
 from testbed.backup.backup_tools import PATIENCE_S, address, assert_same, dump, repeatedly, run_all, succeed
+from testbed.backup.standby_links import catch_up, link
+from testbed.checkers.cpu_cost import cpu_s
 from testbed.cluster import CALM, local
-from testbed.datatypes.bulk_writes import KINDS, SLICED, add, in_progress, set_applying, wait_for_in_progress
+from testbed.datatypes.bulk_writes import (KINDS, PATIENT, SLICED, add, events_until_now, in_progress, random_commands,
+                                           set_applying, sliced_server, unsigned_zeros, wait_for_in_progress,
+                                           wait_until_spread)
 from testbed.harness import info, wait_for
 
 # Each command is its number of words, and the words.

@@ -3,14 +3,15 @@
 import pathlib
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.changes.changes import present, transactions
-from suites.transactions.pipeline_runs import counted, keys, sets, values
-from suites.transactions.shard_transactions import settled_cluster
 from testbed.backup.backup_tools import address, succeed
+from testbed.backup.change_feed import present, transactions
+from testbed.clients.checked_calls import values
+from testbed.clients.transactions import settled_cluster
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.resp import encode
+from testbed.workloads.pipelines import counted, keys, sets
 
 shared = {}
 ANNOUNCE = "redis.call('incr', KEYS[1]) return redis.call('publish', 'news', ARGV[1])"

@@ -5,13 +5,14 @@ import itertools
 import socket
 from concurrent.futures import ThreadPoolExecutor
 
-from suites.cluster.admin_tool import report
-from suites.transactions.shard_transactions import HOLD, SHARDED, kill_script, settled_cluster, wait_until_locked
+from testbed.clients.checked_calls import values
+from testbed.clients.transactions import HOLD, SHARDED, kill_script, settled_cluster, wait_until_locked
 from testbed.cluster import CALM, DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
-from testbed.load import Load
 from testbed.nodes.resharding import merge, split
+from testbed.project.admin_tool import report
 from testbed.resp import encode
+from testbed.workloads.pipelines import counted, keys, run_without_errors, sets
 
 shared = {}
 ADD = "local sum = 0 for _, key in ipairs(KEYS) do sum = sum + redis.call('incr', key) end return sum"
@@ -26,24 +27,6 @@ def nodes(context):
     context.require_capstan()
     assert shared["cluster"].nodes[0].call("FLUSHALL").value == b"OK"
     return shared["cluster"].nodes
-
-
-def counted(node, name):
-    return int(info(node, "transactions")["pipeline_" + name])
-
-
-def keys(count, prefix="k"):
-    return ["%s%d{%s}" % (prefix, number, "bcda"[number % 4]) for number in range(count)]
-
-
-def sets(count, prefix="k"):
-    return [("SET", key, key) for key in keys(count, prefix)]
-
-
-def values(client, commands):
-    replies = client.pipeline(commands)
-    assert not any(reply.is_error for reply in replies), [str(reply) for reply in replies if reply.is_error]
-    return [reply.plain() for reply in replies]
 
 
 def random_request(draw):
@@ -301,24 +284,6 @@ def test_one_worker_reads_its_shards_without_locks(context):
         wait_for(lambda: info(server, "transactions")["transactions_queued"] == "1", "the read waits")
         kill_script(server, holder)
         assert client.read().plain() == [None, b"1"]
-
-
-def run_without_errors(node, disturb):
-    """Every counter must show the number of its round."""
-    rounds = []
-    with node.connect() as client:
-        def step():
-            assert values(client, [("INCR", key) for key in keys(100, node.name)]) == [len(rounds) + 1] * 100
-            rounds.append(True)
-
-        load = Load()
-        load.repeat(step)
-        with load:
-            load.wait_until(lambda: rounds, "the load has begun")
-            for action in disturb:
-                action()
-                before = counted(node, "runs")
-                load.wait_until(lambda: counted(node, "runs") > before + 3, "runs go on")
 
 
 def test_a_rolling_restart_causes_no_error(context):

@@ -2,8 +2,8 @@
 
 import time
 
-from suites.transactions.shard_transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
 from testbed.clients.client_ports import agreed_leaders, hand_over
+from testbed.clients.transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
 from testbed.cluster import DEADLINE_S, strong
 from testbed.harness import durable, wait_for
 from testbed.workloads.bank import Bank, audit, open_accounts

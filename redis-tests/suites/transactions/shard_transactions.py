@@ -5,22 +5,15 @@ import re
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
-from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, connect
+from testbed.clients.client_ports import REDIRECT, call, connect
+from testbed.clients.transactions import HOLD, SHARDED, block, kill_script, settled_cluster, transact, wait_until_locked
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 from testbed.workloads.bank import Bank, open_accounts
 
 shared = {}
 serials = itertools.count(1)
-SHARDED = {"shards": "4", "io-threads": "2"}
 PREFERRED_LEADERS = ("n2", "n3", "n1", "n3")
-# It holds its locks until it is killed.
-HOLD = "for _, key in ipairs(KEYS) do redis.call('set', key, 'held') end while true do end"
-
-
-def settled_cluster(context, directives):
-    """No leadership moves by itself later, which would restart a script."""
-    return cluster_with_ports(context, {**SHARDED, **directives})
 
 
 def setup(context):
@@ -32,19 +25,6 @@ def nodes(context):
     context.require_capstan()
     assert shared["cluster"].nodes[0].call("FLUSHALL").value == b"OK"
     return shared["cluster"].nodes
-
-
-def transact(client, *commands, level=()):
-    return client.pipeline([["MULTI"], *commands, [*level, "EXEC"]])[-1]
-
-
-def wait_until_locked(node, key):
-    wait_for(lambda: node.call(*strong(20, "GET", key)).is_error, "%s is locked" % key, DEADLINE_S)
-
-
-def kill_script(node, client):
-    wait_for(lambda: node.call("SCRIPT", "KILL").value == b"OK", "the script is killed", DEADLINE_S)
-    assert b"killed" in client.read().value
 
 
 def test_a_string_that_is_created_in_place_keeps_its_bytes(context):
@@ -376,15 +356,6 @@ def test_the_long_scripts_of_applications_succeed_with_default_settings(context)
 
 
 # -- blocking commands -----------------------------------------------------------------------------------------------
-
-
-def block(node, *command):
-    with node.connect() as observer:
-        before = int(info(observer, "clients")["blocked_clients"])
-        client = node.connect()
-        client.send(*command)
-        wait_for(lambda: int(info(observer, "clients")["blocked_clients"]) > before, "it waits", DEADLINE_S)
-    return client
 
 
 def test_blocking_commands_wait_in_every_shard(context):

@@ -5,14 +5,15 @@ import tempfile
 
 import yaml
 
-from suites.consistency.cluster_conflicts import wait_until_upgraded
-from suites.monitoring.health import expect_end, expect_problem
-from suites.monitoring.monitoring import DEPLOY, promtool
-from suites.monitoring.tracing import collector, span_paths, traceparent
 from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.monitoring.health_problems import expect_end, expect_problem
+from testbed.monitoring.prometheus_rules import promtool
 from testbed.monitoring.surveys import survey
+from testbed.monitoring.traces import collector, span_paths, traceparent
+from testbed.paths import DEPLOY
+from testbed.releases.protocol_versions import wait_until_upgraded
 
 KEYS = ("b", "c", "d", "a")  # in shards 0 to 3 of four
 COUNTERS = ["transaction_%s_total" % name for name in ("commits", "retries", "failures", "lock_waits", "weak_requests")]

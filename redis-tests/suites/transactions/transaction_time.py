@@ -6,9 +6,9 @@ import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
 
+from testbed.clients.transactions import SHARDED, settled_cluster, transact
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
-from suites.transactions.shard_transactions import SHARDED, settled_cluster, transact
 
 shared = {}
 CLOCK = """local function now() local time = redis.call('time') return time[1] * 1000 + time[2] / 1000 end

@@ -5,8 +5,7 @@ import socket
 
 from testbed.harness import durable, info, wait_for
 from testbed.resp import encode, show
-
-from suites.consistency.concurrency import in_parallel
+from testbed.workloads.threads import in_parallel
 
 shared = {}
 MANY = 200

@@ -1,5 +1,7 @@
 """The BF commands on one node: replies, errors, limits, and their use in transactions and scripts."""
 
+from testbed.clients.checked_calls import ask, refusal
+from testbed.datatypes.bloom_filters import has_all, start
 from testbed.harness import wait_for
 
 INFO_NAMES = ["Capacity", "Size", "Number of filters", "Number of items inserted", "Expansion rate"]
@@ -35,27 +37,6 @@ REFUSALS = {
     "BF.LOADCHUNK k x data": "invalid iterator",
     "BF.LOADCHUNK k 1 data": "received bad data",
 }
-
-
-def start(context, directives=()):
-    context.require_capstan()
-    return context.server(directives)
-
-
-def ask(client, *command):
-    reply = client.call(*command)
-    assert not reply.is_error, (command[:6], reply)
-    return reply.plain()
-
-
-def refusal(client, *command):
-    reply = client.call(*command)
-    assert reply.is_error, (command[:2], str(reply))
-    return reply.value.decode()
-
-
-def has_all(client, key, items):
-    return ask(client, "BF.MEXISTS", key, *items) == [1] * len(items)
 
 
 def test_replies_in_both_protocols(context):

@@ -3,10 +3,11 @@
 import os
 import sys
 
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM
 from testbed.harness import Skip
-from suites.clients.clients import NODE, install_node_packages, run
-from suites.consistency.cluster_conflicts import wait_until_upgraded
+from testbed.programs import run
+from testbed.releases.protocol_versions import wait_until_upgraded
 
 REDIS_PY = """
 import sys

@@ -2,8 +2,8 @@
 
 import struct
 
-from suites.types.bloom import ask, has_all, refusal, start
-from testbed.migration.import_tools import rdb_string, with_trailer
+from testbed.clients.checked_calls import ask, refusal
+from testbed.datatypes.bloom_filters import chunks_of, has_all, restore_elements, start, tally
 
 LAST_ITERATOR = 2**52
 # After BF.INSERT k CAPACITY 1 ERROR 0.000004 ITEMS apple pear: the two layers, and the set bits by block address.
@@ -15,16 +15,6 @@ PINNED_BLOCKS = {
     0x58C8DEA9CE71C: [74, 142, 214, 226, 318, 357, 574, 911, 920, 944],
 }
 PINNED_SOURCE = 0xA921E3704FDA881D
-PAYLOAD_HEAD = bytes.fromhex("078109aa6cb5a9c11401")  # the RDB type and the module id
-
-
-def chunks_of(client, key):
-    iterator, data = ask(client, "BF.SCANDUMP", key, 0)
-    while iterator != 0:
-        assert 0 < iterator < 2**53
-        yield iterator, data
-        iterator, data = ask(client, "BF.SCANDUMP", key, iterator)
-    assert data == b""
 
 
 def with_checksum(body):
@@ -40,10 +30,6 @@ def block_of(bits):
     return sum(1 << bit for bit in bits).to_bytes(128, "little")
 
 
-def tally(layer, items, owner=0, written_ms=0):
-    return b"\3" + bytes.fromhex(layer) + struct.pack(">BQ", 0, owner), struct.pack("<QQ", items, written_ms)
-
-
 def pinned_elements():
     blocks = [(struct.pack(">Q", 2**63 + 2 * address + 1), block_of(bits)) for address, bits in PINNED_BLOCKS.items()]
     return [tally(layer, 1) for layer in PINNED_LAYERS] + blocks
@@ -54,11 +40,6 @@ def pinned_chunk():
     return b"".join([b"CAPSBF01", struct.pack("<QQQI", PINNED_SOURCE, 0, LAST_ITERATOR, len(PINNED_BLOCKS)),
                      *[struct.pack("<Q", address) + block_of(bits) for address, bits in PINNED_BLOCKS.items()],
                      *[bytes.fromhex(layer) + struct.pack("<Q", 1) for layer in PINNED_LAYERS]])
-
-
-def restore_elements(client, key, elements):
-    body = b"".join(b"\5" + rdb_string(bytes(text)) for element in elements for text in element)
-    return client.call("RESTORE", key, 0, with_trailer(PAYLOAD_HEAD + body + b"\0"), "REPLACE")
 
 
 def test_the_stored_format_is_fixed(context):

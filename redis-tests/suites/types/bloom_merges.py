@@ -2,10 +2,11 @@
 
 import contextlib
 
+from testbed.clients.checked_calls import ask, refusal
 from testbed.cluster import CALM, local
-from suites.consistency.cluster_conflicts import exchange_writes, wait_until_upgraded
-from suites.types.bloom import ask, has_all, refusal
-from suites.types.bloom_format import chunks_of, restore_elements, tally
+from testbed.datatypes.bloom_filters import chunks_of, has_all, restore_elements, tally
+from testbed.nodes.conflicts import exchange_writes
+from testbed.releases.protocol_versions import wait_until_upgraded
 
 WEAK_LEVELS = [("LOCAL",), ("EVENTUAL", "R", 1, "W", 1)]
 CREATIONS = [(), ("CAPACITY", 5), ("CAPACITY", 20, "EXPANSION", 1), ("CAPACITY", 8, "ERROR", 1e-14),

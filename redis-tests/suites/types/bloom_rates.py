@@ -2,8 +2,8 @@
 
 import struct
 
-from suites.types.bloom import ask, start
-from suites.types.bloom_format import chunks_of
+from testbed.clients.checked_calls import ask
+from testbed.datatypes.bloom_filters import chunks_of, start
 
 # Error rate, capacity, expansion, and the number of layers to fill.
 CASES = [(0.01, 100_000, 0, 1), (0.001, 100_000, 0, 1), (0.01, 100, 0, 1), (0.2, 20_000, 0, 1), (0.01, 100, 2, 10),

@@ -2,47 +2,14 @@
 
 import tempfile
 
-from suites.standby.standby import catch_up, link
 from testbed.backup.backup_tools import PATIENCE_S, address, assert_same, dump, run_all, succeed
+from testbed.backup.standby_links import catch_up, link
 from testbed.clients.caching_client import CachingClient
 from testbed.cluster import error_word, local, strong
-from testbed.datatypes.bulk_writes import (KINDS, SLICED, add, in_progress, large_write, set_applying,
-                                           wait_for_in_progress)
+from testbed.datatypes.bulk_writes import (add, events_until_now, in_progress, random_commands, set_applying,
+                                           sliced_server, unsigned_zeros, wait_for_in_progress)
 from testbed.harness import info, wait_for
 from testbed.storage.data_files import data_file, flip, incompressible, maintain
-
-
-def sliced_server(context, **directives):
-    context.require_capstan()
-    return context.server({**SLICED, **{name.replace("_", "-"): value for name, value in directives.items()}})
-
-
-def random_commands(draw, count):
-    for _ in range(count):
-        kind = draw.choice(KINDS)
-        target, source, other = (kind + str(draw.randrange(3)) for _ in range(3))
-        yield add(kind, source, draw.sample(range(300), draw.choice((5, 60, 200))), draw.randrange(3))
-        yield large_write(draw, kind, target, source, other)
-        operation = draw.choice(("UNION", "INTER", "DIFF"))
-        yield draw.choice([
-            ("S" + operation, "set0", "set1", "set2"), ("Z" + operation, 3, "zset0", "set1", "zset2", "WITHSCORES"),
-            ("SINTERCARD", 2, "set0", "set1", "LIMIT", draw.randrange(3) * 20), ("ZINTERCARD", 2, "zset0", "set1"),
-            ("EVAL", "return redis.call('SINTERCARD', 2, 'set0', 'set2', 'LIMIT', 30)", 0),
-            ("PEXPIREAT", target, 1 << 42), ("RENAMENX", source, other), ("MOVE", target, 5), ("DEL", target),
-            ("COPY", target, other, "DB", 5, "REPLACE"), ("COPY", target, "any", "REPLACE"), ("DBSIZE",),
-        ])
-
-
-def events_until_now(server, subscriber):
-    server.call("PUBLISH", "__keyevent@end", "end")
-    return list(iter(lambda: subscriber.read().plain()[2:], [b"__keyevent@end", b"end"]))
-
-
-def unsigned_zeros(value):
-    """A negative weight can make a score of -0, which Redis keeps in large sorted sets and Capstan stores as 0."""
-    if isinstance(value, (list, tuple)):
-        return type(value)(map(unsigned_zeros, value))
-    return b"0" if value == b"-0" else value
 
 
 def test_same_replies_data_and_events_as_redis(context):

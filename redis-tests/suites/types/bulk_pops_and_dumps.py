@@ -4,12 +4,12 @@ import collections
 import math
 
 from compare.versions import as_dumped
-from suites.migration.migration import with_trailer
-from suites.types.bulk import events_until_now, sliced_server
-from suites.types.bulk_streams import creation, state
 from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all
 from testbed.cluster import error_word
-from testbed.datatypes.bulk_writes import KINDS, add, in_progress, set_applying, wait_for_in_progress
+from testbed.datatypes.bulk_streams import creation, state
+from testbed.datatypes.bulk_writes import (KINDS, add, events_until_now, in_progress, set_applying, sliced_server,
+                                           wait_for_in_progress)
+from testbed.migration.import_tools import with_trailer
 
 
 def places(draw, count):

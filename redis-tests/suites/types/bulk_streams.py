@@ -4,15 +4,15 @@ import random
 import re
 import tempfile
 
-from suites.cluster.cluster_freeze import newest_term
-from suites.performance.scaling import assert_flat, cpu_s
-from suites.types.bulk import sliced_server
-from suites.types.cluster_bulk import PATIENT, wait_until_spread
-from suites.types.streams import compare_rounds
 from testbed.backup.backup_tools import PATIENCE_S, address, moment, run_all, succeed
+from testbed.checkers.cpu_cost import assert_flat, cpu_s
 from testbed.cluster import CALM, error_word, local, strong
-from testbed.datatypes.bulk_writes import SLICED, in_one_record, in_progress, set_applying, wait_for_in_progress
+from testbed.datatypes.bulk_streams import creation, state
+from testbed.datatypes.bulk_writes import (PATIENT, SLICED, in_one_record, in_progress, set_applying, sliced_server,
+                                           wait_for_in_progress, wait_until_spread)
+from testbed.differential.stream_rounds import compare_rounds
 from testbed.harness import info, wait_for
+from testbed.nodes.shard_state import newest_term
 
 KEY = object()
 LARGE_CHANGES = [
@@ -33,20 +33,6 @@ def on(key, command):
     return tuple(key if word is KEY else word for word in command)
 
 
-def creation(key):
-    """100 entries, of which consumer a has 40 pending and b has 10. Two of a's are deleted."""
-    return [*(("XADD", key, n, "f", n) for n in range(1, 101)), ("XGROUP", "CREATE", key, "g", 0),
-            ("XREADGROUP", "GROUP", "g", "a", "COUNT", 40, "STREAMS", key, ">"),
-            ("XREADGROUP", "GROUP", "g", "b", "COUNT", 10, "STREAMS", key, ">"), ("XDEL", key, 5, 20),
-            ("PEXPIREAT", key, 1 << 42)]
-
-
-def without_times(value):
-    if isinstance(value, list):
-        return [without_times(item) for item in value]
-    return "time" if isinstance(value, int) and 1 << 40 < value < 1 << 41 else value
-
-
 def without_tags(value):
     """The sequence number of a weak XADD differs from record to record."""
     if isinstance(value, list):
@@ -60,11 +46,6 @@ def without_idle_times(value):
         return value
     is_claimed = len(value) == 4 and isinstance(value[2], int)
     return value[:2] + value[3:] if is_claimed else [without_idle_times(item) for item in value]
-
-
-def state(client, key):
-    replies = client.pipeline([local("XINFO", "STREAM", key, "FULL", "COUNT", 0), local("PEXPIRETIME", key)])
-    return [str(reply) if reply.is_error else without_times(reply.plain()) for reply in replies]
 
 
 def test_random_sequences_match_redis(context):

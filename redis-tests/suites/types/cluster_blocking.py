@@ -4,8 +4,9 @@ import collections
 import contextlib
 import itertools
 
+from testbed.clients.blocked_clients import block, expect, wait_until_blocked
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, outcome, strong
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
 from testbed.load import Load
 from testbed.resp import show
 
@@ -27,27 +28,6 @@ def empty_cluster(context):
     for node in cluster.nodes:
         wait_until_blocked(node, 0)
     return cluster
-
-
-def wait_until_blocked(node, count):
-    with node.connect() as client:
-        wait_for(lambda: int(info(client, "clients")["blocked_clients"]) == count, "%d wait at %s" % (count, node))
-
-
-def block(nodes, *command):
-    """A client at each of these nodes that waits, the first one longest."""
-    clients, counts = [], collections.Counter()
-    for node in nodes:
-        clients.append(node.connect())
-        clients[-1].send(*command)
-        counts[node] += 1
-        wait_until_blocked(node, counts[node])
-    return clients
-
-
-def expect(client, value):
-    reply = client.read()
-    assert reply.plain() == value, "got %s, expected %s" % (show(reply), value)
 
 
 def test_first_come_first_served(context):

@@ -4,18 +4,16 @@ import contextlib
 import itertools
 import random
 
-from suites.recovery.cluster_rebuild import lose_disk, votes
-from suites.storage.slow_disks import SlowCluster
 from testbed.backup.backup_tools import PATIENCE_S, READERS, moment, repeatedly, run_all, siblings
 from testbed.cluster import CALM, error_word, local
-from testbed.datatypes.bulk_writes import (KINDS, SLICED, add, in_one_record, in_progress, large_write, set_applying,
-                                           wait_for_in_progress)
+from testbed.datatypes.bulk_writes import (KINDS, PATIENT, SLICED, add, in_one_record, in_progress, large_write,
+                                           set_applying, wait_for_in_progress, wait_until_spread)
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import keys_in, slots_by_shard
+from testbed.storage.fsync_faults import SlowCluster
 from testbed.workloads.cluster_load import transferring
-
-PATIENT = {**SLICED, "strong-timeout": "120000"}
 
 
 def weak_write(draw, kind, key):
@@ -33,12 +31,6 @@ def local_state(client, key):
     if kind == b"hash":
         value = dict(zip(value[::2], value[1::2]))
     return kind, expiry, sorted(value) if kind == b"set" else value
-
-
-def wait_until_spread(cluster, node, marker):
-    run_all(node, [local("SET", marker, 1)])
-    for each in cluster.nodes:
-        wait_for(lambda: each.call(*local("GET", marker)).plain() == b"1", marker, PATIENCE_S)
 
 
 class Twins:

@@ -4,9 +4,9 @@ conflicts.scenarios the concurrent writes."""
 import tempfile
 import time
 
-from suites.backup.backup import back_up, restore
-from suites.changes.changes import present, transactions, update
+from testbed.backup.backup_commands import back_up, restore
 from testbed.backup.backup_tools import PATIENCE_S, assert_same, dump, run_all
+from testbed.backup.change_feed import present, transactions, update
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.datatypes.bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
 from testbed.harness import info, wait_for

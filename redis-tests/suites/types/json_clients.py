@@ -4,9 +4,10 @@ import os
 import subprocess
 import sys
 
-from suites.clients.clients import HERE, NODE, install_node_packages
+from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM
 from testbed.harness import Skip
+from testbed.paths import TESTS
 
 shared = {}
 
@@ -19,7 +20,7 @@ def setup(context):
 def run_client(command, protocols):
     node = shared["follower"]
     for protocol in protocols:
-        result = subprocess.run([*command, node.host, str(node.port), str(protocol)], cwd=HERE, capture_output=True,
+        result = subprocess.run([*command, node.host, str(node.port), str(protocol)], cwd=TESTS, capture_output=True,
                                 text=True, timeout=120)
         assert (result.returncode, result.stdout) == (0, "done\n"), "RESP%d: %s" % (protocol, result.stderr)
 

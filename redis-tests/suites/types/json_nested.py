@@ -3,16 +3,17 @@
 import json
 import pathlib
 
-from suites.changes.changes import present, transactions
-from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes, wait_until_upgraded
-from suites.performance.scaling import assert_flat, cpu_s
-from suites.types.json_convergence import agreed_documents, ask
 from testbed.backup.backup_tools import address, run_all, succeed
+from testbed.backup.change_feed import present, transactions
+from testbed.checkers.cpu_cost import assert_flat, cpu_s
 from testbed.cluster import CALM, local
+from testbed.datatypes.json_replicas import agreed_documents, ask
 from testbed.differential.json_generator import Generator, words
 from testbed.harness import wait_for
 from testbed.migration.export_tools import exporting
+from testbed.nodes.conflicts import conflict_cluster, exchange_writes
 from testbed.nodes.resharding import split
+from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.storage.data_files import journal_bytes
 
 

@@ -4,19 +4,20 @@ import json
 import pathlib
 import tempfile
 
-from suites.backup.backup import archive, back_up, restore
-from suites.changes.changes import change, present, transactions
-from suites.consistency.cluster_conflicts import conflict_cluster, exchange_writes, wait_until_upgraded
-from suites.monitoring.diagnosis import large_keys
-from suites.recovery.cluster_rebuild import lose_disk, votes
-from suites.standby.standby import catch_up, link
+from testbed.backup.backup_commands import archive, back_up, restore
 from testbed.backup.backup_tools import run_all, siblings, succeed, wait_archived
+from testbed.backup.change_feed import change, present, transactions
+from testbed.backup.standby_links import catch_up, link
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
 from testbed.migration.import_tools import (FakeSource, following, module_value, rdb_file, rdb_string, run_import,
                                             with_trailer)
+from testbed.monitoring.surveys import large_keys
+from testbed.nodes.conflicts import conflict_cluster, exchange_writes
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import merge_all, split
 from testbed.programs import output
+from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.storage.data_files import inspect
 
 FAR_MS = 4_102_444_800_000

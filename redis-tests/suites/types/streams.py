@@ -2,14 +2,14 @@
 
 import redis
 
-from suites.compatibility.differential import round_of
-from suites.recovery.cluster_rebuild import lose_disk
-from suites.start.manual import code_blocks
-from suites.types.cluster_blocking import block, expect
 from testbed.backup.backup_tools import run_all
+from testbed.clients.blocked_clients import block, expect
 from testbed.cluster import CALM, DEADLINE_S, local
-from testbed.differential.stream_generator import HOUR_MS, OlderStreamPair, StreamGenerator
+from testbed.differential.stream_generator import HOUR_MS, OlderStreamPair
+from testbed.differential.stream_rounds import compare_rounds
 from testbed.harness import durable, info, wait_for
+from testbed.nodes.lost_disks import lose_disk
+from testbed.project.manual_examples import code_blocks
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
 
@@ -47,23 +47,6 @@ def hand_over(leader, follower):
 
 def ids_of(entries):
     return [entry_id for entry_id, _ in entries]
-
-
-def compare_rounds(context, server, length, faults):
-    pair = OlderStreamPair(server, context.reference_server(), 2, {})
-    run_rounds(context, pair, StreamGenerator(context.random), length, faults)
-
-
-def run_rounds(context, pair, generator, length, faults):
-    """redis-server is never restarted: its append-only file does not keep all details of a group."""
-    for fault in faults * (10 if context.deep else 1):
-        for pair.protocol in (2, 3):
-            pair.reconnect()
-            round_of(pair, generator, context.random, length)
-        pair.reconnect()
-        fault()
-        pair.compare_state()
-    context.note("streams: %d replies compared" % pair.compared)
 
 
 # -- one node

@@ -3,10 +3,10 @@
 import tempfile
 
 from compare.normalise import NOT_IN_REDIS_7_0, stream_8
-from suites.types.bulk import sliced_server
-from suites.types.streams import run_rounds
 from testbed.backup.backup_tools import PATIENCE_S, address, run_all, succeed
+from testbed.datatypes.bulk_writes import sliced_server
 from testbed.differential.stream_generator import HOUR_MS, NewerStreamGenerator, StreamPair, same_reply
+from testbed.differential.stream_rounds import run_rounds
 from testbed.harness import durable, info, wait_for
 from testbed.migration.import_tools import SOURCE, following, other_server, with_trailer
 from testbed.workloads.sample_data import as_map

@@ -10,19 +10,18 @@ import tempfile
 import time
 import types
 
-from suites.cluster.cluster_membership import fails_to_start
-from suites.cluster.site_failover import flag, wait_for_log
 from testbed.backup.backup_tools import address, run_all, succeed
-from testbed.cluster import DEADLINE_S, local, wait_until_right
+from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.migration.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
 from testbed.nodes.resharding import merge, split
+from testbed.nodes.starts import fails_to_start, flag, wait_for_log
 from testbed.programs import skewed_clock
 from testbed.released_data import (ARCHIVES, IDEMPOTENT_INCREMENT, SCENARIOS, SCRIPT, USER, changes, creations,
-                                   describe, describe_users, differences, directives, expect_first_replies,
-                                   exported_keys, write)
+                                   describe, describe_users, directives, expect_first_replies, exported_keys, write)
 from testbed.released_replicas import DIRECTIVES, LAYOUTS, shard_files
 from testbed.releases.released_server import FIRST, FOURTH, needs_release, released_admin, released_server
+from testbed.releases.saved_directories import extract, unpack, wait_until_holds
 from testbed.storage.data_files import incompressible, lmdb_field, maintain
 
 PREFIXES = ("strong:", "local:")
@@ -49,33 +48,10 @@ def tests(context):
                 yield "%s_%s_splits" % (release, scenario), functools.partial(splits_and_merges, release, scenario)
 
 
-def extract(release, name, staging):
-    """Returns the expected description of the keys."""
-    with tarfile.open(os.path.join(ARCHIVES, release, name + ".tar.xz")) as archive:
-        archive.extraction_filter = getattr(tarfile, "data_filter", None)  # the default from Python 3.14 on
-        archive.extractall(staging)
-    with open(os.path.join(staging, "expected.json"), encoding="ascii") as file:
-        return json.load(file)
-
-
-def unpack(release, scenario, nodes):
-    """Gives the nodes their directories and returns the expected description of the keys."""
-    with tempfile.TemporaryDirectory() as staging:
-        expected = extract(release, scenario, staging)
-        for number, node in enumerate(nodes, 1):
-            os.rename("%s/n%d" % (staging, number), node.directory)
-        return expected
-
-
 def saved_list(release, name, file):
     """Returns the JSON list in a file of an archive, or an empty list if the release is too old to have that file."""
     with tarfile.open(os.path.join(ARCHIVES, release, name + ".tar.xz")) as archive:
         return json.load(archive.extractfile("./" + file)) if "./" + file in archive.getnames() else []
-
-
-def wait_until_holds(nodes, level, expected):
-    for node in nodes:
-        wait_until_right(lambda: differences(describe(node, level), expected), "%s holds all at %s" % (node, level))
 
 
 def expect_siblings(node, prefixes=("siblings:", "unsettled:")):

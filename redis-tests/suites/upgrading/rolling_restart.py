@@ -1,10 +1,10 @@
 """capstan-admin safe-to-stop."""
 
-from suites.cluster.admin_tool import report
-from suites.recovery.cluster_rebuild import lose_disk, votes
 from testbed.backup.backup_tools import Tool
 from testbed.cluster import CALM, local
 from testbed.harness import wait_for
+from testbed.nodes.lost_disks import lose_disk, votes
+from testbed.project.admin_tool import report
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.cluster_load import Book
 

@@ -4,34 +4,31 @@ import functools
 import itertools
 import os
 
-from suites.clients.load_balancer import do, named_clients, rows, settings, wait_for_setting
-from suites.consistency.login_levels import set_level
-from suites.recovery.cluster_rebuild import lose_disk, votes
-from suites.transactions.pipeline_runs import counted, keys, run_without_errors, values
-from suites.types.module_types import module_value
 from testbed.backup.backup_tools import address, attempt, succeed
+from testbed.clients.checked_calls import values
+from testbed.clients.client_lists import named_clients, rows
+from testbed.clients.command_text import do
+from testbed.clients.levels import set_level
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, local, outcome, strong, wait_until_right
-from testbed.harness import info, wait_for
+from testbed.harness import wait_for
 from testbed.load import Load
-from testbed.migration.import_tools import with_trailer
+from testbed.migration.import_tools import module_value, with_trailer
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import split
+from testbed.nodes.settings import settings, wait_for_setting
 from testbed.released_data import (changes, creations, describe, differences, expect_first_replies, json_compactions,
                                    remember_replies, wait_until_equal, write, write_conflicts)
+from testbed.releases.protocol_versions import NEWEST_VERSION, protocol_version, wait_for_version
 from testbed.releases.released_server import (FIFTH, FIRST, FOURTH, PROTOCOL_VERSIONS, SECOND, THIRD, needs_release,
                                               released_server)
+from testbed.releases.upgrades import NEEDS_VERSION_2, expect_version_of, released_cluster, upgrade
 from testbed.storage.data_files import inspect
 from testbed.workloads.bank import Bank, open_accounts
 from testbed.workloads.cluster_load import Book, Readers
 from testbed.workloads.mixed_load import MixedLoad
+from testbed.workloads.pipelines import counted, keys, run_without_errors
 
 SMALL_SEGMENTS = False  # the first release lacks the directive
-NEWEST_VERSION = 8
-NEEDS_VERSION_2 = [
-    ("CONSISTENCY", "EVENTUAL", "SET", "quorum", "v"),
-    ("CONSISTENCY", "EVENTUAL", "GET", "quorum"),
-    ("CONSISTENCY", "LOCAL", "W", "2", "SET", "quorum", "v"),
-    ("CONSISTENCY", "LOCAL", "R", "2", "GET", "quorum"),
-]
 
 
 class LocalWriters(Load):
@@ -70,50 +67,6 @@ def tests(context):
         for test in (with_clean_stops, with_kills_and_three_shards, mixed_versions_exchange_every_type,
                      a_node_is_rolled_back_and_upgraded_again, the_switch_waits_for_every_node_and_is_final):
             yield "%s_%s" % (release[:7], test.__name__), needs_release(release)(functools.partial(test, release))
-
-
-def released_cluster(context, release, shards):
-    program = released_server(release)
-    cluster = context.cluster(directives={"shards": shards}, start=False)
-    for node in cluster.nodes:
-        node.program = program
-    cluster.start()
-    if release != FIRST:  # which does not report its version
-        wait_for_version(cluster, PROTOCOL_VERSIONS[release])
-    return cluster
-
-
-def protocol_version(node):
-    with node.connect() as client:
-        return int(info(client, "cluster")["cluster_protocol_version"])
-
-
-def upgrade(context, cluster, node, stop="terminate"):
-    getattr(node, stop)()
-    node.program = context.program
-    node.start()
-    cluster.wait_until_serves()
-
-
-def expect_version_of(release, cluster, node):
-    assert protocol_version(node) == PROTOCOL_VERSIONS[release]
-    if release != FIRST:
-        return expect_quorums(cluster, node)
-    for command in NEEDS_VERSION_2:
-        reply = node.call(*command)
-        assert reply.is_error and b"upgrade" in reply.value, "%s answers %s to %s" % (node, reply, command)
-    assert node.call(*local("EXISTS", "quorum")).value == 0
-
-
-def expect_quorums(cluster, node):
-    wait_until_right(lambda: [str(reply) for reply in (node.call(*each) for each in NEEDS_VERSION_2) if reply.is_error],
-                     "%s reaches its quorums" % node)
-    assert [cluster.insist(node, *command).value for command in NEEDS_VERSION_2] == [b"OK", b"v"] * 2
-
-
-def wait_for_version(cluster, version=NEWEST_VERSION):
-    for node in cluster.nodes:
-        wait_for(lambda: protocol_version(node) == version, "%s uses protocol version %d" % (node, version), DEADLINE_S)
 
 
 def upgrade_under_load(context, release, shards, stop):

@@ -2,15 +2,15 @@
 
 import itertools
 
-from suites.monitoring.unsafe_setups import wait_for_versions
-from suites.recovery.catching_up import Trio
-from suites.recovery.cluster_rebuild import lose_disk
-from suites.upgrading.rolling_upgrade import (expect_quorums, expect_version_of, released_cluster, upgrade,
-                                              wait_for_version)
 from testbed.cluster import APPLIED, DEADLINE_S, REFUSED, UNKNOWN, outcome
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.monitoring.admin_status import wait_for_versions
+from testbed.nodes.lost_disks import lose_disk
+from testbed.nodes.small_logs import Trio
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.released_server import SEVENTH, SIXTH, needs_release, released_server
+from testbed.releases.upgrades import expect_quorums, expect_version_of, released_cluster, upgrade
 from testbed.workloads.bank import Bank, audit, open_accounts
 from testbed.workloads.mixed_load import MixedLoad
 

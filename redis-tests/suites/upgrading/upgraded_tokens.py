@@ -1,11 +1,12 @@
 """Tokens and Idempotency-Key while a cluster is upgraded."""
 
-from suites.consistency.once_tokens import post, statuses
-from suites.upgrading.rolling_upgrade import upgrade, wait_for_version
 from testbed.clients.http_client import Api
+from testbed.clients.http_tokens import post, statuses
 from testbed.harness import free_port
 from testbed.released_data import expect_first_replies, remember_replies
+from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.released_server import FIFTH, PROTOCOL_VERSIONS, SIXTH, needs_release, released_server
+from testbed.releases.upgrades import upgrade
 
 COUNTS = [["INCR", key] for key in "abc"]
 BODIES = [{"command": COUNTS[0]}, {"commands": COUNTS}, {"commands": COUNTS, "atomic": True},

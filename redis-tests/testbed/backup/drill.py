@@ -16,11 +16,11 @@ import time
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, TypeVar
 
-from suites.recovery.cluster_rebuild import lose_disk
 from testbed.backup.backup_tools import PATIENCE_S, Tool, address
 from testbed.backup.s3_stand_in import s3_stand_in
 from testbed.cluster import MAYBE_APPLIED, NOT_APPLIED, error_word
 from testbed.harness import Server, info, wait_for
+from testbed.nodes.lost_disks import lose_disk
 from testbed.workloads.ledger import Ledger, State, read_everything
 
 Report = dict[str, Any]

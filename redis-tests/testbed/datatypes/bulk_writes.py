@@ -3,12 +3,14 @@
 import random
 from typing import Any
 
-from testbed.backup.backup_tools import PATIENCE_S
+from testbed.backup.backup_tools import PATIENCE_S, run_all
+from testbed.cluster import local
 from testbed.harness import info, wait_for
 
 Command = tuple[Any, ...]
 SLICED = {"bulk-threshold": "16", "enable-debug-command": "yes"}
 KINDS = ("set", "zset", "hash", "list")
+PATIENT = {**SLICED, "strong-timeout": "120000"}
 
 
 def in_progress(node: Any) -> int:
@@ -52,3 +54,42 @@ def large_write(draw: random.Random, kind: str, target: str, source: str, other:
         "list": [("LTRIM", target, draw.randrange(20), draw.randrange(20, 30))],
     }
     return draw.choice([("RENAME", source, target), ("COPY", source, target, "REPLACE"), *commands.get(kind, [])])
+
+
+def sliced_server(context, **directives):
+    context.require_capstan()
+    return context.server({**SLICED, **{name.replace("_", "-"): value for name, value in directives.items()}})
+
+
+def random_commands(draw, count):
+    for _ in range(count):
+        kind = draw.choice(KINDS)
+        target, source, other = (kind + str(draw.randrange(3)) for _ in range(3))
+        yield add(kind, source, draw.sample(range(300), draw.choice((5, 60, 200))), draw.randrange(3))
+        yield large_write(draw, kind, target, source, other)
+        operation = draw.choice(("UNION", "INTER", "DIFF"))
+        yield draw.choice([
+            ("S" + operation, "set0", "set1", "set2"), ("Z" + operation, 3, "zset0", "set1", "zset2", "WITHSCORES"),
+            ("SINTERCARD", 2, "set0", "set1", "LIMIT", draw.randrange(3) * 20), ("ZINTERCARD", 2, "zset0", "set1"),
+            ("EVAL", "return redis.call('SINTERCARD', 2, 'set0', 'set2', 'LIMIT', 30)", 0),
+            ("PEXPIREAT", target, 1 << 42), ("RENAMENX", source, other), ("MOVE", target, 5), ("DEL", target),
+            ("COPY", target, other, "DB", 5, "REPLACE"), ("COPY", target, "any", "REPLACE"), ("DBSIZE",),
+        ])
+
+
+def events_until_now(server, subscriber):
+    server.call("PUBLISH", "__keyevent@end", "end")
+    return list(iter(lambda: subscriber.read().plain()[2:], [b"__keyevent@end", b"end"]))
+
+
+def unsigned_zeros(value):
+    """A negative weight can make a score of -0, which Redis keeps in large sorted sets and Capstan stores as 0."""
+    if isinstance(value, (list, tuple)):
+        return type(value)(map(unsigned_zeros, value))
+    return b"0" if value == b"-0" else value
+
+
+def wait_until_spread(cluster, node, marker):
+    run_all(node, [local("SET", marker, 1)])
+    for each in cluster.nodes:
+        wait_for(lambda: each.call(*local("GET", marker)).plain() == b"1", marker, PATIENCE_S)

@@ -4,8 +4,8 @@ from random import Random
 from typing import Any
 
 from compare.normalise import stream_7_0
+from testbed.differential.sequences import Pair
 from testbed.resp import Reply
-from suites.compatibility.differential import Pair
 
 KEYS = ["s", "s", "s", "s", "t", "streams"]
 GROUPS = ["g", "g", "g", "", "block", "g" * 80]

@@ -3,6 +3,7 @@
 import contextlib
 import os
 
+from testbed.clients.slow_readers import MB
 from testbed.cluster import CALM
 from testbed.harness import Skip, info
 from testbed.machines.memory_limit import MemoryLimit
@@ -61,3 +62,15 @@ def fill_cache(node, nodes=()):
     for each in {node, *nodes}:
         assert each.call("SAVE").value == b"OK"
         assert memory_figure(each, "cache_memory_used") > memory_figure(each, "cache_memory") * 3 // 4
+
+
+def shrink(context, node):
+    """From its next start on, the node believes that it has 256 MiB."""
+    context.require_capstan()
+    libraries = [os.path.join(context.build, "bin", "libredis-tests-%s.so" % name)
+                 for name in ("other-machine", "fsync-faults")]
+    if not all(map(os.path.exists, libraries)):
+        raise Skip("not built: " + " ".join(libraries))
+    node.environment = {"LD_PRELOAD": " ".join(libraries), "MEMORY_BYTES": str(256 * MB),
+                        "FSYNC_WAITS_WHILE": os.path.join(node.root, "hold")}
+    return node

@@ -8,7 +8,8 @@ from typing import Any, Iterator
 from testbed.harness import Server, info, wait_for
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, Importer, address
 from testbed.resp import Closed, Connection
-from testbed.workloads.sample_data import as_map, value_of
+from testbed.workloads.sample_data import as_map, run_all, value_of
+from testbed.workloads.write_commands import parsed
 
 # Programs have these users from the manual of release 0.4.
 RELEASED_USERS = [
@@ -93,3 +94,7 @@ def assert_exported(source: Server, target: Server) -> None:
     for key in [*expected, *found]:
         assert found.get(key) == expected.get(key), "%s is\n%.900s, not\n%.900s" % (
             key, found.get(key), expected.get(key))
+
+
+def run(server, lines):
+    return run_all(server, parsed(lines))

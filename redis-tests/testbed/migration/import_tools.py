@@ -276,3 +276,11 @@ class FakeSource(Listener):
             self.dumps.append(words[1])
             return bulk(self.payloads.get(words[1].decode()))
         return b":-1\r\n" if words[0] == b"PEXPIRETIME" else b"+OK\r\n"
+
+
+def cluster_node(context, program):
+    node = context.server({**SOURCE, "cluster-enabled": "yes", "cluster-port": free_port()}, program=program)
+    node.call("CLUSTER", "ADDSLOTSRANGE", 0, 16383)
+    node.call("CONFIG", "SET", "cluster-require-full-coverage", "no")
+    wait_for(lambda: b"cluster_state:ok" in node.call("CLUSTER", "INFO").value, "the node serves", DEADLINE_S)
+    return node

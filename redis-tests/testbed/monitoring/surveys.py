@@ -20,3 +20,12 @@ def survey(node: Server, *words: Any) -> dict[str, Any]:
     assert not reply.is_error, reply.value
     fields = as_dict(reply.plain())
     return {**fields, "entries": [as_dict(entry) for entry in fields["entries"]]}
+
+
+def large_keys(node, count=1000, level="STRONG", between_steps=lambda: None):
+    found, cursor = [], 0
+    while cursor != b"0":
+        cursor, keys = node.call("CONSISTENCY", level, "CAPSTAN", "BIGKEYS", cursor, "COUNT", count).plain()
+        found += map(as_dict, keys)
+        between_steps()
+    return sorted(found, key=lambda key: -key["bytes"])

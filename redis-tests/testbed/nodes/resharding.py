@@ -9,10 +9,11 @@ The waits outlast a node that is down for a while, so a test may kill nodes mean
 import binascii
 import contextlib
 import itertools
+import os
 import random
 from typing import Any, Iterable, Iterator, Optional
 
-from testbed.cluster import MOVE_DEADLINE_S, NotNow, fields, wait_until_right
+from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, NotNow, fields, wait_until_right
 from testbed.harness import Server, wait_for
 from testbed.load import Load
 from testbed.resp import Closed, to_bytes
@@ -137,3 +138,11 @@ def resharding(server: Server, draw: random.Random, most: int = 4) -> Iterator[l
 
     with Load().repeat(change_shards):
         yield counts
+
+
+def wait_for_folders(nodes, *shards):
+    for node in nodes:
+        def folders():
+            return sorted(int(name) for name in os.listdir(node.directory + "/shards") if name.isdigit())
+
+        wait_for(lambda: folders() == list(shards), "only the folders of %s remain" % (shards,), DEADLINE_S)

@@ -177,3 +177,9 @@ class Tree:
             return self.call(name, *words).raw == b"+OK\r\n"
         except (OSError, Closed):
             return False
+
+
+def expect_nothing_left(tree):
+    assert tree.pids() == []
+    assert os.listdir(tree.path("tmp")) == []
+    assert not os.path.exists(tree.path("data"))

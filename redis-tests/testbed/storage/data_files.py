@@ -1,6 +1,7 @@
 """Looks at a server's data files, and damages them."""
 
 import base64
+import glob
 import os
 import pathlib
 import random
@@ -9,6 +10,7 @@ import subprocess
 from pathlib import Path
 
 from testbed.harness import Server, info
+from testbed.storage.directories import refused_start
 
 PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 
@@ -76,3 +78,43 @@ def journal_bytes(directory: str) -> int:
     """The bytes written to the journal segments under the directory. It holds until a segment is reused."""
     files = [path for path in pathlib.Path(directory).rglob("journal/*/*") if path.name[0].isdigit()]
     return sum(len(path.read_bytes().rstrip(b"\0")) for path in files)
+
+
+def expect_required(server, *patterns):
+    checks = os.path.exists(os.path.join(server.directory, "manifest"))
+    for pattern in patterns:
+        paths = glob.glob(os.path.join(server.directory, pattern))
+        assert paths, pattern
+        away = os.path.join(server.root, "away")
+        os.rename(min(paths), away)
+        said = refused_start(server)
+        assert "incomplete" in said and min(paths) in said, (pattern, said)
+        assert not checks or inspect(server, "verify").returncode == 1, pattern
+        os.rename(away, min(paths))
+
+
+def journal_files(server):
+    found = glob.glob(server.directory + "/journal/**", recursive=True)
+    files = sorted(path for path in found if os.path.isfile(path))
+    assert files, "no files below %s/journal" % server.directory
+    return files
+
+
+def find_in_journal(server, marker):
+    """File and offset of the last place where the bytes stand."""
+    found = None
+    for path in journal_files(server):
+        with open(path, "rb") as file:
+            offset = file.read().rfind(marker)
+        if offset >= 0:
+            found = (path, offset)
+    assert found, "the journal does not contain %r" % marker
+    return found
+
+
+def change_byte(path, offset):
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        old = file.read(1)
+        file.seek(offset)
+        file.write(bytes([old[0] ^ 0x01]))

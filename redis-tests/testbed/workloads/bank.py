@@ -3,6 +3,7 @@
 import random
 from typing import Callable
 
+from testbed.backup.backup_tools import run_all
 from testbed.cluster import APPLIED, DEADLINE_S, outcome
 from testbed.harness import Server
 from testbed.load import Load
@@ -67,3 +68,12 @@ class Bank(Load):
                     self._done[kind] += outcome(reply) == APPLIED and not reply.is_null
         except TimeoutError as late:
             raise AssertionError(f"{kind.__name__} got no reply") from late
+
+
+def balances(node):
+    return [int(value) for value in run_all(node, [("GET", account) for account in ACCOUNTS])]
+
+
+def assert_balanced(node):
+    found = balances(node)
+    assert sum(found) == TOTAL, found
