@@ -14,7 +14,7 @@ import itertools
 import os
 import signal
 
-from testbed.harness import Server, Skip, free_port, wait_for
+from testbed.harness import Server, Skip, free_port, info, wait_for
 from testbed.network.namespaces import Namespaces, NetworkFailed
 from testbed.network.proxies import Loopback, Proxies
 from testbed.resp import Closed, Connection, show
@@ -60,7 +60,7 @@ def outcome(reply):
     return APPLIED
 
 
-def wait_until_right(complaints, what, timeout=DEADLINE_S):
+def wait_until_right(complaints, what, timeout=DEADLINE_S, interval=0.05):
     """Until complaints() has none; fails with the last ones."""
     last = []
 
@@ -72,7 +72,7 @@ def wait_until_right(complaints, what, timeout=DEADLINE_S):
         return not last
 
     try:
-        wait_for(right, what, timeout, 0.05)
+        wait_for(right, what, timeout, interval)
     except AssertionError as failure:
         raise AssertionError("%s\n%s" % (failure, "\n".join(last[:20]))) from None
 
@@ -172,6 +172,12 @@ class Node(Server):
         """Other nodes may then answer its LOCAL reads."""
         return any(fields(shard).get("catching-up") for shard in self.call("CAPSTAN", "SHARDS").plain())
 
+    def unconnected_peers(self):
+        """The names of the members to which this node has no link. The first release does not report its links."""
+        with self.connect(timeout=POLL_TIMEOUT_S) as client:
+            peers = info(client, "gossip")
+        return {name.removeprefix("peer_") for name, view in peers.items() if "link=down" in view}
+
     def role(self):
         """The first word of ROLE, or "" """
         reply = self.ask("ROLE")
@@ -247,8 +253,10 @@ class Cluster:
     # -- processes -----------------------------------------------------------------------------------------------
 
     def start(self):
-        """Starts all nodes that do not run, and waits until they have a leader."""
+        """Starts all nodes that do not run. Waits for a leader, and for the links between the started nodes."""
+        down = [node for node in self.nodes if not node.is_running()]
         self.launch().wait_for_leader()
+        self.wait_until_connected(down)
         return self
 
     def launch(self):
@@ -329,6 +337,17 @@ class Cluster:
     def _cut(self, pairs):
         self.cuts = set(pairs)
         self.network.cut({(source.name, target.name) for source, target in self.cuts})
+
+    def wait_until_connected(self, among=None):
+        """Waits for a link between any two of these nodes, unless one of them is not up or a cut lies between them."""
+
+        def missing():
+            nodes = [node for node in (self.nodes if among is None else among) if node.is_up()]
+            unconnected = {node: node.unconnected_peers() for node in nodes if len(nodes) > 1}
+            return ["%s has no link to %s" % (a, b) for a, b in itertools.permutations(nodes, 2)
+                    if b.name in unconnected[a] and self.cuts.isdisjoint({(a, b), (b, a)})]
+
+        wait_until_right(missing, "the nodes are connected", interval=0.005)
 
     def partition(self, *groups):
         """Only who shares a group sees each other; who is in two groups is a bridge, who is in none is alone."""

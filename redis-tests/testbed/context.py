@@ -86,6 +86,7 @@ class Context:
             node.directory, node.directives, node.config_file = first.directory, first.directives, first.config_file
         if start:
             cluster.launch().wait_for_moves()
+            cluster.wait_until_connected()
         return cluster
 
     def authority(self, name):

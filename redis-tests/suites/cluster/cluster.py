@@ -586,7 +586,6 @@ def test_watch_without_a_leader(context):
 
 def test_publications_reach_all_nodes(context):
     cluster = empty_cluster(context)
-    wait_until_right(lambda: [node for node in cluster.nodes if not connected_to_all(node)], "all are connected")
     for subscriber in cluster.nodes:
         with subscriber.connect() as client:
             client.call("SUBSCRIBE", "news")
@@ -602,7 +601,6 @@ def test_publications_reach_all_nodes(context):
 
 def test_shard_channels_and_resp3_over_all_nodes(context):
     cluster = empty_cluster(context)
-    wait_until_right(lambda: [node for node in cluster.nodes if not connected_to_all(node)], "all are connected")
     for protocol, kind in ((2, "*"), (3, ">")):
         for subscriber in cluster.nodes:
             with subscriber.connect(protocol) as client:
@@ -625,7 +623,6 @@ def notify(cluster, flags):
 def test_notifications_reach_all_nodes(context):
     """Each event once, in order, wherever the command was sent."""
     cluster = empty_cluster(context)
-    wait_until_right(lambda: [node for node in cluster.nodes if not connected_to_all(node)], "all are connected")
     notify(cluster, "EA")
     listeners = [node.connect() for node in cluster.nodes]
     for client in listeners:
@@ -663,10 +660,6 @@ def test_what_is_not_agreed_on_is_not_notified(context):
             node.resume()
         cluster.insist(leader, "SET", "k", "kept")
         assert listener.read().plain()[2:] == [b"__keyspace@0__:k", b"set"]
-
-
-def connected_to_all(node):
-    return node.call("CLUSTER", "NODES").value.count(b" connected") == len(node.network.names)
 
 
 def test_leadership_is_transferred(context):

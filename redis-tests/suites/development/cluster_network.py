@@ -1,5 +1,6 @@
 """The networks that clusters are tested on cut, slow down and lose what they say, and nothing else; both kinds."""
 
+import concurrent.futures
 import os
 import subprocess
 import sys
@@ -7,7 +8,7 @@ import threading
 import time
 
 from testbed.cluster import Cluster, Node, make_network
-from testbed.harness import Skip, wait_for
+from testbed.harness import Skip, info, wait_for
 from testbed.network.namespaces import Namespaces, NetworkFailed
 from testbed.network.proxies import Proxies
 
@@ -294,3 +295,29 @@ def test_nothing_is_left_behind(context):
     except AssertionError as failure:
         assert "ended with 1 at start" in str(failure), failure
     assert interfaces() == before and threading.active_count() == threads
+
+
+def links_up(node):
+    return {name for name, view in info(node, "gossip").items() if "link=up" in view}
+
+
+def test_start_waits_for_every_link(context):
+    """A leader needs only a majority, so the cluster has one before n5 has any link."""
+    cluster = context.cluster(5, network="proxies")
+    cluster.kill_all()
+    majority = cluster.others(cluster["n5"])
+    # The cluster does not know of this cut, and therefore waits for its links.
+    cluster.network.cut({pair for node in majority for pair in (("n5", node.name), (node.name, "n5"))})
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        links_after_start = pool.submit(lambda: [len(links_up(node)) for node in cluster.start().nodes])
+        cluster.wait_until_serves(*majority)
+        cluster.network.cut(set())
+        assert links_after_start.result() == [4] * 5
+
+
+def test_start_does_not_wait_for_cut_links(context):
+    cluster = context.cluster(directives={"cluster-relay": "no"})
+    cluster.kill_all()
+    cluster.isolate(cluster["n3"])
+    cluster.start()
+    assert [links_up(node) for node in cluster.nodes] == [{"peer_n2"}, {"peer_n1"}, set()]

@@ -1,6 +1,6 @@
 """A command shows once in the statistics of its client's node, wherever it ran."""
 
-from testbed.clients.listeners import linked_cluster
+from testbed.clients.listeners import calm_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 
@@ -60,13 +60,13 @@ def test_several_workers_and_shards(context):
 
 
 def test_every_node_of_a_sharded_cluster(context):
-    cluster = linked_cluster(context, SHARDED)
+    cluster = calm_cluster(context, SHARDED)
     for node in cluster.nodes:
         expect_each_command_once(node)
 
 
 def test_a_follower_reports_the_time_that_its_client_waited(context):
-    cluster = linked_cluster(context, {"latency-monitor-threshold": DELAY_MS}, network="proxies")
+    cluster = calm_cluster(context, {"latency-monitor-threshold": DELAY_MS}, network="proxies")
     leader = cluster.settle()
     follower = cluster.others(leader)[0]
     cluster.wait_until_serves()

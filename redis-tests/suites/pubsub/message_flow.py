@@ -3,7 +3,7 @@
 import contextlib
 
 from testbed.clients.client_ports import SENTINEL, cluster_with_ports, connect
-from testbed.clients.listeners import linked_cluster, links_of, next_message, subscriber, wait_until_linked
+from testbed.clients.listeners import calm_cluster, links_of, next_message, subscriber
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 from testbed.releases.protocol_versions import wait_for_version
@@ -40,7 +40,7 @@ def bounded_memory(nodes, megabytes):
 
 def test_a_flood_without_subscribers_stays_on_its_node(context):
     count = 10000 if context.deep else 1000
-    cluster = linked_cluster(context, WORKERS, network="proxies")
+    cluster = calm_cluster(context, WORKERS, network="proxies")
     first, second, _ = cluster.nodes
     carried = []
     cluster.network.tap = lambda data: carried.append(len(data))
@@ -56,7 +56,7 @@ def test_a_flood_without_subscribers_stays_on_its_node(context):
 
 def test_a_slow_link_slows_the_publisher(context):
     count = 10000 if context.deep else 500
-    cluster = linked_cluster(context, {**WORKERS, **NO_LIMIT}, network="proxies")
+    cluster = calm_cluster(context, {**WORKERS, **NO_LIMIT}, network="proxies")
     leader = cluster.settle()
     first, second = cluster.others(leader)
     cluster.network.wan({(first.name, second.name), (leader.name, second.name)}, 10, 0, 0)
@@ -70,7 +70,7 @@ def test_a_slow_link_slows_the_publisher(context):
 
 
 def test_a_subscription_counts_on_every_node_from_its_answer_on(context):
-    cluster = linked_cluster(context, WORKERS, network="proxies")
+    cluster = calm_cluster(context, WORKERS, network="proxies")
     first, second, _ = cluster.nodes
     cluster.network.wan({(second.name, first.name)}, 20, 0, 0)
     forms = (("SUBSCRIBE c%d", "PUBLISH"), ("PSUBSCRIBE [c]%d", "PUBLISH"), ("SSUBSCRIBE c%d", "SPUBLISH"))
@@ -92,7 +92,7 @@ def expect_connected(listener, publishing, channel):
 
 
 def test_a_lost_link_closes_those_who_missed_a_message(context):
-    cluster = linked_cluster(context, {**WORKERS, "election-timeout": "300", "cluster-relay": "no"})
+    cluster = calm_cluster(context, {**WORKERS, "election-timeout": "300", "cluster-relay": "no"})
     cluster.require_breaking_links()
     first, second, third = cluster.nodes
     with contextlib.ExitStack() as stack:
@@ -109,7 +109,7 @@ def test_a_lost_link_closes_those_who_missed_a_message(context):
         afterwards = listen("SUBSCRIBE afterwards")
         cluster.heal()
         assert [next_message(each) for each in (by_name, by_pattern, late)] == [None] * 3
-        wait_until_linked(cluster)
+        cluster.wait_until_connected()
         expect_connected(spared, first, "quiet")
         expect_connected(afterwards, first, "afterwards")
 
@@ -133,12 +133,12 @@ def test_a_crash_closes_no_subscriber_of_another_node(context):
         assert next_message(watcher).startswith(b"capstan ")
         expect_connected(listener, second, "news")
         leader.start()
-        wait_until_linked(cluster)
+        cluster.wait_until_connected()
         expect_connected(listener, leader, "news")
 
 
 def test_a_frozen_node_holds_up_publishers_only_for_a_while(context):
-    cluster = linked_cluster(context, {**WORKERS, **NO_LIMIT})
+    cluster = calm_cluster(context, {**WORKERS, **NO_LIMIT})
     leader = cluster.settle()
     first, frozen = cluster.others(leader)
     count = 1000
@@ -153,7 +153,7 @@ def test_a_frozen_node_holds_up_publishers_only_for_a_while(context):
         # The link breaks if the frozen node's kernel stops acknowledging, and then this message may be lost as well.
         if (message := next_message(spared)) is not None:
             assert message == b"kept"
-            wait_until_linked(cluster)
+            cluster.wait_until_connected()
             expect_connected(spared, first, "quiet")
 
 
@@ -165,7 +165,6 @@ def test_a_mixed_cluster_delivers_through_its_upgrade(context):
     old.program = program
     cluster.start()
     wait_for_version(cluster, 2)
-    wait_until_linked(cluster)
     listeners = [subscriber(node, "PSUBSCRIBE *") for node in cluster.nodes]
 
     def expect_delivery():
@@ -180,7 +179,7 @@ def test_a_mixed_cluster_delivers_through_its_upgrade(context):
     old.program = context.program
     old.start()
     wait_for_version(cluster)
-    wait_until_linked(cluster)
+    cluster.wait_until_connected()
     cluster.wait_until_serves()
     for listener in listeners:
         listener.send("PING", "end")
@@ -190,7 +189,7 @@ def test_a_mixed_cluster_delivers_through_its_upgrade(context):
 
 
 def test_a_transaction_that_commits_after_its_timeout_publishes(context):
-    cluster = linked_cluster(context, {"election-timeout": "3000"})
+    cluster = calm_cluster(context, {"election-timeout": "3000"})
     leader = cluster.settle()
     with subscriber(leader, "SUBSCRIBE news") as listener, leader.connect() as client:
         for node in cluster.others(leader):

@@ -2,7 +2,7 @@
 
 import itertools
 
-from testbed.clients.listeners import linked_cluster, next_message, subscriber
+from testbed.clients.listeners import calm_cluster, next_message, subscriber
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
 from testbed.resp import encode
@@ -109,7 +109,7 @@ def test_one_node(context):
 
 
 def test_cluster(context):
-    cluster = linked_cluster(context, SHARDED, network="proxies")
+    cluster = calm_cluster(context, SHARDED, network="proxies")
     first, second, third = cluster.nodes
     notify(cluster.nodes, "K$")
     expect_signals_behind_a_bulk_write(first, second)
@@ -121,7 +121,7 @@ def test_cluster(context):
 
 
 def test_a_script_without_writes_publishes_after_earlier_writes(context):
-    cluster = linked_cluster(context, {"notify-keyspace-events": "E$"})
+    cluster = calm_cluster(context, {"notify-keyspace-events": "E$"})
     cluster.settle()
     commands = [each for number in range(20)
                 for each in (("SET", number, 1), ("EVAL", PUBLISH_SCRIPT, 0, "news", number))]
@@ -133,7 +133,7 @@ def test_a_script_without_writes_publishes_after_earlier_writes(context):
 
 
 def test_a_write_follows_the_delivery_of_a_message(context):
-    cluster = linked_cluster(context, network="proxies")
+    cluster = calm_cluster(context, network="proxies")
     leader = cluster.settle()
     follower, listening = cluster.others(leader)
     cluster.network.wan({(follower.name, listening.name)}, 100, 0, 0)
@@ -164,7 +164,7 @@ def forwarded(node):
 
 def test_what_stays_pipelined(context):
     """The links are cut, so a command is forwarded only if it does not wait for an earlier one."""
-    cluster = linked_cluster(context, {"shards": "4", "io-threads": "1", "stall-timeout": "60000"}, network="proxies")
+    cluster = calm_cluster(context, {"shards": "4", "io-threads": "1", "stall-timeout": "60000"}, network="proxies")
     keys = ["key:%d" % number for number in range(40)]
     node = cluster.nodes[0]
     for key in keys:

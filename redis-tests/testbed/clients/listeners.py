@@ -2,25 +2,19 @@
 
 from typing import Any, Optional
 
-from testbed.cluster import CALM, DEADLINE_S, Cluster
-from testbed.harness import Server, info, wait_for
+from testbed.cluster import CALM, Cluster
+from testbed.harness import Server, info
 from testbed.resp import Closed, Connection
 
 
-def linked_cluster(context: Any, directives: Optional[dict[str, Any]] = None, **more: Any) -> Cluster:
+def calm_cluster(context: Any, directives: Optional[dict[str, Any]] = None, **more: Any) -> Cluster:
     cluster: Cluster = context.cluster(directives={**CALM, **(directives or {})}, **more)
-    wait_until_linked(cluster)
     return cluster
 
 
 def links_of(node: Server) -> int:
     with node.connect() as client:
         return sum("link=up" in value for name, value in info(client, "gossip").items() if name.startswith("peer_"))
-
-
-def wait_until_linked(cluster: Cluster) -> None:
-    wanted = len(cluster.nodes) - 1
-    wait_for(lambda: all(links_of(node) == wanted for node in cluster.nodes), "all nodes are linked", DEADLINE_S)
 
 
 def subscriber(node: Server, *commands: str) -> Connection:
