@@ -4,6 +4,8 @@
     tests(context)            a generator of further (name, test) pairs; these run first, and it starts no server
     setup(context)            starts the servers that the suite's tests share
     SMALL_SEGMENTS = False    keeps the server's default size of journal segments
+    IO_THREADS = 2            gives each server two workers instead of one
+    STALL_TIMEOUT = 0         sets stall-timeout in context.cluster(), so that a silent leader is replaced sooner
 
 `./capstan test` runs the tests with the marker "quick": the first of each suite, and those that the commands of
 docs/guarantees.md select.
@@ -24,7 +26,7 @@ import pytest
 
 from testbed import guarantees
 from testbed.builds import run_build
-from testbed.context import Context
+from testbed.context import Context, Settings
 from testbed.harness import Skip
 from testbed.paths import ROOT
 
@@ -91,7 +93,7 @@ def as_pytest_function(function, build_failure=None, checks_guarantee=False):
 class Suite(pytest.Module):
     def new_context(self, test):
         name = "%s/%s" % (self.path.stem, test)
-        return Context(self.config.option, name, getattr(self.obj, "SMALL_SEGMENTS", True))
+        return Context(self.config.option, name, Settings.of(self.obj))
 
     def functions(self):
         if hasattr(self.obj, "tests"):

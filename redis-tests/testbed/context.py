@@ -2,22 +2,30 @@
 
 import contextlib
 import random
-import zlib
+from typing import NamedTuple, Optional
 
 from testbed.cluster import SECRET, Cluster
 from testbed.harness import SMALL_SEGMENTS, Server, Skip, is_redis
 from testbed.project.entry_tree import Tree
 from testbed.security.certificates import Authority
 
-# A test's name selects one of these pairs of io-threads and stall-timeout. None keeps the server's default, and
-# 0 replaces a silent leader sooner.
-SETUPS = [(2, None), (2, None), (1, None), (1, 0), (1, 0), (1, 0)]
+
+class Settings(NamedTuple):
+    """The settings of a suite's servers. A suite declares a field in capitals, and a test's directives override it."""
+
+    small_segments: bool = True
+    io_threads: int = 1
+    stall_timeout: Optional[int] = None  # None keeps the server's default, and 0 replaces a silent leader sooner
+
+    @classmethod
+    def of(cls, suite):
+        return cls(*(getattr(suite, name.upper(), default) for name, default in cls._field_defaults.items()))
 
 
 class Context:
     """Holds the programs and the seed, and starts servers that end when the context is closed."""
 
-    def __init__(self, options, name, small_segments=True):
+    def __init__(self, options, name, settings):
         self.program = options.server
         self.reference = options.reference
         self.deep = options.deep
@@ -26,10 +34,9 @@ class Context:
         self.is_redis = is_redis(options.server)
         self.random = random.Random("%s %s" % (self.seed, name))
         self.notes = []
-        self._small_segments = small_segments and not self.is_redis
-        io_threads, stall_timeout = SETUPS[zlib.crc32(name.encode()) % len(SETUPS)]
-        self._io_threads = options.io_threads or io_threads
-        self._stall_timeout = stall_timeout if options.stall_timeout is None else options.stall_timeout
+        self._small_segments = settings.small_segments and not self.is_redis
+        self._io_threads = options.io_threads or settings.io_threads
+        self._stall_timeout = settings.stall_timeout if options.stall_timeout is None else options.stall_timeout
         self._resources = []
         self._entered = contextlib.ExitStack()
 
@@ -43,7 +50,7 @@ class Context:
             resource.start()
         return resource
 
-    def _with_setup(self, directives):
+    def _with_settings(self, directives):
         """Adds to the test's directives. A test that sets journal-limit counts in segments of the default size."""
         directives = dict(directives)
         if not self.is_redis:
@@ -53,7 +60,7 @@ class Context:
 
     def server(self, directives=(), program=None, start=True, **more):
         if program in (None, self.program):
-            directives = self._with_setup(directives)
+            directives = self._with_settings(directives)
         return self._keep(Server(program or self.program, directives, start=False, **more), start)
 
     def reference_server(self, directives=(), **more):
@@ -62,7 +69,7 @@ class Context:
     def cluster(self, nodes=3, directives=(), start=True, **more):
         """A cluster of the program under test, with its preferred leaders if it is started."""
         self.require_capstan()
-        cluster = self._keep(Cluster(self.program, nodes, self._with_setup(directives), start=False, **more), False)
+        cluster = self._keep(Cluster(self.program, nodes, self._with_settings(directives), start=False, **more), False)
         # A proxy acknowledges TCP segments on a cut link, so every failover would take the whole stall-timeout.
         stall_timeout = (self._stall_timeout or 0) if cluster.network.kind == "proxies" else self._stall_timeout
         if stall_timeout is not None:
@@ -76,7 +83,7 @@ class Context:
     def elastic_cluster(self, nodes, directives=(), *lines, shards=4, first=None, start=True, **more):
         """An empty cluster with default timers, which nodes can join. n1 takes over the stopped server `first`."""
         self.require_capstan()
-        directives = {"shards": shards, **self._with_setup(directives)}
+        directives = {"shards": shards, **self._with_settings(directives)}
         more = {"network": "loopback", "replicas": 0, "lines": [SECRET, *lines], **more}
         cluster = self._keep(Cluster(self.program, nodes, directives, start=False, **more), False)
         if first:

@@ -14,6 +14,8 @@ from testbed.harness import wait_for
 from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
 
+IO_THREADS = 2
+
 
 def test_every_type_into_other_shapes(context):
     context.require_capstan()

@@ -12,6 +12,8 @@ from testbed.backup.s3_stand_in import s3_stand_in
 from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, settle
 from testbed.harness import wait_for
 
+IO_THREADS = 2
+
 
 def has_frames(place):
     with contextlib.suppress(FileNotFoundError):  # the file is renamed when it is complete

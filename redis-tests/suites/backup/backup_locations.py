@@ -14,6 +14,8 @@ from testbed.releases.saved_directories import extract
 from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
 
+STALL_TIMEOUT = 0
+
 
 def fill(server, prefix="key", count=60):
     run_all(server, [("SET", "%s:%d" % (prefix, n), n) for n in range(count)])

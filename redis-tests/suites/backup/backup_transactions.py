@@ -11,6 +11,8 @@ from testbed.clients.client_ports import cluster_with_ports, settle
 from testbed.workloads.bank import ACCOUNTS, Bank, assert_balanced, balances, open_accounts
 from testbed.workloads.ledger import SLOTS, slot_of
 
+IO_THREADS = 2
+
 
 def transfers(context, node):
     return Bank([node], context.random.random())

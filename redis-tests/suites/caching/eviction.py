@@ -11,6 +11,8 @@ from testbed.released_data import directives
 from testbed.releases.saved_directories import unpack, wait_until_holds
 from testbed.workloads.cache_entries import LIMIT, VALUE, fill, names, wait_until_fits
 
+IO_THREADS = 2
+
 POLICIES = [scope + order for scope in ("allkeys-", "volatile-") for order in ("lru", "lfu", "random")]
 shared = {}
 

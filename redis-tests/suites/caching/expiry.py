@@ -7,6 +7,8 @@ from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+IO_THREADS = 2
+
 KEYS_PER_CALL = 500
 FLOOD = "for i = 1, %d do redis.call('SET', KEYS[1] .. i, 'v', 'PX', 1) end" % KEYS_PER_CALL
 PADDING = "x" * 20_000  # a loop iteration reads only a few calls

@@ -7,6 +7,8 @@ from testbed.cluster import CALM, local
 from testbed.harness import wait_for
 from testbed.monitoring.info_fields import info_number
 
+STALL_TIMEOUT = 0
+
 MB = 1 << 20
 BATCH = 100  # of each kind of write
 

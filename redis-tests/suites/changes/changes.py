@@ -10,6 +10,8 @@ from testbed.backup.change_feed import change, command_line, lines, present, run
 from testbed.cluster import local
 from testbed.harness import wait_for
 
+IO_THREADS = 2
+
 
 def error(context, nodes, *more):
     done = run(context, nodes, *more)

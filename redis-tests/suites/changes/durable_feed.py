@@ -9,6 +9,8 @@ from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same,
 from testbed.cluster import local
 from testbed.harness import info, wait_for
 
+IO_THREADS = 2
+
 # Flushes are frequent, so that starts meet rows that are newer than the stored clock.
 OFTEN_FLUSHED = {"dirty-memory": "1mb", "journal-limit": "2mb", "journal-segment-size": "1mb"}
 

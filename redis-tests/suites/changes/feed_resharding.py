@@ -21,6 +21,8 @@ from testbed.nodes.resharding import (SLOTS, begin, keys_in, merge, slot_of, slo
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.bank import ACCOUNTS, Bank, assert_balanced, open_accounts
 
+IO_THREADS = 2
+
 COUNTERS = ["hits:%d" % n for n in range(24)]
 
 

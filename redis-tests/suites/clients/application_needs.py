@@ -6,6 +6,8 @@ from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.nodes.resharding import SLOTS
 
+IO_THREADS = 2
+
 
 def scan_all(step):
     cursor, pages = 0, []

@@ -15,6 +15,8 @@ from testbed.paths import APPLICATIONS
 from testbed.programs import output_of
 from testbed.releases.protocol_versions import wait_until_upgraded
 
+IO_THREADS = 2
+
 # Each takes a URL and a number, and prints twice the number.
 JOBS = {
     "Celery": [sys.executable, os.path.join(APPLICATIONS, "celery_job.py")],

@@ -17,6 +17,8 @@ from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.harness import Skip, info, wait_for
 from testbed.programs import run
 
+IO_THREADS = 2
+
 shared = {}
 
 

@@ -13,6 +13,8 @@ from testbed.cluster import CALM
 from testbed.harness import wait_for
 from testbed.programs import run
 
+STALL_TIMEOUT = 0
+
 shared = {}
 
 

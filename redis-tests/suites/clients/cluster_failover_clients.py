@@ -20,6 +20,8 @@ from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import CALM, wait_until_right
 
+STALL_TIMEOUT = 0
+
 ROUNDS = 10
 NUMBERS = [str(number) for number in range(20)]
 # redis-py 4.3 raises the last two while it replaces a lost primary.

@@ -9,6 +9,8 @@ from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
 from testbed.programs import run
 
+IO_THREADS = 2
+
 KEYS = (b"b", b"c", b"a")  # one in each of three shards
 SLOTS = (3300, 7365, 15495)
 

@@ -14,6 +14,8 @@ from testbed.project.manual_examples import code_blocks
 from compare.normalise import equal
 from compare.versions import in_older_words
 
+IO_THREADS = 2
+
 NAME = "capstan"
 OF_A_MASTER = ("MASTER", "REPLICAS", "SLAVES", "SENTINELS", "GET-MASTER-ADDR-BY-NAME", "CKQUORUM", "FAILOVER")
 

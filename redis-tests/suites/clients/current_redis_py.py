@@ -7,6 +7,8 @@ import subprocess
 from testbed.cluster import local
 from testbed.harness import Skip, wait_for
 
+STALL_TIMEOUT = 0
+
 # For each line of input it prints the key's value, or the error.
 READER = """
 import sys

@@ -6,6 +6,8 @@ from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+IO_THREADS = 2
+
 
 def wait_for_clients(node, name, count):
     with node.connect() as client:

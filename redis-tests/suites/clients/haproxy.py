@@ -13,6 +13,8 @@ from testbed.harness import Skip, free_port, wait_for
 from testbed.programs import DEPLOY, output, scratch_folder
 from testbed.resp import Closed, Connection
 
+IO_THREADS = 2
+
 HAPROXY = shutil.which("haproxy", path=os.environ["PATH"] + ":/usr/sbin")
 
 

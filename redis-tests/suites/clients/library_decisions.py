@@ -12,6 +12,8 @@ from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.resp import Closed
 
+STALL_TIMEOUT = 0
+
 STACK_EXCHANGE = ("CLIENT", "SETINFO", "lib-name", "SE.Redis")
 SLOTS = 16384
 

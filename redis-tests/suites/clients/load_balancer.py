@@ -16,6 +16,8 @@ from testbed.nodes.settings import settings, wait_for_setting
 from testbed.programs import output
 from testbed.project.admin_tool import until_ok
 
+STALL_TIMEOUT = 0
+
 NAMES = ["n1", "n2", "n3"]
 shared = {}
 

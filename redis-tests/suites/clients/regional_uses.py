@@ -17,6 +17,8 @@ from testbed.monitoring.surveys import survey
 from testbed.nodes.sites import PAGE, quoted
 from testbed.releases.protocol_versions import wait_until_upgraded
 
+STALL_TIMEOUT = 0
+
 (LIMITER_SCRIPT,) = re.findall(r"customIncrTtlLuaScript: `(.*?)`", PAGE, re.DOTALL)
 SHORT_SESSION_S = 6
 

@@ -11,6 +11,8 @@ from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import wait_for
 from testbed.resp import encode
 
+STALL_TIMEOUT = 0
+
 REFUSALS = ("LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN")
 INCREMENT_SCRIPT = "return redis.call('INCR', KEYS[1])"
 

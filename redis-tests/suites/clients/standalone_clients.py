@@ -8,6 +8,8 @@ from testbed.clients.node_programs import run_node
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 
+IO_THREADS = 2
+
 GLIDE = ("CLIENT", "SETINFO", "LIB-NAME", "GlideJS")
 STACK_EXCHANGE = ("CLIENT", "SETINFO", "lib-name", "SE.Redis")
 OLDER_STACK_EXCHANGE = ("CLIENT", "SETNAME", "host(SE.Redis-v2.6.66.47313)")

@@ -4,6 +4,8 @@ from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.project.admin_tool import admin, report, until_ok
 
+STALL_TIMEOUT = 0
+
 
 def test_passwords_and_errors(context):
     server = context.server({"requirepass": "two words"})

@@ -17,6 +17,8 @@ from testbed.workloads.cluster_load import Book, Readers, fill
 from compare.cases import DIRECTIVES, all_cases, read_differences
 from compare.engine import Comparison
 
+IO_THREADS = 2
+
 # What is about keys, not about one process.
 KEYSPACE_CASES = """
     bitfield bits blocking expire geo hashes hyperloglog keys lists scan set sets sort sorted_set_algebra

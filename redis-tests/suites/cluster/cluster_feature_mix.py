@@ -8,6 +8,8 @@ from testbed.load import Load
 from testbed.nodes.links import cut_link, wait_for_relay
 from testbed.workloads.feature_mix import WORKLOADS
 
+IO_THREADS = 2
+
 DIRECTIVES = {"shards": 2, "bulk-threshold": 64, "maxmemory": "1mb", "maxmemory-policy": "volatile-lru"}
 
 

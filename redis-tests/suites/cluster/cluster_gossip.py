@@ -11,6 +11,8 @@ from testbed.nodes.links import gossip, wait_for_view, wait_until_linked
 from testbed.nodes.starts import edit_command_line
 from testbed.resp import Closed
 
+STALL_TIMEOUT = 0
+
 
 def test_a_frozen_node_is_dead_and_one_behind_a_broken_link_is_alive(context):
     cluster = context.cluster()

@@ -10,6 +10,8 @@ from testbed.project.admin_tool import until_ok
 from testbed.resp import show
 from testbed.workloads.mixed_load import MixedLoad
 
+IO_THREADS = 2
+
 KEYS = ["key:%d" % number for number in range(200)]
 
 

@@ -12,6 +12,8 @@ from testbed.nodes.availability import expect_unavailable
 from testbed.resp import Connection, encode, show
 from testbed.workloads.cluster_load import Book, Readers
 
+STALL_TIMEOUT = 0
+
 
 def through(context, cut, nodes=3, rounds=None):
     """Loads a cluster, cuts its network as `cut` says, heals it, and checks it all.

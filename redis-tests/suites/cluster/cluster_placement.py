@@ -10,6 +10,8 @@ from testbed.nodes.shard_state import shards_as_seen, wait_until_placed
 from testbed.resp import show
 from testbed.workloads.cluster_load import Book
 
+IO_THREADS = 2
+
 NODES = 5
 REPLICAS = 3
 SHARDS = 16

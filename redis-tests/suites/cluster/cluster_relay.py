@@ -8,6 +8,8 @@ from testbed.nodes.links import cut_link, view, wait_for_relay, wait_for_view, w
 from testbed.security.cluster_secrets import SECRET
 from testbed.workloads.cluster_load import Book
 
+STALL_TIMEOUT = 0
+
 
 def tests(_context):
     for name, network, tls in (("packets_are_lost", None, False), ("a_proxy_goes_silent_with_tls", "proxies", True)):

@@ -8,6 +8,8 @@ from testbed.nodes.hints import homes_and_fallbacks
 from testbed.resp import encode, show
 from testbed.workloads.cluster_load import Book, transferring
 
+STALL_TIMEOUT = 0
+
 
 def transfer(cluster, node):
     reply = cluster.nodes[0].call("CAPSTAN", "TRANSFER", "0", node.name)

@@ -1,5 +1,7 @@
 """Commands on the server that depend on another worker or node."""
 
+IO_THREADS = 2
+
 
 def test_monitor_sees_the_next_command_of_any_worker(context):
     context.require_capstan()

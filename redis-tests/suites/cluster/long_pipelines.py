@@ -6,6 +6,8 @@ from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+IO_THREADS = 2
+
 DIRECTIVES = {**CALM, "strong-timeout": 2000}
 TEN_MILLISECONDS = """local function now() local time = redis.call('TIME') return time[1] * 1e6 + time[2] end
 local start = now() while now() - start < 10000 do end return redis.call('INCR', KEYS[1])"""

@@ -19,6 +19,8 @@ from testbed.network.namespaces import Namespaces
 from testbed.nodes.links import cut_link, view, wait_until_linked
 from testbed.paths import APPLICATIONS
 
+STALL_TIMEOUT = 0
+
 WITHOUT_DEEP = ["pool_on_four_shards", "pipelined_transactions_publish_once_on_four_shards",
                 "pool_without_a_replica_on_one_shard", "ioredis_on_one_shard", "job_queues_on_four_shards"]
 

@@ -15,6 +15,8 @@ from testbed.releases.released_server import SEVENTH, needs_release
 from testbed.releases.upgrades import released_cluster, upgrade
 from testbed.resp import encode
 
+IO_THREADS = 2
+
 KEYS = ["k%d" % number for number in range(16)]
 
 

@@ -8,6 +8,8 @@ from testbed.differential.sequences import LIMITS, Strings, compare_hyperloglogs
 from testbed.differential.sorted_set_generator import compare_places, sorted_sets
 from testbed.workloads.cluster_load import transferring
 
+IO_THREADS = 2
+
 ROUNDS = 4  # so that leaders are stopped and killed
 
 

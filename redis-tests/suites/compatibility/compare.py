@@ -12,6 +12,8 @@ from testbed.differential.recorded_cases import run_case, shared, start_server
 from testbed.harness import Skip, info, wait_for
 from testbed.resp import show
 
+IO_THREADS = 2
+
 # Commands whose tests are not in the *.cases files, with the suite that has them.
 COVERED_ELSEWHERE = {
     "consistency": "consistency",

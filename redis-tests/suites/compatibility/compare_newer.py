@@ -7,6 +7,8 @@ from compare.engine import Comparison
 from testbed.cluster import CALM
 from testbed.harness import Skip, require_commands
 
+STALL_TIMEOUT = 0
+
 shared = {}
 
 

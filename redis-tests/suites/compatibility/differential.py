@@ -5,6 +5,8 @@ import struct
 from testbed.differential.sequences import Strings, compare_hyperloglogs, run_sequences, two_servers
 from testbed.harness import durable
 
+IO_THREADS = 2
+
 
 def test_random_sequences_resp2(context):
     run_sequences(context, Strings, 2, rounds=60 if context.deep else 9, length=2000 if context.deep else 1200)

@@ -4,6 +4,8 @@ from testbed.differential.collection_generators import LargeHashes, Lists, Sets,
 from testbed.differential.sequences import run_sequences
 from testbed.harness import durable
 
+IO_THREADS = 2
+
 
 def sequences(kind, protocol):
     def run(context):

@@ -3,6 +3,8 @@
 from testbed.differential.sequences import run_rounds, two_servers
 from testbed.differential.sorted_set_generator import MEASURED, SetGenerator, SetPair, compare_places
 
+IO_THREADS = 2
+
 
 def run_sequences(context, protocol, rounds, length):
     servers = two_servers(context)

@@ -7,6 +7,8 @@ from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+STALL_TIMEOUT = 0
+
 KEYS = ["key%d" % number for number in range(8)]
 NOT_FROM_SCRIPT = b"ERR This Redis command is not allowed from script"
 shared = {}

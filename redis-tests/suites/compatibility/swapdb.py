@@ -18,6 +18,8 @@ from testbed.nodes.hints import homes_and_fallbacks
 from testbed.nodes.resharding import begin, held_in_copying, merge, wait_for_transfer, wait_until_copied
 from testbed.storage.data_files import data_file, flip, maintain
 
+IO_THREADS = 2
+
 KEYS = ("a", "b", "c", "d")  # in different shards
 SWAP = ("SWAPDB", 0, 5)
 SWAPPED = [5, 1, 2, 3, 4, 0, *range(6, 16)]

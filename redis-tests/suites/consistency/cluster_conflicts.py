@@ -11,6 +11,8 @@ from testbed.nodes.conflicts import conflict_cluster, exchange_writes, next_time
 from testbed.nodes.links import wait_for_links
 from testbed.releases.protocol_versions import wait_until_upgraded
 
+STALL_TIMEOUT = 0
+
 SCENARIOS = os.path.join(os.path.dirname(__file__), "..", "..", "conflicts.scenarios")
 PHASES = ("connected", "A is cut off", "B is cut off", "healed")
 PAIRS = [number for number in range(1000, 6000) for _ in range(2)]

@@ -8,6 +8,8 @@ from testbed.nodes.availability import KEPT, NEVER
 from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
 from testbed.nodes.lost_disks import lose_disk
 
+STALL_TIMEOUT = 0
+
 
 def test_hints_outlive_their_coordinator_and_a_crash_of_their_holder(context):
     cluster, (coordinator, *away), fallbacks = homes_and_fallbacks(context)

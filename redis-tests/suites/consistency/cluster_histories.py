@@ -10,6 +10,8 @@ from testbed.checkers.linearizability import NEVER
 from testbed.nodes.faults import FAULTS
 from testbed.workloads.history_load import HistoryLoad, expect_linearizable, last_reads
 
+STALL_TIMEOUT = 0
+
 
 # -- what goes wrong -------------------------------------------------------------------------------------------------
 

@@ -17,6 +17,8 @@ from testbed.nodes.shard_state import identity_of, shards_as_seen, wait_until_pl
 from testbed.resp import Closed, encode, show
 from testbed.workloads.additions import COUNT, LEVELS, OK, add, additions, wait_until_added, wait_until_all_answer
 
+IO_THREADS = 2
+
 shared = {}
 
 

@@ -16,6 +16,8 @@ from testbed.nodes.conflicts import exchange_writes
 from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.resp import show
 
+IO_THREADS = 2
+
 WEAK_LEVELS = [("LOCAL",), ("EVENTUAL", "W", 1)] * 4 + [("EVENTUAL",)]  # quorum writes stall in a minority
 FAULTS = {
     3: [faults.kill_leader, faults.isolate_leader, faults.bridge, faults.kill_one],

@@ -4,6 +4,8 @@ from testbed.cluster import CALM, local, strong
 from testbed.harness import wait_for
 from testbed.resp import show
 
+STALL_TIMEOUT = 0
+
 shared = {}
 
 

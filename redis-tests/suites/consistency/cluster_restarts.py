@@ -14,6 +14,8 @@ from testbed.nodes.shard_state import identity_of, shard_field, writers
 from testbed.resp import show
 from testbed.workloads.additions import OK, add, wait_until_added, wait_until_all_answer
 
+STALL_TIMEOUT = 0
+
 MB = 1 << 20
 
 

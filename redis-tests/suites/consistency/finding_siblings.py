@@ -7,6 +7,8 @@ from testbed.cluster import CALM, DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
 from testbed.project.admin_tool import admin
 
+STALL_TIMEOUT = 0
+
 ZONES = {"n1": "east/a", "n2": "west", "n3": "north", "n4": "south"}
 PAIRS = [number for number in range(7000) for _ in range(2)]
 DOCUMENT = "{%s}" % ",".join('"m%d":{"x":0,"y":0}' % number for number in range(2500))

@@ -8,6 +8,8 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+IO_THREADS = 2
+
 
 def count(node, name="follower_reads"):
     with node.connect() as client:

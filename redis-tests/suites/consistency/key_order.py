@@ -8,6 +8,8 @@ from testbed.harness import info, wait_for
 from testbed.resp import encode
 from testbed.workloads.pipelines import counted, keys
 
+STALL_TIMEOUT = 0
+
 shared = {}
 
 

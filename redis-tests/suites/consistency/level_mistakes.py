@@ -10,6 +10,8 @@ from testbed.monitoring.admin_status import ANY_DISK
 from testbed.monitoring.surveys import survey
 from testbed.project.admin_tool import admin, report, until_ok
 
+STALL_TIMEOUT = 0
+
 shared = {}
 
 

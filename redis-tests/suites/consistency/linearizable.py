@@ -7,6 +7,8 @@ from testbed.checkers.linearizability import NEVER, Operation, check, record, sh
 from testbed.harness import durable
 from testbed.load import Load
 
+IO_THREADS = 2
+
 
 class Client:
     """Sends one command after the other, and records its history."""

@@ -19,6 +19,8 @@ from testbed.cluster import error_word
 from testbed.harness import wait_for
 from testbed.programs import output
 
+STALL_TIMEOUT = 0
+
 LOGINS = {"views": "local", "profiles": "eventual,w=1,r=1", "orders": "strong"}
 SCRIPT = "EVAL \"return redis.call('incr', KEYS[1])\""
 shared = {}

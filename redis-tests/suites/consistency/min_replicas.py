@@ -9,6 +9,8 @@ from testbed.nodes.shard_state import shards_as_seen
 from testbed.released_data import directives
 from testbed.releases.saved_directories import unpack
 
+STALL_TIMEOUT = 0
+
 REFUSAL = b"NOREPLICAS Not enough good replicas to write."
 DISCARDED = b"EXECABORT Transaction discarded because of: " + REFUSAL
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")

@@ -7,6 +7,8 @@ from testbed.harness import durable, info, wait_for
 from testbed.load import Load
 from testbed.resp import Closed, show
 
+STALL_TIMEOUT = 0
+
 shared = {}
 
 

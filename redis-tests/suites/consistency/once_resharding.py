@@ -7,6 +7,8 @@ from testbed.clients.transactions import block
 from testbed.harness import wait_for
 from testbed.nodes.resharding import merge, slot_of, split
 
+IO_THREADS = 2
+
 
 def once(client, *command):
     return ["CONSISTENCY", "STRONG", "ID", client, 1, *command]

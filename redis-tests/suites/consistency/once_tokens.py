@@ -8,6 +8,8 @@ from testbed.harness import wait_for
 from testbed.monitoring.info_fields import statistic
 from testbed.nodes.resharding import merge, split
 
+IO_THREADS = 2
+
 
 def once(token, *command):
     return ("CONSISTENCY", "STRONG", "ONCE", token, *command)

@@ -16,6 +16,8 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, wait_for
 from testbed.nodes.resharding import begin, held_in_copying, transfer, wait_for_phase
 
+STALL_TIMEOUT = 0
+
 shared = {}
 numbers = itertools.count(1)
 CALL = "return redis.call(unpack(ARGV))"

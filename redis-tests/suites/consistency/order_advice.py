@@ -13,6 +13,8 @@ from testbed.project.admin_tool import admin, report, until_ok
 from testbed.project.config_files import check
 from testbed.resp import encode
 
+STALL_TIMEOUT = 0
+
 HINT = "`pipeline-order key`"
 STRONG = [("SET", "a", 1), ("SET", "b", 1)] * 10
 MIXED = [("SET", "a", 1), local("INCR", "views")] * 10

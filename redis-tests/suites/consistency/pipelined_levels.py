@@ -5,6 +5,8 @@ import random
 
 from testbed.clients.http_client import http_server
 
+IO_THREADS = 2
+
 LEVELS = ["strong", "eventual", "local"]
 
 

@@ -12,6 +12,8 @@ from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 from testbed.project.manual_examples import add_logins, code_blocks, program_for
 
+STALL_TIMEOUT = 0
+
 HOUR_MS = 3_600_000
 # With LOCAL as the default, a recipe is STRONG only if its code says so.
 DIRECTIVES = {"consistency": "LOCAL", "resolve": ["cart:*", "manual"], "shards": 1, "strong-timeout": 300}

@@ -11,6 +11,8 @@ from testbed.harness import free_port, info, wait_for
 from testbed.load import Load
 from testbed.project.admin_tool import admin
 
+STALL_TIMEOUT = 0
+
 
 @contextlib.contextmanager
 def traffic(node):

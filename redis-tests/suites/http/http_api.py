@@ -17,6 +17,8 @@ from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, info, wait_for
 from testbed.project.manual_examples import code_blocks
 
+IO_THREADS = 2
+
 OPENAPI_SCHEMA = "/usr/share/openapi-specification/schemas/v3.0/schema.yaml"
 JSON = {"Content-Type": "application/json"}
 FORM = {"Content-Type": "application/x-www-form-urlencoded"}

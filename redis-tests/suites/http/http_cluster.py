@@ -4,6 +4,8 @@ from testbed.clients.http_client import Api, http_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, wait_for
 
+STALL_TIMEOUT = 0
+
 
 def values_by_replica(api, key):
     replicas = api.expect(200, "GET /replicas/?key=" + key)["replicas"]

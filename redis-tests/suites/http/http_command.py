@@ -12,6 +12,8 @@ from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 
+IO_THREADS = 2
+
 SHARDED = {"shards": 3, "io-threads": 2, "appendfsync": "always"}
 
 

@@ -6,6 +6,8 @@ from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import local
 from testbed.harness import info
 
+STALL_TIMEOUT = 0
+
 LOCAL, EVENTUAL = "GET /ready?consistency=local", "GET /ready?consistency=eventual"
 NODE = "GET /ready?scope=node"
 

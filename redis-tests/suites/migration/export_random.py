@@ -10,6 +10,8 @@ from testbed.migration.import_tools import DEADLINE_S, SOURCE, address, followin
 from testbed.nodes.resharding import merge, slots_by_shard, split
 from testbed.workloads.sample_data import FAR_MS, as_map, run_all
 
+IO_THREADS = 2
+
 # K and L are keys, mostly of the line's type. V is a value, M a member, N a number, I an index and T an expiry time.
 # G is a consumer group, and E the ID of a recent entry.
 COMMANDS = {

@@ -14,6 +14,8 @@ from testbed.project.admin_tool import admin
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, fill, run_all
 from testbed.workloads.write_commands import parsed
 
+STALL_TIMEOUT = 0
+
 NUMBERS = " ".join(map(str, range(1200)))
 ENTRIES = ";".join(f"XADD $k {i}-1 f v" for i in range(1, 41))
 GROUP = ENTRIES + "; XGROUP CREATE $k g 0; XREADGROUP GROUP g ada COUNT 30 STREAMS $k >"

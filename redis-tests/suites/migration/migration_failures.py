@@ -14,6 +14,8 @@ from testbed.project.admin_tool import report
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
+STALL_TIMEOUT = 0
+
 SHORT_S = 3  # --timeout, where a test has to wait for it
 
 

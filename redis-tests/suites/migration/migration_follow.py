@@ -12,6 +12,8 @@ from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, content
 from testbed.workloads.write_commands import (CLUSTER_ONLY, NEWER, REDIS_7, WHOLE_DATABASES, parsed, run_accepted,
                                               write_commands_of)
 
+STALL_TIMEOUT = 0
+
 OLD_COPIED_KEYS = {"p4", "g2", "g3", "g4"}  # for PFDEBUG and the geographic searches
 COPIED_KEYS = OLD_COPIED_KEYS | {"c11", "g5", "x5", "x8"}  # and for AGGREGATE COUNT, BYPOLYGON and MAXLEN with ACKED
 

@@ -12,6 +12,8 @@ from testbed.migration.import_tools import (FakeSource, following, module_value,
                                             run_import, with_trailer)
 from testbed.workloads.sample_data import FAR_MS, run_all
 
+IO_THREADS = 2
+
 V15 = b"REDIS0015"
 TAGS = {"B": 64, "H": 69, "I": 70, "Q": 71, "b": 72, "h": 77, "i": 78, "q": 79, "e": 84, "f": 85, "d": 86}
 

@@ -11,6 +11,8 @@ from testbed.migration.rdb_files import downloads, written
 from testbed.monitoring.info_fields import memory_used
 from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all
 
+STALL_TIMEOUT = 0
+
 CACHE = {"maxmemory": "1mb", "maxmemory-policy": "allkeys-lru"}
 VALUE = "v" * 50_000
 

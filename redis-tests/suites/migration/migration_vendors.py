@@ -10,6 +10,8 @@ from testbed.migration.import_tools import (FakeSource, TargetRelay, following, 
                                             run_import, with_trailer)
 from testbed.workloads.sample_data import FAR_MS, run_all
 
+IO_THREADS = 2
+
 NOISE = random.Random(1).randbytes(200_000)  # fills several blocks, also when compressed
 BODY = b"REDIS0010" + rdb_key("noise", NOISE) + rdb_key("zeros", bytes(200_000))
 PLAIN = BODY + b"\xff" + bytes(8)

@@ -11,6 +11,8 @@ from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, addr
 from testbed.resp import Closed
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
 
+IO_THREADS = 2
+
 MANUAL = pathlib.Path(__file__).parents[3] / "docs"
 CONTAINERS = (b"CAPSTAN", b"CHANGEFEED", b"CONFIG", b"FUNCTION", b"INFO", b"RDB.IMPORTS", b"CONSISTENCY")
 

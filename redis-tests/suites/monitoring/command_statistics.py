@@ -4,6 +4,8 @@ from testbed.clients.listeners import calm_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 
+IO_THREADS = 2
+
 DELAY_MS = 20
 SHARDED = {"shards": "4", "io-threads": "2", "slowlog-max-len": "1000"}
 KEYS = ["{a}", "{b}", "{c}", "{d}"]

@@ -13,6 +13,8 @@ from testbed.nodes.resharding import split
 from testbed.project.admin_tool import admin, report
 from testbed.releases.protocol_versions import wait_until_upgraded
 
+IO_THREADS = 2
+
 
 def sharded_cluster(context, **more):
     cluster = context.cluster(4, {**CALM, "shards": 3, "io-threads": 2, **more}, replicas=3)

@@ -17,6 +17,8 @@ from testbed.nodes.conflicts import make_siblings
 from testbed.nodes.repairs import stale_replica
 from testbed.paths import ROOT
 
+IO_THREADS = 2
+
 
 def traced_cluster(context, endpoint, **directives):
     """Returns the cluster, the home replicas, and the node that has none and so forwards everything."""

@@ -14,6 +14,8 @@ from testbed.migration.import_tools import SOURCE, following
 from testbed.security.cluster_secrets import reload, secret_file, wait_until_retired
 from testbed.workloads.shape_load import BULK_THRESHOLD, TABLE, USER, ShapeLoad
 
+IO_THREADS = 2
+
 ACTIONS = [action for action in TABLE["action"] if action.all("real")]
 DIRECTIVES = {"shards": 3, "bulk-threshold": BULK_THRESHOLD}
 

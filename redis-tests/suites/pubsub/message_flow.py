@@ -11,6 +11,8 @@ from testbed.releases.released_server import SECOND, needs_release, released_ser
 from testbed.resp import encode
 from testbed.workloads.threads import in_parallel
 
+IO_THREADS = 2
+
 WORKERS = {"io-threads": "2"}
 LARGE = b"m" * 100000
 NO_LIMIT = {"client-output-buffer-limit": ["pubsub", "0", "0", "0"]}

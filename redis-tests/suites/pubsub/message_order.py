@@ -7,6 +7,8 @@ from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
 from testbed.resp import encode
 
+IO_THREADS = 2
+
 SHARDED = {"shards": "4", "io-threads": "2"}
 MEMBERS = 20000
 PUBLISH_SCRIPT = "return redis.call('publish', ARGV[1], ARGV[2])"

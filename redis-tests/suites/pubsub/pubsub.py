@@ -12,6 +12,8 @@ from testbed.harness import info, wait_for, wait_for_no_subscribers
 from testbed.resp import encode, show
 from testbed.workloads.threads import in_parallel
 
+IO_THREADS = 2
+
 # Connections are spread over the workers by chance: so many that each worker has some.
 SUBSCRIBERS = 24
 WORKERS = {"io-threads": "2"}

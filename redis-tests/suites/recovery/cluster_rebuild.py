@@ -9,6 +9,8 @@ from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.resp import show
 from testbed.workloads.cluster_load import Book, fill
 
+STALL_TIMEOUT = 0
+
 
 def wait_until_it_counts(cluster, node):
     """It votes: with it and one other, a majority of three, everything is served."""

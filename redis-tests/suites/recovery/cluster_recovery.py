@@ -9,6 +9,8 @@ from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.storage.data_files import expect_required
 from testbed.storage.directories import copy_directory, restore_directory, set_aside
 
+IO_THREADS = 2
+
 
 def write_everywhere(cluster, key):
     """Returns when every node has synced the write."""

@@ -11,6 +11,8 @@ from testbed.storage.data_files import expect_required, inspect
 from testbed.storage.directories import refused_start
 from testbed.storage.fsync_faults import give_fault, touch
 
+IO_THREADS = 2
+
 
 def setup(context):
     context.require_capstan()

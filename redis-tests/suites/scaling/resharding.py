@@ -12,6 +12,8 @@ from testbed.nodes.resharding import (MIDDLE, PHASES, SLOTS, begin, held_in_copy
 from testbed.storage.data_files import data_file, incompressible, inspect
 from testbed.workloads.resharded_keys import KEYS, expect_keys, fill
 
+IO_THREADS = 2
+
 DIRECTIVES = {**CALM, "io-threads": 2}
 
 

@@ -24,6 +24,8 @@ from testbed.nodes.resharding import (MIDDLE, begin, held_in_copying, merge, mer
 from testbed.workloads import sample_data
 from testbed.workloads.bank import Bank, open_accounts
 
+IO_THREADS = 2
+
 DIRECTIVES = {**CALM, **SLICED, "io-threads": 2}
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 NAMES = [b"name:%d" % number for number in range(600)]

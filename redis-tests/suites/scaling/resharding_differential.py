@@ -9,6 +9,8 @@ from testbed.differential.sequences import LIMITS, Strings, of, round_of
 from testbed.differential.sorted_set_generator import sorted_sets
 from testbed.nodes.resharding import resharding
 
+IO_THREADS = 2
+
 DIRECTIVES = {**LIMITS, **CALM, "io-threads": 2, "cache-memory": "1mb", "dirty-memory": "256kb"}
 
 

@@ -13,6 +13,8 @@ from testbed.released_data import describe, differences, wait_until_equal, write
 from testbed.workloads.mixed_load import MixedLoad
 from testbed.workloads.resharded_keys import KEYS, expect_keys, fill
 
+IO_THREADS = 2
+
 DIRECTIVES = {"io-threads": 2, "strong-timeout": 10_000}
 
 

@@ -16,6 +16,8 @@ from testbed.storage.data_files import inspect
 from testbed.storage.small_disks import fill_up, free, small_disks
 from testbed.workloads.shard_sizes import VALUE, fill, shards, wait_for_keys
 
+IO_THREADS = 2
+
 MEGABYTE = 1 << 20
 UNSAMPLED = ("--sample", "0")
 

@@ -16,6 +16,8 @@ from testbed.project.admin_tool import admin, report
 from testbed.releases.released_server import FOURTH, needs_release, released_server
 from testbed.workloads.shard_sizes import fill, wait_for_keys
 
+IO_THREADS = 2
+
 LOWER, UPPER = range(MIDDLE), range(MIDDLE, SLOTS)
 TOUCH_ARGUMENT = "return redis.call('INCR', ARGV[1])"
 

@@ -12,6 +12,8 @@ from testbed.releases.protocol_versions import wait_until_upgraded
 from compare.cases import all_cases
 from compare.engine import Comparison
 
+STALL_TIMEOUT = 0
+
 RESOLVERS = {
     "join:*": "return KEYS[1] .. '=' .. table.concat(ARGV, '+')",
     "loop:*": "while true do end",

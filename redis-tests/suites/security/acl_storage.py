@@ -18,6 +18,8 @@ from testbed.paths import ROOT
 from testbed.resp import Closed, Connection
 from testbed.security.acl_users import accepts, login, ok
 
+IO_THREADS = 2
+
 HASH = hashlib.sha256(b"secret").hexdigest()
 
 

@@ -10,6 +10,8 @@ from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
 
+IO_THREADS = 2
+
 FLUSHING_SCRIPT = ["EVAL", "return redis.call('flushdb')", 0]
 
 

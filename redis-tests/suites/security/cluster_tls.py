@@ -15,6 +15,8 @@ from testbed.security.cluster_secrets import SECRET
 from testbed.security.tls_ports import HALF_A_HELLO
 from testbed.workloads.cluster_load import Book, fill
 
+STALL_TIMEOUT = 0
+
 MEGABYTE = 1 << 20
 IS_IT_THE_SAME = "is tls-cluster the same on both nodes?"
 

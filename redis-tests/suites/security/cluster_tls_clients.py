@@ -14,6 +14,8 @@ from testbed.harness import free_port, wait_for
 from testbed.programs import output_of
 from testbed.resp import Connection
 
+IO_THREADS = 2
+
 PORTS = ("redirect-port", "sentinel-port", "tls-port", "tls-redirect-port", "tls-sentinel-port")
 NAME = "mymaster"
 shared = {}

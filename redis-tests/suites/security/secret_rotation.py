@@ -9,6 +9,8 @@ from testbed.nodes.links import cut_link, wait_for_relay, wait_until_linked
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.mixed_load import MixedLoad
 
+STALL_TIMEOUT = 0
+
 NEW = "secret brand-new"
 BOTH = f"{NEW} ; previous-{SECRET}"
 WARNING = "the previous secret is still valid"

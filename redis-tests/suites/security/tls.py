@@ -18,6 +18,8 @@ from testbed.project.config_files import check
 from testbed.resp import Closed, Connection, encode
 from testbed.security.tls_ports import HALF_A_HELLO, PORTS
 
+IO_THREADS = 2
+
 shared = {}
 
 

@@ -13,6 +13,8 @@ from testbed.harness import wait_for
 from testbed.nodes.hints import homes_and_fallbacks
 from testbed.storage.directories import copy_directory, restore_directory
 
+STALL_TIMEOUT = 0
+
 
 def test_follows_read_only_until_promoted(context):
     context.require_capstan()

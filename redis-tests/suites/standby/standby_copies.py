@@ -12,6 +12,8 @@ from testbed.storage.damaged_values import NO_SCRUB, WRITES, damage_values
 from testbed.storage.data_files import maintain
 from testbed.storage.directories import copy_directory, restore_directory
 
+IO_THREADS = 2
+
 CHANGES = (b"APPLY", b"ERASE", b"STAGE")
 SMALL = {"journal-segment-size": "1mb"}
 

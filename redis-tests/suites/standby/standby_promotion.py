@@ -15,6 +15,8 @@ from testbed.harness import wait_for
 from testbed.migration.import_tools import SOURCE, following, run_import
 from testbed.monitoring.info_fields import field
 
+STALL_TIMEOUT = 0
+
 SETTINGS = [word for pair in CACHE.items() for word in pair]
 HELD_TIME_MS = 5_432_100_000_000_000 + 4_102_444_800_000  # the year 2100, as an import holds it
 PERSIST_ADVICE = "With command-scope node, CONFIG SET lasts only until a restart"

@@ -12,6 +12,8 @@ from testbed.monitoring.info_fields import info_number
 from testbed.nodes.repairs import DIRECTIVES, diverge, filled_cluster, repair, total, wait_until_equal
 from testbed.workloads.cluster_load import Book, fill
 
+STALL_TIMEOUT = 0
+
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
 BEGUN = "rebuilding this replica"
 

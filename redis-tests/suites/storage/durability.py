@@ -5,6 +5,8 @@ import signal
 from testbed.harness import Skip, durable, wait_for
 from testbed.workloads.crash_load import CrashLoad
 
+IO_THREADS = 2
+
 
 def crash_under_load(context, server, rounds, stop=None):
     """Loads the server and kills it, round by round; returns how many writes there are in the end."""

@@ -11,6 +11,8 @@ from testbed.datatypes.bulk_writes import (KINDS, PATIENT, SLICED, add, events_u
                                            wait_until_spread)
 from testbed.harness import info, wait_for
 
+IO_THREADS = 2
+
 # Each command is its number of words, and the words.
 SCRIPT = """
 local replies, i = {}, 1

@@ -13,6 +13,8 @@ from testbed.load import Load
 from testbed.resp import encode
 from testbed.workloads.pipelines import counted, keys, sets
 
+IO_THREADS = 2
+
 shared = {}
 ANNOUNCE = "redis.call('incr', KEYS[1]) return redis.call('publish', 'news', ARGV[1])"
 

@@ -14,6 +14,8 @@ from testbed.project.admin_tool import report
 from testbed.resp import encode
 from testbed.workloads.pipelines import counted, keys, run_without_errors, sets
 
+IO_THREADS = 2
+
 shared = {}
 ADD = "local sum = 0 for _, key in ipairs(KEYS) do sum = sum + redis.call('incr', key) end return sum"
 

@@ -8,6 +8,8 @@ from testbed.cluster import DEADLINE_S, strong
 from testbed.harness import durable, wait_for
 from testbed.workloads.bank import Bank, audit, open_accounts
 
+IO_THREADS = 2
+
 QUICK = {"script-time-limit": "60000", "election-timeout": "300", "strong-timeout": "3000"}
 
 

@@ -327,7 +327,7 @@ def test_pauses_do_not_use_up_a_scripts_memory(context):
 def test_the_long_scripts_of_applications_succeed_with_default_settings(context):
     """Most calls of the second script wait for another node, which takes longer than the script may run."""
     context.require_capstan()
-    defaults = {"stall-timeout": "3000"}  # the testbed may turn it off
+    defaults = {"stall-timeout": "3000"}  # proxies and --stall-timeout may turn it off
     cluster = settled_cluster(context, defaults if context.deep else {**defaults, "script-time-limit": "1000"})
     members, jobs = (1000000, 200000) if context.deep else (50000, 12000)
     # Through the proxies, the round trips can exceed twelve times the short limit. So a call ends after four times.

@@ -15,6 +15,8 @@ from testbed.monitoring.traces import collector, span_paths, traceparent
 from testbed.paths import DEPLOY
 from testbed.releases.protocol_versions import wait_until_upgraded
 
+IO_THREADS = 2
+
 KEYS = ("b", "c", "d", "a")  # in shards 0 to 3 of four
 COUNTERS = ["transaction_%s_total" % name for name in ("commits", "retries", "failures", "lock_waits", "weak_requests")]
 

@@ -10,6 +10,8 @@ from testbed.clients.transactions import SHARDED, settled_cluster, transact
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 
+IO_THREADS = 2
+
 shared = {}
 CLOCK = """local function now() local time = redis.call('time') return time[1] * 1000 + time[2] / 1000 end
            local function compute_until(ms) while now() < tonumber(ms) do end end """

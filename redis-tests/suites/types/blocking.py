@@ -7,6 +7,8 @@ from testbed.harness import durable, info, wait_for
 from testbed.resp import encode, show
 from testbed.workloads.threads import in_parallel
 
+IO_THREADS = 2
+
 shared = {}
 MANY = 200
 FOREVER = "0"

@@ -4,6 +4,8 @@ from testbed.clients.checked_calls import ask, refusal
 from testbed.datatypes.bloom_filters import has_all, start
 from testbed.harness import wait_for
 
+IO_THREADS = 2
+
 INFO_NAMES = ["Capacity", "Size", "Number of filters", "Number of items inserted", "Expansion rate"]
 REFUSALS = {
     "BF.RESERVE k x 10": "bad error rate",

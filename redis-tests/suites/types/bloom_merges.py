@@ -8,6 +8,8 @@ from testbed.datatypes.bloom_filters import chunks_of, has_all, restore_elements
 from testbed.nodes.conflicts import exchange_writes
 from testbed.releases.protocol_versions import wait_until_upgraded
 
+IO_THREADS = 2
+
 WEAK_LEVELS = [("LOCAL",), ("EVENTUAL", "R", 1, "W", 1)]
 CREATIONS = [(), ("CAPACITY", 5), ("CAPACITY", 20, "EXPANSION", 1), ("CAPACITY", 8, "ERROR", 1e-14),
              ("CAPACITY", 30, "NONSCALING"), ("CAPACITY", 100_000, "ERROR", 0.001)]

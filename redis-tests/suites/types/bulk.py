@@ -11,6 +11,8 @@ from testbed.datatypes.bulk_writes import (add, events_until_now, in_progress, r
 from testbed.harness import info, wait_for
 from testbed.storage.data_files import data_file, flip, incompressible, maintain
 
+IO_THREADS = 2
+
 
 def test_same_replies_data_and_events_as_redis(context):
     events = {"notify-keyspace-events": "EAn"}

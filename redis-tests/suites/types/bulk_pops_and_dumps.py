@@ -11,6 +11,8 @@ from testbed.datatypes.bulk_writes import (KINDS, add, events_until_now, in_prog
                                            wait_for_in_progress)
 from testbed.migration.import_tools import with_trailer
 
+IO_THREADS = 2
+
 
 def places(draw, count):
     return ("GEOADD", "geo", *(word for n in range(count) for word in (draw.uniform(9, 11), draw.uniform(49, 51), n)))

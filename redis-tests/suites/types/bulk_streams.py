@@ -14,6 +14,8 @@ from testbed.differential.stream_rounds import compare_rounds
 from testbed.harness import info, wait_for
 from testbed.nodes.shard_state import newest_term
 
+IO_THREADS = 2
+
 KEY = object()
 LARGE_CHANGES = [
     ("XGROUP", "DESTROY", KEY, "g"),

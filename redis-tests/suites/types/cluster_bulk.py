@@ -15,6 +15,8 @@ from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.storage.fsync_faults import SlowCluster
 from testbed.workloads.cluster_load import transferring
 
+STALL_TIMEOUT = 0
+
 
 def weak_write(draw, kind, key):
     members = draw.sample(range(70), 12)

@@ -12,6 +12,8 @@ from testbed.datatypes.bulk_writes import SLICED, in_progress, set_applying, wai
 from testbed.harness import info, wait_for
 from testbed.nodes.resharding import merge, split
 
+IO_THREADS = 2
+
 LATER = 4_000_000_000_000
 DEBUG = {"enable-debug-command": "yes"}
 

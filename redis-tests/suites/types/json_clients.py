@@ -9,6 +9,8 @@ from testbed.cluster import CALM
 from testbed.harness import Skip
 from testbed.paths import TESTS
 
+IO_THREADS = 2
+
 shared = {}
 
 

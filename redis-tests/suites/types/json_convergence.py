@@ -7,6 +7,8 @@ from testbed.datatypes.json_replicas import agreed_documents, ask
 from testbed.differential.json_generator import Generator, words
 from testbed.nodes.conflicts import conflict_cluster, exchange_writes
 
+STALL_TIMEOUT = 0
+
 
 def test_random_writes_converge(context):
     cluster, *_ = conflict_cluster(context)

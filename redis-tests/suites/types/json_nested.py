@@ -16,6 +16,8 @@ from testbed.nodes.resharding import split
 from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.storage.data_files import journal_bytes
 
+STALL_TIMEOUT = 0
+
 
 def track(points, note_bytes=80):
     return {"track": {"name": "a", "points": [{"n": n, "note": "x" * note_bytes} for n in range(points)]}}

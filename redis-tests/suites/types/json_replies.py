@@ -5,6 +5,8 @@ import shlex
 
 from testbed.cluster import local
 
+IO_THREADS = 2
+
 DOCUMENT = '{"n":1,"f":0.1,"s":"é","t":true,"z":null,"l":[1,2.0,"x"],"o":{"n":5,"l":[]}}'
 
 # Each group starts with DOCUMENT at k and a string at text. "RESP2 <> RESP3" gives two replies. An error is a prefix.

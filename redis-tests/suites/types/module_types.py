@@ -20,6 +20,8 @@ from testbed.programs import output
 from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.storage.data_files import inspect
 
+IO_THREADS = 2
+
 FAR_MS = 4_102_444_800_000
 DOCUMENTS = {"small": {"z": 1, "": 2.0, "é": [None, {"b": True, "a": "x"}]}, "empty": {}, "array": [1, 1.0],
              "large": {"m%d" % (n * 7 % 6000): [n] for n in range(6000)}}

@@ -13,6 +13,8 @@ from testbed.project.manual_examples import code_blocks
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
 
+IO_THREADS = 2
+
 LITTLE_MEMORY = {"cache-memory": "1mb", "dirty-memory": "256kb"}
 
 shared = {}
