@@ -7,8 +7,8 @@
     IO_THREADS = 2            gives each server two workers instead of one
     STALL_TIMEOUT = 0         sets stall-timeout in context.cluster(), so that a silent leader is replaced sooner
 
-`./capstan test` runs the tests with the marker "quick": the first of each suite, and those that the commands of
-docs/guarantees.md select.
+`./capstan test` runs the tests with pytest's marker "quick": those that testbed.marks has marked, and those that the
+commands of docs/guarantees.md select.
 
 A test that needs a compiler declares that with testbed.builds.needs_build.
 """
@@ -106,7 +106,7 @@ class Suite(pytest.Module):
         options = self.config.option
         self.add_marker(pytest.mark.timeout(options.timeout or (DEEP_DEADLINE_S if options.deep else DEADLINE_S)))
         checks, patterns = guarantees.checks(), guarantees.patterns()
-        for position, (name, function) in enumerate(list(self.functions())):
+        for name, function in list(self.functions()):
             full_name = "%s/%s" % (self.path.stem, name)
             if matches(full_name, options.only or [""]) and not matches(full_name, options.skip):
                 # No worker starts a test before all workers have finished collecting.
@@ -114,7 +114,7 @@ class Suite(pytest.Module):
                 failure = build and run_build(build, self.new_context(name))
                 run = as_pytest_function(function, failure, checks_guarantee=full_name in checks)
                 test = pytest.Function.from_parent(self, name=name, callobj=run)
-                if position == 0 or any(pattern in full_name for pattern in patterns):
+                if getattr(function, "is_quick", False) or any(pattern in full_name for pattern in patterns):
                     test.add_marker(pytest.mark.quick)
                 yield test
 

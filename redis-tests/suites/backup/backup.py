@@ -11,12 +11,14 @@ from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, Tool, address, ass
 from testbed.backup.standby_links import state
 from testbed.cluster import error_word, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
 
 IO_THREADS = 2
 
 
+@quick
 def test_every_type_into_other_shapes(context):
     context.require_capstan()
     source = context.server({"shards": "3"})

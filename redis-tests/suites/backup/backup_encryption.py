@@ -6,6 +6,7 @@ import tempfile
 from testbed.backup.backup_commands import archive, back_up, files, restore
 from testbed.backup.backup_tools import Tool, address, assert_same, attempt, dump, run_all, succeed, write_randomly
 from testbed.backup.key_files import is_encrypted, key_file, new_key
+from testbed.marks import quick
 
 HEADER_BYTES, CHUNK_BYTES = 60, (64 << 10) + 16
 
@@ -15,6 +16,7 @@ def wait_for_segments(archiver, place):
     archiver.wait_for(lambda: len(files(place, "archive-*.data")) > count + 2, "it stores segments")
 
 
+@quick
 def test_round_trip_and_wrong_keys(context):
     context.require_capstan()
     source, target = context.server({"shards": 2}), context.server()

@@ -9,10 +9,12 @@ from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same,
 from testbed.backup.cache_sources import CACHE, KEYS, large_source
 from testbed.backup.standby_links import catch_up, link, promote
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import TargetRelay
 from testbed.monitoring.info_fields import field
 
 
+@quick
 def test_a_restore_that_does_not_fit_changes_nothing(context):
     source, target = large_source(context), context.server({**CACHE, "shards": "2"})
     with tempfile.TemporaryDirectory() as place:

@@ -11,6 +11,7 @@ from testbed.backup.recovery_points import fill, keys_until, milliseconds
 from testbed.backup.s3_stand_in import s3_stand_in
 from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, settle
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -20,6 +21,7 @@ def has_frames(place):
         return any(path.stat().st_size > 1000 for path in files(place, "*"))
 
 
+@quick
 def test_one_line_per_command(context):
     context.require_capstan()
     source, target = context.server({"shards": 3}), context.server()

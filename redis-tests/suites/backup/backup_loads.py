@@ -8,6 +8,7 @@ from testbed.backup.backup_tools import Tool, address, attempt, succeed, wait_ar
 from testbed.backup.link_relay import Relay, after
 from testbed.backup.recovery_points import fill, keys_until, milliseconds
 from testbed.backup.standby_links import catch_up, link
+from testbed.marks import quick
 
 
 def assert_one_load(context, place, before, following):
@@ -19,6 +20,7 @@ def assert_one_load(context, place, before, following):
     assert keys_until(context, place, target, load["complete"]) == following
 
 
+@quick
 def test_an_archived_import(context):
     context.require_capstan()
     origin, server = context.server(), context.server({"shards": 2})

@@ -10,6 +10,7 @@ from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same,
                                          succeed, wait_archived)
 from testbed.cluster import local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.releases.saved_directories import extract
 from testbed.storage.damaged_values import damage_values, filled_server
 from testbed.storage.data_files import maintain
@@ -44,6 +45,7 @@ def empty_disk(server):
     return server.start()
 
 
+@quick
 def test_a_node_with_an_empty_disk_is_refused(context):
     context.require_capstan()
     server = fill(context.server())

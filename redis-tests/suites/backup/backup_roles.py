@@ -8,6 +8,7 @@ from testbed.backup.role_provider import HIDDEN, ROLE, role_provider
 from testbed.backup.s3_commands import PLACE, archive_command, backup_command, wait_archived
 from testbed.backup.s3_stand_in import CREDENTIALS, KEY, SECRET
 from testbed.harness import free_port
+from testbed.marks import quick
 
 
 def requests_of(context, provider, variables, **more):
@@ -22,6 +23,7 @@ def error_of(context, variables, **more):
     return error
 
 
+@quick
 def test_the_order_of_sources(context):
     with role_provider() as provider:
         profile = provider.token_file.with_name("credentials")

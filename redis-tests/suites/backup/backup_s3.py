@@ -20,6 +20,7 @@ from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same,
 from testbed.backup.s3_commands import PLACE, archive_command, backup_command, wait_archived
 from testbed.backup.s3_stand_in import CREDENTIALS, CUT_REPLY, KEY, LOST_REPLY, SECRET, s3_stand_in
 from testbed.harness import Skip, free_port, wait_for
+from testbed.marks import quick
 
 
 def add_megabytes(context, server, count):
@@ -40,6 +41,7 @@ def round_trip(context, variables):
     return back_up
 
 
+@quick
 def test_dots_in_a_prefix_are_part_of_the_name(context):
     place = "s3://bucket/a/../b/./c"
     with s3_stand_in({}) as s3:

@@ -8,6 +8,7 @@ from testbed.backup.change_feed import lines, present
 from testbed.backup.link_relay import Relay, after
 from testbed.backup.standby_links import catch_up, link
 from testbed.clients.client_ports import cluster_with_ports, settle
+from testbed.marks import quick
 from testbed.workloads.bank import ACCOUNTS, Bank, assert_balanced, balances, open_accounts
 from testbed.workloads.ledger import SLOTS, slot_of
 
@@ -18,6 +19,7 @@ def transfers(context, node):
     return Bank([node], context.random.random())
 
 
+@quick
 def test_backups_and_recoveries(context):
     context.require_capstan()
     source = settle(cluster_with_ports(context, {"shards": 3}))[0] if context.deep else context.server({"shards": 3})

@@ -6,6 +6,7 @@ import tempfile
 from testbed.backup.backup_commands import back_up, files, restore
 from testbed.backup.backup_tools import Tool, address, attempt, output, run_all, succeed
 from testbed.backup.key_files import is_encrypted, key_file, new_key
+from testbed.marks import quick
 
 EVERYTHING = ("~*", "&*", "+@all")
 
@@ -19,6 +20,7 @@ def set_user(node, name, *rules):
     assert node.call("ACL", "SETUSER", name, *rules).value == b"OK"
 
 
+@quick
 def test_a_rebuilt_cluster_admits_its_applications(context):
     context.require_capstan()
     source = context.server({"acl-recovery-password": "temporary"})

@@ -4,6 +4,7 @@ import time
 
 from testbed.backup.backup_tools import moment, run_all
 from testbed.backup.drill import Supervisor, run_drills, seconds
+from testbed.marks import quick
 from testbed.workloads.ledger import LANES, writing
 
 CLOCK_STEP_S = 0.002  # records and --until count in milliseconds
@@ -84,6 +85,7 @@ def backups(drill):
     ledger.check(target.read(), *promises[newest])
 
 
+@quick
 def test_backups(context):
     run_drills(context, backups, (False, True))
 

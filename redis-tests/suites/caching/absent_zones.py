@@ -2,6 +2,7 @@
 
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.health_problems import expect_end, expect_problem, problems
 
 ZONES = ["eu-west-1a", "eu-west-1b", "eu-west-1c"]
@@ -32,6 +33,7 @@ def expect_all_events(subscriber):
     assert {subscriber.read().plain()[2] for _ in KEYS} == set(KEYS)
 
 
+@quick
 def test_a_stopped_node_delays_no_event(context):
     cluster = start(context)
     cluster["n3"].terminate()

@@ -5,6 +5,7 @@ import contextlib
 from testbed.clients.caching_client import CachingClient
 from testbed.cluster import CALM
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.shard_state import shards_as_seen
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
@@ -51,6 +52,7 @@ def race_writes_with_reads(context, cluster, clients):
     wait_until_fresh(cluster, clients)
 
 
+@quick
 def test_writes_through_any_node(context):
     context.require_capstan()
     cluster = shared["cluster"]

@@ -4,6 +4,7 @@ import functools
 
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
+from testbed.marks import quick_among
 from testbed.monitoring.info_fields import info_number
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import merge, split
@@ -21,6 +22,7 @@ def setup(context):
     shared["server"] = context.server({"lfu-decay-time": 0})
 
 
+@quick_among("allkeys_lru")
 def tests(context):
     for policy in POLICIES + ["volatile-ttl"]:
         yield policy.replace("-", "_"), functools.partial(evicts_by, policy)

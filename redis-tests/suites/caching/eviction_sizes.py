@@ -3,6 +3,7 @@
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.workloads.cache_entries import LIMIT, VALUE, fill, names, wait_until_fits
@@ -44,6 +45,7 @@ def wait_until_accounted(server, size, keys):
              "%d bytes are accounted for" % size, 60)
 
 
+@quick
 def test_a_few_large_elements_evict_nothing(context):
     context.require_capstan()
     server = context.server({**LRU, "maxmemory": 6 * LIMIT, "cache-memory": LIMIT})

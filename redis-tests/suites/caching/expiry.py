@@ -5,6 +5,7 @@ import threading
 
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.resp import encode
 
 IO_THREADS = 2
@@ -14,6 +15,7 @@ FLOOD = "for i = 1, %d do redis.call('SET', KEYS[1] .. i, 'v', 'PX', 1) end" % K
 PADDING = "x" * 20_000  # a loop iteration reads only a few calls
 
 
+@quick_among("one_node_1_shards")
 def tests(context):
     for shards in 1, 4:
         yield "one_node_%d_shards" % shards, functools.partial(on_one_node, shards)

@@ -5,6 +5,7 @@ import time
 
 from testbed.cluster import CALM, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 
 STALL_TIMEOUT = 0
@@ -75,6 +76,7 @@ def converge(cluster, near, far, limit, pause_s):
     return merged, fitted
 
 
+@quick
 def test_a_full_cache(context):
     for shards in (1, 4):
         cluster, near, far = cut_off(context, 2 * MB, shards, 2000)

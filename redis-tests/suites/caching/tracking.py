@@ -7,6 +7,7 @@ import shlex
 from compare.versions import in_older_words
 from testbed.clients.caching_client import CachingClient
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.resp import encode
 
 # Steps are separated by ";" and their commands by ",". A step that starts with ">" is another client's.
@@ -37,6 +38,7 @@ def setup(context):
     shared["redis"] = context.reference_server()
 
 
+@quick_among("default")
 def tests(context):
     for name, scenario in SCENARIOS.items():
         yield name, functools.partial(behaves_like_redis, scenario)

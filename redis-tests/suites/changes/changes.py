@@ -9,6 +9,7 @@ from testbed.backup.backup_tools import PATIENCE_S, figure, repeatedly, run_all
 from testbed.backup.change_feed import change, command_line, lines, present, run, transactions, update
 from testbed.cluster import local
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -19,6 +20,7 @@ def error(context, nodes, *more):
     return done.stderr
 
 
+@quick
 def test_every_kind_of_change(context):
     server = context.server()
     cursor, later = present(context, [server]), 4102444800000

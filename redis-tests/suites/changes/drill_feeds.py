@@ -7,6 +7,7 @@ import time
 
 from testbed.backup.backup_tools import figure, run_all
 from testbed.backup.drill import Supervisor, let_run, outcome, run_drills
+from testbed.marks import quick
 from testbed.workloads.ledger import COUNTER, LANES, count_of, key_of, read_lanes, writing
 
 FOLLOWING, AFTER_GAP, DURING_COPY = "while the link follows", "during the copy after a gap", "during the copy"
@@ -119,6 +120,7 @@ class Standby:
             self.fail_over(when)
 
 
+@quick
 def test_standby(context):
     run_drills(context, lambda drill: Standby(drill).run(), (True, False))
 

@@ -8,6 +8,7 @@ from testbed.backup.backup_tools import (PATIENCE_S, Tool, address, assert_same,
                                          succeed, wait_archived, write_randomly)
 from testbed.cluster import local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -58,6 +59,7 @@ def wait_for_writes(node, count):
     wait_for(lambda: done() >= goal, "more commands arrive", PATIENCE_S)
 
 
+@quick
 def test_a_single_node_stops_and_crashes_while_nobody_reads(context):
     context.require_capstan()
     source = context.server({"shards": "2", **OFTEN_FLUSHED})

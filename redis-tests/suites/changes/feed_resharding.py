@@ -15,6 +15,7 @@ from testbed.backup.change_feed import command_line, lines, present, run
 from testbed.backup.link_relay import Relay
 from testbed.backup.standby_links import MARKERS, catch_up, link, promote, state, with_released_link
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import SOURCE, following
 from testbed.nodes.resharding import (SLOTS, begin, keys_in, merge, slot_of, slots_by_shard, split, transfer,
                                       wait_for_phase, wait_for_transfer, wait_until_copied)
@@ -338,6 +339,7 @@ def test_a_split_waits_for_an_import(context):
     assert_same(dump(target), dump(source))
 
 
+@quick
 def test_a_flush_covers_the_slots_of_its_time(context):
     context.require_capstan()
     source, standby, target = context.server({"shards": 2}), context.server(), context.server({"shards": 3})

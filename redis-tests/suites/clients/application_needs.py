@@ -4,6 +4,7 @@ from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, fie
 from testbed.clients.transactions import SHARDED, transact
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.resharding import SLOTS
 
 IO_THREADS = 2
@@ -17,6 +18,7 @@ def scan_all(step):
     return pages
 
 
+@quick
 def test_scan_goes_on_into_the_next_shard(context):
     cluster = cluster_with_ports(context, SHARDED)
     with cluster.nodes[0].connect() as client:

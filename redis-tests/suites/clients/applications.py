@@ -10,6 +10,7 @@ from concurrent.futures import ThreadPoolExecutor
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM
 from testbed.harness import info
+from testbed.marks import quick
 from testbed.nodes.resharding import begin, slots_by_shard, transfer
 from testbed.paths import APPLICATIONS
 from testbed.programs import output_of
@@ -48,6 +49,7 @@ def run_across_a_failover(context, shards):
     return cluster
 
 
+@quick
 def test_jobs_run_on_four_shards_across_a_failover(context):
     cluster = run_across_a_failover(context, 4)
     assert sum(int(info(node, "transactions")["transaction_commits"]) for node in cluster.up()) > 0

@@ -10,6 +10,7 @@ from testbed.clients.slow_readers import slow_client
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, wait_for
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.marks import quick
 from testbed.monitoring.info_fields import statistic, total_memory
 from testbed.resp import encode
 
@@ -25,6 +26,7 @@ def listed(server, client):
     return next((fields for fields in clients if fields["addr"] == client.address), None)
 
 
+@quick
 def test_a_client_that_waits_or_reads_is_not_idle(context):
     server = context.server({"timeout": 2})
     server.call("SET", "big", VALUE)

@@ -7,6 +7,7 @@ from testbed.clients.command_text import run, send
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.project.admin_tool import report
 
 REFUSAL = b"-ERR max number of clients reached\r\n"
@@ -22,6 +23,7 @@ def full(server):
         yield holder
 
 
+@quick
 def test_applications_are_refused(context):
     server, _ = http_server(context, {"shards": 4, "io-threads": 2})
     lines = ("PING", "SET k v", "CONSISTENCY LOCAL SET k v", "MULTI", "EVAL 'return 1' 0", "SUBSCRIBE news")

@@ -15,6 +15,7 @@ import redis
 
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.harness import Skip, info, wait_for
+from testbed.marks import quick
 from testbed.programs import run
 
 IO_THREADS = 2
@@ -44,6 +45,7 @@ def cli(server, *words, stdin=b"", wanted=None):
     return out
 
 
+@quick
 def test_redis_cli_commands(context):
     server = empty_server()
     cli(server, "SET", "k", "a value", wanted="OK\n")

@@ -11,6 +11,7 @@ from testbed.clients.node_programs import run_node
 from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import CALM
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.programs import run
 
 STALL_TIMEOUT = 0
@@ -42,6 +43,7 @@ def cli(node, *words, stdin=b"", wanted=None):
     return out
 
 
+@quick
 def test_redis_cli(context):
     """Plain and with -c: no node sends it elsewhere."""
     cluster = empty_cluster(context)

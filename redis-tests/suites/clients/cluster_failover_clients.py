@@ -19,6 +19,7 @@ from testbed.clients.client_ports import SENTINEL, cluster_with_ports, settle, w
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import CALM, wait_until_right
+from testbed.marks import quick
 
 STALL_TIMEOUT = 0
 
@@ -153,6 +154,7 @@ def across_failovers(context, shards):
         check_all(clients, lambda: lose(leader.kill))
 
 
+@quick
 def test_one_shard(context):
     across_failovers(context, 1)
 

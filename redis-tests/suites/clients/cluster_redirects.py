@@ -7,6 +7,7 @@ from testbed.clients.client_ports import (REDIRECT, agreed_leaders, call, cluste
 from testbed.clients.redis_py_cluster import redis_cluster
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.programs import run
 
 IO_THREADS = 2
@@ -44,6 +45,7 @@ def scan(client):
             return sorted(keys)
 
 
+@quick
 def test_moved(context):
     cluster, leaders = emptied(context)
     for node in cluster.nodes:

@@ -9,6 +9,7 @@ from redis.sentinel import Sentinel
 from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, connect, fields, settle
 from testbed.cluster import DEADLINE_S
 from testbed.harness import ServerFailed, free_port, info, wait_for
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.project.manual_examples import code_blocks
 from compare.normalise import equal
@@ -95,6 +96,7 @@ def master_of(node):
     return call(node, SENTINEL, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", NAME).plain()
 
 
+@quick
 def test_replies_of_one_node(context):
     context.require_capstan()
     server, reference = context.server({SENTINEL: free_port()}), real_sentinel(context, 1)

@@ -4,6 +4,7 @@ import socket
 
 from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 
 IO_THREADS = 2
@@ -81,6 +82,7 @@ def expect_a_closed_pipeline_to_run(node):
     wait_for(lambda: node.call("GET", "sent").value == b"50", "all commands have run", DEADLINE_S)
 
 
+@quick
 def test_a_half_close_ends_a_blocked_command_as_in_redis(context):
     for server in (context.reference_server(), context.server({"io-threads": "2"})):
         expect_no_reply_after_a_half_close(server)

@@ -9,6 +9,7 @@ from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.machines.small_nodes import MIB, SmallNodes, memory_figure
+from testbed.marks import quick
 from testbed.resp import encode
 
 SMALL_SEGMENTS = False
@@ -92,6 +93,7 @@ def beside_slow_uploads(node):
                           ("SET", "other", PAGE * 5), b"OK")
 
 
+@quick
 def test_slow_readers_on_one_worker(context):
     with SmallNodes(context) as small:
         beside_slow_readers(small.single({"io-threads": 1}))

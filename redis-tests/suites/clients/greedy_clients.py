@@ -4,6 +4,7 @@ import contextlib
 
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import statistic
 from testbed.resp import encode
 
@@ -40,6 +41,7 @@ def expect_disconnections(entries, nodes):
         assert entry.call("MGET", *["big"] * 6).plain()[5].startswith(VALUE)
 
 
+@quick
 def test_the_output_limit_holds_across_workers(context):
     context.require_capstan()
     server = context.server({**LIMIT, "io-threads": "2", "shards": "4"})

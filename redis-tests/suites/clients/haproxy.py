@@ -10,6 +10,7 @@ import subprocess
 
 from testbed.cluster import DEADLINE_S, fields, local
 from testbed.harness import Skip, free_port, wait_for
+from testbed.marks import quick
 from testbed.programs import DEPLOY, output, scratch_folder
 from testbed.resp import Closed, Connection
 
@@ -94,6 +95,7 @@ def is_closed(client):
         return True
 
 
+@quick
 def test_the_file_gives_no_warning(context):
     output(HAPROXY, "-c", "-dW", "-f", "/dev/stdin", input=shipped_text(context.authority("ca")))
 

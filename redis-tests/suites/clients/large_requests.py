@@ -4,6 +4,7 @@ import re
 
 from testbed.harness import wait_for
 from testbed.machines.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
+from testbed.marks import quick
 from testbed.resp import encode
 
 SMALL_SEGMENTS = False
@@ -19,6 +20,7 @@ def refusal(reply):
     return tuple(map(int, match.groups()))
 
 
+@quick
 def test_a_refused_request_takes_no_memory_and_the_connection_goes_on(context):
     with SmallNodes(context) as small:
         node = small.single()

@@ -10,6 +10,7 @@ from testbed.clients.client_ports import (REDIRECT, SENTINEL, agreed_leaders, ca
                                           hand_over, settle)
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.resp import Closed
 
 STALL_TIMEOUT = 0
@@ -42,6 +43,7 @@ def is_closed(connection):
 # -- StackExchange.Redis reads a node's role when it connects, and then once a minute ---------------------------------
 
 
+@quick
 def test_stack_exchange_learns_of_a_promotion_by_reconnecting(context):
     cluster = cluster_with_ports(context, {"io-threads": 2})
     (leader,) = settle(cluster)

@@ -10,6 +10,7 @@ from testbed.clients.http_client import Api
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import free_port, info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.admin_status import ANY_DISK
 from testbed.monitoring.surveys import survey
 from testbed.nodes.settings import settings, wait_for_setting
@@ -35,6 +36,7 @@ def nodes_in(text):
     return sorted(row["node"] for row in rows(text))
 
 
+@quick
 def test_a_listener_at_another_node_hears_expiries(context):
     first, _, third = nodes = shared["nodes"]
     with third.connect() as listener:

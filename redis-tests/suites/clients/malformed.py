@@ -7,6 +7,7 @@ import time
 from compare.versions import DELAYED_PROTOCOL_ERRORS, in_older_words, is_newer
 from testbed.clients.protocol_errors import MEGABYTE, Bystander, refused
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.resp import Connection, encode, show
 
 shared = {}
@@ -49,6 +50,7 @@ SAMPLES = [
 ]
 
 
+@quick
 def test_disconnects_at_every_byte(context):
     server = shared["server"]
     with Bystander(server):

@@ -13,6 +13,7 @@ from testbed.clients.levels import rule_of
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.surveys import survey
 from testbed.nodes.sites import PAGE, quoted
 from testbed.releases.protocol_versions import wait_until_upgraded
@@ -134,6 +135,7 @@ def queues(east, west):
     assert sorted(east("finished") + west("finished")) == ["after", "before", "during"]
 
 
+@quick
 def test_five_libraries_through_a_cut(context):
     install_node_packages()
     cluster = context.cluster(2, {"shards": 1, "strong-timeout": 2000}, zones=["east", "west"],

@@ -9,6 +9,7 @@ import contextlib
 from testbed.clients.client_ports import REDIRECT, cluster_with_ports, connect, settle
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 
 STALL_TIMEOUT = 0
@@ -65,6 +66,7 @@ def count(node, key):
     return int(node.call(*local("GET", key)).plain() or 0)
 
 
+@quick
 def test_a_write_that_misses_its_quorum_counts_once(context):
     node = lone_node(context)
     with GoRedis(node.connect()) as client:

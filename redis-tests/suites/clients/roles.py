@@ -13,6 +13,7 @@ from testbed.clients.client_ports import settle
 from testbed.clients.replica_sets import (HOST, MASTER_NAME, SLOTS, Capstan, RedisCluster, RedisSentinel, ask,
                                           cluster_nodes)
 from testbed.cluster import NotNow, fields, wait_until_right
+from testbed.marks import quick
 from testbed.resp import Connection
 
 STEP_DEADLINE_S = 90.0  # Redis may need several rounds of votes
@@ -301,6 +302,7 @@ def each_process(members):
     return [process for member in members for process in member.processes]
 
 
+@quick
 def test_the_first_slot_map_after_a_start_is_whole(context):
     context.require_capstan()
     capstan = Capstan(context)

@@ -4,6 +4,7 @@ from testbed.clients.client_ports import SENTINEL, call, cluster_with_ports, con
 from testbed.clients.node_programs import run_node
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 
 class Events:
@@ -27,6 +28,7 @@ def replica(node, master):
     return "slave %s:%d %s @ capstan %s" % (node.host, node.port, place(node), place(master))
 
 
+@quick
 def test_formats_and_order(context):
     """The formats are those of redis-server --sentinel."""
     context.require_capstan()

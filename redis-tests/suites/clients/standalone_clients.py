@@ -7,6 +7,7 @@ from testbed.clients.client_ports import REDIRECT, SENTINEL, agreed_leaders, clu
 from testbed.clients.node_programs import run_node
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -61,6 +62,7 @@ def check_glide(context, shards):
     assert primaries(cluster.up(), GLIDE) == [successor]
 
 
+@quick
 def test_glide_with_one_shard(context):
     check_glide(context, 1)
 

@@ -13,6 +13,7 @@ from testbed.clients.slow_readers import MB, ask_together, slow_client
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, info, wait_for
 from testbed.machines.small_nodes import shrink
+from testbed.marks import quick
 from testbed.monitoring.info_fields import statistic, total_memory
 from testbed.resp import encode
 
@@ -77,6 +78,7 @@ def check_readers(context, nodes):
                 ask_together(node, 100 if context.deep else 40, request, reply)
 
 
+@quick
 def test_readers_of_one_shard(context):
     check_readers(context, [small_server(context, {"shards": 1, "io-threads": 1})])
 

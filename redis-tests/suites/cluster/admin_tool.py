@@ -2,11 +2,13 @@
 
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.project.admin_tool import admin, report, until_ok
 
 STALL_TIMEOUT = 0
 
 
+@quick
 def test_passwords_and_errors(context):
     server = context.server({"requirepass": "two words"})
     assert report(context, server, "status")["error"].startswith("NOAUTH")

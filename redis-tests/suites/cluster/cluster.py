@@ -10,6 +10,7 @@ import time
 
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, local, outcome, strong, wait_until_right
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import statistic
 from testbed.nodes.availability import expect_unavailable
 from testbed.resp import encode, show
@@ -51,6 +52,7 @@ def expect(client, raw, *command):
 # -- a cluster forms, and knows itself -------------------------------------------------------------------------------
 
 
+@quick
 def test_forms_when_all_are_there(context):
     cluster = context.cluster(start=False)
     for node in cluster.nodes[:-1]:

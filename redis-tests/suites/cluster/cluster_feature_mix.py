@@ -5,6 +5,7 @@ import random
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.nodes.links import cut_link, wait_for_relay
 from testbed.workloads.feature_mix import WORKLOADS
 
@@ -40,6 +41,7 @@ def pause(cluster, draw):
 FAULTS = (cut_one_link, cut_one_link_without_a_relay, isolate, kill, pause)
 
 
+@quick
 def test_under_random_faults(context):
     cluster = context.cluster(directives=DIRECTIVES)
     cluster.wait_until_serves()

@@ -4,11 +4,13 @@ import time
 
 from testbed.cluster import CALM
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.shard_state import newest_term
 
 FROZEN = "cluster: %s seems frozen"
 
 
+@quick
 def test_a_busy_leader_stays_and_a_frozen_one_is_replaced(context):
     """Here a node counts as frozen after 3 s, and as stalled after 30 s."""
     directives = {**CALM, "stall-timeout": "30000", "enable-debug-command": "yes", "io-threads": "1"}

@@ -7,6 +7,7 @@ import socket
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, wait_for
+from testbed.marks import quick
 from testbed.nodes.links import gossip, wait_for_view, wait_until_linked
 from testbed.nodes.starts import edit_command_line
 from testbed.resp import Closed
@@ -14,6 +15,7 @@ from testbed.resp import Closed
 STALL_TIMEOUT = 0
 
 
+@quick
 def test_a_frozen_node_is_dead_and_one_behind_a_broken_link_is_alive(context):
     cluster = context.cluster()
     first, second, third = cluster.nodes

@@ -4,6 +4,7 @@ import shutil
 
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.nodes.settings import PATIENT
 from testbed.nodes.starts import fails_to_start
 from testbed.project.admin_tool import until_ok
@@ -41,6 +42,7 @@ def setting(server, name):
     return server.call("CONFIG", "GET", name).plain()[1].decode().lower()
 
 
+@quick
 def test_from_one_to_three_to_five_to_three_nodes_under_load(context):
     single = context.server({"shards": 4, **PATIENT})
     assert single.call("MSET", *(word for key in KEYS for word in (key, key))).value == b"OK"

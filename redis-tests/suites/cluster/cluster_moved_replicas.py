@@ -2,10 +2,12 @@
 
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 LIBRARY = "#!lua name=jobs\nredis.register_function('add', function(k) return redis.call('XADD', k[1], '*', 1, 1) end)"
 
 
+@quick
 def test_a_former_leader_takes_hints_and_gets_its_replica_back(context):
     cluster = context.elastic_cluster(2, CALM, "replicas 1", shards=1)
     (old,) = cluster.wait_for_moves()[0]["replicas"]

@@ -8,6 +8,7 @@ import time
 
 from testbed.cluster import APPLIED, local, outcome, strong
 from testbed.harness import Skip, wait_for
+from testbed.marks import quick
 from testbed.nodes.availability import expect_unavailable
 from testbed.resp import Connection, encode, show
 from testbed.workloads.cluster_load import Book, Readers
@@ -44,6 +45,7 @@ def through(context, cut, nodes=3, rounds=None):
     return cluster
 
 
+@quick
 def test_leader_isolated(context):
     def cut(cluster, leader):
         cluster.isolate(leader)

@@ -5,6 +5,7 @@ import itertools
 
 from testbed.cluster import CALM, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.shard_state import shards_as_seen, wait_until_placed
 from testbed.resp import show
@@ -36,6 +37,7 @@ def whole(context):
     return shared["cluster"]
 
 
+@quick
 def test_every_shard_is_on_three_nodes(context):
     cluster = whole(context)
     seen = shards_as_seen(cluster.nodes[0])

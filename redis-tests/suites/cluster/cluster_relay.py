@@ -4,6 +4,7 @@ import functools
 
 from testbed.cluster import DEADLINE_S, REFUSED, local, outcome, strong
 from testbed.harness import wait_for
+from testbed.marks import quick_among
 from testbed.nodes.links import cut_link, view, wait_for_relay, wait_for_view, wait_until_linked
 from testbed.security.cluster_secrets import SECRET
 from testbed.workloads.cluster_load import Book
@@ -11,6 +12,7 @@ from testbed.workloads.cluster_load import Book
 STALL_TIMEOUT = 0
 
 
+@quick_among("packets_are_lost")
 def tests(_context):
     for name, network, tls in (("packets_are_lost", None, False), ("a_proxy_goes_silent_with_tls", "proxies", True)):
         yield name, functools.partial(a_follower_that_cannot_reach_its_leader, network, tls)

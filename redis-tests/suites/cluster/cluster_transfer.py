@@ -4,6 +4,7 @@ from concurrent.futures import ThreadPoolExecutor
 
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, outcome
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.hints import homes_and_fallbacks
 from testbed.resp import encode, show
 from testbed.workloads.cluster_load import Book, transferring
@@ -17,6 +18,7 @@ def transfer(cluster, node):
     return node.role() == "master"
 
 
+@quick
 def test_every_outcome_is_known(context):
     """Writers at every node are told what became of each of their writes."""
     context.require_capstan()

@@ -14,6 +14,7 @@ import time
 from testbed.cluster import SECRET, fields
 from testbed.harness import Skip, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.nodes.links import view, wait_until_linked
 from testbed.nodes.starts import edit_command_line
 
@@ -43,6 +44,7 @@ def until(node, command, expected):
     wait_for(attempt, "%s answers %r to %s" % (node, expected, command), DEADLINE_S, 0.05)
 
 
+@quick
 def test_all_levels_work_and_a_leader_is_replaced(context):
     cluster = wan_cluster(context, ["dc1", "dc2", "dc3"])
     first, second, _ = cluster.nodes

@@ -1,8 +1,11 @@
 """Commands on the server that depend on another worker or node."""
 
+from testbed.marks import quick
+
 IO_THREADS = 2
 
 
+@quick
 def test_monitor_sees_the_next_command_of_any_worker(context):
     context.require_capstan()
     server = context.server({"io-threads": 2})

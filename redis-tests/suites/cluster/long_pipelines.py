@@ -4,6 +4,7 @@ import socket
 
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.resp import encode
 
 IO_THREADS = 2
@@ -27,6 +28,7 @@ def leader_and_follower(cluster):
     return leader, cluster.others(leader)[0]
 
 
+@quick_among("slow_scripts")
 def tests(context):
     for name, row in PIPELINES.items():
         yield name, lambda context, row=row: expect_no_error(context, *row)

@@ -15,6 +15,7 @@ from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, fields
 from testbed.harness import free_port, info, wait_for
 from testbed.load import Load
+from testbed.marks import quick_among
 from testbed.network.namespaces import Namespaces
 from testbed.nodes.links import cut_link, view, wait_until_linked
 from testbed.paths import APPLICATIONS
@@ -192,6 +193,7 @@ def lose_leaders(name, add_clients, nodes, shards, context):
     context.note(f"lost_leaders/{name}: {len(faults)} faults, {sum(clients.steps.values())} steps")
 
 
+@quick_among("pool_on_one_shard")
 def tests(_context):
     for case, add_clients, nodes in (("pool", pool, 3), ("pool_without_a_replica", pool, 4), ("ioredis", ioredis, 3),
                                      ("job_queues", job_queues, 3)):

@@ -6,6 +6,7 @@ import shutil
 
 from testbed.cluster import error_word
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.sites import EXAMPLE, THREE_REGIONS, TWO_MACHINES, TWO_SITES, WEAK, Layout, Writers, quoted
 from testbed.programs import scratch_folder
 from testbed.project.init_command import admin, init
@@ -100,6 +101,7 @@ def fail_over_and_back(context, layout, east_survives):
             assert "3 differences" in layout.admin(quoted(":7101").replace("7101", str(spare.port)), status=1)
 
 
+@quick
 def test_three_regions(context):
     layout = Layout(context, THREE_REGIONS)
     layout.run(quoted("leader-zone eu"))

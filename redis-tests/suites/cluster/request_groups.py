@@ -10,6 +10,7 @@ from testbed.clients.checked_calls import values
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.released_server import SEVENTH, needs_release
 from testbed.releases.upgrades import released_cluster, upgrade
@@ -64,6 +65,7 @@ def compare_with_redis(ours, theirs, draw, prefix=""):
         assert (error_word(got) or got.plain()) == (error_word(expected) or expected.plain()), command
 
 
+@quick
 def test_replies_are_those_of_redis(context):
     leader, follower = start(context)
     reference = context.reference_server()

@@ -5,6 +5,7 @@ import random
 
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, local, wait_until_right
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.settings import PATIENT
 from testbed.nodes.sites import BOTH_SITES, EXAMPLE, TWO_MACHINES, TWO_SITES, WEAK, Layout, Writers, quoted
 from testbed.nodes.starts import fails_to_start, flag, wait_for_log
@@ -112,6 +113,7 @@ class Outage:
         return [f"{node} lacks {value}" for node in self.west for value in {*kept, *self.keys} - {*found[node]}]
 
 
+@quick
 def test_the_writes_of_all_survivors_are_kept(context):
     outage = Outage(context, 4, tls=True)
     outage.run(STEPS)

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.sites import WEAK, Writers
 from testbed.nodes.starts import flag, wait_for_log
 from testbed.project.admin_tool import report
@@ -93,6 +94,7 @@ def previous_files(node):
     return list(Path(node.directory).glob("shards/*/previous.mdb"))
 
 
+@quick
 def test_three_replicas_take_turns_under_load(context):
     sites = Sites(context, 3 if context.deep else 1, 3, shards=2).diverge()
     writers = Writers(context, sites.cluster)

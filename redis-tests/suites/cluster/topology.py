@@ -1,5 +1,6 @@
 """What a server says of itself and its shards: CAPSTAN; what Redis says of them is compared (compare/cluster.cases)."""
 
+from testbed.marks import quick
 from testbed.resp import show
 
 
@@ -13,6 +14,7 @@ def as_map(reply):
     return dict(zip([name.decode() for name in items[::2]], items[1::2]))
 
 
+@quick
 def test_capstan_of_a_single_node(context):
     context.require_capstan()
     server = context.server({"shards": "3", "io-threads": "2"})

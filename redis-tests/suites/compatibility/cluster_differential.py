@@ -6,6 +6,7 @@ from testbed.cluster import CALM
 from testbed.differential.collection_generators import LargeHashes, Lists, Sets, SmallHashes
 from testbed.differential.sequences import LIMITS, Strings, compare_hyperloglogs, of, run_rounds
 from testbed.differential.sorted_set_generator import compare_places, sorted_sets
+from testbed.marks import quick_among
 from testbed.workloads.cluster_load import transferring
 
 IO_THREADS = 2
@@ -59,6 +60,7 @@ def compared(make_pair, protocol):
     return run
 
 
+@quick_among("Strings")
 def tests(_):
     for number, kind in enumerate((Strings, SmallHashes, LargeHashes, Lists, Sets)):
         yield kind.__name__, compared(of(kind), 2 + number % 2)

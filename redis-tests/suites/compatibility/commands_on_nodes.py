@@ -2,6 +2,7 @@
 
 from testbed.clients.client_ports import fields
 from testbed.cluster import CALM
+from testbed.marks import quick
 from testbed.nodes.shard_state import shards_as_seen
 
 # By COMMAND DOCS' group: the commands that create the key.
@@ -49,6 +50,7 @@ def answer(node, name, group, command):
         return reply.raw if reply.is_error or ("k" in command and not name.startswith(VARYING)) else reply.kind
 
 
+@quick
 def test_every_command_through_every_kind_of_node(context):
     cluster = context.cluster(4, CALM, replicas=3)
     leader = cluster.settle()

@@ -10,6 +10,7 @@ from compare.recording import newer_commands, recorded_commands
 from compare.versions import in_older_words
 from testbed.differential.recorded_cases import run_case, shared, start_server
 from testbed.harness import Skip, info, wait_for
+from testbed.marks import quick_among
 from testbed.resp import show
 
 IO_THREADS = 2
@@ -90,6 +91,7 @@ def missing_for(case):
     return [name for name in case.needs if name not in shared["commands"]]
 
 
+@quick_among("acl: Categories, passwords and errors")
 def tests(context):
     for case in all_cases():
         yield case.name, run_case(case)

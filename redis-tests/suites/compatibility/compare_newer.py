@@ -6,6 +6,7 @@ from compare.cases import DIRECTIVES, ENVIRONMENT, NEWER_SOURCES, cases_of, read
 from compare.engine import Comparison
 from testbed.cluster import CALM
 from testbed.harness import Skip, require_commands
+from testbed.marks import quick_among
 
 STALL_TIMEOUT = 0
 
@@ -39,6 +40,7 @@ def check(case, place, _context):
     shared["passed"] += 1
 
 
+@quick_among("newer/bit_operations: BITOP on strings of different lengths (single)")
 def tests(context):
     for case in cases_of(NEWER_SOURCES):
         for place in case.places:

@@ -3,6 +3,7 @@
 from compare.cases import all_cases
 
 from testbed.differential.recorded_cases import run_case, start_server
+from testbed.marks import quick_among
 
 # The files with commands on several keys. The others run with --deep.
 SPANNING = ("blocking", "functions", "scripts", "sort", "swapdb", "transactions")
@@ -29,6 +30,7 @@ def spans_shards(case):
     return case.file in SPANNING or any(step.words[0].lower() in KEYS_IN_ONE_COMMAND for step in case.steps)
 
 
+@quick_among("acl: Commands, keys and selectors")
 def tests(context):
     for case in all_cases():
         if not depends_on_one_shard(case) and (context.deep or spans_shards(case)):

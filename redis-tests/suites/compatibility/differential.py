@@ -4,10 +4,12 @@ import struct
 
 from testbed.differential.sequences import Strings, compare_hyperloglogs, run_sequences, two_servers
 from testbed.harness import durable
+from testbed.marks import quick
 
 IO_THREADS = 2
 
 
+@quick
 def test_random_sequences_resp2(context):
     run_sequences(context, Strings, 2, rounds=60 if context.deep else 9, length=2000 if context.deep else 1200)
 

@@ -3,6 +3,7 @@
 from testbed.differential.collection_generators import LargeHashes, Lists, Sets, SmallHashes
 from testbed.differential.sequences import run_sequences
 from testbed.harness import durable
+from testbed.marks import quick_among
 
 IO_THREADS = 2
 
@@ -14,6 +15,7 @@ def sequences(kind, protocol):
     return run
 
 
+@quick_among("SmallHashes_resp2")
 def tests(context):
     for kind in (SmallHashes, LargeHashes, Lists, Sets):
         for protocol in (2, 3):

@@ -2,6 +2,7 @@
 
 from testbed.differential.sequences import run_rounds, two_servers
 from testbed.differential.sorted_set_generator import MEASURED, SetGenerator, SetPair, compare_places
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -11,6 +12,7 @@ def run_sequences(context, protocol, rounds, length):
     run_rounds(context, SetPair(*servers, protocol, MEASURED), SetGenerator(context.random), rounds, length)
 
 
+@quick
 def test_random_sequences_resp2(context):
     run_sequences(context, 2, rounds=60 if context.deep else 9, length=2000 if context.deep else 1000)
 

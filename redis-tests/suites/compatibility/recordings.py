@@ -9,6 +9,7 @@ from compare.engine import Comparison
 from compare.record import command_lines
 from compare.recording import (Placeholders, commands_path, outdated, parse_reply, read_lines, read_replies,
                                recorded_replies)
+from testbed.marks import quick
 from testbed.migration.import_tools import other_server
 from testbed.resp import Reply
 
@@ -42,6 +43,7 @@ def tests(context):
             yield case.name, functools.partial(check_case, case)
 
 
+@quick
 def test_recordings_are_current(context):
     cases = cases_of(SOURCES)
     stale = {case.file for case in cases for protocol in case.protocols if not recorded_replies(case, protocol)}

@@ -5,6 +5,7 @@ import re
 from compare.recording import recorded_commands
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 
 STALL_TIMEOUT = 0
@@ -33,6 +34,7 @@ def use_all_keys(client):
     assert not any(reply.is_error for reply in client.pipeline(commands))
 
 
+@quick
 def test_no_touch_leaves_frequencies_alone(context):
     for server in (shared["server"], leader_and_follower()[1]):
         with server.connect() as client:

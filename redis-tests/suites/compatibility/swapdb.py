@@ -13,6 +13,7 @@ from testbed.clients.client_ports import REDIRECT, call, cluster_with_ports, set
 from testbed.clients.command_text import eventually, expect
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.availability import NEVER
 from testbed.nodes.hints import homes_and_fallbacks
 from testbed.nodes.resharding import begin, held_in_copying, merge, wait_for_transfer, wait_until_copied
@@ -36,6 +37,7 @@ def filled_server(context, **directives):
     return fill(context.server({name.replace("_", "-"): value for name, value in directives.items()}))
 
 
+@quick
 def test_survives_a_crash_and_shows_in_reports(context):
     server = filled_server(context, shards=3, io_threads=2)
     with server.connect(3) as cache:

@@ -5,6 +5,7 @@ import os
 
 from testbed.cluster import DEADLINE_S, error_word, fields, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.network.proxies import ThinLink
 from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.resp import show
@@ -74,6 +75,7 @@ def a_full_cache_takes_the_writes_and_evicts_later(context):
     wait_for(lambda: evicted_keys() >= KEYS - (8 << 20) // len(VALUE), "the excess goes", DEADLINE_S)
 
 
+@quick_among("at_a_follower")
 def tests(context):
     yield "at_a_follower", functools.partial(other_clients_go_on, "n1", 1)
     yield "at_the_leader", functools.partial(other_clients_go_on, "n2", 1)

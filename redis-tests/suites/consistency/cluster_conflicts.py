@@ -7,6 +7,7 @@ import time
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
+from testbed.marks import quick_among
 from testbed.nodes.conflicts import conflict_cluster, exchange_writes, next_timestamp
 from testbed.nodes.links import wait_for_links
 from testbed.releases.protocol_versions import wait_until_upgraded
@@ -111,6 +112,7 @@ def play_all(context):
     assert "finished" in runs, "the scenarios could not be played: see the first failure"
 
 
+@quick_among("resolve_replaces_exactly_the_listed_siblings")
 def tests(_context):
     return [(scenario.name, scenario.check) for scenario in scenarios()]
 

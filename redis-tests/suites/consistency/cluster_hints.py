@@ -3,6 +3,7 @@
 from testbed.clients.command_text import eventually, expect, transaction
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import counter
 from testbed.nodes.availability import KEPT, NEVER
 from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
@@ -11,6 +12,7 @@ from testbed.nodes.lost_disks import lose_disk
 STALL_TIMEOUT = 0
 
 
+@quick
 def test_hints_outlive_their_coordinator_and_a_crash_of_their_holder(context):
     cluster, (coordinator, *away), fallbacks = homes_and_fallbacks(context)
     for node in away:

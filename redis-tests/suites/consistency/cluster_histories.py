@@ -7,6 +7,7 @@ is not known of one round does not make the search through the next one long.
 
 from testbed.checkers.command_model import is_read
 from testbed.checkers.linearizability import NEVER
+from testbed.marks import quick
 from testbed.nodes.faults import FAULTS
 from testbed.workloads.history_load import HistoryLoad, expect_linearizable, last_reads
 
@@ -91,6 +92,7 @@ def run(context, rounds, nodes=3, directives=(), replicas=None):
         context.note("  " + line)
 
 
+@quick
 def test_three_nodes(context):
     run(context, rounds=200 if context.deep else len(FAULTS))
 

@@ -11,6 +11,7 @@ from testbed.clients.blocked_clients import block, expect, wait_until_blocked
 from testbed.clients.checked_calls import expect_no_errors
 from testbed.cluster import APPLIED, CALM, DEADLINE_S, local, outcome, strong, wait_until_right
 from testbed.harness import Skip, wait_for
+from testbed.marks import quick
 from testbed.nodes.availability import expect_unavailable
 from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.shard_state import identity_of, shards_as_seen, wait_until_placed, writers
@@ -38,6 +39,7 @@ def calm_cluster(context):
 # -- what a client sees ----------------------------------------------------------------------------------------------
 
 
+@quick
 def test_a_write_is_seen_at_once_here_and_soon_everywhere(context):
     cluster = calm_cluster(context)
     for node in cluster.nodes:

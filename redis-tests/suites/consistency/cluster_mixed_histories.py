@@ -11,6 +11,7 @@ from testbed.checkers.linearizability import NEVER
 from testbed.checkers.mixed_register import INCREMENT_BITS, Access, is_linearizable
 from testbed.cluster import NOT_APPLIED, error_word, local
 from testbed.load import Load, NextNode
+from testbed.marks import quick
 from testbed.nodes import faults
 from testbed.nodes.conflicts import exchange_writes
 from testbed.releases.protocol_versions import wait_until_upgraded
@@ -164,6 +165,7 @@ def run(context, nodes):
     context.note("cluster_mixed_histories: %d nodes, acknowledged %s" % (nodes, dict(load.acknowledged)))
 
 
+@quick
 def test_the_checker_rejects_values_that_return(_context):
     a, b = 1 << INCREMENT_BITS, 2 << INCREMENT_BITS
     writes = [Access(0, 1, assigns=a), Access(0, NEVER, assigns=b), Access(0, NEVER, assigns=0)]

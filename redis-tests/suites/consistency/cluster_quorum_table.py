@@ -8,6 +8,7 @@ import functools
 import itertools
 
 from testbed.cluster import CALM, local
+from testbed.marks import quick_among
 from testbed.nodes.links import wait_for_links
 from testbed.resp import show
 
@@ -16,6 +17,7 @@ DELAY_MS = 20
 CLIENTS = 24
 
 
+@quick_among("2_replicas")
 def tests(_context):
     for replicas in range(2, 6):
         yield "%d_replicas" % replicas, functools.partial(overlapping_quorums_are_never_stale, replicas)

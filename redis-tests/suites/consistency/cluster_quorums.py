@@ -5,6 +5,7 @@ import itertools
 from testbed.clients.command_text import eventually, expect, transaction
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import counter
 from testbed.nodes.availability import KEPT, NEVER
 from testbed.nodes.lost_disks import lose_disk
@@ -34,6 +35,7 @@ def lone_survivor(context, directives=()):
     return cluster, survivor
 
 
+@quick
 def test_every_type_through_every_node(context):
     cluster = healthy(context)
     steps = [

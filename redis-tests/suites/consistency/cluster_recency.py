@@ -2,6 +2,7 @@
 
 from testbed.cluster import CALM, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.resp import show
 
 STALL_TIMEOUT = 0
@@ -27,6 +28,7 @@ def expect_stale(reply):
     assert reply.is_error and reply.value.startswith(b"STALE "), show(reply)
 
 
+@quick
 def test_after_a_token(context):
     """What was acknowledged before the token was taken, anywhere, is there."""
     cluster, _, _ = roles(context)

@@ -10,6 +10,7 @@ import time
 from testbed.clients.checked_calls import expect_no_errors
 from testbed.cluster import CALM, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.shard_state import identity_of, shard_field, writers
 from testbed.resp import show
 from testbed.workloads.additions import OK, add, wait_until_added, wait_until_all_answer
@@ -31,6 +32,7 @@ def expect_local(node, command, value):
     assert reply.plain() == value, "%s answers %s to %s" % (node, show(reply), command)
 
 
+@quick
 def test_a_node_serves_alone_after_all_were_killed(context):
     """Two have flushed nothing; the third is killed during a flush, or just after it."""
     cluster = start_cluster(context)

@@ -4,6 +4,7 @@ import threading
 import time
 
 from testbed.harness import durable, info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 from testbed.workloads import concurrent_cases
 from testbed.workloads.concurrent_cases import CONNECTIONS
@@ -22,6 +23,7 @@ def empty_server():
     return shared["server"]
 
 
+@quick
 def test_increments_are_counted_once_each(context):
     concurrent_cases.increments_are_counted_once_each(empty_server())
 

@@ -2,6 +2,7 @@
 
 from testbed.clients.levels import LEVELS, flat, level_of
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.resp import show
 
 shared = {}
@@ -56,6 +57,7 @@ def expect_ttl(client):
     assert 90 < left <= 100, left
 
 
+@quick
 def test_prefix_with_every_option(context):
     client = fresh(context)
     for level in LEVELS + ["strong", "Eventual", "local"]:

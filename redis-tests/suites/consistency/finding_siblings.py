@@ -5,6 +5,7 @@ from testbed.clients.http_client import Api
 from testbed.clients.node_programs import run_node
 from testbed.cluster import CALM, DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.project.admin_tool import admin
 
 STALL_TIMEOUT = 0
@@ -57,6 +58,7 @@ def write_step(cluster, node, step, *level):
         cluster.insist(node, "CONSISTENCY", *level, name, key, *(PAIRS if words == ["PAIRS"] else words))
 
 
+@quick
 def test_scan_finds_every_kind_of_conflict(context):
     cluster = zoned_cluster(context, 3, {"shards": 3, "io-threads": 2})
     first, second, third = cluster.nodes

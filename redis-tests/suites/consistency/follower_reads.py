@@ -6,6 +6,7 @@ import threading
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 
 IO_THREADS = 2
@@ -30,6 +31,7 @@ def start(context):
     return cluster, leader, follower
 
 
+@quick
 def test_pipelines_see_every_earlier_write(context):
     _, leader, follower = start(context)
     with leader.connect() as writer, follower.connect() as reader:

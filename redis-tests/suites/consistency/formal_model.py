@@ -7,6 +7,7 @@ import shutil
 
 import pytest
 
+from testbed.marks import quick_among
 from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder
 
@@ -57,6 +58,7 @@ def verify(context, settings, **options):
     return set(re.findall('"(seen: .*)"', MODEL.read_text())) - set(report.splitlines())
 
 
+@quick_among("without_WaitForContext")
 def tests(_context):
     for rule in RULES:
         yield "without_" + rule, functools.partial(finds_a_counterexample, rule)

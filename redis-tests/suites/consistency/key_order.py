@@ -5,6 +5,7 @@ import itertools
 from testbed.clients.checked_calls import values
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 from testbed.workloads.pipelines import counted, keys
 
@@ -42,6 +43,7 @@ def random_request(draw, names):
     return [("CONSISTENCY", level, *command) if draw.random() < 0.95 else ("PUBLISH", "news", key)]
 
 
+@quick
 def test_each_key_has_the_history_that_it_has_on_redis(context):
     reference = context.reference_server()
     for node in all_nodes(context):

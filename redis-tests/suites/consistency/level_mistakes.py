@@ -6,6 +6,7 @@ import time
 from testbed.clients.command_text import run, send
 from testbed.clients.levels import set_level
 from testbed.cluster import CALM, error_word, local
+from testbed.marks import quick
 from testbed.monitoring.admin_status import ANY_DISK
 from testbed.monitoring.surveys import survey
 from testbed.project.admin_tool import admin, report, until_ok
@@ -20,6 +21,7 @@ def setup(context):
                   server=context.server(ANY_DISK))
 
 
+@quick
 def test_a_local_read_shows_the_answered_strong_write(context):
     writes = ("SET {0} {1}", "MULTI; SET {0} {1}; EXEC", "MSET a 1 b 1 {0} {1}", "SET a 1; SET b 1; SET {0} {1}",
               "EVAL \"redis.call('set', KEYS[1], ARGV[1])\" 1 {0} {1}")

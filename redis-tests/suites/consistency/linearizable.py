@@ -6,6 +6,7 @@ from testbed.checkers.command_model import on_collections, send
 from testbed.checkers.linearizability import NEVER, Operation, check, record, show
 from testbed.harness import durable
 from testbed.load import Load
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -74,6 +75,7 @@ def require_linearizable(history):
     assert broken is None, "not linearizable:\n" + show(broken)
 
 
+@quick
 def test_the_checker_takes_what_is_linearizable(context):
     del context
     require_linearizable(

@@ -17,6 +17,7 @@ from testbed.clients.levels import EVERYTHING, level_of, rule_of, set_level
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import error_word
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.programs import output
 
 STALL_TIMEOUT = 0
@@ -68,6 +69,7 @@ def expect_levels(*cases):
                 run(client, lines)
 
 
+@quick
 def test_the_rule(context):
     server = context.server()
     with server.connect() as client:

@@ -4,6 +4,7 @@ import functools
 
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.nodes.resharding import keys_in, slots_by_shard, split
 from testbed.nodes.shard_state import shards_as_seen
 from testbed.released_data import directives
@@ -18,6 +19,7 @@ KEYS = ["key%d" % number for number in range(12)]
 SET_ALL = "for _, key in ipairs(KEYS) do redis.pcall('set', key, 'script') end"
 
 
+@quick_among("b7cfa69_needs_confirmation")
 def tests(context):
     for release in ("b7cfa69", "35fb935"):
         yield release + "_needs_confirmation", functools.partial(old_node_needs_confirmation, release)

@@ -5,6 +5,7 @@ import itertools
 from testbed.cluster import APPLIED, CALM, DEADLINE_S, outcome
 from testbed.harness import durable, info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.resp import Closed, show
 
 STALL_TIMEOUT = 0
@@ -36,6 +37,7 @@ def expect_error(reply, word):
     assert reply.is_error and word in reply.value, show(reply)
 
 
+@quick
 def test_a_repetition_has_no_effect(context):
     client = fresh(context)
     for _ in range(3):

@@ -5,6 +5,7 @@ import itertools
 from testbed.clients.client_ports import REDIRECT, agreed_leaders, cluster_with_ports, connect
 from testbed.clients.transactions import block
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.resharding import merge, slot_of, split
 
 IO_THREADS = 2
@@ -14,6 +15,7 @@ def once(client, *command):
     return ["CONSISTENCY", "STRONG", "ID", client, 1, *command]
 
 
+@quick
 def test_a_waiting_pop_gets_another_home(context):
     context.require_capstan()
     for nodes in ([context.server({"shards": 2})], cluster_with_ports(context, {"shards": 2}).nodes):

@@ -5,6 +5,7 @@ import itertools
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.clients.http_tokens import post, statuses
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import statistic
 from testbed.nodes.resharding import merge, split
 
@@ -20,6 +21,7 @@ def replies(server, commands):
         return [reply.raw for reply in client.pipeline(commands)]
 
 
+@quick
 def test_many_tokens_are_repeated_in_any_order_after_a_failover(context):
     cluster = http_cluster(context, directives={"shards": 4})
     first, second, third = cluster.nodes

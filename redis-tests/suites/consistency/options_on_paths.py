@@ -14,6 +14,7 @@ from testbed.clients.http_client import Api
 from testbed.clients.transactions import HOLD, SHARDED, kill_script, wait_until_locked
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick_among
 from testbed.nodes.resharding import begin, held_in_copying, transfer, wait_for_phase
 
 STALL_TIMEOUT = 0
@@ -213,6 +214,7 @@ def noloop_holds_for_requests_that_could_share_a_batch(context):
             expect_no_invalidation_before(client, key + "last")
 
 
+@quick_among("noloop_in_batches")
 def tests(context):
     yield "noloop_in_batches", noloop_holds_for_requests_that_could_share_a_batch
     for splits, (name, check) in itertools.product((False, True) if context.deep else (False,), OPTIONS.items()):

@@ -7,6 +7,7 @@ import subprocess
 
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.admin_status import ANY_DISK
 from testbed.paths import ROOT
 from testbed.project.admin_tool import admin, report, until_ok
@@ -30,6 +31,7 @@ def waited(node):
     return float(info(node, "stats")["pipeline_order_wait_seconds"])
 
 
+@quick
 def test_info_and_the_metrics_count_the_waits(context):
     node = context.cluster(3, CALM).nodes[1]
     with node.connect() as client, node.connect() as by_key:

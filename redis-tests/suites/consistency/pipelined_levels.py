@@ -4,6 +4,7 @@ import collections
 import random
 
 from testbed.clients.http_client import http_server
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -29,6 +30,7 @@ def random_pipeline(rng, by_pattern):
     return commands, expected
 
 
+@quick
 def test_prefixes_connection_levels_and_patterns(context):
     for directives, by_pattern in (({"shards": 1}, {}), ({"consistency": "weak:* local"}, {"weak:1": "local"})):
         server, api = http_server(context, directives)

@@ -10,6 +10,7 @@ import redis
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.project.manual_examples import add_logins, code_blocks, program_for
 
 STALL_TIMEOUT = 0
@@ -104,6 +105,7 @@ class Scene:
         return page
 
 
+@quick
 def test_repeat_retries_only_the_errors_of_a_failover(context):
     """The installed redis-py turns the replies into exceptions, whose classes and texts depend on its version."""
     parser = redis.connection.DefaultParser(1024)

@@ -3,6 +3,7 @@
 import os
 import re
 
+from testbed.marks import quick
 from testbed.project.config_files import check, unstarted
 
 TEXT = 'timeout 12\n# a comment\nrequirepass "pa\u00a0ss"\nmaxclients 321\n'
@@ -14,6 +15,7 @@ def values(server, password, *names):
         return [client.call("CONFIG", "GET", name).plain()[1].decode() for name in names]
 
 
+@quick
 def test_encodings_line_ends_and_white_space(context):
     server, path = unstarted(context)
     for content in (

@@ -8,6 +8,7 @@ import tempfile
 from testbed.cluster import CALM
 from testbed.harness import Skip, free_port, info
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.marks import quick
 
 MB = 1 << 20
 CACHE = {"maxmemory": "96mb", "maxmemory-policy": "allkeys-lru"}
@@ -22,6 +23,7 @@ def limited(context, megabytes):
         yield limit.wrap
 
 
+@quick
 def test_the_start_says_how_much_memory_is_needed(context):
     for megabytes, directives, needed in ((128, CACHE, 143), (128, {"cache-memory": "80mb"}, 133), (256, CACHE, None)):
         with limited(context, megabytes) as wrap, context.server(directives, wrap=wrap) as server:

@@ -8,6 +8,7 @@ from testbed.containers.container_image import built_image
 from testbed.containers.container_specs import SECRETS, Spec, backup_pod, compose_service, image_instruction, server_pod
 from testbed.containers.containers import container_engine
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.resp import Connection
 
 KEYS = [b"key:%d" % number for number in range(60)]
@@ -74,6 +75,7 @@ def wait_for_moves(container):
     eventually(lambda: container.call("CAPSTAN", "MOVES").plain() == [], "the moves end")
 
 
+@quick
 def test_compose_services_form_and_restart(context):
     with container_engine(context) as engine:
         nodes = form(engine, map(compose_service, ("n1", "n2", "n3")))

@@ -12,6 +12,7 @@ from testbed.containers.container_specs import image_instruction
 from testbed.containers.docker_daemon import IDLE_IMAGE, IMAGE, client_container, docker_machine, suite_machine
 from testbed.harness import wait_for
 from testbed.machines.machine_boot import KUBELET_SETTINGS
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import DEPLOY
 from testbed.resp import Connection
@@ -76,6 +77,7 @@ def manual(heading):
     return re.search(r"(?s)```sh\n(.*?)```", section)[1]
 
 
+@quick
 def test_the_machine_is_isolated(context):
     for kind in ("mnt", "net", "pid", "uts", "ipc", "cgroup"):
         assert machine.run("readlink", "/proc/self/ns/" + kind).strip() != os.readlink("/proc/self/ns/" + kind)

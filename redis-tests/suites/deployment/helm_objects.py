@@ -8,6 +8,7 @@ import subprocess
 from testbed.containers.chart_values import USUAL
 from testbed.containers.control_plane import PORT, PROGRAMS, control_plane
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 from testbed.releases.released_server import FIFTH
 
@@ -64,6 +65,7 @@ def check_kept(cluster):
         assert annotations["argocd.argoproj.io/compare-options"] == "IgnoreExtraneous"
 
 
+@quick
 def test_an_older_release_keeps_its_secrets_and_name(context):
     with api_server(context) as cluster:
         output("git", "-C", DEPLOY.parent, "archive", "-o", cluster.folder / "old.tar", FIFTH, "deploy")

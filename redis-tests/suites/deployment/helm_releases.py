@@ -14,6 +14,7 @@ from testbed.containers.docker_daemon import suite_machine
 from testbed.containers.helm_release import KEYS, NODES, NO_BACKUPS, SMALL_NODES, Release
 from testbed.containers.kubernetes import kubernetes_machine
 from testbed.containers.kubernetes_namespace import container_status, eventually
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import output
 from testbed.releases.released_server import FIFTH
@@ -91,6 +92,7 @@ def put_certificate(release, authority):
     release.tls.check_hostname = False
 
 
+@quick
 def test_a_secure_release_is_monitored_renewed_and_restored(context):
     values = {"tls": {"issuerRef": {"name": "ca"}}, "hostNames": ["db.example.com", "192.0.2.7"],
               "monitoring": {"enabled": True, "dashboards": True}, "config": {"tls-protocols": "TLSv1.3"},

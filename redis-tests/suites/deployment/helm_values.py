@@ -11,6 +11,7 @@ from testbed.backup.s3_stand_in import CREDENTIALS, s3_stand_in
 from testbed.containers.chart_values import FOR_ALL_PODS, MACHINES, REQUIRED, USUAL
 from testbed.containers.container_specs import spec_of
 from testbed.containers.helm_release import CHART
+from testbed.marks import quick
 from testbed.programs import DEPLOY, output, require, scratch_folder
 
 S3 = {"url": "s3://bucket/prefix", "existingSecret": "keys"}
@@ -90,6 +91,7 @@ def leaves(value):
     return [value]
 
 
+@quick
 def test_the_chart_passes_lint_and_packages(context):
     output("helm", "lint", "--strict", CHART, "--values=-", input=json.dumps(EVERYTHING))
     with scratch_folder() as folder:

@@ -5,10 +5,12 @@ import re
 import shutil
 import subprocess
 
+from testbed.marks import quick
 from testbed.programs import output, scratch_folder
 from testbed.project.init_command import HOSTS, admin, check_node, files, init
 
 
+@quick
 def test_a_new_cluster(context):
     with scratch_folder() as folder:
         first, second = folder / "first", folder / "it's $(second)"

@@ -7,6 +7,7 @@ import shutil
 
 import yaml
 
+from testbed.marks import quick
 from testbed.programs import scratch_folder
 from testbed.project.init_command import HOSTS, admin, check_node, files, init
 
@@ -23,6 +24,7 @@ def named(directory, name, directive):
     return re.findall(rf"(?m)^cluster {directive} (\S+)", (directory / name / "capstan.conf").read_text())
 
 
+@quick
 def test_replacing_a_node(context):
     with scratch_folder() as folder:
         directory = folder / "cluster"

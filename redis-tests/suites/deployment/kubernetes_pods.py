@@ -9,6 +9,7 @@ from testbed.containers.docker_daemon import client_container, suite_machine
 from testbed.containers.helm_release import KEYS, NODES, NO_BACKUPS, SMALL_NODES, Release, fields
 from testbed.containers.kubernetes import CACHED_NAMESPACE, DNS, kubernetes_machine
 from testbed.containers.kubernetes_namespace import eventually
+from testbed.marks import quick
 
 ADMIN = ("deploy/helm/admin.sh", "capstan")
 machine = None
@@ -19,6 +20,7 @@ def setup(context):
     machine = suite_machine(context, kubernetes_machine)
 
 
+@quick
 def test_a_mistyped_restore_fails_at_once_and_is_corrected(context):
     with Release(machine) as release:
         release.upgrade({})

@@ -6,6 +6,7 @@ import signal
 import subprocess
 
 from testbed.harness import Server, Skip, durable, info, wait_for
+from testbed.marks import quick
 from testbed.resp import Closed, encode, show
 
 SMALL_SEGMENTS = False  # these tests start servers as users do
@@ -15,6 +16,7 @@ STOCK_CONFIGURATION = "/etc/redis/redis.conf"
 # -- limits ----------------------------------------------------------------------------------------------------------
 
 
+@quick
 def test_maxclients(context):
     server = context.server({"maxclients": "20"})
     clients = [server.connect() for _ in range(20)]

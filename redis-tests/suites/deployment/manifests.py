@@ -12,6 +12,7 @@ import yaml
 from testbed.containers.container_specs import compose_service
 from testbed.containers.control_plane import PROGRAMS, control_plane
 from testbed.harness import Skip, wait_for
+from testbed.marks import quick
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 
 
@@ -26,6 +27,7 @@ def workspace(context, *programs):
         yield folder, [*prefix, f"DOCKER_HOST=unix://{folder}/no-engine"]
 
 
+@quick
 def test_compose(context):
     with workspace(context, "docker-compose", "promtool") as (folder, prefix):
         output(folder / "compose/create-secrets.sh")

@@ -4,6 +4,7 @@ import functools
 import struct
 
 from testbed.machines.other_machine import start_on
+from testbed.marks import quick_among
 from testbed.storage.data_files import PAGE_BYTES, data_file, inspect, maintain
 from testbed.workloads.sample_data import assert_holds, contents, fill
 
@@ -36,6 +37,7 @@ def opens_a_file_of_another_kernel(page_bytes, context):
     assert_holds(server.restart(), expected)
 
 
+@quick_among("pages_of_4_kib")
 def tests(context):
     for kib in (4, 16, 64):
         yield f"pages_of_{kib}_kib", functools.partial(opens_a_file_of_another_kernel, kib << 10)

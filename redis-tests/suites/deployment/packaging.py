@@ -10,12 +10,14 @@ import shutil
 from testbed.builds import needs_build
 from testbed.harness import Skip, info
 from testbed.machines.debian_roots import in_root, new_root
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import DEPLOY, offline, output, require, scratch_folder
 from testbed.project.packages import (PROGRAMS, SCRIPTS, build_clone, check_installation, check_manual, existing_build,
                                       install_from_clone, make_package, run_three_nodes)
 
 
+@quick
 def test_cmake_install(context):
     with scratch_folder() as folder:
         output("env", f"DESTDIR={folder}", "cmake", "--install", existing_build(context), "--prefix", "/a prefix")

@@ -9,6 +9,7 @@ import subprocess
 
 from testbed.harness import wait_for
 from testbed.machines import machines
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder
 from testbed.project.packages import make_package
@@ -75,6 +76,7 @@ def after_installing(context):
         yield reader
 
 
+@quick
 def test_the_start(context):
     require("openssl")
     with after_installing(context) as reader:

@@ -17,6 +17,7 @@ from testbed.clients.listeners import next_message, subscriber
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.machines.call_filter import CallFilter, unit_filter
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 from testbed.monitoring.traces import collector
 from testbed.nodes.resharding import merge, split
@@ -60,6 +61,7 @@ def use_storage(server, nodes):
     merge(server, split(server, 0, others=nodes), 0, nodes)
 
 
+@quick
 def test_a_single_node(context):
     with unit_filter(context, SERVER_UNIT) as wrap:
         server = context.server({**SMALL_CACHE, "io-threads": 2}, wrap=wrap)

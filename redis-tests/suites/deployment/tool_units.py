@@ -3,10 +3,12 @@
 import os
 
 from testbed.backup.backup_tools import address, succeed, wait_archived
+from testbed.marks import quick
 from testbed.programs import DEPLOY, output, require, scratch_folder
 from testbed.project.tool_units import UNITS, start_unit
 
 
+@quick
 def test_systemd_accepts_the_units(context):
     context.require_capstan()
     require("systemd-analyze")

@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import sys
 
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 
@@ -44,6 +45,7 @@ def test_left_out(context):
 '''
 
 
+@quick
 def test_builds_precede_all_tests(context):
     with scratch_folder() as folder:
         for name in ("conftest.py", "pytest.ini"):

@@ -9,6 +9,7 @@ import time
 
 from testbed.cluster import Cluster, Node, make_network
 from testbed.harness import Skip, info, wait_for
+from testbed.marks import quick_among
 from testbed.network.namespaces import Namespaces, NetworkFailed
 from testbed.network.proxies import Proxies
 
@@ -131,6 +132,7 @@ def on_both(body):
     return on(Namespaces.kind), on(Proxies.kind)
 
 
+@quick_among("one_way_cut_namespaces")
 def tests(context):
     del context
     for name, body in list(globals().items()):

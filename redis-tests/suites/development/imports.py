@@ -3,6 +3,7 @@
 import ast
 import pathlib
 
+from testbed.marks import quick
 from testbed.paths import ROOT
 
 
@@ -18,6 +19,7 @@ def imports_of_suites(source, is_suite):
     return lines
 
 
+@quick
 def test_no_file_imports_a_suite(context):
     suites = pathlib.Path(ROOT, "redis-tests/suites")
     paths = [path for folder in ("redis-tests", "bench", "deploy") for path in pathlib.Path(ROOT, folder).rglob("*.py")

@@ -6,13 +6,17 @@ import re
 import shutil
 import subprocess
 
+from testbed.marks import quick
 from testbed.paths import ROOT
 
 SUITE = '''
+from testbed.marks import quick_among
+
 def log(name):
     with open("events", "a") as file:
         file.write(name + " ")
 
+@quick_among("generated")
 def tests(context):
     yield "generated", lambda _: log("generated")
 
@@ -89,7 +93,8 @@ def run_ci(here):
     return subprocess.run([here.path(".ci/run")], env=here.environment(), capture_output=True, text=True)
 
 
-def test_plain_test_runs_the_guarantees_and_each_first_test(context):
+@quick
+def test_plain_test_runs_the_guarantees_and_the_marked_tests(context):
     here = sample_tree(context)
     said = here.succeeds("test")
     assert said.endswith("\n0 skipped, 15 passed, 0 failed\n"), said

@@ -8,6 +8,7 @@ from compare.engine import Comparison
 from compare.record import record_case
 from testbed.clients.protocol_errors import Bystander, refused
 from testbed.harness import durable, require_commands
+from testbed.marks import quick
 from testbed.workloads.crash_load import CrashLoad
 
 
@@ -59,6 +60,7 @@ def mismatches(context, change, *lines):
     return Comparison(Proxy(server, change), []).replay(case, 2, record_case(server, case, 2))
 
 
+@quick
 def test_comparison_passes_what_is_equal(context):
     lines = ["SET k v", "@near1 TTL k", "INCR n", "!scan", "GET k", "NOSUCH x"]
     assert not mismatches(context, lambda data: data, *lines)

@@ -1,5 +1,6 @@
 """A suite's declarations choose the settings of its servers, unless the command line or the test chooses them."""
 
+from testbed.marks import quick
 from testbed.project.sample_suites import run_pytest
 
 SUITE = '''
@@ -22,6 +23,7 @@ def settings(context, declarations, *options):
     return [line.partition("settings ")[2] for line in said.splitlines() if "settings " in line]
 
 
+@quick
 def test_every_test_gets_the_settings_of_its_suite(context):
     assert settings(context, "") == ["1 None"] * 12 + ["5 500"]
     assert settings(context, DECLARATIONS) == ["2 0"] * 12 + ["5 500"]

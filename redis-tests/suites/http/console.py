@@ -9,6 +9,7 @@ from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import free_port, info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.project.admin_tool import admin
 
 STALL_TIMEOUT = 0
@@ -34,6 +35,7 @@ def traffic(node):
             thread.join()
 
 
+@quick
 def test_follows_a_node_failure_and_a_split(context):
     with open_console(context) as console:
         cluster = http_cluster(context, 3, {"shards": 3}, network="proxies")

@@ -10,6 +10,7 @@ from testbed.clients.browser import CONTROL, DOWN, ENTER, MARKUP, open_console
 from testbed.clients.http_client import http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.releases.released_server import SECOND, needs_release, released_server
@@ -48,6 +49,7 @@ def edit(console, control, fields={}, row=None, error=None):
     console.submit(control if control in ("Remove", "Delete") else "Save", fields, error)
 
 
+@quick
 def test_browses_100000_keys(context):
     with open_console(context) as console:
         server, _ = http_server(context, {"shards": 3})

@@ -15,6 +15,7 @@ import yaml
 from testbed.clients.http_client import RAW, expanded, http_server, openapi
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, info, wait_for
+from testbed.marks import quick
 from testbed.project.manual_examples import code_blocks
 
 IO_THREADS = 2
@@ -46,6 +47,7 @@ def statuses(received):
     return [int(status) for status in re.findall(rb"HTTP/1\.[01] (\d+)", received)]
 
 
+@quick
 def test_values_and_versions(context):
     server, api = http_server(context, SHARDED)
     assert api.expect(404, "GET /kv/k")["code"] == "NOT_FOUND"

@@ -3,6 +3,7 @@
 from testbed.clients.http_client import Api, http_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, wait_for
+from testbed.marks import quick
 
 STALL_TIMEOUT = 0
 
@@ -16,6 +17,7 @@ def wait_for_values(api, key, values):
     wait_for(lambda: values_by_replica(api, key) == values, "%s is %s" % (key, values), DEADLINE_S, 0.05)
 
 
+@quick
 def test_levels_through_every_node(context):
     cluster = http_cluster(context, 4, {"shards": 2, "io-threads": 2})
     for node in cluster.nodes:

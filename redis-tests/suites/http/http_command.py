@@ -11,6 +11,7 @@ import struct
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -49,6 +50,7 @@ def one_connection(api):
         yield send
 
 
+@quick
 def test_every_type_of_reply(context):
     _, api = http_server(context, SHARDED)
     for lua, expected in (("nil", None), ("true", True), ("{ok='FINE'}", "FINE"), ("{double=0.1}", 0.1), ("{}", []),

@@ -5,6 +5,7 @@ import time
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import local
 from testbed.harness import info
+from testbed.marks import quick
 
 STALL_TIMEOUT = 0
 
@@ -12,6 +13,7 @@ LOCAL, EVENTUAL = "GET /ready?consistency=local", "GET /ready?consistency=eventu
 NODE = "GET /ready?scope=node"
 
 
+@quick
 def test_a_probe_needs_no_login_or_free_connection_and_is_no_cache_miss(context):
     server, api = http_server(context, {"shards": 3})
     with server.connect() as client:

@@ -8,6 +8,7 @@ import signal
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.migration.export_tools import Exporter, assert_exported, exporting, replica_of, run, run_export
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
 from testbed.monitoring.info_fields import figure
@@ -30,6 +31,7 @@ def interrupt(tool):
     return tool.report()
 
 
+@quick
 def test_evicted_keys_are_copied_again(context):
     source, target = context.server(), context.reference_server()
     run_all(source, sessions(2000, 1000))

@@ -3,6 +3,7 @@
 import signal
 
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.export_tools import run
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, following, other_servers
 from testbed.resp import Closed
@@ -55,6 +56,7 @@ def cut_over(context, target, source, act, *options, before=lambda: None):
         return importer.log(), relay.fenced_commands
 
 
+@quick
 def test_the_pause_has_no_scan(context):
     target, source = context.server({"shards": 2}), context.reference_server(SOURCE)
     run_all(source, [*sessions("old", 200), ["SELECT", 2], *sessions("other", 5)])

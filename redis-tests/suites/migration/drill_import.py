@@ -8,6 +8,7 @@ import time
 from testbed.backup.backup_tools import PATIENCE_S
 from testbed.backup.drill import Site, outcome, run_drills
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import SOURCE
 from testbed.migration.rdb_files import save
 from testbed.workloads.ledger import LANES, count_of, read_lanes, writing
@@ -122,5 +123,6 @@ class Import:
         self.ledger.check(self.target.read(), time.time(), shards=[1])
 
 
+@quick
 def test_import(context):
     run_drills(context, lambda drill: Import(drill).run(), (False,))

@@ -5,6 +5,7 @@ import signal
 
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.migration.export_tools import Exporter, assert_exported, exporting, run, run_export
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, other_server, run_import
 from testbed.monitoring.health_problems import QUIET, expect_problem
@@ -24,6 +25,7 @@ def unsupported(report):
     return {row["unsupported"].split(" (")[0]: row["first-keys"] for row in report["unsupported"]}
 
 
+@quick
 def test_copy(context):
     source, target = context.server({"shards": 3}), context.reference_server()
     fill(source)

@@ -5,6 +5,7 @@ import random
 
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.migration.export_tools import Exporter, assert_exported, exporting
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, address, following, other_servers
 from testbed.nodes.resharding import merge, slots_by_shard, split
@@ -181,6 +182,7 @@ class Trial(contextlib.ExitStack):
         assert_exported(self.source, self.target)
 
 
+@quick
 def test_faults_and_splits(context):
     with Trial(context, context.reference_server(), COMMANDS) as trial:
         trial.run(rounds=3 if context.deep else 1)

@@ -6,6 +6,7 @@ import re
 import subprocess
 
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.migration.export_tools import Exporter
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, Importer, address
 from testbed.workloads.sample_data import as_map, run_all
@@ -34,6 +35,7 @@ class Queue:
         return pending[0][1]
 
 
+@quick
 def test_there_and_back(context):
     capstan = context.elastic_cluster(3, shards=2).nodes[0]
     redis, queue = context.reference_server(SOURCE), Queue()

@@ -10,6 +10,7 @@ import threading
 from compare.versions import DISPUTED_STREAM_ENTRY, is_newer, loads_streams_of_wrong_length
 from testbed.cluster import CALM
 from testbed.harness import free_port, info, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key,
                                             rdb_string, with_trailer)
 from testbed.migration.rdb_files import rdb_path, save
@@ -40,6 +41,7 @@ def strict_redis(context):
     return context.reference_server({"appendonly": "no", "sanitize-dump-payload": "yes"})
 
 
+@quick
 def test_round_trip(context):
     server, back = emptied(), strict_redis(context)
     done = admin(context, server, "import", shared["file"])

@@ -8,6 +8,7 @@ import time
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.backup.link_relay import Relay
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.migration.export_tools import exporting, run_export
 from testbed.migration.import_tools import SOURCE, address, cluster_node, following, other_servers, run_import
 from testbed.project.admin_tool import admin
@@ -109,6 +110,7 @@ def check_planted(context, here, there, cases, *options):
     assert all(row["database"] == int(row["key"].split(":")[1]) % 16 for row in found["differences"])
 
 
+@quick
 def test_finds_one_difference_of_each_kind(context):
     here, there = pair(context)
     for server in (here, there):

@@ -6,6 +6,7 @@ import signal
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, Importer, StallingProxy, TargetRelay,
                                             address, following, rdb_file, rdb_key, rdb_string, run_import)
 from testbed.migration.interrupted_imports import OWN, interrupt_loading, target_with_data
@@ -38,6 +39,7 @@ def error_of(server, *command):
     return reply.value.split()[0] if reply.is_error else None
 
 
+@quick
 def test_checks_come_before_deleting(context):
     server = target_with_data(context, **{"proto-max-bulk-len": "1mb", "client-query-buffer-limit": "1mb"})
     server.call("ACL", "SETUSER", "narrow", "on", "nopass", "~*", "+@all", "-sadd")

@@ -6,6 +6,7 @@ import signal
 
 from testbed.backup.backup_tools import attempt
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, address, following,
                                             other_servers, rdb_file, rdb_string, run_import)
 from testbed.migration.rdb_files import rdb_path, save, written
@@ -51,6 +52,7 @@ def imported(context, data):
     return run_import(context, shared["target"], written(shared["target"], data), "--replace")
 
 
+@quick
 def test_every_encoding(context):
     early_listpack = b"\x17" + LISTPACK[9:]
     early_table = b"\x16\3\x81%b\1a\3one\0\1b\0012\x81%b\1c\0013" % (

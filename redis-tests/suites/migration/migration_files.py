@@ -3,6 +3,7 @@
 import pathlib
 
 from testbed.harness import info
+from testbed.marks import quick
 from testbed.migration.import_tools import other_servers, run_import
 from testbed.migration.rdb_files import rdb_path
 from testbed.project.admin_tool import admin, report, succeeds
@@ -59,6 +60,7 @@ def check_loaded_by(context, program):
         assert (stream[b"length"], stream[b"idmp-duration"]) == (1, 9000)
 
 
+@quick
 def test_the_reference_loads_its_file(context):
     check_loaded_by(context, context.reference)
 

@@ -6,6 +6,7 @@ from compare.recording import recorded_commands
 from compare.versions import replicas_lose_field_ttls
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, cluster_node, following,
                                             other_servers, rdb_file, rdb_key, with_trailer)
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
@@ -82,6 +83,7 @@ def copied_keys(report):
     return {key for row in report["copied"] for key in row["first-keys"] if "lossy" not in key}
 
 
+@quick
 def test_every_write_command_of_redis_7(context):
     report, ran, writes = follow_every_command(context, shared["one"], context.reference)
     assert len(writes) > 100 and (writes & recorded_commands("").keys()) - ran == set()

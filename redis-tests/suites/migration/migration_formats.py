@@ -8,6 +8,7 @@ import pathlib
 import random
 import struct
 
+from testbed.marks import quick
 from testbed.migration.import_tools import (FakeSource, following, module_value, rdb_file, rdb_key, rdb_string,
                                             run_import, with_trailer)
 from testbed.workloads.sample_data import FAR_MS, run_all
@@ -88,6 +89,7 @@ def assert_document(key, expected):
     assert is_same, (key, call("JSON.GET", key)[:300])
 
 
+@quick
 def test_cbor_documents(context):
     plain = [{"z": [1, 1.0, None, True, False, {}], "": {"\0\"é": "\\\n😀" * 100}, "a": []}, "text", None, {}, -0.0,
              [0, 23, 24, 256, 65536, 2**64 - 1, -1, -25, -2**63, 5e-324, 1e308], json.loads("[" * 128 + "]" * 128)]

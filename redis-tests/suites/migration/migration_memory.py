@@ -4,6 +4,7 @@ import re
 
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, Importer, TargetRelay, address, following, rdb_file,
                                             rdb_key, rdb_string, run_import)
 from testbed.migration.interrupted_imports import OWN, target_with_data
@@ -29,6 +30,7 @@ def evicted_keys(server):
     return int(info(server, "stats")["evicted_keys"])
 
 
+@quick
 def test_the_memory_limit_is_checked_before_deleting(context):
     server, source = target_with_data(context, **{"maxmemory-policy": "volatile-lru"}), context.reference_server(SOURCE)
     replace = ("--from", address(source), "--replace")

@@ -6,6 +6,7 @@ import pathlib
 import random
 import struct
 
+from testbed.marks import quick
 from testbed.migration.import_tools import (FakeSource, TargetRelay, following, rdb_file, rdb_key, rdb_string,
                                             run_import, with_trailer)
 from testbed.workloads.sample_data import FAR_MS, run_all
@@ -43,6 +44,7 @@ def assert_refused(context, data, problem):
     assert call("KEYS", "*") == [b"own"]
 
 
+@quick
 def test_padded_and_gzipped_files(context):
     members = b"".join(map(gzip.compress, (PLAIN[:3], b"", PLAIN[3:100_000], PLAIN[100_000:])))
     for data in (PLAIN + bytes(1), PLAIN + bytes(200_000), gzip.compress(PLAIN), gzip.compress(PLAIN + bytes(511)),

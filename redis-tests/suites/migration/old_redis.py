@@ -6,6 +6,7 @@ import re
 from testbed.backup.backup_tools import attempt
 from testbed.backup.link_relay import Relay
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.migration.export_tools import Exporter, replica_of, run, run_export
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, Importer, address, bulk, following, old_servers,
                                             run_import)
@@ -24,6 +25,7 @@ def configured(context, text, directives=()):
     return server
 
 
+@quick
 def test_a_fence_leaves_the_configuration_file_alone(context):
     """After CONFIG REWRITE, Redis would refuse to start: the user is then defined twice, as a module would be."""
     text = "min-replicas-to-write 1\n"

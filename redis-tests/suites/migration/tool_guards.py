@@ -5,6 +5,7 @@ import re
 
 from testbed.backup.backup_tools import Tool, attempt
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.export_tools import (AS_USERS, RELEASED_USERS, Exporter, assert_exported, exported_data, run,
                                             run_export)
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, TargetRelay, address, following, run_import
@@ -54,6 +55,7 @@ def assert_guard_holds(context, relays, attempt_it, reason, *servers, is_quick=T
     assert [exported_data(server) for server in servers] == before
 
 
+@quick
 def test_export_during_an_import(context):
     capstan, redis = context.server(), context.reference_server(SOURCE)
     run(redis, "MSET a 1 b 2")

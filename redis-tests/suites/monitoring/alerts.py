@@ -13,6 +13,7 @@ from testbed.backup.backup_tools import address, attempt, figure, succeed
 from testbed.clients.checked_calls import configure
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.monitoring.health_problems import QUIET, expect_end, expect_problem, problems
 from testbed.monitoring.prometheus_rules import promtool
 from testbed.nodes.resharding import merge, split
@@ -29,6 +30,7 @@ def samples(node, name):
     return {labels: float(value) for labels, value in re.findall(r"^kvstore_%s({.*})? (\S+)$" % name, text, re.M)}
 
 
+@quick
 def test_a_missing_or_failed_backup(context):
     server = context.server(DAILY)
     place = os.path.join(server.root, "backups")

@@ -3,6 +3,7 @@
 from testbed.clients.listeners import calm_cluster
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -56,6 +57,7 @@ def expect_each_command_once(node):
         assert b'"end"' in monitor.read().value
 
 
+@quick
 def test_several_workers_and_shards(context):
     context.require_capstan()
     expect_each_command_once(context.server(SHARDED))

@@ -7,6 +7,7 @@ from testbed.backup.backup_tools import run_all, wait_archived
 from testbed.clients.http_client import Api, http_cluster
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.surveys import large_keys, survey
 from testbed.nodes.conflicts import make_siblings
 from testbed.nodes.resharding import split
@@ -27,6 +28,7 @@ def hot_keys(node):
             for entry in survey(node, "HOTKEYS")["entries"]}
 
 
+@quick
 def test_every_use_of_a_key_counts_once(context):
     cluster = sharded_cluster(context)
     for node in cluster.nodes:

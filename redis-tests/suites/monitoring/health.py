@@ -16,6 +16,7 @@ from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import Skip, free_port, wait_for
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.marks import quick
 from testbed.migration.interrupted_imports import interrupt_loading, target_with_data
 from testbed.monitoring.health_problems import QUIET, assert_alerts, expect_end, expect_problem, problems
 from testbed.monitoring.surveys import survey
@@ -32,6 +33,7 @@ from testbed.storage.data_files import data_file, flip, incompressible, maintain
 from testbed.storage.small_disks import SMALL, fill as fill_disk, free, small_disks
 
 
+@quick
 def test_every_problem_is_documented_and_tested(context):
     server, api = http_server(context, QUIET)
     metrics = server.call("CAPSTAN", "METRICS").value.decode()

@@ -14,6 +14,7 @@ from testbed.backup.backup_tools import address, succeed
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.monitoring.prometheus_rules import promtool
 from testbed.monitoring.services import fetch_data, running
 from testbed.nodes.conflicts import make_siblings
@@ -94,6 +95,7 @@ def provoke_failures(cluster, homes):
         provoke(survivors, name, lambda: api.send("PUT /kv/k?timeout=1s", "v"))
 
 
+@quick
 def test_prometheus_scrapes_a_cluster(context):
     cluster = http_cluster(context, 4, {"enable-debug-command": "yes", "anti-entropy-interval": 0}, network="proxies")
     homes = [cluster[one["node"]] for one in Api(cluster.nodes[0]).expect(200, "GET /replicas/k")["replicas"]]

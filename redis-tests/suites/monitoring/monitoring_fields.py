@@ -1,6 +1,7 @@
 """Figures that monitoring reads and that depend on time or state. redis-server passes these tests too."""
 
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 
 
 def server_seconds(client):
@@ -8,6 +9,7 @@ def server_seconds(client):
     return int(seconds) + int(microseconds) / 1e6
 
 
+@quick
 def test_idle_time(context):
     with context.server().connect() as client:
         client.pipeline([("MSET", "idle", 1, "read", 1, "written", 1), ("SADD", "set", *range(2000))])

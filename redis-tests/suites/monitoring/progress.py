@@ -7,9 +7,11 @@ import time
 
 from testbed.backup.backup_tools import Tool, address
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.migration.import_tools import SOURCE
 
 
+@quick
 def test_a_log_gets_lines_at_growing_pauses(context):
     source, target = context.server(), context.reference_server(SOURCE)
     line = ("-p", source.port, "export", "--to", address(target), "--follow")

@@ -2,6 +2,7 @@
 
 from testbed.backup.link_relay import Relay
 from testbed.cluster import CALM
+from testbed.marks import quick
 from testbed.project.admin_tool import admin
 
 # The headers of release 0.7. Only ever append to one.
@@ -48,6 +49,7 @@ def headers(context, node):
     return [" ".join(table.splitlines()[0].split()) for table in tables]
 
 
+@quick
 def test_a_cluster(context):
     node = context.cluster(2, CALM, zones=["east", "west"], network="loopback")["n1"]
     for move, header in ((MOVE, MOVES), (SPLIT, MOVES_WITH_A_SPLIT)):

@@ -11,6 +11,7 @@ import subprocess
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, wait_for
+from testbed.marks import quick
 from testbed.monitoring.services import fetch_data, running
 from testbed.monitoring.traces import CALLER, collector, span_paths, traceparent
 from testbed.nodes.conflicts import make_siblings
@@ -28,6 +29,7 @@ def traced_cluster(context, endpoint, **directives):
     return cluster, homes, cluster.others(*homes)[0]
 
 
+@quick
 def test_a_trace_crosses_nodes(context):
     with collector("/v1/traces") as (endpoint, bodies):
         cluster, homes, outsider = traced_cluster(context, endpoint)

@@ -5,6 +5,7 @@ import re
 from testbed.cluster import CALM
 from testbed.harness import Skip, info
 from testbed.machines.other_machine import start_on
+from testbed.marks import quick
 from testbed.monitoring.admin_status import ANY_DISK, unsafe, wait_for_versions
 from testbed.monitoring.surveys import survey
 from testbed.project.admin_tool import admin, report
@@ -13,6 +14,7 @@ from testbed.releases.released_server import FIRST, PROTOCOL_VERSIONS, SECOND, T
 EXT4, TMPFS, NFS = "ef53", "01021994", "6969"
 
 
+@quick
 def test_a_single_node(context):
     context.require_capstan()
     directives = {**ANY_DISK, "bind": ["127.0.0.1", "-192.0.2.1"]}  # no machine has that address

@@ -4,10 +4,12 @@ import re
 
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.admin_status import unsafe
 from testbed.project.admin_tool import admin, report
 
 
+@quick
 def test_round_trips_and_a_better_leader_zone(context):
     cluster = context.cluster(3, CALM, needs=["wan"], zones=["far", "mid", "near"], start=False)
     cluster.network.wan({pair for name in ("n2", "n3") for pair in ((name, "n1"), ("n1", name))}, 40, 0, context.seed)

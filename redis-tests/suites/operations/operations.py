@@ -9,6 +9,7 @@ from testbed.backup.standby_links import catch_up, link
 from testbed.cluster import CALM, SECRET, error_word, strong, wait_until_right
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.marks import quick_among
 from testbed.migration.export_tools import exporting
 from testbed.migration.import_tools import SOURCE, following
 from testbed.security.cluster_secrets import reload, secret_file, wait_until_retired
@@ -20,6 +21,7 @@ ACTIONS = [action for action in TABLE["action"] if action.all("real")]
 DIRECTIVES = {"shards": 3, "bulk-threshold": BULK_THRESHOLD}
 
 
+@quick_among("export_in_a_cluster")
 def tests(_context):
     for action in ACTIONS:
         yield f"{action.name}_in_a_cluster", functools.partial(play, action, True)

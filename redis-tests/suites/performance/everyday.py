@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 from testbed.cluster import CALM
+from testbed.marks import quick_among
 from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 
@@ -70,6 +71,7 @@ def stays_below_its_ceilings(row, context):
         assert 0 < sample.figures[name] <= ceiling, f"{name}: {sample.figures[name]:.0f}, ceiling {ceiling:.0f}"
 
 
+@quick_among("cache_local")
 def tests(_context):
     for row in CEILINGS:
         yield row.replace("-", "_"), functools.partial(stays_below_its_ceilings, row)

@@ -7,11 +7,13 @@ import re
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, info, wait_for
+from testbed.marks import quick
 from testbed.released_data import SCENARIOS, directives
 from testbed.releases.saved_directories import unpack, wait_until_holds
 from testbed.storage.data_files import data_file, incompressible, inspect, maintain
 
 
+@quick
 def test_compressed_values_are_read_changed_and_expired_from_disk(context):
     context.require_capstan()
     server = context.server()

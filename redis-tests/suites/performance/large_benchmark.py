@@ -8,6 +8,7 @@ import sys
 
 from testbed.harness import Skip, wait_for
 from testbed.machines.cloud_hosts import host_or_skip
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import scratch_folder
 
@@ -64,6 +65,7 @@ def check_single_nodes(context, folder):
     assert "db0:keys=4163," in pathlib.Path(folder, "large-ratios-Capstan-0.002.info").read_text()  # with the probe
 
 
+@quick
 def test_it_says_what_is_missing(context):
     done = subprocess.run(SCRIPT, env={**os.environ, "PATH": "/nowhere"}, capture_output=True, text=True)
     assert done.returncode == 1 and done.stderr.startswith("this benchmark needs losetup, mkfs.ext4"), done.stderr

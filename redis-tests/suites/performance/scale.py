@@ -4,6 +4,7 @@ import random
 
 from testbed.harness import durable, info
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.marks import quick
 from testbed.resp import Closed, encode, show
 
 SMALL_SEGMENTS = False  # these tests measure the default configuration
@@ -58,6 +59,7 @@ def long_names(seed, count):
             yield prefix + bytes(source.randrange(256) for _ in range(4)) + b"%d" % number
 
 
+@quick
 def test_100000_keys_with_long_names(context):
     count = 100000
     server = context.server(durable(context.program, "everysec"))

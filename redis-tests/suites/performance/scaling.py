@@ -10,6 +10,7 @@ from testbed.backup.backup_tools import moment, run_all, wait_archived
 from testbed.checkers.cpu_cost import assert_flat, cpu_s
 from testbed.cluster import CALM, local
 from testbed.harness import wait_for
+from testbed.marks import quick_among
 from testbed.resp import encode
 from testbed.workloads.populations import POPULATIONS, Site
 
@@ -29,6 +30,7 @@ def at_level(level, commands):
     return [("CONSISTENCY", level, "TIMEOUT", 60000, *command) for command in commands]
 
 
+@quick_among("repeated_flushdb")
 def tests(context):
     for name, case in REPEATED_COMMANDS.items():
         yield "repeated_" + name, functools.partial(costs_the_same_each_time, case)

@@ -6,6 +6,7 @@ from testbed.clients.client_ports import SENTINEL, cluster_with_ports, connect
 from testbed.clients.listeners import calm_cluster, links_of, next_message, subscriber
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.releases.protocol_versions import wait_for_version
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.resp import encode
@@ -40,6 +41,7 @@ def bounded_memory(nodes, megabytes):
     assert max(growth) < megabytes, growth
 
 
+@quick
 def test_a_flood_without_subscribers_stays_on_its_node(context):
     count = 10000 if context.deep else 1000
     cluster = calm_cluster(context, WORKERS, network="proxies")

@@ -5,6 +5,7 @@ import itertools
 from testbed.clients.listeners import calm_cluster, next_message, subscriber
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode
 
 IO_THREADS = 2
@@ -99,6 +100,7 @@ def expect_writes_in_order(writing, reading):
         read_replies(writer, [None, *commands])
 
 
+@quick
 def test_one_node(context):
     context.require_capstan()
     for directives in ({"io-threads": "1"}, SHARDED):

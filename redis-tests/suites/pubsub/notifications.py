@@ -5,6 +5,7 @@ import itertools
 from compare.cases import split_words
 from compare.versions import in_older_words
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.resp import show
 
 DIRECTIVE = "notify-keyspace-events"
@@ -462,6 +463,7 @@ def run_transaction(lines):
         expect_same(ours.events(*commands), reference.events(*commands), "in a transaction")
 
 
+@quick_among("strings")
 def tests(context):
     for name, script in SCRIPTS.items():
         lines = script.split("\n")

@@ -9,6 +9,7 @@ import redis
 from compare.cases import all_cases, read_differences
 from compare.engine import Comparison
 from testbed.harness import info, wait_for, wait_for_no_subscribers
+from testbed.marks import quick_among
 from testbed.resp import encode, show
 from testbed.workloads.threads import in_parallel
 
@@ -26,6 +27,7 @@ def setup(context):
     shared["comparison"] = Comparison(shared["server"], read_differences())
 
 
+@quick_among("two workers: SUBSCRIBE and UNSUBSCRIBE")
 def tests(context):
     for case in all_cases():
         if case.file == "pubsub":

@@ -6,6 +6,7 @@ from pathlib import Path
 
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.shard_state import shard_field
 from testbed.nodes.small_logs import LOG_BYTES, MB, VALUE, Trio, history
@@ -15,6 +16,7 @@ from testbed.storage.small_disks import small_disks
 SMALL_SEGMENTS = False
 
 
+@quick
 def test_four_shards_after_restarts_of_all_nodes(context):
     trio = Trio(context, shards=4).start()
     trio.miss(32)

@@ -4,6 +4,7 @@ import re
 
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.resp import show
@@ -22,6 +23,7 @@ def wait_until_it_counts(cluster, node):
         cluster.wait_converged(60.0)
 
 
+@quick
 def test_an_emptied_node_accepts_new_commands_from_its_first_moment(context):
     cluster = context.cluster(3, {**CALM, "shards": 2}, network="loopback")
     *peers, emptied = cluster.nodes

@@ -4,6 +4,7 @@ import os
 
 from testbed.cluster import CALM, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.hints import homes_and_fallbacks
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.storage.data_files import expect_required
@@ -31,6 +32,7 @@ def expect_rejoin(cluster, node, *keys):
     assert not any(set_aside(other) for other in cluster.others(node))
 
 
+@quick
 def test_a_snapshot_of_a_running_node_rejoins_and_keeps_its_new_writes(context):
     cluster = context.cluster(directives={**CALM, "io-threads": 2, "shards": 2})
     node = cluster["n3"]

@@ -6,6 +6,7 @@ import shutil
 import time
 
 from testbed.harness import Skip, wait_for
+from testbed.marks import quick
 from testbed.nodes.resharding import split
 from testbed.storage.data_files import expect_required, inspect
 from testbed.storage.directories import refused_start
@@ -26,6 +27,7 @@ def killed_after_a_flush(context):
     return server
 
 
+@quick
 def test_every_missing_part_stops_the_start(context):
     server = killed_after_a_flush(context)
     expect_required(server, "journal", "journal/1", "journal/0/*.wal", "shards", "shards/1", "shards/0/data.mdb")

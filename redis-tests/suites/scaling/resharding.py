@@ -6,6 +6,7 @@ from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.datatypes.bulk_writes import add
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.nodes.resharding import (MIDDLE, PHASES, SLOTS, begin, held_in_copying, keys_in, merge, slot_of,
                                       slots_by_shard, split, transfer, wait_for_folders, wait_for_phase,
                                       wait_for_transfer, wait_until_copied)
@@ -17,6 +18,7 @@ IO_THREADS = 2
 DIRECTIVES = {**CALM, "io-threads": 2}
 
 
+@quick_among("errors_give_the_reason_on_a_single_node")
 def tests(context):
     for test in (errors_give_the_reason, a_transfer_is_shown_and_cancelled, the_same_file_starts_after_a_split):
         yield test.__name__ + "_on_a_single_node", functools.partial(on_a_single_node, test)

@@ -19,6 +19,7 @@ from testbed.clients.transactions import block, transact
 from testbed.cluster import CALM, DEADLINE_S, REFUSED, error_word, local, outcome, strong
 from testbed.datatypes.bulk_writes import KINDS, SLICED, add, set_applying, wait_for_in_progress
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.nodes.resharding import (MIDDLE, begin, held_in_copying, merge, merge_all, slot_of, split, transfer,
                                       wait_for_transfer, wait_until_copied)
 from testbed.workloads import sample_data
@@ -41,6 +42,7 @@ def setup(context):
         shared["through_a_follower"] = [*cluster.others(leader), leader]
 
 
+@quick_among("every_type_and_database_moves_on_a_single_node")
 def tests(context):
     for place, function in itertools.product(("on_a_single_node", "through_a_follower"), scenarios):
         yield "%s_%s" % (function.__name__, place), functools.partial(run_scenario, function, place)

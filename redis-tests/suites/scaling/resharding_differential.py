@@ -7,6 +7,7 @@ from testbed.cluster import CALM
 from testbed.differential.collection_generators import LargeHashes, Lists, Sets, SmallHashes
 from testbed.differential.sequences import LIMITS, Strings, of, round_of
 from testbed.differential.sorted_set_generator import sorted_sets
+from testbed.marks import quick_among
 from testbed.nodes.resharding import resharding
 
 IO_THREADS = 2
@@ -14,6 +15,7 @@ IO_THREADS = 2
 DIRECTIVES = {**LIMITS, **CALM, "io-threads": 2, "cache-memory": "1mb", "dirty-memory": "256kb"}
 
 
+@quick_among("Strings_on_a_single_node")
 def tests(context):
     pairs = {kind.__name__: of(kind) for kind in (Strings, SmallHashes, LargeHashes, Lists, Sets)}
     for name, make_pair in {**pairs, "sorted_sets": sorted_sets}.items():

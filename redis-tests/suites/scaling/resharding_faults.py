@@ -5,6 +5,7 @@ import itertools
 from testbed.checkers import linearizability
 from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, local, outcome, wait_until_right
 from testbed.harness import Skip, wait_for
+from testbed.marks import quick
 from testbed.network.namespaces import Namespaces, NetworkFailed
 from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.resharding import (MIDDLE, PHASES, begin, keys_in, merge, merge_all, slots_by_shard, split, transfer,
@@ -142,6 +143,7 @@ def travel(context, nodes, shards):
         len(load.history), sum(map(len, load.acknowledged.values())), len(load.deleted), journey.interrupted))
 
 
+@quick
 def test_from_a_single_node_to_a_sharded_cluster_and_back(context):
     travel(context, *((5, 8) if context.deep else (4, 3)))
 

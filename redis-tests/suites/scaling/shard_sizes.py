@@ -9,6 +9,7 @@ import threading
 from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, MOVE_DEADLINE_S
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.resharding import (MIDDLE, SLOTS, begin, held_in_copying, keys_in, merge, slots_by_shard, split,
                                       transfer, wait_for_transfer, wait_until_copied)
 from testbed.project.admin_tool import admin, report
@@ -39,6 +40,7 @@ def wait_for_log(server, text, count=1):
     wait_for(lambda: server.log().count(text) >= count, "the log says: " + text, DEADLINE_S)
 
 
+@quick
 def test_sizes_and_load_of_a_single_node(context):
     context.require_capstan()
     server = context.server({"shards": 2, "io-threads": 2})

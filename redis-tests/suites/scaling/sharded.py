@@ -1,6 +1,7 @@
 """Several shards on several workers: commands are routed, scattered, gathered and recovered as with one."""
 
 from testbed.harness import durable
+from testbed.marks import quick
 from testbed.resp import show
 from testbed.workloads import concurrent_cases
 from testbed.workloads.crash_load import CrashLoad
@@ -20,6 +21,7 @@ def empty_server(context):
     return shared["server"]
 
 
+@quick
 def test_increments_are_counted_once_each(context):
     concurrent_cases.increments_are_counted_once_each(empty_server(context))
 

@@ -11,6 +11,7 @@ from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.nodes.resharding import MIDDLE, SLOTS, keys_in, slot_of, slots_by_shard
 from testbed.project.admin_tool import admin, report
 from testbed.releases.released_server import FOURTH, needs_release, released_server
@@ -46,6 +47,7 @@ def dry_run_text(context, node, shards, *options, **more):
     return done.stdout
 
 
+@quick
 def test_the_hot_shard_is_split_where_its_load_halves(context):
     context.require_capstan()
     server = context.server({"shards": 2})

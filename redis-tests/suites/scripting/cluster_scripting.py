@@ -6,6 +6,7 @@ from testbed.clients.checked_calls import error_of
 from testbed.clients.scripts import WRITE_AND_LOOP, library
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.conflicts import exchange_writes, next_timestamp
 from testbed.project.manual_examples import code_blocks
 from testbed.releases.protocol_versions import wait_until_upgraded
@@ -36,6 +37,7 @@ def leader_and_followers():
     return cluster, leader, *cluster.others(leader)
 
 
+@quick
 def test_a_follower_answers_as_redis_does(context):
     _, _, follower, _ = leader_and_followers()
     comparison = Comparison(follower, [])

@@ -6,6 +6,7 @@ import re
 from testbed.clients.checked_calls import error_of
 from testbed.clients.scripts import WRITE_AND_LOOP, library
 from testbed.harness import info, wait_for, wait_for_no_subscribers
+from testbed.marks import quick
 
 DEADLINE_S = 60
 shared = {}
@@ -30,6 +31,7 @@ def limited(time_ms=600000, memory="512mb"):
 # -- the sandbox -----------------------------------------------------------------------------------------------------
 
 
+@quick
 def test_globals_are_exactly_the_documented_ones(context):
     expected = """ARGV KEYS _G _VERSION assert bit cjson cmsgpack collectgarbage coroutine error gcinfo getmetatable
         ipairs load loadstring math next os pairs pcall rawequal rawget rawset redis select server setmetatable string

@@ -13,6 +13,7 @@ from testbed.backup.backup_tools import address, attempt
 from testbed.clients.http_client import http_server, openapi
 from testbed.cluster import CALM, fields
 from testbed.harness import command_names, wait_for
+from testbed.marks import quick_among
 from testbed.resp import encode
 from testbed.security.acl_users import basic, login, ok
 
@@ -103,6 +104,7 @@ def walk(name, rules, is_denied, error, context):
         walk_scripts(client, [command.line for command in commands if command.scriptable])
 
 
+@quick_among("commands_through_n1")
 def tests(context):
     carriers = ("multi", "exec", "eval", "fcall")
     with_channels = ("publish", "spublish", "subscribe", "ssubscribe", "psubscribe")

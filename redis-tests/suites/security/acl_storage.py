@@ -14,6 +14,7 @@ import redis
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import ServerFailed, free_port, wait_for
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.resp import Closed, Connection
 from testbed.security.acl_users import accepts, login, ok
@@ -32,6 +33,7 @@ def with_file(context, text, directives=()):
     return server, path
 
 
+@quick
 def test_user_lines_and_config_rewrite(context):
     server, path = with_file(context, "user default on nopass ~* &* +@all\nuser old on >secret (+get ~a) +psync\n")
     ok(server.start(), "CONFIG REWRITE")

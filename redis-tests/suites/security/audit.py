@@ -9,6 +9,7 @@ from testbed.backup.backup_commands import back_up, restore
 from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -29,6 +30,7 @@ def login(client, user):
     return 'user="%s" address=%s' % (user, re.search(r" addr=(\S+)", client.call("CLIENT", "INFO").value.decode())[1])
 
 
+@quick
 def test_commands_on_every_path(context):
     context.require_capstan()
     for shards in (1, 4):

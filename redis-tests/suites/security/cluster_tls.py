@@ -10,6 +10,7 @@ import time
 
 from testbed.cluster import APPLIED, local, outcome, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.resp import Connection, encode, show
 from testbed.security.cluster_secrets import SECRET
 from testbed.security.tls_ports import HALF_A_HELLO
@@ -65,6 +66,7 @@ def answer_of(cluster, node, data):
 # -- it works --------------------------------------------------------------------------------------------------------
 
 
+@quick
 def test_every_node_takes_commands(context):
     """Small ones, many at once, and values of many records."""
     # However busy the machine: none of them is to be answered with an error.

@@ -11,6 +11,7 @@ from testbed.clients.client_ports import hand_over, settle
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S, wait_until_right
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick
 from testbed.programs import output_of
 from testbed.resp import Connection
 
@@ -65,6 +66,7 @@ def ready_cluster(context):
     return shared["cluster"]
 
 
+@quick
 def test_stock_clients(context):
     cluster, ours = ready_cluster(context), shared["ours"]
     follower = cluster["n1"]

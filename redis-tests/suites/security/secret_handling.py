@@ -7,6 +7,7 @@ import subprocess
 from testbed.backup.backup_tools import address, succeed
 from testbed.backup.s3_commands import PLACE
 from testbed.backup.s3_stand_in import KEY, SECRET, s3_stand_in
+from testbed.marks import quick
 from testbed.programs import DEPLOY, output, scratch_folder
 from testbed.project.config_files import check, unstarted
 
@@ -41,6 +42,7 @@ def as_editors_save(text):
     yield ("\n  " + text + "\x1a").encode()
 
 
+@quick
 def test_password_files(context):
     server, config = unstarted(context)
     path = config.with_name("password")

@@ -3,6 +3,7 @@
 import os
 
 from testbed.cluster import SECRET
+from testbed.marks import quick
 from testbed.monitoring.health_problems import expect_end, expect_problem, problems
 from testbed.nodes.links import wait_until_linked
 from testbed.releases.released_server import FOURTH, needs_release, released_server
@@ -29,6 +30,7 @@ def assert_refuses_the_old_secret(cluster, *nodes):
         assert outsider.wait_exit() == 1 and "check the cluster secret" in outsider.log()
 
 
+@quick
 def test_any_order_keeps_every_link(context):
     cluster = with_secret_files(context, context.authority("ours").directives("node"), f" {OLD} \r\n")
     cluster.launch().wait_for_moves()

@@ -5,6 +5,7 @@ import pathlib
 
 from testbed.cluster import DEADLINE_S, SECRET
 from testbed.harness import wait_for
+from testbed.marks import quick_among
 from testbed.nodes.links import cut_link, wait_for_relay, wait_until_linked
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.mixed_load import MixedLoad
@@ -16,6 +17,7 @@ BOTH = f"{NEW} ; previous-{SECRET}"
 WARNING = "the previous secret is still valid"
 
 
+@quick_among("under_load_plain")
 def tests(_context):
     for name, tls in (("plain", False), ("tls", True)):
         yield "under_load_" + name, functools.partial(rotate_under_load, tls)

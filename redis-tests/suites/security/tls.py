@@ -12,6 +12,7 @@ import ssl
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import Skip, free_port, info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import wait_for_field
 from testbed.programs import output_of
 from testbed.project.config_files import check
@@ -69,6 +70,7 @@ def cipher(server, tls=None):
         return client.socket.cipher()[0]
 
 
+@quick
 def test_pipelines_in_records_of_any_size(context):
     server = start(context, {"io-threads": 2, "shards": 2, "appendfsync": "always"})
     for tls in (None, tls12()):

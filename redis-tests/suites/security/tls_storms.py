@@ -9,6 +9,7 @@ import ssl
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, info
+from testbed.marks import quick
 from testbed.monitoring.info_fields import wait_for_field
 from testbed.resp import Connection
 from testbed.security.tls_ports import PORTS
@@ -58,6 +59,7 @@ def send_hellos(clients):
         client.settimeout(DEADLINE_S)
 
 
+@quick
 def test_a_connected_client_passes_waiting_handshakes(context):
     """The server refuses these clients' version of TLS, so INFO tells how many handshakes ran before it."""
     server, tls = start(context), shared["authority"].client()

@@ -7,6 +7,7 @@ import signal
 
 from testbed.backup.backup_tools import Tool, address, wait_archived
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 shared = {}
 
@@ -53,6 +54,7 @@ def wait_logged(tool, *parts):
     tool.wait_for(lambda: any(all(part in line for part in parts) for line in tool.log().splitlines()), str(parts))
 
 
+@quick
 def test_the_archiver_names_each_outdated_file(context):
     renewal = Renewal(context)
     folder, place = renewal.folder, renewal.folder / "backups"

@@ -7,6 +7,7 @@ import subprocess
 
 from testbed.backup.backup_tools import Tool, address, assert_same, attempt, dump, succeed, write_randomly
 from testbed.harness import free_port
+from testbed.marks import quick
 from testbed.programs import output_of
 
 shared = {}
@@ -32,6 +33,7 @@ def filled(context):
     return server
 
 
+@quick
 def test_redis_cli_and_benchmarks(context):
     server = start(context, directives={"requirepass": "word"})
     login = ["--user", "default", "-a", "word"]

@@ -10,12 +10,14 @@ from testbed.backup.link_relay import Relay, after
 from testbed.backup.standby_links import MARKERS, catch_up, drop_changes, link, promote, refusal
 from testbed.cluster import error_word, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.hints import homes_and_fallbacks
 from testbed.storage.directories import copy_directory, restore_directory
 
 STALL_TIMEOUT = 0
 
 
+@quick
 def test_follows_read_only_until_promoted(context):
     context.require_capstan()
     source, target = context.server({"shards": "3"}), context.server({"shards": "2"})

@@ -8,6 +8,7 @@ from testbed.backup.link_relay import Relay, after
 from testbed.backup.standby_links import catch_up, drop_changes, link, promote
 from testbed.cluster import error_word, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.storage.damaged_values import NO_SCRUB, WRITES, damage_values
 from testbed.storage.data_files import maintain
 from testbed.storage.directories import copy_directory, restore_directory
@@ -70,6 +71,7 @@ def promote_at_every_step(context, source, target, change):
         assert figure(target, "standby_copying") == 0
 
 
+@quick
 def test_a_promotion_during_a_new_copy(context):
     context.require_capstan()
     source, target = context.server({"shards": "3"}), context.server({**SMALL, "shards": "2", "io-threads": "2"})

@@ -12,6 +12,7 @@ from testbed.backup.cache_sources import CACHE, KEYS, large_source
 from testbed.backup.standby_links import MARKERS, catch_up, link, promote
 from testbed.cluster import CALM, error_word, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import SOURCE, following, run_import
 from testbed.monitoring.info_fields import field
 
@@ -48,6 +49,7 @@ def wait_for_eviction(node):
     wait_for(lambda: node.call("DBSIZE").value < KEYS, "the promoted cluster evicts", PATIENCE_S)
 
 
+@quick
 def test_a_source_that_has_outgrown_its_standby(context):
     source, target = context.server(CACHE), context.server({**CACHE, "shards": "3", "io-threads": "2"})
     with link(context, [source], [target]) as tool:

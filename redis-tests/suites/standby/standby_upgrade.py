@@ -6,6 +6,7 @@ from testbed.cluster import error_word
 from testbed.datatypes.bulk_streams import creation
 from testbed.datatypes.bulk_writes import in_progress, set_applying, sliced_server
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import assert_holds, contents
 
@@ -17,6 +18,7 @@ def deliver(node, key):
     return len(node.call("XREADGROUP", "GROUP", "g", "new", "STREAMS", key, ">").plain()[0][1])
 
 
+@quick
 def test_a_source_makes_no_bulk_write_that_a_released_standby_would_drop(context):
     source = sliced_server(context)
     subscribe = ("CHANGEFEED", "SUBSCRIBE", "", "standby 1")

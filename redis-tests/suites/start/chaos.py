@@ -8,6 +8,7 @@ import time
 
 from testbed.checkers.growth_samples import run_of
 from testbed.checkers.survivors import Outages
+from testbed.marks import quick
 from testbed.project.entry_tree import expect_nothing_left
 
 
@@ -26,6 +27,7 @@ def run_scenario(context, scenario, rounds):
     expect_nothing_left(tree)
 
 
+@quick
 def test_one_failure(context):
     run_scenario(context, "random-failures", 1)
 

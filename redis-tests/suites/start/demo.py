@@ -5,6 +5,7 @@ import re
 import signal
 import subprocess
 
+from testbed.marks import quick
 from testbed.project.entry_tree import expect_nothing_left
 
 EXPECTED = [
@@ -25,6 +26,7 @@ EXPECTED = [
 ]
 
 
+@quick
 def test_shows_every_level_on_both_sides(context):
     tree = context.tree()
     said = tree.succeeds("demo")

@@ -9,6 +9,7 @@ import subprocess
 
 from testbed.clients.client_ports import PREFERRED_LEADERS, fields
 from testbed.harness import free_port, is_own_port, wait_for
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.project.entry_tree import NODES
 from testbed.resp import Connection
@@ -49,6 +50,7 @@ def values(here, directive):
     return {here.call(name, "CONFIG", "GET", directive).plain()[1] for name in NODES}
 
 
+@quick
 def test_help_builds_and_starts_nothing(context):
     here = context.tree()
     here.program("cmake", "exit 1")

@@ -11,6 +11,7 @@ import redis
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, wait_for
+from testbed.marks import quick
 from testbed.programs import output_of
 from testbed.project.manual_examples import add_logins, code_blocks, program_for
 
@@ -74,6 +75,7 @@ def run_page(tree, page):
         run_step(tree, *step.split("\n", 1))
 
 
+@quick
 def test_readme(context):
     run_page(context.tree(), "README.md")
 

@@ -5,6 +5,7 @@ import re
 import sys
 
 from testbed import guarantees
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import output_of
 
@@ -30,6 +31,7 @@ def name_for_patterns(check, black_box):
     return "%s/%s" % (folder, file)
 
 
+@quick
 def test_every_check_exists_and_its_command_selects_it(context):
     assert guarantees.rows()
     black_box = black_box_tests(guarantees.checks())

@@ -3,6 +3,7 @@
 import pathlib
 import re
 
+from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.project.manual_links import links, resolves
 
@@ -12,6 +13,7 @@ SOURCE_FOLDERS = ("base", "bench", "cluster", "conf", "consensus", "deploy", "lm
 MAX_SOURCE_BYTES = 1 << 20
 
 
+@quick
 def test_links_between_pages(context):
     found = [(page, link) for page in PAGES for link in links(page)]
     broken = ["%s: %s" % (page.relative_to(TOP), link) for page, link in found if not resolves(page, link)]

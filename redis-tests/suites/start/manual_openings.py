@@ -18,6 +18,7 @@ import subprocess
 
 from testbed.cluster import DEADLINE_S
 from testbed.harness import free_port, wait_for
+from testbed.marks import quick_among
 from testbed.paths import ROOT
 
 DOCS = pathlib.Path(ROOT, "docs")
@@ -84,6 +85,7 @@ def run_opening(page, context):
             assert pattern.fullmatch(printed), "%s prints %r, not %r" % (line, printed, expected)
 
 
+@quick_among("consistency")
 def tests(context):
     for page in pages():
         if page not in TESTED_ELSEWHERE:

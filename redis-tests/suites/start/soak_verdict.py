@@ -7,6 +7,7 @@ import pytest
 
 from testbed.checkers.growth import MACHINE_LOAD, MIB, CannotJudge, judge
 from testbed.checkers.growth_samples import run_of
+from testbed.marks import quick
 from testbed.workloads.soak_load import Queue
 
 
@@ -19,6 +20,7 @@ def sawtooth(second, period=280):
     return second % period / period
 
 
+@quick
 def test_leaks_fail(context):
     noise = context.random.random
     assert grows("allocated memory", lambda s: 20 * MIB + 2 * 200 * s + noise() * MIB / 2), "two bytes per request"

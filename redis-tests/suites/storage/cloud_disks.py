@@ -13,6 +13,7 @@ from testbed.cluster import CALM, MOVE_DEADLINE_S
 from testbed.harness import Server, info, wait_for
 from testbed.machines import cloud_machines
 from testbed.machines.cloud_hosts import host_or_skip
+from testbed.marks import quick
 from testbed.monitoring.health_problems import QUIET, expect_end, expect_problem, problems
 from testbed.nodes.resharding import MIDDLE, begin, transfer, wait_for_phase
 from testbed.nodes.shard_state import shard_field
@@ -41,6 +42,7 @@ def seconds_for(file, calls, size):
     return time.monotonic() - began
 
 
+@quick
 def test_the_disk_has_a_latency_and_one_budget_for_reads_and_writes(context):
     """It checks only lower bounds of times, which a busy host cannot break."""
     with (tempfile.TemporaryDirectory(dir=os.path.join(ROOT, "build")) as folder,

@@ -8,6 +8,7 @@ import threading
 
 from testbed.cluster import APPLIED, DEADLINE_S, error_word, fields, local, outcome
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 from testbed.nodes.repairs import DIRECTIVES, diverge, filled_cluster, repair, total, wait_until_equal
 from testbed.workloads.cluster_load import Book, fill
@@ -61,6 +62,7 @@ def expect_everywhere(cluster, *keys):
             assert cluster.insist(node, *local("GET", key)).value == b"%s:%s" % (key[1:].encode(), b"x" * 20), node
 
 
+@quick
 def test_missing_wrong_and_extra_keys_are_repaired(context):
     cluster, leader, (damaged, healthy) = filled_cluster(context)
     with leader.connect() as client:

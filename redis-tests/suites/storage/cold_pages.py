@@ -7,6 +7,7 @@ from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.machines.other_machine import start_on
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 from testbed.storage.cold_data import ITEMS, QUIET, TOO_LITTLE_MEMORY, bytes_read, evict, make_cold
 from testbed.storage.data_files import incompressible
@@ -112,6 +113,7 @@ def try_each_case(context, run, **directives):
         reboot(context, server)
 
 
+@quick
 def test_commands(context):
     try_each_case(context, alone)
 

@@ -11,6 +11,7 @@ from testbed.backup.backup_tools import address, output, run_all, succeed
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import wait_for
 from testbed.machines.other_machine import start_on
+from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
 from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.resharding import split
@@ -46,6 +47,7 @@ def cold_server(context, commands=(), **directives):
     return server
 
 
+@quick
 def test_commands(context):
     text = incompressible(2 << 20)
     server = cold_server(context, [("SET", "text", text), ("RPUSH", "list", *ITEMS[:5000]),

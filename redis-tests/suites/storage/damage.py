@@ -7,6 +7,7 @@ import shutil
 from testbed.clients.command_text import eventually
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import ServerFailed, wait_for
+from testbed.marks import quick
 from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
 from testbed.nodes.lost_disks import lose_disk
 from testbed.released_data import SCENARIOS, directives
@@ -27,6 +28,7 @@ def refused_keys(server, level=lambda *command: command, errors=("CORRUPT",)):
     return {read[1] for read, reply in replies.items() if reply.is_error}
 
 
+@quick
 def test_a_single_node_refuses_damaged_keys_until_they_are_replaced(context):
     server = filled_server(context)
     assert inspect(server, "verify").returncode == 0

@@ -11,6 +11,7 @@ from testbed.backup.backup_tools import address, attempt, output, succeed
 from testbed.clients.transactions import SHARDED, transact
 from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.health_problems import expect_end, expect_problem, problems
 from testbed.nodes.resharding import (begin, held_in_copying, slots_by_shard, wait_for_phase, wait_for_transfer,
                                       wait_until_copied)
@@ -47,6 +48,7 @@ def expect_writes(server, count=100):
         wait_for(lambda: not server.call("SET", "again:%d" % number, VALUE).is_error, "a write succeeds", DEADLINE_S)
 
 
+@quick
 def test_deleting_frees_the_space(context):
     for directives in ({"io-threads": 1}, SHARDED):
         with small_server(context, directives) as server:

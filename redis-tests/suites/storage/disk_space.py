@@ -10,6 +10,7 @@ from pathlib import Path
 from testbed.backup.backup_tools import run_all
 from testbed.cluster import CALM, DEADLINE_S, error_word
 from testbed.harness import Skip, info, wait_for
+from testbed.marks import quick
 from testbed.resp import Closed
 from testbed.storage.data_files import data_file, incompressible, inspect, lmdb_field, maintain
 from testbed.storage.fsync_faults import server_with_fsync, touch
@@ -25,6 +26,7 @@ def directory_bytes(server):
     return total
 
 
+@quick
 def test_flushall_returns_disk_space(context):
     context.require_capstan()
     server = context.server({"shards": 2, "io-threads": 1})

@@ -3,6 +3,7 @@
 import signal
 
 from testbed.harness import Skip, durable, wait_for
+from testbed.marks import quick
 from testbed.workloads.crash_load import CrashLoad
 
 IO_THREADS = 2
@@ -22,6 +23,7 @@ def crash_under_load(context, server, rounds, stop=None):
     return total
 
 
+@quick
 def test_kill_under_load_appendfsync_always(context):
     server = context.server(durable(context.program, "always"))
     total = crash_under_load(context, server, rounds=100 if context.deep else 10)

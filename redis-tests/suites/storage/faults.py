@@ -6,6 +6,7 @@ import re
 import shutil
 
 from testbed.harness import Skip, durable, wait_for
+from testbed.marks import quick
 from testbed.resp import Closed, encode
 from testbed.storage.data_files import change_byte, find_in_journal, journal_files
 from testbed.storage.directories import refused_start
@@ -41,6 +42,7 @@ def without_reserve(context):
     return {**durable(context.program, "everysec"), **({} if context.is_redis else {"disk-reserve": 0})}
 
 
+@quick
 def test_full_disk(context):
     """Writes are refused with MISCONF, reads go on; with space, writes work again; nothing acknowledged is lost."""
     server = context.server(without_reserve(context), start=False)

@@ -6,12 +6,14 @@ import shutil
 from testbed.clients.command_text import eventually
 from testbed.cluster import DEADLINE_S, error_word, local, strong
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.shard_state import shard_field
 from testbed.storage.data_files import change_byte, find_in_journal, incompressible, journal_files
 from testbed.storage.fsync_faults import give_fault
 from testbed.storage.small_disks import SMALL, fill, free, restart_without_room, segments_of, server_on, small_disks
 
 
+@quick
 def test_a_new_leader_serves_reads_although_the_logs_differ(context):
     cluster = context.cluster(3, {**SMALL, "election-timeout": 300}, start=False)
     with small_disks(*cluster.nodes):

@@ -14,6 +14,7 @@ from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, info, wait_for
 from testbed.machines.memory_limit import MemoryLimit
 from testbed.machines.small_nodes import shrink
+from testbed.marks import quick
 from testbed.workloads import large_cases
 from testbed.workloads.large_cases import COLLECTION_FAMILIES, MIB, OTHER_FAMILIES, loop, served, shapes
 
@@ -180,6 +181,7 @@ def tests(context):
             yield "%d_mib_%s_%s" % (256 * scale, place, name), test
 
 
+@quick
 def test_removal_of_long_members(context):
     """With the default size of the cache."""
     family = large_cases.sorted_sets(shapes(1)[0])

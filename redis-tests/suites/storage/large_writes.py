@@ -10,6 +10,7 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import Skip, wait_for
 from testbed.machines.memory_limit import MemoryLimit
 from testbed.machines.small_nodes import shrink
+from testbed.marks import quick
 from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.resp import encode
 
@@ -101,6 +102,7 @@ def check_get(context, nodes, client_node, key, value):
         exchange(client_node, encode("GET", key), b"$%d\r\n%s\r\n" % (len(value), value))
 
 
+@quick
 def test_a_single_node(context):
     server = shrink(context, context.server({"shards": 2, "io-threads": 1}, start=False)).start()
     check_set(context, [server], server, "STRONG", 3)

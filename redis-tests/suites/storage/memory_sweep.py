@@ -14,6 +14,7 @@ from testbed.clients.slow_readers import ask_together
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.machines.small_nodes import MIB, SmallNodes, fill_cache, memory_figure
+from testbed.marks import quick_among
 from testbed.resp import encode
 
 SMALL_SEGMENTS = False
@@ -236,6 +237,7 @@ def run_case(case, is_cluster, mib, enforced, context):
         case(Sweep(small, nodes), enforced)
 
 
+@quick_among("stream_readers")
 def tests(context):
     cases = [stream_readers, every_family, transactions, requests_near_the_limit, long_reads, subscribers,
              tracked_names]

@@ -15,6 +15,7 @@ from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.datatypes.bulk_writes import KINDS, add
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.marks import quick_among
 from testbed.nodes.resharding import MIDDLE, begin, keys_in, slot_of, slots_by_shard, wait_for_phase, wait_for_transfer
 from testbed.storage.cold_data import ITEMS, KEYS, QUIET
 from testbed.storage.data_files import (damage_branch_pages, data_file, flip, incompressible, inspect, lmdb_field,
@@ -193,6 +194,7 @@ def stops_after_an_error(step, context):
     stop_and_verify(server)
 
 
+@quick_among("power_fails_before_the_write_back")
 def tests(_):
     undoable = {"write_back": WRITING, "file_sync": FILE_SYNC, "rename": RENAME}
     final = {"second_rename": SECOND_RENAME, "directory_sync": DIRECTORY_SYNC}

@@ -11,6 +11,7 @@ from testbed.cluster import DEADLINE_S, local
 from testbed.harness import Skip, info, wait_for
 from testbed.load import Load
 from testbed.machines.memory_limit import MemoryLimit
+from testbed.marks import quick_among
 from testbed.monitoring.health_problems import problems
 from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.nodes.shard_state import shard_field
@@ -215,6 +216,7 @@ def run_case(case, limit_mib, context):
         case(machines)
 
 
+@quick_among("a_load_only_slows_down")
 def tests(context):
     cases = [a_load_only_slows_down, a_slow_follower_lags_within_its_share, a_hung_follower_takes_no_memory,
              a_node_with_slow_syncs_answers_among_weak_writes, a_hung_leader_of_several_shards_causes_no_error,

@@ -6,6 +6,7 @@ import re
 
 from testbed.cluster import CALM, DEADLINE_S, error_word
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.releases.released_server import SEVENTH, needs_release, released_server
 from testbed.storage.data_files import data_file, incompressible
 from testbed.storage.small_disks import small_disks
@@ -95,6 +96,7 @@ def new_keys_leave_room_to_delete(context, count, options=()):
         assert not any("a flush failed" in node.log() for node in nodes)
 
 
+@quick
 def test_new_keys_leave_room_to_delete(context):
     new_keys_leave_room_to_delete(context, 1)
 

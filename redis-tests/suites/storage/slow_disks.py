@@ -6,6 +6,7 @@ import os
 from testbed.cluster import DEADLINE_S, fields, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.nodes.shard_state import shard_field
 from testbed.resp import encode, show
@@ -37,6 +38,7 @@ def lead_all_shards(node):
     return not shards
 
 
+@quick
 def test_a_slow_leader_stays_unless_an_election_would_be_quick(context):
     cluster = SlowCluster(context)
     gateway, other = cluster.followers
@@ -94,12 +96,12 @@ def test_a_missed_quorum_counts_the_slow_coordinator(context):
 
 def test_an_election_waits_for_a_slow_vote(context):
     cluster = SlowCluster(context)
-    quick, slow = cluster.followers
+    fast, slow = cluster.followers
     cluster.slow_down(400, slow)
     assert cluster.leader.call("CONSISTENCY", "STRONG", "W", "ALL", "SET", "counter", 0).plain() == b"OK"
     cluster.leader.kill()
-    assert quick.call("GET", "counter").plain() == b"0"
-    expect_increments(quick, 1)
+    assert fast.call("GET", "counter").plain() == b"0"
+    expect_increments(fast, 1)
 
 
 def test_a_shutdown_of_a_leader_is_only_a_pause(context):

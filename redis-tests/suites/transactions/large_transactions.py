@@ -10,6 +10,7 @@ from testbed.datatypes.bulk_writes import (KINDS, PATIENT, SLICED, add, events_u
                                            set_applying, sliced_server, unsigned_zeros, wait_for_in_progress,
                                            wait_until_spread)
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -95,6 +96,7 @@ def check_single_node(context, shards):
     assert_same(dump(server), expected)
 
 
+@quick
 def test_one_shard_matches_redis(context):
     check_single_node(context, 1)
 

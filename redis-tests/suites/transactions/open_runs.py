@@ -10,6 +10,7 @@ from testbed.clients.transactions import settled_cluster
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.resp import encode
 from testbed.workloads.pipelines import counted, keys, sets
 
@@ -49,6 +50,7 @@ def publishing_request(number, key):
             [("MULTI",), ("INCR", key), ("PUBLISH", "news", number), ("EXEC",)]][number // 4 % 4]
 
 
+@quick
 def test_messages_keep_their_order_and_their_counts(context):
     for shards in (1, 4):
         for node in nodes(context, shards):

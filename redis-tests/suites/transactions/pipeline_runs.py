@@ -9,6 +9,7 @@ from testbed.clients.checked_calls import values
 from testbed.clients.transactions import HOLD, SHARDED, kill_script, settled_cluster, wait_until_locked
 from testbed.cluster import CALM, DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.resharding import merge, split
 from testbed.project.admin_tool import report
 from testbed.resp import encode
@@ -47,6 +48,7 @@ def random_request(draw):
     return [draw.choice(others if draw.random() < 0.04 else commands)]
 
 
+@quick
 def test_replies_are_those_of_redis(context):
     reference = context.reference_server()
     singles = [context.server({**SHARDED, "appendfsync": "always"}), context.server({"shards": 4, "io-threads": 1})]

@@ -6,6 +6,7 @@ from testbed.clients.client_ports import agreed_leaders, hand_over
 from testbed.clients.transactions import HOLD, SHARDED, block, settled_cluster, transact, wait_until_locked
 from testbed.cluster import DEADLINE_S, strong
 from testbed.harness import durable, wait_for
+from testbed.marks import quick
 from testbed.workloads.bank import Bank, audit, open_accounts
 
 IO_THREADS = 2
@@ -43,6 +44,7 @@ def test_a_single_node_recovers_whole_transactions(context):
         assert not audit(client).is_error
 
 
+@quick
 def test_locks_and_waiters_outlast_their_coordinator(context):
     cluster = settled_cluster(context, QUICK)
     home, participant, other = cluster["n2"], cluster["n3"], cluster["n1"]

@@ -9,6 +9,7 @@ from testbed.clients.client_ports import REDIRECT, call, connect
 from testbed.clients.transactions import HOLD, SHARDED, block, kill_script, settled_cluster, transact, wait_until_locked
 from testbed.cluster import DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.workloads.bank import Bank, open_accounts
 
 shared = {}
@@ -27,6 +28,7 @@ def nodes(context):
     return shared["cluster"].nodes
 
 
+@quick
 def test_a_string_that_is_created_in_place_keeps_its_bytes(context):
     with nodes(context)[0].connect() as client:
         writes = [["SETRANGE", "a", 20, "x"], ["SETBIT", "b", 167, 1], ["BITFIELD", "c", "SET", "u8", "#20", 2]]

@@ -8,6 +8,7 @@ import yaml
 from testbed.clients.http_client import http_server
 from testbed.cluster import CALM, DEADLINE_S, local, strong
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.monitoring.health_problems import expect_end, expect_problem
 from testbed.monitoring.prometheus_rules import promtool
 from testbed.monitoring.surveys import survey
@@ -38,6 +39,7 @@ def wait_for_entry(node, role, shard, state, awaited):
     return wait_for(found, "%s of shard %d is %s and waits for %s" % (role, shard, state, awaited), DEADLINE_S, 0.01)
 
 
+@quick
 def test_counters_and_waits_beside_long_scripts(context):
     server, api = http_server(context, {"shards": 4, "io-threads": 4, "script-time-limit": 60000})
     b, c, d, a = KEYS

@@ -9,6 +9,7 @@ from concurrent.futures import ThreadPoolExecutor
 from testbed.clients.transactions import SHARDED, settled_cluster, transact
 from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
+from testbed.marks import quick_among
 
 IO_THREADS = 2
 
@@ -122,6 +123,7 @@ def a_script_that_always_finds_new_keys_ends(server, context):
     assert reply.result().value == 1, reply.result()
 
 
+@quick_among("fields_that_others_have_seen_expire_stay_expired_one_shard")
 def tests(context):
     def run(test, place, context):
         context.require_capstan()

@@ -4,6 +4,7 @@ import contextlib
 import socket
 
 from testbed.harness import durable, info, wait_for
+from testbed.marks import quick
 from testbed.resp import encode, show
 from testbed.workloads.threads import in_parallel
 
@@ -73,6 +74,7 @@ def expect_still_waiting(server, clients):
 # -- who is served --------------------------------------------------------------------------------------------------
 
 
+@quick
 def test_first_come_first_served(context):
     server = empty_server()
     with waiting(server, *["BLPOP l 0"] * 4) as clients:

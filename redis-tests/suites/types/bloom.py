@@ -3,6 +3,7 @@
 from testbed.clients.checked_calls import ask, refusal
 from testbed.datatypes.bloom_filters import has_all, start
 from testbed.harness import wait_for
+from testbed.marks import quick
 
 IO_THREADS = 2
 
@@ -41,6 +42,7 @@ REFUSALS = {
 }
 
 
+@quick
 def test_replies_in_both_protocols(context):
     server = start(context)
     fields = " ".join("+%s :%d" % pair for pair in zip(INFO_NAMES, [100, 256, 1, 3, 2]))

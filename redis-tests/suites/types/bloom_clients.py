@@ -6,6 +6,7 @@ import sys
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM
 from testbed.harness import Skip
+from testbed.marks import quick
 from testbed.programs import run
 from testbed.releases.protocol_versions import wait_until_upgraded
 
@@ -47,6 +48,7 @@ def run_at_follower(program, *arguments):
     assert code == 0, out + err
 
 
+@quick
 def test_redis_py(context):
     run_at_follower([sys.executable, "-c", REDIS_PY])
 

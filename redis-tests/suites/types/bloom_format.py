@@ -4,6 +4,7 @@ import struct
 
 from testbed.clients.checked_calls import ask, refusal
 from testbed.datatypes.bloom_filters import chunks_of, has_all, restore_elements, start, tally
+from testbed.marks import quick
 
 LAST_ITERATOR = 2**52
 # After BF.INSERT k CAPACITY 1 ERROR 0.000004 ITEMS apple pear: the two layers, and the set bits by block address.
@@ -42,6 +43,7 @@ def pinned_chunk():
                      *[bytes.fromhex(layer) + struct.pack("<Q", 1) for layer in PINNED_LAYERS]])
 
 
+@quick
 def test_the_stored_format_is_fixed(context):
     with start(context).connect() as client:
         ask(client, "BF.INSERT", "k", "CAPACITY", 1, "ERROR", 0.000004, "ITEMS", "apple", "pear")

@@ -5,6 +5,7 @@ import contextlib
 from testbed.clients.checked_calls import ask, refusal
 from testbed.cluster import CALM, local
 from testbed.datatypes.bloom_filters import chunks_of, has_all, restore_elements, tally
+from testbed.marks import quick
 from testbed.nodes.conflicts import exchange_writes
 from testbed.releases.protocol_versions import wait_until_upgraded
 
@@ -77,6 +78,7 @@ class Side:
         assert all(found[1:]), (key, level)
 
 
+@quick
 def test_random_histories(context):
     choose, expected = context.random, {}
     all_levels = [*WEAK_LEVELS, ("EVENTUAL",), ("STRONG",), ("STRONG",)]

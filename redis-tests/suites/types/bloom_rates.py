@@ -4,6 +4,7 @@ import struct
 
 from testbed.clients.checked_calls import ask
 from testbed.datatypes.bloom_filters import chunks_of, start
+from testbed.marks import quick
 
 # Error rate, capacity, expansion, and the number of layers to fill.
 CASES = [(0.01, 100_000, 0, 1), (0.001, 100_000, 0, 1), (0.01, 100, 0, 1), (0.2, 20_000, 0, 1), (0.01, 100, 2, 10),
@@ -38,6 +39,7 @@ def report(context, client, case, ratio):
     assert ratio <= 1.2, case
 
 
+@quick
 def test_queries_for_other_items(context):
     with start(context).connect() as client:
         for case in CASES:

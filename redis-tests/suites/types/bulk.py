@@ -9,11 +9,13 @@ from testbed.cluster import error_word, local, strong
 from testbed.datatypes.bulk_writes import (add, events_until_now, in_progress, random_commands, set_applying,
                                            sliced_server, unsigned_zeros, wait_for_in_progress)
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.storage.data_files import data_file, flip, incompressible, maintain
 
 IO_THREADS = 2
 
 
+@quick
 def test_same_replies_data_and_events_as_redis(context):
     events = {"notify-keyspace-events": "EAn"}
     servers = [sliced_server(context, cache_memory="1mb", dirty_memory="256kb", **events),

@@ -9,6 +9,7 @@ from testbed.cluster import error_word
 from testbed.datatypes.bulk_streams import creation, state
 from testbed.datatypes.bulk_writes import (KINDS, add, events_until_now, in_progress, set_applying, sliced_server,
                                            wait_for_in_progress)
+from testbed.marks import quick
 from testbed.migration.import_tools import with_trailer
 
 IO_THREADS = 2
@@ -43,6 +44,7 @@ def random_commands(draw):
     ])
 
 
+@quick
 def test_same_replies_data_and_events_as_redis(context):
     events = {"notify-keyspace-events": "EAn"}
     servers = [sliced_server(context, **events), context.reference_server(events)]

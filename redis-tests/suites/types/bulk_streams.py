@@ -12,6 +12,7 @@ from testbed.datatypes.bulk_writes import (PATIENT, SLICED, in_one_record, in_pr
                                            wait_for_in_progress, wait_until_spread)
 from testbed.differential.stream_rounds import compare_rounds
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.shard_state import newest_term
 
 IO_THREADS = 2
@@ -50,6 +51,7 @@ def without_idle_times(value):
     return value[:2] + value[3:] if is_claimed else [without_idle_times(item) for item in value]
 
 
+@quick
 def test_random_sequences_match_redis(context):
     server = sliced_server(context, bulk_threshold="1")
     compare_rounds(context, server, 1000, [server.crash])

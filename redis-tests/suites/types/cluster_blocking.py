@@ -8,6 +8,7 @@ from testbed.clients.blocked_clients import block, expect, wait_until_blocked
 from testbed.cluster import APPLIED, CALM, REFUSED, UNKNOWN, error_word, outcome, strong
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.resp import show
 
 shared = {}
@@ -30,6 +31,7 @@ def empty_cluster(context):
     return cluster
 
 
+@quick
 def test_first_come_first_served(context):
     cluster = empty_cluster(context)
     clients = block(cluster.nodes * 3, "BLPOP", "l", "0")

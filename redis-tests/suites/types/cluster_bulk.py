@@ -10,6 +10,7 @@ from testbed.datatypes.bulk_writes import (KINDS, PATIENT, SLICED, add, in_one_r
                                            set_applying, wait_for_in_progress, wait_until_spread)
 from testbed.harness import wait_for
 from testbed.load import Load
+from testbed.marks import quick
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.resharding import keys_in, slots_by_shard
 from testbed.storage.fsync_faults import SlowCluster
@@ -57,6 +58,7 @@ class Twins:
         return [bulk, *in_one_record(record)]
 
 
+@quick
 def test_merges_with_weak_writes_as_one_record_would(context):
     cluster = context.cluster(directives={**PATIENT, **CALM})
     cluster.settle()

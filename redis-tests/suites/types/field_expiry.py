@@ -10,6 +10,7 @@ from testbed.backup.change_feed import present, transactions, update
 from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.datatypes.bulk_writes import SLICED, in_progress, set_applying, wait_for_in_progress
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.nodes.resharding import merge, split
 
 IO_THREADS = 2
@@ -45,6 +46,7 @@ def mixed_hashes(prefix=""):
             for kind, options in enumerate((("PXAT", LATER), ("PXAT", LATER + 1), ()))]
 
 
+@quick
 def test_expired_fields_are_hidden_until_they_are_removed(context):
     cluster = context.cluster(directives={**CALM, **DEBUG})
     leader = cluster.settle()

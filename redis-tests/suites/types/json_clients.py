@@ -7,6 +7,7 @@ import sys
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM
 from testbed.harness import Skip
+from testbed.marks import quick
 from testbed.paths import TESTS
 
 IO_THREADS = 2
@@ -27,6 +28,7 @@ def run_client(command, protocols):
         assert (result.returncode, result.stdout) == (0, "done\n"), "RESP%d: %s" % (protocol, result.stderr)
 
 
+@quick
 def test_redis_py(context):
     run_client([sys.executable, "-m", "testbed.clients.json_redis_py"], [2])
 

@@ -5,11 +5,13 @@ import json
 from testbed.cluster import local
 from testbed.datatypes.json_replicas import agreed_documents, ask
 from testbed.differential.json_generator import Generator, words
+from testbed.marks import quick
 from testbed.nodes.conflicts import conflict_cluster, exchange_writes
 
 STALL_TIMEOUT = 0
 
 
+@quick
 def test_random_writes_converge(context):
     cluster, *_ = conflict_cluster(context)
     keys = ["%s:%d" % (policy, number) for policy in ("lww", "max", "concat") for number in range(15)]

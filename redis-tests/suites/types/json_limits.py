@@ -2,6 +2,8 @@
 
 import json
 
+from testbed.marks import quick
+
 MIB = 1 << 20
 
 
@@ -22,6 +24,7 @@ def expect_refusals(context, document, *cases):
         assert server.peak_rss_bytes() - memory < 600 * MIB
 
 
+@quick
 def test_depth(context):
     expect_refusals(
         context, '{"a":%s}' % nested(127),

@@ -10,6 +10,7 @@ from testbed.cluster import CALM, local
 from testbed.datatypes.json_replicas import agreed_documents, ask
 from testbed.differential.json_generator import Generator, words
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.migration.export_tools import exporting
 from testbed.nodes.conflicts import conflict_cluster, exchange_writes
 from testbed.nodes.resharding import split
@@ -27,6 +28,7 @@ def document(server, key):
     return json.loads(server.call("JSON.GET", key).value or '"missing"')
 
 
+@quick
 def test_a_write_logs_only_its_change(context):
     server = context.server()
     run_all(server, [["JSON.SET", "k", "$", json.dumps(track(20_000))]])

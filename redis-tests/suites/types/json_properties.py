@@ -6,6 +6,7 @@ import re
 from testbed.cluster import CALM
 from testbed.differential.json_generator import Generator, Path, words
 from testbed.differential.json_model import ERROR, Model
+from testbed.marks import quick
 
 KEYS = ["a", "b", "c", "d"]
 READ_ALL = ["JSON.MGET", *KEYS, Path(".", True)]
@@ -44,6 +45,7 @@ def compare(context, client, model, rounds):
     assert 0 < errors < total / 2
 
 
+@quick
 def test_one_node_with_restarts(context):
     server, model = context.server(), Model()
     for restart in (server.restart, server.crash):

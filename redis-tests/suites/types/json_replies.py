@@ -4,6 +4,7 @@ import functools
 import shlex
 
 from testbed.cluster import local
+from testbed.marks import quick_among
 
 IO_THREADS = 2
 
@@ -184,6 +185,7 @@ def check_cases(protocol, shards, context):
     assert not failures, "\n".join(failures)
 
 
+@quick_among("resp2_with_1_shards")
 def tests(context):
     for protocol in (2, 3):
         for shards in (1, 4):

@@ -10,6 +10,7 @@ from testbed.backup.change_feed import change, present, transactions
 from testbed.backup.standby_links import catch_up, link
 from testbed.cluster import CALM, DEADLINE_S, error_word, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import (FakeSource, following, module_value, rdb_file, rdb_string, run_import,
                                             with_trailer)
 from testbed.monitoring.surveys import large_keys
@@ -60,6 +61,7 @@ def populated(context, directives=()):
     return server
 
 
+@quick
 def test_commands_on_keys(context):
     for directives in (SLICED, {"shards": 4, "io-threads": 2}):
         server = populated(context, directives)

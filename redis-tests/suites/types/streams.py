@@ -8,6 +8,7 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.differential.stream_generator import HOUR_MS, OlderStreamPair
 from testbed.differential.stream_rounds import compare_rounds
 from testbed.harness import durable, info, wait_for
+from testbed.marks import quick
 from testbed.nodes.lost_disks import lose_disk
 from testbed.project.manual_examples import code_blocks
 from compare.cases import all_cases, read_differences
@@ -54,6 +55,7 @@ def ids_of(entries):
 # -- one node
 
 
+@quick
 def test_random_sequences(context):
     context.require_capstan()
     server = context.server({**durable(context.program, "always"), **LITTLE_MEMORY})

@@ -8,6 +8,7 @@ from testbed.datatypes.bulk_writes import sliced_server
 from testbed.differential.stream_generator import HOUR_MS, NewerStreamGenerator, StreamPair, same_reply
 from testbed.differential.stream_rounds import run_rounds
 from testbed.harness import durable, info, wait_for
+from testbed.marks import quick
 from testbed.migration.import_tools import SOURCE, following, other_server, with_trailer
 from testbed.workloads.sample_data import as_map
 
@@ -60,6 +61,7 @@ def copy_by_dump(source, target):
     run_all(target, [("RESTORE", key, 0, source.call("DUMP", key).value, "REPLACE") for key in ("s", "once")])
 
 
+@quick
 def test_slices_match_single_records(context):
     sliced = emptied("sliced")
     run_rounds(context, StreamPair(sliced, emptied("plain"), 2, {}), NewerStreamGenerator(context.random), 700,

@@ -1,9 +1,11 @@
 """A node receives messages of a newer release. The proxies between the nodes stand in for it by changing words."""
 
 from testbed.cluster import CALM
+from testbed.marks import quick
 from testbed.resp import show
 
 
+@quick
 def test_an_unknown_forwarded_command_or_option_gets_an_error(context):
     context.require_capstan()
     cluster = context.cluster(directives=CALM, network="proxies")

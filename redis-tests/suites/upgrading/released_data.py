@@ -13,6 +13,7 @@ import types
 from testbed.backup.backup_tools import address, run_all, succeed
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import info, wait_for
+from testbed.marks import quick_among
 from testbed.migration.export_tools import AS_USERS, RELEASED_USERS, assert_exported, exporting, run_export
 from testbed.nodes.resharding import merge, split
 from testbed.nodes.starts import fails_to_start, flag, wait_for_log
@@ -27,6 +28,7 @@ from testbed.storage.data_files import incompressible, lmdb_field, maintain
 PREFIXES = ("strong:", "local:")
 
 
+@quick_among("1a1cdbc_one_node_clean")
 def tests(context):
     for release in sorted(os.listdir(ARCHIVES)):
         for scenario in SCENARIOS:

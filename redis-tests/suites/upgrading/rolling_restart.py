@@ -3,6 +3,7 @@
 from testbed.backup.backup_tools import Tool
 from testbed.cluster import CALM, local
 from testbed.harness import wait_for
+from testbed.marks import quick
 from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.project.admin_tool import report
 from testbed.releases.released_server import SECOND, needs_release, released_server
@@ -26,6 +27,7 @@ def restart_all(context, cluster):
     book.check(cluster)
 
 
+@quick
 def test_under_load(context):
     restart_all(context, context.cluster(4, {**CALM, "shards": 4}, replicas=3))
 
