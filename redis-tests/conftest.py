@@ -76,6 +76,17 @@ def matches(name, patterns):
     return any(fnmatch.fnmatchcase(name, pattern + "*") for pattern in patterns)
 
 
+def may_match(suite, pattern):
+    """False if the pattern of --only can match no test of the suite's file, which then need not be imported."""
+    suite_part, slash, _ = pattern.partition("/")
+    if "[" in pattern or fnmatch.fnmatchcase(suite.stem, suite_part if slash else suite_part + "*"):
+        return True
+    if "*" not in suite_part and "?" not in suite_part:
+        return False
+    # A wildcard can reach into the test's name. Only the name of a generated test can contain a slash.
+    return not slash or b"\ndef tests(" in suite.read_bytes()
+
+
 def as_pytest_function(function, build_failure=None, checks_guarantee=False):
     def run(context):
         try:
@@ -104,6 +115,8 @@ class Suite(pytest.Module):
 
     def collect(self):
         options = self.config.option
+        if not any(may_match(self.path, pattern) for pattern in options.only or [""]):
+            return
         self.add_marker(pytest.mark.timeout(options.timeout or (DEEP_DEADLINE_S if options.deep else DEADLINE_S)))
         checks, patterns = guarantees.checks(), guarantees.patterns()
         for name, function in list(self.functions()):

@@ -20,6 +20,8 @@ def test_first(context):
 def test_second(context):
     pass
 '''
+PLAIN = "def test_get(context):\n    pass\n"
+GENERATED = "\ndef tests(context):\n    yield 'strings/set', print\n"
 
 
 def collected(context, suites, *options):
@@ -36,3 +38,15 @@ def test_only_marked_tests_are_quick(context):
 def test_a_mark_for_a_test_that_is_gone_is_an_error(context):
     said = run_pytest(context, {"sample": MARKED.replace('("two", check)', '("2", check)')}, "--collect-only")
     assert "tests() does not generate ['two']" in said, said
+
+
+def test_only_imports_no_suite_that_cannot_match(context):
+    suites = {"strings": PLAIN, "broken": "assert False"}
+    for pattern in ("strings/", "str", "*strings/", "*ings/g"):
+        assert collected(context, suites, "--only", pattern) == ["strings/get"], pattern
+
+
+def test_a_wildcard_also_matches_within_names(context):
+    suites = {"strings": PLAIN, "cases": GENERATED}
+    assert collected(context, suites, "--only", "*strings/") == ["cases/strings/set", "strings/get"]
+    assert collected(context, suites, "--only", "*get", "--only", "c") == ["cases/strings/set", "strings/get"]
