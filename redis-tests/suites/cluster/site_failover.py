@@ -178,6 +178,17 @@ def lose_the_voter(context, program=None, network="loopback"):
     return cluster, lost
 
 
+def test_a_shard_continues_from_the_survivor_with_the_longest_log(context):
+    """n1 has the flag, but lacks the write of `a`. It would fetch that only for a quorum command, and gets none."""
+    cluster, _ = lose_the_voter(context)
+    first = cluster["n1"]
+    with flag(first, "--force-new-cluster=n1,n2"):
+        cluster.launch()
+    wait_for_log(first, "n3 is removed")
+    assert "shard 1 continues from n2" in first.log()  # the shard of `a`
+    assert cluster.retry("n1", "MGET", "a", "b") == ["strong", "weak"]
+
+
 def test_nothing_changes_until_the_survivors_answer(context):
     cluster, lost = lose_the_voter(context)
     first, second = cluster.nodes
