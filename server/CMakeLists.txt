@@ -16,8 +16,8 @@ target_link_libraries(capstan-json PUBLIC capstan-quorum capstan-base absl::btre
     PRIVATE ${RE2_LIBRARY} absl::base)
 
 # ---- the server
-# Every batch of the server includes command.h, which takes two seconds to parse.
-set(server_headers ${THIRD_PARTY_HEADERS} [["server/table/command.h"]])
+# Every batch of the server includes call.h, which takes two seconds to parse.
+set(server_headers ${THIRD_PARTY_HEADERS} [["server/table/call.h"]])
 add_library(precompiled-for-server OBJECT ${CMAKE_BINARY_DIR}/empty.cc)
 target_precompile_headers(precompiled-for-server PRIVATE ${server_headers})
 # ccache takes the previous precompiled header for the input of the next one, and may then return a stale result.
@@ -87,8 +87,8 @@ include(http/sources.cmake)
 target_sources(capstan-server PRIVATE $<TARGET_OBJECTS:capstan-server-admin>)
 
 # Every command family uses the same names for its table. In a unity batch each file gets its own suffix.
-set(per_file_names "#include \"server/table/command.h\"\n#define PASTE(a, b) a##b\n#define SUFFIXED(a, b) PASTE(a, b)\n")
-foreach(name help kCommands kFirst kFlags kGatherTips kOneKey kSubcommands kTips)
+set(per_file_names "#include \"server/table/call.h\"\n#define PASTE(a, b) a##b\n#define SUFFIXED(a, b) PASTE(a, b)\n")
+foreach(name help kCommands kDefaults kFlags kGatherTips kSubcommands kTips)
   string(APPEND per_file_names "#define ${name} SUFFIXED(${name}_, UNITY_FILE)\n")
 endforeach()
 foreach(target capstan-server capstan-server-admin)

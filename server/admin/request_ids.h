@@ -1,6 +1,7 @@
 // Measures and deletes the stored replies of STRONG ID and ONCE (table/once.h).
 #pragma once
 
+#include "lmdb-store/keyspace/keyspace.h"
 #include "server/table/command.h"
 
 namespace capstan {

@@ -8,6 +8,7 @@
 #include <span>
 #include <string>
 
+#include "base/ids.h"
 #include "server/table/command.h"
 
 namespace capstan {

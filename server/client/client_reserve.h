@@ -6,6 +6,8 @@
 #include <string_view>
 #include <vector>
 
+#include "server/table/call.h"
+
 namespace capstan {
 
 class ClientHost;

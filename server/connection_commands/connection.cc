@@ -158,16 +158,15 @@ Outcome reset(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.categories = "connection", .group = "connection", .complexity = "O(1)"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "ping",
      .arity = -1,
      .flags = kFast | kWhileSubscribed,
      .traits = kOnSentinelPort,
      .run = ping,
-     .categories = "connection",
-     .group = "connection",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Replies PONG, or the message",
      .syntax = "[<message:string>]",
      .tips = "request_policy:all_shards response_policy:all_succeeded"},
@@ -175,10 +174,7 @@ constexpr CommandSpec kCommands[] = {
      .arity = 2,
      .flags = kLoading | kStale | kFast,
      .run = echo,
-     .categories = "connection",
-     .group = "connection",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Replies the message",
      .syntax = "<message:string>"},
     {.name = "quit",
@@ -186,20 +182,14 @@ constexpr CommandSpec kCommands[] = {
      .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kNotQueued | kWhileSubscribed,
      .traits = kOnSentinelPort,
      .run = quit,
-     .categories = "connection",
-     .group = "connection",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Closes the connection when the replies so far are sent"},
     {.name = "select",
      .arity = 2,
      .flags = kLoading | kStale | kFast,
      .traits = kSelectsDatabase,
      .run = select,
-     .categories = "connection",
-     .group = "connection",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Chooses the connection's database",
      .syntax = "<index:integer>"},
     {.name = "auth",
@@ -207,10 +197,7 @@ constexpr CommandSpec kCommands[] = {
      .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kAllSecret,
      .traits = kOnSentinelPort,
      .run = auth,
-     .categories = "connection",
-     .group = "connection",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Proves who the client is",
      .syntax = "[<username:string>] <password:string>"},
     {.name = "hello",
@@ -218,10 +205,7 @@ constexpr CommandSpec kCommands[] = {
      .flags = kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kSomeSecret,
      .traits = kOnSentinelPort,
      .run = hello,
-     .categories = "connection",
-     .group = "connection",
      .since = "6.0.0",
-     .complexity = "O(1)",
      .summary = "Agrees on the protocol, and says what this server is",
      .syntax = "[<protover:integer> [AUTH <username:string> <password:string>] [SETNAME <clientname:string>]]"},
     {.name = "reset",
@@ -229,15 +213,12 @@ constexpr CommandSpec kCommands[] = {
      .flags =
          kNoscript | kLoading | kStale | kFast | kNoAuth | kAllowBusy | kNotQueued | kWhileSubscribed | kAfterOthers,
      .run = reset,
-     .categories = "connection",
-     .group = "connection",
      .since = "6.2.0",
-     .complexity = "O(1)",
      .summary = "Makes the connection what it was when it was opened"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> connection_commands() { return kCommands; }
+CommandFamily connection_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

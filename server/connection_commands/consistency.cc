@@ -99,13 +99,14 @@ Outcome readwrite(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.categories = "connection", .group = "cluster", .complexity = "O(1)"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "consistency",
      .arity = -1,
      .flags = kLoading | kStale | kFast | kMovableKeys | kAfterOthers,
      .traits = kLevelPrefix,
      .run = consistency,
-     .categories = "connection",
      .group = "connection",
      .since = "capstan",
      .complexity = "O(1), or that of the command",
@@ -120,24 +121,18 @@ constexpr CommandSpec kCommands[] = {
      .arity = 1,
      .flags = kLoading | kStale | kFast,
      .run = readonly,
-     .categories = "connection",
-     .group = "cluster",
      .since = "3.0.0",
-     .complexity = "O(1)",
      .summary = "Makes the connection's reads LOCAL"},
     {.name = "readwrite",
      .arity = 1,
      .flags = kLoading | kStale | kFast,
      .run = readwrite,
-     .categories = "connection",
-     .group = "cluster",
      .since = "3.0.0",
-     .complexity = "O(1)",
      .summary = "Ends READONLY"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> consistency_commands() { return kCommands; }
+CommandFamily consistency_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

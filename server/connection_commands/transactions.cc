@@ -313,14 +313,14 @@ Outcome unwatch(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.categories = "transaction", .group = "transactions"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "multi",
      .arity = 1,
      .flags = kFlags,
      .traits = kBeginsTransaction,
      .run = multi,
-     .categories = "transaction",
-     .group = "transactions",
      .since = "1.2.0",
      .complexity = "O(1)",
      .summary = "Starts a transaction: the commands that follow wait for EXEC"},
@@ -329,8 +329,6 @@ constexpr CommandSpec kCommands[] = {
      .flags = kNoscript | kLoading | kStale | kSkipSlowlog | kNotQueued,
      .traits = kRunsTransaction,
      .run = exec,
-     .categories = "transaction",
-     .group = "transactions",
      .since = "1.2.0",
      .complexity = "that of the commands",
      .summary = "Runs the commands that wait as one atomic step, unless a watched key has changed"},
@@ -338,8 +336,6 @@ constexpr CommandSpec kCommands[] = {
      .arity = 1,
      .flags = kFlags,
      .run = discard,
-     .categories = "transaction",
-     .group = "transactions",
      .since = "2.0.0",
      .complexity = "O(N) for N commands that wait",
      .summary = "Forgets the transaction"},
@@ -349,9 +345,7 @@ constexpr CommandSpec kCommands[] = {
      .traits = kWatchesKeys,
      .keys = {1, -1, 1},
      .run = watch,
-     .categories = "transaction",
      .key_use = "RO",
-     .group = "transactions",
      .since = "2.2.0",
      .complexity = "O(N) for N keys",
      .summary = "Makes the next EXEC depend on these keys being unchanged",
@@ -360,8 +354,6 @@ constexpr CommandSpec kCommands[] = {
      .arity = 1,
      .flags = kNoscript | kLoading | kStale | kFast | kAllowBusy,
      .run = unwatch,
-     .categories = "transaction",
-     .group = "transactions",
      .since = "2.2.0",
      .complexity = "O(1)",
      .summary = "Forgets all watched keys"},
@@ -369,6 +361,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> transaction_commands() { return kCommands; }
+CommandFamily transaction_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -252,15 +252,14 @@ Outcome waitsettled(Call& call) {
   return Outcome::kLater;
 }
 
+constexpr CommandDefaults kDefaults = {.categories = "connection", .group = "generic", .complexity = "O(1)"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "wait",
      .arity = 3,
      .flags = kAfterOthers,
      .run = wait,
-     .categories = "connection",
-     .group = "generic",
      .since = "3.0.0",
-     .complexity = "O(1)",
      .summary = "Waits until that many other nodes hold the writes of this connection; those of a majority do already",
      .syntax = "<numreplicas:integer> <timeout:integer>",
      .tips = "request_policy:all_shards response_policy:agg_min"},
@@ -268,10 +267,7 @@ constexpr CommandSpec kCommands[] = {
      .arity = 4,
      .flags = kAfterOthers,
      .run = waitaof,
-     .categories = "connection",
-     .group = "generic",
      .since = "7.2.0",
-     .complexity = "O(1)",
      .summary = "Waits until the writes of this connection are durable",
      .syntax = "<numlocal:integer> <numreplicas:integer> <timeout:integer>",
      .tips = "request_policy:all_shards response_policy:agg_min"},
@@ -279,8 +275,6 @@ constexpr CommandSpec kCommands[] = {
      .arity = 2,
      .flags = kNoscript | kAfterOthers,
      .run = waitsettled,
-     .categories = "connection",
-     .group = "generic",
      .since = "capstan",
      .complexity = "O(N) for N shards",
      .summary = "Waits until every STRONG read sees the EVENTUAL and LOCAL writes of this connection",
@@ -290,6 +284,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> waiting_commands() { return kCommands; }
+CommandFamily waiting_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -22,7 +22,7 @@
 #include "server/process/error_table.h"
 #include "server/shard/transactions/branch_messages.h"
 #include "server/stats/task_trace.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 #include "server/table/level.h"
 #include "server/table/once.h"
 #include "server/table/owned_arguments.h"

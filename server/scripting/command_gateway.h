@@ -7,6 +7,7 @@
 
 #include "server/acl/denial.h"
 #include "server/scripting/script_host.h"
+#include "server/table/call.h"
 #include "server/table/command_cache.h"
 #include "server/traffic/traffic_sampler.h"
 

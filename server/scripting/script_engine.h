@@ -13,6 +13,7 @@
 #include "base/result.h"
 #include "server/scripting/script_host.h"
 #include "server/scripting/script_limits.h"
+#include "server/table/call.h"
 
 namespace capstan {
 namespace scripting {

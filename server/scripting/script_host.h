@@ -7,6 +7,7 @@
 #include <optional>
 #include <string>
 
+#include "server/eval/evaluation.h"
 #include "server/table/command.h"
 
 namespace capstan {

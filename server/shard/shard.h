@@ -37,6 +37,7 @@
 #include "server/shard/replica/replica_driver.h"
 #include "server/shard/replica/replica_view.h"
 #include "server/shard/shard_state.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

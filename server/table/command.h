@@ -1,6 +1,6 @@
-// The command table's row and what a command function is handed. One file per family (server/commands/*.cc) holds the
-// rows and the functions; everything else that depends on commands (COMMAND, arity and key checks, routing, levels, ACL
-// categories, docs/compatibility.md) reads the table. Adding a command touches its family's file and its test.
+// A row of the command table, and the look-ups in that table. One file for each family of commands has their functions
+// and their rows. Everything else that depends on commands reads the table: COMMAND, the checks of arity and keys,
+// routing, levels, ACL categories and docs/compatibility.md. call.h has the argument of a command's function.
 //
 // Where a command's keys are, its row says in one of these ways, or several, and key_positions.h finds them:
 //   .keys = {1, -1, 1}                       first, last, step: DEL key…; {1, -2, 1}: BLPOP key… timeout
@@ -11,32 +11,16 @@
 #pragma once
 
 #include <cstdint>
-#include <memory>
-#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
 
-#include "base/ids.h"
 #include "base/protocol_version.h"
-#include "resp/writer.h"
-#include "server/eval/evaluation.h"
+#include "quorum/model/element_kind.h"
 
 namespace capstan {
 
-class BulkWriter;
-class Session;
-class Node;
-class Router;
-class ScriptEngine;
-struct RequestId;
-namespace acl {
-class User;
-struct ScriptCaller;
-}  // namespace acl
-namespace backup {
-class ChangeFeed;
-}
+struct Call;
 
 // Where a command runs.
 enum class Scope : uint8_t {
@@ -164,6 +148,8 @@ struct KeyPositions {
   int numkeys = 0;  // the argument that says how many keys follow it, `step` apart if `first` is 0; 0: there is none
   int streams = 0;  // the first argument that may be the word STREAMS; 0: the command has no such word
   int listed = 0;   // the first argument that may be MIGRATE's word KEYS; 0: the command has no such word
+
+  bool operator==(const KeyPositions&) const = default;
 };
 
 // An option behind the arguments that a command always has. What follows its word is a key, or as many arguments that
@@ -188,109 +174,8 @@ enum class Outcome : uint8_t {
   kLater,  // only on a connection: a LaterReply will answer
 };
 
-// What a command that goes on over several turns keeps between them.
-struct CommandState {
-  struct HeldBytes {
-    uint64_t working = 0;
-    uint64_t reply = 0;   // the reply so far
-    uint64_t record = 0;  // what will go into one record
-  };
-
-  virtual ~CommandState() = default;
-  // True: the command does not wait for Locks any more, which could be its own.
-  virtual bool holds_locks() const { return false; }
-  // The bulk write that it is staging, if any.
-  virtual BulkWriter* bulk_writer() { return nullptr; }
-  // A state that grows with the data must report that. It is asked often.
-  virtual HeldBytes held_bytes() const { return {}; }
-
-  DatabaseMap databases;   // when it last paused
-  HeldMemory held_memory;  // RequestGuard keeps it up to date
-};
-
-// … and what a blocking command waits for. A command that finds it there has waited before: a key of another type is
-// then no error, but one that has nothing yet.
-struct Awaited : CommandState {
-  size_t first_key = 0;  // in the arguments
-  size_t keys = 0;
-  int64_t timeout_ms = 0;  // from when it first found nothing; 0: no end
-  // The key that got elements, while the command is run again for that: it looks at no other.
-  std::optional<std::string_view> woken_by;
-  // What the command determined when it first ran (the IDs that XREAD's `$` stood for). It moves to the next leader.
-  std::string resume_point;
-};
-
-struct CommandSpec;
-
 // CommandSpec::key_use of shard channels: COMMAND reports their positions, but they are no keys.
 inline constexpr std::string_view kNotKey = "not_key";
-
-// The steps on a reply's way to its client. Each makes further copies of it.
-enum ReplyRoute : uint8_t {
-  kThroughTask = 1 << 0,  // it is not written straight into the connection's buffer
-  kToOtherWorker = 1 << 1,
-  kToOtherNode = 1 << 2,
-  kInTransaction = 1 << 3,  // it is a part of EXEC's reply
-  kAcrossShards = 1 << 4,   // the request runs as a transaction with locks
-  kFromBranch = 1 << 5,     // with kAcrossShards: the coordinator has sent the command
-  kJoined = 1 << 6,         // it is joined with the command's replies from other shards
-};
-
-struct Call {
-  const CommandSpec* spec = nullptr;
-  // args[0] is the command's name as the client wrote it.
-  std::span<const std::string_view> args;
-  // The client's number for it, until the shard calls translate(). From then on it is the stored number.
-  Database database = 0;
-  std::optional<Database> translated_from = {};
-  bool from_script = false;
-  bool confined = false;       // RequestOrigin::confined
-  bool no_touch = false;       // RequestOrigin::no_touch
-  bool denies_oom = false;     // of a script's command: the script has not written yet, and must not on a full shard
-  uint8_t reply_route = 0;     // ReplyRoute
-  bool can_postpone = true;    // its evaluation may be dropped and repeated for the sake of memory
-  bool may_set_aside = false;  // a read of a cold page ends it with kFetch (cold_attempt.h)
-  int64_t now_ms = 0;          // the node's wall clock at the start of the turn
-  // Scopes kShard, kSplit, kEveryShard; nullptr for kConnection.
-  Evaluation* evaluation = nullptr;
-  // Scope kConnection; nullptr for the others.
-  Session* session = nullptr;
-  Node* node = nullptr;
-  resp::Writer* writer = nullptr;
-  // proto-max-bulk-len: no command makes a longer string.
-  uint64_t max_string_bytes = uint64_t{64} << 20;
-  const Router* router = nullptr;  // of the worker
-  // bulk-threshold: a command on more elements works in slices; 0: never.
-  uint32_t bulk_threshold = 0;
-  // nullptr in a transaction or script, where a command can neither block nor wait for the disk.
-  std::unique_ptr<CommandState>* state = nullptr;
-  // There, a command on a large collection may still work in slices if this is set. A run that returns kAgain must
-  // change nothing but expired keys.
-  std::unique_ptr<CommandState>* nested_state = nullptr;
-  // CONSISTENCY STRONG ID: the shard's matter (once.h).
-  const RequestId* once = nullptr;
-  // The `resolve` directives; nullptr: none.
-  const ResolveRules* resolve_rules = nullptr;
-  ScriptEngine* scripts = nullptr;            // of the worker
-  const MemoryRules* memory_rules = nullptr;  // of the worker; nullptr: the command's memory is not limited
-  uint64_t transaction = 0;                   // in a branch: a hash of the transaction's ID
-  // Whose permissions a script's commands need; nullptr: they are not restricted.
-  const acl::ScriptCaller* caller = nullptr;
-  uint64_t client = 0;    // ReplyAddress::client, for the audit of a script
-  uint64_t importer = 0;  // Consistency::importer
-  // Of the shard, with the flag kChangeFeed.
-  backup::ChangeFeed* feed = nullptr;
-  bool closes_shard = false;  // set by such a command: its record makes a writable shard read-only
-
-  std::unique_ptr<CommandState>* slicing_state() const { return state != nullptr ? state : nested_state; }
-  resp::Writer& reply() { return *writer; }
-  Evaluation& eval() { return *evaluation; }
-  bool reaches_other_shards() const { return evaluation->branch() != nullptr && !confined; }
-  KeyRef key(size_t index) const { return KeyRef(database, args[index]); }
-  Database selected_database() const { return translated_from.value_or(database); }
-  // It may be repeated.
-  void translate(DatabaseMap map) { database = map.stored(translated_from.emplace(selected_database())); }
-};
 
 using CommandFunction = Outcome (*)(Call&);
 // args[0] is the command's name, and the arity fits.
@@ -327,7 +212,7 @@ struct CommandSpec {
   std::string_view tips = {};
   std::span<const KeyOption> key_options = {};
   AllKeys all_keys = AllKeys::kNo;
-  // Nodes with an older protocol version lack the command. The table sets this from the family and from `since`.
+  // Nodes with an older protocol version lack the command. The table raises this for a `since` of 7.2 or later.
   ProtocolVersion protocol = kOldestProtocol;
   // The kind of collection that the command is about; kString: none in particular.
   ElementKind elements = ElementKind::kString;
@@ -342,17 +227,23 @@ struct CommandSpec {
   constexpr bool is(uint64_t any_of) const { return (traits & any_of) != 0; }
 };
 
-// For rows that a function builds.
-constexpr CommandSpec with_traits(uint64_t traits, CommandSpec row, ArgumentTest is_conditional = nullptr) {
-  row.traits |= traits;
-  row.is_conditional = is_conditional;
-  return row;
-}
+// Values for the fields that a family's rows leave out, also those of subcommands. A command with subcommands takes
+// only the group and the protocol. HELP takes no keys, scope or elements.
+struct CommandDefaults {
+  KeyPositions keys;
+  Scope scope = Scope::kConnection;
+  std::string_view categories;
+  std::string_view group;
+  std::string_view complexity;
+  ProtocolVersion protocol = kOldestProtocol;
+  ElementKind elements = ElementKind::kString;
+};
 
-constexpr CommandSpec with_new_expiry(ExpiryArgument new_expiry, CommandSpec row) {
-  row.new_expiry = new_expiry;
-  return row;
-}
+// The commands of one source file. command_families.h lists all families.
+struct CommandFamily {
+  std::span<const CommandSpec> commands;
+  CommandDefaults defaults;
+};
 
 inline bool is_blind_write(const CommandSpec& spec, std::span<const std::string_view> args) {
   return spec.is(kBlindWrite) && (spec.is_conditional == nullptr || !spec.is_conditional(args));
@@ -387,13 +278,4 @@ const CommandSpec* find_subcommand(const CommandSpec& container, std::string_vie
 
 // ERR wrong number of arguments for '<full name>' command
 std::string wrong_arity(const CommandSpec& spec);
-// Each writes the error and returns Outcome::kDone. The message begins with its code ("ERR …").
-Outcome reply_error(Call& call, std::string_view message);
-Outcome reply_wrong_arity(Call& call, const CommandSpec& spec);
-Outcome reply_wrong_type(Call& call);
-Outcome reply_syntax_error(Call& call);
-Outcome reply_not_integer(Call& call);
-// For a read that did not find a usable value: WRONGTYPE, or kFetch. Precondition: kWrongType or kNotResident.
-Outcome refuse(Call& call, Lookup lookup);
-
 }  // namespace capstan

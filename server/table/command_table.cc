@@ -9,7 +9,7 @@
 
 #include "base/check.h"
 #include "server/process/text.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 #include "server/table/command_families.h"
 #include "server/table/new_data.h"
 
@@ -18,9 +18,7 @@ namespace {
 
 constexpr size_t kMaxNameBytes = 64;
 
-using Family = std::span<const CommandSpec> (*)();
-
-constexpr Family kFamilies[] = {
+constexpr CommandFamily (*kFamilies[])() = {
     string_commands,
     substring_commands,
     increment_commands,
@@ -81,20 +79,36 @@ constexpr Family kFamilies[] = {
     blocking_commands,
     geo_commands,
     geo_search_commands,
-    json_commands,
+    json_read_commands,
+    json_write_commands,
+    json_update_commands,
+    json_debug_commands,
     bloom_commands,
 };
 
-// Their commands for shards came with protocol version 2.
-constexpr Family kQuorumProtocolFamilies[] = {
-    capstan_commands,      change_feed_commands, dump_commands,         function_commands,
-    script_commands,       sibling_commands,     stream_claim_commands, stream_commands,
-    stream_group_commands, stream_info_commands, stream_read_commands,  versioned_commands,
-};
+// Completes a row as CommandDefaults describes.
+CommandSpec with_defaults(CommandSpec row, const CommandDefaults& defaults) {
+  if (row.group.empty()) row.group = defaults.group;
+  row.protocol = std::max(row.protocol, defaults.protocol);
+  if (!row.subcommands.empty()) return row;
+  if (row.categories.empty()) row.categories = defaults.categories;
+  if (row.complexity.empty()) row.complexity = defaults.complexity;
+  if (row.name == "help") return row;
+  if (row.keys == KeyPositions{}) row.keys = defaults.keys;
+  if (row.scope == Scope::kConnection) row.scope = defaults.scope;
+  if (row.elements == ElementKind::kString) row.elements = defaults.elements;
+  return row;
+}
 
-ProtocolVersion protocol_of(Family family) {
-  return std::ranges::count(kQuorumProtocolFamilies, family) > 0 ? first_version(Capability::kQuorums)
-                                                                 : kOldestProtocol;
+// The commands of all families by name, each with its family's defaults.
+std::vector<std::pair<CommandSpec, CommandDefaults>> sorted_commands() {
+  std::vector<std::pair<CommandSpec, CommandDefaults>> commands;
+  for (const auto get_family : kFamilies) {
+    const CommandFamily family = get_family();
+    for (const CommandSpec& row : family.commands) commands.emplace_back(row, family.defaults);
+  }
+  std::ranges::sort(commands, {}, [](const auto& command) { return command.first.name; });
+  return commands;
 }
 
 bool is_newer_than_redis_7_0(const CommandSpec& row) { return row.since != "capstan" && row.since >= "7.2"; }
@@ -104,18 +118,13 @@ Outcome run_if_kind_is_supported(Call& call);
 class CommandTable {
  public:
   CommandTable() {
-    std::vector<CommandSpec> top;
-    for (const Family family : kFamilies) {
-      for (const CommandSpec& row : family())
-        top.emplace_back(row).protocol = std::max(row.protocol, protocol_of(family));
-    }
-    std::sort(top.begin(), top.end(), [](const auto& a, const auto& b) { return a.name < b.name; });
+    const auto top = sorted_commands();
     size_t count = top.size();
-    for (const CommandSpec& spec : top) count += spec.subcommands.size();
+    for (const auto& [row, defaults] : top) count += row.subcommands.size();
     rows_.reserve(count);
-    rows_ = top;
+    for (const auto& [row, defaults] : top) rows_.push_back(with_defaults(row, defaults));
     containers_.resize(count, nullptr);
-    for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i);
+    for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i, top[i].second);
     for (CommandSpec& row : rows_) {
       if (row.arity > 0) row.flags |= kTrailingLevel;
       if (row.group == "server") row.traits |= kServerState;
@@ -159,13 +168,13 @@ class CommandTable {
 
  private:
   // The rows of subcommands follow all commands; the reserved room keeps every row in its place.
-  void adopt_subcommands(size_t number) {
+  void adopt_subcommands(size_t number, const CommandDefaults& defaults) {
     CommandSpec& spec = rows_[number];
     if (spec.subcommands.empty()) return;
     const size_t first = rows_.size();
     for (const CommandSpec& subcommand : spec.subcommands) {
       containers_[rows_.size()] = &spec;
-      CommandSpec& row = rows_.emplace_back(subcommand);
+      CommandSpec& row = rows_.emplace_back(with_defaults(subcommand, defaults));
       row.protocol = std::max(row.protocol, spec.protocol);
       row.traits |= spec.traits & kKeepsCachingChoice;
     }
@@ -235,29 +244,8 @@ const CommandSpec* find_subcommand(const CommandSpec& container, std::string_vie
   return found == container.subcommands.end() ? nullptr : &*found;
 }
 
-Outcome reply_error(Call& call, std::string_view message) {
-  call.reply().error(message);
-  return Outcome::kDone;
-}
-
 std::string wrong_arity(const CommandSpec& spec) {
   return "ERR wrong number of arguments for '" + command_full_name(spec) + "' command";
-}
-
-Outcome reply_wrong_arity(Call& call, const CommandSpec& spec) { return reply_error(call, wrong_arity(spec)); }
-
-Outcome reply_wrong_type(Call& call) {
-  return reply_error(call, "WRONGTYPE Operation against a key holding the wrong kind of value");
-}
-
-Outcome reply_syntax_error(Call& call) { return reply_error(call, "ERR syntax error"); }
-
-Outcome reply_not_integer(Call& call) { return reply_error(call, "ERR value is not an integer or out of range"); }
-
-Outcome refuse(Call& call, Lookup lookup) {
-  if (lookup == Lookup::kNotResident) return Outcome::kFetch;
-  CHECK(lookup == Lookup::kWrongType);
-  return reply_wrong_type(call);
 }
 
 }  // namespace capstan

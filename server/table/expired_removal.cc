@@ -3,6 +3,7 @@
 #include <absl/cleanup/cleanup.h>
 
 #include "base/mutant.h"
+#include "server/table/call.h"
 
 namespace capstan {
 namespace {

@@ -1,6 +1,7 @@
 #include "server/table/new_data.h"
 
 #include "server/eval/bulk_format.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

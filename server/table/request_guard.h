@@ -8,7 +8,7 @@
 // The guard only marks the request as stopped (MemoryMeter::is_stopped()). Whoever has begun the record must drop it.
 #pragma once
 
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

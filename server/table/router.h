@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "cluster/map/slot_table.h"
+#include "resp/writer.h"
 #include "server/table/command.h"
 
 namespace capstan {

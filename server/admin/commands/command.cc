@@ -228,14 +228,14 @@ Outcome help(Call& call) {
                     });
 }
 
+constexpr CommandDefaults kDefaults = {.categories = "connection", .group = "server"};
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "count",
      .arity = 2,
      .flags = kFlags,
      .traits = kOnSentinelPort,
      .run = command_count_subcommand,
-     .categories = "connection",
-     .group = "server",
      .since = "2.8.13",
      .complexity = "O(1)",
      .summary = "Replies how many commands there are"},
@@ -244,8 +244,6 @@ constexpr CommandSpec kSubcommands[] = {
      .flags = kFlags,
      .traits = kOnSentinelPort,
      .run = command_docs,
-     .categories = "connection",
-     .group = "server",
      .since = "7.0.0",
      .complexity = "O(N) for N commands",
      .summary = "Says what commands do, and their arguments",
@@ -256,8 +254,6 @@ constexpr CommandSpec kSubcommands[] = {
      .flags = kFlags | kSomeSecret,
      .traits = kOnSentinelPort,
      .run = getkeys,
-     .categories = "connection",
-     .group = "server",
      .since = "2.8.13",
      .complexity = "O(N) for N arguments",
      .summary = "Replies the keys in a command line",
@@ -267,20 +263,23 @@ constexpr CommandSpec kSubcommands[] = {
      .flags = kFlags | kSomeSecret,
      .traits = kOnSentinelPort,
      .run = getkeysandflags,
-     .categories = "connection",
-     .group = "server",
      .since = "7.0.0",
      .complexity = "O(N) for N arguments",
      .summary = "Replies the keys in a command line, and what becomes of each",
      .syntax = "<command:string> <arg:string> …"},
-    with_traits(kOnSentinelPort, help_row(help, "server", "5.0.0", "connection")),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .traits = kOnSentinelPort,
+     .run = help,
+     .since = "5.0.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
     {.name = "info",
      .arity = -2,
      .flags = kFlags,
      .traits = kOnSentinelPort,
      .run = describe_commands,
-     .categories = "connection",
-     .group = "server",
      .since = "2.8.13",
      .complexity = "O(N) for N commands",
      .summary = "Replies what the server knows of commands",
@@ -291,8 +290,6 @@ constexpr CommandSpec kSubcommands[] = {
      .flags = kFlags,
      .traits = kOnSentinelPort,
      .run = command_list,
-     .categories = "connection",
-     .group = "server",
      .since = "7.0.0",
      .complexity = "O(N) for N commands",
      .summary = "Replies the names of commands",
@@ -307,7 +304,6 @@ constexpr CommandSpec kCommands[] = {
      .traits = kOnSentinelPort,
      .run = all,
      .categories = "connection",
-     .group = "server",
      .since = "2.8.13",
      .complexity = "O(N) for N commands",
      .summary = "Replies what the server knows of every command",
@@ -317,6 +313,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> command_commands() { return kCommands; }
+CommandFamily command_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/admin/commands/cluster/map_replies.h"
+#include "server/table/call.h"
 #include "server/table/command_info.h"
 #include "server/table/syntax.h"
 

@@ -125,23 +125,28 @@ Outcome help(Call& call) {
       });
 }
 
+constexpr CommandDefaults kDefaults = {.group = "server", .complexity = "O(N) for N entries"};
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "get",
      .arity = -2,
      .flags = kFlags,
      .run = slowlog_get,
-     .group = "server",
      .since = "2.2.12",
-     .complexity = "O(N) for N entries",
      .summary = "Replies the newest entries of the slow log",
      .syntax = "[<count:integer>]",
      .tips = "request_policy:all_nodes nondeterministic_output"},
-    help_row(help, "server", "6.2.0"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "6.2.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
     {.name = "len",
      .arity = 2,
      .flags = kFlags,
      .run = slowlog_len,
-     .group = "server",
      .since = "2.2.12",
      .complexity = "O(1)",
      .summary = "Replies how many entries the slow log has",
@@ -150,9 +155,7 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kFlags,
      .run = slowlog_reset,
-     .group = "server",
      .since = "2.2.12",
-     .complexity = "O(N) for N entries",
      .summary = "Empties the slow log",
      .tips = "request_policy:all_nodes response_policy:all_succeeded"},
 };
@@ -162,18 +165,21 @@ constexpr CommandSpec kCommandlogSubcommands[] = {
      .arity = 4,
      .flags = kFlags,
      .run = commandlog_get,
-     .group = "server",
      .since = "8.1.0",
-     .complexity = "O(N) for N entries",
      .summary = "Replies the newest entries of a log",
      .syntax = "<count:integer> (SLOW|LARGE-REQUEST|LARGE-REPLY)",
      .tips = "request_policy:all_nodes nondeterministic_output"},
-    help_row(commandlog_help, "server", "8.1.0"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = commandlog_help,
+     .since = "8.1.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
     {.name = "len",
      .arity = 3,
      .flags = kFlags,
      .run = with_log_kind<reply_log_length>,
-     .group = "server",
      .since = "8.1.0",
      .complexity = "O(1)",
      .summary = "Replies how many entries a log has",
@@ -183,22 +189,29 @@ constexpr CommandSpec kCommandlogSubcommands[] = {
      .arity = 3,
      .flags = kFlags,
      .run = with_log_kind<reset_log>,
-     .group = "server",
      .since = "8.1.0",
-     .complexity = "O(N) for N entries",
      .summary = "Empties a log",
      .syntax = "(SLOW|LARGE-REQUEST|LARGE-REPLY)",
      .tips = "request_policy:all_nodes response_policy:all_succeeded"},
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("commandlog", kCommandlogSubcommands, "server", "8.1.0",
-                  "The logs of slow commands, large requests and large replies"),
-    container_row("slowlog", kSubcommands, "server", "2.2.12", "The log of slow commands"),
+    {.name = "commandlog",
+     .arity = -2,
+     .since = "8.1.0",
+     .complexity = "Depends on the subcommand",
+     .summary = "The logs of slow commands, large requests and large replies",
+     .subcommands = kCommandlogSubcommands},
+    {.name = "slowlog",
+     .arity = -2,
+     .since = "2.2.12",
+     .complexity = "Depends on the subcommand",
+     .summary = "The log of slow commands",
+     .subcommands = kSubcommands},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> slowlog_commands() { return kCommands; }
+CommandFamily slowlog_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

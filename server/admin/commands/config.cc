@@ -182,42 +182,43 @@ Outcome help(Call& call) {
                     });
 }
 
+constexpr CommandDefaults kDefaults = {.group = "server", .complexity = "O(1)"};
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "get",
      .arity = -3,
      .flags = kFlags,
      .run = get,
      .categories = "dangerous",
-     .group = "server",
      .since = "2.0.0",
      .complexity = "O(N) for N directives",
      .summary = "Replies directives and their values",
      .syntax = "<parameter:string> …"},
-    help_row(help, "server", "5.0.0"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "5.0.0",
+     .summary = "Lists the subcommands"},
     {.name = "resetstat",
      .arity = 2,
      .flags = kFlags,
      .run = resetstat,
      .categories = "dangerous",
-     .group = "server",
      .since = "2.0.0",
-     .complexity = "O(1)",
      .summary = "Sets the counters of INFO to zero"},
     {.name = "rewrite",
      .arity = 2,
      .flags = kFlags,
      .run = rewrite,
      .categories = "dangerous",
-     .group = "server",
      .since = "2.8.0",
-     .complexity = "O(1)",
      .summary = "Writes the directives as they are now to the configuration file"},
     {.name = "set",
      .arity = -4,
      .flags = kFlags | kSomeSecret,
      .run = set,
      .categories = "dangerous",
-     .group = "server",
      .since = "2.0.0",
      .complexity = "O(N) for N directives",
      .summary = "Changes directives while the server runs",
@@ -226,11 +227,16 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("config", kSubcommands, "server", "2.0.0", "The server's directives"),
+    {.name = "config",
+     .arity = -2,
+     .since = "2.0.0",
+     .complexity = "Depends on the subcommand",
+     .summary = "The server's directives",
+     .subcommands = kSubcommands},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> config_commands() { return kCommands; }
+CommandFamily config_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -170,6 +170,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> debug_commands() { return kCommands; }
+CommandFamily debug_commands() { return {kCommands}; }
 
 }  // namespace capstan

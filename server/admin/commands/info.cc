@@ -138,6 +138,6 @@ Outcome capstan_metrics(Call& call) {
   return Outcome::kLater;
 }
 
-std::span<const CommandSpec> info_commands() { return kCommands; }
+CommandFamily info_commands() { return {kCommands}; }
 
 }  // namespace capstan

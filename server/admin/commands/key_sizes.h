@@ -2,6 +2,7 @@
 // largest.
 #pragma once
 
+#include "server/eval/evaluation.h"
 #include "server/table/command.h"
 
 namespace capstan {

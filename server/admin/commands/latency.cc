@@ -216,32 +216,34 @@ Outcome help(Call& call) {
 
 constexpr std::string_view kGatherTips = "nondeterministic_output request_policy:all_nodes response_policy:special";
 
+constexpr CommandDefaults kDefaults = {.group = "server", .complexity = "O(1)"};
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "doctor",
      .arity = 2,
      .flags = kFlags,
      .run = latency_doctor,
-     .group = "server",
      .since = "2.8.13",
-     .complexity = "O(1)",
      .summary = "Says what the latency monitor has seen",
      .tips = kGatherTips},
     {.name = "graph",
      .arity = 3,
      .flags = kFlags,
      .run = graph,
-     .group = "server",
      .since = "2.8.13",
-     .complexity = "O(1)",
      .summary = "Draws an event's samples",
      .syntax = "<event:string>",
      .tips = kGatherTips},
-    help_row(help, "server", "2.8.13"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "2.8.13",
+     .summary = "Lists the subcommands"},
     {.name = "histogram",
      .arity = -2,
      .flags = kFlags,
      .run = histogram,
-     .group = "server",
      .since = "7.0.0",
      .complexity = "O(N) for N commands",
      .summary = "Replies how long commands take",
@@ -251,9 +253,7 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 3,
      .flags = kFlags,
      .run = history,
-     .group = "server",
      .since = "2.8.13",
-     .complexity = "O(1)",
      .summary = "Replies an event's samples",
      .syntax = "<event:string>",
      .tips = kGatherTips},
@@ -261,29 +261,30 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kFlags,
      .run = latest,
-     .group = "server",
      .since = "2.8.13",
-     .complexity = "O(1)",
      .summary = "Replies each event's last sample",
      .tips = kGatherTips},
     {.name = "reset",
      .arity = -2,
      .flags = kFlags,
      .run = latency_reset,
-     .group = "server",
      .since = "2.8.13",
-     .complexity = "O(1)",
      .summary = "Forgets samples",
      .syntax = "[<event:string> …]",
      .tips = "request_policy:all_nodes response_policy:all_succeeded"},
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("latency", kSubcommands, "server", "2.8.13", "What was slow"),
+    {.name = "latency",
+     .arity = -2,
+     .since = "2.8.13",
+     .complexity = "Depends on the subcommand",
+     .summary = "What was slow",
+     .subcommands = kSubcommands},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> latency_commands() { return kCommands; }
+CommandFamily latency_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -169,20 +169,24 @@ Outcome rdb_usage(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.group = "server", .complexity = "O(1)"};
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "doctor",
      .arity = 2,
      .run = memory_doctor,
-     .group = "server",
      .since = "4.0.0",
-     .complexity = "O(1)",
      .summary = "Says whether something is wrong with the memory",
      .tips = kGatherTips},
-    help_row(help, "server", "4.0.0"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "4.0.0",
+     .summary = "Lists the subcommands"},
     {.name = "malloc-stats",
      .arity = 2,
      .run = malloc_stats,
-     .group = "server",
      .since = "4.0.0",
      .complexity = "Depends on how much memory is allocated",
      .summary = "Replies the allocator's own statistics",
@@ -190,7 +194,6 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "purge",
      .arity = 2,
      .run = purge,
-     .group = "server",
      .since = "4.0.0",
      .complexity = "Depends on how much memory is allocated",
      .summary = "Gives memory back that holds nothing",
@@ -198,9 +201,7 @@ constexpr CommandSpec kSubcommands[] = {
     {.name = "stats",
      .arity = 2,
      .run = stats,
-     .group = "server",
      .since = "4.0.0",
-     .complexity = "O(1)",
      .summary = "Replies what the memory is used for",
      .tips = kGatherTips},
     {.name = "usage",
@@ -210,7 +211,6 @@ constexpr CommandSpec kSubcommands[] = {
      .scope = Scope::kShard,
      .run = usage,
      .key_use = "RO",
-     .group = "server",
      .since = "4.0.0",
      .complexity = "O(1); O(N) the first time for a collection that is read from disk",
      .summary = "Replies the bytes of memory that a key takes while it is in memory",
@@ -218,21 +218,24 @@ constexpr CommandSpec kSubcommands[] = {
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("memory", kSubcommands, "server", "4.0.0", "What the memory is used for"),
+    {.name = "memory",
+     .arity = -2,
+     .since = "4.0.0",
+     .complexity = "Depends on the subcommand",
+     .summary = "What the memory is used for",
+     .subcommands = kSubcommands},
     {.name = "rdb.usage",
      .arity = 1,
      .flags = kAdmin | kNoscript | kNoMulti,
      .scope = Scope::kEveryShard,
      .run = rdb_usage,
-     .group = "server",
      .since = "capstan",
-     .complexity = "O(1)",
      .summary = "Internal to capstan-admin: reports the memory limit and the size of every shard",
      .join = Join::kConcat},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> memory_commands() { return kCommands; }
+CommandFamily memory_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -217,6 +217,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> migrate_commands() { return kCommands; }
+CommandFamily migrate_commands() { return {kCommands}; }
 
 }  // namespace capstan

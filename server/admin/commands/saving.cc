@@ -81,22 +81,20 @@ Outcome lastsave(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.group = "server", .complexity = "O(N) for N changed rows"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "bgrewriteaof",
      .arity = 1,
      .flags = kAdmin | kNoscript | kNoAsyncLoading,
      .run = bgrewriteaof,
-     .group = "server",
      .since = "1.0.0",
-     .complexity = "O(N) for N changed rows",
      .summary = "Begins a flush to LMDB, after which the journal is shortened"},
     {.name = "bgsave",
      .arity = -1,
      .flags = kAdmin | kNoscript | kNoAsyncLoading,
      .run = bgsave,
-     .group = "server",
      .since = "1.0.0",
-     .complexity = "O(N) for N changed rows",
      .summary = "Begins to flush everything to LMDB",
      .syntax = "[SCHEDULE|CANCEL]"},
     {.name = "lastsave",
@@ -104,7 +102,6 @@ constexpr CommandSpec kCommands[] = {
      .flags = kLoading | kStale | kFast,
      .run = lastsave,
      .categories = "admin dangerous",
-     .group = "server",
      .since = "1.0.0",
      .complexity = "O(1)",
      .summary = "Replies the Unix time of the last SAVE or BGSAVE that ended well",
@@ -113,14 +110,12 @@ constexpr CommandSpec kCommands[] = {
      .arity = 1,
      .flags = kAdmin | kNoscript | kNoAsyncLoading | kNoMulti | kAfterOthers,
      .run = save,
-     .group = "server",
      .since = "1.0.0",
-     .complexity = "O(N) for N changed rows",
      .summary = "Flushes everything to LMDB, and replies when that is durable"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> saving_commands() { return kCommands; }
+CommandFamily saving_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -76,18 +76,6 @@ Outcome replicaof(Call& call) {
   return Outcome::kLater;
 }
 
-constexpr CommandSpec replicaof_row(std::string_view name, std::string_view since) {
-  return {.name = name,
-          .arity = 3,
-          .flags = kAdmin | kNoscript | kStale | kNoAsyncLoading,
-          .run = replicaof,
-          .group = "server",
-          .since = since,
-          .complexity = "O(1)",
-          .summary = "Confirms that the server takes writes; it cannot follow another one",
-          .syntax = "NO ONE"};
-}
-
 Outcome lolwut(Call& call) {
   if (call.args.size() >= 3 && same_word(call.args[1], "version") && !integer_argument(call, 2)) return Outcome::kDone;
   call.reply().verbatim("txt", "Redis ver. " + std::string(kRedisVersion) + "\n");
@@ -154,15 +142,20 @@ Outcome shutdown(Call& call) {
   return Outcome::kLater;
 }
 
+constexpr CommandDefaults kDefaults = {.group = "server", .complexity = "O(1)"};
+
 constexpr CommandSpec kSubcommands[] = {
-    help_row(help, "server", "5.0.0"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "5.0.0",
+     .summary = "Lists the subcommands"},
     {.name = "list",
      .arity = 2,
      .flags = kAdmin | kNoscript,
      .run = list_modules,
-     .group = "server",
      .since = "4.0.0",
-     .complexity = "O(1)",
      .summary = "Lists the modules whose commands are built in",
      .tips = "nondeterministic_output_order"},
 };
@@ -172,14 +165,11 @@ constexpr CommandSpec kCommands[] = {
      .arity = -1,
      .flags = kReadonly | kFast,
      .run = lolwut,
-     .group = "server",
      .since = "5.0.0",
-     .complexity = "O(1)",
      .summary = "Replies the Redis version that the server implements",
      .syntax = "[VERSION <version:integer>]"},
     {.name = "module",
      .arity = -2,
-     .group = "server",
      .since = "4.0.0",
      .complexity = "that of the subcommand",
      .summary = "Commands about modules",
@@ -189,28 +179,35 @@ constexpr CommandSpec kCommands[] = {
      .flags = kAdmin | kNoscript | kLoading | kStale,
      .run = monitor,
      .categories = "dangerous",
-     .group = "server",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Shows every command that the server runs from now on"},
-    replicaof_row("replicaof", "5.0.0"),
-    replicaof_row("slaveof", "1.0.0"),
+    {.name = "replicaof",
+     .arity = 3,
+     .flags = kAdmin | kNoscript | kStale | kNoAsyncLoading,
+     .run = replicaof,
+     .since = "5.0.0",
+     .summary = "Confirms that the server takes writes; it cannot follow another one",
+     .syntax = "NO ONE"},
+    {.name = "slaveof",
+     .arity = 3,
+     .flags = kAdmin | kNoscript | kStale | kNoAsyncLoading,
+     .run = replicaof,
+     .since = "1.0.0",
+     .summary = "Confirms that the server takes writes; it cannot follow another one",
+     .syntax = "NO ONE"},
     {.name = "role",
      .arity = 1,
      .flags = kNoscript | kLoading | kStale | kFast,
      .traits = kOnSentinelPort,
      .run = role,
      .categories = "admin dangerous",
-     .group = "server",
      .since = "2.8.12",
-     .complexity = "O(1)",
      .summary = "Replies the server's part in replication"},
     {.name = "shutdown",
      .arity = -1,
      .flags = kAdmin | kNoscript | kLoading | kStale | kNoMulti | kAllowBusy,
      .run = shutdown,
      .categories = "dangerous",
-     .group = "server",
      .since = "1.0.0",
      .complexity = "that of a flush",
      .summary = "Stops the server; all data are kept",
@@ -219,15 +216,13 @@ constexpr CommandSpec kCommands[] = {
      .arity = 1,
      .flags = kLoading | kStale | kFast,
      .run = time,
-     .group = "server",
      .since = "2.6.0",
-     .complexity = "O(1)",
      .summary = "Replies the time as seconds and microseconds of Unix time",
      .tips = "nondeterministic_output"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> server_commands() { return kCommands; }
+CommandFamily server_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -214,12 +214,13 @@ Outcome replconf(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.group = "server"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "sync",
      .arity = 1,
      .flags = kAdmin | kNoscript | kNoAsyncLoading | kNoMulti | kAfterOthers,
      .run = sync_command,
-     .group = "server",
      .since = "1.0.0",
      .complexity = "O(N) for N keys",
      .summary = "Sends all data as an RDB file, after REPLCONF rdb-only 1",
@@ -228,7 +229,6 @@ constexpr CommandSpec kCommands[] = {
      .arity = -1,
      .flags = kAdmin | kNoscript | kLoading | kStale | kAllowBusy,
      .run = replconf,
-     .group = "server",
      .since = "3.0.0",
      .complexity = "O(1)",
      .summary = "Prepares the connection for SYNC",
@@ -237,6 +237,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> sync_commands() { return kCommands; }
+CommandFamily sync_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

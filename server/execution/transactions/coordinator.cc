@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "server/process/error_table.h"
 #include "server/shard/transactions/transaction_mutant.h"
+#include "server/table/call.h"
 
 namespace capstan {
 namespace {

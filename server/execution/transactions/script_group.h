@@ -8,6 +8,7 @@
 
 #include "server/execution/transactions/command_planner.h"
 #include "server/process/fiber.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

@@ -4,6 +4,7 @@
 #pragma once
 
 #include "server/shard/commands/missing_rows.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

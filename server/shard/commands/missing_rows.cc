@@ -1,6 +1,7 @@
 #include "server/shard/commands/missing_rows.h"
 
 #include "server/shard/replica/replica_view.h"
+#include "server/table/call.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

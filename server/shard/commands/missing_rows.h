@@ -7,6 +7,7 @@
 #include <utility>
 #include <vector>
 
+#include "server/eval/key_ref.h"
 #include "server/shard/shard_state.h"
 #include "server/table/command.h"
 #include "server/table/level.h"

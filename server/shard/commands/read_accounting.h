@@ -3,7 +3,7 @@
 #pragma once
 
 #include "server/shard/eviction/key_catalog.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

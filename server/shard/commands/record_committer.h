@@ -15,6 +15,7 @@
 #include "server/shard/commands/record_observers.h"
 #include "server/shard/lock_gate.h"
 #include "server/shard/shard_state.h"
+#include "server/table/call.h"
 #include "server/table/level.h"
 
 namespace capstan {

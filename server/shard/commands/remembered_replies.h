@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "server/eval/evaluation.h"
 #include "server/table/command.h"
 #include "server/table/once.h"
 

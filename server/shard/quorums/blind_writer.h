@@ -9,6 +9,7 @@
 
 #include "lmdb-store/backend/memory_store.h"
 #include "quorum/quorums/hint_messages.h"
+#include "server/eval/evaluation.h"
 #include "server/table/command.h"
 
 namespace capstan {

@@ -6,6 +6,7 @@
 #include "base/background_free.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/shard/transactions/exported_result.h"
+#include "server/table/call.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

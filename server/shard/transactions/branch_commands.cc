@@ -113,33 +113,49 @@ Outcome remember_reply(Call& call) {
   return reply_result(call, {});
 }
 
-constexpr CommandSpec branch_row(std::string_view name, int arity, uint32_t flags, CommandFunction run) {
-  return {.name = name,
-          .arity = arity,
-          .flags = flags,
-          .traits = run == only_lock ? uint64_t{kIgnoresElements} : 0,
-          .keys = {1, arity < 0 ? -1 : 1, 1},
-          .scope = Scope::kShard,
-          .run = run};
-}
-
 }  // namespace
 
 // No command of the table has a space in its name.
-constexpr CommandSpec kLockKeys = branch_row(" lock", -2, kWrite, only_lock);
-constexpr CommandSpec kShareKeys = branch_row(" share", -2, 0, only_lock);
-constexpr CommandSpec kReadDigest = branch_row(" digest", 2, 0, read_digest);
-constexpr CommandSpec kCopyKey = branch_row(" copy", 2, kReadonly, copy_for_guest);
-constexpr CommandSpec kPeekKey = branch_row(" peek", 2, kReadonly, copy_for_guest);
-constexpr CommandSpec kTakeKey = branch_row(" take", 2, kWrite, copy_for_guest);
-constexpr CommandSpec kSampleKey = branch_row(" sample", 3, kWrite, sample_for_guest);
-constexpr CommandSpec kCopyPiece = branch_row(" copy piece", 3, 0, copy_piece);
-constexpr CommandSpec kPeekPiece = branch_row(" peek piece", 3, 0, copy_piece);
+constexpr CommandSpec kLockKeys = {.name = " lock",
+                                   .arity = -2,
+                                   .flags = kWrite,
+                                   .traits = kIgnoresElements,
+                                   .keys = {1, -1, 1},
+                                   .scope = Scope::kShard,
+                                   .run = only_lock};
+constexpr CommandSpec kShareKeys = {.name = " share",
+                                    .arity = -2,
+                                    .traits = kIgnoresElements,
+                                    .keys = {1, -1, 1},
+                                    .scope = Scope::kShard,
+                                    .run = only_lock};
+constexpr CommandSpec kReadDigest = {
+    .name = " digest", .arity = 2, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = read_digest};
+constexpr CommandSpec kCopyKey = {
+    .name = " copy", .arity = 2, .flags = kReadonly, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = copy_for_guest};
+constexpr CommandSpec kPeekKey = {
+    .name = " peek", .arity = 2, .flags = kReadonly, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = copy_for_guest};
+constexpr CommandSpec kTakeKey = {
+    .name = " take", .arity = 2, .flags = kWrite, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = copy_for_guest};
+constexpr CommandSpec kSampleKey = {
+    .name = " sample", .arity = 3, .flags = kWrite, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = sample_for_guest};
+constexpr CommandSpec kCopyPiece = {
+    .name = " copy piece", .arity = 3, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = copy_piece};
+constexpr CommandSpec kPeekPiece = {
+    .name = " peek piece", .arity = 3, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = copy_piece};
 constexpr CommandSpec kAddToGuest{.name = " guest", .arity = 4, .scope = Scope::kShard, .run = add_to_guest};
-constexpr CommandSpec kStoreResult = branch_row(" store", 3, kWrite | kDenyOom, store_exported_result);
-constexpr CommandSpec kClaimId = branch_row(" claim", 3, kWrite, claim_id);
-constexpr CommandSpec kClaimNewId = branch_row(" claim new", 3, kWrite, claim_id);
-constexpr CommandSpec kRememberReply = branch_row(" remember", 3, kWrite, remember_reply);
+constexpr CommandSpec kStoreResult = {.name = " store",
+                                      .arity = 3,
+                                      .flags = kWrite | kDenyOom,
+                                      .keys = {1, 1, 1},
+                                      .scope = Scope::kShard,
+                                      .run = store_exported_result};
+constexpr CommandSpec kClaimId = {
+    .name = " claim", .arity = 3, .flags = kWrite, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = claim_id};
+constexpr CommandSpec kClaimNewId = {
+    .name = " claim new", .arity = 3, .flags = kWrite, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = claim_id};
+constexpr CommandSpec kRememberReply = {
+    .name = " remember", .arity = 3, .flags = kWrite, .keys = {1, 1, 1}, .scope = Scope::kShard, .run = remember_reply};
 
 uint64_t digest_in(std::string_view reply) {
   return reply.starts_with('+') ? Decoder(reply.substr(1)).u64() : UINT64_MAX;

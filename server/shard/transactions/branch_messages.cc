@@ -4,6 +4,7 @@
 
 #include "server/shard/transactions/branch_commands.h"
 #include "server/table/arity.h"
+#include "server/table/call.h"
 
 namespace capstan {
 namespace {

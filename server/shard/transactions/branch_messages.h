@@ -5,7 +5,9 @@
 #include <string>
 #include <vector>
 
+#include "resp/writer.h"
 #include "server/eval/event.h"
+#include "server/eval/lock_table.h"
 #include "server/eval/time_window.h"
 #include "server/eval/transaction_rows.h"
 #include "server/table/command.h"

@@ -17,6 +17,7 @@
 #include "server/shard/transactions/large_guest.h"
 #include "server/shard/transactions/recent_changes.h"
 #include "server/shard/transactions/run_limits.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

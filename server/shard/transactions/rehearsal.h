@@ -2,7 +2,7 @@
 // shard's file is not cached, each call on a large key is therefore evaluated once beforehand, only to find its pages.
 #pragma once
 
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

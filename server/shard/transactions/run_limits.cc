@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/shard/transactions/branch_commands.h"
+#include "server/table/call.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {

@@ -8,6 +8,7 @@
 #include <functional>
 #include <span>
 
+#include "server/eval/event.h"
 #include "server/table/command.h"
 
 namespace capstan {

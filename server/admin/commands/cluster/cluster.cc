@@ -173,12 +173,13 @@ Outcome help(Call& call) {
 
 constexpr std::string_view kTips = "nondeterministic_output";
 
+constexpr CommandDefaults kDefaults = {.group = "cluster"};
+
 constexpr CommandSpec kSubcommands[] = {
     {.name = "countkeysinslot",
      .arity = 3,
      .flags = kStale | kAfterOthers,
      .run = countkeysinslot,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(1)",
      .summary = "Counts the keys of a slot that this node holds",
@@ -187,18 +188,22 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 4,
      .flags = kStale | kAfterOthers,
      .run = getkeysinslot,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(N) for N keys; works in pieces, so that others are served in between",
      .summary = "Lists keys of a slot that this node holds",
      .syntax = "<slot:integer> <count:integer>",
      .tips = kTips},
-    help_row(help, "cluster", "5.0.0"),
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "5.0.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
     {.name = "info",
      .arity = 2,
      .flags = kStale,
      .run = cluster_info,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(N) for N shards",
      .summary = "Replies the state of the cluster",
@@ -207,7 +212,6 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 3,
      .flags = kStale,
      .run = keyslot,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(N) for N bytes of the key",
      .summary = "Replies the slot of a key",
@@ -216,7 +220,6 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kStale,
      .run = myid,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(1)",
      .summary = "Replies the id of this node"},
@@ -224,7 +227,6 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kLoading | kStale,
      .run = myshardid,
-     .group = "cluster",
      .since = "7.2.0",
      .complexity = "O(N) for N shards",
      .summary = "Replies an id that a master and its replicas have in common",
@@ -233,7 +235,6 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kStale,
      .run = nodes,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(N) for N nodes and shards",
      .summary = "Lists the nodes, and the slots of the shards that they lead",
@@ -242,7 +243,6 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kStale,
      .run = shards,
-     .group = "cluster",
      .since = "7.0.0",
      .complexity = "O(N) for N shards and their replicas",
      .summary = "Lists the shards with their slots and the nodes that hold them",
@@ -251,7 +251,6 @@ constexpr CommandSpec kSubcommands[] = {
      .arity = 2,
      .flags = kStale,
      .run = slots,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "O(N) for N shards and their replicas",
      .summary = "Lists the ranges of slots with the nodes that hold them",
@@ -261,7 +260,6 @@ constexpr CommandSpec kSubcommands[] = {
 constexpr CommandSpec kCommands[] = {
     {.name = "cluster",
      .arity = -2,
-     .group = "cluster",
      .since = "3.0.0",
      .complexity = "that of the subcommand",
      .summary = "Tells about the cluster",
@@ -270,6 +268,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> cluster_commands() { return kCommands; }
+CommandFamily cluster_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -5,6 +5,7 @@
 #include <string>
 #include <vector>
 
+#include "resp/writer.h"
 #include "server/table/command.h"
 
 namespace capstan {

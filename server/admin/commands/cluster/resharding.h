@@ -3,6 +3,7 @@
 
 #include "cluster/map/cluster_map.h"
 #include "cluster/map/move_planner.h"
+#include "resp/writer.h"
 #include "server/table/command.h"
 
 namespace capstan {

@@ -203,20 +203,19 @@ std::string_view bitfield_key_use(std::span<const std::string_view> args) {
   return std::any_of(args.begin() + 2, args.end(), writes) ? "RW ACCESS UPDATE" : "RO ACCESS";
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "bitmap",
+                                       .group = "bitmap",
+                                       .complexity = "O(1) for each operation"};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "bitfield",
      .arity = -2,
      .flags = kWrite | kDenyOom,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
      .run = bitfield,
-     .categories = "bitmap",
      .key_use = "RW ACCESS UPDATE VARIABLE_FLAGS",
-     .group = "bitmap",
      .since = "3.2.0",
-     .complexity = "O(1) for each operation",
      .summary = "Reads and changes integers of any width within a string",
      .syntax = "<key:key> [GET <encoding:string> <offset:integer>|[OVERFLOW (WRAP|SAT|FAIL)] "
                "SET <encoding:string> <offset:integer> <value:integer>|[OVERFLOW (WRAP|SAT|FAIL)] "
@@ -225,20 +224,15 @@ constexpr CommandSpec kCommands[] = {
     {.name = "bitfield_ro",
      .arity = -2,
      .flags = kReadonly | kFast,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
      .run = bitfield_ro,
-     .categories = "bitmap",
      .key_use = "RO ACCESS",
-     .group = "bitmap",
      .since = "6.0.0",
-     .complexity = "O(1) for each operation",
      .summary = "Reads integers of any width within a string",
      .syntax = "<key:key> [GET <encoding:string> <offset:integer>]…"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> bitfield_commands() { return kCommands; }
+CommandFamily bitfield_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -269,31 +269,27 @@ Outcome bitop(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "bitmap",
+                                       .group = "bitmap",
+                                       .complexity = "O(N) for N bytes"};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "setbit",
      .arity = 4,
-     .flags = kWrite | kDenyOom | kTrailingLevel,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
+     .flags = kWrite | kDenyOom,
      .run = setbit,
-     .categories = "bitmap",
      .key_use = "RW ACCESS UPDATE",
-     .group = "bitmap",
      .since = "2.2.0",
      .complexity = "O(1)",
      .summary = "Sets or clears a bit of a string, which grows where needed, and replies what it was",
      .syntax = "<key:key> <offset:integer> <value:integer>"},
     {.name = "getbit",
      .arity = 3,
-     .flags = kReadonly | kFast | kTrailingLevel,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
+     .flags = kReadonly | kFast,
      .run = getbit,
-     .categories = "bitmap",
      .key_use = "RO ACCESS",
-     .group = "bitmap",
      .since = "2.2.0",
      .complexity = "O(1)",
      .summary = "Replies a bit of a string",
@@ -301,46 +297,32 @@ constexpr CommandSpec kCommands[] = {
     {.name = "bitcount",
      .arity = -2,
      .flags = kReadonly,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
      .run = bitcount,
-     .categories = "bitmap",
      .key_use = "RO ACCESS",
-     .group = "bitmap",
      .since = "2.6.0",
-     .complexity = "O(N) for N bytes",
      .summary = "Counts the bits that are set in a string or a part of it",
      .syntax = "<key:key> [<start:integer> <end:integer> [BYTE|BIT]]"},
     {.name = "bitpos",
      .arity = -3,
      .flags = kReadonly,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
      .run = bitpos,
-     .categories = "bitmap",
      .key_use = "RO ACCESS",
-     .group = "bitmap",
      .since = "2.8.7",
-     .complexity = "O(N) for N bytes",
      .summary = "Finds the first bit that is set, or clear, in a string or a part of it",
      .syntax = "<key:key> <bit:integer> [<start:integer> [<end:integer> [BYTE|BIT]]]"},
     {.name = "bitop",
      .arity = -4,
      .flags = kWrite | kDenyOom,
      .keys = {2, -1, 1},
-     .scope = Scope::kShard,
      .run = bitop,
-     .categories = "bitmap",
      .key_use = "OW UPDATE; RO ACCESS",
-     .group = "bitmap",
      .since = "2.6.0",
-     .complexity = "O(N) for N bytes",
      .summary = "Combines strings bit by bit and stores the result",
      .syntax = "(AND|OR|XOR|NOT|DIFF|DIFF1|ANDOR|ONE) <destkey:key> <key:key>…"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> bitmap_commands() { return kCommands; }
+CommandFamily bitmap_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -108,17 +108,20 @@ Outcome pfmerge(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.keys = {1, -1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "hyperloglog",
+                                       .group = "hyperloglog",
+                                       .complexity = "O(N) for N keys"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "pfadd",
      .arity = -2,
      .flags = kWrite | kDenyOom | kFast,
      .traits = kBlindWrite,
      .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = pfadd,
-     .categories = "hyperloglog",
      .key_use = "RW INSERT",
-     .group = "hyperloglog",
      .since = "2.8.9",
      .complexity = "O(1) per element",
      .summary = "Adds elements to a HyperLogLog, and replies whether its estimate may have changed",
@@ -126,33 +129,23 @@ constexpr CommandSpec kCommands[] = {
     {.name = "pfcount",
      .arity = -2,
      .flags = kReadonly,
-     .keys = {1, -1, 1},
-     .scope = Scope::kShard,
      .run = pfcount,
-     .categories = "hyperloglog",
      .key_use = "RW ACCESS",
-     .group = "hyperloglog",
      .since = "2.8.9",
-     .complexity = "O(N) for N keys",
      .summary = "Estimates how many distinct elements were added to one of several HyperLogLogs",
      .syntax = "<key:key>…"},
     {.name = "pfmerge",
      .arity = -2,
      .flags = kWrite | kDenyOom,
-     .keys = {1, -1, 1},
-     .scope = Scope::kShard,
      .run = pfmerge,
-     .categories = "hyperloglog",
      .key_use = "RW ACCESS INSERT; RO ACCESS",
-     .group = "hyperloglog",
      .since = "2.8.9",
-     .complexity = "O(N) for N keys",
      .summary = "Makes a HyperLogLog the union of itself and others",
      .syntax = "<destkey:key> [<sourcekey:key>…]"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> hyperloglog_commands() { return kCommands; }
+CommandFamily hyperloglog_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -8,7 +8,7 @@
 
 #include "resp/number.h"
 #include "server/process/text.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

@@ -67,33 +67,4 @@ inline void store_elements(Call& call, const KeyRef& key, ElementKind kind, std:
   }
 }
 
-constexpr ElementKind elements_of_family(std::string_view family) {
-  if (family == "hash") return ElementKind::kField;
-  if (family == "list") return ElementKind::kPosition;
-  if (family == "set") return ElementKind::kMember;
-  return family == "sorted-set" ? ElementKind::kScore : ElementKind::kEntry;
-}
-
-// A row of the command table. Families: "hash", "list", "set", "sorted-set", "stream".
-constexpr CommandSpec collection_row(std::string_view family, std::string_view name, int arity, uint32_t flags,
-                                     KeyPositions keys, CommandFunction run, std::string_view key_use,
-                                     std::string_view since, std::string_view complexity, std::string_view summary,
-                                     std::string_view syntax, std::string_view tips = {}) {
-  return {.name = name,
-          .arity = arity,
-          .flags = flags,
-          .keys = keys,
-          .scope = Scope::kShard,
-          .run = run,
-          .categories = family == "sorted-set" ? "sortedset" : family,
-          .key_use = key_use,
-          .group = family,
-          .since = since,
-          .complexity = complexity,
-          .summary = summary,
-          .syntax = syntax,
-          .tips = tips,
-          .elements = elements_of_family(family)};
-}
-
 }  // namespace capstan

@@ -4,6 +4,7 @@
 #include <cstdint>
 #include <optional>
 
+#include "server/eval/key_ref.h"
 #include "server/table/command.h"
 
 namespace capstan {

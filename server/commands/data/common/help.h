@@ -1,11 +1,11 @@
-// The HELP and the common table rows of commands that have subcommands.
+// The replies that all commands with subcommands share.
 #pragma once
 
 #include <initializer_list>
 #include <string>
 #include <string_view>
 
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 
@@ -17,30 +17,6 @@ inline Outcome reply_help(Call& call, std::string_view command, std::initializer
   call.reply().simple("HELP");
   call.reply().simple("    This text.");
   return Outcome::kDone;
-}
-
-constexpr CommandSpec container_row(std::string_view name, std::span<const CommandSpec> subcommands,
-                                    std::string_view group, std::string_view since, std::string_view summary) {
-  return {.name = name,
-          .arity = -2,
-          .group = group,
-          .since = since,
-          .complexity = "Depends on the subcommand",
-          .summary = summary,
-          .subcommands = subcommands};
-}
-
-constexpr CommandSpec help_row(CommandFunction run, std::string_view group, std::string_view since,
-                               std::string_view categories = {}) {
-  return {.name = "help",
-          .arity = 2,
-          .flags = kLoading | kStale,
-          .run = run,
-          .categories = categories,
-          .group = group,
-          .since = since,
-          .complexity = "O(1)",
-          .summary = "Lists the subcommands"};
 }
 
 // What Redis answers to a number of arguments that it only notices in the subcommand.

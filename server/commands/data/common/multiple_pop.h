@@ -7,6 +7,7 @@
 #include <span>
 #include <string_view>
 
+#include "server/eval/lookup.h"
 #include "server/table/command.h"
 
 namespace capstan {

@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "server/commands/data/common/slicing.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "server/table/call.h"
+
 namespace capstan {
 
 bool must_fetch_first(Call& call, absl::FunctionRef<lmdb_store::WantedRows()> plan) {

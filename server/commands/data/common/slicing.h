@@ -15,6 +15,7 @@
 #include <optional>
 #include <vector>
 
+#include "server/eval/evaluation.h"
 #include "server/table/command.h"
 
 namespace capstan {

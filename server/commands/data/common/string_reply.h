@@ -1,7 +1,7 @@
 // What commands on strings have in common.
 #pragma once
 
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

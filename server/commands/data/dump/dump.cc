@@ -305,31 +305,18 @@ Outcome rdb_scan(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr CommandSpec restore_row(std::string_view name, uint32_t flags, std::string_view since,
-                                  std::string_view summary) {
-  return {.name = name,
-          .arity = -4,
-          .flags = kWrite | kDenyOom | flags,
-          .keys = {1, 1, 1},
-          .scope = Scope::kShard,
-          .run = replying_format_errors<restore>,
-          .categories = "keyspace dangerous",
-          .key_use = "OW UPDATE",
-          .group = flags == 0 ? "generic" : "server",
-          .since = since,
-          .complexity = "O(N log N) for N elements",
-          .summary = summary,
-          .syntax =
-              "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
-              "[FREQ <frequency:integer>]"};
-}
+constexpr std::string_view kRestoreSyntax =
+    "<key:key> <ttl:integer> <serialized-value:string> [REPLACE] [ABSTTL] [IDLETIME <seconds:integer>] "
+    "[FREQ <frequency:integer>]";
+
+constexpr CommandDefaults kDefaults = {
+    .scope = Scope::kShard, .group = "server", .protocol = first_version(Capability::kQuorums)};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "dump",
      .arity = 2,
      .flags = kReadonly,
      .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = replying_format_errors<dump>,
      .categories = "keyspace",
      .key_use = "RO ACCESS",
@@ -339,16 +326,35 @@ constexpr CommandSpec kCommands[] = {
      .summary = "Serializes a key's value in Redis' format",
      .syntax = "<key:key>",
      .tips = "nondeterministic_output"},
-    restore_row("restore", 0, "2.6.0", "Creates a key from a DUMP of Capstan, Redis or Valkey"),
-    restore_row("restore-asking", kAsking, "3.0.0", "RESTORE, as MIGRATE sends it from a Redis Cluster node"),
+    {.name = "restore",
+     .arity = -4,
+     .flags = kWrite | kDenyOom,
+     .keys = {1, 1, 1},
+     .run = replying_format_errors<restore>,
+     .categories = "keyspace dangerous",
+     .key_use = "OW UPDATE",
+     .group = "generic",
+     .since = "2.6.0",
+     .complexity = "O(N log N) for N elements",
+     .summary = "Creates a key from a DUMP of Capstan, Redis or Valkey",
+     .syntax = kRestoreSyntax},
+    {.name = "restore-asking",
+     .arity = -4,
+     .flags = kWrite | kDenyOom | kAsking,
+     .keys = {1, 1, 1},
+     .run = replying_format_errors<restore>,
+     .categories = "keyspace dangerous",
+     .key_use = "OW UPDATE",
+     .since = "3.0.0",
+     .complexity = "O(N log N) for N elements",
+     .summary = "RESTORE, as MIGRATE sends it from a Redis Cluster node",
+     .syntax = kRestoreSyntax},
     {.name = "rdb.read",
      .arity = 3,
      .flags = kReadonly | kAdmin | kNoscript,
      .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = replying_format_errors<rdb_read>,
      .key_use = "RO ACCESS",
-     .group = "server",
      .since = "capstan",
      .complexity = "O(N) for N elements",
      .summary = "Internal to SYNC and MIGRATE: serializes a value or a piece of it",
@@ -358,7 +364,6 @@ constexpr CommandSpec kCommands[] = {
      .flags = kReadonly | kAdmin | kNoscript | kNoMulti,
      .scope = Scope::kEveryShard,
      .run = replying_format_errors<rdb_scan>,
-     .group = "server",
      .since = "capstan",
      .complexity = "O(1) per call",
      .summary = "Internal to SYNC: serializes the next keys of the database",
@@ -371,7 +376,6 @@ constexpr CommandSpec kCommands[] = {
      .traits = kChangesImportMarks,
      .scope = Scope::kEveryShard,
      .run = change_import_mark,
-     .group = "server",
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Internal to capstan-admin import: marks the data as incomplete, or ends that",
@@ -383,7 +387,6 @@ constexpr CommandSpec kCommands[] = {
      .flags = kAdmin | kNoscript | kNoMulti,
      .scope = Scope::kEveryShard,
      .run = list_import_marks,
-     .group = "server",
      .since = "capstan",
      .complexity = "O(1)",
      .summary = "Internal to capstan-admin: lists the unfinished imports of every shard",
@@ -393,6 +396,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> dump_commands() { return kCommands; }
+CommandFamily dump_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

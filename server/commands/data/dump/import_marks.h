@@ -5,7 +5,7 @@
 #pragma once
 
 #include "server/rdb/import_state.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

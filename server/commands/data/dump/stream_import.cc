@@ -86,37 +86,35 @@ Outcome rdb_stream(Call& call, Stream& stream) {
   return Outcome::kDone;
 }
 
-constexpr CommandSpec stream_import_row(std::string_view name, CommandFunction run, ProtocolVersion protocol,
-                                        std::string_view summary, std::string_view syntax) {
-  return {.name = name,
-          .arity = -5,
-          .flags = kWrite | kDenyOom | kAdmin | kNoscript,
-          .keys = {1, 1, 1},
-          .scope = Scope::kShard,
-          .run = run,
-          .key_use = "RW UPDATE",
-          .group = "server",
-          .since = "capstan",
-          .complexity = "O(log N) per entry",
-          .summary = summary,
-          .syntax = syntax,
-          .protocol = protocol};
-}
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .group = "server", .complexity = "O(log N) per entry"};
 
 constexpr CommandSpec kCommands[] = {
-    stream_import_row("rdb.consumer", on_stream<rdb_consumer>, first_version(Capability::kStreams),
-                      "Internal to capstan-admin import: restores a consumer and its pending entries",
-                      "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
-                      "[ACTIVE <active-ms:integer>|(<id:string> <delivered-ms:integer> <deliveries:integer>)…]"),
-    stream_import_row("rdb.stream", on_stream<rdb_stream>, first_version(Capability::kNewCommands),
-                      "Internal to capstan-admin import: restores the state of XNACK and of XADD with IDMP",
-                      "<key:key> (RELEASED <group:string> (<deliveries:integer> <id:string>)…|"
-                      "PRODUCER <producer:string> (<message:string> <id:string>)…|"
-                      "COUNTERS <added:integer> <duplicates:integer>)"),
+    {.name = "rdb.consumer",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kAdmin | kNoscript,
+     .run = on_stream<rdb_consumer>,
+     .key_use = "RW UPDATE",
+     .since = "capstan",
+     .summary = "Internal to capstan-admin import: restores a consumer and its pending entries",
+     .syntax = "<key:key> <group:string> <consumer:string> <seen-ms:integer> "
+               "[ACTIVE <active-ms:integer>|(<id:string> <delivered-ms:integer> <deliveries:integer>)…]",
+     .protocol = first_version(Capability::kStreams)},
+    {.name = "rdb.stream",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kAdmin | kNoscript,
+     .run = on_stream<rdb_stream>,
+     .key_use = "RW UPDATE",
+     .since = "capstan",
+     .summary = "Internal to capstan-admin import: restores the state of XNACK and of XADD with IDMP",
+     .syntax = "<key:key> (RELEASED <group:string> (<deliveries:integer> <id:string>)…|"
+               "PRODUCER <producer:string> (<message:string> <id:string>)…|"
+               "COUNTERS <added:integer> <duplicates:integer>)",
+     .protocol = first_version(Capability::kNewCommands)},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_import_commands() { return kCommands; }
+CommandFamily stream_import_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -71,20 +71,46 @@ Outcome geopos(Call& call, const KeyRef& key, uint64_t /*size*/) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kFirst = {1, 1, 1};
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .categories = "geo", .group = "geo", .complexity = "O(1) per member"};
 
 constexpr CommandSpec kCommands[] = {
-    with_traits(kBlindWrite,
-                geo_row("geoadd", -5, kWrite | kDenyOom, kFirst, geoadd, "RW UPDATE", "3.2.0", "O(log(N)) per place",
-                        "Adds places, or moves them, and replies how many are new",
-                        "<key:key> [NX|XX] [CH] (<longitude:double> <latitude:double> <member:string>)…"),
-                has_add_condition),
-    geo_row("geodist", -4, kReadonly, kFirst, geodist, "RO ACCESS", "3.2.0", "O(1)", "Distance between two places",
-            "<key:key> <member1:string> <member2:string> [M|KM|FT|MI]"),
-    geo_row("geohash", -2, kReadonly, kFirst, on_collection<kScore, geohash_texts>, "RO ACCESS", "3.2.0",
-            "O(1) per member", "Places as standard geohashes", "<key:key> [<member:string>…]"),
-    geo_row("geopos", -2, kReadonly, kFirst, on_collection<kScore, geopos>, "RO ACCESS", "3.2.0", "O(1) per member",
-            "Longitudes and latitudes of places", "<key:key> [<member:string>…]"),
+    {.name = "geoadd",
+     .arity = -5,
+     .flags = kWrite | kDenyOom,
+     .traits = kBlindWrite,
+     .run = geoadd,
+     .key_use = "RW UPDATE",
+     .since = "3.2.0",
+     .complexity = "O(log(N)) per place",
+     .summary = "Adds places, or moves them, and replies how many are new",
+     .syntax = "<key:key> [NX|XX] [CH] (<longitude:double> <latitude:double> <member:string>)…",
+     .is_conditional = has_add_condition},
+    {.name = "geodist",
+     .arity = -4,
+     .flags = kReadonly,
+     .run = geodist,
+     .key_use = "RO ACCESS",
+     .since = "3.2.0",
+     .complexity = "O(1)",
+     .summary = "Distance between two places",
+     .syntax = "<key:key> <member1:string> <member2:string> [M|KM|FT|MI]"},
+    {.name = "geohash",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = on_collection<kScore, geohash_texts>,
+     .key_use = "RO ACCESS",
+     .since = "3.2.0",
+     .summary = "Places as standard geohashes",
+     .syntax = "<key:key> [<member:string>…]"},
+    {.name = "geopos",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = on_collection<kScore, geopos>,
+     .key_use = "RO ACCESS",
+     .since = "3.2.0",
+     .summary = "Longitudes and latitudes of places",
+     .syntax = "<key:key> [<member:string>…]"},
 };
 
 }  // namespace
@@ -137,6 +163,6 @@ void reply_point(Call& call, const GeoPoint& point) {
   call.reply().long_double(point.latitude);
 }
 
-std::span<const CommandSpec> geo_commands() { return kCommands; }
+CommandFamily geo_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

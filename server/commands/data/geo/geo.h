@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "server/commands/data/geo/geohash.h"
+#include "server/eval/key_ref.h"
 #include "server/table/command.h"
 
 namespace capstan {
@@ -24,25 +25,5 @@ std::optional<GeoPoint> place_of(Call& call, const KeyRef& key, std::string_view
 // As a bulk string with four decimals.
 void reply_distance(Call& call, double distance);
 void reply_point(Call& call, const GeoPoint& point);
-
-constexpr CommandSpec geo_row(std::string_view name, int arity, uint32_t flags, KeyPositions keys, CommandFunction run,
-                              std::string_view key_use, std::string_view since, std::string_view complexity,
-                              std::string_view summary, std::string_view syntax,
-                              std::span<const KeyOption> key_options = {}) {
-  return {.name = name,
-          .arity = arity,
-          .flags = flags,
-          .keys = keys,
-          .scope = Scope::kShard,
-          .run = run,
-          .categories = "geo",
-          .key_use = key_use,
-          .group = "geo",
-          .since = since,
-          .complexity = complexity,
-          .summary = summary,
-          .syntax = syntax,
-          .key_options = key_options};
-}
 
 }  // namespace capstan

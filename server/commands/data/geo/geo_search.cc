@@ -389,51 +389,82 @@ Outcome search(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kFirst = {1, 1, 1};
 constexpr std::string_view kComplexity = "O(N + log(M)) for N places around the area, of M";
 
 constexpr KeyOption kStore[] = {{"STORE"}, {"STOREDIST"}};
 
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .categories = "geo", .group = "geo", .complexity = kComplexity};
+
 constexpr CommandSpec kCommands[] = {
-    geo_row("georadius", -6, kWrite | kDenyOom | kMovableKeys, kFirst, search<Form::kRadius, Center::kPoint>,
-            "RO ACCESS; OW UPDATE; OW UPDATE", "3.2.0", kComplexity,
-            "Places within a circle around a point, replied or stored",
-            "<key:key> <longitude:double> <latitude:double> <radius:double> (M|KM|FT|MI) "
-            "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC] "
-            "[STORE <destination:key>] [STOREDIST <distances:key>]",
-            kStore),
-    geo_row("georadiusbymember", -5, kWrite | kDenyOom | kMovableKeys, kFirst, search<Form::kRadius, Center::kMember>,
-            "RO ACCESS; OW UPDATE; OW UPDATE", "3.2.0", kComplexity,
-            "Places within a circle around one of them, replied or stored",
-            "<key:key> <member:string> <radius:double> (M|KM|FT|MI) "
-            "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC] "
-            "[STORE <destination:key>] [STOREDIST <distances:key>]",
-            kStore),
-    geo_row("georadius_ro", -6, kReadonly, kFirst, search<Form::kRadiusReadonly, Center::kPoint>, "RO ACCESS", "3.2.10",
-            kComplexity, "Places within a circle around a point",
-            "<key:key> <longitude:double> <latitude:double> <radius:double> (M|KM|FT|MI) "
-            "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC]"),
-    geo_row("georadiusbymember_ro", -5, kReadonly, kFirst, search<Form::kRadiusReadonly, Center::kMember>, "RO ACCESS",
-            "3.2.10", kComplexity, "Places within a circle around one of them",
-            "<key:key> <member:string> <radius:double> (M|KM|FT|MI) "
-            "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC]"),
-    geo_row("geosearch", -7, kReadonly, kFirst, search<Form::kSearch>, "RO ACCESS", "6.2.0", kComplexity,
-            "Places within a circle, a box or a polygon",
-            "<key:key> [FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>] "
-            "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)|"
-            "BYPOLYGON <num-vertices:integer> (<vertex-longitude:double> <vertex-latitude:double>)…) "
-            "[ASC|DESC] [COUNT <count:integer> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"),
-    geo_row("geosearchstore", -8, kWrite | kDenyOom, {1, 2, 1}, search<Form::kSearchStore>, "OW UPDATE; RO ACCESS",
-            "6.2.0", kComplexity, "Stores the places within a circle, a box or a polygon, or their distances",
-            "<destination:key> <source:key> "
-            "[FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>] "
-            "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)|"
-            "BYPOLYGON <num-vertices:integer> (<vertex-longitude:double> <vertex-latitude:double>)…) "
-            "[ASC|DESC] [COUNT <count:integer> [ANY]] [STOREDIST]"),
+    {.name = "georadius",
+     .arity = -6,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .run = search<Form::kRadius, Center::kPoint>,
+     .key_use = "RO ACCESS; OW UPDATE; OW UPDATE",
+     .since = "3.2.0",
+     .summary = "Places within a circle around a point, replied or stored",
+     .syntax = "<key:key> <longitude:double> <latitude:double> <radius:double> (M|KM|FT|MI) "
+               "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC] "
+               "[STORE <destination:key>] [STOREDIST <distances:key>]",
+     .key_options = kStore},
+    {.name = "georadiusbymember",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .run = search<Form::kRadius, Center::kMember>,
+     .key_use = "RO ACCESS; OW UPDATE; OW UPDATE",
+     .since = "3.2.0",
+     .summary = "Places within a circle around one of them, replied or stored",
+     .syntax = "<key:key> <member:string> <radius:double> (M|KM|FT|MI) "
+               "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC] "
+               "[STORE <destination:key>] [STOREDIST <distances:key>]",
+     .key_options = kStore},
+    {.name = "georadius_ro",
+     .arity = -6,
+     .flags = kReadonly,
+     .run = search<Form::kRadiusReadonly, Center::kPoint>,
+     .key_use = "RO ACCESS",
+     .since = "3.2.10",
+     .summary = "Places within a circle around a point",
+     .syntax = "<key:key> <longitude:double> <latitude:double> <radius:double> (M|KM|FT|MI) "
+               "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC]"},
+    {.name = "georadiusbymember_ro",
+     .arity = -5,
+     .flags = kReadonly,
+     .run = search<Form::kRadiusReadonly, Center::kMember>,
+     .key_use = "RO ACCESS",
+     .since = "3.2.10",
+     .summary = "Places within a circle around one of them",
+     .syntax = "<key:key> <member:string> <radius:double> (M|KM|FT|MI) "
+               "[WITHCOORD] [WITHDIST] [WITHHASH] [COUNT <count:integer> [ANY]] [ASC|DESC]"},
+    {.name = "geosearch",
+     .arity = -7,
+     .flags = kReadonly,
+     .run = search<Form::kSearch>,
+     .key_use = "RO ACCESS",
+     .since = "6.2.0",
+     .summary = "Places within a circle, a box or a polygon",
+     .syntax = "<key:key> [FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>] "
+               "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)|"
+               "BYPOLYGON <num-vertices:integer> (<vertex-longitude:double> <vertex-latitude:double>)…) "
+               "[ASC|DESC] [COUNT <count:integer> [ANY]] [WITHCOORD] [WITHDIST] [WITHHASH]"},
+    {.name = "geosearchstore",
+     .arity = -8,
+     .flags = kWrite | kDenyOom,
+     .keys = {1, 2, 1},
+     .run = search<Form::kSearchStore>,
+     .key_use = "OW UPDATE; RO ACCESS",
+     .since = "6.2.0",
+     .summary = "Stores the places within a circle, a box or a polygon, or their distances",
+     .syntax = "<destination:key> <source:key> "
+               "[FROMMEMBER <member:string>|FROMLONLAT <longitude:double> <latitude:double>] "
+               "(BYRADIUS <radius:double> (M|KM|FT|MI)|BYBOX <width:double> <height:double> (M|KM|FT|MI)|"
+               "BYPOLYGON <num-vertices:integer> (<vertex-longitude:double> <vertex-latitude:double>)…) "
+               "[ASC|DESC] [COUNT <count:integer> [ANY]] [STOREDIST]"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> geo_search_commands() { return kCommands; }
+CommandFamily geo_search_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

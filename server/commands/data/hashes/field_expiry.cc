@@ -172,69 +172,137 @@ Outcome hsetex(Call& call) {
   return Outcome::kDone;
 }
 
-template <CollectionFunction function>
-constexpr CommandSpec field_row(std::string_view name, int arity, uint32_t flags, std::string_view key_use,
-                                std::string_view since, std::string_view summary, std::string_view syntax,
-                                std::string_view tips = {}) {
-  return collection_row("hash", name, arity, flags | kFast, {1, 1, 1}, on_collection<ElementKind::kField, function>,
-                        key_use, since, "O(log N) per field", summary, syntax, tips);
-}
-
-template <bool seconds, bool absolute>
-constexpr CommandSpec hexpire_row(std::string_view name, std::string_view summary, std::string_view syntax) {
-  const CommandSpec row =
-      field_row<hexpire<seconds, absolute>>(name, -6, kWrite | kMayGrow, "RW UPDATE", "7.4.0", summary, syntax);
-  return with_traits(kRemovesData, with_new_expiry(expiry_argument<seconds, absolute>, row));
-}
-
 constexpr std::string_view kFieldListSyntax = "<key:key> FIELDS <numfields:integer> <field:string>…";
 
-constexpr CommandSpec kFieldCommands[] = {
-    hexpire_row<true, false>("hexpire", "Gives fields a TTL in seconds",
-                             "<key:key> <seconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    hexpire_row<true, true>(
-        "hexpireat", "Makes fields expire at a Unix time in seconds",
-        "<key:key> <unix-time-seconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    hexpire_row<false, false>(
-        "hpexpire", "Gives fields a TTL in milliseconds",
-        "<key:key> <milliseconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    hexpire_row<false, true>(
-        "hpexpireat", "Makes fields expire at a Unix time in milliseconds",
-        "<key:key> <unix-time-milliseconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…"),
-    field_row<httl<true, false>>("httl", -5, kReadonly, "RO ACCESS", "7.4.0", "The seconds until fields expire",
-                                 kFieldListSyntax, "nondeterministic_output"),
-    field_row<httl<false, false>>("hpttl", -5, kReadonly, "RO ACCESS", "7.4.0", "The milliseconds until fields expire",
-                                  kFieldListSyntax, "nondeterministic_output"),
-    field_row<httl<true, true>>("hexpiretime", -5, kReadonly, "RO ACCESS", "7.4.0",
-                                "The Unix time in seconds at which fields expire", kFieldListSyntax),
-    field_row<httl<false, true>>("hpexpiretime", -5, kReadonly, "RO ACCESS", "7.4.0",
-                                 "The Unix time in milliseconds at which fields expire", kFieldListSyntax),
-    with_new_expiry(no_expiry, field_row<hpersist>("hpersist", -5, kWrite, "RW UPDATE", "7.4.0",
-                                                   "Removes the TTL of fields", kFieldListSyntax)),
-    with_traits(kRemovesData,
-                field_row<hgetdel>("hgetdel", -5, kWrite, "RW ACCESS DELETE", "8.0.0",
-                                   "Replies the values of fields, and removes the fields", kFieldListSyntax)),
-    with_traits(kRemovesData,
-                field_row<hgetex>(
-                    "hgetex", -5, kWrite | kMayGrow, "RW ACCESS UPDATE", "8.0.0",
-                    "Replies the values of fields, and changes their TTL",
-                    "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
-                    "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…")),
-    with_traits(
-        kBlindWrite,
-        collection_row(
-            "hash", "hsetex", -6, kWrite | kDenyOom | kFast, {1, 1, 1}, hsetex, "RW UPDATE", "8.0.0",
-            "O(log N) per field", "Sets fields together with their TTL",
-            "<key:key> [NX|XX] [FNX|FXX] [EX <seconds:integer>|PX <milliseconds:integer>|EXAT "
-            "<unix-time-seconds:unix-time>|PXAT "
-            "<unix-time-milliseconds:unix-time>|KEEPTTL] FIELDS <numfields:integer> (<field:string> <value:string>)…"),
-        hsetex_is_conditional),
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "hash",
+                                       .group = "hash",
+                                       .complexity = "O(log N) per field",
+                                       .elements = ElementKind::kField};
+
+constexpr CommandSpec kCommands[] = {
+    {.name = "hexpire",
+     .arity = -6,
+     .flags = kWrite | kMayGrow | kFast,
+     .traits = kRemovesData,
+     .run = on_collection<ElementKind::kField, hexpire<true, false>>,
+     .key_use = "RW UPDATE",
+     .since = "7.4.0",
+     .summary = "Gives fields a TTL in seconds",
+     .syntax = "<key:key> <seconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…",
+     .new_expiry = expiry_argument<true, false>},
+    {.name = "hexpireat",
+     .arity = -6,
+     .flags = kWrite | kMayGrow | kFast,
+     .traits = kRemovesData,
+     .run = on_collection<ElementKind::kField, hexpire<true, true>>,
+     .key_use = "RW UPDATE",
+     .since = "7.4.0",
+     .summary = "Makes fields expire at a Unix time in seconds",
+     .syntax = "<key:key> <unix-time-seconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…",
+     .new_expiry = expiry_argument<true, true>},
+    {.name = "hpexpire",
+     .arity = -6,
+     .flags = kWrite | kMayGrow | kFast,
+     .traits = kRemovesData,
+     .run = on_collection<ElementKind::kField, hexpire<false, false>>,
+     .key_use = "RW UPDATE",
+     .since = "7.4.0",
+     .summary = "Gives fields a TTL in milliseconds",
+     .syntax = "<key:key> <milliseconds:integer> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…",
+     .new_expiry = expiry_argument<false, false>},
+    {.name = "hpexpireat",
+     .arity = -6,
+     .flags = kWrite | kMayGrow | kFast,
+     .traits = kRemovesData,
+     .run = on_collection<ElementKind::kField, hexpire<false, true>>,
+     .key_use = "RW UPDATE",
+     .since = "7.4.0",
+     .summary = "Makes fields expire at a Unix time in milliseconds",
+     .syntax = "<key:key> <unix-time-milliseconds:unix-time> [NX|XX|GT|LT] FIELDS <numfields:integer> <field:string>…",
+     .new_expiry = expiry_argument<false, true>},
+    {.name = "httl",
+     .arity = -5,
+     .flags = kReadonly | kFast,
+     .run = on_collection<ElementKind::kField, httl<true, false>>,
+     .key_use = "RO ACCESS",
+     .since = "7.4.0",
+     .summary = "The seconds until fields expire",
+     .syntax = kFieldListSyntax,
+     .tips = "nondeterministic_output"},
+    {.name = "hpttl",
+     .arity = -5,
+     .flags = kReadonly | kFast,
+     .run = on_collection<ElementKind::kField, httl<false, false>>,
+     .key_use = "RO ACCESS",
+     .since = "7.4.0",
+     .summary = "The milliseconds until fields expire",
+     .syntax = kFieldListSyntax,
+     .tips = "nondeterministic_output"},
+    {.name = "hexpiretime",
+     .arity = -5,
+     .flags = kReadonly | kFast,
+     .run = on_collection<ElementKind::kField, httl<true, true>>,
+     .key_use = "RO ACCESS",
+     .since = "7.4.0",
+     .summary = "The Unix time in seconds at which fields expire",
+     .syntax = kFieldListSyntax},
+    {.name = "hpexpiretime",
+     .arity = -5,
+     .flags = kReadonly | kFast,
+     .run = on_collection<ElementKind::kField, httl<false, true>>,
+     .key_use = "RO ACCESS",
+     .since = "7.4.0",
+     .summary = "The Unix time in milliseconds at which fields expire",
+     .syntax = kFieldListSyntax},
+    {.name = "hpersist",
+     .arity = -5,
+     .flags = kWrite | kFast,
+     .run = on_collection<ElementKind::kField, hpersist>,
+     .key_use = "RW UPDATE",
+     .since = "7.4.0",
+     .summary = "Removes the TTL of fields",
+     .syntax = kFieldListSyntax,
+     .new_expiry = no_expiry},
+    {.name = "hgetdel",
+     .arity = -5,
+     .flags = kWrite | kFast,
+     .traits = kRemovesData,
+     .run = on_collection<ElementKind::kField, hgetdel>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "8.0.0",
+     .summary = "Replies the values of fields, and removes the fields",
+     .syntax = kFieldListSyntax},
+    {.name = "hgetex",
+     .arity = -5,
+     .flags = kWrite | kMayGrow | kFast,
+     .traits = kRemovesData,
+     .run = on_collection<ElementKind::kField, hgetex>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Replies the values of fields, and changes their TTL",
+     .syntax = "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|PXAT "
+               "<unix-time-milliseconds:unix-time>|PERSIST] FIELDS <numfields:integer> <field:string>…"},
+    {.name = "hsetex",
+     .arity = -6,
+     .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
+     .run = hsetex,
+     .key_use = "RW UPDATE",
+     .since = "8.0.0",
+     .summary = "Sets fields together with their TTL",
+     .syntax =
+         "<key:key> [NX|XX] [FNX|FXX] [EX <seconds:integer>|PX <milliseconds:integer>|EXAT "
+         "<unix-time-seconds:unix-time>|PXAT "
+         "<unix-time-milliseconds:unix-time>|KEEPTTL] FIELDS <numfields:integer> (<field:string> <value:string>)…",
+     .is_conditional = hsetex_is_conditional},
 };
 
 }  // namespace
 
 bool require_deadline_support(Call& call) { return require_new_data_support(call, "TTLs of hash fields"); }
 
-std::span<const CommandSpec> field_expiry_commands() { return kFieldCommands; }
+CommandFamily field_expiry_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

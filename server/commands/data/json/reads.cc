@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <set>
 
-#include "server/commands/data/json/families.h"
+#include "server/commands/data/json/debug.h"
 #include "server/commands/data/json/stored_document.h"
 #include "server/commands/data/json/value_reply.h"
 #include "server/json/comparison.h"
@@ -229,23 +229,83 @@ bool read_as_resp(Request& request) {
   return reply_each(target, kAnyType, [&](Node& node) { reply_value(request, target.tree, node, Shape::kTagged); });
 }
 
-constexpr CommandSpec kReads[] = {
-    row<array_index>("json.arrindex", -4, kReadonly, "RO ACCESS", "Finds a value in JSON arrays",
-                     "<key:key> <path:string> <value:string> [<start:integer> [<stop:integer>]]"),
-    row<array_length>("json.arrlen", -2, kReadonly, "RO ACCESS", "The lengths of JSON arrays", kKeyAndOptionalPath),
-    row<get_text>("json.get", -2, kReadonly, "RO ACCESS", "Parts of a document as JSON text",
-                  "<key:key> [INDENT <indent:string>] [NEWLINE <newline:string>] [SPACE <space:string>] [NOESCAPE] "
-                  "[FORMAT <format:string>] [<path:string>…]"),
-    row<get_from_keys>("json.mget", -3, kReadonly, "RO ACCESS", "The same part of several documents as JSON text",
-                       "<key:key>… <path:string>", {1, -2, 1}, Join::kArray),
-    row<object_keys>("json.objkeys", -2, kReadonly, "RO ACCESS", "The member names of JSON objects",
-                     kKeyAndOptionalPath),
-    row<object_length>("json.objlen", -2, kReadonly, "RO ACCESS", "Counts the members of JSON objects",
-                       kKeyAndOptionalPath),
-    row<read_as_resp>("json.resp", -2, kReadonly, "RO ACCESS", "JSON values as nested replies", kKeyAndOptionalPath),
-    row<string_length>("json.strlen", -2, kReadonly, "RO ACCESS", "The lengths of JSON strings in bytes",
-                       kKeyAndOptionalPath),
-    row<read_type>("json.type", -2, kReadonly, "RO ACCESS", "The types of JSON values", kKeyAndOptionalPath),
+constexpr CommandSpec kCommands[] = {
+    {.name = "json.arrindex",
+     .arity = -4,
+     .flags = kReadonly,
+     .run = run_request<array_index>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "Finds a value in JSON arrays",
+     .syntax = "<key:key> <path:string> <value:string> [<start:integer> [<stop:integer>]]"},
+    {.name = "json.arrlen",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<array_length>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "The lengths of JSON arrays",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.get",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<get_text>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "Parts of a document as JSON text",
+     .syntax = "<key:key> [INDENT <indent:string>] [NEWLINE <newline:string>] [SPACE <space:string>] [NOESCAPE] "
+               "[FORMAT <format:string>] [<path:string>…]"},
+    {.name = "json.mget",
+     .arity = -3,
+     .flags = kReadonly,
+     .keys = {1, -2, 1},
+     .scope = Scope::kSplit,
+     .run = run_request<get_from_keys>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "The same part of several documents as JSON text",
+     .syntax = "<key:key>… <path:string>",
+     .join = Join::kArray},
+    {.name = "json.objkeys",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<object_keys>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "The member names of JSON objects",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.objlen",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<object_length>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "Counts the members of JSON objects",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.resp",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<read_as_resp>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "JSON values as nested replies",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.strlen",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<string_length>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "The lengths of JSON strings in bytes",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.type",
+     .arity = -2,
+     .flags = kReadonly,
+     .run = run_request<read_type>,
+     .key_use = "RO ACCESS",
+     .since = "8.0.0",
+     .summary = "The types of JSON values",
+     .syntax = kKeyAndOptionalPath},
 };
 
 }  // namespace
@@ -261,6 +321,10 @@ bool debug_memory(Request& request) {
                     [&](Node& node) { request.reply().integer(std::ssize(text_of(target.tree, node))); });
 }
 
-std::span<const CommandSpec> read_commands() { return kReads; }
-
 }  // namespace capstan::json
+
+namespace capstan {
+
+CommandFamily json_read_commands() { return {json::kCommands, json::kJsonDefaults}; }
+
+}  // namespace capstan

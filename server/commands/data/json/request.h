@@ -8,7 +8,7 @@
 
 #include "server/json/parser.h"
 #include "server/json/path.h"
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan::json {
 
@@ -68,28 +68,15 @@ Outcome run_request(Call& call) {
   return Request(call).run(command);
 }
 
-// A filter in a path can reveal any value, so `key_use` always needs ACCESS.
-template <bool (*command)(Request&)>
-constexpr CommandSpec row(std::string_view name, int arity, uint32_t flags, std::string_view key_use,
-                          std::string_view summary, std::string_view syntax, KeyPositions keys = {1, 1, 1},
-                          Join join = Join::kNone) {
-  return {.name = name,
-          .arity = arity,
-          .flags = flags,
-          .keys = keys,
-          .scope = join == Join::kNone ? Scope::kShard : Scope::kSplit,
-          .run = run_request<command>,
-          .categories = "json",
-          .key_use = key_use,
-          .group = "json",
-          .since = "8.0.0",
-          .complexity = "O(N) for N bytes in the values that the command reads or writes",
-          .summary = summary,
-          .syntax = syntax,
-          .join = join,
-          .elements = ElementKind::kJson};
-}
-
 inline constexpr std::string_view kKeyAndOptionalPath = "<key:key> [<path:string>]";
+
+// A filter in a path can reveal any value, so the `key_use` of every row needs ACCESS.
+inline constexpr CommandDefaults kJsonDefaults = {
+    .keys = {1, 1, 1},
+    .scope = Scope::kShard,
+    .categories = "json",
+    .group = "json",
+    .complexity = "O(N) for N bytes in the values that the command reads or writes",
+    .elements = ElementKind::kJson};
 
 }  // namespace capstan::json

@@ -3,7 +3,7 @@
 #include <algorithm>
 #include <cmath>
 
-#include "server/commands/data/json/families.h"
+#include "server/commands/data/json/request.h"
 #include "server/commands/data/json/stored_document.h"
 #include "server/commands/data/json/value_reply.h"
 #include "server/json/numbers.h"
@@ -206,28 +206,87 @@ bool array_trim(Request& request) {
 
 constexpr uint32_t kGrows = kWrite | kDenyOom;
 
-constexpr CommandSpec kUpdates[] = {
-    row<array_append>("json.arrappend", -4, kGrows, "RW ACCESS INSERT", "Adds values to the end of JSON arrays",
-                      "<key:key> <path:string> <value:string>…"),
-    row<array_insert>("json.arrinsert", -5, kGrows, "RW ACCESS INSERT", "Adds values to JSON arrays before an index",
-                      "<key:key> <path:string> <index:integer> <value:string>…"),
-    row<array_pop>("json.arrpop", -2, kWrite, "RW ACCESS DELETE", "Takes one element out of JSON arrays",
-                   "<key:key> [FORMAT <format:string>] [<path:string> [<index:integer>]]"),
-    row<array_trim>("json.arrtrim", 5, kWrite, "RW ACCESS DELETE", "Keeps only a range of JSON arrays",
-                    "<key:key> <path:string> <start:integer> <stop:integer>"),
-    row<increment>("json.numincrby", 4, kGrows, "RW ACCESS UPDATE", "Adds to JSON numbers",
-                   "<key:key> <path:string> <value:double>"),
-    row<multiply>("json.nummultby", 4, kGrows, "RW ACCESS UPDATE", "Multiplies JSON numbers",
-                  "<key:key> <path:string> <value:double>"),
-    row<raise_to_power>("json.numpowby", 4, kGrows, "RW ACCESS UPDATE", "Raises JSON numbers to a power",
-                        "<key:key> <path:string> <value:double>"),
-    row<string_append>("json.strappend", -3, kGrows, "RW ACCESS INSERT", "Appends to JSON strings",
-                       "<key:key> [<path:string>] <value:string>"),
-    row<toggle>("json.toggle", 3, kGrows, "RW ACCESS UPDATE", "Negates JSON booleans", "<key:key> <path:string>"),
+constexpr CommandSpec kCommands[] = {
+    {.name = "json.arrappend",
+     .arity = -4,
+     .flags = kGrows,
+     .run = run_request<array_append>,
+     .key_use = "RW ACCESS INSERT",
+     .since = "8.0.0",
+     .summary = "Adds values to the end of JSON arrays",
+     .syntax = "<key:key> <path:string> <value:string>…"},
+    {.name = "json.arrinsert",
+     .arity = -5,
+     .flags = kGrows,
+     .run = run_request<array_insert>,
+     .key_use = "RW ACCESS INSERT",
+     .since = "8.0.0",
+     .summary = "Adds values to JSON arrays before an index",
+     .syntax = "<key:key> <path:string> <index:integer> <value:string>…"},
+    {.name = "json.arrpop",
+     .arity = -2,
+     .flags = kWrite,
+     .run = run_request<array_pop>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "8.0.0",
+     .summary = "Takes one element out of JSON arrays",
+     .syntax = "<key:key> [FORMAT <format:string>] [<path:string> [<index:integer>]]"},
+    {.name = "json.arrtrim",
+     .arity = 5,
+     .flags = kWrite,
+     .run = run_request<array_trim>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "8.0.0",
+     .summary = "Keeps only a range of JSON arrays",
+     .syntax = "<key:key> <path:string> <start:integer> <stop:integer>"},
+    {.name = "json.numincrby",
+     .arity = 4,
+     .flags = kGrows,
+     .run = run_request<increment>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Adds to JSON numbers",
+     .syntax = "<key:key> <path:string> <value:double>"},
+    {.name = "json.nummultby",
+     .arity = 4,
+     .flags = kGrows,
+     .run = run_request<multiply>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Multiplies JSON numbers",
+     .syntax = "<key:key> <path:string> <value:double>"},
+    {.name = "json.numpowby",
+     .arity = 4,
+     .flags = kGrows,
+     .run = run_request<raise_to_power>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Raises JSON numbers to a power",
+     .syntax = "<key:key> <path:string> <value:double>"},
+    {.name = "json.strappend",
+     .arity = -3,
+     .flags = kGrows,
+     .run = run_request<string_append>,
+     .key_use = "RW ACCESS INSERT",
+     .since = "8.0.0",
+     .summary = "Appends to JSON strings",
+     .syntax = "<key:key> [<path:string>] <value:string>"},
+    {.name = "json.toggle",
+     .arity = 3,
+     .flags = kGrows,
+     .run = run_request<toggle>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Negates JSON booleans",
+     .syntax = "<key:key> <path:string>"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> update_commands() { return kUpdates; }
-
 }  // namespace capstan::json
+
+namespace capstan {
+
+CommandFamily json_update_commands() { return {json::kCommands, json::kJsonDefaults}; }
+
+}  // namespace capstan

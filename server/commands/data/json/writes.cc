@@ -2,7 +2,7 @@
 #include <list>
 #include <map>
 
-#include "server/commands/data/json/families.h"
+#include "server/commands/data/json/debug.h"
 #include "server/commands/data/json/stored_document.h"
 #include "server/json/numbers.h"
 #include "server/json/text.h"
@@ -174,20 +174,59 @@ bool clear_values(Request& request) {
   return target.document.save("json.clear");
 }
 
-constexpr CommandSpec kWrites[] = {
-    row<clear_values>("json.clear", -2, kWrite, "RW ACCESS DELETE",
-                      "Empties JSON arrays and objects, and sets numbers to 0", kKeyAndOptionalPath),
-    with_traits(kRemovesData, row<delete_values>("json.del", -2, kWrite, "RW ACCESS DELETE", "Removes JSON values",
-                                                 kKeyAndOptionalPath)),
-    with_traits(kRemovesData, row<delete_values>("json.forget", -2, kWrite, "RW ACCESS DELETE",
-                                                 "Another name for JSON.DEL", kKeyAndOptionalPath)),
-    row<merge_value>("json.merge", -4, kWrite | kDenyOom, "RW ACCESS UPDATE", "Applies a merge patch to JSON values",
-                     "<key:key> <path:string> <value:string> [FORMAT <format:string>]"),
-    with_traits(kSetsPairs, row<set_values>("json.mset", -4, kWrite | kDenyOom, "RW ACCESS UPDATE",
-                                            "Sets JSON values in several documents, all or none",
-                                            "(<key:key> <path:string> <value:string>)…", {1, -1, 3})),
-    row<set_value>("json.set", -4, kWrite | kDenyOom, "RW ACCESS UPDATE", "Sets a JSON document or values in it",
-                   "<key:key> <path:string> <value:string> [NX|XX] [FPHA <type:string>] [FORMAT <format:string>]"),
+constexpr CommandSpec kCommands[] = {
+    {.name = "json.clear",
+     .arity = -2,
+     .flags = kWrite,
+     .run = run_request<clear_values>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "8.0.0",
+     .summary = "Empties JSON arrays and objects, and sets numbers to 0",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.del",
+     .arity = -2,
+     .flags = kWrite,
+     .traits = kRemovesData,
+     .run = run_request<delete_values>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "8.0.0",
+     .summary = "Removes JSON values",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.forget",
+     .arity = -2,
+     .flags = kWrite,
+     .traits = kRemovesData,
+     .run = run_request<delete_values>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "8.0.0",
+     .summary = "Another name for JSON.DEL",
+     .syntax = kKeyAndOptionalPath},
+    {.name = "json.merge",
+     .arity = -4,
+     .flags = kWrite | kDenyOom,
+     .run = run_request<merge_value>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Applies a merge patch to JSON values",
+     .syntax = "<key:key> <path:string> <value:string> [FORMAT <format:string>]"},
+    {.name = "json.mset",
+     .arity = -4,
+     .flags = kWrite | kDenyOom,
+     .traits = kSetsPairs,
+     .keys = {1, -1, 3},
+     .run = run_request<set_values>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Sets JSON values in several documents, all or none",
+     .syntax = "(<key:key> <path:string> <value:string>)…"},
+    {.name = "json.set",
+     .arity = -4,
+     .flags = kWrite | kDenyOom,
+     .run = run_request<set_value>,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "8.0.0",
+     .summary = "Sets a JSON document or values in it",
+     .syntax = "<key:key> <path:string> <value:string> [NX|XX] [FPHA <type:string>] [FORMAT <format:string>]"},
 };
 
 }  // namespace
@@ -197,6 +236,10 @@ bool debug_dry_run(Request& request) {
   return prepare_documents(request, 2, documents);
 }
 
-std::span<const CommandSpec> write_commands() { return kWrites; }
-
 }  // namespace capstan::json
+
+namespace capstan {
+
+CommandFamily json_write_commands() { return {json::kCommands, json::kJsonDefaults}; }
+
+}  // namespace capstan

@@ -9,6 +9,7 @@
 #include "resp/writer.h"
 #include "server/commands/data/common/scan_options.h"
 #include "server/commands/data/common/slicing.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

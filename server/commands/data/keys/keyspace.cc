@@ -110,14 +110,15 @@ Outcome swapdb(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {
+    .scope = Scope::kEveryShard, .categories = "keyspace dangerous", .group = "server"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "keys",
      .arity = 2,
-     .flags = kReadonly | kTrailingLevel,
+     .flags = kReadonly,
      .traits = kIgnoresElements | kSpansKeyspace,
-     .scope = Scope::kEveryShard,
      .run = keys,
-     .categories = "keyspace dangerous",
      .group = "generic",
      .since = "1.0.0",
      .complexity = "O(N) for N keys in the database; works in pieces, so that others are served in between",
@@ -129,7 +130,6 @@ constexpr CommandSpec kCommands[] = {
      .arity = -2,
      .flags = kReadonly,
      .traits = kIgnoresElements | kSpansKeyspace,
-     .scope = Scope::kEveryShard,
      .run = scan,
      .categories = "keyspace",
      .group = "generic",
@@ -141,9 +141,8 @@ constexpr CommandSpec kCommands[] = {
      .tips = "nondeterministic_output request_policy:special"},
     {.name = "randomkey",
      .arity = 1,
-     .flags = kReadonly | kTrailingLevel,
+     .flags = kReadonly,
      .traits = kIgnoresElements | kSpansKeyspace,
-     .scope = Scope::kEveryShard,
      .run = randomkey,
      .categories = "keyspace",
      .group = "generic",
@@ -154,12 +153,10 @@ constexpr CommandSpec kCommands[] = {
      .tips = "request_policy:all_shards nondeterministic_output"},
     {.name = "dbsize",
      .arity = 1,
-     .flags = kReadonly | kFast | kTrailingLevel,
+     .flags = kReadonly | kFast,
      .traits = kIgnoresElements | kSpansKeyspace,
-     .scope = Scope::kEveryShard,
      .run = dbsize,
      .categories = "keyspace",
-     .group = "server",
      .since = "1.0.0",
      .complexity = "O(1)",
      .summary = "Counts the keys of the database, with those that expired but are not yet removed",
@@ -169,10 +166,7 @@ constexpr CommandSpec kCommands[] = {
      .arity = -1,
      .flags = kWrite,
      .traits = kIgnoresElements | kSpansKeyspace,
-     .scope = Scope::kEveryShard,
      .run = flushdb,
-     .categories = "keyspace dangerous",
-     .group = "server",
      .since = "1.0.0",
      .complexity = "O(N) for N keys in memory",
      .summary = "Removes every key of the database",
@@ -183,10 +177,7 @@ constexpr CommandSpec kCommands[] = {
      .arity = -1,
      .flags = kWrite,
      .traits = kIgnoresElements | kSpansKeyspace | kSpansDatabases | kRunsDuringImport,
-     .scope = Scope::kEveryShard,
      .run = flushall,
-     .categories = "keyspace dangerous",
-     .group = "server",
      .since = "1.0.0",
      .complexity = "O(N) for N keys in memory",
      .summary = "Removes every key of every database",
@@ -197,10 +188,7 @@ constexpr CommandSpec kCommands[] = {
      .arity = 3,
      .flags = kWrite | kFast,
      .traits = kSpansKeyspace | kSpansDatabases | kSwapsDatabases,
-     .scope = Scope::kEveryShard,
      .run = swapdb,
-     .categories = "keyspace dangerous",
-     .group = "server",
      .since = "4.0.0",
      .complexity = "O(1)",
      .summary = "Exchanges the keys of two databases, atomically in all shards",
@@ -211,6 +199,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> keyspace_commands() { return kCommands; }
+CommandFamily keyspace_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

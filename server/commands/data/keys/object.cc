@@ -115,40 +115,65 @@ Outcome help(Call& call) {
                     });
 }
 
-constexpr KeyPositions kKey = {2, 2, 1};
-
-constexpr CommandSpec object_row(std::string_view name, CommandFunction run, std::string_view since,
-                                 std::string_view summary) {
-  return {.name = name,
-          .arity = 3,
-          .flags = kReadonly,
-          .keys = kKey,
-          .scope = Scope::kShard,
-          .run = run,
-          .categories = "keyspace",
-          .key_use = "RO",
-          .group = "generic",
-          .since = since,
-          .complexity = "O(1)",
-          .summary = summary,
-          .syntax = "<key:key>",
-          .tips = "nondeterministic_output"};
-}
+constexpr CommandDefaults kDefaults = {
+    .keys = {2, 2, 1}, .scope = Scope::kShard, .categories = "keyspace", .group = "generic", .complexity = "O(1)"};
 
 constexpr CommandSpec kSubcommands[] = {
-    object_row("encoding", encoding, "2.2.3", "Names the form in which Redis would hold the value"),
-    object_row("freq", freq, "4.0.0", "Replies the key's logarithmic counter of uses, under an LFU policy"),
-    help_row(help, "generic", "6.2.0", "keyspace"),
-    object_row("idletime", idletime, "2.2.3", "Replies the seconds since the key was last used"),
-    object_row("refcount", refcount, "2.2.3", "Replies how many keys share the value in Redis"),
+    {.name = "encoding",
+     .arity = 3,
+     .flags = kReadonly,
+     .run = encoding,
+     .key_use = "RO",
+     .since = "2.2.3",
+     .summary = "Names the form in which Redis would hold the value",
+     .syntax = "<key:key>",
+     .tips = "nondeterministic_output"},
+    {.name = "freq",
+     .arity = 3,
+     .flags = kReadonly,
+     .run = freq,
+     .key_use = "RO",
+     .since = "4.0.0",
+     .summary = "Replies the key's logarithmic counter of uses, under an LFU policy",
+     .syntax = "<key:key>",
+     .tips = "nondeterministic_output"},
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "6.2.0",
+     .summary = "Lists the subcommands"},
+    {.name = "idletime",
+     .arity = 3,
+     .flags = kReadonly,
+     .run = idletime,
+     .key_use = "RO",
+     .since = "2.2.3",
+     .summary = "Replies the seconds since the key was last used",
+     .syntax = "<key:key>",
+     .tips = "nondeterministic_output"},
+    {.name = "refcount",
+     .arity = 3,
+     .flags = kReadonly,
+     .run = refcount,
+     .key_use = "RO",
+     .since = "2.2.3",
+     .summary = "Replies how many keys share the value in Redis",
+     .syntax = "<key:key>",
+     .tips = "nondeterministic_output"},
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("object", kSubcommands, "generic", "2.2.3", "How a key is stored"),
+    {.name = "object",
+     .arity = -2,
+     .since = "2.2.3",
+     .complexity = "Depends on the subcommand",
+     .summary = "How a key is stored",
+     .subcommands = kSubcommands},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> object_commands() { return kCommands; }
+CommandFamily object_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

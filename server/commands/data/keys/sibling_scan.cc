@@ -3,6 +3,7 @@
 #include "quorum/model/json_elements.h"
 #include "server/commands/data/common/slicing.h"
 #include "server/json/elements.h"
+#include "server/table/call.h"
 
 namespace capstan {
 namespace {

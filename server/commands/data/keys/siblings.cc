@@ -261,39 +261,36 @@ Outcome resolve_siblings(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "keyspace",
+                                       .group = "generic",
+                                       .complexity = "O(N) for N siblings",
+                                       .protocol = first_version(Capability::kQuorums)};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "siblings",
      .arity = -2,
      .flags = kReadonly | kTrailingLevel,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = list_siblings,
-     .categories = "keyspace",
      .key_use = "RO ACCESS",
-     .group = "generic",
      .since = "capstan",
-     .complexity = "O(N) for N siblings",
      .summary = "Lists the concurrent values of a string, hash field or score, with a context for RESOLVE",
      .syntax = "<key:key> [FIELD <field:string>]"},
     {.name = "resolve",
      .arity = -5,
      .flags = kWrite | kDenyOom | kTrailingLevel,
      .traits = kResolvesSiblings,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = resolve_siblings,
-     .categories = "keyspace",
      .key_use = "RW UPDATE",
-     .group = "generic",
      .since = "capstan",
-     .complexity = "O(N) for N siblings",
      .summary = "Replaces the values that SIBLINGS listed with one value",
      .syntax = "<key:key> [FIELD <field:string>] CONTEXT <context:string> <value:string>"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> sibling_commands() { return kCommands; }
+CommandFamily sibling_commands() { return {kCommands, kDefaults}; }
 
 std::optional<Clock> required_clock(const CommandSpec& spec, std::span<const std::string_view> args,
                                     SlotTable::Epoch table_epoch) {

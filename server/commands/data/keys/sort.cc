@@ -370,19 +370,20 @@ Outcome sort(Call& call) {
 
 constexpr KeyOption kOptions[] = {{"STORE"}, {"LIMIT", 2}, {"BY", 1}, {"GET", 1}};
 
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "set sortedset list dangerous",
+                                       .group = "generic",
+                                       .complexity = "O(N * log(N)) for N elements"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "sort",
      .arity = -2,
      .flags = kWrite | kDenyOom | kMovableKeys,
      .traits = kReadsPatterns,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = sort<true>,
-     .categories = "set sortedset list dangerous",
      .key_use = "RO ACCESS; ? RO ACCESS; ? OW UPDATE",
-     .group = "generic",
      .since = "1.0.0",
-     .complexity = "O(N * log(N)) for N elements",
      .summary = "Sorts a list, a set or a sorted set",
      .syntax = "<key:key> [BY <pattern:pattern>] [LIMIT <offset:integer> <count:integer>] [(GET <pattern:pattern>)…] "
                "[ASC|DESC] [ALPHA] [STORE <destination:key>]",
@@ -391,14 +392,9 @@ constexpr CommandSpec kCommands[] = {
      .arity = -2,
      .flags = kReadonly | kMovableKeys,
      .traits = kReadsPatterns,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = sort<false>,
-     .categories = "set sortedset list dangerous",
      .key_use = "RO ACCESS; ? RO ACCESS",
-     .group = "generic",
      .since = "7.0.0",
-     .complexity = "O(N * log(N)) for N elements",
      .summary = "SORT without STORE",
      .syntax = "<key:key> [BY <pattern:pattern>] [LIMIT <offset:integer> <count:integer>] [(GET <pattern:pattern>)…] "
                "[ASC|DESC] [ALPHA]"},
@@ -406,6 +402,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> sort_commands() { return kCommands; }
+CommandFamily sort_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

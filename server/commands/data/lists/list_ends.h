@@ -7,6 +7,7 @@
 #include <string>
 
 #include "server/commands/data/common/multiple_pop.h"
+#include "server/eval/key_ref.h"
 
 namespace capstan {
 

@@ -316,46 +316,85 @@ Outcome zintercard(Call& call) {
 
 // --- the table
 
-constexpr CommandSpec reading_row(std::string_view name, CommandFunction run, std::string_view since,
-                                  std::string_view complexity, std::string_view summary, std::string_view syntax) {
-  return collection_row("sorted-set", name, -3, kReadonly | kMovableKeys, {.numkeys = 1}, run, "RO ACCESS", since,
-                        complexity, summary, syntax);
-}
-
-constexpr CommandSpec storing_row(std::string_view name, CommandFunction run, std::string_view since,
-                                  std::string_view complexity, std::string_view summary, std::string_view syntax) {
-  return collection_row("sorted-set", name, -4, kWrite | kDenyOom | kMovableKeys, {1, 1, 1, 2}, run,
-                        "OW UPDATE; RO ACCESS", since, complexity, summary, syntax);
-}
-
 constexpr std::string_view kOfAll = "O(N log N) for N members in all";
 constexpr std::string_view kOfSmallest = "O(N * M + N log N) for the smallest of M sets, with N members";
 
+constexpr CommandDefaults kDefaults = {.keys = {.numkeys = 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "sortedset",
+                                       .group = "sorted-set",
+                                       .complexity = kOfAll,
+                                       .elements = ElementKind::kScore};
+
 constexpr CommandSpec kCommands[] = {
-    reading_row("zdiff", reply_combined<Operation::kDifference>, "6.2.0", kOfAll,
-                "What the first sorted set has and the others do not", "<numkeys:integer> <key:key>… [WITHSCORES]"),
-    storing_row("zdiffstore", store_combined<Operation::kDifference>, "6.2.0", kOfAll,
-                "Stores what the first sorted set has and the others do not",
-                "<destination:key> <numkeys:integer> <key:key>…"),
-    reading_row("zinter", reply_combined<Operation::kIntersection>, "6.2.0", kOfSmallest, "What all sorted sets have",
-                "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]"),
-    reading_row("zintercard", zintercard, "7.0.0", "O(N * M) for the smallest of M sets, with N members",
-                "How many members all sorted sets have, or whether so many",
-                "<numkeys:integer> <key:key>… [LIMIT <limit:integer>]"),
-    storing_row("zinterstore", store_combined<Operation::kIntersection>, "2.0.0", kOfSmallest,
-                "Stores what all sorted sets have",
-                "<destination:key> <numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] "
-                "[AGGREGATE (SUM|MIN|MAX|COUNT)]"),
-    reading_row("zunion", reply_combined<Operation::kUnion>, "6.2.0", kOfAll, "What any of the sorted sets has",
-                "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]"),
-    storing_row("zunionstore", store_combined<Operation::kUnion>, "2.0.0", kOfAll,
-                "Stores what any of the sorted sets has",
-                "<destination:key> <numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] "
-                "[AGGREGATE (SUM|MIN|MAX|COUNT)]"),
+    {.name = "zdiff",
+     .arity = -3,
+     .flags = kReadonly | kMovableKeys,
+     .run = reply_combined<Operation::kDifference>,
+     .key_use = "RO ACCESS",
+     .since = "6.2.0",
+     .summary = "What the first sorted set has and the others do not",
+     .syntax = "<numkeys:integer> <key:key>… [WITHSCORES]"},
+    {.name = "zdiffstore",
+     .arity = -4,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .keys = {1, 1, 1, 2},
+     .run = store_combined<Operation::kDifference>,
+     .key_use = "OW UPDATE; RO ACCESS",
+     .since = "6.2.0",
+     .summary = "Stores what the first sorted set has and the others do not",
+     .syntax = "<destination:key> <numkeys:integer> <key:key>…"},
+    {.name = "zinter",
+     .arity = -3,
+     .flags = kReadonly | kMovableKeys,
+     .run = reply_combined<Operation::kIntersection>,
+     .key_use = "RO ACCESS",
+     .since = "6.2.0",
+     .complexity = kOfSmallest,
+     .summary = "What all sorted sets have",
+     .syntax = "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]"},
+    {.name = "zintercard",
+     .arity = -3,
+     .flags = kReadonly | kMovableKeys,
+     .run = zintercard,
+     .key_use = "RO ACCESS",
+     .since = "7.0.0",
+     .complexity = "O(N * M) for the smallest of M sets, with N members",
+     .summary = "How many members all sorted sets have, or whether so many",
+     .syntax = "<numkeys:integer> <key:key>… [LIMIT <limit:integer>]"},
+    {.name = "zinterstore",
+     .arity = -4,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .keys = {1, 1, 1, 2},
+     .run = store_combined<Operation::kIntersection>,
+     .key_use = "OW UPDATE; RO ACCESS",
+     .since = "2.0.0",
+     .complexity = kOfSmallest,
+     .summary = "Stores what all sorted sets have",
+     .syntax = "<destination:key> <numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] "
+               "[AGGREGATE (SUM|MIN|MAX|COUNT)]"},
+    {.name = "zunion",
+     .arity = -3,
+     .flags = kReadonly | kMovableKeys,
+     .run = reply_combined<Operation::kUnion>,
+     .key_use = "RO ACCESS",
+     .since = "6.2.0",
+     .summary = "What any of the sorted sets has",
+     .syntax = "<numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] [AGGREGATE (SUM|MIN|MAX|COUNT)] [WITHSCORES]"},
+    {.name = "zunionstore",
+     .arity = -4,
+     .flags = kWrite | kDenyOom | kMovableKeys,
+     .keys = {1, 1, 1, 2},
+     .run = store_combined<Operation::kUnion>,
+     .key_use = "OW UPDATE; RO ACCESS",
+     .since = "2.0.0",
+     .summary = "Stores what any of the sorted sets has",
+     .syntax = "<destination:key> <numkeys:integer> <key:key>… [WEIGHTS <weight:double>…] "
+               "[AGGREGATE (SUM|MIN|MAX|COUNT)]"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> sorted_set_combination_commands() { return kCommands; }
+CommandFamily sorted_set_combination_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

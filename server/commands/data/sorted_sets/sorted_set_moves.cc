@@ -66,21 +66,41 @@ Outcome zmpop(Call& call) {
   return outcome;
 }
 
-constexpr KeyPositions kFirst = {1, 1, 1};
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "sortedset",
+                                       .group = "sorted-set",
+                                       .complexity = "O(log N) per member",
+                                       .elements = ElementKind::kScore};
 
 constexpr CommandSpec kCommands[] = {
-    with_traits(
-        kPopsFirstKey,
-        collection_row("sorted-set", "zmpop", -4, kWrite | kMovableKeys, {.numkeys = 1}, zmpop, "RW ACCESS DELETE",
-                       "7.0.0", "O(K) + O(M log N) for K keys and M members that are taken",
-                       "Removes and replies the lowest or highest members of the first sorted set that has some",
-                       "<numkeys:integer> <key:key>… (MIN|MAX) [COUNT <count:integer>]")),
-    collection_row("sorted-set", "zpopmax", -2, kWrite | kFast, kFirst, zpop<End::kHighest>, "RW ACCESS DELETE",
-                   "5.0.0", "O(log N) per member", "Removes and replies the members with the highest scores",
-                   "<key:key> [<count:integer>]"),
-    collection_row("sorted-set", "zpopmin", -2, kWrite | kFast, kFirst, zpop<End::kLowest>, "RW ACCESS DELETE", "5.0.0",
-                   "O(log N) per member", "Removes and replies the members with the lowest scores",
-                   "<key:key> [<count:integer>]"),
+    {.name = "zmpop",
+     .arity = -4,
+     .flags = kWrite | kMovableKeys,
+     .traits = kPopsFirstKey,
+     .keys = {.numkeys = 1},
+     .run = zmpop,
+     .key_use = "RW ACCESS DELETE",
+     .since = "7.0.0",
+     .complexity = "O(K) + O(M log N) for K keys and M members that are taken",
+     .summary = "Removes and replies the lowest or highest members of the first sorted set that has some",
+     .syntax = "<numkeys:integer> <key:key>… (MIN|MAX) [COUNT <count:integer>]"},
+    {.name = "zpopmax",
+     .arity = -2,
+     .flags = kWrite | kFast,
+     .run = zpop<End::kHighest>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "5.0.0",
+     .summary = "Removes and replies the members with the highest scores",
+     .syntax = "<key:key> [<count:integer>]"},
+    {.name = "zpopmin",
+     .arity = -2,
+     .flags = kWrite | kFast,
+     .run = zpop<End::kLowest>,
+     .key_use = "RW ACCESS DELETE",
+     .since = "5.0.0",
+     .summary = "Removes and replies the members with the lowest scores",
+     .syntax = "<key:key> [<count:integer>]"},
 };
 
 }  // namespace
@@ -107,6 +127,6 @@ Popped pop_from_first(Call& call, std::span<const std::string_view> keys, End en
   return {};
 }
 
-std::span<const CommandSpec> sorted_set_move_commands() { return kCommands; }
+CommandFamily sorted_set_move_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

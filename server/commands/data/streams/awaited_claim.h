@@ -1,7 +1,7 @@
 // What a blocked XREADGROUP with CLAIM waits for: new entries, and pending ones that become idle.
 #pragma once
 
-#include "server/table/command.h"
+#include "server/table/call.h"
 
 namespace capstan {
 

@@ -71,12 +71,4 @@ Outcome on_stream(Call& call) {
   return is_usable(stream.lookup()) ? function(call, stream) : refuse(call, stream.lookup());
 }
 
-// The row of XGROUP HELP and XINFO HELP.
-constexpr CommandSpec stream_help_row(CommandFunction run) {
-  CommandSpec row =
-      collection_row("stream", "help", 2, kLoading | kStale, {}, run, "", "5.0.0", "O(1)", "Lists the subcommands", "");
-  row.scope = Scope::kConnection;
-  return row;
-}
-
 }  // namespace capstan

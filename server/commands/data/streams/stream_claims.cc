@@ -318,30 +318,58 @@ Outcome xnack(Call& call, Stream& stream) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .complexity = "O(log N) per ID",
+                                       .protocol = first_version(Capability::kQuorums),
+                                       .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kCommands[] = {
-    collection_row("stream", "xack", -4, kWrite | kFast, kOneKey, on_stream<xack>, "RW UPDATE", "5.0.0",
-                   "O(log N) per ID", "Acknowledges pending entries", "<key:key> <group:string> <id:string>…"),
-    collection_row("stream", "xautoclaim", -6, kWrite | kFast | kMayGrow, kOneKey, xautoclaim, "RW DELETE", "6.2.0",
-                   "O(M log N) for a COUNT of M", "Finds idle pending entries and hands them to a consumer",
-                   "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <start:string> "
-                   "[COUNT <count:integer>] [JUSTID]",
-                   "nondeterministic_output"),
-    collection_row("stream", "xclaim", -6, kWrite | kFast | kMayGrow, kOneKey, on_stream<xclaim>, "RW UPDATE", "5.0.0",
-                   "O(log N) per ID", "Hands the given pending entries to a consumer",
-                   "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <id:string>… "
-                   "[IDLE <ms:integer>] [TIME <unix-time-milliseconds:unix-time>] [RETRYCOUNT <count:integer>] [FORCE] "
-                   "[JUSTID] [LASTID <last-id:string>]",
-                   "nondeterministic_output"),
-    collection_row("stream", "xnack", -7, kWrite | kFast | kMayGrow, kOneKey, on_stream<xnack>, "RW UPDATE", "8.8.0",
-                   "O(log N) per ID", "Releases pending entries, so that any consumer can claim them at once",
-                   "<key:key> <group:string> (SILENT|FAIL|FATAL) IDS <numids:integer> <id:string>… "
-                   "[RETRYCOUNT <count:integer>] [FORCE]"),
+    {.name = "xack",
+     .arity = -4,
+     .flags = kWrite | kFast,
+     .run = on_stream<xack>,
+     .key_use = "RW UPDATE",
+     .since = "5.0.0",
+     .summary = "Acknowledges pending entries",
+     .syntax = "<key:key> <group:string> <id:string>…"},
+    {.name = "xautoclaim",
+     .arity = -6,
+     .flags = kWrite | kFast | kMayGrow,
+     .run = xautoclaim,
+     .key_use = "RW DELETE",
+     .since = "6.2.0",
+     .complexity = "O(M log N) for a COUNT of M",
+     .summary = "Finds idle pending entries and hands them to a consumer",
+     .syntax = "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <start:string> "
+               "[COUNT <count:integer>] [JUSTID]",
+     .tips = "nondeterministic_output"},
+    {.name = "xclaim",
+     .arity = -6,
+     .flags = kWrite | kFast | kMayGrow,
+     .run = on_stream<xclaim>,
+     .key_use = "RW UPDATE",
+     .since = "5.0.0",
+     .summary = "Hands the given pending entries to a consumer",
+     .syntax = "<key:key> <group:string> <consumer:string> <min-idle-time:integer> <id:string>… "
+               "[IDLE <ms:integer>] [TIME <unix-time-milliseconds:unix-time>] [RETRYCOUNT <count:integer>] [FORCE] "
+               "[JUSTID] [LASTID <last-id:string>]",
+     .tips = "nondeterministic_output"},
+    {.name = "xnack",
+     .arity = -7,
+     .flags = kWrite | kFast | kMayGrow,
+     .run = on_stream<xnack>,
+     .key_use = "RW UPDATE",
+     .since = "8.8.0",
+     .summary = "Releases pending entries, so that any consumer can claim them at once",
+     .syntax = "<key:key> <group:string> (SILENT|FAIL|FATAL) IDS <numids:integer> <id:string>… "
+               "[RETRYCOUNT <count:integer>] [FORCE]"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_claim_commands() { return kCommands; }
+CommandFamily stream_claim_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -101,20 +101,35 @@ Outcome delete_entries(Call& call, Stream& stream) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .complexity = "O(log N) per ID, and per group with DELREF or ACKED",
+                                       .elements = ElementKind::kEntry};
+
 constexpr CommandSpec kCommands[] = {
-    collection_row("stream", "xackdel", -6, kWrite | kFast, {1, 1, 1}, on_stream<delete_entries<true>>,
-                   "RW UPDATE DELETE", "8.2.0", "O(log N) per ID, and per group with DELREF or ACKED",
-                   "Acknowledges pending entries and deletes them",
-                   "<key:key> <group:string> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…"),
-    with_traits(kRemovesData,
-                collection_row("stream", "xdelex", -5, kWrite | kFast, {1, 1, 1}, on_stream<delete_entries<false>>,
-                               "RW DELETE", "8.2.0", "O(log N) per ID, and per group with DELREF or ACKED",
-                               "Deletes entries, with a choice of what happens to pending ones",
-                               "<key:key> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…")),
+    {.name = "xackdel",
+     .arity = -6,
+     .flags = kWrite | kFast,
+     .run = on_stream<delete_entries<true>>,
+     .key_use = "RW UPDATE DELETE",
+     .since = "8.2.0",
+     .summary = "Acknowledges pending entries and deletes them",
+     .syntax = "<key:key> <group:string> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…"},
+    {.name = "xdelex",
+     .arity = -5,
+     .flags = kWrite | kFast,
+     .traits = kRemovesData,
+     .run = on_stream<delete_entries<false>>,
+     .key_use = "RW DELETE",
+     .since = "8.2.0",
+     .summary = "Deletes entries, with a choice of what happens to pending ones",
+     .syntax = "<key:key> [KEEPREF|DELREF|ACKED] IDS <numids:integer> <id:string>…"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_delete_commands() { return kCommands; }
+CommandFamily stream_delete_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

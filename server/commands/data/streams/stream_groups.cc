@@ -120,31 +120,77 @@ Outcome help(Call& call) {
       });
 }
 
-constexpr KeyPositions kOneKey = {2, 2, 1};
+constexpr CommandDefaults kDefaults = {.keys = {2, 2, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .complexity = "O(log N)",
+                                       .protocol = first_version(Capability::kQuorums),
+                                       .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kSubcommands[] = {
-    collection_row("stream", "create", -5, kWrite | kDenyOom, kOneKey, xgroup<create_group>, "RW INSERT", "5.0.0",
-                   "O(log N)", "Creates a consumer group",
-                   "<key:key> <group:string> <id:string> [MKSTREAM] [ENTRIESREAD <count:integer>]"),
-    collection_row("stream", "createconsumer", 5, kWrite | kDenyOom, kOneKey, xgroup<create_consumer>, "RW INSERT",
-                   "6.2.0", "O(log N)", "Adds a consumer to a group", "<key:key> <group:string> <consumer:string>"),
-    collection_row("stream", "delconsumer", 5, kWrite, kOneKey, xgroup<delete_consumer>, "RW DELETE", "5.0.0",
-                   "O(M log N) for M pending entries", "Removes a consumer and its pending entries",
-                   "<key:key> <group:string> <consumer:string>"),
-    collection_row("stream", "destroy", 4, kWrite, kOneKey, xgroup<destroy_group>, "RW DELETE", "5.0.0",
-                   "O(M log N) for M pending entries", "Removes a consumer group", "<key:key> <group:string>"),
-    stream_help_row(help),
-    collection_row("stream", "setid", -5, kWrite, kOneKey, xgroup<set_group_id>, "RW UPDATE", "5.0.0", "O(log N)",
-                   "Sets the last delivered ID of a group",
-                   "<key:key> <group:string> <id:string> [ENTRIESREAD <count:integer>]"),
+    {.name = "create",
+     .arity = -5,
+     .flags = kWrite | kDenyOom,
+     .run = xgroup<create_group>,
+     .key_use = "RW INSERT",
+     .since = "5.0.0",
+     .summary = "Creates a consumer group",
+     .syntax = "<key:key> <group:string> <id:string> [MKSTREAM] [ENTRIESREAD <count:integer>]"},
+    {.name = "createconsumer",
+     .arity = 5,
+     .flags = kWrite | kDenyOom,
+     .run = xgroup<create_consumer>,
+     .key_use = "RW INSERT",
+     .since = "6.2.0",
+     .summary = "Adds a consumer to a group",
+     .syntax = "<key:key> <group:string> <consumer:string>"},
+    {.name = "delconsumer",
+     .arity = 5,
+     .flags = kWrite,
+     .run = xgroup<delete_consumer>,
+     .key_use = "RW DELETE",
+     .since = "5.0.0",
+     .complexity = "O(M log N) for M pending entries",
+     .summary = "Removes a consumer and its pending entries",
+     .syntax = "<key:key> <group:string> <consumer:string>"},
+    {.name = "destroy",
+     .arity = 4,
+     .flags = kWrite,
+     .run = xgroup<destroy_group>,
+     .key_use = "RW DELETE",
+     .since = "5.0.0",
+     .complexity = "O(M log N) for M pending entries",
+     .summary = "Removes a consumer group",
+     .syntax = "<key:key> <group:string>"},
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "5.0.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
+    {.name = "setid",
+     .arity = -5,
+     .flags = kWrite,
+     .run = xgroup<set_group_id>,
+     .key_use = "RW UPDATE",
+     .since = "5.0.0",
+     .summary = "Sets the last delivered ID of a group",
+     .syntax = "<key:key> <group:string> <id:string> [ENTRIESREAD <count:integer>]"},
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("xgroup", kSubcommands, "stream", "5.0.0", "Manages consumer groups"),
+    {.name = "xgroup",
+     .arity = -2,
+     .since = "5.0.0",
+     .complexity = "Depends on the subcommand",
+     .summary = "Manages consumer groups",
+     .subcommands = kSubcommands},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_group_commands() { return kCommands; }
+CommandFamily stream_group_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

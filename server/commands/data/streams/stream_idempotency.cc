@@ -73,17 +73,35 @@ Outcome xidmprecord(Call& call) {
   return Outcome::kDone;
 }
 
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .elements = ElementKind::kEntry};
+
 constexpr CommandSpec kCommands[] = {
-    collection_row("stream", "xcfgset", -2, kWrite | kFast, {1, 1, 1}, on_stream<xcfgset>, "RW UPDATE", "8.6.0",
-                   "O(M) for M forgotten messages", "Sets how long and how many messages XADD with IDMP remembers",
-                   "<key:key> [IDMP-DURATION <seconds:integer>] [IDMP-MAXSIZE <count:integer>]"),
-    collection_row("stream", "xidmprecord", 5, kWrite | kDenyOom | kFast, {1, 1, 1}, xidmprecord, "RW UPDATE", "8.6.2",
-                   "O(log N)", "Records an existing entry as a producer's message",
-                   "<key:key> <producer:string> <message:string> <id:string>"),
+    {.name = "xcfgset",
+     .arity = -2,
+     .flags = kWrite | kFast,
+     .run = on_stream<xcfgset>,
+     .key_use = "RW UPDATE",
+     .since = "8.6.0",
+     .complexity = "O(M) for M forgotten messages",
+     .summary = "Sets how long and how many messages XADD with IDMP remembers",
+     .syntax = "<key:key> [IDMP-DURATION <seconds:integer>] [IDMP-MAXSIZE <count:integer>]"},
+    {.name = "xidmprecord",
+     .arity = 5,
+     .flags = kWrite | kDenyOom | kFast,
+     .run = xidmprecord,
+     .key_use = "RW UPDATE",
+     .since = "8.6.2",
+     .complexity = "O(log N)",
+     .summary = "Records an existing entry as a producer's message",
+     .syntax = "<key:key> <producer:string> <message:string> <id:string>"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_idempotency_commands() { return kCommands; }
+CommandFamily stream_idempotency_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -297,31 +297,74 @@ Outcome help(Call& call) {
                     });
 }
 
-constexpr KeyPositions kOneKey = {2, 2, 1};
+constexpr CommandDefaults kDefaults = {.keys = {2, 2, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .protocol = first_version(Capability::kQuorums),
+                                       .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kSubcommands[] = {
-    collection_row("stream", "consumers", 4, kReadonly, kOneKey, xinfo<describe_consumers>, "RO ACCESS", "5.0.0",
-                   "O(log N) per consumer", "Lists the consumers of a group", "<key:key> <group:string>",
-                   "nondeterministic_output"),
-    collection_row("stream", "groups", 3, kReadonly, kOneKey, xinfo<describe_groups>, "RO ACCESS", "5.0.0",
-                   "O(log N) per group", "Lists the consumer groups of a stream", "<key:key>"),
-    stream_help_row(help),
-    collection_row("stream", "stream", -3, kReadonly, kOneKey, xinfo<describe_stream>, "RO ACCESS", "5.0.0",
-                   "O(log N) without FULL", "Describes a stream", "<key:key> [FULL [COUNT <count:integer>]]"),
+    {.name = "consumers",
+     .arity = 4,
+     .flags = kReadonly,
+     .run = xinfo<describe_consumers>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(log N) per consumer",
+     .summary = "Lists the consumers of a group",
+     .syntax = "<key:key> <group:string>",
+     .tips = "nondeterministic_output"},
+    {.name = "groups",
+     .arity = 3,
+     .flags = kReadonly,
+     .run = xinfo<describe_groups>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(log N) per group",
+     .summary = "Lists the consumer groups of a stream",
+     .syntax = "<key:key>"},
+    {.name = "help",
+     .arity = 2,
+     .flags = kLoading | kStale,
+     .run = help,
+     .since = "5.0.0",
+     .complexity = "O(1)",
+     .summary = "Lists the subcommands"},
+    {.name = "stream",
+     .arity = -3,
+     .flags = kReadonly,
+     .run = xinfo<describe_stream>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(log N) without FULL",
+     .summary = "Describes a stream",
+     .syntax = "<key:key> [FULL [COUNT <count:integer>]]"},
 };
 
 constexpr CommandSpec kCommands[] = {
-    container_row("xinfo", kSubcommands, "stream", "5.0.0", "Describes streams, consumer groups and consumers"),
-    collection_row("stream", "xpending", -3, kReadonly, {1, 1, 1}, xpending, "RO ACCESS", "5.0.0",
-                   "O(M log N) for M examined entries, or listed consumers",
-                   "Summarises or lists a group's pending entries",
-                   "<key:key> <group:string> [[IDLE <min-idle-time:integer>] <start:string> <end:string> "
-                   "<count:integer> [<consumer:string>]]",
-                   "nondeterministic_output"),
+    {.name = "xinfo",
+     .arity = -2,
+     .since = "5.0.0",
+     .complexity = "Depends on the subcommand",
+     .summary = "Describes streams, consumer groups and consumers",
+     .subcommands = kSubcommands},
+    {.name = "xpending",
+     .arity = -3,
+     .flags = kReadonly,
+     .keys = {1, 1, 1},
+     .run = xpending,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(M log N) for M examined entries, or listed consumers",
+     .summary = "Summarises or lists a group's pending entries",
+     .syntax = "<key:key> <group:string> [[IDLE <min-idle-time:integer>] <start:string> <end:string> "
+               "<count:integer> [<consumer:string>]]",
+     .tips = "nondeterministic_output"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_info_commands() { return kCommands; }
+CommandFamily stream_info_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

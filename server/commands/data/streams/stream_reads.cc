@@ -400,20 +400,38 @@ Outcome read_streams(Call& call) {
 
 constexpr uint32_t kFlags = kBlocking | kMovableKeys;
 
+constexpr CommandDefaults kDefaults = {.scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .protocol = first_version(Capability::kQuorums),
+                                       .elements = ElementKind::kEntry};
+
 constexpr CommandSpec kCommands[] = {
-    collection_row("stream", "xread", -4, kFlags | kReadonly, {.streams = 1}, read_streams<false>, "RO ACCESS", "5.0.0",
-                   "O(log N + M) per stream, for M returned entries",
-                   "Returns the entries after the given IDs, or waits for some",
-                   "[COUNT <count:integer>] [BLOCK <milliseconds:integer>] STREAMS <key:key>… <id:string>…"),
-    collection_row("stream", "xreadgroup", -7, kFlags | kWrite | kMayGrow, {.streams = 4}, read_streams<true>,
-                   "RO ACCESS", "5.0.0", "O(M log N) for M returned entries",
-                   "Delivers new or pending entries to a consumer, or waits for some",
-                   "GROUP <group:string> <consumer:string> [COUNT <count:integer>] [BLOCK <milliseconds:integer>] "
-                   "[CLAIM <min-idle-time:integer>] [NOACK] STREAMS <key:key>… <id:string>…"),
+    {.name = "xread",
+     .arity = -4,
+     .flags = kFlags | kReadonly,
+     .keys = {.streams = 1},
+     .run = read_streams<false>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(log N + M) per stream, for M returned entries",
+     .summary = "Returns the entries after the given IDs, or waits for some",
+     .syntax = "[COUNT <count:integer>] [BLOCK <milliseconds:integer>] STREAMS <key:key>… <id:string>…"},
+    {.name = "xreadgroup",
+     .arity = -7,
+     .flags = kFlags | kWrite | kMayGrow,
+     .keys = {.streams = 4},
+     .run = read_streams<true>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(M log N) for M returned entries",
+     .summary = "Delivers new or pending entries to a consumer, or waits for some",
+     .syntax = "GROUP <group:string> <consumer:string> [COUNT <count:integer>] [BLOCK <milliseconds:integer>] "
+               "[CLAIM <min-idle-time:integer>] [NOACK] STREAMS <key:key>… <id:string>…"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_read_commands() { return kCommands; }
+CommandFamily stream_read_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -264,40 +264,88 @@ Outcome xrange(Call& call) {
       [&](const Element& element) { write_stream_entry(call.reply(), stream.decode(element)); });
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "stream",
+                                       .group = "stream",
+                                       .protocol = first_version(Capability::kQuorums),
+                                       .elements = ElementKind::kEntry};
 
 constexpr CommandSpec kCommands[] = {
-    collection_row("stream", "xadd", -5, kWrite | kDenyOom | kFast, kOneKey, xadd, "RW UPDATE", "5.0.0",
-                   "O(log N), and O(M) for M trimmed entries", "Appends an entry to a stream and returns its ID",
-                   "<key:key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] "
-                   "[IDMPAUTO <producer:string>|IDMP <producer:string> <message:string>] "
-                   "[(MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]] "
-                   "<id:string> (<field:string> <value:string>)…",
-                   "nondeterministic_output"),
-    with_traits(kRemovesData,
-                collection_row("stream", "xdel", -3, kWrite | kFast, kOneKey, on_stream<xdel>, "RW DELETE", "5.0.0",
-                               "O(log N) per ID", "Deletes entries by ID", "<key:key> <id:string>…")),
-    collection_row("stream", "xlen", 2, kReadonly | kFast, kOneKey, on_stream<xlen>, "RO", "5.0.0", "O(log N)",
-                   "Returns the number of entries", "<key:key>"),
-    collection_row("stream", "xrange", -4, kReadonly | kTrailingLevel, kOneKey, xrange<false>, "RO ACCESS", "5.0.0",
-                   "O(log N + M) for M returned entries", "Returns the entries in a range of IDs",
-                   "<key:key> <start:string> <end:string> [COUNT <count:integer>]"),
-    collection_row("stream", "xrevrange", -4, kReadonly | kTrailingLevel, kOneKey, xrange<true>, "RO ACCESS", "5.0.0",
-                   "O(log N + M) for M returned entries", "Returns the entries in a range of IDs, newest first",
-                   "<key:key> <end:string> <start:string> [COUNT <count:integer>]"),
-    collection_row("stream", "xsetid", -3, kWrite | kDenyOom | kFast, kOneKey, xsetid, "RW UPDATE", "5.0.0", "O(log N)",
-                   "Sets a stream's last ID and counters",
-                   "<key:key> <last-id:string> [ENTRIESADDED <count:integer>] [MAXDELETEDID <id:string>]"),
-    with_traits(kRemovesData,
-                collection_row(
-                    "stream", "xtrim", -4, kWrite, kOneKey, xtrim, "RW DELETE", "5.0.0", "O(M) for M trimmed entries",
-                    "Deletes the oldest entries",
-                    "<key:key> (MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>] [KEEPREF|DELREF|ACKED]",
-                    "nondeterministic_output")),
+    {.name = "xadd",
+     .arity = -5,
+     .flags = kWrite | kDenyOom | kFast,
+     .run = xadd,
+     .key_use = "RW UPDATE",
+     .since = "5.0.0",
+     .complexity = "O(log N), and O(M) for M trimmed entries",
+     .summary = "Appends an entry to a stream and returns its ID",
+     .syntax = "<key:key> [NOMKSTREAM] [KEEPREF|DELREF|ACKED] "
+               "[IDMPAUTO <producer:string>|IDMP <producer:string> <message:string>] "
+               "[(MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]] "
+               "<id:string> (<field:string> <value:string>)…",
+     .tips = "nondeterministic_output"},
+    {.name = "xdel",
+     .arity = -3,
+     .flags = kWrite | kFast,
+     .traits = kRemovesData,
+     .run = on_stream<xdel>,
+     .key_use = "RW DELETE",
+     .since = "5.0.0",
+     .complexity = "O(log N) per ID",
+     .summary = "Deletes entries by ID",
+     .syntax = "<key:key> <id:string>…"},
+    {.name = "xlen",
+     .arity = 2,
+     .flags = kReadonly | kFast,
+     .run = on_stream<xlen>,
+     .key_use = "RO",
+     .since = "5.0.0",
+     .complexity = "O(log N)",
+     .summary = "Returns the number of entries",
+     .syntax = "<key:key>"},
+    {.name = "xrange",
+     .arity = -4,
+     .flags = kReadonly | kTrailingLevel,
+     .run = xrange<false>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(log N + M) for M returned entries",
+     .summary = "Returns the entries in a range of IDs",
+     .syntax = "<key:key> <start:string> <end:string> [COUNT <count:integer>]"},
+    {.name = "xrevrange",
+     .arity = -4,
+     .flags = kReadonly | kTrailingLevel,
+     .run = xrange<true>,
+     .key_use = "RO ACCESS",
+     .since = "5.0.0",
+     .complexity = "O(log N + M) for M returned entries",
+     .summary = "Returns the entries in a range of IDs, newest first",
+     .syntax = "<key:key> <end:string> <start:string> [COUNT <count:integer>]"},
+    {.name = "xsetid",
+     .arity = -3,
+     .flags = kWrite | kDenyOom | kFast,
+     .run = xsetid,
+     .key_use = "RW UPDATE",
+     .since = "5.0.0",
+     .complexity = "O(log N)",
+     .summary = "Sets a stream's last ID and counters",
+     .syntax = "<key:key> <last-id:string> [ENTRIESADDED <count:integer>] [MAXDELETEDID <id:string>]"},
+    {.name = "xtrim",
+     .arity = -4,
+     .flags = kWrite,
+     .traits = kRemovesData,
+     .run = xtrim,
+     .key_use = "RW DELETE",
+     .since = "5.0.0",
+     .complexity = "O(M) for M trimmed entries",
+     .summary = "Deletes the oldest entries",
+     .syntax = "<key:key> (MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>] [KEEPREF|DELREF|ACKED]",
+     .tips = "nondeterministic_output"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> stream_commands() { return kCommands; }
+CommandFamily stream_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -219,6 +219,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> bounded_increment_commands() { return kCommands; }
+CommandFamily bounded_increment_commands() { return {kCommands}; }
 
 }  // namespace capstan

@@ -62,30 +62,27 @@ std::string_view delex_key_use(std::span<const std::string_view> args) {
   return std::ranges::any_of(args.subspan(2), compares) ? "RW DELETE" : "RM DELETE";
 }
 
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "string",
+                                       .group = "string",
+                                       .complexity = "O(N) for N bytes"};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "digest",
      .arity = 2,
      .flags = kReadonly | kFast,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = digest,
-     .categories = "string",
      .key_use = "RO ACCESS",
-     .group = "string",
      .since = "8.4.0",
-     .complexity = "O(N) for N bytes",
      .summary = "Replies the XXH3 hash of a string, for the conditions IFDEQ and IFDNE",
      .syntax = "<key:key>"},
     {.name = "delex",
      .arity = -2,
      .flags = kWrite | kFast | kTrailingLevel,
      .traits = kRemovesData,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = delex,
-     .categories = "string",
      .key_use = "RW DELETE VARIABLE_FLAGS",
-     .group = "string",
      .since = "8.4.0",
      .complexity = "O(N) for N bytes that are compared",
      .summary = "Removes a key, optionally only if its value or digest equals or differs from an operand",
@@ -96,14 +93,9 @@ constexpr CommandSpec kCommands[] = {
      .arity = 3,
      .flags = kWrite | kFast,
      .traits = kRemovesData,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = delifeq,
-     .categories = "string",
      .key_use = "RM DELETE",
-     .group = "string",
      .since = "9.0.0",
-     .complexity = "O(N) for N bytes",
      .summary = "Removes a string if it has this value",
      .syntax = "<key:key> <value:string>"},
 };
@@ -122,6 +114,6 @@ std::optional<bool> comparison_holds(Call& call, SetOptions::Condition condition
   return std::nullopt;
 }
 
-std::span<const CommandSpec> comparison_commands() { return kCommands; }
+CommandFamily comparison_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -5,6 +5,7 @@
 #include <string_view>
 
 #include "server/commands/data/strings/set_options.h"
+#include "server/eval/string_operations.h"
 
 namespace capstan {
 

@@ -74,40 +74,59 @@ Outcome incrbyfloat(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
-constexpr uint32_t kFlags = kWrite | kDenyOom | kFast | kTrailingLevel;
-
-constexpr CommandSpec increment_row(std::string_view name, int arity, CommandFunction run, std::string_view since,
-                                    std::string_view summary, std::string_view syntax) {
-  return {.name = name,
-          .arity = arity,
-          .flags = kFlags,
-          .traits = kBlindWrite,
-          .keys = kOneKey,
-          .scope = Scope::kShard,
-          .run = run,
-          .categories = "string",
-          .key_use = "RW ACCESS UPDATE",
-          .group = "string",
-          .since = since,
-          .complexity = "O(1)",
-          .summary = summary,
-          .syntax = syntax};
-}
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .categories = "string", .group = "string", .complexity = "O(1)"};
 
 constexpr CommandSpec kCommands[] = {
-    increment_row("incr", 2, incr, "1.0.0", "Adds one to an integer; a missing key counts as 0", "<key:key>"),
-    increment_row("decr", 2, decr, "1.0.0", "Subtracts one from an integer; a missing key counts as 0", "<key:key>"),
-    increment_row("incrby", 3, incrby, "1.0.0", "Adds to an integer; a missing key counts as 0",
-                  "<key:key> <increment:integer>"),
-    increment_row("decrby", 3, decrby, "1.0.0", "Subtracts from an integer; a missing key counts as 0",
-                  "<key:key> <decrement:integer>"),
-    increment_row("incrbyfloat", 3, incrbyfloat, "2.6.0", "Adds to a number with a fraction; a missing key counts as 0",
-                  "<key:key> <increment:double>"),
+    {.name = "incr",
+     .arity = 2,
+     .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
+     .run = incr,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "1.0.0",
+     .summary = "Adds one to an integer; a missing key counts as 0",
+     .syntax = "<key:key>"},
+    {.name = "decr",
+     .arity = 2,
+     .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
+     .run = decr,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "1.0.0",
+     .summary = "Subtracts one from an integer; a missing key counts as 0",
+     .syntax = "<key:key>"},
+    {.name = "incrby",
+     .arity = 3,
+     .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
+     .run = incrby,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "1.0.0",
+     .summary = "Adds to an integer; a missing key counts as 0",
+     .syntax = "<key:key> <increment:integer>"},
+    {.name = "decrby",
+     .arity = 3,
+     .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
+     .run = decrby,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "1.0.0",
+     .summary = "Subtracts from an integer; a missing key counts as 0",
+     .syntax = "<key:key> <decrement:integer>"},
+    {.name = "incrbyfloat",
+     .arity = 3,
+     .flags = kWrite | kDenyOom | kFast,
+     .traits = kBlindWrite,
+     .run = incrbyfloat,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "2.6.0",
+     .summary = "Adds to a number with a fraction; a missing key counts as 0",
+     .syntax = "<key:key> <increment:double>"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> increment_commands() { return kCommands; }
+CommandFamily increment_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -2,6 +2,7 @@
 
 #include "resp/number.h"
 #include "server/process/text.h"
+#include "server/table/call.h"
 
 namespace capstan {
 namespace {

@@ -237,10 +237,6 @@ Outcome msetex(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
-constexpr KeyPositions kAllKeys = {1, -1, 1};
-constexpr KeyPositions kPairs = {1, -1, 2};
-
 // A malformed command does not, so that it gets its syntax error.
 bool needs_stored_key(const std::optional<SetOptions>& options) {
   return options && (options->condition != Condition::kNone || options->get || options->ttl == Ttl::kKeep);
@@ -262,39 +258,25 @@ std::string_view set_key_use(std::span<const std::string_view> args) {
   return std::ranges::any_of(args.subspan(3), compares) ? "RW UPDATE" : "OW UPDATE";
 }
 
-constexpr CommandSpec one_key_row(std::string_view name, int arity, uint32_t flags, CommandFunction run,
-                                  std::string_view key_use, std::string_view since, std::string_view summary,
-                                  std::string_view syntax, uint64_t traits = 0) {
-  return {.name = name,
-          .arity = arity,
-          .flags = flags | kTrailingLevel,
-          .traits = traits,
-          .keys = kOneKey,
-          .scope = Scope::kShard,
-          .run = run,
-          .categories = "string",
-          .key_use = key_use,
-          .group = "string",
-          .since = since,
-          .complexity = "O(1)",
-          .summary = summary,
-          .syntax = syntax};
-}
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .categories = "string", .group = "string", .complexity = "O(1)"};
 
 constexpr CommandSpec kCommands[] = {
-    one_key_row("get", 2, kReadonly | kFast, get, "RO ACCESS", "1.0.0", "Replies the string at a key", "<key:key>"),
+    {.name = "get",
+     .arity = 2,
+     .flags = kReadonly | kFast,
+     .run = get,
+     .key_use = "RO ACCESS",
+     .since = "1.0.0",
+     .summary = "Replies the string at a key",
+     .syntax = "<key:key>"},
     {.name = "set",
      .arity = -3,
      .flags = kWrite | kDenyOom | kTrailingLevel,
      .traits = kBlindWrite,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
      .run = set,
-     .categories = "string",
      .key_use = "RW ACCESS UPDATE VARIABLE_FLAGS",
-     .group = "string",
      .since = "1.0.0",
-     .complexity = "O(1)",
      .summary = "Makes a key a string with this value, whatever it was, under conditions and with a TTL if told",
      .syntax = "<key:key> <value:string> [NX|XX|IFEQ <comparison:string>|IFNE <other-value:string>|"
                "IFDEQ <digest:string>|IFDNE <other-digest:string>|IFVERSION <version:string>] [GET] "
@@ -302,32 +284,66 @@ constexpr CommandSpec kCommands[] = {
                "PXAT <unix-time-milliseconds:unix-time>|KEEPTTL]",
      .is_conditional = set_is_conditional,
      .exact_key_use = set_key_use},
-    one_key_row("setnx", 3, kWrite | kDenyOom | kFast, setnx, "OW INSERT", "1.0.0",
-                "Sets a string only where the key is missing", "<key:key> <value:string>"),
-    one_key_row("setex", 4, kWrite | kDenyOom, setex, "OW UPDATE", "2.0.0", "Sets a string that lives for some seconds",
-                "<key:key> <seconds:integer> <value:string>", kBlindWrite),
-    one_key_row("psetex", 4, kWrite | kDenyOom, psetex, "OW UPDATE", "2.6.0",
-                "Sets a string that lives for some milliseconds", "<key:key> <milliseconds:integer> <value:string>",
-                kBlindWrite),
-    one_key_row("getset", 3, kWrite | kDenyOom | kFast, getset, "RW ACCESS UPDATE", "1.0.0",
-                "Sets a string and replies the one it replaces", "<key:key> <value:string>"),
-    with_traits(kRemovesData, one_key_row("getdel", 2, kWrite | kFast, getdel, "RW ACCESS DELETE", "6.2.0",
-                                          "Replies the string at a key and removes the key", "<key:key>")),
-    with_traits(
-        kRemovesData,
-        one_key_row("getex", -2, kWrite | kFast | kMayGrow, getex, "RW ACCESS UPDATE", "6.2.0",
-                    "Replies the string at a key and sets or removes the key's TTL",
-                    "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
-                    "PXAT <unix-time-milliseconds:unix-time>|PERSIST]")),
+    {.name = "setnx",
+     .arity = 3,
+     .flags = kWrite | kDenyOom | kFast,
+     .run = setnx,
+     .key_use = "OW INSERT",
+     .since = "1.0.0",
+     .summary = "Sets a string only where the key is missing",
+     .syntax = "<key:key> <value:string>"},
+    {.name = "setex",
+     .arity = 4,
+     .flags = kWrite | kDenyOom,
+     .traits = kBlindWrite,
+     .run = setex,
+     .key_use = "OW UPDATE",
+     .since = "2.0.0",
+     .summary = "Sets a string that lives for some seconds",
+     .syntax = "<key:key> <seconds:integer> <value:string>"},
+    {.name = "psetex",
+     .arity = 4,
+     .flags = kWrite | kDenyOom,
+     .traits = kBlindWrite,
+     .run = psetex,
+     .key_use = "OW UPDATE",
+     .since = "2.6.0",
+     .summary = "Sets a string that lives for some milliseconds",
+     .syntax = "<key:key> <milliseconds:integer> <value:string>"},
+    {.name = "getset",
+     .arity = 3,
+     .flags = kWrite | kDenyOom | kFast,
+     .run = getset,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "1.0.0",
+     .summary = "Sets a string and replies the one it replaces",
+     .syntax = "<key:key> <value:string>"},
+    {.name = "getdel",
+     .arity = 2,
+     .flags = kWrite | kFast,
+     .traits = kRemovesData,
+     .run = getdel,
+     .key_use = "RW ACCESS DELETE",
+     .since = "6.2.0",
+     .summary = "Replies the string at a key and removes the key",
+     .syntax = "<key:key>"},
+    {.name = "getex",
+     .arity = -2,
+     .flags = kWrite | kFast | kMayGrow | kTrailingLevel,
+     .traits = kRemovesData,
+     .run = getex,
+     .key_use = "RW ACCESS UPDATE",
+     .since = "6.2.0",
+     .summary = "Replies the string at a key and sets or removes the key's TTL",
+     .syntax = "<key:key> [EX <seconds:integer>|PX <milliseconds:integer>|EXAT <unix-time-seconds:unix-time>|"
+               "PXAT <unix-time-milliseconds:unix-time>|PERSIST]"},
     {.name = "mget",
      .arity = -2,
      .flags = kReadonly | kFast,
-     .keys = kAllKeys,
+     .keys = {1, -1, 1},
      .scope = Scope::kSplit,
      .run = mget,
-     .categories = "string",
      .key_use = "RO ACCESS",
-     .group = "string",
      .since = "1.0.0",
      .complexity = "O(N) for N keys",
      .summary = "Replies the strings at several keys",
@@ -338,12 +354,10 @@ constexpr CommandSpec kCommands[] = {
      .arity = -3,
      .flags = kWrite | kDenyOom,
      .traits = kBlindWrite,
-     .keys = kPairs,
+     .keys = {1, -1, 2},
      .scope = Scope::kSplit,
      .run = mset,
-     .categories = "string",
      .key_use = "OW UPDATE",
-     .group = "string",
      .since = "1.0.1",
      .complexity = "O(N) for N keys",
      .summary = "Sets several strings at once",
@@ -354,12 +368,9 @@ constexpr CommandSpec kCommands[] = {
      .arity = -3,
      .flags = kWrite | kDenyOom,
      .traits = kSetsPairs,
-     .keys = kPairs,
-     .scope = Scope::kShard,
+     .keys = {1, -1, 2},
      .run = msetnx,
-     .categories = "string",
      .key_use = "OW INSERT",
-     .group = "string",
      .since = "1.0.1",
      .complexity = "O(N) for N keys",
      .summary = "Sets several strings at once, or none if one of the keys is there",
@@ -370,11 +381,8 @@ constexpr CommandSpec kCommands[] = {
      .flags = kWrite | kDenyOom | kMovableKeys,
      .traits = kBlindWrite | kSetsPairs,
      .keys = {.step = 2, .numkeys = 1},
-     .scope = Scope::kShard,
      .run = msetex,
-     .categories = "string",
      .key_use = "OW UPDATE",
-     .group = "string",
      .since = "8.4.0",
      .complexity = "O(N) for N keys",
      .summary = "Sets several strings at once with one TTL, optionally only if none or all of the keys exist",
@@ -387,6 +395,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> string_commands() { return kCommands; }
+CommandFamily string_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -173,62 +173,51 @@ Outcome lcs(Call& call) {
   return Outcome::kDone;
 }
 
-constexpr KeyPositions kOneKey = {1, 1, 1};
-
-constexpr CommandSpec getrange_row(std::string_view name, std::string_view since, std::string_view summary) {
-  return {.name = name,
-          .arity = 4,
-          .flags = kReadonly | kTrailingLevel,
-          .keys = kOneKey,
-          .scope = Scope::kShard,
-          .run = getrange,
-          .categories = "string",
-          .key_use = "RO ACCESS",
-          .group = "string",
-          .since = since,
-          .complexity = "O(N) for N replied bytes",
-          .summary = summary,
-          .syntax = "<key:key> <start:integer> <end:integer>"};
-}
+constexpr CommandDefaults kDefaults = {
+    .keys = {1, 1, 1}, .scope = Scope::kShard, .categories = "string", .group = "string"};
 
 constexpr CommandSpec kCommands[] = {
     {.name = "append",
      .arity = 3,
-     .flags = kWrite | kDenyOom | kFast | kTrailingLevel,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
+     .flags = kWrite | kDenyOom | kFast,
      .run = append,
-     .categories = "string",
      .key_use = "RW INSERT",
-     .group = "string",
      .since = "2.0.0",
      .complexity = "O(N) for N appended bytes",
      .summary = "Appends to a string and replies its new length; a missing key counts as empty",
      .syntax = "<key:key> <value:string>"},
     {.name = "strlen",
      .arity = 2,
-     .flags = kReadonly | kFast | kTrailingLevel,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
+     .flags = kReadonly | kFast,
      .run = strlen,
-     .categories = "string",
      .key_use = "RO",
-     .group = "string",
      .since = "2.2.0",
      .complexity = "O(1)",
      .summary = "Replies the length of a string in bytes",
      .syntax = "<key:key>"},
-    getrange_row("getrange", "2.4.0", "Replies a part of a string"),
-    getrange_row("substr", "1.0.0", "Replies a part of a string; the older name of GETRANGE"),
+    {.name = "getrange",
+     .arity = 4,
+     .flags = kReadonly,
+     .run = getrange,
+     .key_use = "RO ACCESS",
+     .since = "2.4.0",
+     .complexity = "O(N) for N replied bytes",
+     .summary = "Replies a part of a string",
+     .syntax = "<key:key> <start:integer> <end:integer>"},
+    {.name = "substr",
+     .arity = 4,
+     .flags = kReadonly,
+     .run = getrange,
+     .key_use = "RO ACCESS",
+     .since = "1.0.0",
+     .complexity = "O(N) for N replied bytes",
+     .summary = "Replies a part of a string; the older name of GETRANGE",
+     .syntax = "<key:key> <start:integer> <end:integer>"},
     {.name = "setrange",
      .arity = 4,
-     .flags = kWrite | kDenyOom | kTrailingLevel,
-     .keys = kOneKey,
-     .scope = Scope::kShard,
+     .flags = kWrite | kDenyOom,
      .run = setrange,
-     .categories = "string",
      .key_use = "RW UPDATE",
-     .group = "string",
      .since = "2.2.0",
      .complexity = "O(N) for N written bytes, with those that fill a gap",
      .summary = "Overwrites a part of a string and replies its new length",
@@ -237,11 +226,8 @@ constexpr CommandSpec kCommands[] = {
      .arity = -3,
      .flags = kReadonly,
      .keys = {1, 2, 1},
-     .scope = Scope::kShard,
      .run = lcs,
-     .categories = "string",
      .key_use = "RO ACCESS",
-     .group = "string",
      .since = "7.0.0",
      .complexity = "O(N*M) for strings of N and M bytes",
      .summary = "Finds the longest common subsequence of two strings",
@@ -250,6 +236,6 @@ constexpr CommandSpec kCommands[] = {
 
 }  // namespace
 
-std::span<const CommandSpec> substring_commands() { return kCommands; }
+CommandFamily substring_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -74,53 +74,47 @@ bool kv_put_is_conditional(std::span<const std::string_view> args) {
   return args.size() > 3 && same_word(args[3], "ifversion");
 }
 
+constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
+                                       .scope = Scope::kShard,
+                                       .categories = "string",
+                                       .group = "string",
+                                       .complexity = "O(1)",
+                                       .protocol = first_version(Capability::kQuorums)};
+
 constexpr CommandSpec kCommands[] = {
     {.name = "kv.get",
      .arity = 2,
      .flags = kReadonly | kFast,
      .traits = kShowsVersion,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = kv_get,
-     .categories = "string",
      .key_use = "RO ACCESS",
-     .group = "string",
      .since = "capstan",
-     .complexity = "O(1)",
      .summary = "Replies a string and its version",
      .syntax = "<key:key>"},
     {.name = "kv.put",
      .arity = -3,
      .flags = kWrite | kDenyOom,
      .traits = kBlindWrite | kShowsVersion,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = kv_put,
-     .categories = "string",
      .key_use = "RW UPDATE",
-     .group = "string",
      .since = "capstan",
-     .complexity = "O(1)",
      .summary = "Sets a string and replies its new version; the version `none` requires a missing key",
      .syntax = "<key:key> <value:string> [IFVERSION <version:string>] [PX <milliseconds:integer>]",
      .is_conditional = kv_put_is_conditional},
     {.name = "kv.delete",
      .arity = -2,
      .flags = kWrite,
-     .keys = {1, 1, 1},
-     .scope = Scope::kShard,
      .run = kv_delete,
      .categories = "keyspace",
      .key_use = "RM DELETE",
      .group = "generic",
      .since = "capstan",
-     .complexity = "O(1)",
      .summary = "Removes a key, optionally only if it has a version",
      .syntax = "<key:key> [IFVERSION <version:string>]"},
 };
 
 }  // namespace
 
-std::span<const CommandSpec> versioned_commands() { return kCommands; }
+CommandFamily versioned_commands() { return {kCommands, kDefaults}; }
 
 }  // namespace capstan

@@ -1,0 +1,28 @@
+#include "server/table/call.h"
+
+#include "base/check.h"
+
+namespace capstan {
+
+Outcome reply_error(Call& call, std::string_view message) {
+  call.reply().error(message);
+  return Outcome::kDone;
+}
+
+Outcome reply_wrong_arity(Call& call, const CommandSpec& spec) { return reply_error(call, wrong_arity(spec)); }
+
+Outcome reply_wrong_type(Call& call) {
+  return reply_error(call, "WRONGTYPE Operation against a key holding the wrong kind of value");
+}
+
+Outcome reply_syntax_error(Call& call) { return reply_error(call, "ERR syntax error"); }
+
+Outcome reply_not_integer(Call& call) { return reply_error(call, "ERR value is not an integer or out of range"); }
+
+Outcome refuse(Call& call, Lookup lookup) {
+  if (lookup == Lookup::kNotResident) return Outcome::kFetch;
+  CHECK(lookup == Lookup::kWrongType);
+  return reply_wrong_type(call);
+}
+
+}  // namespace capstan
