@@ -177,6 +177,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
     BATCH execution/transfer/slot_use_test.cc
           execution/transfer/transfer_driver_test.cc shard/transfer/transfer_messages_test.cc
           backup/change_import_test.cc admin/health/problems_test.cc stats/hot_keys_test.cc
+          stats/figures_test.cc
           shard/file_planner_test.cc)
 if(CAPSTAN_TESTS)
   target_link_libraries(server-tests PRIVATE capstan-tools)

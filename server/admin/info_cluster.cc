@@ -81,14 +81,7 @@ void write_replication(InfoText& text, const Topology& topology, std::string_vie
 void write_replication(InfoText& text, const InfoContext& context) {
   write_replication(text, context.topology, context.node.run_id(), context.role);
   write_min_replicas(text, context);
-  if (!context.topology.clustered()) return;
-  for (const auto& [name, counter] : kRepairInfoFields) {
-    uint64_t sum = 0;
-    for (const WorkerReport& worker : context.report) {
-      for (const ShardReport& shard : worker.shards) sum += shard.status.repair.*counter;
-    }
-    text.field(name, sum);
-  }
+  if (context.topology.clustered()) text.figures(context.figures, Figure::kReplication);
 }
 
 void write_cluster(InfoText& text, const InfoContext& context) {
@@ -108,21 +101,7 @@ void write_sentinel(InfoText& text, const InfoContext& context) {
 }
 
 void write_quorum(InfoText& text, const InfoContext& context) {
-  if (!context.topology.clustered()) return;
-  const auto total = [&](std::string_view name, auto QuorumReport::*field) {
-    uint64_t sum = 0;
-    for (const WorkerReport& worker : context.report) {
-      for (const ShardReport& shard : worker.shards) sum += shard.status.quorums.*field;
-    }
-    text.field(name, sum);
-  };
-  total("quorum_reads", &QuorumReport::reads);
-  total("quorum_writes", &QuorumReport::writes);
-  total("quorum_failures", &QuorumReport::failures);
-  total("read_repairs", &QuorumReport::read_repairs);
-  total("recovering_shards", &QuorumReport::recovering);
-  total("hints", &QuorumReport::hints);
-  total("hint_bytes", &QuorumReport::hint_bytes);
+  if (context.topology.clustered()) text.figures(context.figures, Figure::kQuorum);
 }
 
 // Nothing of a single node, which has no groups.

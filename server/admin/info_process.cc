@@ -62,7 +62,7 @@ void write_memory_shares(InfoText& text, const InfoContext& context) {
   share("commands", std::nullopt, MemoryShare::kTasks);
   share("indexes", std::nullopt, MemoryShare::kIndexes);
   const uint64_t allocated = context.memory.used_bytes;
-  text.field("charged_memory", charges.total());
+  text.figure(context.figures, "charged_memory");
   text.field("uncharged_memory", allocated - std::min(allocated, charges.total()));
   const uint64_t request_limit = context.report[0].request_limit_bytes;
   text.field("request_memory_limit", request_limit == UINT64_MAX ? 0 : request_limit);
@@ -94,7 +94,7 @@ void write_server(InfoText& text, const InfoContext& context) {
   text.field("tcp_port", sentinel ? sentinel_port : context.settings.main_port());
   text.field("on_redirect_port", context.client.listener == ListenerKind::kRedirect ? 1 : 0);
   text.field("server_time_usec", context.now_ms * 1000);
-  text.field("uptime_in_seconds", uptime_ms / 1000);
+  text.figure(context.figures, "uptime_in_seconds");
   text.field("uptime_in_days", uptime_ms / kDayMs);
   text.field("hz", 10);
   text.field("configured_hz", 10);
@@ -108,19 +108,10 @@ void write_server(InfoText& text, const InfoContext& context) {
 
 void write_memory(InfoText& text, const InfoContext& context) {
   const MemoryUse& use = context.memory;
-  uint64_t rows = 0;
-  uint64_t dirty = 0;
-  uint64_t scripts = 0;
-  for (const WorkerReport& worker : context.report) {
-    for (const ShardReport& shard : worker.shards) {
-      rows += shard.memory_bytes;
-      dirty += shard.dirty_bytes;
-      scripts = std::max(scripts, shard.scripts);
-    }
-  }
-  const uint64_t dataset = std::min(rows, use.used_bytes);
-  text.bytes("used_memory", use.used_bytes);
-  text.bytes("used_memory_rss", use.resident_bytes);
+  const Figures& figures = context.figures;
+  const uint64_t dataset = std::min(figures["cache_memory_used"], use.used_bytes);
+  text.bytes("used_memory", figures["used_memory"]);
+  text.bytes("used_memory_rss", figures["used_memory_rss"]);
   text.bytes("used_memory_peak", use.peak_bytes);
   text.field("used_memory_peak_perc", InfoText::format(100 * byte_ratio(use.used_bytes, use.peak_bytes), 2) + "%");
   text.field("used_memory_overhead", use.used_bytes - dataset);
@@ -131,22 +122,22 @@ void write_memory(InfoText& text, const InfoContext& context) {
   text.field("allocator_active", use.active_bytes);
   text.field("allocator_resident", use.mapped_bytes);
   text.bytes("total_system_memory", physical_memory_bytes());
-  text.field("available_memory", context.settings.machine_memory);
-  text.bytes("used_memory_lua", total(context.report, &WorkerReport::lua_bytes));
-  text.field("number_of_cached_scripts", scripts);
+  text.figure(figures, "available_memory");
+  text.bytes("used_memory_lua", figures["used_memory_lua"]);
+  text.figure(figures, "number_of_cached_scripts");
   text.bytes("maxmemory", context.settings.eviction.max_bytes);
   text.field("maxmemory_policy", context.settings.eviction.policy.name);
-  text.field("maxmemory_used", total(context.report, &ShardStats::maxmemory_used));
-  text.field("maxmemory_unconfirmed_shards", total(context.report, &ShardStats::eviction_unconfirmed));
+  text.figure(figures, "maxmemory_used");
+  text.figure(figures, "maxmemory_unconfirmed_shards");
   write_allocator(text, use);
-  text.field("mem_clients_normal", total(context.report, &WorkerReport::client_memory_bytes));
+  text.figure(figures, "mem_clients_normal");
   text.zeros({"mem_clients_slaves", "mem_not_counted_for_evict", "mem_replication_backlog", "active_defrag_running",
               "lazyfree_pending_objects", "lazyfreed_objects"});
   text.field("mem_allocator", allocator_name());
   text.field("cache_memory", context.settings.cache_memory);
-  text.field("cache_memory_used", rows);
+  text.figure(figures, "cache_memory_used");
   text.field("dirty_memory", context.settings.dirty_memory);
-  text.field("dirty_memory_used", dirty);
+  text.figure(figures, "dirty_memory_used");
   write_memory_shares(text, context);
 }
 

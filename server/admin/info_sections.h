@@ -38,6 +38,9 @@ class InfoText {
   }
   // The field, and <name>_human: "1.50M".
   void bytes(std::string_view name, uint64_t value);
+  // One row of figure_table.h, or all rows of a section.
+  void figure(const Figures& values, FigureName name);
+  void figures(const Figures& values, Figure::Section section);
   const std::string& text() const { return text_; }
 
   static std::string format(double value, int digits);
@@ -51,6 +54,7 @@ struct InfoContext {
   Node& node;
   const Settings& settings;
   const NodeReport& report;
+  const Figures& figures;  // of the whole node
   const Topology& topology;
   MemoryUse memory;
   int64_t now_ms = 0;
@@ -89,7 +93,6 @@ void write_gossip(InfoText& text, const InfoContext& context);
 // info_storage.cc: data and durability.
 void write_persistence(InfoText& text, const InfoContext& context);
 void write_journal(InfoText& text, const InfoContext& context);
-void write_lmdb(InfoText& text, const InfoContext& context);
 void write_backup(InfoText& text, const InfoContext& context);
 void write_shards(InfoText& text, const InfoContext& context);
 void write_keyspace(InfoText& text, const InfoContext& context);

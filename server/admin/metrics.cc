@@ -54,94 +54,13 @@ std::string metric_seconds(int64_t microseconds) {
 
 std::string level_label(size_t level) { return lower(level_name(static_cast<Level>(level))); }
 
-// ---- fields of INFO
+// ---- the rows of figure_table.h
 
-struct InfoMetric {
-  std::string_view field;
-  std::string_view name;
-  std::string_view description;
-};
-
-constexpr InfoMetric kInfoMetrics[] = {
-    {"anti_entropy_differing_buckets", "consistency_violations_total",
-     "Merkle buckets that differed between replicas that had applied the same writes."},
-    {"quorum_failures", "quorum_failures_total", "Reads and writes that missed R or W."},
-    {"quorum_reads", "quorum_reads_total", "Quorum reads coordinated."},
-    {"quorum_writes", "quorum_writes_total", "Quorum writes coordinated."},
-    {"read_repairs", "read_repair_total", "Quorum reads that found differing replicas."},
-    {"transaction_commits", "transaction_commits_total", "Requests that committed as a transaction with locks."},
-    {"transaction_retries", "transaction_retries_total", "Attempts of such requests that were aborted for a retry."},
-    {"transaction_failures", "transaction_failures_total", "Such requests that ended without a confirmed commit."},
-    {"transaction_lock_waits", "transaction_lock_waits_total", "Times that a transaction waited for a lock."},
-    {"transaction_weak_requests", "transaction_weak_requests_total",
-     "EVENTUAL and LOCAL requests that ran at STRONG because they span shards."},
-    {"pipeline_runs", "pipeline_runs_total", "Groups of pipelined requests that ran as one transaction."},
-    {"pipeline_run_requests", "pipeline_run_requests_total", "Requests in those runs."},
-    {"pipeline_returned_runs", "pipeline_returned_runs_total", "Runs whose requests had to be sent one by one."},
-    {"pipeline_order_wait_seconds", "pipeline_order_wait_seconds_total",
-     "Time that connections have waited in a way that pipeline-order key avoids."},
-    {"transactions_queued", "transactions_queued", "Requests that wait to start as a transaction."},
-    {"transactions_running", "transactions_running", "Transactions that this node coordinates now."},
-    {"transactions_in_doubt", "transactions_in_doubt", "Prepared parts of transactions that await their decision."},
-    {"oldest_in_doubt_seconds", "oldest_in_doubt_seconds", "Age of the oldest transaction in doubt; 0 without one."},
-    {"hints", "hints", "Hinted writes stored for unreachable replicas."},
-    {"hint_bytes", "hint_bytes", "Size of the stored hints."},
-    {"anti_entropy_comparisons", "repair_comparisons_total", "Anti-entropy comparisons completed as leader."},
-    {"anti_entropy_repaired_keys", "repair_keys_total", "Keys repaired on this node."},
-    {"state_transfers", "state_transfers_total", "State transfers completed to this node."},
-    {"gossip_members_alive", "gossip_members_alive", "Members that gossip considers alive."},
-    {"gossip_members_suspect", "gossip_members_suspect", "Members that gossip suspects."},
-    {"gossip_members_dead", "gossip_members_dead", "Members that gossip has declared dead."},
-    {"gossip_messages_sent", "gossip_messages_sent_total", "Gossip messages sent."},
-    {"gossip_suspicions", "gossip_suspicions_total", "Times that a member became suspect."},
-    {"lmdb_damaged_shards", "damaged_shards", "Shards with damaged data on this node's disk."},
-    {"archive_lag_seconds", "archive_lag_seconds", "Age of the newest archived state; 0 without an archive."},
-    {"standby_lag_seconds", "standby_lag_seconds", "Age of a standby's state; 0 on other clusters."},
-    {"export_lag_seconds", "export_lag_seconds", "Age of the state in an export's target; 0 without an export."},
-    {"feed_buffer_bytes", "feed_buffer_bytes", "Changes kept on disk for the readers of the change feed."},
-    {"lmdb_file_bytes", "data_file_bytes", "Size of the LMDB files."},
-    {"aof_current_size", "journal_bytes", "Journal space in use."},
-    {"lmdb_flushes", "flushes_total", "Flushes to LMDB."},
-    {"disk_client_reads", "disk_client_reads_total", "Disk reads for the keys of commands and replicated writes."},
-    {"worker_disk_waits", "worker_disk_waits_total", "Times that a worker stood still for a read from disk."},
-    {"used_memory", "memory_used_bytes", "Allocated memory."},
-    {"used_memory_rss", "memory_resident_bytes", "Resident memory, including mapped files."},
-    {"available_memory", "memory_limit_bytes", "Memory of the machine or its control group."},
-    {"cache_memory_used", "memory_cache_bytes", "Rows in memory."},
-    {"dirty_memory_used", "memory_dirty_bytes", "Rows that wait for a flush."},
-    {"charged_memory", "memory_charged_bytes", "Memory of rows, logs, buffers and tables."},
-    {"clients_waiting_for_memory", "connections_waiting_for_memory", "Clients that wait for a turn to take memory."},
-    {"connected_clients", "connections", "Open client connections."},
-    {"maxclients", "connections_limit", "The value of maxclients."},
-    {"total_connections_received", "connections_accepted_total", "Client connections accepted."},
-    {"rejected_connections", "connections_rejected_total", "Client connections refused because of maxclients."},
-    {"tls_handshake_failures", "tls_handshake_failures_total", "Failed TLS handshakes of clients."},
-    {"evicted_clients", "connections_evicted_total", "Client connections closed because of maxmemory-clients."},
-    {"total_net_input_bytes", "network_received_bytes_total", "Bytes from clients."},
-    {"total_net_output_bytes", "network_sent_bytes_total", "Bytes to clients."},
-    {"request_ids", "request_ids", "Stored IDs and tokens of requests."},
-    {"request_id_bytes", "request_id_bytes", "Size of the stored IDs and their replies, from a sample."},
-    {"follower_reads", "follower_reads_total", "STRONG reads that this node has answered as a follower."},
-    {"forwarded_commands", "forwarded_commands_total", "Commands sent on to another node or worker."},
-    {"expired_keys", "expired_keys_total", "Keys removed at the end of their TTL."},
-    {"expired_subkeys", "expired_subkeys_total", "Hash fields removed at the end of their TTL."},
-    {"evicted_keys", "evicted_keys_total", "Keys deleted because of maxmemory."},
-    {"uptime_in_seconds", "uptime_seconds", "Time since the process started."},
-};
-
-// A single node lacks the fields about replication, which are 0 there.
-void write_info_metrics(MetricsWriter& out, const InfoContext& context) {
-  InfoText info;
-  for (const InfoSection& section : info_sections()) {
-    if (section.by_default) section.write(info, context);
-  }
-  const std::string_view text = info.text();
-  for (const InfoMetric& metric : kInfoMetrics) {
-    const std::string start = "\n" + std::string(metric.field) + ":";
-    const size_t at = text.find(start);
-    const std::string_view rest = at == std::string_view::npos ? "0" : text.substr(at + start.size());
-    out.family(metric.name, metric.description);
-    out.sample({}, rest.substr(0, rest.find('\r')));
+void write_figure_metrics(MetricsWriter& out, const Figures& figures) {
+  for (const Figure& figure : kFigures) {
+    if (figure.metric.empty()) continue;
+    out.family(figure.metric, figure.description);
+    out.sample({}, figures.text(figure));
   }
 }
 
@@ -346,7 +265,7 @@ std::string metrics_text(const InfoContext& context) {
   write_operation_counts(out, context.node);
   write_operation_durations(out, context.node);
   write_unavailable_operations(out, context.node);
-  write_info_metrics(out, context);
+  write_figure_metrics(out, context.figures);
   write_shard_metrics(out, context.report, context.topology.slot_table());
   write_load_metrics(out, context.topology);
   write_peer_metrics(out, context.topology);

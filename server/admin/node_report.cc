@@ -5,6 +5,7 @@
 #include <algorithm>
 
 #include "base/hash.h"
+#include "server/admin/node_figures.h"
 #include "server/admin/request_ids.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
@@ -29,24 +30,12 @@ ShardReport report_shard(const Executor& executor, Shard& shard) {
         std::min(keyspace.slots().keys_with_expiring_fields(database), report.keys[number]);
     report.expiring_keys[number] = std::min(keyspace.slots().expiring(database, first, end), report.keys[number]);
   }
-  for (Database database = 0; database < kDatabases; ++database)
-    report.unverified_keys += keyspace.damage().unverified_keys(database);
-  report.scripts = keyspace.slots().keys(kScriptDatabase);
   report.memory_bytes = keyspace.memory().used_bytes();
   report.dirty_bytes = keyspace.memory().dirty_bytes();
   report.rows = keyspace.rows().size();
-  for (const Dot& dot : keyspace.meta().applied())
-    report.unflushed_records += dot.number - std::min(dot.number, keyspace.meta().flushed()[dot.log]);
   report.conflicts_read = shard.conflicts_read();
   report.stats = shard.stats();
-  report.stats.request_ids = keyspace.slots().keys(kSessionDatabase);
-  report.stats.request_id_bytes = request_id_bytes(keyspace);
-  report.stats.row_reads = keyspace.rows().store_reads();
-  report.stats.preloading = keyspace.rows().store().cache().is_preloading() ? 1 : 0;
-  report.stats.filtered = keyspace.rows().filter().is_complete() ? 1 : 0;
-  report.stats.filter_bytes = keyspace.rows().filter().memory_bytes();
   report.feed = shard.feed_stats();
-  report.flushing = keyspace.flusher().flushing();
   report.has_replica = shard.replica().exists();
   return report;
 }
@@ -66,57 +55,45 @@ TopicReport report_topics(Worker& worker, TopicKind kind) {
   return report;
 }
 
-void count(WorkerReport& report, const WorkerCounters& counters) {
-  report.commands = counters.commands.get();
-  report.connections_received = counters.connections_received.get();
-  report.connections_rejected = counters.connections_rejected.get();
-  report.net_input_bytes = counters.net_input_bytes.get();
-  report.net_output_bytes = counters.net_output_bytes.get();
-  report.query_buffer_disconnections = counters.query_buffer_disconnections.get();
-  report.output_buffer_disconnections = counters.output_buffer_disconnections.get();
-  report.evicted_clients = counters.evicted_clients.get();
-  report.error_replies = counters.error_replies.get();
-  report.forwarded_commands = counters.forwarded_commands.get();
-  report.order_wait_ns = counters.order_wait_ns.get();
-  report.turns = counters.turns.get();
-  for (const CommandCounters& command : counters.by_command) {
-    CommandReport one{command.calls.get(), command.nanoseconds.get(), command.rejected.get(), command.failed.get(), {}};
-    for (size_t i = 0; i < kLatencyBuckets; ++i) one.latencies[i] = command.latencies[i].get();
-    report.by_command.push_back(one);
-  }
+// The number of different channels or patterns that the connections of the node listen to.
+size_t count_topics(const NodeReport& report, TopicKind kind) {
+  const auto of = [kind](const WorkerReport& worker) -> const TopicReport& {
+    return worker.topics[static_cast<size_t>(kind)];
+  };
+  if (report.size() == 1) return of(report[0]).count;
+  absl::flat_hash_set<uint64_t> hashes;
+  for (const WorkerReport& worker : report) hashes.insert(of(worker).hashes.begin(), of(worker).hashes.end());
+  return hashes.size();
+}
+
+void measure_connection(Figures& figures, Connection& connection) {
+  const Session& session = connection.session;
+  uint64_t& largest_input = figures["client_recent_max_input_buffer"];
+  uint64_t& largest_output = figures["client_recent_max_output_buffer"];
+  largest_input = std::max<uint64_t>(largest_input, connection.input_bytes());
+  largest_output = std::max<uint64_t>(largest_output, connection.output_bytes());
+  figures["blocked_clients"] += session.blocked != nullptr || session.has(kPostponed);
+  figures["pubsub_clients"] += session.has(kSubscribed);
+  figures["watching_clients"] += !session.watched.empty();
+  figures["mem_clients_normal"] += connection.memory_bytes();
 }
 
 WorkerReport report_worker(Worker& worker) {
-  WorkerReport report;
-  count(report, worker.stats().counters());
-  report.disk_waits = lmdb_store::thread_disk_waits();
-  report.waiting_tasks = worker.executor().waiting_tasks();
-  report.lua_bytes = worker.host().turn().scripts().lua_bytes();
-  report.clients_waiting_for_memory = worker.clients().shares().waiting_clients();
-  report.writes_parked = worker.executor().writes_parked();
-  worker.clients().for_each([&report](Connection& connection) {
-    report.largest_input_bytes = std::max<uint64_t>(report.largest_input_bytes, connection.input_bytes());
-    report.blocked_clients += connection.session.blocked != nullptr || connection.session.has(kPostponed);
-    report.pubsub_clients += connection.session.has(kSubscribed);
-    report.watching_clients += !connection.session.watched.empty();
-    report.largest_output_bytes = std::max<uint64_t>(report.largest_output_bytes, connection.output_bytes());
-    report.client_memory_bytes += connection.memory_bytes();
-  });
-  report.charges = measure_charges(worker, report.client_memory_bytes);
+  WorkerReport report{.figures = worker_figures(worker)};
+  Figures& figures = report.figures;
+  worker.clients().for_each([&figures](Connection& connection) { measure_connection(figures, connection); });
+  report.charges = measure_charges(worker, figures["mem_clients_normal"]);
+  figures["charged_memory"] = report.charges.total();
   report.request_limit_bytes = worker.host().request_limit().bytes;
-  report.rates = worker.stats().rates();
   report.errors = worker.stats().errors();
+  report.by_command = worker.stats().by_command();
   for (const auto& shard : worker.executor().shards()) {
+    figures["request_id_bytes"] += request_id_bytes(shard->keyspace());
     report.shards.push_back(report_shard(worker.executor(), *shard));
     report.shards.back().on_redirect_port = worker.host().redirector().covers(shard->id());
   }
-  for (const DeletedShard& shard : worker.lifecycle().deleted()) {
-    report.shards.push_back({.id = shard.id,
-                             .status = {.id = shard.id, .quorums = shard.quorums, .repair = shard.repair},
-                             .stats = shard.stats});
-  }
   report.journal = report_journal(worker.journal());
-  report.transactions = report_transactions(worker);
+  report.transactions = list_transactions(worker);
   for (size_t kind = 0; kind < kTopicKinds; ++kind) {
     report.topics[kind] = report_topics(worker, static_cast<TopicKind>(kind));
   }
@@ -131,21 +108,20 @@ void gather_report(Worker& caller, std::function<void(Worker&, const NodeReport&
                          [report, done = std::move(done)](Worker& worker) { done(worker, *report); });
 }
 
-size_t count_topics(const NodeReport& report, TopicKind kind) {
-  const auto of = [kind](const WorkerReport& worker) -> const TopicReport& {
-    return worker.topics[static_cast<size_t>(kind)];
-  };
-  if (report.size() == 1) return of(report[0]).count;
-  absl::flat_hash_set<uint64_t> hashes;
-  for (const WorkerReport& worker : report) hashes.insert(of(worker).hashes.begin(), of(worker).hashes.end());
-  return hashes.size();
+Figures total_figures(Worker& caller, const NodeReport& report, const MemoryUse& memory) {
+  Figures figures = process_figures(caller, memory);
+  for (const WorkerReport& worker : report) figures.add(worker.figures);
+  figures["pubsub_channels"] = count_topics(report, TopicKind::kChannel);
+  figures["pubsub_patterns"] = count_topics(report, TopicKind::kPattern);
+  figures["pubsubshard_channels"] = count_topics(report, TopicKind::kShardChannel);
+  return figures;
 }
 
-std::vector<CommandReport> command_totals(const NodeReport& report) {
-  std::vector<CommandReport> totals(command_count());
+std::vector<CommandCounters> command_totals(const NodeReport& report) {
+  std::vector<CommandCounters> totals(command_count());
   for (const WorkerReport& worker : report) {
     for (size_t i = 0; i < worker.by_command.size(); ++i) {
-      const CommandReport& one = worker.by_command[i];
+      const CommandCounters& one = worker.by_command[i];
       totals[i].calls += one.calls;
       totals[i].nanoseconds += one.nanoseconds;
       totals[i].rejected += one.rejected;

@@ -68,45 +68,42 @@ TransactionEntry describe_branch(const Branch& branch, ShardId shard, int64_t no
           .waiting_for = {awaited}};
 }
 
-void add_branches(TransactionReport& report, Shard& shard, int64_t now_ms) {
-  for (const auto& [id, branch] : shard.participant().table().branches()) {
-    const TransactionEntry& entry = report.entries.emplace_back(describe_branch(branch, shard.id(), now_ms));
-    if (branch.state != Branch::State::kPrepared) continue;
-    ++report.in_doubt;
-    report.oldest_in_doubt_ms = std::max(report.oldest_in_doubt_ms, entry.age_ms);
-  }
-}
-
 }  // namespace
 
-TransactionReport report_transactions(Worker& worker) {
+std::vector<TransactionEntry> list_transactions(Worker& worker) {
   TransactionManager& manager = worker.executor().transactions();
-  const TransactionManager::Statistics& counted = manager.statistics();
-  TransactionReport report{.commits = counted.commits,
-                           .retries = counted.retries,
-                           .failures = counted.failures,
-                           .weak_requests = counted.weak_requests,
-                           .runs = counted.runs,
-                           .run_requests = counted.run_requests,
-                           .returned_runs = counted.returned_runs,
-                           .queued = manager.queue().waiting().size()};
+  std::vector<TransactionEntry> entries;
   std::set<TransactionId> running;
   manager.for_each_attempt([&](const TransactionAttempt& attempt) {
     running.insert(attempt.coordinator().header().id);
-    report.entries.push_back(describe_attempt(attempt, worker.monotonic_now_ms()));
+    entries.push_back(describe_attempt(attempt, worker.monotonic_now_ms()));
   });
-  report.running = running.size();
   for (const auto& request : manager.queue().waiting())
-    report.entries.push_back(describe_queued(*request, worker.monotonic_now_ms()));
-  for (const DeletedShard& shard : worker.lifecycle().deleted()) report.lock_waits += shard.lock_waits;
+    entries.push_back(describe_queued(*request, worker.monotonic_now_ms()));
   for (const auto& shard : worker.executor().shards()) {
-    report.lock_waits += shard->participant().statistics().lock_waits;
-    add_branches(report, *shard, worker.now_ms());
+    for (const auto& [id, branch] : shard->participant().table().branches())
+      entries.push_back(describe_branch(branch, shard->id(), worker.now_ms()));
     for (const auto& [id, decision] : shard->participant().table().decisions()) {
-      if (!running.contains(id)) report.entries.push_back(describe_decision(id, decision.row, worker.now_ms()));
+      if (!running.contains(id)) entries.push_back(describe_decision(id, decision.row, worker.now_ms()));
     }
   }
-  return report;
+  return entries;
+}
+
+Figures transaction_figures(Worker& worker) {
+  TransactionManager& manager = worker.executor().transactions();
+  Figures figures;
+  figures["transactions_queued"] = manager.queue().waiting().size();
+  manager.for_each_attempt([&](const TransactionAttempt&) { ++figures["transactions_running"]; });
+  uint64_t& oldest_ms = figures["oldest_in_doubt_seconds"];
+  for (const auto& shard : worker.executor().shards()) {
+    for (const auto& [id, branch] : shard->participant().table().branches()) {
+      if (branch.state != Branch::State::kPrepared) continue;
+      ++figures["transactions_in_doubt"];
+      oldest_ms = std::max<uint64_t>(oldest_ms, ms_since_timestamp(branch.timestamp, worker.now_ms()));
+    }
+  }
+  return figures;
 }
 
 }  // namespace capstan

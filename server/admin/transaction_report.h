@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/ids.h"
+#include "server/stats/figures.h"
 
 namespace capstan {
 
@@ -22,23 +23,9 @@ struct TransactionEntry {
   std::vector<std::string> waiting_for;
 };
 
-struct TransactionReport {
-  uint64_t commits = 0;
-  uint64_t retries = 0;
-  uint64_t failures = 0;
-  uint64_t weak_requests = 0;
-  uint64_t runs = 0;
-  uint64_t run_requests = 0;
-  uint64_t returned_runs = 0;
-  uint64_t lock_waits = 0;
-  uint64_t queued = 0;
-  uint64_t running = 0;
-  uint64_t in_doubt = 0;  // prepared branches
-  int64_t oldest_in_doubt_ms = 0;
-  std::vector<TransactionEntry> entries;
-};
-
-// Call it on the worker's thread.
-TransactionReport report_transactions(Worker& worker);
+// Call both on the worker's thread.
+std::vector<TransactionEntry> list_transactions(Worker& worker);
+// The gauges of the transactions that are queued, running or in doubt.
+Figures transaction_figures(Worker& worker);
 
 }  // namespace capstan

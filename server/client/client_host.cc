@@ -29,7 +29,7 @@ ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* ba
       peers_(peers),
       turn_(index),
       random_(static_cast<uint64_t>(monotonic_ns()) + index),
-      stats_(command_count()),
+      stats_(command_count(), turn_.figures()),
       mailbox_(index, shared.mailboxes()),
       executor_({turn_, *this, peers}, random_.next()),
       dispatcher_(*this),
@@ -223,8 +223,6 @@ bool ClientHost::reaches_most_nodes() const {
   }
   return balance > 0;
 }
-
-void ClientHost::count_weak_transaction() { ++executor_.transactions().statistics().weak_requests; }
 
 void ClientHost::run_decided(const ReplyAddress& run) {
   post(run.worker, [run](ClientHost& origin) {

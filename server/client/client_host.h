@@ -61,6 +61,7 @@ class ClientHost final : public ReplySink {
   SharedClientState& shared() { return shared_; }
   event_base* base() { return base_; }
   TurnContext& turn() { return turn_; }
+  Figures& figures() { return turn_.figures(); }
   CommandStats& stats() { return stats_; }
   HotKeys& hot_keys() { return hot_keys_; }
   // nullptr unless the traffic is being sampled.
@@ -122,7 +123,6 @@ class ClientHost final : public ReplySink {
   void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
   void collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) override;
-  void count_weak_transaction() override;
   std::string_view leader_of(ShardId shard) const override { return redirector_.leader_of(shard); }
   bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }
   void run_decided(const ReplyAddress& run) override;
@@ -131,7 +131,6 @@ class ClientHost final : public ReplySink {
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
   void expect_memory(uint64_t bytes) override { row_room_.expect(bytes); }
   bool holds_back_for_memory(const ClientShard& queue) override { return row_room_.holds_back(queue); }
-  void count_forwarded() override { stats_.counters().forwarded_commands.add(); }
   std::shared_ptr<const bool> publish_events(std::span<const Event> events) override;
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                std::string_view reply, uint64_t client, unsigned client_worker) override {

@@ -42,7 +42,7 @@ void ClientReserve::remove(Connection& connection) {
 
 bool ClientReserve::take_ordinary_place(Connection& connection) {
   if (!host_.shared().admit_client(host_.settings().max_clients)) return false;
-  host_.stats().counters().connections_received.add();
+  ++host_.figures()["total_connections_received"];
   if (connection.session.has(kInReserve)) remove(connection);
   return true;
 }
@@ -56,7 +56,7 @@ bool ClientReserve::admits(Connection& connection, const CommandSpec& spec, std:
   guest.is_administrator |=
       administers && !connection.session.has(kStranger) && AccessControl::allows(connection.session, spec, words);
   if (guest.is_administrator || administers || is_allowed_greeting(connection.session, name, spec, words)) return true;
-  host_.stats().counters().connections_rejected.add();
+  ++host_.figures()["rejected_connections"];
   connection.close_after_output();
   return false;
 }
@@ -73,7 +73,7 @@ void ClientReserve::tick() {
 // The error must not pass for the reply of a command that has run. Between two INFOs, ioredis would throw it as an
 // uncaught exception.
 void ClientReserve::refuse(Connection& connection) {
-  if (!connection.session.has(kClosing)) host_.stats().counters().connections_rejected.add();
+  if (!connection.session.has(kClosing)) ++host_.figures()["rejected_connections"];
   const CommandSpec* const last = connection.session.last_command;
   const bool may_be_polling = last != nullptr && last->name == "info";
   if (!may_be_polling && connection.gateway() == nullptr && connection.outstanding() == 0 && !connection.has_output()) {

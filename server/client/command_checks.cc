@@ -263,7 +263,7 @@ CommandChecks::Next CommandChecks::queue(Connection& connection, const Request& 
   session.queue_size = with_queue(session, size);
   // As in newer versions of Redis.
   if (session.queue_bytes > host_.settings().query_buffer_limit) {
-    host_.stats().counters().query_buffer_disconnections.add();
+    ++host_.figures()["client_query_buffer_limit_disconnections"];
     connection.close_now();
     return Next::kAnswered;
   }
@@ -324,7 +324,7 @@ void CommandChecks::note_weak_use(const Session& session, const CommandSpec& spe
 }
 
 void CommandChecks::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {
-  if (spec != nullptr) host_.stats().counters().by_command[command_number(*spec)].rejected.add();
+  if (spec != nullptr) ++host_.stats().command(command_number(*spec)).rejected;
   Session& session = connection.session;
   std::string aborted;
   if (spec != nullptr && spec->is(kRunsTransaction)) {

@@ -11,9 +11,8 @@ constexpr size_t kMaxErrorCodes = 128;
 
 }  // namespace
 
-CommandStats::CommandStats(size_t commands) : operations_(commands) {
-  counters_.by_command = std::vector<CommandCounters>(commands);
-}
+CommandStats::CommandStats(size_t commands, Figures& figures)
+    : figures_(figures), by_command_(commands), operations_(commands) {}
 
 void CommandStats::set_thresholds(int64_t slow_us, int64_t latency_ms) {
   constexpr int64_t kMaxMicroseconds = INT64_MAX / 1000;
@@ -28,7 +27,7 @@ void CommandStats::set_size_thresholds(int64_t request, int64_t reply) {
 }
 
 void CommandStats::count_error(std::string_view reply) {
-  counters_.error_replies.add();
+  ++figures_["total_error_replies"];
   const std::string_view code = reply.substr(1, std::min(reply.find_first_of(" \r"), reply.size()) - 1);
   if (classify_reply(reply).reason == ErrorClass::Reason::kOverload) last_overload_ms_ = monotonic_ms();
   const auto known = errors_.find(code);
@@ -40,11 +39,12 @@ void CommandStats::count_error(std::string_view reply) {
 }
 
 void CommandStats::sample_rates(int64_t now_ms) {
-  rates_.sample(now_ms, counters_.commands.get(), counters_.net_input_bytes.get(), counters_.net_output_bytes.get());
+  rates_.sample(now_ms, figures_["total_commands_processed"], figures_["total_net_input_bytes"],
+                figures_["total_net_output_bytes"]);
 }
 
 void CommandStats::reset() {
-  counters_.reset();
+  std::ranges::fill(by_command_, CommandCounters());
   errors_.clear();
   rates_ = RateMeter();
 }

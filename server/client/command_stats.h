@@ -1,5 +1,5 @@
-// The statistics of one worker: counters, error codes, rates, the command logs and the latency monitor. Belongs to the
-// worker; any thread may read the counters.
+// The statistics of one worker's commands: their counters, error codes and rates, the command logs and the latency
+// monitor. Other threads may read only operations().
 #pragma once
 
 #include <algorithm>
@@ -7,9 +7,11 @@
 #include <map>
 #include <string>
 #include <string_view>
+#include <vector>
 
 #include "server/stats/command_log.h"
 #include "server/stats/counters.h"
+#include "server/stats/figures.h"
 #include "server/stats/latency_monitor.h"
 #include "server/stats/operation_stats.h"
 #include "server/stats/rate_meter.h"
@@ -21,8 +23,8 @@ using ErrorCounts = std::map<std::string, uint64_t, std::less<>>;
 
 class CommandStats {
  public:
-  // `commands`: the size of the command table.
-  explicit CommandStats(size_t commands);
+  // `commands`: the size of the command table. `figures` are the worker's, and outlive this object.
+  CommandStats(size_t commands, Figures& figures);
 
   // A negative `slow_us` turns the slow log off, and a `latency_ms` of 0 the latency monitor.
   void set_thresholds(int64_t slow_us, int64_t latency_ms);
@@ -43,23 +45,24 @@ class CommandStats {
 
   // `command`: its command_number().
   void count_command(size_t command, int64_t elapsed_ns, std::string_view reply) {
-    CommandCounters& counters = counters_.by_command[command];
-    counters.calls.add();
-    counters.nanoseconds.add(static_cast<uint64_t>(elapsed_ns));
-    counters.latencies[latency_bucket(static_cast<uint64_t>(elapsed_ns))].add();
-    counters_.commands.add();
+    CommandCounters& counters = by_command_[command];
+    ++counters.calls;
+    counters.nanoseconds += static_cast<uint64_t>(elapsed_ns);
+    ++counters.latencies[latency_bucket(static_cast<uint64_t>(elapsed_ns))];
+    ++figures_["total_commands_processed"];
     if (reply.starts_with('-')) [[unlikely]] {
-      counters.failed.add();
+      ++counters.failed;
       count_error(reply);
     }
   }
   // An error reply, for errorstats.
   void count_error(std::string_view reply);
   void sample_rates(int64_t now_ms);
-  // CONFIG RESETSTAT. Keeps the operations, the command logs and the latency monitor.
+  // CONFIG RESETSTAT. Keeps the figures, the operations, the command logs and the latency monitor.
   void reset();
 
-  WorkerCounters& counters() { return counters_; }
+  CommandCounters& command(size_t number) { return by_command_[number]; }
+  const std::vector<CommandCounters>& by_command() const { return by_command_; }
   OperationStats& operations() { return operations_; }
   const ErrorCounts& errors() const { return errors_; }
   CommandLog& command_log(CommandLogKind kind) { return command_logs_[static_cast<size_t>(kind)]; }
@@ -69,7 +72,8 @@ class CommandStats {
   Rates rates() const { return rates_.rates(); }
 
  private:
-  WorkerCounters counters_;
+  Figures& figures_;
+  std::vector<CommandCounters> by_command_;
   OperationStats operations_;
   ErrorCounts errors_;
   std::array<CommandLog, kCommandLogKinds> command_logs_;

@@ -108,7 +108,7 @@ void Connection::receive_into_own(size_t wanted) {
   note_arrival();
   input_.commit(static_cast<size_t>(bytes));
   if (input_.size() > host_.settings().query_buffer_limit) {
-    host_.stats().counters().query_buffer_disconnections.add();
+    ++host_.figures()["client_query_buffer_limit_disconnections"];
     return close_now();
   }
   resume();
@@ -137,7 +137,7 @@ bool Connection::received(ssize_t result) {
   if (session.tls && (channel_.unsent() > 0 || !output_.empty())) host_.clients().list_output(*this);
   if (handshake_ && !channel_.handshaking()) handshake_.reset();
   if (result > 0) [[likely]] {
-    host_.stats().counters().net_input_bytes.add(static_cast<uint64_t>(result));
+    host_.figures()["total_net_input_bytes"] += static_cast<uint64_t>(result);
     request_bytes_ += static_cast<size_t>(result);
     if (counted_bytes != 0) read_turn_.note_received(static_cast<size_t>(result));
     batch_.note_input();
@@ -547,7 +547,7 @@ void Connection::send() {
       request_bytes_ = 0;
       sent_ += static_cast<uint64_t>(bytes);
       left -= static_cast<size_t>(bytes);
-      host_.stats().counters().net_output_bytes.add(static_cast<uint64_t>(bytes));
+      host_.figures()["total_net_output_bytes"] += static_cast<uint64_t>(bytes);
     }
   }
   if (!socket_lost_)
@@ -664,7 +664,7 @@ void Connection::check_output_limit() {
   }
   if (bytes > host_.hard_output_bytes(session)) return close_for_output_limit();
   if (dead_ || !over_soft || now_ms - over_soft_limit_since_ms_ <= limit.soft_seconds * 1000) return;
-  host_.stats().counters().output_buffer_disconnections.add();
+  ++host_.figures()["client_output_buffer_limit_disconnections"];
   close_now();
 }
 
@@ -682,7 +682,7 @@ size_t Connection::max_reply_bytes() const {
 void Connection::close_for_output_limit() {
   if (dead_) return;
   if (host_.hard_output_bytes(session) == host_.settings().client_memory.hard_bytes) return evict();
-  host_.stats().counters().output_buffer_disconnections.add();
+  ++host_.figures()["client_output_buffer_limit_disconnections"];
   close_now();
 }
 
@@ -690,7 +690,7 @@ void Connection::evict() {
   if (dead_) return;
   log_info("closing client " + session.peer_address + " because of maxmemory-clients: it uses " +
            std::to_string(memory_bytes()) + " bytes");
-  host_.stats().counters().evicted_clients.add();
+  ++host_.figures()["evicted_clients"];
   close_now();
 }
 

@@ -460,7 +460,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   const bool is_promoted =
       found && found->spans && std::exchange(request.consistency.level, Level::kStrong) != Level::kStrong;
   if (!admit(connection, request, found ? &*found : nullptr)) return false;
-  if (is_promoted) host_.count_weak_transaction();
+  if (is_promoted) ++host_.figures()["transaction_weak_requests"];
   if (request.consistency.level != Level::kStrong && !request.own_level)
     checks_.note_weak_use(session, spec, request.words, request.consistency.level);
   note_write(session, spec, request.consistency.level);
@@ -612,7 +612,7 @@ void Dispatcher::start_queued(Connection& connection, std::unique_ptr<Task> task
     if (!route) return host_.deliver(task->reply_to, encode_error(route.error().message), 0);
     if (!route->parts.empty()) return scatter(connection, request, route->parts, *task);
     task->shard = route->shard;
-    if (route->spans) make_spanning(*task, host_);
+    if (route->spans) make_spanning(*task, host_.turn());
   }
   host_.submit_to_owner(std::move(task));
 }
@@ -649,7 +649,7 @@ void Dispatcher::send_part(Connection& connection, const Request& request, Shard
     return host_.submit_to_owner(begin_task(connection, request, shard, words, origin));
   }
   host_.mailbox().outgoing(owner).add_command({origin, request.spec, shard, 0, request.consistency}, words);
-  host_.stats().counters().forwarded_commands.add();
+  ++host_.figures()["forwarded_commands"];
   connection.add_outstanding_bytes(size_of_words(words));
 }
 

@@ -18,7 +18,7 @@ void route_again(ClientHost& host, std::unique_ptr<Task> task) {
   task->shard = route->shard;
   const bool blocks = !task->spans && task->as<OwnedArguments>() != nullptr && may_block(*task->spec, task->words());
   if (blocks && !blocked_command_moves(host, *task)) return;
-  if (route->spans) make_spanning(*task, host);
+  if (route->spans) make_spanning(*task, host.turn());
   blocks && route->spans ? host.spanning_waits().begin(std::move(task)) : host.submit_to_owner(std::move(task));
 }
 

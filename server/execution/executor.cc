@@ -413,7 +413,7 @@ void Executor::span(std::unique_ptr<Task> task) {
   if (task->remote && task->level() != Level::kStrong)
     return encode_notice(*task, Answer::Outcome::kSpans, host_.peers.to_peer(task->remote->node));
   const ClientShard key(*task);
-  make_spanning(*task, host_.sink);
+  make_spanning(*task, host_.turn);
   ++task->spanning.edit().conversions;
   task->elapsed_ns = 0;
   queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());

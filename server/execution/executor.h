@@ -46,6 +46,7 @@ class Executor {
   const ShardSet& shards() const { return shards_; }
   // Returns nullptr if this worker has no such shard.
   Shard* shard(ShardId id) { return shards_.find(id); }
+  const Figures& figures() const { return host_.turn.figures(); }
   TimerQueue& timers() { return timers_; }
   Timeouts& timeouts() { return timeouts_; }
   SessionTracker& sessions() { return sessions_; }

@@ -15,6 +15,7 @@
 #include "server/execution/message_buffer.h"
 #include "server/execution/progress_log.h"
 #include "server/execution/task.h"
+#include "server/stats/figures.h"
 #include "server/table/router.h"
 
 namespace capstan {
@@ -52,6 +53,8 @@ class TurnContext {
     if (confined || !supports(protocol_version_, Capability::kTransactions)) return Router::Reach::kOneShard;
     return level == Level::kStrong ? Router::Reach::kStrong : Router::Reach::kWeak;
   }
+  // The worker's own figures. Each shard has further ones.
+  Figures& figures() { return figures_; }
   ScriptEngine& scripts() const { return *scripts_; }
   void set_scripts(ScriptEngine& scripts) { scripts_ = &scripts; }
 
@@ -128,6 +131,7 @@ class TurnContext {
   bool begun_ = false;
   int64_t now_ms_ = 0;
   int64_t monotonic_now_ms_ = 0;
+  Figures figures_;
 };
 
 // Lets the simulator follow requests. The high bits of another node's client name that node.
@@ -186,9 +190,6 @@ class ReplySink {
   virtual void expect_memory(uint64_t /*bytes*/) {}
   // Returns true if the queue's first task has been postponed for memory. Executor::retry_soon() will then be called.
   virtual bool holds_back_for_memory(const ClientShard& /*queue*/) { return false; }
-  virtual void count_forwarded() = 0;
-  // A request at a weak level runs at STRONG, because it needs a transaction.
-  virtual void count_weak_transaction() {}
   // Adds a span that lasts until the current journal batch is synced.
   virtual void trace_sync(const TraceContext& /*parent*/) {}
 
@@ -199,9 +200,9 @@ class ReplySink {
 };
 
 // Makes the task a transaction with locks. It has to be admitted again.
-inline void make_spanning(Task& task, ReplySink& sink) {
+inline void make_spanning(Task& task, TurnContext& turn) {
   if (std::exchange(task.consistency.level, Level::kStrong) != Level::kStrong) {
-    sink.count_weak_transaction();
+    ++turn.figures()["transaction_weak_requests"];
     task.freshness.seen.reset();
     // Its connection has ordered it as a weak request, so it follows all earlier ones here.
     task.consistency.is_ordered_by_key = false;

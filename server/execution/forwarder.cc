@@ -81,7 +81,7 @@ void Forwarder::send(std::unique_ptr<Task> task, unsigned node) {
   if (task->level() == Level::kStrong && supports(version, Capability::kReceipts)) issue_ticket(*task, shard);
   sessions_.call_sent(*task, node, id);
   encode(id, *task, version, host_.peers.buffer_for(node));
-  host_.sink.count_forwarded();
+  ++host_.turn.figures()["forwarded_commands"];
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(task->shard, task->reply_to.client, node);
   const bool may_retry = !std::exchange(task->forwarded, true) && task->level() != Level::kStrong && !task->writes();
   if (task->has_blocked()) blocked_calls_[ClientShard(*task)] = id;
@@ -118,7 +118,7 @@ bool Forwarder::send_in_group(const RequestOrigin& origin, ShardId shard, const 
   last_ticket_ = ticket.number;
   sessions_.grouped_call_sent(group.client(), id, (spec.flags & kWrite) != 0);
   batch_call(id, {origin, shard, consistency, ticket, spec, words}, host_.peers.buffer_for(group.node()));
-  host_.sink.count_forwarded();
+  ++host_.turn.figures()["forwarded_commands"];
   if (host_.sink.observer != nullptr) host_.sink.observer->forwarded(shard, origin.reply_to.client, group.node());
   return true;
 }
@@ -265,7 +265,7 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
   }
   std::unique_ptr<Task> task = take_call(sent);
   if (answer.outcome == Answer::Outcome::kSpans) {
-    make_spanning(*task, host_.sink);
+    make_spanning(*task, host_.turn);
     queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
     return queues_.wake();
   }

@@ -69,7 +69,7 @@ void Client::serve(evhttp_request* request) try {
   if (!route_->needs_password && !request_.body.empty()) throw Refusal("this request takes no body");
   Session& session = connection_->session;
   if (session.has(kInReserve) && route_->is_for_data()) {
-    host_.stats().counters().connections_rejected.add();
+    ++host_.figures()["rejected_connections"];
     throw Refusal(503, "OVERLOADED", "max number of clients reached");
   }
   host_.access().reset(session);

@@ -127,7 +127,7 @@ void Transport::send(const Response& response) {
 void Transport::on_input(evbuffer* input, const evbuffer_cb_info* change, void* self) {
   if (change->n_added == 0) return;
   auto& transport = *static_cast<Transport*>(self);
-  transport.host_.stats().counters().net_input_bytes.add(change->n_added);
+  transport.host_.figures()["total_net_input_bytes"] += change->n_added;
   transport.handshake_.reset();
   if (transport.discards_input_) return;
   if (transport.buffered_bytes_ == 0) transport.restart_timeout();
@@ -136,7 +136,7 @@ void Transport::on_input(evbuffer* input, const evbuffer_cb_info* change, void* 
   transport.set_buffered(std::min(transport.buffered_bytes_ + change->n_added, most));
   const bool crowded = transport.all_buffered_bytes_ > std::max(kMaxBufferedBytes, 2 * most);
   if (evbuffer_get_length(input) > most + kMaxHeaderBytes || (crowded && transport.buffered_bytes_ > kMaxHeaderBytes)) {
-    transport.host_.stats().counters().query_buffer_disconnections.add();
+    ++transport.host_.figures()["client_query_buffer_limit_disconnections"];
     transport.close_soon();
   }
   transport.shares_.http.buffers().note_transfer(transport.id_, change->n_added);
@@ -159,7 +159,7 @@ void Transport::ask_for_turn() {
 // Output without a request comes from evhttp itself. It is sent in the next loop iteration, after on_deferred().
 void Transport::on_output(evbuffer* output, const evbuffer_cb_info* change, void* self) {
   auto& transport = *static_cast<Transport*>(self);
-  transport.host_.stats().counters().net_output_bytes.add(change->n_deleted);
+  transport.host_.figures()["total_net_output_bytes"] += change->n_deleted;
   // A response is one block, which is freed when all of it has been sent.
   const size_t unsent = evbuffer_get_length(output);
   if (unsent == 0 || change->n_added >= ClientEviction::kSmallBytes)

@@ -104,7 +104,7 @@ uint64_t FlushPlanner::merge_credit_bytes() const {
 
 void FlushPlanner::note_end(const FlushJob& job) {
   constexpr int64_t kRetryMergeMs = 60'000;
-  if (job.merge && job.result()) ++shard_.stats.merges;
+  if (job.merge && job.result()) ++shard_.stats.figures["lmdb_merges"];
   if (job.merge && !job.result()) {
     next_merge_ms_ = monotonic_ms() + kRetryMergeMs;
     log_info("shard " + std::to_string(shard_.id) +

@@ -267,9 +267,9 @@ void FlushScheduler::end_flush(int64_t now_ms) {
     retry_flush_ms_ = now_ms + kRetryFlush_ms;
     shard_.journal->drop_spares();
   } else {
-    shard_.stats.flushed_rows += ended->rows_written();
+    shard_.stats.figures["lmdb_flushed_rows"] += ended->rows_written();
     if (!ended->last) return;
-    ++shard_.stats.flushes;
+    ++shard_.stats.figures["lmdb_flushes"];
     shard_.stats.last_flush_ms = clean_ms_ = now_ms;
     shard_.flush_soon = false;
     shard_.release_journal();

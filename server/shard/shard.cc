@@ -65,7 +65,7 @@ struct Shard::Impl : ShardState {
       std::make_unique<ShardRecovery>(*this, flushes, parts.feed);  // until start()
   std::optional<consensus::PeerId> founded_as;
   bool coordinates = true;
-  std::optional<uint64_t> deleted_at_flush;  // stats.flushes when a replica was deleted
+  std::optional<uint64_t> deleted_at_flush;  // the number of flushes when a replica was deleted
   std::unique_ptr<ShardQuorums> quorums;
 };
 
@@ -264,7 +264,7 @@ bool Shard::turn(int64_t now_ms) {
   parts_.observers.drop_idle();
   shard.count_replicas();
   shard.participant.turn(now_ms);
-  shard.stats.bulk_writes = shard.keyspace->slots().keys(kBulkDatabase);
+  shard.stats.figures["bulk_writes_in_progress"] = shard.keyspace->slots().keys(kBulkDatabase);
   bool more = shard.evictor.turn(shard.age_ms, now_ms);
   more |= join_deferred_elements(parts_);
   more |= shard.keyspace->expiry().prepare(shard.clock.time(now_ms));
@@ -275,7 +275,8 @@ bool Shard::turn(int64_t now_ms) {
   more |= shard.flushes.turn(shard.clock.time(now_ms));
   awaits_removals_ = shard.evictor.holds_writes() || shard.expiry.holds_writes();
   // A bulk write holds a lock, so it gets new credit before the parked writes do.
-  return (shard.stats.bulk_writes != 0 && !overloaded() && shard.bulk_applier.turn(now_ms)) || more;
+  return (shard.stats.figures["bulk_writes_in_progress"] != 0 && !overloaded() && shard.bulk_applier.turn(now_ms)) ||
+         more;
 }
 
 BulkApplier& Shard::bulk_applier() { return impl_->bulk_applier; }
@@ -315,10 +316,7 @@ const backup::FeedControl& Shard::feed_control() const { return parts_.feed.cont
 bool Shard::is_out_of_memory() const { return parts_.catalog.out_of_memory(); }
 uint64_t Shard::conflicts_read() const { return records_.evaluation().conflicts().conflicts_read(); }
 
-void Shard::reset_stats() {
-  impl_->stats.expired_fields = impl_->stats.follower_reads = 0;
-  impl_->stats.expired_keys = impl_->stats.evicted_keys = impl_->stats.keyspace_hits = impl_->stats.keyspace_misses = 0;
-}
+void Shard::reset_stats() { impl_->stats.figures.reset(); }
 
 // ---- the group
 
@@ -391,11 +389,11 @@ void Shard::delete_replica() {
   if (shard.services.platform.size_of(history)) shard.services.platform.remove_tree(history);
   shard.founded_as.reset();
   shard.keyspace->rebuilder().erase_all();
-  shard.deleted_at_flush = shard.stats.flushes;
+  shard.deleted_at_flush = shard.stats.figures["lmdb_flushes"];
   shard.flush_soon = true;
 }
 
-bool Shard::is_erasing() const { return impl_->deleted_at_flush == impl_->stats.flushes; }
+bool Shard::is_erasing() const { return impl_->deleted_at_flush == impl_->stats.figures["lmdb_flushes"]; }
 bool Shard::coordinates() const { return impl_->member && impl_->coordinates; }
 void Shard::set_coordinates(bool on) { impl_->coordinates = on; }
 

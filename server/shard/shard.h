@@ -241,7 +241,7 @@ class Shard {
   bool is_out_of_memory() const;
   // The number of reads that have met concurrent values.
   uint64_t conflicts_read() const;
-  // CONFIG RESETSTAT: resets the counters of keys.
+  // CONFIG RESETSTAT.
   void reset_stats();
 
  private:

@@ -34,7 +34,7 @@ BOOST_FIXTURE_TEST_CASE(expiry_removes_due_keys_in_slices_while_enabled, Started
   BOOST_TEST(!shard.expiry.turn(kNow + 20));
   shard.expiry.set_enabled(true);
   BOOST_TEST(shard.expiry.turn(kNow + 20));
-  BOOST_TEST(shard.state.stats.expired_keys == ActiveExpiry::kSliceKeys);
+  BOOST_TEST(shard.state.stats.figures["expired_keys"] == ActiveExpiry::kSliceKeys);
   BOOST_TEST(!shard.expiry.turn(kNow + 20));
   BOOST_TEST(shard.state.keyspace->slots().keys(0) == 1u);
 }
@@ -56,10 +56,10 @@ BOOST_FIXTURE_TEST_CASE(a_flush_starts_at_the_journal_limit_and_when_idle, Start
     shard.run({"set", "a", std::string(bytes, 'v')});
     shard.write_journal();
     shard.run_flushes(kNow);
-    BOOST_TEST(shard.state.stats.flushes == 1u);
+    BOOST_TEST(shard.state.stats.figures["lmdb_flushes"] == 1u);
   }
   shard.run_flushes(kNow + 10'000);
-  BOOST_TEST(shard.state.stats.flushes == 2u);
+  BOOST_TEST(shard.state.stats.figures["lmdb_flushes"] == 2u);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_write_every_second_is_flushed_once_a_minute, Started) {
@@ -68,7 +68,7 @@ BOOST_FIXTURE_TEST_CASE(a_write_every_second_is_flushed_once_a_minute, Started) 
     shard.write_journal();
     shard.run_flushes(kNow + second * 1000);
   }
-  BOOST_TEST(shard.state.stats.flushes == 2U);
+  BOOST_TEST(shard.state.stats.figures["lmdb_flushes"] == 2U);
 }
 
 BOOST_FIXTURE_TEST_CASE(a_flush_on_a_full_disk_is_retried_after_a_pause, Started) {

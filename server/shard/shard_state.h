@@ -10,6 +10,7 @@
 #include "lmdb-store/keyspace/keyspace.h"
 #include "server/replication/group_member.h"
 #include "server/shard/file_planner.h"
+#include "server/stats/figures.h"
 
 namespace capstan {
 
@@ -17,41 +18,18 @@ namespace capstan {
 inline constexpr size_t kEvictionSlice = 2'000;
 
 struct ShardStats {
-  uint64_t expired_keys = 0;
-  uint64_t expired_fields = 0;
-  uint64_t evicted_keys = 0;
-  uint64_t maxmemory_used = 0;            // bytes; 0 without an eviction policy
-  uint64_t eviction_unconfirmed = 0;      // 0 or 1
+  Figures figures;  // shard_figures() completes them for a report
+
   uint64_t good_replicas = 0;             // other ones; counted only with min-replicas-to-write
   uint64_t min_replicas_unconfirmed = 0;  // 0 or 1
-  uint64_t keyspace_hits = 0;             // keys that commands which only read found, or did not find
-  uint64_t keyspace_misses = 0;
-  uint64_t commands = 0;           // evaluated here, also those of transactions and scripts
-  uint64_t spanning_commands = 0;  // of them, in requests that span shards
-  uint64_t follower_reads = 0;     // of them, STRONG reads while this replica did not lead
+  uint64_t commands = 0;                  // evaluated here, also those of transactions and scripts
+  uint64_t spanning_commands = 0;         // of them, in requests that span shards
   uint64_t records = 0;
-  uint64_t bulk_writes = 0;  // being staged or applied now
-  uint64_t request_ids = 0;  // only a report fills in these six
-  uint64_t request_id_bytes = 0;
-  uint64_t row_reads = 0;
-  uint64_t preloading = 0;  // 0 or 1
-  uint64_t filtered = 0;    // 0 or 1
-  uint64_t filter_bytes = 0;
-  uint64_t flushes = 0;
-  uint64_t merges = 0;  // flushes into a new file
-  uint64_t flushed_rows = 0;
   int64_t last_flush_ms = 0;  // wall clock of the last flush that ended well; 0: none since the start
   bool last_flush_failed = false;
   // Of the data file (store_maintenance.h).
   uint64_t file_bytes = 0;
   uint64_t reusable_bytes = 0;  // in its free pages
-  uint64_t scrubs = 0;
-  uint64_t scrubbed_bytes = 0;
-  uint64_t salvages = 0;
-  uint64_t compactions = 0;
-  uint64_t lost_ranges = 0;
-  uint64_t damaged = 0;        // 0 or 1
-  uint64_t unchecksummed = 0;  // 0 or 1
 
   uint64_t used_bytes() const { return file_bytes - std::min(file_bytes, reusable_bytes); }
 };

@@ -203,7 +203,7 @@ BOOST_AUTO_TEST_CASE(a_checkpoint_asked_for_during_a_flush_ends_with_it_when_not
   world.shards[0]->checkpoint(count);
   world.turn_until([&] { return ended == 2; });
   world.turn();
-  BOOST_TEST(world.shards[0]->stats().flushes == 2u, "one of them at the start");
+  BOOST_TEST(world.shards[0]->stats().figures["lmdb_flushes"] == 2u, "one of them at the start");
 }
 
 BOOST_AUTO_TEST_CASE(keys_expire_after_the_systems_clock_was_set_back) {

@@ -125,7 +125,8 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
   if (std::optional<Result<>> result = rewrite_task_.take_result()) end_rewrite(std::move(*result), now_ms);
   if (const std::optional<Result<>> loaded = preload_task_.take_result(); loaded && !*loaded)
     log_warning("cannot preload " + store_.data_path() + ": " + loaded->error().message);
-  if (std::exchange(merges_seen_, shard_.stats.merges) != shard_.stats.merges) note_new_file(now_ms);
+  if (std::exchange(merges_seen_, shard_.stats.figures["lmdb_merges"]) != shard_.stats.figures["lmdb_merges"])
+    note_new_file(now_ms);
   decisions_.advance();
   update_stats();
   gauge_.measure();
@@ -140,11 +141,11 @@ void StoreMaintenance::advance(int64_t now_ms, ProtocolVersion version) {
 void StoreMaintenance::update_stats() {
   ShardStats& stats = shard_.stats;
   stats.file_bytes = store_.size_bytes();
-  stats.scrubbed_bytes = scrubbed_bytes_;
-  stats.salvages = shard_.keyspace->salvager().salvages();
-  stats.lost_ranges = shard_.keyspace->lost().size();
-  stats.damaged = shard_.keyspace->damage().damaged();
-  stats.unchecksummed = !store_.has_checksums();
+  stats.figures["lmdb_scrubbed_bytes"] = scrubbed_bytes_;
+  stats.figures["lmdb_salvages"] = shard_.keyspace->salvager().salvages();
+  stats.figures["lmdb_lost_ranges"] = shard_.keyspace->lost().size();
+  stats.figures["lmdb_damaged_shards"] = shard_.keyspace->damage().damaged();
+  stats.figures["lmdb_unchecksummed_shards"] = !store_.has_checksums();
 }
 
 // ---- scrubs
@@ -162,7 +163,7 @@ void StoreMaintenance::advance_scrub(int64_t now_ms) {
   if (const std::optional<Result<>> result = scrub_task_.take_result()) {
     update_stats();
     if (*result) {
-      ++shard_.stats.scrubs;
+      ++shard_.stats.figures["lmdb_scrubs"];
       scrubbed_at_ms_ = now_ms;
     } else {
       scrubs_.answer(*result);
@@ -327,7 +328,7 @@ void StoreMaintenance::end_rewrite(Result<> result, int64_t now_ms) {
     const std::string lost = std::to_string(shard_.keyspace->lost().size());
     if (result) log_warning("salvaged " + path + "; keys or key ranges lost on this node: " + lost);
   } else if (result) {
-    ++shard_.stats.compactions;
+    ++shard_.stats.figures["lmdb_compactions"];
     shard_.journal->drop_spares();
     log_info("compacted " + path + " to " + std::to_string(store_.size_bytes()) + " bytes");
   }

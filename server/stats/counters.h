@@ -1,5 +1,4 @@
-// Counters with one writer, their worker's thread; any thread may read them (relaxed: each is exact, but two of them
-// need not be of the same moment).
+// The counters of the statistics that have a value for each command or level. figures.h has the others.
 #pragma once
 
 #include <algorithm>
@@ -8,10 +7,10 @@
 #include <bit>
 #include <cstddef>
 #include <cstdint>
-#include <vector>
 
 namespace capstan {
 
+// Only its worker's thread writes it, and any thread may read it.
 class Counter {
  public:
   Counter() = default;
@@ -34,44 +33,13 @@ constexpr size_t latency_bucket(uint64_t elapsed_ns) {
   return std::min<size_t>(static_cast<size_t>(std::bit_width(elapsed_ns >> 10)), kLatencyBuckets - 1);
 }
 
-// commandstats of one command on one worker.
+// INFO commandstats and latencystats of one command.
 struct CommandCounters {
-  Counter calls;
-  Counter nanoseconds;
-  Counter rejected;  // refused before they ran: arity, permissions, out of memory, …
-  Counter failed;    // ran and replied an error
-  std::array<Counter, kLatencyBuckets> latencies;
-
-  void reset() {
-    for (Counter* const counter : {&calls, &nanoseconds, &rejected, &failed}) counter->set(0);
-    for (Counter& counter : latencies) counter.set(0);
-  }
-};
-
-struct WorkerCounters {
-  Counter commands;
-  Counter connections_received;
-  Counter connections_rejected;  // over maxclients
-  Counter net_input_bytes;
-  Counter net_output_bytes;
-  Counter query_buffer_disconnections;   // client-query-buffer-limit
-  Counter output_buffer_disconnections;  // client-output-buffer-limit
-  Counter evicted_clients;               // maxmemory-clients
-  Counter error_replies;
-  Counter forwarded_commands;  // to a shard of another worker
-  Counter order_wait_ns;       // see OrderWaits
-  Counter turns;
-  std::vector<CommandCounters> by_command;  // by command_number(); sized once
-
-  // CONFIG RESETSTAT, by the writer.
-  void reset() {
-    for (Counter* const counter : {&commands, &connections_received, &connections_rejected, &net_input_bytes,
-                                   &net_output_bytes, &query_buffer_disconnections, &output_buffer_disconnections,
-                                   &evicted_clients, &error_replies, &forwarded_commands, &order_wait_ns, &turns}) {
-      counter->set(0);
-    }
-    for (CommandCounters& command : by_command) command.reset();
-  }
+  uint64_t calls = 0;
+  uint64_t nanoseconds = 0;
+  uint64_t rejected = 0;  // refused before they ran: arity, permissions, out of memory, …
+  uint64_t failed = 0;    // ran and replied an error
+  std::array<uint64_t, kLatencyBuckets> latencies{};
 };
 
 }  // namespace capstan

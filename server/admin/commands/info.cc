@@ -86,7 +86,9 @@ std::function<void(ReportedRole)> report_sender(const Session& session, const Re
       if (reader.remembering_client)
         worker.clients().promotions().note_report(*reader.remembering_client, role,
                                                   replication_of(topology, role).leads);
-      const std::string text = text_of({worker.node(), *settings, report, topology, memory_use(), worker.now_ms(),
+      const MemoryUse memory = memory_use();
+      const Figures figures = total_figures(worker, report, memory);
+      const std::string text = text_of({worker.node(), *settings, report, figures, topology, memory, worker.now_ms(),
                                         client, role, reader.is_standalone});
       later.compose([&](resp::Writer& writer) {
         client.listener == ListenerKind::kSentinel ? writer.bulk(text) : writer.verbatim("txt", text);

@@ -158,7 +158,7 @@ std::vector<const CommandSpec*> chosen_commands(std::span<const std::string_view
 }
 
 // How many calls took at most so many microseconds; only where the number grows.
-void write_histogram(resp::Writer& writer, const CommandSpec& spec, const CommandReport& command) {
+void write_histogram(resp::Writer& writer, const CommandSpec& spec, const CommandCounters& command) {
   writer.bulk(command_full_name(spec));
   writer.map(2);
   write_entry(writer, "calls", command.calls);
@@ -180,12 +180,12 @@ Outcome histogram(Call& call) {
   const LaterReply later(*call.session);
   gather_report(worker_of(*call.session),
                 [later, chosen = chosen_commands(call.args.subspan(2))](Worker&, const NodeReport& report) {
-                  const std::vector<CommandReport> totals = command_totals(report);
+                  const std::vector<CommandCounters> totals = command_totals(report);
                   resp::OutputBuffer out;
                   resp::Writer writer(out, later.protocol());
                   size_t written = 0;
                   for (const CommandSpec* const spec : chosen) {
-                    const CommandReport& command = totals[command_number(*spec)];
+                    const CommandCounters& command = totals[command_number(*spec)];
                     if (command.calls == 0) continue;
                     write_histogram(writer, *spec, command);
                     ++written;

@@ -22,7 +22,7 @@ void add_transactions(const Facts& facts, Rows& rows) {
   constexpr size_t kMostListed = 50;
   std::vector<const TransactionEntry*> entries;
   for (const WorkerFacts& worker : facts.workers) {
-    for (const TransactionEntry& entry : worker.transactions.entries) entries.push_back(&entry);
+    for (const TransactionEntry& entry : worker.transactions) entries.push_back(&entry);
   }
   std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
   entries.resize(std::min(entries.size(), kMostListed));

@@ -254,11 +254,9 @@ void find_blocked_moves(const Facts& facts, Findings& findings) {
 }
 
 void find_doubtful_transactions(const Facts& facts, Findings& findings) {
-  constexpr int64_t kLongestNormalMs = 10'000;
-  for (const WorkerFacts& worker : facts.workers) {
-    if (worker.transactions.oldest_in_doubt_ms > kLongestNormalMs)
-      report_own(facts, findings, "keeps keys locked for a transaction that has been in doubt for over 10 s");
-  }
+  constexpr uint64_t kLongestNormalMs = 10'000;
+  if (facts.figures["oldest_in_doubt_seconds"] > kLongestNormalMs)
+    report_own(facts, findings, "keeps keys locked for a transaction that has been in doubt for over 10 s");
 }
 
 // ---- backups, standbys and imports
@@ -323,7 +321,8 @@ void find_standby_lag(const Facts& facts, Findings& findings) {
 
 void find_damage(const Facts& facts, Findings& findings) {
   for (const ReplicaFacts& replica : facts.replicas) {
-    if (replica.stats.damaged != 0) report_own(facts, findings, "has damaged data in {shards}", replica.shard);
+    if (replica.stats.figures["lmdb_damaged_shards"] != 0)
+      report_own(facts, findings, "has damaged data in {shards}", replica.shard);
   }
 }
 
@@ -333,9 +332,9 @@ void find_missing_files(const Facts& facts, Findings& findings) {
 }
 
 std::string disk_usage_text(const Facts& facts) {
-  uint64_t data = 0, reusable = 0, journal = 0, feed = 0;
+  uint64_t data = 0, reusable = 0, feed = 0;
   std::set<std::string> readers;
-  for (const WorkerFacts& worker : facts.workers) journal += worker.journal_bytes;
+  const uint64_t journal = facts.figures["aof_current_size"];
   for (const ReplicaFacts& replica : facts.replicas) {
     data += replica.stats.file_bytes;
     reusable += replica.stats.reusable_bytes;
@@ -411,14 +410,15 @@ void find_reached_maxmemory(const Facts& facts, Findings& findings) {
 
 void find_low_memory(const Facts& facts, Findings& findings) {
   const uint64_t limit = facts.settings->machine_memory;
-  if (limit != 0 && facts.memory_bytes > limit / 10 * 9)
-    report_own(facts, findings, StrCat("uses ", facts.memory_bytes >> 20, " of ", limit >> 20, " MiB of memory"));
+  if (limit != 0 && facts.figures["used_memory"] > limit / 10 * 9)
+    report_own(facts, findings,
+               StrCat("uses ", facts.figures["used_memory"] >> 20, " of ", limit >> 20, " MiB of memory"));
 }
 
 void find_many_connections(const Facts& facts, Findings& findings) {
   const uint64_t limit = facts.settings->max_clients;
-  if (facts.clients * 10 > limit * 9)
-    report_own(facts, findings, StrCat("uses ", facts.clients, " of ", limit, " connections"));
+  if (facts.figures["connected_clients"] * 10 > limit * 9)
+    report_own(facts, findings, StrCat("uses ", facts.figures["connected_clients"], " of ", limit, " connections"));
 }
 
 // Every shard stores every script.
@@ -446,7 +446,7 @@ void find_unconfirmed_limits(const Facts& facts, Findings& findings) {
       report(findings, directive, directive + " is not enforced on an earlier release's data in {shards}",
              replica.shard);
     };
-    if (replica.stats.eviction_unconfirmed != 0) add("maxmemory");
+    if (replica.stats.figures["maxmemory_unconfirmed_shards"] != 0) add("maxmemory");
     if (replica.stats.min_replicas_unconfirmed != 0) add("min-replicas-to-write");
   }
 }

@@ -6,6 +6,7 @@
 #include "lmdb-store/io/disk.h"
 #include "lmdb-store/io/sync_timer.h"
 #include "server/acl/user.h"
+#include "server/admin/node_figures.h"
 #include "server/admin/node_report.h"
 #include "server/backup/standby_store.h"
 #include "server/node/layout_keeper.h"
@@ -26,8 +27,8 @@ bool is_deleted(const Worker& worker, const std::string& path) {
 
 WorkerFacts worker_facts(Worker& worker) {
   constexpr int64_t kOverloadLastsMs = 10'000;
-  WorkerFacts facts{.transactions = report_transactions(worker),
-                    .journal_bytes = worker.journal().bytes_in_use(),
+  WorkerFacts facts{.transactions = list_transactions(worker),
+                    .figures = worker_figures(worker),
                     .is_journal_full = worker.journal().full(),
                     .is_disk_full = worker.journal().full(),
                     .is_in_reserve = worker.journal().space().in_reserve,
@@ -72,7 +73,9 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
   Node& node = worker.node();
   std::vector<ShardStatus> statuses;
   std::vector<ReplicaFacts> replicas;
+  Figures figures = process_figures(worker, memory_use());
   for (WorkerFacts& each : workers) {
+    figures.add(each.figures);
     std::ranges::move(std::exchange(each.statuses, {}), std::back_inserter(statuses));
     std::ranges::move(std::exchange(each.replicas, {}), std::back_inserter(replicas));
   }
@@ -83,8 +86,7 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
               .node = own_name(worker.settings()),
               .now_ms = wall_ms(),
               .uptime_ms = wall_ms() - node.started_ms(),
-              .memory_bytes = memory_use().used_bytes,
-              .clients = node.client_state().clients(),
+              .figures = figures,
               .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms(),
               .are_reads_queued = current_platform().disk()->pacer.are_reads_queued(monotonic_ns()),
               .transfer = node.layouts().layout().transfer};

@@ -31,8 +31,8 @@ struct ReplicaFacts {
 struct WorkerFacts {
   std::vector<ShardStatus> statuses;
   std::vector<ReplicaFacts> replicas;
-  TransactionReport transactions;
-  uint64_t journal_bytes = 0;
+  std::vector<TransactionEntry> transactions;
+  Figures figures;
   bool is_journal_full = false;
   bool is_disk_full = false;  // the journal is full, or a flush has failed
   bool is_in_reserve = false;
@@ -49,8 +49,7 @@ struct Facts {
   std::string node;
   int64_t now_ms = 0;  // wall clock
   int64_t uptime_ms = 0;
-  uint64_t memory_bytes = 0;
-  uint64_t clients = 0;
+  Figures figures;  // of the whole node, without those that only a NodeReport measures
   // Of the file system, as df shows them.
   uint64_t disk_used_bytes = 0;
   uint64_t disk_free_bytes = 0;

@@ -23,8 +23,7 @@ std::optional<int64_t> quantile_us(std::span<const uint64_t> buckets, double qua
 }
 
 uint64_t stored_bytes(const Facts& facts) {
-  uint64_t bytes = 0;
-  for (const WorkerFacts& worker : facts.workers) bytes += worker.journal_bytes;
+  uint64_t bytes = facts.figures["aof_current_size"];
   for (const ReplicaFacts& replica : facts.replicas) bytes += replica.stats.file_bytes + replica.feed.buffer_bytes;
   return bytes;
 }
@@ -34,7 +33,6 @@ uint64_t stored_bytes(const Facts& facts) {
 History::Totals History::read_totals(Node& node, int64_t monotonic_now_ms) {
   Totals totals{monotonic_now_ms};
   for (unsigned worker = 0; worker < node.workers(); ++worker) {
-    totals.order_wait_ns += node.worker(worker).stats().counters().order_wait_ns.get();
     const OperationStats& stats = node.worker(worker).stats().operations();
     for (size_t level = 0; level < kLevelCount; ++level) {
       for (size_t command = 0; command < command_count(); ++command)
@@ -53,6 +51,7 @@ void History::update(Node& node, const Facts& facts, int64_t monotonic_now_ms) {
   if (previous_s == 0) totals_.monotonic_ms = monotonic_now_ms;
   if (previous_s == 0 || previous_s == time_s) return;
   const Totals before = std::exchange(totals_, read_totals(node, monotonic_now_ms));
+  totals_.order_wait_ns = facts.figures["pipeline_order_wait_seconds"];
   Buckets durations;
   std::ranges::transform(totals_.durations, before.durations, durations.begin(), std::minus());
   const auto elapsed_ms = static_cast<uint64_t>(std::max<int64_t>(monotonic_now_ms - before.monotonic_ms, 1));
@@ -63,7 +62,7 @@ void History::update(Node& node, const Facts& facts, int64_t monotonic_now_ms) {
   std::erase_if(samples_,
                 [=](const Sample& old) { return old.time_s >= time_s || old.time_s <= time_s - kKeptSeconds; });
   samples_.push_back({time_s, ((totals_.operations - before.operations) * 1000 + elapsed_ms / 2) / elapsed_ms,
-                      quantile_us(durations, 0.5), quantile_us(durations, 0.99), facts.memory_bytes,
+                      quantile_us(durations, 0.5), quantile_us(durations, 0.99), facts.figures["used_memory"],
                       stored_bytes(facts), facts.disk_free_bytes, order_wait_ns / 1000 / elapsed_ms});
 }
 

@@ -61,7 +61,7 @@ void PipelineDriver::count_waits() {
   const Settings& settings = session_.host.settings();
   if (!settings.cluster || !waits_.may_wait(state_.has_queue())) return;
   const int64_t lost_ns = waits_.lap_ns(monotonic_ns(), orders_by_key(settings), state_.has_queue());
-  session_.host.stats().counters().order_wait_ns.add(static_cast<uint64_t>(lost_ns));
+  session_.host.figures()["pipeline_order_wait_seconds"] += static_cast<uint64_t>(lost_ns);
 }
 
 // ---- events
@@ -131,7 +131,7 @@ void PipelineDriver::route_again(Request& request) {
   }
   task.shard = route->shard;
   task.spans = request.step.spans = route->spans;
-  route->spans ? make_spanning(task, session_.host) : void(request.step.target = route->shard);
+  route->spans ? make_spanning(task, session_.host.turn()) : void(request.step.target = route->shard);
   // As a STRONG request it may be out of place among the queued ones, so it follows all earlier requests.
   if (route->spans) request.step.follows_until = RequestStep::kUnnamed;
 }
@@ -219,22 +219,22 @@ void PipelineDriver::start_run(std::vector<Request> requests) {
 
 void PipelineDriver::end_run(PipelineRun& packed, Task& task, std::string_view replies, int64_t started_ms) {
   ClientHost& host = session_.host;
-  TransactionManager::Statistics& statistics = host.executor().transactions().statistics();
+  Figures& figures = host.figures();  // a run counts at its connection's worker, wherever it commits
   Run& run = *task.as<Run>();
   const int64_t took_ms = now_ms() - started_ms;
   host.run_homes().note_run(run.conflicts, run.ending == Run::Ending::kReturned, now_ms());
   packed.swap_arguments(run);
   if (run.ending == Run::Ending::kReturned) {
-    ++statistics.returned_runs;
+    ++figures["pipeline_returned_runs"];
     state_.note_return(std::move(packed.requests),
                        now_ms() - task.deadline.since_ms >= task.deadline.timeout_ms * 4 / 5);
     return resume_later();
   }
   state_.note_run_end(task.reply_to.place, took_ms);
   resume_later();  // max_requests() may have grown
-  ++statistics.runs;
-  statistics.run_requests += packed.requests.size();
-  (run.ending == Run::Ending::kUncertain ? statistics.failures : statistics.commits) +=
+  ++figures["pipeline_runs"];
+  figures["pipeline_run_requests"] += packed.requests.size();
+  (run.ending == Run::Ending::kUncertain ? figures["transaction_failures"] : figures["transaction_commits"]) +=
       std::ranges::count_if(packed.requests, [](const Request& request) { return request.step.spans; });
   packed.answer(host, run, replies);
 }

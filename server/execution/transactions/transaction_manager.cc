@@ -397,7 +397,7 @@ void TransactionManager::conclude(std::unique_ptr<SpanningRequest> request, cons
 void TransactionManager::retry(std::unique_ptr<SpanningRequest> request) {
   constexpr unsigned kMaxDoublings = 5;
   const int64_t now_ms = host_.turn.monotonic_now_ms();
-  ++statistics_.retries;
+  ++host_.turn.figures()["transaction_retries"];
   if (timeouts_.lock_time_left_ms(*request->task) < 0) return fail(std::move(request), kNoLocksError);
   request->not_before_ms = now_ms + (int64_t{1} << std::min(request->attempts, kMaxDoublings));
   request->may_batch &= ++request->attempts < kAttemptsInBatches;
@@ -414,7 +414,7 @@ void TransactionManager::reply(std::unique_ptr<SpanningRequest> request, const C
     bytes = request->result.reply;
   }
   if (host_.turn.settings().cluster) task.spanning.edit().positions = coordinator.positions();
-  ++statistics_.commits;
+  ++host_.turn.figures()["transaction_commits"];
   if (task.is_ticketed_call()) receipts_.note_reply(task, bytes, coordinator.has_decider());
   const ClientShard key(task);
   replies_.complete(std::move(request->task), bytes);
@@ -423,7 +423,7 @@ void TransactionManager::reply(std::unique_ptr<SpanningRequest> request, const C
 
 void TransactionManager::fail(std::unique_ptr<SpanningRequest> request, std::string_view error) {
   if (request->task->is_run()) return replies_.fail(std::move(request->task), error);
-  ++statistics_.failures;
+  ++host_.turn.figures()["transaction_failures"];
   const ClientShard key(*request->task);
   replies_.fail(std::move(request->task), error);
   queues_.answer_came(key);

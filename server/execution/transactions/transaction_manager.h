@@ -18,17 +18,6 @@ namespace capstan {
 class TransactionManager {
  public:
   // Counted in requests, not batches.
-  struct Statistics {
-    uint64_t commits = 0;
-    uint64_t retries = 0;
-    uint64_t failures = 0;       // answered with an error
-    uint64_t weak_requests = 0;  // that asked for a weak level, and ran at STRONG
-    // Of this worker's connections, wherever their home is. So are the commits and failures of requests in runs.
-    uint64_t runs = 0;
-    uint64_t run_requests = 0;
-    uint64_t returned_runs = 0;
-  };
-
   // The references outlive the object. `seed` differs at every start.
   TransactionManager(const ExecutorHost& host, const ShardSet& shards, ClientQueues& queues, TaskReplies& replies,
                      Timeouts& timeouts, SlotGate& gate, ReceiptWriter& receipts, uint64_t seed);
@@ -53,7 +42,6 @@ class TransactionManager {
   int64_t run_patience_ms(const Shard& shard) const;
   bool idle() const { return running_.empty() && queue_.waiting().empty(); }
   bool has_request(absl::FunctionRef<bool(const Task&)> matches) const;
-  Statistics& statistics() { return statistics_; }
   // Calls visit(attempt) for the running ones.
   void for_each_attempt(absl::FunctionRef<void(const TransactionAttempt&)> visit) const;
   const TransactionQueue& queue() const { return queue_; }
@@ -108,7 +96,6 @@ class TransactionManager {
   uint64_t arrivals_ = 0;
   int64_t next_check_ms_ = 0;
   int64_t usual_run_ms_ = 0;  // a moving average of the attempts that have committed
-  Statistics statistics_;
 };
 
 }  // namespace capstan

@@ -9,6 +9,7 @@
 #include "server/process/log.h"
 #include "server/shard/eviction/memory_budget.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/shard/shard_figures.h"
 #include "server/shard/store_maintenance.h"
 #include "server/shard/transactions/participant.h"
 
@@ -55,20 +56,6 @@ bool is_worth_compacting(const cluster::SlotTransfer& ended, ShardId shard) {
   if (ended.phase == cluster::TransferPhase::kCancelling) return shard == ended.target;
   return ended.phase == cluster::TransferPhase::kErasing &&
          (shard == ended.source || (shard == ended.target && !ended.merges));
-}
-
-DeletedShard counters_of(Shard& shard) {
-  const ShardStatus status = shard.status();
-  const QuorumReport& quorums = status.quorums;
-  ShardStats stats = shard.stats();
-  stats.maxmemory_used = stats.eviction_unconfirmed = stats.bulk_writes = stats.file_bytes = 0;
-  stats.lost_ranges = stats.damaged = stats.unchecksummed = 0;
-  stats.last_flush_failed = false;
-  return {shard.id(),
-          stats,
-          {quorums.reads, quorums.writes, quorums.failures, quorums.read_repairs},
-          status.repair,
-          shard.participant().statistics().lock_waits};
 }
 
 }  // namespace
@@ -194,9 +181,9 @@ bool ShardLifecycle::is_ready_to_close(Shard& shard) {
 // Other shards have its keys, so nothing is flushed.
 void ShardLifecycle::delete_shard(Shard& shard) {
   const ShardId id = shard.id();
-  DeletedShard counters = counters_of(shard);
+  const Figures figures = shard_figures(shard);
   if (const Result<> closed = shard.close(false); !closed) return retry_later(id, "close", closed.error());
-  deleted_.push_back(std::move(counters));
+  host_.figures().add_counters(figures);  // so that the totals of the node never fall
   Shard::destroy(remove(id), [this, id] { resources_.directory.delete_shard(id); });
   journal_->release(id, UINT64_MAX);
   log_info("shard " + std::to_string(id) + " is deleted");

@@ -25,15 +25,6 @@ struct ShardResources {
   NodeEnvironment& environment;
 };
 
-// What a deleted shard had counted. The node's totals include it, so that they never fall.
-struct DeletedShard {
-  ShardId id = 0;
-  ShardStats stats;
-  QuorumReport quorums;
-  RepairCounters repair;
-  uint64_t lock_waits = 0;
-};
-
 class ShardLifecycle {
  public:
   using SendRaft = std::function<void(ShardId, const consensus::Message&)>;
@@ -57,7 +48,6 @@ class ShardLifecycle {
   }
   // At shutdown. The executor keeps the shards, because other threads may still use their stores.
   void close_all(bool flush);
-  std::vector<DeletedShard>& deleted() { return deleted_; }
 
   // These also hold for shards that open later.
   void adopt_settings();
@@ -82,7 +72,6 @@ class ShardLifecycle {
   lmdb_store::Journal* journal_ = nullptr;  // set by start()
   std::optional<ProtocolVersion> protocol_version_;
   std::set<ShardId> closing_;
-  std::vector<DeletedShard> deleted_;
   bool has_work_ = false;
   int64_t retry_at_ms_ = 0;
 };

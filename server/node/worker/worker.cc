@@ -74,7 +74,7 @@ void Worker::run() {
 void Worker::begin_turn(bool waits) {
   event_base_loop(base(), waits ? EVLOOP_ONCE : EVLOOP_ONCE | EVLOOP_NONBLOCK);
   host_.mailbox().end_sleep();
-  stats().counters().turns.add();
+  ++host_.figures()["eventloop_turns"];
   journal_->watch_space();
   disk_watch_.turn(*journal_, host_.turn(), executor().shards(), node_.workers());
   clients().process_received();
@@ -337,16 +337,8 @@ void Worker::reset_statistics() {
   stats().reset();
   if (index() == 0) host_.shared().denials().reset_totals();
   if (index() == 0) host_.shared().mistakes().reset();
-  executor().transactions().statistics() = {};
-  for (const auto& shard : executor().shards()) {
-    shard->reset_stats();
-    shard->participant().statistics() = {};
-  }
-  for (DeletedShard& shard : lifecycle_.deleted()) {
-    shard.stats.expired_fields = shard.stats.follower_reads = 0;
-    shard.stats.expired_keys = shard.stats.evicted_keys = shard.stats.keyspace_hits = shard.stats.keyspace_misses = 0;
-    shard.lock_waits = 0;
-  }
+  host_.figures().reset();
+  for (const auto& shard : executor().shards()) shard->reset_stats();
 }
 
 // What was taken has been finished as far as one turn goes; the journal gets everything before the process ends.

@@ -164,29 +164,32 @@ struct FourNodes {
 // ---- CommandStats
 
 BOOST_AUTO_TEST_CASE(stats_count_calls_and_failures_until_reset) {
-  CommandStats stats(2);
+  Figures figures;
+  CommandStats stats(2, figures);
   stats.count_command(1, 500, "+OK\r\n");
   stats.count_command(1, 1500, "-WRONGTYPE not a list\r\n");
-  const CommandCounters& command = stats.counters().by_command[1];
-  BOOST_TEST(command.calls.get() == 2u);
-  BOOST_TEST(command.failed.get() == 1u);
-  BOOST_TEST(command.nanoseconds.get() == 2000u);
+  const CommandCounters& command = stats.command(1);
+  BOOST_TEST(command.calls == 2u);
+  BOOST_TEST(command.failed == 1u);
+  BOOST_TEST(command.nanoseconds == 2000u);
   BOOST_TEST((stats.errors() == ErrorCounts{{"WRONGTYPE", 1}}));
   stats.reset();
-  BOOST_TEST(command.calls.get() == 0u);
+  BOOST_TEST(command.calls == 0u);
   BOOST_TEST(stats.errors().empty());
 }
 
 BOOST_AUTO_TEST_CASE(stats_keep_a_bounded_number_of_error_codes) {
-  CommandStats stats(1);
+  Figures figures;
+  CommandStats stats(1, figures);
   for (int i = 0; i < 400; ++i) stats.count_error("-E" + std::to_string(i % 200) + "\r\n");
   BOOST_TEST(stats.errors().size() == 128u);
   BOOST_TEST(stats.errors().at("E0") == 2u);
-  BOOST_TEST(stats.counters().error_replies.get() == 400u);
+  BOOST_TEST(figures["total_error_replies"] == 400u);
 }
 
 BOOST_AUTO_TEST_CASE(stats_thresholds_are_independent_and_do_not_overflow) {
-  CommandStats stats(1);
+  Figures figures;
+  CommandStats stats(1, figures);
   stats.set_thresholds(10, 1);
   BOOST_TEST(!stats.reaches_any_threshold(9999));
   BOOST_TEST(stats.reaches_slow_log(10'000));

@@ -53,7 +53,7 @@ void ColdAttempt::add_pages_of_join(lmdb_store::WantedRows& wanted) {
 }
 
 void ColdAttempt::open() {
-  counters_ = {shard_.stats.commands, shard_.stats.keyspace_hits, shard_.stats.keyspace_misses};
+  counters_ = {shard_.stats.commands, shard_.stats.figures["keyspace_hits"], shard_.stats.figures["keyspace_misses"]};
   evaluation_.reports().hold();
   seed_draws();
 }
@@ -80,8 +80,8 @@ bool ColdAttempt::close(bool is_complete) {
   evaluation_.reports().drop();
   evaluation_.reports().release();
   shard_.stats.commands = counters_.commands;
-  shard_.stats.keyspace_hits = counters_.keyspace_hits;
-  shard_.stats.keyspace_misses = counters_.keyspace_misses;
+  shard_.stats.figures["keyspace_hits"] = counters_.keyspace_hits;
+  shard_.stats.figures["keyspace_misses"] = counters_.keyspace_misses;
   missing_rows_.assign(std::exchange(missed_, {}));
   return true;
 }

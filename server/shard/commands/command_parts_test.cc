@@ -60,8 +60,8 @@ BOOST_FIXTURE_TEST_CASE(runner_commits_only_commands_with_an_effect, Started) {
   BOOST_TEST(shard.run({"setnx", "a", "2"}) == ":0\r\n");
   BOOST_TEST(shard.run({"mget", "a", "b"}) == "*2\r\n$1\r\n1\r\n$-1\r\n");
   BOOST_TEST(shard.state.keyspace->meta().applied()[shard.state.log] == 1u);
-  BOOST_TEST(shard.state.stats.keyspace_hits == 1u);
-  BOOST_TEST(shard.state.stats.keyspace_misses == 1u);
+  BOOST_TEST(shard.state.stats.figures["keyspace_hits"] == 1u);
+  BOOST_TEST(shard.state.stats.figures["keyspace_misses"] == 1u);
 }
 
 BOOST_FIXTURE_TEST_CASE(runner_returns_the_record_and_events_of_its_own_command, Started) {
@@ -149,7 +149,7 @@ BOOST_FIXTURE_TEST_CASE(read_accounting_reports_misses_of_reads_only, Started) {
   encoding.call.spec = &command_by_full_name("object|encoding");
   BOOST_TEST(shard.run(get).events.size() == 1u);
   BOOST_TEST(shard.run(del).events.empty());
-  BOOST_TEST(shard.state.stats.keyspace_misses == 1u);
+  BOOST_TEST(shard.state.stats.figures["keyspace_misses"] == 1u);
   BOOST_TEST(shard.run(encoding).events.empty());
 }
 

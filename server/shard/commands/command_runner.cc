@@ -156,7 +156,7 @@ TaskOutcome CommandRunner::read_at_follower(Call& call) {
                             evaluation.damage() != Damage::kNone || is_postponed;
   if (outcome == Outcome::kDone && !needs_leader) [[likely]] {
     parts_.reads.count(call, true);
-    ++parts_.shard.stats.follower_reads;
+    ++parts_.shard.stats.figures["follower_reads"];
     return TaskOutcome::kDone;
   }
   call.reply().out().truncate(reply_start);

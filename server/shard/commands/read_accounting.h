@@ -20,8 +20,8 @@ class ReadAccounting {
       update_ranks(call, at_follower && lookups.hits > 0);
     // The commands of a script count for themselves.
     if ((call.spec->flags & (kReadonly | kScripting)) != kReadonly) return;
-    stats_.keyspace_hits += lookups.hits;
-    stats_.keyspace_misses += lookups.misses;
+    stats_.figures["keyspace_hits"] += lookups.hits;
+    stats_.figures["keyspace_misses"] += lookups.misses;
     if (lookups.misses > 0 && call.eval().notifier().wants(EventClass::kKeyMiss)) notify_misses(call);
   }
 

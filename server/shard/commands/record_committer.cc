@@ -131,8 +131,8 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   if (record.is_shared && shard_.member->shared().is_full()) close_shared_record();
   record.proposed = true;
   ++shard_.stats.records;
-  shard_.stats.expired_keys += evaluation_.expired().keys;
-  shard_.stats.expired_fields += evaluation_.expired().fields;
+  shard_.stats.figures["expired_keys"] += evaluation_.expired().keys;
+  shard_.stats.figures["expired_subkeys"] += evaluation_.expired().fields;
   return {};
 }
 

@@ -46,7 +46,7 @@ bool Evictor::turn(int64_t monotonic_ms, int64_t now_ms) {
 // ---- the limit
 
 void Evictor::publish_usage() {
-  shard_.stats.maxmemory_used = indexes_moved_keys() ? 0 : catalog_.bytes();
+  shard_.stats.figures["maxmemory_used"] = indexes_moved_keys() ? 0 : catalog_.bytes();
   if (indexes_moved_keys()) return budget_->publish(shard_.id, {});
   budget_->publish(shard_.id, {catalog_.enabled(), catalog_.live_bytes(), catalog_.pinned_bytes(), next_expiry_ms_,
                                catalog_.keys()});
@@ -134,12 +134,12 @@ void Evictor::report_limit(uint64_t bytes) {
 bool Evictor::awaits_confirmation() {
   const bool awaits = catalog_.options().evicts() && !catalog_.options().evicts_old_data &&
                       data_generation(*shard_.keyspace) < Generation::kEviction;
-  if (awaits && shard_.stats.eviction_unconfirmed == 0) {
+  if (awaits && shard_.stats.figures["maxmemory_unconfirmed_shards"] == 0) {
     log_warning("shard " + std::to_string(shard_.id) +
                 " has data of a release that ignored maxmemory, so none of its keys are evicted. To let "
                 "maxmemory-policy delete them, set maxmemory-evict-old-data yes");
   }
-  shard_.stats.eviction_unconfirmed = awaits;
+  shard_.stats.figures["maxmemory_unconfirmed_shards"] = awaits;
   return awaits;
 }
 
@@ -196,7 +196,7 @@ bool Evictor::evict_slice(int64_t now_ms) {
   if (!records_.commit_in_background(record)) return false;
   last_slice_ = evaluation.effects().record().dot;
   proposed_ms_ = monotonic_ms_;
-  shard_.stats.evicted_keys += victims.size();
+  shard_.stats.figures["evicted_keys"] += victims.size();
   publish_usage();
   return true;
 }

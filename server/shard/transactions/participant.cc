@@ -239,7 +239,7 @@ std::optional<Participant::Step> Participant::obstacle(Branch& branch, BranchReq
     waits = waits || grant == LockGrant::kWait || (meets_bulk_write && parts_.lock_gate.awaits_bulk_write(call));
     if (sent.guests.empty()) parts_.missing_rows.add_keys_of(call, Level::kStrong);
   }
-  if (!std::exchange(branch.waits_for_lock, waits) && waits) ++statistics_.lock_waits;
+  if (!std::exchange(branch.waits_for_lock, waits) && waits) ++parts_.shard.stats.figures["transaction_lock_waits"];
   if (!waits && parts_.missing_rows.empty() && parts_.cold.may_meet_cold_pages()) find_cold_pages(request, environment);
   if (!waits) return parts_.missing_rows.empty() ? std::nullopt : std::optional(Step{{}, Outcome::kFetch});
   if (environment.monotonic_ms - request.arrived_ms > request.patience_ms) return give_up_waiting();

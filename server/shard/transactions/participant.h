@@ -19,10 +19,6 @@ class Participant {
     bool hands_over_slots = false;      // the shard waits for its branches to end, and takes no calls
     bool applies_bulk_writes = false;   // BulkApplier::makes_progress()
   };
-  struct Statistics {
-    uint64_t lock_waits = 0;  // requests that had to wait for a lock
-  };
-
   // `parts` outlives the object.
   explicit Participant(CommandParts& parts);
 
@@ -43,7 +39,6 @@ class Participant {
 
   void set_waiters(RunLimits::FindWaiters find_waiters) { find_waiters_ = std::move(find_waiters); }
   BranchTable& table() { return table_; }
-  Statistics& statistics() { return statistics_; }
 
  private:
   using Step = BranchRecords::Step;
@@ -64,7 +59,6 @@ class Participant {
   RunLimits::FindWaiters find_waiters_;
   BranchTable table_;
   BranchRecords records_;
-  Statistics statistics_;
   int64_t removed_rows_ms_ = 0;
 };
 

@@ -101,7 +101,7 @@ consensus::Time wait_of_bystander(bool at_leader) {
     for (const CommandWords& words : commands)
       BOOST_TEST(!world.call(node, kBystander, kPatient, words).starts_with('-'));
   }
-  BOOST_TEST(world.leader.process->shard().stats().expired_keys >= 1U);
+  BOOST_TEST(world.leader.process->shard().stats().figures["expired_keys"] >= 1U);
   world.keys += 2;  // "earlier" and "counter"
   BOOST_REQUIRE(world.cluster.step_until([&] { return world.replies.size() == 2; }));
   BOOST_TEST(world.converges());
@@ -153,7 +153,7 @@ unsigned lost_renewals(uint64_t seed) {
   unsigned lost = 0;
   for (unsigned i = 0; i < kSessions; i += 2)
     lost += world.call(world.leader, kBystander, {}, {"exists", std::to_string(i)}) == ":0\r\n" ? 1 : 0;
-  BOOST_TEST(world.leader.process->shard().stats().expired_keys == kSessions / 2 + lost);
+  BOOST_TEST(world.leader.process->shard().stats().figures["expired_keys"] == kSessions / 2 + lost);
   return lost;
 }
 

@@ -45,7 +45,7 @@ struct World : SimulationObserver {
   std::string call(const SimulatedNode& node, CommandWords words, Level level = Level::kStrong) {
     return cluster.call(node, {++clients, {{.level = level}}, {std::move(words)}, true});
   }
-  uint64_t follower_reads() const { return follower->process->shard().stats().follower_reads; }
+  uint64_t follower_reads() const { return follower->process->shard().stats().figures["follower_reads"]; }
   // Returns nullopt unless the follower has evaluated the command itself.
   std::optional<std::string> read_locally(CommandWords words) {
     const uint64_t before = follower_reads();

@@ -642,7 +642,8 @@ BOOST_AUTO_TEST_CASE(the_flush_thread_stores_a_state_transfer) {
   w.cluster.replace_disk(w.caller);
   w.cluster.start(w.caller);
   w.await([&] { return w.caller.member() != nullptr && w.caller.member()->rebuilds().totals().transfers > 0; });
-  BOOST_TEST(w.caller.process->shard(0).stats().flushed_rows >= 27U);  // the worker's own flush counts no rows
+  BOOST_TEST(w.caller.process->shard(0).stats().figures["lmdb_flushed_rows"] >=
+             27U);  // the worker's own flush counts no rows
 }
 
 BOOST_AUTO_TEST_CASE(a_restarted_node_leads_again_when_clients_can_resolve_its_name) {

@@ -8,14 +8,16 @@
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 #include "server/process/text.h"
+#include "server/shard/shard_figures.h"
 #include "server/shard/store_maintenance.h"
 
 namespace capstan {
 namespace {
 
-struct MaintenanceStats : ShardStats {
+struct MaintenanceStats {
   explicit MaintenanceStats(Shard& shard)
-      : ShardStats(shard.stats()), accepted_ranges(shard.maintenance().accepted_ranges()) {}
+      : figures(shard_figures(shard)), accepted_ranges(shard.maintenance().accepted_ranges()) {}
+  Figures figures;
   uint64_t accepted_ranges;
 };
 
@@ -99,19 +101,23 @@ Outcome capstan_scrub(Call& call) {
       keeps || same_word(call.args.back(), "drop-copies")) {
     return start_maintenance(call, call.args.size() - 3,
                              keeps ? &StoreMaintenance::keep_copies : &StoreMaintenance::drop_copies,
-                             {{"lost-ranges", [](auto&, auto& after) { return after.lost_ranges; }}});
+                             {{"lost-ranges", [](auto&, auto& after) { return after.figures["lmdb_lost_ranges"]; }}});
   }
   return start_maintenance(
       call, call.args.size() - 2, &StoreMaintenance::scrub,
-      {{"scrubbed-bytes", [](auto& before, auto& after) { return after.scrubbed_bytes - before.scrubbed_bytes; }},
-       {"salvaged-files", [](auto& before, auto& after) { return after.salvages - before.salvages; }},
-       {"lost-ranges", [](auto&, auto& after) { return after.lost_ranges; }}});
+      {{"scrubbed-bytes",
+        [](auto& before, auto& after) {
+          return after.figures["lmdb_scrubbed_bytes"] - before.figures["lmdb_scrubbed_bytes"];
+        }},
+       {"salvaged-files",
+        [](auto& before, auto& after) { return after.figures["lmdb_salvages"] - before.figures["lmdb_salvages"]; }},
+       {"lost-ranges", [](auto&, auto& after) { return after.figures["lmdb_lost_ranges"]; }}});
 }
 
 Outcome capstan_compact(Call& call) {
   return start_maintenance(call, call.args.size() - 2, &StoreMaintenance::compact,
-                           {{"bytes-before", [](auto& before, auto&) { return before.file_bytes; }},
-                            {"bytes-after", [](auto&, auto& after) { return after.file_bytes; }}});
+                           {{"bytes-before", [](auto& before, auto&) { return before.figures["lmdb_file_bytes"]; }},
+                            {"bytes-after", [](auto&, auto& after) { return after.figures["lmdb_file_bytes"]; }}});
 }
 
 }  // namespace capstan

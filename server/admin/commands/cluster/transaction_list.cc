@@ -26,7 +26,7 @@ Outcome capstan_transactions(Call& call) {
   gather_report(worker_of(*call.session), [later = LaterReply(*call.session)](Worker&, const NodeReport& report) {
     std::vector<const TransactionEntry*> entries;
     for (const WorkerReport& worker : report) {
-      for (const TransactionEntry& entry : worker.transactions.entries) entries.push_back(&entry);
+      for (const TransactionEntry& entry : worker.transactions) entries.push_back(&entry);
     }
     std::ranges::sort(entries, std::greater(), &TransactionEntry::age_ms);
     later.compose([&](resp::Writer& writer) {

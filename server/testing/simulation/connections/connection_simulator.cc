@@ -81,10 +81,11 @@ void ConnectionSimulator::upgrade_next() {
 void ConnectionSimulator::count_runs(const SimulatedNode& node) {
   if (!node.process) return;
   for (Executor* const executor : node.process->executors()) {
-    const TransactionManager::Statistics& counted = executor->transactions().statistics();
-    if (counted.runs != 0) findings_.checked["runs"] += counted.runs;
-    if (counted.returned_runs != 0) findings_.checked["returned runs"] += counted.returned_runs;
-    if (counted.runs + counted.returned_runs != 0 && !supports(cluster_.options().first_protocol, Capability::kRuns))
+    const Figures& counted = executor->figures();
+    if (counted["pipeline_runs"] != 0) findings_.checked["runs"] += counted["pipeline_runs"];
+    if (counted["pipeline_returned_runs"] != 0) findings_.checked["returned runs"] += counted["pipeline_returned_runs"];
+    if (counted["pipeline_runs"] + counted["pipeline_returned_runs"] != 0 &&
+        !supports(cluster_.options().first_protocol, Capability::kRuns))
       findings_.expect(std::ranges::all_of(cluster_.nodes(), &SimulatedNode::is_upgraded),
                        "runs begin after the last upgrade", node.name);
   }

@@ -236,7 +236,7 @@ void SimulatedProcess::end_turn(unsigned index) {
   Loop& loop = loops_[index];
   const consensus::Time deadline = worker.end_turn();
   loop.wake_at = std::min(loop.wake_at, deadline);
-  const uint64_t output_bytes = worker.stats().counters().net_output_bytes.get();
+  const uint64_t output_bytes = worker.host().figures()["total_net_output_bytes"];
   if (std::exchange(loop.output_bytes, output_bytes) == output_bytes && !loop.has_ticked) return;
   SimulatedConnection::Callbacks callbacks;
   for (auto& [client, connection] : connections_) {

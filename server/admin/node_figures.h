@@ -1,0 +1,18 @@
+// Gathers the figures of INFO, the metrics and the health checks. The cost does not grow with keys, clients or
+// subscriptions. A NodeReport adds the figures whose cost does.
+#pragma once
+
+#include "server/process/memory_use.h"
+#include "server/stats/figures.h"
+
+namespace capstan {
+
+class Worker;
+
+// Returns the figures of the worker and its shards. Call it on the worker's thread.
+Figures worker_figures(Worker& worker);
+
+// Returns the figures that belong to no worker. Call it on the thread of `caller`.
+Figures process_figures(Worker& caller, const MemoryUse& memory);
+
+}  // namespace capstan
