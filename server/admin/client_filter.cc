@@ -4,7 +4,9 @@
 #include <optional>
 
 #include "resp/number.h"
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
+#include "server/client/connection.h"
 #include "server/process/text.h"
 
 namespace capstan {

@@ -1,6 +1,7 @@
 // Requests that involve all workers of the node.
 #pragma once
 
+#include "server/client/session.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan {

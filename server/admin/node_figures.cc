@@ -5,9 +5,13 @@
 
 #include "lmdb-store/io/disk.h"
 #include "server/admin/transaction_report.h"
+#include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/platform.h"
+#include "server/scripting/script_engine.h"
 #include "server/shard/shard_figures.h"
 
 namespace capstan {

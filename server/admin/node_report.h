@@ -14,6 +14,7 @@
 #include "server/memory/memory_ledger.h"
 #include "server/node/worker/worker.h"
 #include "server/process/memory_use.h"
+#include "server/shard/shard.h"
 
 namespace capstan {
 

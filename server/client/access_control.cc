@@ -2,6 +2,7 @@
 
 #include "server/acl/users.h"
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/login_error.h"
 
 namespace capstan {

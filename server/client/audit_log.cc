@@ -4,6 +4,7 @@
 
 #include <algorithm>
 
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/monitor.h"
 #include "server/process/log.h"

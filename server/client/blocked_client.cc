@@ -4,7 +4,10 @@
 #include <vector>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/connection.h"
+#include "server/client/spanning_waits.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 namespace {

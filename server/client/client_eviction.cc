@@ -4,7 +4,8 @@
 #include <tuple>
 #include <vector>
 
-#include "server/client/client_host.h"
+#include "server/client/client_context.h"
+#include "server/client/client_set.h"
 
 namespace capstan {
 
@@ -16,14 +17,15 @@ void ClientEviction::recount(Connection& connection) {
   const uint64_t change = bytes - std::exchange(connection.counted_bytes, bytes);
   if (change == 0) return;
   own_bytes_ += change;
-  host_.shared().add_client_memory(change);
+  context_.shared().add_client_memory(change);
 }
 
 // Stalled clients go first, and among equals the largest.
 void ClientEviction::evict(bool only_stalled) {
-  const ClientMemoryLimits& limits = host_.settings().client_memory;
+  const ClientMemoryLimits& limits = context_.settings().client_memory;
   const auto exceeds = [this](uint64_t limit, uint64_t exempt_bytes) {
-    return own_bytes_ - exempt_bytes > limit / host_.workers() && host_.shared().client_memory() - exempt_bytes > limit;
+    return own_bytes_ - exempt_bytes > limit / context_.workers() &&
+           context_.shared().client_memory() - exempt_bytes > limit;
   };
   const auto is_over = [&] {
     return only_stalled ? exceeds(limits.stalled_bytes, 0)
@@ -31,7 +33,7 @@ void ClientEviction::evict(bool only_stalled) {
   };
   if (!is_over()) return;
   std::vector<std::tuple<bool, size_t, uint64_t, Connection*>> candidates;
-  host_.clients().for_each([&](Connection& connection) {
+  clients_.for_each([&](Connection& connection) {
     if (connection.counted_bytes != 0) recount(connection);
     if (connection.counted_bytes == 0) return;
     if (const bool is_stalled = connection.is_stalled(); is_stalled || !only_stalled)

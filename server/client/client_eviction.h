@@ -6,12 +6,15 @@
 
 namespace capstan {
 
+class ClientContext;
+class ClientSet;
+
 class ClientEviction {
  public:
   // Smaller connections are neither counted nor closed. The count of a larger one may be off by this much.
   static constexpr size_t kSmallBytes = 32 << 10;
 
-  explicit ClientEviction(ClientHost& host) : host_(host) {}
+  ClientEviction(ClientContext& context, ClientSet& clients) : context_(context), clients_(clients) {}
 
   // Call it when the connection's memory may have changed.
   void count(Connection& connection) {
@@ -36,7 +39,8 @@ class ClientEviction {
  private:
   void evict(bool only_stalled);
 
-  ClientHost& host_;
+  ClientContext& context_;
+  ClientSet& clients_;
   uint64_t own_bytes_ = 0;      // the sum of the connections' counted_bytes
   uint64_t largest_bytes_ = 0;  // at most that of the largest connection
 };

@@ -3,10 +3,22 @@
 #include <algorithm>
 #include <set>
 
+#include "server/client/access_control.h"
 #include "server/client/blocked_client.h"
+#include "server/client/client_set.h"
+#include "server/client/dispatcher.h"
 #include "server/client/monitor.h"
+#include "server/client/monitor_feed.h"
+#include "server/client/pipeline/run_policy.h"
+#include "server/client/pubsub/pubsub.h"
+#include "server/client/redirector.h"
 #include "server/client/rerouting.h"
+#include "server/client/row_room.h"
+#include "server/client/script_services.h"
+#include "server/client/spanning_waits.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/client/write_pause.h"
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/table/key_positions.h"
 #include "server/traffic/traffic_sampler.h"
@@ -24,36 +36,40 @@ bool same_resolve_rules(const Settings& before, const Settings& after) {
 
 ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
                        PeerTransport& peers)
-    : shared_(shared),
-      base_(base),
+    : ClientContext(shared, index, base),
       peers_(peers),
-      turn_(index),
-      random_(static_cast<uint64_t>(monotonic_ns()) + index),
-      stats_(command_count(), turn_.figures()),
+      stats_(command_count(), figures()),
       mailbox_(index, shared.mailboxes()),
-      executor_({turn_, *this, peers}, random_.next()),
-      dispatcher_(*this),
-      redirector_(*this),
-      pubsub_(*this, shared.workers()),
+      access_(std::make_unique<AccessControl>(*this)),
+      scripts_(std::make_unique<ScriptServices>(*this)),
+      executor_(std::make_unique<Executor>(ExecutorHost{turn_, *this, peers}, random())),
+      row_room_(std::make_unique<RowRoom>(*this)),
+      redirector_(std::make_unique<Redirector>(*this, [this] { clients_->resume_postponed(); })),
+      clients_(std::make_unique<ClientSet>(*this)),
+      dispatcher_(std::make_unique<Dispatcher>(*this)),
+      pubsub_(std::make_unique<PubSub>(*this, shared.workers())),
       tracking_(std::make_unique<ClientTracking>(*this, peers)),
-      monitors_(*this, shared.workers()),
-      clients_(*this) {
+      monitors_(std::make_unique<MonitorFeed>(*this, shared.workers())),
+      spanning_waits_(std::make_unique<SpanningWaits>(*this)),
+      run_homes_(std::make_unique<RunHomes>()),
+      write_pause_(std::make_unique<WritePause>(*this)) {
   shared_.register_host(index, *this);
-  turn_.set_growth_hook([this](const MemoryNeed& need) { return row_room_.has_room_for_evaluation(need); });
+  turn_.set_growth_hook([this](const MemoryNeed& need) { return row_room_->has_room_for_evaluation(need); });
   adopt_settings(std::move(settings));
 }
 
-ClientHost::~ClientHost() = default;
+// A connection may use any part while it is destroyed.
+ClientHost::~ClientHost() { clients_->destroy_connections(); }
 
 void ClientHost::adopt_settings(SettingsSnapshot settings) {
   // Other rules give keys with siblings other values.
   if (settings_ && !same_resolve_rules(*settings_, *settings)) tracking_->relay().invalidate_all_caches();
   settings_ = std::move(settings);
   turn_.set_settings(*settings_);
-  access_.adopt_settings();
-  scripts_.configure(*settings_);
-  clients_.shares().configure();
-  executor_.shards().configure_quorums();
+  access_->adopt_settings();
+  scripts_->configure(*settings_);
+  clients_->shares().configure();
+  executor_->shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
   limits_.max_inline_bytes = settings_->proto_inline_max_bytes;
   set_peer_request_limit(peer_request_bytes_);
@@ -64,8 +80,8 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   evictable = exempt = {bound(settings_->output_limit_normal), bound(settings_->output_limit_pubsub)};
   for (size_t& bytes : evictable) bytes = std::min<size_t>(bytes, settings_->client_memory.hard_bytes);
   set_flag(kLevelRules, settings_->levels.has_patterns() || !settings_->levels.fallback().is_basic());
-  executor_.want_events(pubsub_.wanted_event_classes());
-  dispatcher_.meter().schedule_sample();
+  executor_->want_events(pubsub_->wanted_event_classes());
+  dispatcher_->meter().schedule_sample();
   hot_keys_.set_sampling(settings_->hot_key_sampling);
   for (const CommandLogKind kind : {CommandLogKind::kSlow, CommandLogKind::kLargeRequest, CommandLogKind::kLargeReply})
     stats_.command_log(kind).trim(settings_->command_log(kind).max_entries);
@@ -82,43 +98,43 @@ void ClientHost::set_peer_request_limit(uint64_t bytes) {
 // of one, so caches are invalidated twice.
 void ClientHost::adopt_layout(cluster::LayoutSnapshot layout) {
   const uint64_t revision = layout->revision;
-  const std::optional<cluster::SlotTransfer>& before = executor_.gate().layout().transfer;
+  const std::optional<cluster::SlotTransfer>& before = executor_->gate().layout().transfer;
   const bool begins_erasing =
       before && before->phase == cluster::TransferPhase::kAcquired && layout->transfer != before;
   const bool invalidates = begins_erasing || layout->table_epoch != slot_table().epoch();
-  executor_.adopt_layout(std::move(layout));
+  executor_->adopt_layout(std::move(layout));
   if (invalidates) tracking_->relay().invalidate_all_caches();
-  set_flag(kSlotsClosed, executor_.gate().is_closed());
-  if (!executor_.gate().is_closed()) clients_.resume_postponed();
+  set_flag(kSlotsClosed, executor_->gate().is_closed());
+  if (!executor_->gate().is_closed()) clients_->resume_postponed();
   for (unsigned i = 0; revision != 0 && i < workers(); ++i)
-    mailbox_.post(i, [this, i, revision] { shared_.host(i).executor_.worker_adopted(revision, workers()); });
+    mailbox_.post(i, [this, i, revision] { shared_.host(i).executor_->worker_adopted(revision, workers()); });
   const SlotTable& table = slot_table();
   std::set<unsigned> owners;
   for (const ShardId shard : table.open_ids()) owners.insert(owner(shard));
   owners_.assign(owners.begin(), owners.end());
-  redirector_.adopt_slot_table(table);
+  redirector_->adopt_slot_table(table);
 }
 
 void ClientHost::receive_batches() {
   struct Receiver {
     ClientHost& worker;
     void command(const ForwardedCommand& command, std::span<const std::string_view> arguments) {
-      worker.executor_.run_forwarded(command, arguments);
+      worker.executor_->run_forwarded(command, arguments);
     }
     void reply(const ForwardedReply& reply, std::string_view bytes) { worker.deliver(reply.to, bytes, reply.weight); }
     void action(Action& action) {
-      const RequestGrouper::Scope scope = worker.executor_.suspend_groups();
+      const RequestGrouper::Scope scope = worker.executor_->suspend_groups();
       action();
     }
   };
-  const RequestGrouper::Scope scope = executor_.allow_groups();
+  const RequestGrouper::Scope scope = executor_->allow_groups();
   mailbox_.receive(Receiver{*this});
 }
 
 void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
   const unsigned worker = owner(task->shard);
-  if (worker == index()) return executor_.submit(std::move(task));
-  post(worker, [task = std::move(task)](ClientHost& other) mutable { other.executor_.submit(std::move(task)); });
+  if (worker == index()) return executor_->submit(std::move(task));
+  post(worker, [task = std::move(task)](ClientHost& other) mutable { other.executor_->submit(std::move(task)); });
 }
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
@@ -127,22 +143,22 @@ void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_
     return count_in_transit(to, reply.size());
   }
   if (observer != nullptr) observer->delivered(to, reply);
-  Connection* const connection = clients_.find(to.client);
+  Connection* const connection = clients_->find(to.client);
   if (connection != nullptr) {
     connection->deliver(to.place, to.part, reply, weight);
     // Hundreds of large replies may arrive in one loop iteration.
-    if (reply.size() >= ClientEviction::kSmallBytes && !dispatcher_.is_busy())
-      clients_.eviction().after_commands(*connection);
+    if (reply.size() >= ClientEviction::kSmallBytes && !dispatcher_->is_busy())
+      clients_->eviction().after_commands(*connection);
   } else if (to.client == ScriptServices::kClient) {
-    scripts_.deliver(to.place, reply);
+    scripts_->deliver(to.place, reply);
   }
 }
 
 void ClientHost::count_in_transit(const ReplyAddress& to, size_t bytes) {
   if (bytes < ReplyWindow::kLargeReplyBytes) return;
   const ReplyWindow::Destination receiver{to.worker, false};
-  const uint64_t total = executor_.reply_window().sent(receiver, to.client, bytes);
-  const auto acknowledge = [=](ClientHost& self) { self.executor_.reply_window().acknowledged(receiver, total); };
+  const uint64_t total = executor_->reply_window().sent(receiver, to.client, bytes);
+  const auto acknowledge = [=](ClientHost& self) { self.executor_->reply_window().acknowledged(receiver, total); };
   post(to.worker, [sender = index(), acknowledge](ClientHost& other) { other.post(sender, acknowledge); });
 }
 
@@ -163,7 +179,7 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
 
 // These messages reach the shards' workers before the client's next command.
 void ClientHost::note_positions(const Task& task) {
-  if (task.spanning->positions.empty() || clients_.find(task.reply_to.client) == nullptr) return;
+  if (task.spanning->positions.empty() || clients_->find(task.reply_to.client) == nullptr) return;
   bool may_swap = false;
   if (task.spanning->positions.size() >= slot_table().size()) {
     task.for_each_command(
@@ -171,7 +187,7 @@ void ClientHost::note_positions(const Task& task) {
   }
   for (const auto& [shard, position] : task.spanning->positions) {
     auto note = [key = ClientShard(task.reply_to.client, shard), at = position, may_swap](ClientHost& worker) {
-      worker.executor_.sessions().transaction_ended(key, at, may_swap);
+      worker.executor_->sessions().transaction_ended(key, at, may_swap);
     };
     owner(shard) == index() ? note(*this) : post(owner(shard), note);
   }
@@ -184,9 +200,9 @@ void ClientHost::reroute(std::unique_ptr<Task> task) {
 
 void ClientHost::finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) {
   const uint64_t place = task->reply_to.place;
-  if (task->reply_to.worker == index()) return executor_.transactions().client().receive(place, reply);
+  if (task->reply_to.worker == index()) return executor_->transactions().client().receive(place, reply);
   post(task->reply_to.worker, [place, bytes = std::string(reply)](ClientHost& sender) {
-    sender.executor_.transactions().client().receive(place, bytes);
+    sender.executor_->transactions().client().receive(place, bytes);
   });
 }
 
@@ -203,7 +219,7 @@ void ClientHost::collect_unsettled_writes(const Task& task, absl::AnyInvocable<v
   const TaskKeys keys = TaskKeys::of(task);
   for (const unsigned worker : owners_) {
     post(worker, [client, session, keys, collection, asker = index()](ClientHost& other) {
-      other.post(asker, [collection, writes = other.executor_.sessions().unsettled_writes(client, session, keys)](
+      other.post(asker, [collection, writes = other.executor_->sessions().unsettled_writes(client, session, keys)](
                             ClientHost&) mutable {
         collection->writes.merge(writes);
         if (--collection->awaited == 0) std::exchange(collection->done, nullptr)(std::move(collection->writes));
@@ -224,15 +240,21 @@ bool ClientHost::reaches_most_nodes() const {
   return balance > 0;
 }
 
+std::string_view ClientHost::leader_of(ShardId shard) const { return redirector_->leader_of(shard); }
+
+void ClientHost::expect_memory(uint64_t bytes) { row_room_->expect(bytes); }
+
+bool ClientHost::holds_back_for_memory(const ClientShard& queue) { return row_room_->holds_back(queue); }
+
 void ClientHost::run_decided(const ReplyAddress& run) {
   post(run.worker, [run](ClientHost& origin) {
-    if (Connection* const connection = origin.clients_.find(run.client)) connection->pipeline.note_decision(run.place);
+    if (Connection* const connection = origin.clients_->find(run.client)) connection->pipeline.note_decision(run.place);
   });
 }
 
 void ClientHost::share_end(uint64_t client, const RequestEnd& end) {
   for (unsigned i = 0; i < workers(); ++i) {
-    if (i != index()) post(i, [client, end](ClientHost& other) { other.executor_.timeouts().add_end(client, end); });
+    if (i != index()) post(i, [client, end](ClientHost& other) { other.executor_->timeouts().add_end(client, end); });
   }
 }
 
@@ -248,7 +270,7 @@ void ClientHost::task_blocked(const Task& task) {
 }
 
 std::shared_ptr<const bool> ClientHost::publish_events(std::span<const Event> events) {
-  const PendingDelivery delivery = pubsub_.publish_events(events);
+  const PendingDelivery delivery = pubsub_->publish_events(events);
   return delivery ? std::shared_ptr<const bool>(delivery, &delivery->done) : nullptr;
 }
 
@@ -320,7 +342,7 @@ void ClientHost::log_command(CommandLogKind kind, int64_t value, const LoggedWor
                 [=](ClientHost& other) { other.log_command(kind, value, words, client, client_worker); });
   const size_t max_entries = settings_->command_log(kind).max_entries;
   if (words.empty() || max_entries == 0) return;
-  const Connection* const connection = clients_.find(client);
+  const Connection* const connection = clients_->find(client);
   CommandLogEntry& entry = stats_.command_log(kind).add(max_entries);
   entry.id = shared_.next_log_id(kind);
   entry.time_s = turn_.now_ms() / 1000;

@@ -1,7 +1,8 @@
 // The parts of a worker that serve its clients, and the routes between them: tasks go to the executor of their shard's
 // worker, and replies come back to their connection. It knows neither the journal nor the node; Worker drives it.
 //
-// The parts are direct members and the class is final, so a command reaches them without a virtual call.
+// This header only declares the parts, so a change to one of them recompiles just the files that use it. A part gets
+// the ClientContext and the other parts that it uses. Only a part that posts to other workers gets the ClientHost.
 #pragma once
 
 #include <array>
@@ -9,97 +10,73 @@
 #include <utility>
 #include <vector>
 
-#include "base/random.h"
-#include "server/client/access_control.h"
-#include "server/client/client_set.h"
+#include "cluster/map/shard_layout.h"
+#include "resp/parser.h"
+#include "server/client/client_context.h"
 #include "server/client/command_stats.h"
-#include "server/client/dispatcher.h"
 #include "server/client/mailbox.h"
-#include "server/client/monitor_feed.h"
-#include "server/client/pipeline/run_policy.h"
-#include "server/client/pubsub/pubsub.h"
-#include "server/client/redirector.h"
-#include "server/client/row_room.h"
-#include "server/client/script_services.h"
-#include "server/client/shared_client_state.h"
-#include "server/client/spanning_waits.h"
-#include "server/client/write_pause.h"
-#include "server/execution/executor.h"
 #include "server/stats/hot_keys.h"
 
 namespace capstan {
 
+class AccessControl;
+class ClientSet;
 class ClientTracking;
+class Dispatcher;
+class Executor;
+class MonitorFeed;
+class PubSub;
+class Redirector;
+class RowRoom;
+class RunHomes;
+class ScriptServices;
+class Session;
+class SpanningWaits;
 class TrafficSampler;
+class WritePause;
+struct WaitingCommand;
 
-// Why commands of this worker cannot take the fast path; zero in the ordinary state.
-enum WorkerFlag : uint32_t {
-  kMonitored = 1u << 0,     // some connection of the node runs MONITOR
-  kPausedWrites = 1u << 1,  // CLIENT PAUSE … WRITE
-  kPausedAll = 1u << 2,     // CLIENT PAUSE
-  kLevelRules = 1u << 3,    // levels by key pattern, or a default with options
-  kShuttingDown = 1u << 4,
-  kSlotsClosed = 1u << 5,  // a split or merge holds back commands
-  kTraceNext = 1u << 8,    // the next operation may be sampled
-};
-
-class ClientHost final : public ReplySink {
+class ClientHost final : public ClientContext, public ReplySink {
  public:
   // `shared`, `base` and `peers` outlive this object.
   ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
              PeerTransport& peers);
-  ClientHost(const ClientHost&) = delete;
   ~ClientHost();
 
-  unsigned index() const { return turn_.worker(); }
-  unsigned workers() const { return shared_.workers(); }
-  unsigned owner(ShardId shard) const { return shared_.owner(shard); }
   // The workers that have shards, ascending.
   const std::vector<unsigned>& owners() const { return owners_; }
-  const Router& router() const { return turn_.router(); }
-  const SlotTable& slot_table() const { return router().table(); }
-  SharedClientState& shared() { return shared_; }
-  event_base* base() { return base_; }
-  TurnContext& turn() { return turn_; }
-  Figures& figures() { return turn_.figures(); }
   CommandStats& stats() { return stats_; }
   HotKeys& hot_keys() { return hot_keys_; }
   // nullptr unless the traffic is being sampled.
   TrafficSampler* traffic_sampler() { return traffic_sampler_.get(); }
   void set_traffic_sampler(std::unique_ptr<TrafficSampler> sampler);
   Mailbox& mailbox() { return mailbox_; }
-  AccessControl& access() { return access_; }
-  Executor& executor() { return executor_; }
-  Dispatcher& dispatcher() { return dispatcher_; }
-  Redirector& redirector() { return redirector_; }
-  PubSub& pubsub() { return pubsub_; }
+  AccessControl& access() { return *access_; }
+  Executor& executor() { return *executor_; }
+  Dispatcher& dispatcher() { return *dispatcher_; }
+  Redirector& redirector() { return *redirector_; }
+  PubSub& pubsub() { return *pubsub_; }
   ClientTracking& tracking() { return *tracking_; }
-  MonitorFeed& monitors() { return monitors_; }
-  SpanningWaits& spanning_waits() { return spanning_waits_; }
-  RunHomes& run_homes() { return run_homes_; }
-  WritePause& write_pause() { return write_pause_; }
-  RowRoom& row_room() { return row_room_; }
-  ClientSet& clients() { return clients_; }
-  uint64_t random() { return random_.next(); }
+  MonitorFeed& monitors() { return *monitors_; }
+  SpanningWaits& spanning_waits() { return *spanning_waits_; }
+  RunHomes& run_homes() { return *run_homes_; }
+  WritePause& write_pause() { return *write_pause_; }
+  RowRoom& row_room() { return *row_room_; }
+  ClientSet& clients() { return *clients_; }
 
   // --- settings and state
   void adopt_settings(SettingsSnapshot settings);
   // See Executor::adopt_layout(). ShardLifecycle opens and closes the shards.
   void adopt_layout(cluster::LayoutSnapshot layout);
-  const Settings& settings() const { return *settings_; }
   const resp::Limits& limits() const { return limits_; }
-  // The lowest limit of this node and of the others that hold replicas.
-  const RequestLimit& request_limit() const { return turn_.memory_rules().limit; }
-  // The lowest limit of those others, in bytes.
+  // The lowest request limit of the other nodes that hold replicas, in bytes.
   void set_peer_request_limit(uint64_t bytes);
   // The lower of the hard limits of client-output-buffer-limit and maxmemory-clients; resp::Writer::kNoLimit: none.
-  size_t hard_output_bytes(const Session& session) const {
-    return hard_output_bytes_[session.no_evict][session.has(kSubscribed)];
+  size_t hard_output_bytes(bool no_evict, bool is_subscribed) const {
+    return hard_output_bytes_[no_evict][is_subscribed];
   }
   // The same for any kind of connection.
   size_t lowest_output_limit() const { return std::min(hard_output_bytes_[0][0], hard_output_bytes_[0][1]); }
-  uint32_t flags() const { return flags_; }
-  void set_flag(WorkerFlag flag, bool on) { flags_ = on ? flags_ | flag : flags_ & ~flag; }
 
   // More than half of the nodes, itself included, are connected and alive. True on a single node.
   bool reaches_most_nodes() const;
@@ -111,7 +88,7 @@ class ClientHost final : public ReplySink {
     mailbox_.post(worker, [&receiver = shared_.host(worker), run = std::move(action)]() mutable { run(receiver); });
   }
   void post_to_executors(std::invocable<Executor&> auto action) {
-    for (const unsigned worker : owners_) post(worker, [action](ClientHost& other) { action(other.executor_); });
+    for (const unsigned worker : owners_) post(worker, [action](ClientHost& other) { action(other.executor()); });
   }
   // Handles the commands, replies and actions that other workers have sent.
   void receive_batches();
@@ -123,14 +100,14 @@ class ClientHost final : public ReplySink {
   void reroute(std::unique_ptr<Task> task) override;
   void finish_branch_request(std::unique_ptr<Task> task, std::string_view reply) override;
   void collect_unsettled_writes(const Task& task, absl::AnyInvocable<void(ShardClocks)> done) override;
-  std::string_view leader_of(ShardId shard) const override { return redirector_.leader_of(shard); }
+  std::string_view leader_of(ShardId shard) const override;
   bool has_leader(ShardId shard) const override { return !settings().cluster || !leader_of(shard).empty(); }
   void run_decided(const ReplyAddress& run) override;
   void share_end(uint64_t client, const RequestEnd& end) override;
   void task_blocked(const Task& task) override;
   void trace_sync(const TraceContext& parent) override { stats_.operations().trace_sync(parent); }
-  void expect_memory(uint64_t bytes) override { row_room_.expect(bytes); }
-  bool holds_back_for_memory(const ClientShard& queue) override { return row_room_.holds_back(queue); }
+  void expect_memory(uint64_t bytes) override;
+  bool holds_back_for_memory(const ClientShard& queue) override;
   std::shared_ptr<const bool> publish_events(std::span<const Event> events) override;
   void account(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                std::string_view reply, uint64_t client, unsigned client_worker) override {
@@ -183,34 +160,30 @@ class ClientHost final : public ReplySink {
   void log_command(CommandLogKind kind, int64_t value, const LoggedWords& words, uint64_t client,
                    unsigned client_worker);
 
-  SharedClientState& shared_;
-  event_base* const base_;
   const PeerTransport& peers_;
   SettingsSnapshot settings_;
-  TurnContext turn_;
   resp::Limits limits_;
   uint64_t peer_request_bytes_ = UINT64_MAX;
   std::array<std::array<size_t, 2>, 2> hard_output_bytes_ = {};  // by NO-EVICT, then by "is subscribed"
-  uint32_t flags_ = 0;
   std::vector<unsigned> owners_;
-  Random random_;
   CommandStats stats_;
   std::unique_ptr<TrafficSampler> traffic_sampler_;
-  HotKeys hot_keys_{random_.next()};
+  HotKeys hot_keys_{random()};
   Mailbox mailbox_;
-  AccessControl access_{*this};
-  ScriptServices scripts_{*this};
-  Executor executor_;
-  Dispatcher dispatcher_;
-  Redirector redirector_;
-  PubSub pubsub_;
+  // A part's constructor may use only the parts above it.
+  const std::unique_ptr<AccessControl> access_;
+  const std::unique_ptr<ScriptServices> scripts_;
+  const std::unique_ptr<Executor> executor_;
+  const std::unique_ptr<RowRoom> row_room_;
+  const std::unique_ptr<Redirector> redirector_;
+  const std::unique_ptr<ClientSet> clients_;
+  const std::unique_ptr<Dispatcher> dispatcher_;
+  const std::unique_ptr<PubSub> pubsub_;
   const std::unique_ptr<ClientTracking> tracking_;
-  MonitorFeed monitors_;
-  SpanningWaits spanning_waits_{*this};
-  RunHomes run_homes_;
-  WritePause write_pause_{*this};
-  RowRoom row_room_{*this};
-  ClientSet clients_;  // last: a connection may use the other parts while it is destroyed
+  const std::unique_ptr<MonitorFeed> monitors_;
+  const std::unique_ptr<SpanningWaits> spanning_waits_;
+  const std::unique_ptr<RunHomes> run_homes_;
+  const std::unique_ptr<WritePause> write_pause_;
 };
 
 }  // namespace capstan

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
-#include "server/client/client_host.h"
+#include "server/client/access_control.h"
+#include "server/client/client_context.h"
+#include "server/client/connection.h"
 #include "server/config/descriptor_limit.h"
 
 namespace capstan {
@@ -35,14 +37,14 @@ void ClientReserve::add(Connection& connection) {
 }
 
 void ClientReserve::remove(Connection& connection) {
-  if (!connection.session.has(kInReserve)) return host_.shared().dismiss_client();
+  if (!connection.session.has(kInReserve)) return context_.shared().dismiss_client();
   std::erase_if(guests_, [&](const Guest& guest) { return guest.connection == &connection; });
   connection.session.set(kInReserve, false);
 }
 
 bool ClientReserve::take_ordinary_place(Connection& connection) {
-  if (!host_.shared().admit_client(host_.settings().max_clients)) return false;
-  ++host_.figures()["total_connections_received"];
+  if (!context_.shared().admit_client(context_.settings().max_clients)) return false;
+  ++context_.figures()["total_connections_received"];
   if (connection.session.has(kInReserve)) remove(connection);
   return true;
 }
@@ -56,7 +58,7 @@ bool ClientReserve::admits(Connection& connection, const CommandSpec& spec, std:
   guest.is_administrator |=
       administers && !connection.session.has(kStranger) && AccessControl::allows(connection.session, spec, words);
   if (guest.is_administrator || administers || is_allowed_greeting(connection.session, name, spec, words)) return true;
-  ++host_.figures()["rejected_connections"];
+  ++context_.figures()["rejected_connections"];
   connection.close_after_output();
   return false;
 }
@@ -66,14 +68,14 @@ void ClientReserve::tick() {
   for (const Guest& guest : std::vector(guests_)) {
     const Session& session = guest.connection->session;
     if (take_ordinary_place(*guest.connection) || session.last_command != nullptr) continue;
-    if (host_.turn().monotonic_now_ms() - session.created_ms >= kSilenceMs) refuse(*guest.connection);
+    if (context_.turn().monotonic_now_ms() - session.created_ms >= kSilenceMs) refuse(*guest.connection);
   }
 }
 
 // The error must not pass for the reply of a command that has run. Between two INFOs, ioredis would throw it as an
 // uncaught exception.
 void ClientReserve::refuse(Connection& connection) {
-  if (!connection.session.has(kClosing)) ++host_.figures()["rejected_connections"];
+  if (!connection.session.has(kClosing)) ++context_.figures()["rejected_connections"];
   const CommandSpec* const last = connection.session.last_command;
   const bool may_be_polling = last != nullptr && last->name == "info";
   if (!may_be_polling && connection.gateway() == nullptr && connection.outstanding() == 0 && !connection.has_output()) {

@@ -10,7 +10,7 @@
 
 namespace capstan {
 
-class ClientHost;
+class ClientContext;
 class Connection;
 struct CommandSpec;
 
@@ -18,7 +18,7 @@ inline constexpr std::string_view kTooManyClientsError = "ERR max number of clie
 
 class ClientReserve {
  public:
-  explicit ClientReserve(ClientHost& host) : host_(host) {}
+  explicit ClientReserve(ClientContext& context) : context_(context) {}
 
   // Gives a new connection a place within maxclients, or else one here, for which it may close another.
   void add(Connection& connection);
@@ -38,7 +38,7 @@ class ClientReserve {
   bool take_ordinary_place(Connection& connection);
   void refuse(Connection& connection);
 
-  ClientHost& host_;
+  ClientContext& context_;
   std::vector<Guest> guests_;
 };
 

@@ -6,7 +6,10 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/client/monitor_feed.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/client/write_pause.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 namespace {
@@ -18,10 +21,15 @@ constexpr int kMaxAccepts = 64;
 
 }  // namespace
 
-ClientSet::ClientSet(ClientHost& host) : host_(host), receive_buffer_(kReceiveBytes) {}
+ClientSet::ClientSet(ClientHost& host)
+    : host_(host),
+      eviction_(host, *this),
+      shares_(host, *this, host.executor().reply_turns(), host.row_room()),
+      reserve_(host),
+      promotions_(host, *this, host.redirector()),
+      receive_buffer_(kReceiveBytes) {}
 
 ClientSet::~ClientSet() {
-  connections_.clear();
   for (event* const accept_event : accept_events_) {
     close(event_get_fd(accept_event));
     event_free(accept_event);

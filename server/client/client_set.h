@@ -22,6 +22,8 @@ class ClientSet {
   explicit ClientSet(ClientHost& host);
   ClientSet(const ClientSet&) = delete;
   ~ClientSet();
+  // At the end of the worker, while the other parts still exist.
+  void destroy_connections() { connections_.clear(); }
 
   // These two take the descriptor over.
   void listen_on(int descriptor, ClientPort port);
@@ -87,10 +89,10 @@ class ClientSet {
   Connection* admit(int descriptor, ClientPort port = {});
 
   ClientHost& host_;
-  ClientEviction eviction_{host_};
-  ClientShares shares_{host_};
-  ClientReserve reserve_{host_};
-  PromotionNotices promotions_{host_};
+  ClientEviction eviction_;
+  ClientShares shares_;
+  ClientReserve reserve_;
+  PromotionNotices promotions_;
   HandshakeQueue handshakes_;
   std::vector<event*> accept_events_;
   absl::flat_hash_map<int, ClientPort> ports_;  // by descriptor

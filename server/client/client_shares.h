@@ -8,11 +8,14 @@
 
 namespace capstan {
 
-class ClientHost;
+class ClientContext;
+class ClientSet;
+class ReplyTurns;
+class RowRoom;
 
 class ClientShares {
  public:
-  explicit ClientShares(ClientHost& host);
+  ClientShares(ClientContext& context, ClientSet& clients, ReplyTurns& reply_turns, RowRoom& row_room);
 
   RequestTurns requests;
   RequestTurns weak_requests;  // of the connections that write at EVENTUAL or LOCAL
@@ -33,7 +36,10 @@ class ClientShares {
   void tick();
 
  private:
-  ClientHost& host_;
+  ClientContext& context_;
+  ClientSet& clients_;
+  ReplyTurns& reply_turns_;
+  RowRoom& row_room_;
   absl::btree_set<uint64_t> paused_;
   uint64_t last_http_id_ = UINT64_MAX;
 };

@@ -4,7 +4,12 @@
 #include <utility>
 
 #include "quorum/quorums/token.h"
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
+#include "server/client/redirector.h"
+#include "server/client/row_room.h"
+#include "server/client/write_pause.h"
 #include "server/commands/data/common/scan_options.h"
 #include "server/process/text.h"
 #include "server/table/arity.h"

@@ -8,8 +8,11 @@
 #include <utility>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/finishing_transaction.h"
+#include "server/client/spanning_waits.h"
 #include "server/config/tls_contexts.h"
+#include "server/execution/executor.h"
 #include "server/process/log.h"
 #include "server/table/reply_limit.h"
 
@@ -309,7 +312,7 @@ void Connection::keep(uint64_t number, std::string_view reply) {
 // One loop iteration can add much to the output, so it is counted before send().
 bool Connection::note_output_growth() {
   const size_t bytes = output_bytes();
-  if (bytes > host_.hard_output_bytes(session)) check_output_limit();
+  if (bytes > host_.hard_output_bytes(session.no_evict, session.has(kSubscribed))) check_output_limit();
   if (bytes >= counted_replies_ + ClientEviction::kSmallBytes) host_.clients().eviction().recount(*this);
   return !dead_;
 }
@@ -662,26 +665,28 @@ void Connection::check_output_limit() {
   } else if (over_soft_limit_since_ms_ == 0) {
     over_soft_limit_since_ms_ = now_ms;
   }
-  if (bytes > host_.hard_output_bytes(session)) return close_for_output_limit();
+  if (bytes > host_.hard_output_bytes(session.no_evict, session.has(kSubscribed))) return close_for_output_limit();
   if (dead_ || !over_soft || now_ms - over_soft_limit_since_ms_ <= limit.soft_seconds * 1000) return;
   ++host_.figures()["client_output_buffer_limit_disconnections"];
   close_now();
 }
 
 bool Connection::gateway_limits_replies() const {
-  return gateway_ != nullptr && gateway_->max_reply_bytes() < host_.hard_output_bytes(session);
+  return gateway_ != nullptr &&
+         gateway_->max_reply_bytes() < host_.hard_output_bytes(session.no_evict, session.has(kSubscribed));
 }
 
 size_t Connection::max_reply_bytes() const {
   if (!gateway_limits_replies()) [[likely]]
-    return host_.hard_output_bytes(session);
+    return host_.hard_output_bytes(session.no_evict, session.has(kSubscribed));
   const size_t limit = gateway_->max_reply_bytes();
   return std::max(limit - std::min(limit, output_bytes()), Gateway::kShortReplyBytes);
 }
 
 void Connection::close_for_output_limit() {
   if (dead_) return;
-  if (host_.hard_output_bytes(session) == host_.settings().client_memory.hard_bytes) return evict();
+  if (host_.hard_output_bytes(session.no_evict, session.has(kSubscribed)) == host_.settings().client_memory.hard_bytes)
+    return evict();
   ++host_.figures()["client_output_buffer_limit_disconnections"];
   close_now();
 }

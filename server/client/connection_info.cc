@@ -7,6 +7,7 @@
 
 #include <algorithm>
 
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/connection.h"
 #include "server/client/tracking/client_tracking.h"

@@ -5,14 +5,19 @@
 
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/finishing_transaction.h"
 #include "server/client/local_split_read.h"
 #include "server/client/monitor.h"
+#include "server/client/monitor_feed.h"
 #include "server/client/pipeline/request_steps.h"
 #include "server/client/prefetch_guesses.h"
+#include "server/client/redirector.h"
 #include "server/client/scan_tasks.h"
+#include "server/client/spanning_waits.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/commands/data/common/scan_across_shards.h"
+#include "server/execution/executor.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
@@ -44,7 +49,10 @@ bool is_fast_level(const Consistency& level) { return level.is_basic() && !level
 }  // namespace
 
 Dispatcher::Dispatcher(ClientHost& host)
-    : host_(host), rules_(host.turn(), host.executor().shards()), meter_(host, host.stats().operations()) {}
+    : host_(host),
+      rules_(host.turn(), host.executor().shards()),
+      stalled_reads_(host.executor(), host.clients()),
+      meter_(host, host.stats().operations()) {}
 
 size_t Dispatcher::process(Connection& connection, std::string_view input) {
   size_t done = 0;

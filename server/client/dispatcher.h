@@ -134,7 +134,7 @@ class Dispatcher {
   std::array<Parsed, kAhead> ahead_;
   size_t batch_size_ = 0;   // the commands in ahead_
   size_t input_bytes_ = 0;  // that are being processed
-  StalledReads stalled_reads_{host_};
+  StalledReads stalled_reads_;
   lmdb_store::Prefetcher prefetcher_;
   std::span<const std::string_view> arguments_;  // of the command that is being run
   RequestStep step_;                             // of that command

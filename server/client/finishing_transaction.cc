@@ -1,6 +1,7 @@
 #include "server/client/finishing_transaction.h"
 
 #include "server/client/client_host.h"
+#include "server/client/dispatcher.h"
 #include "server/table/reply_limit.h"
 
 namespace capstan {

@@ -3,6 +3,8 @@
 #include <absl/container/inlined_vector.h>
 
 #include "server/client/client_host.h"
+#include "server/client/dispatcher.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 

@@ -4,6 +4,7 @@
 #include <string_view>
 
 #include "server/client/client_host.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 

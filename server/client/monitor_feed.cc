@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 
 namespace capstan {
 

@@ -3,29 +3,29 @@
 #include <algorithm>
 #include <cmath>
 
-#include "server/client/client_host.h"
+#include "server/client/client_context.h"
 #include "server/process/text.h"
 
 namespace capstan {
 
 // The gaps between samples are geometrically distributed, which equals a random choice for each operation.
 void OperationMeter::schedule_sample() {
-  const double ratio = host_.settings().trace_endpoint.empty() ? 0 : host_.settings().trace_sample_ratio;
-  const double gap = ratio <= 0 ? HUGE_VAL : std::log1p(-Random(host_.random()).unit()) / std::log1p(-ratio);
+  const double ratio = context_.settings().trace_endpoint.empty() ? 0 : context_.settings().trace_sample_ratio;
+  const double gap = ratio <= 0 ? HUGE_VAL : std::log1p(-Random(context_.random()).unit()) / std::log1p(-ratio);
   until_sample_ = static_cast<int64_t>(std::min(gap, 1e18));
-  host_.set_flag(kTraceNext, until_sample_ == 0);
+  context_.set_flag(kTraceNext, until_sample_ == 0);
 }
 
-void OperationMeter::request_sample() { host_.set_flag(kTraceNext, true); }
+void OperationMeter::request_sample() { context_.set_flag(kTraceNext, true); }
 
 TraceContext OperationMeter::choose_parent(const Connection& connection, const TraceContext& requested) {
-  if (host_.settings().trace_endpoint.empty()) return {};
+  if (context_.settings().trace_endpoint.empty()) return {};
   const bool due = until_sample_ <= 0;
   if (due) {
     schedule_sample();
     ++until_sample_;  // this operation is still to be counted
   }
-  host_.set_flag(kTraceNext, false);
+  context_.set_flag(kTraceNext, false);
   if (connection.gateway()) return connection.gateway()->trace();
   return due && !requested.is_set() ? TraceContext::new_trace() : requested;
 }

@@ -6,6 +6,8 @@
 
 namespace capstan {
 
+class ClientContext;
+
 class OperationMeter {
  public:
   // Lives while a command is dispatched. A reply that comes later takes Connection::operation along to its place;
@@ -27,7 +29,7 @@ class OperationMeter {
     const size_t reply_start_;
   };
 
-  OperationMeter(ClientHost& host, OperationStats& stats) : host_(host), stats_(stats) {}
+  OperationMeter(ClientContext& context, OperationStats& stats) : context_(context), stats_(stats) {}
 
   // The operations that follow started at this time.
   void set_start(int64_t now_ns) { started_ns_ = now_ns; }
@@ -51,7 +53,7 @@ class OperationMeter {
   void request_sample();
   TraceContext choose_parent(const Connection& connection, const TraceContext& requested);
 
-  ClientHost& host_;
+  ClientContext& context_;
   OperationStats& stats_;
   int64_t started_ns_ = 0;
   int64_t until_sample_ = INT64_MAX;

@@ -2,7 +2,9 @@
 
 #include <algorithm>
 
-#include "server/client/client_host.h"
+#include "server/client/client_context.h"
+#include "server/client/client_set.h"
+#include "server/client/redirector.h"
 
 namespace capstan {
 namespace {
@@ -25,22 +27,21 @@ void PromotionNotices::note_report(uint64_t client, ReportedRole rule, bool is_p
   const auto earlier = replica_reports_.find(client);
   if (earlier != replica_reports_.end() && earlier->second.closed_ms) return;
   replica_reports_.erase(client);
-  if (!is_primary) replica_reports_.emplace(client, Report{rule, host_.turn().monotonic_now_ms()});
+  if (!is_primary) replica_reports_.emplace(client, Report{rule, context_.turn().monotonic_now_ms()});
 }
 
 void PromotionNotices::tick() {
   for (auto entry = replica_reports_.begin(); entry != replica_reports_.end();) {
-    Connection* const connection = host_.clients().find(entry->first);
+    Connection* const connection = clients_.find(entry->first);
     if (connection != nullptr) correct_if_outdated(*connection, entry->second);
     entry = connection == nullptr ? replica_reports_.erase(entry) : std::next(entry);
   }
 }
 
 bool PromotionNotices::is_primary(ReportedRole rule) const {
-  const Redirector& routes = host_.redirector();
-  if (rule == ReportedRole::kSolePrimary) return routes.leads(0);
-  return std::ranges::any_of(host_.slot_table().ids(), [&](ShardId shard) {
-    return routes.leads(shard) || (rule == ReportedRole::kPrimaryInMajority && routes.follows(shard));
+  if (rule == ReportedRole::kSolePrimary) return redirector_.leads(0);
+  return std::ranges::any_of(context_.slot_table().ids(), [&](ShardId shard) {
+    return redirector_.leads(shard) || (rule == ReportedRole::kPrimaryInMajority && redirector_.follows(shard));
   });
 }
 
@@ -52,7 +53,7 @@ void PromotionNotices::correct_if_outdated(Connection& connection, Report& repor
   constexpr int64_t kPatienceMs = 1000;
   constexpr int64_t kAskingMs = 2000;
   constexpr int64_t kClosingMs = 60'000;  // for the last replies, and for the client to close its end
-  const int64_t now_ms = host_.turn().monotonic_now_ms();
+  const int64_t now_ms = context_.turn().monotonic_now_ms();
   if (report.closed_ms) {
     if (now_ms - *report.closed_ms >= kClosingMs) connection.close_now();
     return;

@@ -11,12 +11,15 @@
 
 namespace capstan {
 
-class ClientHost;
+class ClientContext;
+class ClientSet;
 class Connection;
+class Redirector;
 
 class PromotionNotices {
  public:
-  explicit PromotionNotices(ClientHost& host) : host_(host) {}
+  PromotionNotices(ClientContext& context, ClientSet& clients, const Redirector& redirector)
+      : context_(context), clients_(clients), redirector_(redirector) {}
 
   // INFO has told the client this node's role, by that rule.
   void note_report(uint64_t client, ReportedRole rule, bool is_primary);
@@ -34,7 +37,9 @@ class PromotionNotices {
   bool is_primary(ReportedRole rule) const;
   void correct_if_outdated(Connection& connection, Report& report) const;
 
-  ClientHost& host_;
+  ClientContext& context_;
+  ClientSet& clients_;
+  const Redirector& redirector_;
   std::map<uint64_t, Report> replica_reports_;  // by client
 };
 

@@ -1,6 +1,7 @@
 #include "server/client/read_turn.h"
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 
 namespace capstan {
 

@@ -4,7 +4,7 @@
 #include <optional>
 #include <utility>
 
-#include "server/client/client_host.h"
+#include "server/client/client_context.h"
 
 namespace capstan {
 namespace {
@@ -17,8 +17,9 @@ bool spans_keyspace(const CommandSpec& spec) {
 
 }  // namespace
 
-Redirector::Redirector(ClientHost& host) : host_(host), started_ms_(monotonic_ms()) {
-  adopt_slot_table(host.slot_table());
+Redirector::Redirector(ClientContext& context, std::function<void()> resume)
+    : context_(context), resume_(std::move(resume)), started_ms_(monotonic_ms()) {
+  adopt_slot_table(context.slot_table());
 }
 
 void Redirector::adopt_slot_table(const SlotTable& table) {
@@ -27,26 +28,26 @@ void Redirector::adopt_slot_table(const SlotTable& table) {
 
 void Redirector::set_route(ShardId shard, Route route) {
   if (shards_.size() <= shard) shards_.resize(shard + 1);  // its owner may have got the new table first
-  shards_[shard] = {std::move(route), host_.turn().monotonic_now_ms()};
+  shards_[shard] = {std::move(route), context_.turn().monotonic_now_ms()};
   resume_waiting();
 }
 
 void Redirector::resume_waiting() {
-  if (std::exchange(has_waiting_, false)) host_.clients().resume_postponed();
+  if (std::exchange(has_waiting_, false)) resume_();
 }
 
-bool Redirector::covers(ShardId shard) const { return host_.slot_table().size() == 1 || leads(shard); }
+bool Redirector::covers(ShardId shard) const { return context_.slot_table().size() == 1 || leads(shard); }
 
 bool Redirector::covers(const Publication& publication) const {
   const std::string_view channel = publication.channel;
   const bool key_in_channel = channel.starts_with("__keyspace@");
   if (!key_in_channel && !channel.starts_with("__keyevent@")) return true;
   const std::string_view key = key_in_channel ? channel.substr(channel.find(':') + 1) : publication.message;
-  return covers(host_.router().shard_of(key));
+  return covers(context_.router().shard_of(key));
 }
 
 bool Redirector::waits_for_version(std::string_view command) {
-  const bool waits = !supports(host_.turn().protocol_version(), Capability::kTransactions) &&
+  const bool waits = !supports(context_.turn().protocol_version(), Capability::kTransactions) &&
                      monotonic_ms() - started_ms_ < 1000 && !same_word(command, "ping");
   has_waiting_ |= waits;
   return waits;
@@ -56,13 +57,13 @@ Redirector::Verdict Redirector::check(const Session& session, const CommandSpec&
                                       std::span<const std::string_view> words, const BasicConsistency& consistency) {
   if (spans_keyspace(spec)) {
     // No node would report the keys of a shard without a leader.
-    for (const ShardId shard : host_.slot_table().ids()) {
+    for (const ShardId shard : context_.slot_table().ids()) {
       if (!covers(shard) && shards_[shard].route.leader.empty()) return without_leader(shard, consistency);
     }
     return {};
   }
   if (spec.key_use == kNotKey) return {};  // shard channels reach every node
-  const std::optional<Router::Location> key = host_.router().locate_first_key(spec, words);
+  const std::optional<Router::Location> key = context_.router().locate_first_key(spec, words);
   return key ? check_key(session, spec, *key, consistency) : Verdict{};
 }
 
@@ -73,7 +74,7 @@ Redirector::Verdict Redirector::check_key(const Session& session, const CommandS
   if (route.leads) return {};
   if (route.has_replica && session.has(kLocalReads) && (spec.flags & kReadonly) != 0) return {};
   // After MOVED a client would repeat the transaction on another connection, without the WATCH.
-  if (!session.watched.empty() && host_.router().shard_of(session.watched.keys().front().name) == shard) return {};
+  if (!session.watched.empty() && context_.router().shard_of(session.watched.keys().front().name) == shard) return {};
   const std::string address = route.leader.empty() ? std::string() : address_of_(route.leader, session.tls);
   if (!address.empty()) return {.error = "MOVED " + std::to_string(slot) + " " + address};
   return consistency.level == Level::kStrong ? without_leader(shard, consistency) : Verdict{};
@@ -81,35 +82,36 @@ Redirector::Verdict Redirector::check_key(const Session& session, const CommandS
 
 // The timeout counts from the loss of the leader, so a long outage fails commands at once.
 Redirector::Verdict Redirector::without_leader(ShardId shard, const BasicConsistency& consistency) {
-  const int64_t timeout_ms = consistency.timeout_ms < 0 ? host_.settings().strong_timeout_ms : consistency.timeout_ms;
-  if (host_.turn().monotonic_now_ms() - shards_[shard].since_ms >= timeout_ms)
+  const int64_t timeout_ms =
+      consistency.timeout_ms < 0 ? context_.settings().strong_timeout_ms : consistency.timeout_ms;
+  if (context_.turn().monotonic_now_ms() - shards_[shard].since_ms >= timeout_ms)
     return {.error = "CLUSTERDOWN no leader for shard " + std::to_string(shard)};
   has_waiting_ = true;
   return {.wait = true};
 }
 
 void Redirector::narrow(const CommandSpec& spec, std::vector<Part>& parts) const {
-  if (spans_keyspace(spec)) host_.router().narrow(spec, parts, [this](ShardId shard) { return covers(shard); });
+  if (spans_keyspace(spec)) context_.router().narrow(spec, parts, [this](ShardId shard) { return covers(shard); });
 }
 
 bool Redirector::scans_all_shards(const Session& session, const CommandSpec& spec) const {
   return session.library.has(Quirk::kScansAtReplicas) && spec.join == Join::kCursor &&
-         std::ranges::none_of(host_.slot_table().ids(), [this](ShardId id) { return leads(id); });
+         std::ranges::none_of(context_.slot_table().ids(), [this](ShardId id) { return leads(id); });
 }
 
 bool Redirector::scans_once(const CommandSpec& spec, const Consistency& consistency) const {
   return consistency.id && spec.is(kSpansKeyspace) && (spec.flags & kWrite) == 0 &&
-         supports(host_.turn().protocol_version(), Capability::kRepeatedWaits);
+         supports(context_.turn().protocol_version(), Capability::kRepeatedWaits);
 }
 
 // A cluster client sends the same request to every master, so each node's reply is remembered separately.
 void Redirector::narrow(Task& task) const {
   if (!scans_once(*task.spec, task.consistency)) return;
   task.confined = false;
-  if (const auto& cluster = host_.settings().cluster) task.consistency.id->client += '\0' + cluster->me;
+  if (const auto& cluster = context_.settings().cluster) task.consistency.id->client += '\0' + cluster->me;
   task.spanning.edit().covered_slots = std::make_unique<std::vector<SlotRange>>();
-  for (const ShardId shard : host_.slot_table().ids()) {
-    if (covers(shard)) task.spanning->covered_slots->push_back(host_.slot_table().slots_of(shard));
+  for (const ShardId shard : context_.slot_table().ids()) {
+    if (covers(shard)) task.spanning->covered_slots->push_back(context_.slot_table().slots_of(shard));
   }
 }
 

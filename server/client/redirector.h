@@ -15,6 +15,8 @@
 
 namespace capstan {
 
+class ClientContext;
+
 class Redirector {
  public:
   struct Route {
@@ -29,7 +31,8 @@ class Redirector {
   // Returns the host:port at which cluster clients reach a node, or nothing if the node is unknown.
   using AddressOf = std::function<std::string(std::string_view node, bool tls)>;
 
-  explicit Redirector(ClientHost& host);
+  // `resume` is called when a request that was postponed for want of a route may go on.
+  Redirector(ClientContext& context, std::function<void()> resume);
 
   // A new shard has no leader at first.
   void adopt_slot_table(const SlotTable& table);
@@ -75,7 +78,8 @@ class Redirector {
                     const BasicConsistency& consistency);
   Verdict without_leader(ShardId shard, const BasicConsistency& consistency);
 
-  ClientHost& host_;
+  ClientContext& context_;
+  const std::function<void()> resume_;
   AddressOf address_of_;
   std::vector<Entry> shards_;  // by id
   int64_t started_ms_;

@@ -1,6 +1,8 @@
 #include "server/client/reply_backlog.h"
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 

@@ -6,6 +6,7 @@
 #include "base/clock.h"
 #include "server/client/client_host.h"
 #include "server/config/memory_plan.h"
+#include "server/execution/executor.h"
 #include "server/process/memory_use.h"
 
 namespace capstan {

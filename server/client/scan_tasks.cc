@@ -1,7 +1,9 @@
 #include "server/client/scan_tasks.h"
 
 #include "server/client/client_host.h"
+#include "server/client/redirector.h"
 #include "server/commands/data/common/scan_across_shards.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 namespace {

@@ -3,9 +3,14 @@
 #include <algorithm>
 
 #include "server/acl/user.h"
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/monitor.h"
+#include "server/client/monitor_feed.h"
+#include "server/client/shard_calls.h"
 #include "server/config/memory_plan.h"
+#include "server/execution/executor.h"
 #include "server/shard/change_notices.h"
 
 namespace capstan {

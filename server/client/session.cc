@@ -1,6 +1,8 @@
 #include "server/client/session.h"
 
 #include "server/client/client_host.h"
+#include "server/client/connection.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 

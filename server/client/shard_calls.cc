@@ -3,6 +3,8 @@
 #include <set>
 
 #include "server/client/client_host.h"
+#include "server/client/dispatcher.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 namespace {

@@ -4,6 +4,7 @@
 
 #include "server/client/blocked_client.h"
 #include "server/client/client_host.h"
+#include "server/execution/task_replies.h"
 #include "server/execution/transactions/branch_client.h"
 #include "server/execution/transactions/request_program.h"
 #include "server/execution/transfer/slot_use.h"

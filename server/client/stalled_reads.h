@@ -10,9 +10,12 @@
 
 namespace capstan {
 
+class ClientSet;
+class Executor;
+
 class StalledReads {
  public:
-  explicit StalledReads(ClientHost& host) : host_(host) {}
+  StalledReads(Executor& executor, ClientSet& clients) : executor_(executor), clients_(clients) {}
 
   // For a read that the executor offers to run here, and that ends at byte `end` of the `size` bytes that are being
   // processed. After kWait the connection takes no commands, until resume().
@@ -38,7 +41,8 @@ class StalledReads {
   bool has_news() const;
   void resume_waiters();
 
-  ClientHost& host_;
+  Executor& executor_;
+  ClientSet& clients_;
   std::vector<Waiter> waiters_;
   std::vector<Waiter> resuming_;
   uint64_t seen_changes_ = 0;

@@ -4,7 +4,9 @@
 
 #include "quorum/quorums/token.h"
 #include "server/admin/every_worker.h"
+#include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 #include "server/table/level.h"

@@ -6,6 +6,7 @@
 #include <string>
 #include <vector>
 
+#include "cluster/map/replica_placement.h"
 #include "server/client/connection.h"
 #include "server/client/finishing_transaction.h"
 #include "server/commands/data/common/help.h"

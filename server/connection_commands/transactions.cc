@@ -3,10 +3,13 @@
 #include <algorithm>
 
 #include "resp/number.h"
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/connection.h"
 #include "server/client/dispatcher.h"
 #include "server/client/finishing_transaction.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 #include "server/traffic/traffic_sampler.h"

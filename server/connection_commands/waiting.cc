@@ -8,8 +8,10 @@
 #include "resp/number.h"
 #include "server/admin/every_worker.h"
 #include "server/client/connection.h"
+#include "server/client/script_services.h"
 #include "server/client/shard_calls.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 
 namespace capstan {

@@ -1,9 +1,12 @@
 // The classes that make up the executor and the quorums, on simulated nodes. A test's name begins with its class.
+#include "server/execution/executor.h"
+
 #include <boost/test/unit_test.hpp>
 #include <iterator>
 #include <sstream>
 
 #include "base/mutant.h"
+#include "server/client/dispatcher.h"
 #include "server/node/layout_keeper.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 

@@ -3,7 +3,9 @@
 #include <algorithm>
 #include <numeric>
 
+#include "cluster/map/replica_placement.h"
 #include "server/acl/user.h"
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/http/data_api.h"
 #include "server/process/text.h"

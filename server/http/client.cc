@@ -2,6 +2,7 @@
 
 #include <absl/strings/escaping.h>
 
+#include "server/client/access_control.h"
 #include "server/http/browser_guard.h"
 #include "server/http/idempotency.h"
 #include "server/process/log.h"

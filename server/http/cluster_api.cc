@@ -6,6 +6,7 @@
 #include "resp/number.h"
 #include "server/client/client_host.h"
 #include "server/http/data_api.h"
+#include "server/shard/shard.h"
 
 namespace capstan::http {
 namespace {

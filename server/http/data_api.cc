@@ -3,6 +3,7 @@
 #include <absl/strings/str_split.h>
 
 #include "server/client/client_host.h"
+#include "server/client/dispatcher.h"
 #include "server/http/idempotency.h"
 
 namespace capstan::http {

@@ -6,6 +6,7 @@
 #include <event2/http.h>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/http/event_owner.h"
 #include "server/http/message.h"
 

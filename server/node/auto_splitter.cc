@@ -4,12 +4,14 @@
 #include <numeric>
 #include <utility>
 
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/execution/transfer/transfer_driver.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 
 namespace capstan {

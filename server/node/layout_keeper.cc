@@ -4,6 +4,7 @@
 
 #include "cluster/membership/map_changes.h"
 #include "server/config/descriptor_limit.h"
+#include "server/execution/executor.h"
 #include "server/execution/transfer/transfer_driver.h"
 #include "server/node/auto_splitter.h"
 #include "server/node/load_monitor.h"
@@ -11,6 +12,8 @@
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/node/transfer_space.h"
+#include "server/node/worker/shard_lifecycle.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
 

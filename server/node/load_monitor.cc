@@ -3,7 +3,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/replication/peer_message.h"
 #include "server/shard/store_maintenance.h"
 

@@ -13,15 +13,19 @@
 #include <cstring>
 
 #include "lmdb-store/io/disk.h"
+#include "server/client/client_set.h"
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
 #include "server/config/tls_contexts.h"
+#include "server/execution/executor.h"
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/order_hint.h"
 #include "server/node/user_store.h"
+#include "server/node/worker/shard_lifecycle.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/shard/eviction/memory_budget.h"
 
@@ -325,6 +329,8 @@ int Node::run() {
   log_info("bye");
   return 0;
 }
+
+const SlotTable& Node::slot_table() const { return workers_[0]->slot_table(); }
 
 SettingsSnapshot Node::settings() const {
   const std::lock_guard lock(settings_mutex_);

@@ -15,10 +15,11 @@
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "lmdb-store/keyspace/flush_thread.h"
+#include "server/client/shared_client_state.h"
 #include "server/config/settings.h"
+#include "server/node/node_environment.h"
 #include "server/node/node_observer.h"
 #include "server/node/worker/peers.h"
-#include "server/node/worker/worker.h"
 #include "server/process/data_directory.h"
 
 namespace capstan {
@@ -26,6 +27,7 @@ namespace capstan {
 class LayoutKeeper;
 class TraceExporter;
 class UserStore;
+class Worker;
 namespace http {
 class Listener;
 }
@@ -48,7 +50,7 @@ class Node {
   Worker& owner(ShardId shard) const { return *workers_[client_state_.owner(shard)]; }
 
   // Before the workers run, or on worker 0. Other workers have their own copies.
-  const SlotTable& slot_table() const { return workers_[0]->slot_table(); }
+  const SlotTable& slot_table() const;
   // Likewise.
   LayoutKeeper& layouts() { return *layouts_; }
   // The other nodes; nullptr: this is a single one.

@@ -1,6 +1,8 @@
 #include "server/node/node_poll.h"
 
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {

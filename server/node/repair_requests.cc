@@ -1,6 +1,7 @@
 #include "server/node/repair_requests.h"
 
 #include "base/clock.h"
+#include "server/execution/executor.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan {

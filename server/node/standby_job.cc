@@ -6,6 +6,7 @@
 #include "server/backup/standby_steps.h"
 #include "server/backup/standby_store.h"
 #include "server/backup/target_commands.h"
+#include "server/execution/executor.h"
 #include "server/node/memory_survey.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"

@@ -2,11 +2,15 @@
 
 #include "base/hash.h"
 #include "server/acl/older_nodes.h"
+#include "server/client/access_control.h"
+#include "server/client/client_set.h"
 #include "server/config/config_rewrite.h"
 #include "server/config/configured_users.h"
 #include "server/config/directives.h"
+#include "server/execution/executor.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
 

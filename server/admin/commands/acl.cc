@@ -2,7 +2,9 @@
 #include <absl/strings/escaping.h>
 #include <openssl/rand.h>
 
+#include "base/clock.h"
 #include "server/admin/commands/cluster/map_replies.h"
+#include "server/client/access_control.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"

@@ -14,6 +14,7 @@
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/text.h"
 
 namespace capstan {

@@ -10,6 +10,7 @@
 #include "resp/limits.h"
 #include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/every_worker.h"
+#include "server/client/access_control.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
 #include "server/config/config_rewrite.h"

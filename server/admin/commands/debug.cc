@@ -11,6 +11,7 @@
 #include "server/admin/every_worker.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/help.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 #include "server/shard/bulk/bulk_applier.h"

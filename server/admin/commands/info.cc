@@ -13,6 +13,7 @@
 #include "server/admin/commands/cluster/topology_reply.h"
 #include "server/admin/info_sections.h"
 #include "server/admin/metrics.h"
+#include "server/client/client_set.h"
 #include "server/node/node.h"
 #include "server/process/text.h"
 

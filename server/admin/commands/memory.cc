@@ -8,6 +8,7 @@
 #include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/commands/key_sizes.h"
 #include "server/admin/node_report.h"
+#include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/node/node.h"

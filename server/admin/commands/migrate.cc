@@ -8,6 +8,7 @@
 #include "cluster/net/address.h"
 #include "server/admin/commands/shard_job.h"
 #include "server/client/client_host.h"
+#include "server/client/connection.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/config/tls_contexts.h"
 #include "server/http/event_owner.h"

@@ -3,6 +3,8 @@
 #include <memory>
 #include <string>
 
+#include "server/client/session.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 #include "server/process/log.h"

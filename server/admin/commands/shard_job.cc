@@ -2,6 +2,7 @@
 
 #include "resp/number.h"
 #include "server/client/client_host.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 

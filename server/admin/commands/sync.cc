@@ -10,8 +10,10 @@
 
 #include "server/admin/commands/shard_job.h"
 #include "server/client/client_host.h"
+#include "server/client/connection.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/dump/restored_value.h"
+#include "server/execution/executor.h"
 #include "server/process/log.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"

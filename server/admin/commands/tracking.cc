@@ -2,6 +2,7 @@
 
 #include <memory>
 
+#include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"

@@ -9,6 +9,7 @@
 #include "server/admin/health/distances.h"
 #include "server/client/client_host.h"
 #include "server/config/directives.h"
+#include "server/execution/executor.h"
 
 namespace capstan::health {
 namespace {

@@ -2,6 +2,7 @@
 
 #include "resp/number.h"
 #include "server/admin/client_filter.h"
+#include "server/client/client_set.h"
 #include "server/node/worker/worker.h"
 
 namespace capstan::health {

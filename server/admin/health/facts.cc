@@ -9,6 +9,8 @@
 #include "server/admin/node_figures.h"
 #include "server/admin/node_report.h"
 #include "server/backup/standby_store.h"
+#include "server/client/access_control.h"
+#include "server/execution/executor.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/load_monitor.h"
 #include "server/node/membership/membership.h"

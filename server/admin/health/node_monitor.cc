@@ -9,6 +9,7 @@
 #include "server/admin/health/facts.h"
 #include "server/admin/health/setup.h"
 #include "server/admin/writer_names.h"
+#include "server/execution/executor.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 

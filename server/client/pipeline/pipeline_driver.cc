@@ -1,6 +1,10 @@
 #include "server/client/pipeline/pipeline_driver.h"
 
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
+#include "server/client/write_pause.h"
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 
 namespace capstan {

@@ -3,7 +3,9 @@
 #include <algorithm>
 
 #include "server/client/client_host.h"
+#include "server/client/redirector.h"
 #include "server/commands/data/common/scan_across_shards.h"
+#include "server/execution/executor.h"
 #include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/coordinator.h"
 #include "server/execution/transactions/transaction_queue.h"

@@ -3,6 +3,7 @@
 
 #include <algorithm>
 
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/command_checks.h"
 #include "server/client/pipeline/pipeline_run.h"

@@ -1,10 +1,11 @@
 #include "server/client/pubsub/fan_out.h"
 
-#include "server/client/client_host.h"
+#include "server/client/client_context.h"
+#include "server/client/client_set.h"
 
 namespace capstan {
 
-bool FanOut::has_room() const { return pushed_bytes_ < host_.clients().shares().replies.limit() / host_.workers(); }
+bool FanOut::has_room() const { return pushed_bytes_ < clients_.shares().replies.limit() / context_.workers(); }
 
 void FanOut::push(Connection& connection, std::string_view message, std::shared_ptr<const std::string>& kept) {
   if (waiting_.empty() && has_room()) [[likely]] {
@@ -27,7 +28,7 @@ void FanOut::confirm_later(PendingDelivery& delivery) {
 
 void FanOut::hand_out(Waiting& waiting) {
   const std::shared_ptr<const std::string> message = std::move(waiting.message);
-  Connection* const connection = message ? host_.clients().find(waiting.client) : nullptr;
+  Connection* const connection = message ? clients_.find(waiting.client) : nullptr;
   if (connection == nullptr) return;
   pushed_bytes_ += message->size();
   connection->push(*message);

@@ -11,12 +11,13 @@
 
 namespace capstan {
 
-class ClientHost;
+class ClientContext;
+class ClientSet;
 class Connection;
 
 class FanOut {
  public:
-  explicit FanOut(ClientHost& host) : host_(host) {}
+  FanOut(ClientContext& context, ClientSet& clients) : context_(context), clients_(clients) {}
 
   // `kept` is null before the message's first receiver, and holds its one copy if any receiver has to wait.
   void push(Connection& connection, std::string_view message, std::shared_ptr<const std::string>& kept);
@@ -41,7 +42,8 @@ class FanOut {
   bool has_room() const;
   void hand_out(Waiting& waiting);
 
-  ClientHost& host_;
+  ClientContext& context_;
+  ClientSet& clients_;
   size_t kept_bytes_ = 0;  // of the messages in waiting_, which it outlives
   std::deque<Waiting> waiting_;
   size_t pushed_bytes_ = 0;  // since begin_turn()

@@ -6,7 +6,10 @@
 #include <optional>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
+#include "server/client/redirector.h"
 #include "server/config/memory_plan.h"
+#include "server/execution/executor.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -141,6 +144,8 @@ class PubSub::Batch {
   std::vector<Publication> publications_;
   std::string text_;
 };
+
+PubSub::PubSub(ClientHost& host, unsigned workers) : host_(host), fan_out_(host, host.clients()), backlogs_(workers) {}
 
 // ---- the relay
 

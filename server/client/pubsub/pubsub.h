@@ -46,7 +46,7 @@ class PubSub {
     PendingDelivery pending;
   };
 
-  PubSub(ClientHost& host, unsigned workers) : host_(host), backlogs_(workers) {}
+  PubSub(ClientHost& host, unsigned workers);
 
   // --- subscriptions
   const Subscriptions& subscriptions() const { return subscriptions_; }
@@ -102,7 +102,7 @@ class PubSub {
   ClientHost& host_;
   Subscriptions subscriptions_;
   DuplicateFilter duplicates_;
-  FanOut fan_out_{host_};
+  FanOut fan_out_;
   std::vector<TopicChange> changes_;          // not announced yet
   std::map<unsigned, uint32_t> peer_events_;  // by node
   std::vector<Backlog> backlogs_;             // by worker

@@ -1,6 +1,7 @@
 #include "server/client/tracking/client_tracking.h"
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/config/memory_plan.h"
 #include "server/process/text.h"
 #include "server/table/key_positions.h"

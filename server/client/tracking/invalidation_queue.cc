@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
 
 namespace capstan {

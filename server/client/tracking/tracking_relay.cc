@@ -4,6 +4,7 @@
 
 #include "server/client/client_host.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/execution/executor.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {

@@ -7,9 +7,11 @@
 #include <future>
 
 #include "cluster/net/guest_call.h"
+#include "server/execution/executor.h"
 #include "server/node/membership/map_agent.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
 

@@ -5,7 +5,10 @@
 #include <utility>
 
 #include "base/clock.h"
+#include "server/client/pubsub/pubsub.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/replication/peer_message.h"
 #include "server/shard/quorums/shard_quorums.h"

@@ -8,11 +8,13 @@
 #include "cluster/net/guest_call.h"
 #include "server/config/directives.h"
 #include "server/config/tls_contexts.h"
+#include "server/execution/executor.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/forced_failover.h"
 #include "server/node/membership/map_agent.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 #include "server/process/small_files.h"
 

@@ -5,10 +5,13 @@
 
 #include "cluster/net/words.h"
 #include "server/config/config.h"
+#include "server/execution/executor.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/node.h"
 #include "server/node/user_store.h"
+#include "server/node/worker/shard_lifecycle.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 
 namespace capstan {

@@ -6,6 +6,7 @@
 #include "server/node/membership/history_file.h"
 #include "server/node/membership/write_handover.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {

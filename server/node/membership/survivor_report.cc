@@ -3,8 +3,10 @@
 #include <algorithm>
 
 #include "cluster/net/words.h"
+#include "server/execution/executor.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 

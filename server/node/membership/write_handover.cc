@@ -2,7 +2,10 @@
 
 #include <utility>
 
+#include "server/client/client_set.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/process/rejoin.h"
 
 namespace capstan {

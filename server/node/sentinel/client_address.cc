@@ -1,6 +1,7 @@
 #include "server/node/sentinel/client_address.h"
 
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 

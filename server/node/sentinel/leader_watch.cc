@@ -1,7 +1,10 @@
 #include "server/node/sentinel/leader_watch.h"
 
+#include "server/client/pubsub/pubsub.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/node_id.h"
+#include "server/node/worker/worker.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {

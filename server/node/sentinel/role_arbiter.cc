@@ -2,7 +2,10 @@
 
 #include <algorithm>
 
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/sentinel/client_address.h"
+#include "server/node/worker/worker.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan {

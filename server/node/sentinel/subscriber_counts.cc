@@ -3,8 +3,10 @@
 #include <memory>
 #include <utility>
 
+#include "server/client/pubsub/pubsub.h"
 #include "server/node/node.h"
 #include "server/node/node_poll.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 namespace {

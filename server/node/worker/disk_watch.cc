@@ -4,6 +4,7 @@
 
 #include "lmdb-store/io/disk.h"
 #include "lmdb-store/io/sync_timer.h"
+#include "server/execution/shard_set.h"
 
 namespace capstan {
 

@@ -2,10 +2,11 @@
 #pragma once
 
 #include "lmdb-store/journal/journal.h"
-#include "server/config/settings.h"
-#include "server/execution/shard_set.h"
 
 namespace capstan {
+
+class ShardSet;
+class TurnContext;
 
 class DiskWatch {
  public:

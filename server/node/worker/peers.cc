@@ -6,12 +6,17 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/identity_tag.h"
+#include "server/client/row_room.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/execution/executor.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
 #include "server/node/worker/peer_messages.h"
+#include "server/node/worker/publication_relay.h"
+#include "server/node/worker/shard_lifecycle.h"
+#include "server/node/worker/worker.h"
 #include "server/process/log.h"
 
 namespace capstan {

@@ -4,6 +4,7 @@
 #include <functional>
 #include <string>
 
+#include "cluster/map/replica_placement.h"
 #include "server/client/client_host.h"
 #include "server/replication/peer_message.h"
 

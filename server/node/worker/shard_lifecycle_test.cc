@@ -11,6 +11,9 @@
 
 #include "cluster/membership/map_changes.h"
 #include "lmdb-store/testing/store_testing.h"
+#include "server/client/client_set.h"
+#include "server/client/redirector.h"
+#include "server/execution/executor.h"
 #include "server/node/worker/peer_outbox.h"
 #include "server/shard/eviction/memory_budget.h"
 

@@ -3,13 +3,20 @@
 #include <algorithm>
 
 #include "cluster/net/address.h"
+#include "server/client/client_set.h"
+#include "server/client/row_room.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/config/tls_contexts.h"
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/client_address.h"
+#include "server/node/sentinel/leader_watch.h"
+#include "server/node/standby_job.h"
 #include "server/node/worker/deadline_timer.h"
+#include "server/node/worker/publication_relay.h"
+#include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker_charges.h"
 #include "server/process/log.h"
 #include "server/process/memory_use.h"
@@ -36,10 +43,13 @@ Worker::Worker(Node& node, unsigned index, SettingsSnapshot settings, const Shar
       completions_([this] { wake(); }),
       outbox_(node.peer_states()),
       host_(node.client_state(), index, base(), std::move(settings), outbox_),
-      lifecycle_(host_, resources, completions_,
-                 [this](ShardId shard, const consensus::Message& message) { send_raft(shard, message); }),
-      publication_relay_(host_, node.peer_states(), outbox_) {
-  if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(publication_relay_);
+      lifecycle_(std::make_unique<ShardLifecycle>(
+          host_, resources, completions_,
+          [this](ShardId shard, const consensus::Message& message) { send_raft(shard, message); })),
+      publication_relay_(std::make_unique<PublicationRelay>(host_, node.peer_states(), outbox_)),
+      leader_watch_(std::make_unique<LeaderWatch>(*this)),
+      copy_installer_(std::make_unique<CopyInstaller>()) {
+  if (index == 0 && host_.settings().cluster) host_.shared().set_remote_subscribers(*publication_relay_);
   wake_event_ = event_new(base(), host_.mailbox().wake_descriptor(), EV_READ | EV_PERSIST, &Worker::on_wake, this);
   tick_event_ = event_new(base(), -1, EV_PERSIST, &Worker::on_tick, this);
 }
@@ -53,7 +63,7 @@ Worker::~Worker() {
 Result<> Worker::start(std::unique_ptr<lmdb_store::Journal> journal, bool tail_cut) {
   journal_ = std::move(journal);
   syncs_.emplace(*journal_);
-  return lifecycle_.start(*journal_, tail_cut);
+  return lifecycle_->start(*journal_, tail_cut);
 }
 
 // ---- the loop
@@ -80,7 +90,7 @@ void Worker::begin_turn(bool waits) {
   clients().process_received();
   host_.receive_batches();
   if (completions_.drain() > 0) executor().shards().wake_all();
-  lifecycle_.turn();
+  lifecycle_->turn();
   clients().resume_connections();
   host_.row_room().resume();
   more_to_do_ = executor().run_ready();
@@ -149,7 +159,7 @@ void Worker::tick() {
       node_.peers()->gate().tick();
       node_.peers()->gossip().tick();
       node_.peers()->look_at_backlogs();
-      publication_relay_.tick();
+      publication_relay_->tick();
       node_.peers()->refresh_compatibility();
       share_request_limit();
     }
@@ -165,7 +175,7 @@ void Worker::tick() {
     host_.shared().audit().tick(now);
   }
   host_.hot_keys().tick(now);
-  copy_installer_.tick(*this);
+  copy_installer_->tick(*this);
   disk_watch_.tick();
   stats().sample_rates(now);
   clients().tick(now);
@@ -300,7 +310,7 @@ void Worker::groups_written() {
   node_.peers()->follow_map(*this);
   const bool handed_over = retired_groups_ && executor().finish_handover();
   flush_to_peers();
-  leader_watch_.poll();
+  leader_watch_->poll();
   // What the groups gave the journal since is for the next turn, and so is whoever waited for them.
   more_to_do_ |= journal_->end() != journal_->written() || executor().can_go_on();
   if (handed_over) {
@@ -317,7 +327,7 @@ void Worker::retire_groups(Callback done) {
 }
 
 void Worker::flush_to_peers() {
-  if (index() == 0) publication_relay_.flush(node_.peers()->compatibility().version());
+  if (index() == 0) publication_relay_->flush(node_.peers()->compatibility().version());
   node_.peers()->flush(*this);
 }
 
@@ -329,7 +339,7 @@ void Worker::adopt_settings(SettingsSnapshot snapshot) {
     node_.peers()->set_tls(settings().tls_contexts->peers);
     node_.peers()->gossip().refresh();
   }
-  lifecycle_.adopt_settings();
+  lifecycle_->adopt_settings();
 }
 
 void Worker::reset_statistics() {
@@ -350,7 +360,7 @@ void Worker::finish() {
 void Worker::close_shards() {
   const Result<lmdb_store::Position> written = journal_->write();
   if (!written) fail_stop(written.error());
-  lifecycle_.close_all(node_.flush_at_end());
+  lifecycle_->close_all(node_.flush_at_end());
   const Result<> closed = journal_->close();
   if (journal_->failed()) fail_stop(journal_->failure());
   if (!closed) log_warning("cannot delete unused journal segments: " + closed.error().message);

@@ -17,15 +17,18 @@
 #include "lmdb-store/journal/journal.h"
 #include "server/client/client_host.h"
 #include "server/node/peer_requests.h"
-#include "server/node/sentinel/leader_watch.h"
-#include "server/node/standby_job.h"
 #include "server/node/worker/disk_watch.h"
 #include "server/node/worker/peer_outbox.h"
-#include "server/node/worker/publication_relay.h"
-#include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/sync_scheduler.h"
 
 namespace capstan {
+
+class CopyInstaller;
+class LeaderWatch;
+class Node;
+class PublicationRelay;
+class ShardLifecycle;
+struct ShardResources;
 
 class Worker {
  public:
@@ -64,11 +67,11 @@ class Worker {
   CommandStats& stats() { return host_.stats(); }
   PubSub& pubsub() { return host_.pubsub(); }
   Executor& executor() { return host_.executor(); }
-  ShardLifecycle& lifecycle() { return lifecycle_; }
+  ShardLifecycle& lifecycle() { return *lifecycle_; }
   Dispatcher& dispatcher() { return host_.dispatcher(); }
-  LeaderWatch& leader_watch() { return leader_watch_; }
+  LeaderWatch& leader_watch() { return *leader_watch_; }
   // Only worker 0's is used.
-  PublicationRelay& publication_relay() { return publication_relay_; }
+  PublicationRelay& publication_relay() { return *publication_relay_; }
   PeerOutbox& outbox() { return outbox_; }
   PeerRequests& requests() { return requests_; }
   lmdb_store::Journal& journal() { return *journal_; }
@@ -137,11 +140,11 @@ class Worker {
   lmdb_store::Completions completions_;
   PeerOutbox outbox_;
   ClientHost host_;
-  ShardLifecycle lifecycle_;
-  PublicationRelay publication_relay_;
-  LeaderWatch leader_watch_{*this};
+  const std::unique_ptr<ShardLifecycle> lifecycle_;
+  const std::unique_ptr<PublicationRelay> publication_relay_;
+  const std::unique_ptr<LeaderWatch> leader_watch_;
   PeerRequests requests_{host_.random()};
-  CopyInstaller copy_installer_;
+  const std::unique_ptr<CopyInstaller> copy_installer_;
 
   std::deque<SyncWaiter> sync_waiters_;
   bool votes_ = false;  // in all its shards' groups

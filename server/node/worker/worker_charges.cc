@@ -2,7 +2,9 @@
 
 #include "base/shared_bytes.h"
 #include "lmdb-store/backend/lmdb_environment.h"
+#include "server/client/client_set.h"
 #include "server/client/tracking/client_tracking.h"
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"

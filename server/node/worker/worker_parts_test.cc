@@ -7,6 +7,8 @@
 #include <numeric>
 
 #include "server/client/client_host.h"
+#include "server/client/client_set.h"
+#include "server/client/monitor_feed.h"
 #include "server/node/peer_requests.h"
 #include "server/node/worker/peer_outbox.h"
 #include "server/node/worker/publication_relay.h"

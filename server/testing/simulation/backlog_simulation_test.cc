@@ -8,6 +8,7 @@
 
 #include "base/mutant.h"
 #include "base/random_testing.h"
+#include "server/execution/session_tracker.h"
 #include "server/shard/eviction/renewal_guard.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 

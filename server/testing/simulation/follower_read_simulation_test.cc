@@ -5,6 +5,7 @@
 #include <optional>
 #include <string>
 
+#include "server/execution/read_index_messages.h"
 #include "server/shard/lock_gate.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 

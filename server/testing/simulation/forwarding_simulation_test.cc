@@ -7,6 +7,7 @@
 #include <vector>
 
 #include "base/mutant.h"
+#include "server/execution/forwarder.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {

@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "server/client/client_set.h"
+
 namespace capstan {
 
 QuorumWorkload::QuorumWorkload(uint64_t seed, SimulatedCluster& cluster, const SimulationHistory& history,

@@ -5,6 +5,7 @@
 
 #include "base/mutant.h"
 #include "base/random_testing.h"
+#include "server/execution/forwarder.h"
 #include "server/replication/shared_record.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 

@@ -6,6 +6,7 @@
 
 #include "base/mutant.h"
 #include "base/random_testing.h"
+#include "server/execution/forwarder.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {

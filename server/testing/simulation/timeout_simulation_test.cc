@@ -6,6 +6,7 @@
 #include <string>
 
 #include "base/random_testing.h"
+#include "server/execution/executor.h"
 #include "server/shard/transactions/transaction_mutant.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 

@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <set>
 
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/shard/transactions/participant.h"
 #include "server/testing/simulation/list_append_check.h"

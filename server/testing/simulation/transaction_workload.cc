@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/client/client_set.h"
 #include "server/testing/simulation/simulation_checks.h"
 
 namespace capstan {

@@ -5,6 +5,7 @@
 #include <vector>
 
 #include "base/random_testing.h"
+#include "server/execution/executor.h"
 #include "server/execution/reply_window.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 

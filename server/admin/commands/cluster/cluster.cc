@@ -5,6 +5,7 @@
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/help.h"
 #include "server/commands/data/keys/slot_walk.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 

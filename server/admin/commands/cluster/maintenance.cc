@@ -5,6 +5,7 @@
 
 #include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
 #include "server/process/text.h"

@@ -4,6 +4,7 @@
 
 #include "server/client/session.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 

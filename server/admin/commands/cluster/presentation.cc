@@ -5,6 +5,8 @@
 #include <utility>
 
 #include "server/node/node.h"
+#include "server/node/sentinel/leader_watch.h"
+#include "server/node/worker/worker.h"
 
 namespace capstan {
 namespace {

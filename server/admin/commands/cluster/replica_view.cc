@@ -2,6 +2,7 @@
 
 #include "resp/reply.h"
 #include "server/client/client_host.h"
+#include "server/client/session.h"
 #include "server/client/shard_calls.h"
 #include "server/process/error_table.h"
 #include "server/table/reply_limit.h"

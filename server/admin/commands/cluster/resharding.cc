@@ -3,8 +3,10 @@
 #include "server/admin/commands/cluster/map_replies.h"
 #include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
+#include "server/execution/executor.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/shard/quorums/shard_quorums.h"
 
 namespace capstan {

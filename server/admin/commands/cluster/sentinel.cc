@@ -6,7 +6,9 @@
 #include "server/admin/sentinel_view.h"
 #include "server/commands/data/common/help.h"
 #include "server/config/directives.h"
+#include "server/execution/executor.h"
 #include "server/node/node.h"
+#include "server/node/sentinel/leader_watch.h"
 
 namespace capstan {
 namespace {

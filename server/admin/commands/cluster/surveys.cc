@@ -3,6 +3,7 @@
 #include "server/admin/commands/cluster/map_replies.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/client/client_host.h"
+#include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
 

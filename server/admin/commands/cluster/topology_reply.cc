@@ -2,6 +2,7 @@
 
 #include "server/admin/every_worker.h"
 #include "server/admin/node_report.h"
+#include "server/execution/executor.h"
 
 namespace capstan {
 

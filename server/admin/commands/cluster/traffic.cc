@@ -8,6 +8,7 @@
 #include "server/client/session.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/traffic/traffic_sample.h"
 
 namespace capstan {

@@ -2,6 +2,8 @@
 
 #include <utility>
 
+#include "server/client/client_set.h"
+
 namespace capstan {
 
 Actor::Actor(uint64_t seed, uint64_t number, Scenario scenario, SimulatedCluster& cluster, Findings& findings)

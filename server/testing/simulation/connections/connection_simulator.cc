@@ -1,5 +1,6 @@
 #include "server/testing/simulation/connections/connection_simulator.h"
 
+#include "server/execution/executor.h"
 #include "server/node/layout_keeper.h"
 #include "server/process/log.h"
 #include "server/testing/simulation/transaction_checks.h"

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "resp/reply_items.h"
+#include "server/client/connection.h"
 #include "server/testing/simulation/list_append_check.h"
 #include "server/testing/simulation/simulation_checks.h"
 

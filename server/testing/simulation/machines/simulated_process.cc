@@ -5,6 +5,9 @@
 #include <algorithm>
 #include <utility>
 
+#include "server/client/client_set.h"
+#include "server/execution/executor.h"
+
 namespace capstan {
 
 SimulatedProcess::SimulatedProcess(SimulatedDisk& disk, Settings settings, bool has_transactions, Hooks hooks)

@@ -12,6 +12,7 @@
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
+#include "server/node/worker/worker.h"
 #include "server/testing/shard_probe.h"
 #include "server/testing/simulated_disk.h"
 #include "server/testing/simulation/machines/simulated_connection.h"

@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/client/client_set.h"
 #include "server/testing/simulation/simulation_checks.h"
 
 namespace capstan {
