@@ -37,12 +37,15 @@ endif()
 add_library(capstan-server)
 add_library(capstan-server-admin OBJECT)
 target_precompile_headers(capstan-server REUSE_FROM precompiled-for-server)
-# A batch that includes shard.h spends 10 to 15 s on the templates in its headers, so there are only six of them.
+# A batch that includes shard.h spends 10 to 15 s on the templates in its headers, so each further one slows down a full
+# build. But an edit recompiles a whole batch, so split one that takes over 25 s in build/debug.
 capstan_batch(capstan-server shard shard/bulk shard/commands shard/eviction shard/quorums shard/replica
     shard/transactions shard/transfer)
 capstan_batch(capstan-server execution execution/transactions execution/transfer)
-capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking node/worker connection_commands)
-capstan_batch(capstan-server-admin node node/membership node/sentinel admin/health http startup)
+capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking)
+capstan_batch(${clients_target} node/worker connection_commands)
+capstan_batch(capstan-server-admin node node/membership node/sentinel startup)
+capstan_batch(capstan-server-admin admin/health http)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
     backup)
@@ -78,6 +81,8 @@ if(CAPSTAN_SANITIZE)
   # Moves these objects to the end of the archive, so that the linker prefers optimised copies of inline functions.
   add_custom_command(TARGET capstan-server POST_BUILD COMMAND_EXPAND_LISTS VERBATIM
       COMMAND ${CMAKE_AR} m $<TARGET_FILE:capstan-server> "$<FILTER:$<TARGET_OBJECTS:capstan-server-admin>,INCLUDE,[.]o$>")
+elseif(CMAKE_BUILD_TYPE STREQUAL Debug)
+  target_precompile_headers(capstan-server-admin REUSE_FROM precompiled-for-server)
 endif()
 capstan_batch(capstan-server-admin config process)
 get_target_property(admin_sources capstan-server-admin SOURCES)

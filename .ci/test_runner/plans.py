@@ -151,7 +151,7 @@ def run_unit_tests(report: Report, options: Options, name: str, build: Build, te
 def run_matching(report: Report, options: Options) -> None:
     """Installs and builds only what the matching tests need."""
     build = builds.DEBUG if options.debug else RELEASE
-    builds.install_for("unit-tests")
+    builds.install_for("unit-tests", *(["debug"] if options.debug else []))
     build.configure(report.console)
     units = [test for test in unit_tests.listed_in(build) if test.matches(options.patterns)]
 

@@ -12,6 +12,7 @@ install_for() {  # purposes…
     case $purpose in
       unit-tests) install_packages "${build_packages[@]}" "${test_libraries[@]}" ;;
       black-box) install_test_packages ;;
+      debug) install_packages "${debug_packages[@]}" ;;
       deep) install_deep_packages ;;
       linters) install_packages "${lint_packages[@]}" ;;
       sanitizers) install_packages "${sanitizer_packages[@]}" ;;

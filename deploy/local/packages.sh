@@ -16,6 +16,7 @@ test_packages=(git ca-certificates redis-server python3-redis iproute2 openssl p
 # shellcheck disable=SC2034  # the scripts that source this file use these
 {
   lint_packages=(git clang clang-format clang-tidy flake8 mypy shellcheck)
+  debug_packages=(clang)
   sanitizer_packages=(clang libclang-rt-dev)
   machine_packages=(iproute2 e2fsprogs mount libfuse3-dev)  # for `bench large` and `chaos soak --large`
 }
