@@ -30,6 +30,16 @@ def test_references_in_sources(context):
     assert found and not broken, broken
 
 
+def test_named_methods_exist(context):
+    """A name such as `Worker::end_turn` must lead a reader who searches for it to its definition."""
+    code = "".join(path.read_text() for folder in SOURCE_FOLDERS for path in (TOP / folder).rglob("*")
+                   if path.suffix in (".h", ".cc"))
+    named = {(page.name, name) for page in (TOP / "CONTRIBUTING.md", TOP / "docs/architecture.md")
+             for name in re.findall(r"`([A-Z]\w+::\w+)", page.read_text())}
+    missing = sorted((page, name) for page, name in named if name + "(" not in code)
+    assert named and not missing, missing
+
+
 def test_index_lists_every_page(context):
     index = TOP / "docs/README.md"
     missing = {page.name for page in TOP.glob("docs/*.md")} - {index.name, *links(index)}
