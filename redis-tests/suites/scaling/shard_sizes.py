@@ -134,7 +134,8 @@ def test_the_first_sizes_after_a_start_include_the_data_file(context):
 
 def test_descriptors_are_reserved_for_new_shards(context):
     context.require_capstan()
-    server = context.server(wrap=["sh", "-c", 'ulimit -n 128; ulimit -Hn 128; exec "$0" "$@"'])
+    # A second worker would leave none of these descriptors for clients.
+    server = context.server({"io-threads": 1}, wrap=["sh", "-c", 'ulimit -n 128; ulimit -Hn 128; exec "$0" "$@"'])
 
     def limit():
         return int(server.call("CONFIG", "GET", "maxclients").plain()[1])
