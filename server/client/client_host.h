@@ -1,8 +1,8 @@
 // The parts of a worker that serve its clients, and the routes between them: tasks go to the executor of their shard's
 // worker, and replies come back to their connection. It knows neither the journal nor the node; Worker drives it.
 //
-// This header only declares the parts, so a change to one of them recompiles just the files that use it. A part gets
-// the ClientContext and the other parts that it uses. Only a part that posts to other workers gets the ClientHost.
+// This header only declares the parts, so a change to one of them recompiles just the files that use it. Give a new
+// part the ClientContext and the other parts that it uses. It needs the ClientHost only to post to other workers.
 #pragma once
 
 #include <array>

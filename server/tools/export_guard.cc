@@ -1,6 +1,5 @@
 #include "server/tools/export_guard.h"
 
-#include "server/table/call.h"
 #include "server/tools/export/export_reader.h"
 #include "server/tools/export/target_status.h"
 

@@ -12,6 +12,8 @@ from testbed.marks import quick
 from testbed.resp import show
 
 shared = {}
+IO_THREADS = 2
+
 REPLY_TIMEOUT_S = 10.0
 UNBLOCKED = b"-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"
 
