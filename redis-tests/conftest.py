@@ -153,7 +153,7 @@ def context(request, suite_context):
 @pytest.hookimpl(hookwrapper=True)
 def pytest_runtest_makereport(item):
     report = (yield).get_result()
-    report.location = (report.fspath, None, item.nodeid)  # the suite, rather than the wrapper in this file
+    report.location = (report.fspath, None, item.name)  # the suite, rather than the wrapper in this file
     if report.skipped:
         report.longrepr = (str(item.path), None, report.longrepr[2])
     if report.when != "call":

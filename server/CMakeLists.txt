@@ -175,7 +175,7 @@ capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/e
           replication/transfer/rebuild_buckets_test.cc replication/transfer/rebuild_test.cc
           replication/loss_survey_test.cc table/owned_arguments_test.cc
     BATCH replication/raft/replica_test.cc table/key_positions_test.cc table/level_test.cc table/once_test.cc
-          table/router_test.cc table/syntax_test.cc table/command_traits_test.cc
+          table/router_test.cc table/syntax_test.cc table/command_traits_test.cc table/complete_row_test.cc
           eval/transaction_rows_test.cc execution/transactions/coordinator_test.cc process/fiber_test.cc
           execution/transactions/transaction_queue_test.cc shard/transactions/branch_messages_test.cc
     BATCH backup/change_log_test.cc replication/writers/writer_logs_test.cc shard/shard_test.cc

@@ -20,7 +20,7 @@ THREAD_TESTS = ("concurrency", "sharded", "cluster/kill", "cluster/pipelines", "
 
 
 def run(options: Options) -> int:
-    """Returns the exit status. The last line of the output is the total, however the run ends."""
+    """Returns the exit status. The last line of the output is the total, unless a signal ends the run."""
     report = Report(Console(sys.stdout))
     if options.deep:
         os.environ["CAPSTAN_RUNS"] = str(DEEP_RUNS)
@@ -165,7 +165,7 @@ def run_matching(report: Report, options: Options) -> None:
         found = black_box.collect(options)
     for pattern in options.patterns:
         if pattern not in unit_patterns and not any(test.matches(pattern) for test in found):
-            raise Failure(f'no test has "{pattern}" in its name')
+            raise Failure(f'no test has "{pattern}" in its name; names look like pubsub/redis_cli or quorum/join_test')
 
     suites = sorted({test.suite for test in found})
     build.compile(report.console, [*unit_tests.targets_of(units), *(builds.BLACK_BOX_TARGETS if suites else ())])

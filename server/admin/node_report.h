@@ -11,6 +11,7 @@
 #include "base/ids.h"
 #include "server/admin/topology.h"
 #include "server/admin/transaction_report.h"
+#include "server/client/pubsub/subscriptions.h"
 #include "server/memory/memory_ledger.h"
 #include "server/node/worker/worker.h"
 #include "server/process/memory_use.h"

@@ -13,6 +13,8 @@
 
 namespace capstan {
 
+class Session;
+
 class AuditLog {
  public:
   using Words = std::span<const std::string_view>;

@@ -101,7 +101,8 @@ class CollectionOperations {
   uint64_t remove_expired_fields(const KeyRef& key, uint64_t limit, std::optional<int64_t> before_ms = {});
 
   // --- writes; ids and values are borrowed, so they must be arguments of the command or come from Evaluation::keep()
-  // Creates a missing key, and keeps the TTL. Returns the number of distinct ids that the write set had not put before.
+  // Creates a missing key, and keeps the key's TTL. A field gets the deadline of its Element, so it loses its old one.
+  // Returns the number of distinct ids that the write set had not put before.
   uint64_t put(const KeyRef& key, ElementKind kind, std::span<const Element> elements);
   // Replaces a key of any type, and its TTL, by at least one element.
   void assign(const KeyRef& key, ElementKind kind, std::span<const Element> elements);

@@ -11,6 +11,7 @@
 #include "server/process/text.h"
 #include "server/table/call.h"
 #include "server/table/command_families.h"
+#include "server/table/complete_row.h"
 #include "server/table/new_data.h"
 
 namespace capstan {
@@ -86,20 +87,6 @@ constexpr CommandFamily (*kFamilies[])() = {
     bloom_commands,
 };
 
-// Completes a row as CommandDefaults describes.
-CommandSpec with_defaults(CommandSpec row, const CommandDefaults& defaults) {
-  if (row.group.empty()) row.group = defaults.group;
-  row.protocol = std::max(row.protocol, defaults.protocol);
-  if (!row.subcommands.empty()) return row;
-  if (row.categories.empty()) row.categories = defaults.categories;
-  if (row.complexity.empty()) row.complexity = defaults.complexity;
-  if (row.name == "help") return row;
-  if (row.keys == KeyPositions{}) row.keys = defaults.keys;
-  if (row.scope == Scope::kConnection) row.scope = defaults.scope;
-  if (row.elements == ElementKind::kString) row.elements = defaults.elements;
-  return row;
-}
-
 // The commands of all families by name, each with its family's defaults.
 std::vector<std::pair<CommandSpec, CommandDefaults>> sorted_commands() {
   std::vector<std::pair<CommandSpec, CommandDefaults>> commands;
@@ -111,8 +98,6 @@ std::vector<std::pair<CommandSpec, CommandDefaults>> sorted_commands() {
   return commands;
 }
 
-bool is_newer_than_redis_7_0(const CommandSpec& row) { return row.since != "capstan" && row.since >= "7.2"; }
-
 Outcome run_if_kind_is_supported(Call& call);
 
 class CommandTable {
@@ -122,13 +107,10 @@ class CommandTable {
     size_t count = top.size();
     for (const auto& [row, defaults] : top) count += row.subcommands.size();
     rows_.reserve(count);
-    for (const auto& [row, defaults] : top) rows_.push_back(with_defaults(row, defaults));
+    for (const auto& [row, defaults] : top) rows_.push_back(complete_row(row, defaults));
     containers_.resize(count, nullptr);
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i, top[i].second);
     for (CommandSpec& row : rows_) {
-      if (row.arity > 0) row.flags |= kTrailingLevel;
-      if (row.group == "server") row.traits |= kServerState;
-      if (is_newer_than_redis_7_0(row)) row.protocol = first_version(Capability::kNewCommands);
       own_functions_.push_back(row.run);
       if (is_new_kind(row.elements) && (row.flags & kWrite) != 0) row.run = run_if_kind_is_supported;
       const bool movable =
@@ -174,7 +156,7 @@ class CommandTable {
     const size_t first = rows_.size();
     for (const CommandSpec& subcommand : spec.subcommands) {
       containers_[rows_.size()] = &spec;
-      CommandSpec& row = rows_.emplace_back(with_defaults(subcommand, defaults));
+      CommandSpec& row = rows_.emplace_back(complete_row(subcommand, defaults));
       row.protocol = std::max(row.protocol, spec.protocol);
       row.traits |= spec.traits & kKeepsCachingChoice;
     }
