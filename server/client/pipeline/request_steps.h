@@ -8,7 +8,7 @@
 #include "server/client/command_checks.h"
 #include "server/client/pipeline/pipeline_run.h"
 #include "server/commands/data/common/scan_across_shards.h"
-#include "server/http/exchange.h"
+#include "server/table/key_positions.h"
 
 namespace capstan {
 

@@ -73,9 +73,9 @@ class SmallDisks final : private SimulationObserver {
   }
 
   void count_rewrites(const SimulatedNode& node) {
-    counts_.merges += stats_of(node).merges;
-    counts_.compactions += stats_of(node).compactions;
-    counts_.salvages += stats_of(node).salvages;
+    counts_.merges += stats_of(node).figures["lmdb_merges"];
+    counts_.compactions += stats_of(node).figures["lmdb_compactions"];
+    counts_.salvages += stats_of(node).figures["lmdb_salvages"];
   }
 
   // Faults come often while a rewrite waits for its thread.
@@ -214,11 +214,11 @@ class SmallDisks final : private SimulationObserver {
     // A scrub compares each slot's rows with its digest.
     for (SimulatedNode& node : cluster_.nodes()) {
       await("the replica catches up", [&] { return node.keyspace().slots().keys(0) == keys_.size(); });
-      const uint64_t salvages = stats_of(node).salvages;
+      const uint64_t salvages = stats_of(node).figures["lmdb_salvages"];
       bool is_answered = false;
       cluster_.interrupt(node).shard().maintenance().scrub([&](const Result<>& done) { is_answered = done.ok(); });
       await("the scrub ends", [&] { return is_answered; });
-      BOOST_REQUIRE(stats_of(node).salvages == salvages);
+      BOOST_REQUIRE(stats_of(node).figures["lmdb_salvages"] == salvages);
     }
   }
 

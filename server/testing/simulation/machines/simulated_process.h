@@ -9,6 +9,7 @@
 #include <memory>
 #include <vector>
 
+#include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
 #include "server/node/membership/membership.h"
 #include "server/node/node.h"
