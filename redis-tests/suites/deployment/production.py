@@ -8,7 +8,7 @@ import re
 import subprocess
 
 from testbed.harness import wait_for
-from testbed.machines import machines
+from testbed.machines.machines import machines
 from testbed.marks import quick
 from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder

@@ -102,17 +102,18 @@ def test_a_copy_that_fits_only_compressed(context):
 
 
 def test_a_copy_that_outgrows_its_staged_size_leaves_room_to_delete(context):
-    """A sorted set stores each member twice."""
+    """A sorted set stores each member twice. The size is chosen for a disk that also has two workers' journals."""
     count = 76_000
     for deleted, kept in ("ab", "ba"):
-        with small_server(context, {"bulk-threshold": 1024}) as server:
+        with small_server(context, {"bulk-threshold": 1024, "io-threads": 2}) as server:
             members = sorted(incompressible(120, seed) for seed in range(count))
             for first in range(0, count, 500):
                 words = [word for member in members[first:first + 500] for word in (0, member)]
                 wait_for(lambda: not server.call("ZADD", "a", *words).is_error, "a write succeeds", DEADLINE_S)
             assert not server.call("SAVE").is_error
             assert server.call("COPY", "a", "b").value == 1
-            assert error_word(server.call(*strong(300, "ZCARD", "b"))) == "TRYAGAIN"
+            reply = server.call(*strong(300, "ZCARD", "b"))
+            assert error_word(reply) == "TRYAGAIN", reply
             assert server.call("DEL", deleted).value == 1
             wait_for(lambda: server.call("ZCARD", kept).value == count, "the other key is whole", DEADLINE_S)
             assert "a flush failed" not in server.log()
