@@ -1,5 +1,5 @@
-# Each top-level folder is a library, and its subfolders are its compile batches. docs/architecture.md says which
-# folder may include which, and `./capstan tidy` checks that.
+# Each top-level folder is a library, and its subfolders are its compile batches. docs/internals/architecture.md says
+# which folder may include which, and `./capstan tidy` checks that.
 cmake_minimum_required(VERSION 3.25)
 file(STRINGS server/process/version.h version REGEX kCapstanVersion)
 string(REGEX MATCH "[0-9]+[.][0-9]+[.][0-9]+" version "${version}")

@@ -26,7 +26,7 @@ from project_files import project_files
 
 ROOT = pathlib.Path(__file__).resolve().parent.parent
 
-# docs/architecture.md, "Folders". A folder may also include itself and what its own includes may include.
+# docs/internals/architecture.md, "Folders". A folder may also include itself and what its own includes may include.
 MAY_INCLUDE = {
     "base": {"base"},
     "resp": {"resp", "base"},

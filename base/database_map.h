@@ -1,5 +1,5 @@
 // Which stored database a client's database number stands for. SWAPDB changes this permutation instead of moving keys
-// (docs/model.md, "Database numbers").
+// (docs/internals/model.md, "Database numbers").
 #pragma once
 
 #include <optional>

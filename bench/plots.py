@@ -1,5 +1,6 @@
 #!/usr/bin/env python3
-"""Draws docs/plots/*.svg from the tables of docs/performance.md, so that each figure is recorded in one place."""
+"""Draws docs/plots/*.svg from the tables of docs/reference/performance.md, so that each figure is recorded in one
+place."""
 import argparse
 import dataclasses
 import pathlib
@@ -58,7 +59,7 @@ def draw_ratios(rows: list[dict[str, str]]) -> str:
 
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
-    page = (DOCS / "performance.md").read_text()
+    page = (DOCS / "reference/performance.md").read_text()
     pictures = {plot.name: draw(plot, table(page, plot.heading)) for plot in PLOTS}
     pictures["ratios"] = draw_ratios(table(page, RATIOS_HEADING))
     for name, picture in pictures.items():

@@ -1,5 +1,6 @@
 # Checks the compiler and finds the libraries, and stops with one list of everything that is missing or unsuitable.
-# docs/deployment.md lists the same requirements. The minimum versions are the oldest release series that is tested.
+# docs/reference/deployment.md lists the same requirements. The minimum versions are the oldest release series that is
+# tested.
 set(unmet "")
 
 # require_version(name debian-package found minimum [below]): `found` is empty if the library is missing.

@@ -8,7 +8,7 @@
     STALL_TIMEOUT = 0         sets stall-timeout in context.cluster(), so that a silent leader is replaced sooner
 
 `./capstan test` runs the tests with pytest's marker "quick": those that testbed.marks has marked, and those that the
-commands of docs/guarantees.md select.
+commands of docs/reference/guarantees.md select.
 
 A test that needs a compiler declares that with testbed.builds.needs_build.
 """
@@ -95,7 +95,7 @@ def as_pytest_function(function, build_failure=None, checks_guarantee=False):
             function(context)
         except Skip as reason:
             if checks_guarantee and "--deep" in str(reason):
-                pytest.fail("docs/guarantees.md names this check, so it must run without --deep")
+                pytest.fail("docs/reference/guarantees.md names this check, so it must run without --deep")
             pytest.skip(str(reason))
 
     return run

@@ -42,7 +42,7 @@ def command(build: Build, options: Options, suites: Iterable[pathlib.Path] = (FO
 
 
 def patterns_of_guarantees() -> list[str]:
-    """Returns the patterns in the commands of docs/guarantees.md."""
+    """Returns the patterns in the commands of docs/reference/guarantees.md."""
     return output_of([sys.executable, "-m", "testbed.guarantees"]).split()
 
 

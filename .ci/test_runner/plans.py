@@ -62,7 +62,7 @@ def run_quick(report: Report, options: Options) -> None:
 
     patterns = black_box.patterns_of_guarantees()
     if not any(test.matches(patterns) for test in tests):
-        raise Failure("docs/guarantees.md selects no unit test")
+        raise Failure("docs/reference/guarantees.md selects no unit test")
     quick = [test for test in tests if "quick" in test.labels or test.matches(patterns)]
 
     def idle_work(idle_report: Report) -> None:

@@ -1,5 +1,5 @@
-// Which shards exist, which slots each of them owns, and the split or merge that is running (docs/model.md, "Moving
-// slots"). It is part of the cluster map; a single node stores it in a file of its own. A plain value.
+// Which shards exist, which slots each of them owns, and the split or merge that is running (docs/internals/model.md,
+// "Moving slots"). It is part of the cluster map; a single node stores it in a file of its own. A plain value.
 #pragma once
 
 #include <cstdint>

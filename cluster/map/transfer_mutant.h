@@ -1,5 +1,5 @@
-// Deliberate violations of the rules for moving slots (docs/model.md, "Moving slots"). The simulator switches them on
-// one at a time, to show that its checks notice.
+// Deliberate violations of the rules for moving slots (docs/internals/model.md, "Moving slots"). The simulator switches
+// them on one at a time, to show that its checks notice.
 #pragma once
 
 #include <cstdint>

@@ -1,6 +1,6 @@
 // A whole Raft group in one process: replicas with their clocks, journals and drivers, a network between them, clients,
 // an operator, and faults of all of these, in simulated time and drawn from one seed, over the code that serves
-// (docs/development.md). After every turn of a replica what must hold is checked (simulator_checks.cc).
+// (docs/internals/development.md). After every turn of a replica what must hold is checked (simulator_checks.cc).
 //
 // A run has a phase with faults, after which only safety is asked for, and one without, at whose end everything must
 // have finished: one leader, the wanted members, a new entry applied by all. In some runs the disks then become slow,

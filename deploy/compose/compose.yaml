@@ -1,5 +1,5 @@
 # Three nodes with Prometheus, Grafana and Jaeger, for `docker compose` and `docker stack deploy`.
-# See docs/deployment.md.
+# See docs/reference/deployment.md.
 x-node: &node
   image: ${IMAGE:-capstan:0.7.0}
   environment:

@@ -1,8 +1,8 @@
 groups:
   - name: capstan
     rules:
-      # One alert for each problem of docs/monitoring.md. The labels `problem` and `severity` come from the server, and
-      # `capstan-admin status` has the details and the remedy.
+      # One alert for each problem of docs/reference/monitoring.md. The labels `problem` and `severity` come from the
+      # server, and `capstan-admin status` has the details and the remedy.
       - alert: CapstanNoLeader
         expr: kvstore_problem{problem="no-leader"} == 1
         for: 30s

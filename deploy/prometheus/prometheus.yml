@@ -1,4 +1,4 @@
-# Scrapes the three nodes of `./capstan up`. See docs/monitoring.md.
+# Scrapes the three nodes of `./capstan up`. See docs/reference/monitoring.md.
 global:
   scrape_interval: 5s
   evaluation_interval: 5s

@@ -1,4 +1,4 @@
-# The AWS resources for deploy/helm or deploy/kubernetes/eks. See docs/deployment.md.
+# The AWS resources for deploy/helm or deploy/kubernetes/eks. See docs/reference/deployment.md.
 terraform {
   required_version = ">= 1.8"
   required_providers {

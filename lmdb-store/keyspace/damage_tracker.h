@@ -1,5 +1,5 @@
-// Marks keys as lost to damage, and restores them (docs/storage.md). Reads of a lost key fail and records skip it,
-// until a record or a state transfer replaces it.
+// Marks keys as lost to damage, and restores them (docs/reference/storage.md). Reads of a lost key fail and records
+// skip it, until a record or a state transfer replaces it.
 //
 // A row in a lost range is an *unverified copy*: intact, but possibly outdated. No command sees it, although the slot
 // statistics count it.

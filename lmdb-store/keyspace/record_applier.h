@@ -41,7 +41,7 @@ class RecordApplier {
   // All keys were erased without a record. That counts as a clear, and ends record_digests().
   void note_all_erased();
 
-  // --- deferred elements (docs/model.md, "Large weak writes")
+  // --- deferred elements (docs/internals/model.md, "Large weak writes")
   // apply() may leave a key's packed elements for later. The key's existence, type and TTL are final at once. Whoever
   // needs its elements or digest has to wait, or call finish(). So has a flush.
   bool has_deferred() const { return !deferred_.empty(); }

@@ -1,5 +1,5 @@
-// Decides whether a shard may take another write (docs/architecture.md, "Back-pressure"). Writes use the credit up, and
-// flushes refill it. It does no I/O. Belongs to the shard's worker.
+// Decides whether a shard may take another write (docs/internals/architecture.md, "Back-pressure"). Writes use the
+// credit up, and flushes refill it. It does no I/O. Belongs to the shard's worker.
 //
 // The load is the share of the credit that is used. Background work stops at 3/4, and clients or replication alone at
 // 1. An eighth beyond that is open to whichever of the two has lately had less than its share.

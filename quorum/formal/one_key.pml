@@ -1,5 +1,6 @@
 /* STRONG commands beside weak writes, on one string key with three replicas. Quoted names are sections of
- * docs/model.md. `./capstan test formal_model` checks the model. To read a counterexample, copy this file and run:
+ * docs/internals/model.md. `./capstan test formal_model` checks the model. To read a counterexample, copy this file and
+ * run:
  *
  *   spin -DOFF=FixWinner -run -DNOREDUCE one_key.pml && spin -DOFF=FixWinner -t one_key.pml
  *

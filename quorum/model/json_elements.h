@@ -1,5 +1,5 @@
-// The elements of a JSON document (docs/model.md, "JSON documents"). A top-level member has its name as its id, and its
-// compact text as its value. The other ids begin with a byte that UTF-8 never has.
+// The elements of a JSON document (docs/internals/model.md, "JSON documents"). A top-level member has its name as its
+// id, and its compact text as its value. The other ids begin with a byte that UTF-8 never has.
 #pragma once
 
 #include <string_view>

@@ -1,6 +1,6 @@
 // A version is outlived if it had expired before a concurrent version was written. The later write began a new value,
-// so the outlived one is neither a sibling nor part of a sum (docs/model.md, "Expiry"). The join keeps it, because a
-// concurrent renewal of its TTL may still arrive.
+// so the outlived one is neither a sibling nor part of a sum (docs/internals/model.md, "Expiry"). The join keeps it,
+// because a concurrent renewal of its TTL may still arrive.
 #pragma once
 
 #include <optional>

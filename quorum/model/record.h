@@ -114,7 +114,7 @@ struct KeyEffect {
 };
 
 // A shard's part of a transaction is evaluated some time before it commits. The join treats its effects as if they had
-// been written then, so a weak write in between is concurrent with them (docs/model.md, "Transactions").
+// been written then, so a weak write in between is concurrent with them (docs/internals/model.md, "Transactions").
 struct EarlierEvaluation {
   Hlc hlc;  // the timestamp of the record's versions
   // For each writer of which the context covers more than the evaluation saw: the last record that it saw, or number 0.

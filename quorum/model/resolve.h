@@ -1,5 +1,5 @@
 // Conflict resolution: which values an element's versions stand for, which one a read returns, and how a STRONG read
-// makes that choice permanent (docs/model.md, "Resolution"). Pure functions, so every replica answers alike.
+// makes that choice permanent (docs/internals/model.md, "Resolution"). Pure functions, so every replica answers alike.
 #pragma once
 
 #include <functional>

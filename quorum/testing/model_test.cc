@@ -1,4 +1,4 @@
-// The model's properties over the real code (docs/model.md), and the proof that they would notice a broken
+// The model's properties over the real code (docs/internals/model.md), and the proof that they would notice a broken
 // rule: every mutant is caught. A longer run, with seeds never used before:
 //   CAPSTAN_RUNS=100 quorum-testing-tests --run_test=model_test/new_seeds_do_too
 //

@@ -1,6 +1,6 @@
-// The keys of the weak writes that have not settled (docs/model.md, "Settling"). A STRONG command on such a key waits
-// until a committed Raft entry has those writes in its context. A follower tracks the keys only while it serves STRONG
-// reads. Other keys may count too (last_write_index.h). Belongs to the shard's worker.
+// The keys of the weak writes that have not settled (docs/internals/model.md, "Settling"). A STRONG command on such a
+// key waits until a committed Raft entry has those writes in its context. A follower tracks the keys only while it
+// serves STRONG reads. Other keys may count too (last_write_index.h). Belongs to the shard's worker.
 #pragma once
 
 #include <cstdint>

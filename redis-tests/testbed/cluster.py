@@ -25,7 +25,7 @@ POLL_TIMEOUT_S = 2.0  # of a question to a node that may be in no state to answe
 KEYS_PER_READ = 500
 SECRET = "secret open-sesame"
 
-# What an error says about the command: docs/errors.md.
+# What an error says about the command: docs/reference/errors.md.
 NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "STALE")
 MAYBE_APPLIED = ("UNCERTAIN",)
 APPLIED, REFUSED, UNKNOWN = "applied", "refused", "unknown"

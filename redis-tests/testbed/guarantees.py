@@ -1,4 +1,5 @@
-"""Reads the tables of docs/guarantees.md. As a program, it prints the patterns of their commands, one per line."""
+"""Reads the tables of docs/reference/guarantees.md. As a program, it prints the patterns of their commands, one per
+line."""
 
 import functools
 import pathlib
@@ -17,13 +18,13 @@ def parse_row(line: str) -> Row:
     guarantee, exceptions, check, command = (cell.strip() for cell in line.strip("|").split("|"))
     checks, arguments = re.findall(r"`([^`]+)`", check), re.fullmatch(r"`\./capstan test ([\w/ ]+)`", command)
     if not (guarantee and exceptions and checks and arguments):
-        raise ValueError("incomplete row in docs/guarantees.md: " + line)
+        raise ValueError("incomplete row in docs/reference/guarantees.md: " + line)
     return Row(checks, arguments[1].split())
 
 
 @functools.cache
 def rows() -> list[Row]:
-    lines = pathlib.Path(ROOT, "docs/guarantees.md").read_text(encoding="utf-8").splitlines()
+    lines = pathlib.Path(ROOT, "docs/reference/guarantees.md").read_text(encoding="utf-8").splitlines()
     return [parse_row(line) for line in lines if re.match(r"\|(?! Guarantee \||---)", line)]
 
 

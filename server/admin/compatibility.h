@@ -1,4 +1,4 @@
-// docs/compatibility.md, made from the command table and the directive table.
+// docs/reference/compatibility.md, made from the command table and the directive table.
 #pragma once
 
 #include <string>

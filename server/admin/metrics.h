@@ -1,4 +1,4 @@
-// The node's metrics in Prometheus' text format (docs/monitoring.md).
+// The node's metrics in Prometheus' text format (docs/reference/monitoring.md).
 #pragma once
 
 #include <string>

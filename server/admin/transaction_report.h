@@ -13,7 +13,7 @@ namespace capstan {
 
 class Worker;
 
-// A transaction as its coordinator or one participant sees it. docs/transactions.md lists the values.
+// A transaction as its coordinator or one participant sees it. docs/reference/transactions.md lists the values.
 struct TransactionEntry {
   std::string id;  // empty while the request is queued
   std::string_view role;

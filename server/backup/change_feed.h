@@ -1,6 +1,6 @@
 // One replica's change feed: the snapshot and the transactions behind backups, the archive and standby clusters
-// (docs/tools.md, "The change feed"). While the shard has a subscriber, every replica logs what it applies, so a reader
-// can continue after a restart and at the next leader. Belongs to the shard's worker.
+// (docs/internals/tools.md, "The change feed"). While the shard has a subscriber, every replica logs what it applies,
+// so a reader can continue after a restart and at the next leader. Belongs to the shard's worker.
 #pragma once
 
 #include "base/result.h"

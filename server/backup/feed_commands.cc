@@ -118,7 +118,7 @@ Outcome feed_history(Call& call) {
 Outcome feed_help(Call& call) {
   return reply_help(call, "CHANGEFEED",
                     {"APPLY, ATTACH, ERASE, HISTORY, READ, STAGE, STANDBY, STATUS, SUBSCRIBE",
-                     "    Internal to capstan-admin; see docs/backup.md."});
+                     "    Internal to capstan-admin; see docs/reference/backup.md."});
 }
 
 constexpr CommandDefaults kDefaults = {.keys = {2, 2, 1},

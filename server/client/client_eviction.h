@@ -1,5 +1,6 @@
-// Enforces maxmemory-clients on the connections of one worker (docs/clients.md, "Memory and idle clients"). Workers
-// share only the node's sum. When that is too high, each worker that has more than its even share closes clients.
+// Enforces maxmemory-clients on the connections of one worker (docs/reference/clients.md, "Memory and idle clients").
+// Workers share only the node's sum. When that is too high, each worker that has more than its even share closes
+// clients.
 #pragma once
 
 #include "server/client/connection.h"

@@ -1,5 +1,5 @@
-// Recognises the client libraries that would misread the usual replies (docs/clients.md). client_library.cc has the one
-// table of them; other code asks for a quirk, and never for a library.
+// Recognises the client libraries that would misread the usual replies (docs/reference/clients.md). client_library.cc
+// has the one table of them; other code asks for a quirk, and never for a library.
 #pragma once
 
 #include <cstdint>

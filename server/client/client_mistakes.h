@@ -16,7 +16,7 @@ struct CommandSpec;
 inline constexpr std::string_view kMisplacedLevelRemedy =
     "Put CONSISTENCY and the level before the command, or use a login with that level.";
 inline constexpr std::string_view kWeakUseRemedy =
-    "Give locks and queues a login with consistency=strong; see docs/regions.md#a-level-for-each-use.";
+    "Give locks and queues a login with consistency=strong; see docs/reference/regions.md#a-level-for-each-use.";
 
 class ClientMistakes {
  public:

@@ -1,4 +1,4 @@
-// The directive maxmemory-clients (docs/clients.md, "Memory and idle clients").
+// The directive maxmemory-clients (docs/reference/clients.md, "Memory and idle clients").
 #pragma once
 
 #include "server/config/directives.h"

@@ -1,4 +1,5 @@
-// The files of the cluster secrets, which SIGHUP reads again (docs/security.md, "Rotating the cluster secret").
+// The files of the cluster secrets, which SIGHUP reads again (docs/reference/security.md, "Rotating the cluster
+// secret").
 #pragma once
 
 #include <span>

@@ -1,4 +1,4 @@
-// maxmemory and the directives that go with it (docs/caching.md).
+// maxmemory and the directives that go with it (docs/reference/caching.md).
 #pragma once
 
 #include <cstdint>

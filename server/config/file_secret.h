@@ -1,4 +1,4 @@
-// A password or cluster secret that is read from a file (docs/configuration.md, "Secrets").
+// A password or cluster secret that is read from a file (docs/reference/configuration.md, "Secrets").
 #pragma once
 
 #include <span>

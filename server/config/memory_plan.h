@@ -1,5 +1,5 @@
-// Divides a node's memory among its uses (docs/storage.md, "Memory"). Work slows down or takes turns when its share is
-// full. A single request may exceed a share, and rows then give way (client/row_room.h).
+// Divides a node's memory among its uses (docs/reference/storage.md, "Memory"). Work slows down or takes turns when its
+// share is full. A single request may exceed a share, and rows then give way (client/row_room.h).
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// min-replicas-to-write and the directives that go with it (docs/consistency.md).
+// min-replicas-to-write and the directives that go with it (docs/reference/consistency.md).
 #pragma once
 
 #include <cstdint>

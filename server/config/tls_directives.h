@@ -1,4 +1,4 @@
-// The directives of TLS (docs/security.md). Nothing here reads a file.
+// The directives of TLS (docs/reference/security.md). Nothing here reads a file.
 #pragma once
 
 #include "server/config/directives.h"

@@ -1,4 +1,4 @@
-// The stored form of a bulk write (docs/model.md and lmdb-store/FORMAT.md, "Bulk writes").
+// The stored form of a bulk write (docs/internals/model.md and lmdb-store/FORMAT.md, "Bulk writes").
 //
 // Its staging key is a hash in kBulkDatabase with the name, and so the slot, of the key that is written.
 #pragma once

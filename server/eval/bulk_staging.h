@@ -1,5 +1,5 @@
 // The chunks of one bulk write before its commit: a buffer, and those that are stored under its staging key
-// (docs/model.md, "Bulk writes").
+// (docs/internals/model.md, "Bulk writes").
 #pragma once
 
 #include <deque>

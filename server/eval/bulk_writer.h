@@ -1,5 +1,5 @@
-// Stages and commits one bulk write (docs/model.md, "Bulk writes") for a command that runs over many loop iterations.
-// Destroying it before commit() abandons the write; BulkApplier then deletes what was staged.
+// Stages and commits one bulk write (docs/internals/model.md, "Bulk writes") for a command that runs over many loop
+// iterations. Destroying it before commit() abandons the write; BulkApplier then deletes what was staged.
 //
 // In a transaction's branch, the branch stages the chunks and adds the intent. A writer's log stages nothing: its one
 // record has the elements packed.

@@ -4,7 +4,8 @@
 // hash or set lasts until its next change. Reads by hash leave out the edits of a JSON document.
 //
 // A hash field that has expired is hidden, but it keeps its rank and counts towards the size until it is removed. So
-// only at() and walk() show such fields. At STRONG, a command that depends on one removes it (docs/model.md, "Expiry").
+// only at() and walk() show such fields. At STRONG, a command that depends on one removes it (docs/internals/model.md,
+// "Expiry").
 #pragma once
 
 #include <absl/functional/function_ref.h>

@@ -1,5 +1,6 @@
 // Tracks what a STRONG record at a leader depends on beyond the committed state: pending Raft entries, and weak writes
-// that have not settled (docs/model.md, "STRONG" and "Settling"). The reply must wait until those have committed.
+// that have not settled (docs/internals/model.md, "STRONG" and "Settling"). The reply must wait until those have
+// committed.
 #pragma once
 
 #include "lmdb-store/keyspace/keyspace.h"

@@ -66,8 +66,8 @@ class Evaluation {
     memory().charge(bytes.size());
     return state_.writes.effects.keep(bytes);
   }
-  // The time with which TTLs are compared. A TTL at or before it would not count (docs/model.md, "Expiry"), so a
-  // command removes the key instead of setting one.
+  // The time with which TTLs are compared. A TTL at or before it would not count (docs/internals/model.md, "Expiry"),
+  // so a command removes the key instead of setting one.
   int64_t now_ms() const { return state_.writes.now_ms; }
   // The log that the record is for.
   LogId log() const { return state_.writes.dot().log; }
@@ -75,7 +75,7 @@ class Evaluation {
   Hlc timestamp() const { return state_.writes.effects.record().hlc; }
   // The protocol version that all nodes support. Newer messages and record kinds are accepted, but not produced.
   ProtocolVersion protocol_version() const { return state_.writer.protocol_version(); }
-  // Whether the command runs on a node that cannot see the stored data (docs/consistency.md, "Blind writes").
+  // Whether the command runs on a node that cannot see the stored data (docs/reference/consistency.md, "Blind writes").
   bool is_blind() const { return blind_; }
   // nullptr if the keyspace does not belong to a shard.
   KeyUsage* usage() const { return usage_; }

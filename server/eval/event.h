@@ -11,7 +11,7 @@
 
 namespace capstan {
 
-// Names a message that two leaders may publish (docs/model.md, "Lost calls").
+// Names a message that two leaders may publish (docs/internals/model.md, "Lost calls").
 struct MessageId {
   uint64_t stream = 0;    // 0: it is published only once
   uint64_t position = 0;  // rises within the stream. An event takes two, one for each of its channels.

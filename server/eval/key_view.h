@@ -1,5 +1,5 @@
 // Shows one key at a time through three layers: the applied keyspace, the leader's pending records, and the write set.
-// It hides expired keys, and at STRONG adds their removal to the write set (docs/model.md, "Expiry").
+// It hides expired keys, and at STRONG adds their removal to the write set (docs/internals/model.md, "Expiry").
 //
 // A command usually reads one key several times, so the last key stays loaded. It is recognised by the address of its
 // name. Call invalidate() after changing the key, or when that address may be reused.

@@ -1,5 +1,5 @@
 // The rules of the data model that writes of all types share: creating a key, carrying its TTL along, marking a
-// version's origin, and choosing between an amendment and a put (docs/model.md, "Expiry" and "Counters").
+// version's origin, and choosing between an amendment and a put (docs/internals/model.md, "Expiry" and "Counters").
 //
 // A write is a sequence of these steps, followed by KeyView::invalidate(). Names, ids and values are borrowed.
 #pragma once

@@ -1,4 +1,5 @@
-// The times at which everything that a transaction has read was true together (docs/model.md, "Transactions", rule 10).
+// The times at which everything that a transaction has read was true together (docs/internals/model.md, "Transactions",
+// rule 10).
 #pragma once
 
 #include <algorithm>

@@ -1,5 +1,6 @@
-// Decides when a follower may evaluate a STRONG read itself (docs/model.md, "Reads at followers"). A read takes a
-// ticket when it arrives. One request for a read index then serves all tickets that were taken before it was sent.
+// Decides when a follower may evaluate a STRONG read itself (docs/internals/model.md, "Reads at followers"). A read
+// takes a ticket when it arrives. One request for a read index then serves all tickets that were taken before it was
+// sent.
 //
 // Forwarding is always correct too. So after any trouble a shard's reads are forwarded, until a request that no read
 // waits for has succeeded. Belongs to the worker.

@@ -1,6 +1,6 @@
-// Decides from the Raft log what has become of a call whose answer was lost (docs/model.md, "Lost calls"). The calling
-// node puts such a task back into its client's queue, so it reaches the current leader like any other, and in its
-// order. Belongs to the worker.
+// Decides from the Raft log what has become of a call whose answer was lost (docs/internals/model.md, "Lost calls").
+// The calling node puts such a task back into its client's queue, so it reaches the current leader like any other, and
+// in its order. Belongs to the worker.
 #pragma once
 
 #include <map>

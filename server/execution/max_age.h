@@ -1,4 +1,4 @@
-// The option MAXAGE (docs/model.md, "MAXAGE").
+// The option MAXAGE (docs/internals/model.md, "MAXAGE").
 #pragma once
 
 #include "server/execution/task.h"

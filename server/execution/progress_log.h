@@ -1,5 +1,5 @@
-// The recent ends of one connection's slow requests, from which its other requests count their time (docs/model.md,
-// "Timeouts"). All times are on the monotonic clock. A pure value.
+// The recent ends of one connection's slow requests, from which its other requests count their time
+// (docs/internals/model.md, "Timeouts"). All times are on the monotonic clock. A pure value.
 #pragma once
 
 #include <algorithm>

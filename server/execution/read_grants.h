@@ -1,5 +1,5 @@
 // The leader's side of STRONG reads at followers: it answers their requests for a read index once its leadership is
-// confirmed (docs/model.md, "Reads at followers"). Belongs to the worker.
+// confirmed (docs/internals/model.md, "Reads at followers"). Belongs to the worker.
 #pragma once
 
 #include <vector>

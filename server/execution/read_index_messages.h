@@ -1,4 +1,4 @@
-// The messages by which a follower gets a read index (docs/model.md, "Reads at followers"):
+// The messages by which a follower gets a read index (docs/internals/model.md, "Reads at followers"):
 //   readindex 1 <shard> ask <round>
 //   readindex 1 <shard> grant <round> <term> <clock> <settled> <last index> <time>
 //   readindex 1 <shard> decline <round>

@@ -1,6 +1,6 @@
-// Makes requests take turns while large replies fill the share of their clients' node (docs/clients.md, "Taking
-// turns"). A turn reserves the expected size of the reply until that reaches the ReplyWindow or the connection. A
-// request waits only before it starts, so it holds no locks. Belongs to the worker.
+// Makes requests take turns while large replies fill the share of their clients' node (docs/reference/clients.md,
+// "Taking turns"). A turn reserves the expected size of the reply until that reaches the ReplyWindow or the connection.
+// A request waits only before it starts, so it holds no locks. Belongs to the worker.
 #pragma once
 
 #include <map>

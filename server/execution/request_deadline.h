@@ -1,4 +1,5 @@
-// When a request's timeout ends (docs/model.md, "Timeouts"). All times are on the monotonic clock. A pure value.
+// When a request's timeout ends (docs/internals/model.md, "Timeouts"). All times are on the monotonic clock. A pure
+// value.
 #pragma once
 
 #include <algorithm>

@@ -1,6 +1,6 @@
-// Finds the groups among the requests that a worker takes one after the other (docs/model.md, "Groups"). A group
-// consists of consecutive plain STRONG commands of one connection for one shard. At the leader they share a Raft entry
-// (SharedRecord) and a held reply (FollowingReplies). At a node that forwards them they share a task (CallGroup).
+// Finds the groups among the requests that a worker takes one after the other (docs/internals/model.md, "Groups"). A
+// group consists of consecutive plain STRONG commands of one connection for one shard. At the leader they share a Raft
+// entry (SharedRecord) and a held reply (FollowingReplies). At a node that forwards them they share a task (CallGroup).
 //
 // A group forms only inside a Scope, from requests that have already arrived. Belongs to the worker.
 #pragma once

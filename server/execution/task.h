@@ -83,7 +83,8 @@ struct Transaction {
   std::string replies = {};  // what on_done gets a view of, and may free early
 };
 
-// The commands of consecutive requests of one connection, as one transaction with locks (docs/model.md, "Runs").
+// The commands of consecutive requests of one connection, as one transaction with locks (docs/internals/model.md,
+// "Runs").
 struct Run {
   enum class Ending : uint8_t {
     kReturned,   // no effect: the requests go back into their connection's queue
@@ -191,7 +192,7 @@ struct RemotePart {
   CountedBytes memory = {};    // a local task counts towards its connection instead
 };
 
-// Identifies a forwarded STRONG task in the Raft log, however often it is sent (docs/model.md, "Lost calls").
+// Identifies a forwarded STRONG task in the Raft log, however often it is sent (docs/internals/model.md, "Lost calls").
 struct CallTicket {
   uint64_t caller = 0;       // names the connection and the start of its node
   uint64_t number = 0;       // rises in the connection's order; 0: the task has no ticket

@@ -1,5 +1,5 @@
-// Decides how much time a request has left (docs/model.md, "Timeouts"). Belongs to the worker. Each worker has a copy
-// of the ProgressLog of each connection that has slow requests on this node. Other connections cost nothing.
+// Decides how much time a request has left (docs/internals/model.md, "Timeouts"). Belongs to the worker. Each worker
+// has a copy of the ProgressLog of each connection that has slow requests on this node. Other connections cost nothing.
 #pragma once
 
 #include "cluster/net/computations.h"

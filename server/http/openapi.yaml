@@ -2,7 +2,7 @@ openapi: 3.0.3
 info:
   title: Capstan HTTP API
   version: "1"
-  description: Strings and any commands at a consistency level per request, and the state of the cluster. See docs/http.md.
+  description: Strings and any commands at a consistency level per request, and the state of the cluster. See docs/reference/http.md.
 servers:
   - url: http://127.0.0.1:8081
 security: [{}, {basic: []}, {bearer: []}]
@@ -276,7 +276,7 @@ paths:
   /ready:
     get:
       operationId: ready
-      summary: Succeeds while this node is ready for clients. See docs/monitoring.md.
+      summary: Succeeds while this node is ready for clients. See docs/reference/monitoring.md.
       parameters:
         - name: consistency
           in: query

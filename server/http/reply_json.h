@@ -1,5 +1,6 @@
 // Converts RESP3 replies to JSON. A value that JSON cannot express becomes an object with one member whose name starts
-// with a dollar sign (docs/http.md, "Results"). A map with such a key is a "$map", so data never passes for a tag.
+// with a dollar sign (docs/reference/http.md, "Results"). A map with such a key is a "$map", so data never passes for a
+// tag.
 #pragma once
 
 #include <nlohmann/json.hpp>

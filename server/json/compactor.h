@@ -1,5 +1,5 @@
 // Frees the text that a member's edits hide, without changing how the member merges with concurrent writes
-// (docs/model.md, "JSON documents"). All methods may throw a Rejection.
+// (docs/internals/model.md, "JSON documents"). All methods may throw a Rejection.
 #pragma once
 
 #include <string>

@@ -1,5 +1,6 @@
 // Reads a stored document as a tree. It finds each value in its parent's text, and then applies the edits at the
-// value's address (elements.h). docs/model.md, "JSON documents", has the rules. All methods may throw a Rejection.
+// value's address (elements.h). docs/internals/model.md, "JSON documents", has the rules. All methods may throw a
+// Rejection.
 #pragma once
 
 #include <absl/container/inlined_vector.h>

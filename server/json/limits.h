@@ -1,4 +1,5 @@
-// The limits of JSON values and paths (docs/types.md, "JSON limits"). All errors here are ready to be replied.
+// The limits of JSON values and paths (docs/reference/types.md, "JSON limits"). All errors here are ready to be
+// replied.
 #pragma once
 
 #include <algorithm>

@@ -1,5 +1,5 @@
-// The charges of a node: how much memory its buffers, tables and caches hold, by share (docs/storage.md, "Memory").
-// Rows get what the other shares leave. Any thread may use it.
+// The charges of a node: how much memory its buffers, tables and caches hold, by share (docs/reference/storage.md,
+// "Memory"). Rows get what the other shares leave. Any thread may use it.
 #pragma once
 
 #include <array>

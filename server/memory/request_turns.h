@@ -1,4 +1,5 @@
-// Makes a worker's clients take turns to send while their requests fill a share (docs/clients.md, "Taking turns").
+// Makes a worker's clients take turns to send while their requests fill a share (docs/reference/clients.md, "Taking
+// turns").
 //
 // A request that is half read frees its memory only by finishing, and its final size may be unknown. So while such
 // requests fill the share, one client per worker, the *finisher*, is read until its request is complete. It does no

@@ -1,4 +1,5 @@
-// The rule that decides whether a client may take more of a share of memory (docs/clients.md, "Taking turns").
+// The rule that decides whether a client may take more of a share of memory (docs/reference/clients.md, "Taking
+// turns").
 //
 // A client never waits while it stays within its fair part, however much the other clients hold. Beyond that part it
 // needs room in the share. Holders may never free their memory, so a waiting client also advances after a delay, which

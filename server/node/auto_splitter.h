@@ -1,6 +1,6 @@
-// Splits the shards that exceed shard-split-size, the largest first (docs/cluster.md, "Automatic splits"). The reported
-// size only nominates a shard: its keys are measured before a split begins. It acts at the leader of shard 0, or on a
-// single node. Belongs to worker 0.
+// Splits the shards that exceed shard-split-size, the largest first (docs/reference/cluster.md, "Automatic splits").
+// The reported size only nominates a shard: its keys are measured before a split begins. It acts at the leader of shard
+// 0, or on a single node. Belongs to worker 0.
 #pragma once
 
 #include <cstdint>

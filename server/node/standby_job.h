@@ -1,6 +1,7 @@
 // The operations on all shards of a standby: installing a staged copy, CAPSTAN PROMOTE and CAPSTAN DEMOTE
-// (docs/tools.md, "The standby link"). They run the steps of server/backup/standby_steps.h at the shards' leaders. All
-// progress is stored in the shards, so jobs may overlap, and any node can finish an installation that another began.
+// (docs/internals/tools.md, "The standby link"). They run the steps of server/backup/standby_steps.h at the shards'
+// leaders. All progress is stored in the shards, so jobs may overlap, and any node can finish an installation that
+// another began.
 #pragma once
 
 #include <deque>

@@ -65,7 +65,8 @@ void UserStore::start() {
   for (unsigned i = 0; i < node_.workers(); ++i) node_.worker(i).host().access().adopt_users(users);
   if (!configured_.empty() && acl::describe_users(configured_) != acl::describe_users(users))
     log_warning(
-        "the stored ACL users differ from those of the configuration, and take precedence (see docs/security.md)");
+        "the stored ACL users differ from those of the configuration, and take precedence (see "
+        "docs/reference/security.md)");
   const std::string& password = settings->require_pass;
   if (!password.empty() && !acl::effective_default_user(users, password).has_password(password))
     log_warning("requirepass has no effect, because the ACL user `default` is not `nopass`");

@@ -1,6 +1,6 @@
 // What each error reply means: its cause, whether the command took effect, and which clients retry it. Replies travel
 // between workers and nodes as RESP, so they are classified by their text. A test compares the table with
-// docs/errors.md.
+// docs/reference/errors.md.
 #pragma once
 
 #include <cstdint>

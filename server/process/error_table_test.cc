@@ -11,7 +11,7 @@ BOOST_AUTO_TEST_SUITE(error_table_test)
 using Effect = ErrorClass::Effect;
 
 BOOST_AUTO_TEST_CASE(the_manual_agrees_with_the_table) {
-  std::ifstream page(CAPSTAN_SOURCE_DIR "/docs/errors.md");
+  std::ifstream page(CAPSTAN_SOURCE_DIR "/docs/reference/errors.md");
   BOOST_REQUIRE(page.is_open());
   std::set<const ErrorClass*> documented;
   for (std::string line; std::getline(page, line);) {
@@ -27,7 +27,7 @@ BOOST_AUTO_TEST_CASE(the_manual_agrees_with_the_table) {
   for (const ErrorClass& row : error_table()) {
     const bool is_as_in_redis = row.first_words == "OOM" || row.first_words == "BUSY";
     if ((row.is_temporary_refusal() && !is_as_in_redis) || row.effect != Effect::kNone)
-      BOOST_TEST(documented.contains(&row), "docs/errors.md lacks " << row.first_words << row.marker);
+      BOOST_TEST(documented.contains(&row), "docs/reference/errors.md lacks " << row.first_words << row.marker);
   }
 }
 

@@ -1,5 +1,5 @@
-// How much of a node's memory one request may need (docs/storage.md, "Large requests"). A request that needs more
-// would endanger the node even if it were alone, so it is refused without effect.
+// How much of a node's memory one request may need (docs/reference/storage.md, "Large requests"). A request that needs
+// more would endanger the node even if it were alone, so it is refused without effect.
 #pragma once
 
 #include <cstdint>

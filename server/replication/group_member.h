@@ -173,7 +173,7 @@ class GroupMember {
   // Whether the applied state has all that was committed so long ago (consensus::Group::current_since).
   bool current_since(consensus::Time since) const;
 
-  // --- reads at followers (docs/model.md)
+  // --- reads at followers (docs/internals/model.md)
   // On the leader: when a follower's read index may leave. Precondition: serves().
   consensus::ReadPoint read_point(consensus::Time now);
   // On a follower: whether unsettled() is kept up to date. Leadership and a state transfer end that.

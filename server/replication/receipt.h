@@ -1,5 +1,5 @@
 // A receipt holds the reply to a forwarded call. Receipts follow the record in a Raft entry, so a reply and its effect
-// are kept or lost together (docs/model.md, "Lost calls"). lmdb-store/FORMAT.md has the grammar.
+// are kept or lost together (docs/internals/model.md, "Lost calls"). lmdb-store/FORMAT.md has the grammar.
 #pragma once
 
 #include <deque>

@@ -1,5 +1,5 @@
-// Where a replica stands on its way back after a start or an absence (docs/model.md). The state is derived from the
-// replica's parts each time it is asked for, so it cannot disagree with them.
+// Where a replica stands on its way back after a start or an absence (docs/internals/model.md). The state is derived
+// from the replica's parts each time it is asked for, so it cannot disagree with them.
 #pragma once
 
 #include <cstdint>

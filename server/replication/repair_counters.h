@@ -1,4 +1,4 @@
-// A replica's counters of anti-entropy and state transfers since the process started (docs/storage.md).
+// A replica's counters of anti-entropy and state transfers since the process started (docs/reference/storage.md).
 #pragma once
 
 #include <cstdint>

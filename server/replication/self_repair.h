@@ -1,5 +1,5 @@
-// Restores the keys that this replica has lost to damage (docs/storage.md). A leader hands over first, and a follower
-// copies these keys from the other replicas in turn. They may have lost the same keys, so attempts back off,
+// Restores the keys that this replica has lost to damage (docs/reference/storage.md). A leader hands over first, and a
+// follower copies these keys from the other replicas in turn. They may have lost the same keys, so attempts back off,
 // and the replica serves its intact keys in between. Belongs to the shard's worker.
 #pragma once
 

@@ -1,6 +1,6 @@
-// The Raft entry that consecutive commands of one connection share (docs/model.md, "Groups"), until the leader appends
-// it. The commands' records have the same dot, timestamp and context, and distinct keys. So the entry is an ordinary
-// record with all their keys, followed by all their receipts.
+// The Raft entry that consecutive commands of one connection share (docs/internals/model.md, "Groups"), until the
+// leader appends it. The commands' records have the same dot, timestamp and context, and distinct keys. So the entry is
+// an ordinary record with all their keys, followed by all their receipts.
 #pragma once
 
 #include <absl/functional/function_ref.h>

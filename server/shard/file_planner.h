@@ -1,5 +1,5 @@
-// Decides what happens next to a shard's data file (docs/storage.md, "Returning disk space"). It is a pure function of
-// the file's facts; StoreMaintenance gathers them and carries the decision out.
+// Decides what happens next to a shard's data file (docs/reference/storage.md, "Returning disk space"). It is a pure
+// function of the file's facts; StoreMaintenance gathers them and carries the decision out.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
 // Keeps commands away from locked keys, and tells when to retry them. A lock belongs to a transaction's branch, or to a
-// bulk write that has committed but is not fully applied (docs/model.md, "Transactions" and "Bulk writes").
+// bulk write that has committed but is not fully applied (docs/internals/model.md, "Transactions" and "Bulk writes").
 // Belongs to the shard's worker.
 //
 // `strong` selects the state with the leader's pending records, instead of the applied one.

@@ -1,6 +1,6 @@
-// Carries out the operator's decisions on a replica's lost keys (docs/recovery.md, "Damaged keys"). The other replicas
-// copy the result of ACCEPT-LOSS and KEEP-COPIES, so these two first wait for a survey of them all (loss_survey.h).
-// Belongs to the shard's worker.
+// Carries out the operator's decisions on a replica's lost keys (docs/reference/recovery.md, "Damaged keys"). The other
+// replicas copy the result of ACCEPT-LOSS and KEEP-COPIES, so these two first wait for a survey of them all
+// (loss_survey.h). Belongs to the shard's worker.
 #pragma once
 
 #include <deque>

@@ -109,7 +109,7 @@ class Shard {
   lmdb_store::Position flushed_position() const;
   Result<> replay(uint8_t entry_type, uint64_t position, std::string_view payload);
   // `journal` outlives the shard. `tail_cut`: recovery has discarded entries that had been written, so a single node's
-  // log gets a new identity (docs/model.md, "Identities").
+  // log gets a new identity (docs/internals/model.md, "Identities").
   Result<> start(lmdb_store::Journal& journal, bool tail_cut = false);
   // Ends a running flush, and with `flush` writes the remaining rows on this thread. If that takes until the deadline,
   // a time of monotonic_ms(), it fails and leaves them to the journal.

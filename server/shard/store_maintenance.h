@@ -1,5 +1,5 @@
-// Schedules the background work on a shard's data file (docs/storage.md): the preload after a start, scrubs, the
-// salvage of a damaged file, and compactions, which also migrate format 2. file_planner.h decides on the rewrites.
+// Schedules the background work on a shard's data file (docs/reference/storage.md): the preload after a start, scrubs,
+// the salvage of a damaged file, and compactions, which also migrate format 2. file_planner.h decides on the rewrites.
 // Belongs to the shard's worker.
 #pragma once
 

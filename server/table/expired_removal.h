@@ -1,6 +1,6 @@
 // A key that has expired here may have been renewed at a node that is cut off, and then returns. A weak command that
-// removes data must still hold in that case (docs/model.md, "Expiry"). So it replies as for a missing key, and then
-// runs once more on the expired data, only for its removals.
+// removes data must still hold in that case (docs/internals/model.md, "Expiry"). So it replies as for a missing key,
+// and then runs once more on the expired data, only for its removals.
 //
 // Pops and moves do not, because no client would get the elements that they removed.
 #pragma once

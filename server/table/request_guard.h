@@ -1,4 +1,4 @@
-// Stops a command whose request needs more memory than the node can give it (docs/storage.md, "Large
+// Stops a command whose request needs more memory than the node can give it (docs/reference/storage.md, "Large
 // requests"). It watches the thread's output buffers and the evaluation's MemoryMeter for as long as it exists.
 //
 // A request needs the larger of two amounts: what its evaluation has allocated, and what its reply and its record will

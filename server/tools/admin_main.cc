@@ -1,4 +1,4 @@
-// capstan-admin: administers a running cluster through any of its nodes (docs/admin.md).
+// capstan-admin: administers a running cluster through any of its nodes (docs/reference/admin.md).
 #include <algorithm>
 #include <cmath>
 #include <csignal>

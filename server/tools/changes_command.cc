@@ -1,4 +1,4 @@
-// The arguments and the output of changes (docs/changes.md).
+// The arguments and the output of changes (docs/reference/changes.md).
 #include <iostream>
 #include <utility>
 

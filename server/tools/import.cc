@@ -1,4 +1,5 @@
-// capstan-admin import: loads an RDB file, or copies a live Redis and follows it until cut-over (docs/migration.md).
+// capstan-admin import: loads an RDB file, or copies a live Redis and follows it until cut-over
+// (docs/reference/migration.md).
 #include <algorithm>
 #include <filesystem>
 #include <iostream>

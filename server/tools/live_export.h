@@ -1,5 +1,5 @@
 // capstan-admin export --to: copies all data to a running Redis, and keeps it current until the cut-over
-// (docs/export.md). The parts are in export/.
+// (docs/reference/export.md). The parts are in export/.
 #pragma once
 
 #include "server/tools/feed_endpoint.h"

@@ -1,4 +1,4 @@
-# Needs the secret `capstan`, with the keys `password` and `cluster-secret`. See docs/deployment.md.
+# Needs the secret `capstan`, with the keys `password` and `cluster-secret`. See docs/reference/deployment.md.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: capstan

@@ -1,4 +1,4 @@
-"""Disaster drills for backup, archive and restore. Every recovery follows docs/backup.md."""
+"""Disaster drills for backup, archive and restore. Every recovery follows docs/reference/backup.md."""
 
 import time
 

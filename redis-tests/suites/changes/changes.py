@@ -1,4 +1,4 @@
-"""capstan-admin changes, as docs/changes.md describes it."""
+"""capstan-admin changes, as docs/reference/changes.md describes it."""
 
 import json
 import signal

@@ -1,4 +1,4 @@
-"""Disaster drills for the standby link and for capstan-admin changes. Recovery follows docs/standby.md."""
+"""Disaster drills for the standby link and for capstan-admin changes. Recovery follows docs/reference/standby.md."""
 
 import json
 import math

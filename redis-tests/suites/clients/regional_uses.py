@@ -1,4 +1,4 @@
-"""The table of uses in docs/regions.md, with real libraries at two sites, through one cut.
+"""The table of uses in docs/reference/regions.md, with real libraries at two sites, through one cut.
 
 Each use is a generator, which yields to wait for the cut, and again for the merge."""
 

@@ -1,4 +1,5 @@
-"""A timeout measures the lack of progress (docs/errors.md, "Timeouts"). progress_simulation_test.cc has more cases."""
+"""A timeout measures the lack of progress (docs/reference/errors.md, "Timeouts"). progress_simulation_test.cc has more
+cases."""
 
 import socket
 

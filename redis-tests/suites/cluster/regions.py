@@ -1,4 +1,5 @@
-"""The layouts of docs/regions.md, with the page's own commands. The links between sites are slow and lose packets."""
+"""The layouts of docs/reference/regions.md, with the page's own commands. The links between sites are slow and lose
+packets."""
 
 import itertools
 import re

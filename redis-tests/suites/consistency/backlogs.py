@@ -1,4 +1,5 @@
-"""One node takes LOCAL writes that its link needs half a minute for (docs/consistency.md, "Behind a backlog")."""
+"""One node takes LOCAL writes that its link needs half a minute for (docs/reference/consistency.md, "Behind a
+backlog")."""
 
 import functools
 import os

@@ -1,4 +1,5 @@
-"""The code of docs/recipes.md, extracted from the page. Each recipe runs through a failover and through a partition."""
+"""The code of docs/guide/recipes.md, extracted from the page. Each recipe runs through a failover and through a
+partition."""
 
 import concurrent.futures
 import sqlite3
@@ -31,7 +32,7 @@ def setup(context):
 def load_page(node):
     """Returns the page's code as a module, whose two clients use this node."""
     page = types.ModuleType("recipes")
-    blocks = code_blocks("docs/recipes.md", "python") + code_blocks("docs/conflicts.md", "python")
+    blocks = code_blocks("docs/guide/recipes.md", "python") + code_blocks("docs/reference/conflicts.md", "python")
     exec(program_for(node, blocks), vars(page))
     return page
 
@@ -291,7 +292,7 @@ def test_cart_in_a_partition(context):
 
 
 def test_cart_under_manual_keeps_the_items_of_four_writers(context):
-    """The code of docs/conflicts.md. Two of the writers share a node."""
+    """The code of docs/reference/conflicts.md. Two of the writers share a node."""
     s = Scene(context)
     items = ["item-%d" % number for number in range(100)]
 

@@ -73,7 +73,7 @@ def container(*arguments, logs="ready to accept"):
 
 def manual(heading):
     """The first shell block under that heading."""
-    section = pathlib.Path(ROOT, "docs/deployment.md").read_text().split(f"# {heading}\n")[1]
+    section = pathlib.Path(ROOT, "docs/reference/deployment.md").read_text().split(f"# {heading}\n")[1]
     return re.search(r"(?s)```sh\n(.*?)```", section)[1]
 
 

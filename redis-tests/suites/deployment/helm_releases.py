@@ -75,7 +75,7 @@ def scrape(release, path="/metrics"):
 
 def run_from_manual(release, heading):
     """Runs the shell block under that heading."""
-    section = pathlib.Path(ROOT, "docs/kubernetes.md").read_text().split(f"# {heading}\n")[1]
+    section = pathlib.Path(ROOT, "docs/guide/kubernetes.md").read_text().split(f"# {heading}\n")[1]
     script = re.search(r"(?s)```sh\n(.*?)```", section)[1]
     return release.run("bash", "-eo", "pipefail", input=script)
 

@@ -1,6 +1,6 @@
-"""Runs every block of commands in docs/production.md, in order, on testbed/machines/machines.py, which has stand-ins
-for the machines, ssh, scp, apt-get and systemctl. The package comes from CPack on the existing build. If the test's
-files are on tmpfs or an overlay, `--strict` replaces `--production`."""
+"""Runs every block of commands in docs/guide/production.md, in order, on testbed/machines/machines.py, which has
+stand-ins for the machines, ssh, scp, apt-get and systemctl. The package comes from CPack on the existing build. If the
+test's files are on tmpfs or an overlay, `--strict` replaces `--production`."""
 
 import contextlib
 import pathlib
@@ -22,7 +22,7 @@ AT_CLUSTER = "REDISCLI_AUTH=APP_PASSWORD redis-cli --user app --tls --cacert clu
 class Reader:
     def __init__(self, site):
         self.site = site
-        page = pathlib.Path(ROOT, "docs/production.md").read_text().replace("./capstan package\n", "")
+        page = pathlib.Path(ROOT, "docs/guide/production.md").read_text().replace("./capstan package\n", "")
         if output("stat", "-fc", "%T", site.folder).strip() in ("tmpfs", "overlayfs"):
             page = page.replace("--production", "--strict")
         self.blocks = [(section.split("\n")[0], block) for section in re.split(r"(?m)^#+ ", page)

@@ -70,13 +70,13 @@ def sample_tree(context, guarantees=GUARANTEES):
     (root / "redis-tests").unlink()
     (root / "docs").unlink()
     shutil.copytree(os.path.join(ROOT, ".ci"), root / ".ci")
-    for folder in ("redis-tests/suites", "docs"):
+    for folder in ("redis-tests/suites", "docs/reference"):
         (root / folder).mkdir(parents=True)
     for name in ("redis-tests/conftest.py", "redis-tests/pytest.ini"):
         shutil.copy(os.path.join(ROOT, name), root / name)
     (root / "redis-tests/testbed").symlink_to(os.path.join(ROOT, "redis-tests/testbed"))
     (root / "redis-tests/suites/sample.py").write_text(SUITE)
-    (root / "docs/guarantees.md").write_text(guarantees)
+    (root / "docs/reference/guarantees.md").write_text(guarantees)
     for name in ("tidy.py", "test_runner_test.py"):
         (root / ".ci" / name).write_text("print('10 passed, 0 failed')")
     for build in ("release", "debug", "asan"):

@@ -29,7 +29,7 @@ def server_with_samples(context):
 
 
 def add_user_of_manual(server, name):
-    with open(os.path.join(ROOT, "docs/http.md"), encoding="utf-8") as manual:
+    with open(os.path.join(ROOT, "docs/reference/http.md"), encoding="utf-8") as manual:
         assert not server.call(*re.search("ACL SETUSER %s .*" % name, manual.read())[0].split()).is_error
     admin = server.connect()
     admin.call("CONFIG", "SET", "requirepass", "secret")

@@ -328,7 +328,7 @@ def test_the_manual(context):
     def without_versions(text):
         return re.sub("[0-9a-f]{16}", "", text).strip()
 
-    for step in re.split(r"(?m)^\$ ", "".join(code_blocks("docs/http.md", "console")))[1:]:
+    for step in re.split(r"(?m)^\$ ", "".join(code_blocks("docs/reference/http.md", "console")))[1:]:
         line, expected = step.split("\n", 1)
         line = re.sub(r"localhost:808\d", api.url, line) + " --noproxy '*'"
         printed = subprocess.run(line, shell=True, capture_output=True, text=True, check=True).stdout

@@ -1,4 +1,4 @@
-"""A disaster drill for capstan-admin import. Recovery follows docs/migration.md, "Interrupted imports"."""
+"""A disaster drill for capstan-admin import. Recovery follows docs/reference/migration.md, "Interrupted imports"."""
 
 import pathlib
 import shutil

@@ -11,7 +11,7 @@ from testbed.migration.export_tools import Exporter
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, Importer, address
 from testbed.workloads.sample_data import as_map, run_all
 
-MANUAL = pathlib.Path(__file__).parents[3] / "docs/export.md"
+MANUAL = pathlib.Path(__file__).parents[3] / "docs/reference/export.md"
 DISPATCH = """local job = redis.call('RPOP', KEYS[1])
     if job then redis.call('XADD', KEYS[2], '*', 'job', job) end"""
 

@@ -14,7 +14,7 @@ from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, content
 
 IO_THREADS = 2
 
-MANUAL = pathlib.Path(__file__).parents[3] / "docs"
+MANUAL = pathlib.Path(__file__).parents[3] / "docs/reference"
 CONTAINERS = (b"CAPSTAN", b"CHANGEFEED", b"CONFIG", b"FUNCTION", b"INFO", b"RDB.IMPORTS", b"CONSISTENCY")
 
 

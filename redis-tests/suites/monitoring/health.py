@@ -38,7 +38,7 @@ def test_every_problem_is_documented_and_tested(context):
     server, api = http_server(context, QUIET)
     metrics = server.call("CAPSTAN", "METRICS").value.decode()
     found = dict(re.findall(r'problem="(.*)",severity="(.*)"', metrics))
-    manual = pathlib.Path(ROOT, "docs/monitoring.md").read_text()
+    manual = pathlib.Path(ROOT, "docs/reference/monitoring.md").read_text()
     assert dict(re.findall(r"^\| `([a-z-]+)` \| (critical|warning) \|", manual, re.M)) == found
     suites = "".join(path.read_text() for path in pathlib.Path(__file__).parents[1].glob("*/*.py"))
     assert set(re.findall(r'expect_problem\(context, \w+, "([a-z-]+)"', suites)) == set(found)

@@ -156,6 +156,6 @@ def test_metrics_of_the_process(context):
     for name in ("connections_rejected_total", "connections", "memory_resident_bytes", "data_file_bytes",
                  "journal_last_fsync_seconds"):
         assert api.metric(name) > 0, name
-    manual = pathlib.Path(ROOT, "docs/monitoring.md").read_text()
+    manual = pathlib.Path(ROOT, "docs/reference/monitoring.md").read_text()
     for name in re.findall(r"# TYPE kvstore_(\w+)", server.call("CAPSTAN", "METRICS").value.decode()):
         assert "`%s`" % name in manual, name + " is not documented"

@@ -95,7 +95,7 @@ def test_a_looping_script_causes_no_election(context):
 def test_lua_resolver(context):
     cluster, leader, first, second = leader_and_followers()
     rules = ['%s lua "%s"' % rule for rule in RESOLVERS.items()]
-    rules.append(code_blocks("docs/conflicts.md", "conf")[0].strip().removeprefix("resolve "))
+    rules.append(code_blocks("docs/reference/conflicts.md", "conf")[0].strip().removeprefix("resolve "))
     assert "resolver:1:" in error_of(leader.call("CONFIG", "SET", "resolve", 'k lua "return ("'))
     for node in cluster.nodes:
         assert node.call("CONFIG", "SET", "resolve", " ; ".join(rules)).value == b"OK"

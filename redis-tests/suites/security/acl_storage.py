@@ -55,7 +55,8 @@ def test_redis_takes_the_users_as_the_manual_says(context):
     ok(server, "ACL SETUSER tool on >secret +capstan|nodes +consistency +version +waitsettled (+info +changefeed)")
     path = pathlib.Path(server.root, "users.acl")
     path.write_bytes(b"\n".join(server.call("ACL", "LIST").plain()))
-    (command,) = re.findall(r"^sed .* users.acl$", pathlib.Path(ROOT, "docs/security.md").read_text(), re.MULTILINE)
+    manual = pathlib.Path(ROOT, "docs/reference/security.md").read_text()
+    (command,) = re.findall(r"^sed .* users.acl$", manual, re.MULTILINE)
     subprocess.run(command, shell=True, cwd=server.root, check=True)
     target = context.reference_server({"aclfile": path})
     with login(target, "app") as app, login(target, "tool") as tool:

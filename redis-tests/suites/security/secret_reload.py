@@ -1,4 +1,4 @@
-"""The cluster secret changes with a reload, as docs/security.md describes."""
+"""The cluster secret changes with a reload, as docs/reference/security.md describes."""
 
 import os
 

@@ -83,7 +83,7 @@ def test_readme(context):
 def test_tutorial(context):
     tree = context.tree()
     shutil.copy(os.path.join(os.path.dirname(context.program), "capstan-admin"), tree.path(ADMIN))
-    run_page(tree, "docs/tutorial.md")
+    run_page(tree, "docs/guide/tutorial.md")
 
 
 def start_cluster(context):
@@ -103,8 +103,8 @@ def lose_majority(cluster, node):
 
 
 def run_python_examples(python, node, query=""):
-    clients, recipes, conflicts, types = (code_blocks("docs/%s.md" % page, "python")
-                                          for page in ("clients", "recipes", "conflicts", "types"))
+    pages = ("reference/clients", "guide/recipes", "reference/conflicts", "reference/types")
+    clients, recipes, conflicts, types = (code_blocks("docs/%s.md" % page, "python") for page in pages)
     blocks = [block for block in clients if "Sentinel" not in block] + recipes + conflicts + [USE_RECIPES] + types
     assert output_of([python, "-"], input=program_for(node, blocks, query)) == "{'item': 'book'}\n"
     assert node.call("FLUSHALL").value == b"OK"
@@ -113,10 +113,10 @@ def run_python_examples(python, node, query=""):
 def test_redis_py_snippets_and_redis_benchmark(context):
     cluster, node = start_cluster(context)
     run_python_examples(sys.executable, node)
-    add_user, benchmark = program_for(node, code_blocks("docs/consistency.md", "sh")).splitlines()
+    add_user, benchmark = program_for(node, code_blocks("docs/reference/consistency.md", "sh")).splitlines()
     assert output_of(shlex.split(add_user.replace("-p 7001", "-h %s -p %d" % (node.host, node.port)))) == "OK\n"
     lose_majority(cluster, node)
-    output_of([sys.executable, "-"], input=program_for(node, code_blocks("docs/clients.md", "python")[:1]))
+    output_of([sys.executable, "-"], input=program_for(node, code_blocks("docs/reference/clients.md", "python")[:1]))
     output_of(shlex.split(benchmark))
     assert int(node.call("CONSISTENCY", "LOCAL", "GET", "counter:__rand_int__").value) >= 1000
 
@@ -134,7 +134,8 @@ def test_ioredis_and_node_redis_snippets(context):
     install_node_packages()
     cluster, node = start_cluster(context)
     lose_majority(cluster, node)
-    program = program_for(node, code_blocks("docs/clients.md", "js") + ["await views.flushAll(); process.exit(0);"])
+    blocks = code_blocks("docs/reference/clients.md", "js")
+    program = program_for(node, blocks + ["await views.flushAll(); process.exit(0);"])
     for protocol in "23":
         text = program.replace("createClient({", "createClient({ RESP: %s," % protocol)
         output_of(["node", "--input-type=module"], input=text, cwd=NODE)

@@ -1,4 +1,4 @@
-"""Each row of docs/guarantees.md names checks that exist and are quick, and a command that selects them."""
+"""Each row of docs/reference/guarantees.md names checks that exist and are quick, and a command that selects them."""
 
 import pathlib
 import re

@@ -8,9 +8,10 @@ from testbed.paths import ROOT
 from testbed.project.manual_links import links, resolves
 
 TOP = pathlib.Path(ROOT)
-PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/*.md"), TOP / "lmdb-store/FORMAT.md"])
+PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "lmdb-store/FORMAT.md"])
 SOURCE_FOLDERS = ("base", "bench", "cluster", "conf", "consensus", "deploy", "lmdb-store", "quorum", "resp", "server")
 MAX_SOURCE_BYTES = 1 << 20
+MAX_GUIDE_WORDS = 20_000
 
 
 @quick
@@ -25,7 +26,7 @@ def test_references_in_sources(context):
     paths = [TOP / "capstan", *(path for folder in SOURCE_FOLDERS for path in (TOP / folder).rglob("*"))]
     sources = [path for path in paths if path.is_file() and path.stat().st_size < MAX_SOURCE_BYTES]
     found = [(path, link) for path in sources if ".terraform" not in path.parts
-             for link in re.findall(r"\bdocs/[\w-]+\.md(?:#[\w-]+)?", path.read_text(encoding="latin-1"))]
+             for link in re.findall(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?", path.read_text(encoding="latin-1"))]
     broken = ["%s: %s" % (path.relative_to(TOP), link) for path, link in found if not resolves(TOP / "README.md", link)]
     assert found and not broken, broken
 
@@ -34,7 +35,7 @@ def test_named_methods_exist(context):
     """A name such as `Worker::end_turn` must lead a reader who searches for it to its definition."""
     code = "".join(path.read_text() for folder in SOURCE_FOLDERS for path in (TOP / folder).rglob("*")
                    if path.suffix in (".h", ".cc"))
-    named = {(page.name, name) for page in (TOP / "CONTRIBUTING.md", TOP / "docs/architecture.md")
+    named = {(page.name, name) for page in (TOP / "CONTRIBUTING.md", TOP / "docs/internals/architecture.md")
              for name in re.findall(r"`([A-Z]\w+::\w+)", page.read_text())}
     missing = sorted((page, name) for page, name in named if name + "(" not in code)
     assert named and not missing, missing
@@ -42,5 +43,10 @@ def test_named_methods_exist(context):
 
 def test_index_lists_every_page(context):
     index = TOP / "docs/README.md"
-    missing = {page.name for page in TOP.glob("docs/*.md")} - {index.name, *links(index)}
+    missing = {str(page.relative_to(index.parent)) for page in TOP.glob("docs/*/*.md")} - set(links(index))
     assert not missing, "docs/README.md lacks %s" % sorted(missing)
+
+
+def test_guide_can_be_read_in_an_evening(context):
+    words = {page.name: len(page.read_text().split()) for page in TOP.glob("docs/guide/*.md")}
+    assert 0 < sum(words.values()) <= MAX_GUIDE_WORDS, words

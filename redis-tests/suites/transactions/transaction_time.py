@@ -1,4 +1,4 @@
-"""A transaction sees a state that has existed, also if keys expire while it runs (docs/model.md, rule 10)."""
+"""A transaction sees a state that has existed, also if keys expire while it runs (docs/internals/model.md, rule 10)."""
 
 import functools
 import itertools

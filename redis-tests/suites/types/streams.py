@@ -138,7 +138,7 @@ def test_example_of_the_manual(context):
     _, _, follower, _ = leader_and_followers(context)
     handled = []
     client = redis.Redis(follower.host, follower.port, decode_responses=True)
-    exec(code_blocks("docs/types.md", "python")[0], {"r": client, "handle": handled.append})
+    exec(code_blocks("docs/reference/types.md", "python")[0], {"r": client, "handle": handled.append})
     assert handled == [{"item": "book"}] and client.xpending("orders", "billing")["pending"] == 0
 
 

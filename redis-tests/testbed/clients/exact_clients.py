@@ -82,7 +82,7 @@ class ExactClient:
 
     def pipeline(self, n: int) -> None:
         """No read may see a later write. The pipeline does not overwrite a large value that it has read, because such
-        a read may fail (docs/errors.md)."""
+        a read may fail (docs/reference/errors.md)."""
         self.expect((("GET", self.a), text(2 * n - 2) if n > 1 else None), (("INCR", self.a), 2 * n - 1),
                     (("SET", self.b, large(n)), OK), (("GET", self.b), large(n)),
                     (("LPOP", self.c), None), (("RPUSH", self.c, n), 1), (("LLEN", self.c), 1),

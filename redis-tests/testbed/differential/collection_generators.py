@@ -78,7 +78,7 @@ class LargeHashes(SmallHashes):
 
 
 class Lists(Collections):
-    # Commands that change nothing (LTRIM l 0 -1) touch a key for Redis; docs/compatibility.md, `WATCH`.
+    # Commands that change nothing (LTRIM l 0 -1) touch a key for Redis; docs/reference/compatibility.md, `WATCH`.
     watches = False
     lengths = Collections.lengths * 3 + [400]
 

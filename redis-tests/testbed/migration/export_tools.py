@@ -58,7 +58,7 @@ def replica_of(context: Any, primary: Server) -> Server:
 
 
 def _stream_of(client: Connection, key: bytes) -> dict[Any, Any]:
-    """Leaves out the differences that docs/export.md lists."""
+    """Leaves out the differences that docs/reference/export.md lists."""
     stream = as_map(client.call("XINFO", "STREAM", key, "FULL", "COUNT", 0).plain())
     view: dict[Any, Any] = {name: stream[name] for name in (b"last-generated-id", b"entries-added", b"entries")}
     view["deleted"] = b"0-0" if stream[b"max-deleted-entry-id"] == b"0-1" else stream[b"max-deleted-entry-id"]

@@ -483,17 +483,18 @@ constexpr Check kChecks[] = {
      "NODE --force."},
     {"no-leader", kCritical, find_missing_leaders,
      "Bring back a majority of the replicas; a new cluster needs all its nodes once. If they are lost, see "
-     "docs/recovery.md."},
+     "docs/reference/recovery.md."},
     {"restore-incomplete", kCritical, find_incomplete_restores,
      "Wait for capstan-admin restore or standby, or run it again if it has stopped. CAPSTAN PROMOTE FORCE accepts the "
      "data as they are."},
     {"import-unfinished", kCritical, find_unfinished_imports,
      "Wait for capstan-admin import. If it has stopped, run it again, or keep its data with import --finish."},
     {"data-damaged", kCritical, find_damage,
-     "Check the disk. Other replicas repair the keys; if none has them, restore a backup or see docs/recovery.md."},
+     "Check the disk. Other replicas repair the keys; if none has them, restore a backup or see "
+     "docs/reference/recovery.md."},
     {"data-files-missing", kCritical, find_missing_files,
      "Move the files back if you can. Otherwise run capstan-admin export before the node stops, and see "
-     "docs/recovery.md."},
+     "docs/reference/recovery.md."},
     {"replicas-diverged", kCritical, find_diverged_replicas,
      "Check the disks and logs, and take a backup. Then capstan-admin repair --force keeps the most common content."},
     {"disk-full", kCritical, find_full_disk, kDiskRemedy},
@@ -547,7 +548,7 @@ constexpr Check kChecks[] = {
      "Check the device and its other users, give it more IOPS, or replace the node."},
     {"disk-saturated", kWarning, find_saturated_disk,
      "Add memory until the keys in use fit, give the volume more IOPS and throughput, or add nodes and shards. See "
-     "docs/production.md."},
+     "docs/guide/production.md."},
     {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
     {"connections-near-limit", kWarning, find_many_connections, "Raise maxclients, or close idle connections."},
     {"many-scripts", kWarning, find_many_scripts,

@@ -1,5 +1,5 @@
-// The one definition of health: every kind of problem, how to detect it, and its remedy. docs/monitoring.md and
-// deploy/prometheus/alerts.yml have an entry for each.
+// The one definition of health: every kind of problem, how to detect it, and its remedy. docs/reference/monitoring.md
+// and deploy/prometheus/alerts.yml have an entry for each.
 #pragma once
 
 #include <map>

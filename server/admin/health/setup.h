@@ -1,5 +1,6 @@
 // CAPSTAN HEALTH SETUP: set-ups that work but are unsafe for production, and the nodes' versions. These are no problems
-// in the sense of checks.h: a cluster for development is healthy with them. docs/admin.md has an entry for each.
+// in the sense of checks.h: a cluster for development is healthy with them. docs/reference/admin.md has an entry for
+// each.
 #pragma once
 
 #include <map>

@@ -1,4 +1,4 @@
-// The encoding of changes (docs/tools.md, "Backup format"), shared by the server and capstan-admin.
+// The encoding of changes (docs/internals/tools.md, "Backup format"), shared by the server and capstan-admin.
 //
 // A change gives the values that a write left behind, without dots. So it can be applied to any shard of any cluster,
 // and a sequence of changes can be applied again from an earlier point.

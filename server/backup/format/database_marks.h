@@ -1,6 +1,7 @@
-// The DatabaseMap in a shard's feed (docs/tools.md, "Backup format"). Changes have stored database numbers, and a swap
-// is a change of the map's row. While the map is not the identity, each transaction on users' keys also has a mark with
-// the map, so that a reader can translate it without any history. The mark deletes a script that cannot exist.
+// The DatabaseMap in a shard's feed (docs/internals/tools.md, "Backup format"). Changes have stored database numbers,
+// and a swap is a change of the map's row. While the map is not the identity, each transaction on users' keys also has
+// a mark with the map, so that a reader can translate it without any history. The mark deletes a script that cannot
+// exist.
 #pragma once
 
 #include "base/database_map.h"

@@ -1,6 +1,6 @@
-// Marks in a shard's feed that tie together the parts of a transaction across shards (docs/tools.md, "Backup format").
-// A mark is the first change of its record. It deletes a script that cannot exist, so readers that do not know marks
-// are unaffected.
+// Marks in a shard's feed that tie together the parts of a transaction across shards (docs/internals/tools.md, "Backup
+// format"). A mark is the first change of its record. It deletes a script that cannot exist, so readers that do not
+// know marks are unaffected.
 #pragma once
 
 #include <optional>

@@ -1,5 +1,5 @@
-// What a standby's shard stores beside its TargetState, and the messages about it (docs/tools.md, "The standby link").
-// Each decode() fails its decoder on malformed input.
+// What a standby's shard stores beside its TargetState, and the messages about it (docs/internals/tools.md, "The
+// standby link"). Each decode() fails its decoder on malformed input.
 #pragma once
 
 #include <string>

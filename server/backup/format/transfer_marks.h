@@ -1,6 +1,6 @@
-// Marks in a shard's feed where slots leave it or arrive (docs/tools.md, "Backup format"). The feed reports neither the
-// copy nor the erasing. A mark is the only change of its record. It deletes a script that cannot exist, so readers that
-// do not know marks are unaffected.
+// Marks in a shard's feed where slots leave it or arrive (docs/internals/tools.md, "Backup format"). The feed reports
+// neither the copy nor the erasing. A mark is the only change of its record. It deletes a script that cannot exist, so
+// readers that do not know marks are unaffected.
 #pragma once
 
 #include <optional>

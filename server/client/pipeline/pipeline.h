@@ -1,6 +1,6 @@
 // Decides when each request of a connection starts (order_rule.h). A request that has to wait is queued, and later ones
 // pass it unless they must wait too. Queued STRONG requests leave together as a run if that saves enough waits
-// (docs/model.md, "Runs"). A state machine without I/O or a clock: its Host sends what it starts.
+// (docs/internals/model.md, "Runs"). A state machine without I/O or a clock: its Host sends what it starts.
 #pragma once
 
 #include <absl/functional/function_ref.h>

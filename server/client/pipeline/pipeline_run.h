@@ -1,5 +1,6 @@
-// A run: consecutive STRONG requests of one connection that travel as one transaction with locks (docs/model.md,
-// "Runs"). It packs their commands into one task, and gives each request its part of the outcome.
+// A run: consecutive STRONG requests of one connection that travel as one transaction with locks
+// (docs/internals/model.md, "Runs"). It packs their commands into one task, and gives each request its part of the
+// outcome.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// The Pipeline alone, against the promises of docs/consistency.md, "Order within a connection". It may cause a needless
-// wait, but never omits one.
+// The Pipeline alone, against the promises of docs/reference/consistency.md, "Order within a connection". It may cause
+// a needless wait, but never omits one.
 #include "server/client/pipeline/pipeline.h"
 
 #include <boost/test/unit_test.hpp>

@@ -1,4 +1,4 @@
-// How large runs are, and where they go (docs/model.md, "Runs", rules 6 and 8). Pure values.
+// How large runs are, and where they go (docs/internals/model.md, "Runs", rules 6 and 8). Pure values.
 #pragma once
 
 #include <algorithm>

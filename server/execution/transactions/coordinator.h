@@ -1,5 +1,5 @@
 // The coordinator's side of one attempt of a transaction: rounds of calls, then two-phase commit with presumed abort
-// (docs/model.md, "Transactions"). A state machine without I/O: it takes replies, and hands out requests.
+// (docs/internals/model.md, "Transactions"). A state machine without I/O: it takes replies, and hands out requests.
 #pragma once
 
 #include <map>

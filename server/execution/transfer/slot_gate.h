@@ -1,4 +1,4 @@
-// Keeps commands away from slots while they change their owner (docs/model.md, "Moving slots").
+// Keeps commands away from slots while they change their owner (docs/internals/model.md, "Moving slots").
 //
 // From kDraining on, new requests wait before they are routed, so they keep their order. From kSettling on, the source
 // and the target also hold tasks that still arrive. Afterwards such a task goes back to the router.

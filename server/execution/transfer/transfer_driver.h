@@ -1,6 +1,6 @@
-// Takes a split or merge through its phases, and removes retired shards (docs/model.md, "Moving slots"). It runs where
-// the layout is changed: at the leader of shard 0, or on a single node. All progress is in the layout and in the
-// shards, so the next leader continues after a crash. Belongs to the worker of shard 0.
+// Takes a split or merge through its phases, and removes retired shards (docs/internals/model.md, "Moving slots"). It
+// runs where the layout is changed: at the leader of shard 0, or on a single node. All progress is in the layout and in
+// the shards, so the next leader continues after a crash. Belongs to the worker of shard 0.
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// Finds out when a worker has done its part in the phase of a split or merge (docs/model.md, "Moving slots"):
+// Finds out when a worker has done its part in the phase of a split or merge (docs/internals/model.md, "Moving slots"):
 //
 //   kCopying    its replicas of both shards are up to date, and it stores no hints for them
 //   kDraining   the commands on the slots that this node's clients sent before have ended

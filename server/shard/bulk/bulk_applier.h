@@ -1,6 +1,6 @@
 // Rolls committed bulk writes forward, one chunk per record and loop iteration, and deletes abandoned staging keys
-// (docs/model.md, "Bulk writes"). All progress is in the keyspace, so a restarted node or a new leader continues the
-// work. Belongs to the shard's worker.
+// (docs/internals/model.md, "Bulk writes"). All progress is in the keyspace, so a restarted node or a new leader
+// continues the work. Belongs to the shard's worker.
 #pragma once
 
 #include <deque>

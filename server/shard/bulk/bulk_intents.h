@@ -1,6 +1,6 @@
 // The stored locks of a shard's lock table. The intent of a committed bulk write locks its target until the last chunk
-// is applied (docs/model.md, "Bulk writes"). Deferred elements lock their key in the same way. Belongs to the shard's
-// worker.
+// is applied (docs/internals/model.md, "Bulk writes"). Deferred elements lock their key in the same way. Belongs to the
+// shard's worker.
 //
 // `strong` selects the state with the leader's pending records, instead of the applied one.
 #pragma once

@@ -1,6 +1,6 @@
-// Sets an evaluation aside when it would wait for the disk (docs/storage.md, "Reading from disk"). Its record is
-// dropped, the read pool fetches the pages, and it runs again. That also covers the pages that the join of its record
-// will need. Nothing here is used while the shard's data are in memory. Belongs to the shard's worker.
+// Sets an evaluation aside when it would wait for the disk (docs/reference/storage.md, "Reading from disk"). Its record
+// is dropped, the read pool fetches the pages, and it runs again. That also covers the pages that the join of its
+// record will need. Nothing here is used while the shard's data are in memory. Belongs to the shard's worker.
 #pragma once
 
 #include "server/shard/commands/missing_rows.h"

@@ -219,7 +219,7 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
   return Outcome::kWait;
 }
 
-// docs/model.md, "Closing a shard". Such a command is evaluated again after each wait.
+// docs/internals/model.md, "Closing a shard". Such a command is evaluated again after each wait.
 Outcome CommandRunner::evaluate_feed_command(Call& call, OpenRecord& record) {
   record.from_feed = true;
   call.feed = &parts_.feed;

@@ -95,7 +95,7 @@ class RecordCommitter {
   // Instead of propose() and finish().
   void discard();
 
-  // --- groups (docs/model.md)
+  // --- groups (docs/internals/model.md)
   // Between these two calls, all commands are groupable and come from one connection.
   void begin_group();
   void end_group();

@@ -1,7 +1,7 @@
 // A data centre that is cut off may renew TTLs, and the removal of those keys would undo that. So the background expiry
-// spares them until that site's writes are applied (docs/model.md, "Expiry"). Every replica follows the cut, because it
-// may become the leader. A site whose nodes have shut down renews nothing, so it does not count as cut off. Belongs to
-// the shard's worker.
+// spares them until that site's writes are applied (docs/internals/model.md, "Expiry"). Every replica follows the cut,
+// because it may become the leader. A site whose nodes have shut down renews nothing, so it does not count as cut off.
+// Belongs to the shard's worker.
 //
 // A renewal may also be in the backlog of a connected replica. So the guard tracks up to which time this replica has
 // applied the others' writes.

@@ -50,7 +50,7 @@ class ReplicaView {
     return exists() && !member_->pending().empty() ? member_->pending().find(database, key) : nullptr;
   }
 
-  // --- backlogs of weak writes (docs/model.md, "Backlogs")
+  // --- backlogs of weak writes (docs/internals/model.md, "Backlogs")
   // This node has written more than will settle soon.
   bool has_own_backlog() const { return exists() && member_->writers().has_own_backlog(); }
   // The replica leads, and a majority lacks many of the weak writes that it has applied.

@@ -1,5 +1,5 @@
-// A branch's bulk writes (docs/model.md, "Large transactions"). The write set has the first chunk of each. It gets the
-// intents last, because until then a command may need the elements. Belongs to a branch.
+// A branch's bulk writes (docs/internals/model.md, "Large transactions"). The write set has the first chunk of each. It
+// gets the intents last, because until then a command may need the elements. Belongs to a branch.
 #pragma once
 
 #include <memory>

@@ -1,5 +1,5 @@
-// Writes the records of two-phase commit at a participant: prepare, decision, commit and abort (docs/model.md,
-// "Transactions"). Belongs to the shard's worker.
+// Writes the records of two-phase commit at a participant: prepare, decision, commit and abort
+// (docs/internals/model.md, "Transactions"). Belongs to the shard's worker.
 #pragma once
 
 #include <span>

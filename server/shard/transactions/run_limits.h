@@ -1,5 +1,5 @@
 // Notices where the commands of a run would behave differently in one record than one by one. The run then returns to
-// its connection without an effect (docs/model.md, "Runs"). Belongs to a branch.
+// its connection without an effect (docs/internals/model.md, "Runs"). Belongs to a branch.
 #pragma once
 
 #include <absl/container/flat_hash_set.h>

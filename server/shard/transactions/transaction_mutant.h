@@ -1,5 +1,5 @@
-// Deliberate violations of the transaction protocol's rules (docs/model.md, "Transactions"). The simulator switches
-// them on one at a time, to show that its checks notice.
+// Deliberate violations of the transaction protocol's rules (docs/internals/model.md, "Transactions"). The simulator
+// switches them on one at a time, to show that its checks notice.
 #pragma once
 
 #include <cstdint>

@@ -1,5 +1,5 @@
-// Weak writes that are faster than the links or the other nodes (docs/model.md, "Backlogs"). No LOCAL write waits, and
-// a STRONG command waits only for the writes that it may see.
+// Weak writes that are faster than the links or the other nodes (docs/internals/model.md, "Backlogs"). No LOCAL write
+// waits, and a STRONG command waits only for the writes that it may see.
 
 #include <algorithm>
 #include <boost/test/unit_test.hpp>

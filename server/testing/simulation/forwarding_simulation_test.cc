@@ -1,5 +1,5 @@
-// Forwarded commands whose answers are lost, in scripted situations of a simulated cluster. Each rule of docs/model.md,
-// "Lost calls", has a situation that fails with its mutant.
+// Forwarded commands whose answers are lost, in scripted situations of a simulated cluster. Each rule of
+// docs/internals/model.md, "Lost calls", has a situation that fails with its mutant.
 
 #include <array>
 #include <boost/test/unit_test.hpp>

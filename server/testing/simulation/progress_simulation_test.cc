@@ -1,5 +1,5 @@
-// A timeout measures the lack of progress (docs/model.md, "Timeouts"). Long pipelines get no error without a fault, and
-// a fault costs one timeout and fails only the requests that need what has failed.
+// A timeout measures the lack of progress (docs/internals/model.md, "Timeouts"). Long pipelines get no error without a
+// fault, and a fault costs one timeout and fails only the requests that need what has failed.
 
 #include <boost/test/unit_test.hpp>
 #include <string>

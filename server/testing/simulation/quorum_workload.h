@@ -1,5 +1,5 @@
 // Simulated clients that keep a connection to one node each. They add unique members to one shard's sets and read the
-// sets, at all levels and with random quorums, and check the promises of docs/consistency.md:
+// sets, at all levels and with random quorums, and check the promises of docs/reference/consistency.md:
 //   - with R + W > N, a read returns every write that was acknowledged by home replicas;
 //   - a majority read returns the acknowledged STRONG writes;
 //   - a connection reads its own writes, across levels and with SESSION;

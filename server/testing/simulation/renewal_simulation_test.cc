@@ -1,5 +1,5 @@
 // Keys whose TTL passes during a cut between two sites. Each key gets a random type and a random pair of actions, and
-// must end as docs/conflicts.md says.
+// must end as docs/reference/conflicts.md says.
 
 #include <absl/strings/str_split.h>
 

@@ -1,4 +1,5 @@
-// A pipeline gets the same replies with groups as without, also if a fault meets it (docs/model.md, "Groups").
+// A pipeline gets the same replies with groups as without, also if a fault meets it (docs/internals/model.md,
+// "Groups").
 #include <boost/test/unit_test.hpp>
 #include <string>
 #include <vector>

@@ -1,5 +1,5 @@
-// A request is answered within its timeout from its arrival, unless it waits for work (docs/model.md, "Timeouts").
-// These are scripted situations of a simulated cluster. round_trip_simulation_test.cc has generated ones.
+// A request is answered within its timeout from its arrival, unless it waits for work (docs/internals/model.md,
+// "Timeouts"). These are scripted situations of a simulated cluster. round_trip_simulation_test.cc has generated ones.
 
 #include <boost/test/unit_test.hpp>
 #include <deque>

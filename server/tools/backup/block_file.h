@@ -1,4 +1,5 @@
-// The container of every backup file: compressed blocks with chained checksums (docs/tools.md, "Backup format").
+// The container of every backup file: compressed blocks with chained checksums (docs/internals/tools.md, "Backup
+// format").
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// Changes as JSON, for `capstan-admin changes` (docs/changes.md).
+// Changes as JSON, for `capstan-admin changes` (docs/reference/changes.md).
 #pragma once
 
 #include <optional>

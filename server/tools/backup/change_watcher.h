@@ -9,7 +9,7 @@
 
 namespace capstan::backup {
 
-// A position in every shard's feed, the slot table there, and their text form (docs/changes.md).
+// A position in every shard's feed, the slot table there, and their text form (docs/reference/changes.md).
 class WatchCursor {
  public:
   // After these frames, one of each shard.

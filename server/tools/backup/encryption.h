@@ -1,4 +1,5 @@
-// Encrypts the files of a location with AES-256-GCM (docs/backup.md, "Encryption"; docs/tools.md, "Backup format").
+// Encrypts the files of a location with AES-256-GCM (docs/reference/backup.md, "Encryption"; docs/internals/tools.md,
+// "Backup format").
 #pragma once
 
 #include <memory>

@@ -1,4 +1,4 @@
-// Cuts the feeds of several shards so that every transaction across shards is whole or absent (docs/tools.md,
+// Cuts the feeds of several shards so that every transaction across shards is whole or absent (docs/internals/tools.md,
 // "Cuts"). It goes by the feeds' marks and needs no clocks. It does no I/O.
 //
 // The cut is a prefix of each feed, plus the *early commits*: those behind a prefix whose decision is inside the home

@@ -1,5 +1,6 @@
-// The moment at which a split or merge changes the slot table, as the readers of the feeds see it (docs/tools.md,
-// "Slot migrations"). A reader has a table of its own, which says who owns the slots at its cursors.
+// The moment at which a split or merge changes the slot table, as the readers of the feeds see it
+// (docs/internals/tools.md, "Slot migrations"). A reader has a table of its own, which says who owns the slots at its
+// cursors.
 //
 // It *crosses* a split at the release: the source's range shrinks, and the new shard's feed begins. It crosses a merge
 // at the release and the acquisition together: the source's feed ends, and the target's range grows. So its table

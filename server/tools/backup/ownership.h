@@ -1,4 +1,4 @@
-// Keeps a location for one cluster (docs/backup.md, "One cluster per location").
+// Keeps a location for one cluster (docs/reference/backup.md, "One cluster per location").
 //
 // A cluster's identity is the set of logs in its shards' clocks. Logs have random names and stay in a clock for good,
 // and every file with frames holds clocks. So the location's newest file tells both who wrote it, and whether a source

@@ -1,4 +1,4 @@
-// Deletes old backups, and the files that only they need (docs/backup.md, "Retention").
+// Deletes old backups, and the files that only they need (docs/reference/backup.md, "Retention").
 #pragma once
 
 #include "server/tools/backup/catalog.h"

@@ -1,5 +1,5 @@
-// The ACL users in a backup (docs/backup.md, "Users"). They include password hashes, so only encrypted backups have
-// them.
+// The ACL users in a backup (docs/reference/backup.md, "Users"). They include password hashes, so only encrypted
+// backups have them.
 #pragma once
 
 #include <map>

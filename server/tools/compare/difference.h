@@ -13,7 +13,7 @@ struct Difference {
   // Keeps short excerpts, which include the first byte in which the two values differ.
   Difference(std::string_view name, std::string_view place, std::string_view ours, std::string_view theirs);
 
-  std::string kind;  // docs/admin.md lists them
+  std::string kind;  // docs/reference/admin.md lists them
   std::string at;    // a field, member, index or entry; empty: the whole key
   std::string here;
   std::string there;

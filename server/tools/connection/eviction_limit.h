@@ -1,5 +1,5 @@
 // Compares the data of an import, a restore or a standby link with the maxmemory of a target that evicts
-// (docs/caching.md, "While data is loaded").
+// (docs/reference/caching.md, "While data is loaded").
 #pragma once
 
 #include <functional>

@@ -1,4 +1,4 @@
-// The Lua script through which an export writes its target (docs/tools.md, "Live export").
+// The Lua script through which an export writes its target (docs/internals/tools.md, "Live export").
 //
 // Without arguments it returns the state (ExportTarget::StateField). Otherwise they are the token that the target must
 // have, the next token, the next position, the number of FUNCTION commands since the last batch or '' to accept any

@@ -1,5 +1,6 @@
 // Restores the postponed TTLs while the source still takes writes, so that the pause of a fenced cut-over has no scan
-// (docs/tools.md, "Import"). The follower keeps postponing new TTLs, so the keys that it writes are visited again.
+// (docs/internals/tools.md, "Import"). The follower keeps postponing new TTLs, so the keys that it writes are visited
+// again.
 //
 // A key with a restored TTL can expire in the target before a write of the source arrives. So this class remembers the
 // restored times, and the follower copies a key again if it may have been written too late.

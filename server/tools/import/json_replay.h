@@ -1,5 +1,5 @@
 // Decides which JSON commands of a source have the same effect on Capstan, whatever the document holds. The keys of all
-// others are copied. docs/migration.md, "Commands whose results differ", has the reasons. Pure.
+// others are copied. docs/reference/migration.md, "Commands whose results differ", has the reasons. Pure.
 #pragma once
 
 #include "server/tools/import/command_translation.h"

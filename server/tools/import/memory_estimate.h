@@ -1,4 +1,4 @@
-// Estimates how much of the target's maxmemory a snapshot takes (docs/caching.md). It errs on the high side.
+// Estimates how much of the target's maxmemory a snapshot takes (docs/reference/caching.md). It errs on the high side.
 #pragma once
 
 #include <vector>

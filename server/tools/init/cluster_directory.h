@@ -1,5 +1,5 @@
 // The directory that `init` writes: the CA and the secrets, a folder for each node, one for the admin machine and one
-// for Prometheus (docs/admin.md). The nodes' folders are its only list of nodes.
+// for Prometheus (docs/reference/admin.md). The nodes' folders are its only list of nodes.
 //
 // Each function does all of its work, or throws and changes nothing. If the process is killed while it changes an
 // existing directory, the same call completes the work.

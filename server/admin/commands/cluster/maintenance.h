@@ -1,4 +1,4 @@
-// CAPSTAN SCRUB and CAPSTAN COMPACT: work on this node's data files (docs/storage.md).
+// CAPSTAN SCRUB and CAPSTAN COMPACT: work on this node's data files (docs/reference/storage.md).
 #pragma once
 
 #include "server/table/command.h"

@@ -1,4 +1,4 @@
-// The BF commands (docs/types.md).
+// The BF commands (docs/reference/types.md).
 #include "server/commands/data/bloom/chunks.h"
 #include "server/commands/data/bloom/filter_options.h"
 #include "server/commands/data/common/arguments.h"

@@ -1,5 +1,6 @@
 // Writes whose size depends on stored data. Small ones become one record. Large ones run as a SlicedCommand and become
-// a bulk write (docs/model.md, "Bulk writes"). A command returns any outcome but kDone as its own, without a reply.
+// a bulk write (docs/internals/model.md, "Bulk writes"). A command returns any outcome but kDone as its own, without a
+// reply.
 #pragma once
 
 #include <optional>

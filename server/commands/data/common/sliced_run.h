@@ -1,4 +1,4 @@
-// One run of a SlicedCommand that builds a reply, a bulk write (docs/model.md, "Bulk writes") or both:
+// One run of a SlicedCommand that builds a reply, a bulk write (docs/internals/model.md, "Bulk writes") or both:
 //
 //   SlicedRun run(call, input, target);
 //   if (!run) return do_it_in_one_step();

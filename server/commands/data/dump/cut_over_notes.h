@@ -1,6 +1,6 @@
 // A shard's notes on the cut-overs of imports and exports. With them, capstan-admin refuses to overwrite a target that
-// clients have written since its cut-over (docs/migration.md, "After the cut-over"). Shard 0 also notes the time of the
-// last backup here.
+// clients have written since its cut-over (docs/reference/migration.md, "After the cut-over"). Shard 0 also notes the
+// time of the last backup here.
 #pragma once
 
 #include <map>

@@ -1,7 +1,7 @@
-// The marks that `capstan-admin import` leaves on each shard until it has finished (docs/migration.md, "Interrupted
-// imports"). They keep clients away from incomplete data, and suspend eviction. The importer's own commands pass,
-// because they carry its id in the option IMPORT of CONSISTENCY. Several imports can be merged into one target at the
-// same time.
+// The marks that `capstan-admin import` leaves on each shard until it has finished (docs/reference/migration.md,
+// "Interrupted imports"). They keep clients away from incomplete data, and suspend eviction. The importer's own
+// commands pass, because they carry its id in the option IMPORT of CONSISTENCY. Several imports can be merged into one
+// target at the same time.
 #pragma once
 
 #include "server/rdb/import_state.h"

@@ -1,4 +1,4 @@
-// The commands on the deadlines of hash fields (docs/model.md, "Deadlines of fields").
+// The commands on the deadlines of hash fields (docs/internals/model.md, "Deadlines of fields").
 #include "server/commands/data/hashes/field_expiry.h"
 
 #include <absl/container/flat_hash_set.h>

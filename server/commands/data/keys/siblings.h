@@ -1,4 +1,4 @@
-// SIBLINGS and RESOLVE: listing concurrent values and replacing them (docs/conflicts.md).
+// SIBLINGS and RESOLVE: listing concurrent values and replacing them (docs/reference/conflicts.md).
 #pragma once
 
 #include <optional>

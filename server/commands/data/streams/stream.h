@@ -1,5 +1,5 @@
 // One stream during one command: its entries and counters. It knows nothing of arguments or replies. Consumer groups
-// are in consumer_group.h, and docs/model.md, "Streams", explains how concurrent changes merge.
+// are in consumer_group.h, and docs/internals/model.md, "Streams", explains how concurrent changes merge.
 //
 // Changes take effect with commit(). Until then only length(), last_id() and the counters include them. After a commit
 // that changed entries, read them through a new Stream.
