@@ -32,7 +32,7 @@ def setup(context):
 def load_page(node):
     """Returns the page's code as a module, whose two clients use this node."""
     page = types.ModuleType("recipes")
-    blocks = code_blocks("docs/guide/recipes.md", "python") + code_blocks("docs/reference/conflicts.md", "python")
+    blocks = code_blocks("docs/guide/recipes.md", "python") + code_blocks("docs/guide/conflicts.md", "python")
     exec(program_for(node, blocks), vars(page))
     return page
 
@@ -292,7 +292,7 @@ def test_cart_in_a_partition(context):
 
 
 def test_cart_under_manual_keeps_the_items_of_four_writers(context):
-    """The code of docs/reference/conflicts.md. Two of the writers share a node."""
+    """The code of docs/guide/conflicts.md. Two of the writers share a node."""
     s = Scene(context)
     items = ["item-%d" % number for number in range(100)]
 

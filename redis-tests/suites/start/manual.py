@@ -103,7 +103,7 @@ def lose_majority(cluster, node):
 
 
 def run_python_examples(python, node, query=""):
-    pages = ("reference/clients", "guide/recipes", "reference/conflicts", "reference/types")
+    pages = ("reference/clients", "guide/recipes", "guide/conflicts", "reference/types")
     clients, recipes, conflicts, types = (code_blocks("docs/%s.md" % page, "python") for page in pages)
     blocks = [block for block in clients if "Sentinel" not in block] + recipes + conflicts + [USE_RECIPES] + types
     assert output_of([python, "-"], input=program_for(node, blocks, query)) == "{'item': 'book'}\n"
@@ -113,7 +113,7 @@ def run_python_examples(python, node, query=""):
 def test_redis_py_snippets_and_redis_benchmark(context):
     cluster, node = start_cluster(context)
     run_python_examples(sys.executable, node)
-    add_user, benchmark = program_for(node, code_blocks("docs/reference/consistency.md", "sh")).splitlines()
+    add_user, benchmark = program_for(node, code_blocks("docs/guide/levels.md", "sh")).splitlines()
     assert output_of(shlex.split(add_user.replace("-p 7001", "-h %s -p %d" % (node.host, node.port)))) == "OK\n"
     lose_majority(cluster, node)
     output_of([sys.executable, "-"], input=program_for(node, code_blocks("docs/reference/clients.md", "python")[:1]))

@@ -79,7 +79,7 @@ def run_page(page, context):
             assert pattern.fullmatch(printed), "%s prints %r, not %r" % (line, printed, expected)
 
 
-@quick_among("reference_consistency")
+@quick_among("guide_levels")
 def tests(context):
     assert TESTED_ELSEWHERE.keys() < set(pages())
     for page in pages():
