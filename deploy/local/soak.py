@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator
 from typing import TextIO
 
+from testbed.backup.archiver_bound import max_anonymous_bytes
 from testbed.backup.backup_tools import address
 from testbed.checkers import growth
 from testbed.cluster import Cluster, Node, fields
@@ -110,6 +111,7 @@ class Soak:
         self.duration_s = 60 * options.minutes
         self.samples: list[growth.Sample] = []
         self.failovers = self.backups = 0
+        self.most_files = 0  # that the backup location has held
         self.began = time.monotonic()
 
     def admin(self, *arguments: str) -> Tool:
@@ -126,6 +128,8 @@ class Soak:
                   "requests": sum(client.requests for client in self.load.clients),
                   growth.MACHINE_LOAD: round(os.getloadavg()[0], 1)}
         sample |= measure_process("archiver", self.archiver)
+        self.most_files = max(self.most_files, sum(len(names) for _, _, names in os.walk(self.location)))
+        sample["archiver: resident memory" + growth.BOUND] = max_anonymous_bytes(self.most_files)
         for node in self.survivors:
             sample |= measure_node(node, self.fills_cache)
         sample |= self.disk_space()

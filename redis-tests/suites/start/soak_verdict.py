@@ -5,7 +5,7 @@ import random
 
 import pytest
 
-from testbed.checkers.growth import MACHINE_LOAD, MIB, CannotJudge, judge
+from testbed.checkers.growth import BOUND, MACHINE_LOAD, MIB, CannotJudge, judge
 from testbed.checkers.growth_samples import run_of
 from testbed.marks import quick
 from testbed.workloads.soak_load import Queue
@@ -45,6 +45,17 @@ def test_sawtooth_and_noise_pass(context):
     for _ in range(20):
         assert not grows("allocated memory", lambda s: draw.gauss(20 * MIB, MIB / 2))
         assert not grows("p99", lambda s: 5 + draw.random() + (300 if draw.random() < s / 5000 else 0)), "busy machine"
+
+
+def test_a_series_with_a_bound_may_rise_but_never_exceed_it(context):
+    def exceeds(value_at):
+        bound = {"n1: resident memory" + BOUND: 32 * MIB}
+        (trend,) = judge([sample | bound for sample in run_of("resident memory", value_at)])
+        return trend.grows
+
+    assert grows("resident memory", lambda s: 8000 * s) and not exceeds(lambda s: 8000 * s)
+    assert exceeds(lambda s: 10_000 * s)
+    assert exceeds(lambda s: 33 * MIB if s == 100 else MIB), "once, during the warm-up"
 
 
 def test_too_few_samples_get_no_verdict(context):

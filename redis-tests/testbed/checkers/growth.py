@@ -3,6 +3,8 @@
 The first quarter of a run is warm-up. A series keeps growing if it rises by more than its tolerance from the second
 quarter to the third, and again from the third to the fourth. A quarter counts with its troughs and with its peaks, so
 the phase of a sawtooth does not matter, and neither do a few outliers.
+
+A series with a known bound may rise. It fails as soon as one sample exceeds the bound.
 """
 
 from collections.abc import Sequence
@@ -13,6 +15,7 @@ MIN_SAMPLES_PER_QUARTER = 20
 TROUGHS, PEAKS = 0.1, 0.9  # quantiles
 MIB = 1 << 20
 MACHINE_LOAD = "load average"
+BOUND = ", at most"  # appended to the name of a series, it names the bound in the same sample
 
 Sample = dict[str, float]  # "seconds" since the start, and values named "<subject>: <kind>"
 
@@ -70,11 +73,14 @@ def machine_became_busier(samples: Sequence[Sample]) -> bool:
 
 
 def trend(name: str, samples: Sequence[Sample]) -> Trend:
-    """Returns the levels that grow, or else the troughs."""
+    """Returns the levels that grow, or else the troughs. For a series with a bound, it returns the maxima."""
     kind = KINDS[name.rpartition(": ")[2]]
     quarters = last_quarters(name, samples)
     if min(map(len, quarters)) < MIN_SAMPLES_PER_QUARTER:
         raise CannotJudge(f"A quarter of the run has fewer than {MIN_SAMPLES_PER_QUARTER} samples of {name}.")
+    if any(name + BOUND in sample for sample in samples):
+        exceeded = any(sample[name] > sample[name + BOUND] for sample in samples if name in sample)
+        return Trend(name, kind, [max(quarter) for quarter in quarters], exceeded)
     trends = []
     for share in kind.quantiles:
         second, third, fourth = levels = [quantile(quarter, share) for quarter in quarters]
