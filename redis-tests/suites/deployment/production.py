@@ -1,6 +1,6 @@
-"""Runs every block of commands in docs/guide/production.md, in order, on testbed/machines/machines.py, which has
-stand-ins for the machines, ssh, scp, apt-get and systemctl. The package comes from CPack on the existing build. If the
-test's files are on tmpfs or an overlay, `--strict` replaces `--production`."""
+"""Runs every block of commands in docs/guide/production.md and then in docs/reference/runbook.md, in order, on
+testbed/machines/machines.py, which has stand-ins for the machines, ssh, scp, apt-get and systemctl. The package comes
+from CPack on the existing build. If the test's files are on tmpfs or an overlay, `--strict` replaces `--production`."""
 
 import contextlib
 import pathlib
@@ -14,6 +14,7 @@ from testbed.paths import ROOT
 from testbed.programs import output, require, scratch_folder
 from testbed.project.packages import make_package
 
+PAGES = ("docs/guide/production.md", "docs/reference/runbook.md")
 ADMIN, REDIS = "10.0.0.10", "10.0.0.9"
 AT_REDIS = f"REDISCLI_AUTH=REDIS_PASSWORD redis-cli -h {REDIS} "
 AT_CLUSTER = "REDISCLI_AUTH=APP_PASSWORD redis-cli --user app --tls --cacert cluster/ca.crt -h 10.0.0.%d "
@@ -22,10 +23,10 @@ AT_CLUSTER = "REDISCLI_AUTH=APP_PASSWORD redis-cli --user app --tls --cacert clu
 class Reader:
     def __init__(self, site):
         self.site = site
-        page = pathlib.Path(ROOT, "docs/guide/production.md").read_text().replace("./capstan package\n", "")
+        text = "".join(pathlib.Path(ROOT, page).read_text() for page in PAGES).replace("./capstan package\n", "")
         if output("stat", "-fc", "%T", site.folder).strip() in ("tmpfs", "overlayfs"):
-            page = page.replace("--production", "--strict")
-        self.blocks = [(section.split("\n")[0], block) for section in re.split(r"(?m)^#+ ", page)
+            text = text.replace("--production", "--strict")
+        self.blocks = [(section.split("\n")[0], block) for section in re.split(r"(?m)^#+ ", text)
                        for block in re.findall(r"(?s)```\w*\n(.*?)```", section)]
 
     def run(self, script):
