@@ -34,6 +34,20 @@ resource "aws_eks_node_group" "zone" {
   depends_on = [aws_route_table_association.private, aws_eks_addon.network]
 }
 
+# A failed check only warns, so a cluster with small machines can still be planned and applied. It judges by the name,
+# which needs no request to AWS: in every family, the sizes below xlarge have at most 2 vCPUs.
+check "machine_size" {
+  assert {
+    condition = !can(regex("[.](nano|micro|small|medium|large)$", var.instance_type))
+    error_message = join(" ", [
+      "${var.instance_type} is too small for production. A node needs 4 vCPUs, and a machine that sustains 125 MiB/s",
+      "and 3,000 IOPS to EBS (docs/guide/sizing.md). For a new cluster, set instance_type to m6i.xlarge or larger.",
+      "In an existing cluster that replaces all machines, so first read \"Changing the machines\" in",
+      "docs/reference/deployment.md.",
+    ])
+  }
+}
+
 resource "aws_eks_addon" "network" {
   cluster_name                = aws_eks_cluster.main.name
   addon_name                  = "vpc-cni"

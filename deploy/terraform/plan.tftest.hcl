@@ -18,7 +18,12 @@ variables {
 }
 
 run "defaults" {
-  command = plan
+  command         = plan
+  expect_failures = [check.machine_size]
+  assert {
+    condition     = alltrue([for group in aws_eks_node_group.zone : group.instance_types == tolist(["m6i.large"])])
+    error_message = "Another default would replace the machines of existing clusters."
+  }
   assert {
     condition     = length(distinct(aws_subnet.private[*].availability_zone)) == 3
     error_message = "The machines must be in three zones."
@@ -57,5 +62,28 @@ run "defaults" {
       yamldecode(file("../kubernetes/eks/kustomization.yaml")).namespace
     )
     error_message = "The backup role must be bound to the namespace of the manifests."
+  }
+}
+
+run "the_recommended_machine_gives_no_warning" {
+  command = plan
+  variables {
+    instance_type = "m6i.xlarge"
+  }
+  assert {
+    condition     = alltrue([for group in aws_eks_node_group.zone : group.instance_types == tolist(["m6i.xlarge"])])
+    error_message = "Every zone must get the chosen instance type."
+  }
+}
+
+run "a_small_machine_is_used_despite_the_warning" {
+  command = plan
+  variables {
+    instance_type = "t3.medium"
+  }
+  expect_failures = [check.machine_size]
+  assert {
+    condition     = alltrue([for group in aws_eks_node_group.zone : group.instance_types == tolist(["t3.medium"])])
+    error_message = "Every zone must get the chosen instance type."
   }
 }

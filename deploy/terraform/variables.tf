@@ -46,8 +46,9 @@ variable "vpc_cidr" {
   default     = "10.0.0.0/16"
 }
 
+# The default must stay as it is: a new one would replace the machines of every cluster that relies on it.
 variable "instance_type" {
-  description = "An x86-64 instance type for the machines."
+  description = "An x86-64 instance type. The default suits a trial; production needs m6i.xlarge or larger. A change replaces all machines."
   type        = string
   default     = "m6i.large"
 }

@@ -114,4 +114,4 @@ def test_terraform(context):
         shutil.copytree(next(pathlib.Path(mirror).resolve().glob("*/hashicorp/aws")), wanted, copy_function=os.symlink)
         output(*tofu, "init", "-backend=false", f"-plugin-dir={folder}/providers")
         assert json.loads(output(*tofu, "validate", "-json"))["diagnostics"] == []
-        assert "1 passed, 0 failed" in output(*tofu, "test", "-no-color")
+        assert "3 passed, 0 failed" in output(*tofu, "test", "-no-color")
