@@ -11,7 +11,7 @@ from testbed.migration.export_tools import Exporter
 from testbed.migration.import_tools import DEADLINE_S, SOURCE, Importer, address
 from testbed.workloads.sample_data import as_map, run_all
 
-MANUAL = pathlib.Path(__file__).parents[3] / "docs/reference/export.md"
+MANUAL = pathlib.Path(__file__).parents[3] / "docs/guide/migration.md"
 DISPATCH = """local job = redis.call('RPOP', KEYS[1])
     if job then redis.call('XADD', KEYS[2], '*', 'job', job) end"""
 
@@ -39,14 +39,14 @@ class Queue:
 def test_there_and_back(context):
     capstan = context.elastic_cluster(3, shards=2).nodes[0]
     redis, queue = context.reference_server(SOURCE), Queue()
-    recipe = MANUAL.read_text().split("## Moving to Capstan and back")[1].split("\n#")[0]
+    recipe = MANUAL.read_text().split("## Cut over")[1].split("**To stay with Capstan")[0]
     lines = re.findall(r"capstan-admin -p 7001 (.*)", recipe.replace("127.0.0.1:6379", address(redis)))
-    there, first_check, back, second_check = map(str.split, lines)
+    there, check, back = map(str.split, lines)
     assert there[0] == "import" and back[:3] == ["export", "--to", address(redis)]
     admin = [os.path.join(os.path.dirname(context.program), "capstan-admin")]
     admin += ["-h", capstan.host, "-p", str(capstan.port)]
 
-    def move(server, tool, check):
+    def move(server, tool):
         with tool, Load().repeat(queue.step, server, pause_s=0.02) as load:
             tool.wait_following()
             load.wait_for_growth(lambda: [queue.submitted], 40, "jobs")
@@ -57,9 +57,9 @@ def test_there_and_back(context):
 
     run_all(redis, ["XGROUP CREATE jobs workers 0 MKSTREAM".split()])
     queue.step(redis)
-    move(redis, Importer(context, capstan, *there[1:]), first_check)
+    move(redis, Importer(context, capstan, *there[1:]))
     queue.step(capstan)
-    move(capstan, Exporter(context, capstan, redis, *back[3:]), second_check)
+    move(capstan, Exporter(context, capstan, redis, *back[3:]))
     assert 0 < redis.call("TTL", "lease").value <= 600
     while queue.step(redis, submits=0):
         pass
