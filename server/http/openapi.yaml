@@ -367,10 +367,25 @@ components:
               status: {type: string}
               problems: {$ref: "#/components/schemas/Problems"}
     Error:
-      description: >
-        400 bad input; 401 missing or wrong password; 403 no permission, protected mode, or a foreign Host or Origin; 404 no such key or
-        path; 405 wrong method; 409 siblings or another type; 412 a failed condition; 413 too large; 503 unavailable and not
-        applied; 504 applied without its quorum, or perhaps applied.
+      description: |
+        The member `applied` says whether the request took effect. docs/reference/errors.md explains the codes that RESP has too.
+
+        | Status | Meaning | `code` | `applied` |
+        |---|---|---|---|
+        | 400 | Bad input | `BAD_REQUEST`, `NEEDS_CONNECTION`, or a command's own code such as `NOGROUP` | false, unless a request with an `ID` was executed earlier and its reply cannot be repeated |
+        | 401 | A missing or wrong password | `NOAUTH`, `WRONGPASS` | false |
+        | 403 | No permission, protected mode, or a foreign Host or Origin | `NOPERM`, `DENIED`, `FORBIDDEN_HOST`, `FORBIDDEN_ORIGIN` | false |
+        | 404 | No such key, also for DELETE, or no such path | `NOT_FOUND`, `NO_SUCH_PATH` | false |
+        | 405 | A wrong method | `METHOD_NOT_ALLOWED` | false |
+        | 409 | The key has siblings, or another type | `CONFLICT`, `WRONGTYPE` | false |
+        | 412 | A failed condition | `MISMATCH` | false |
+        | 413 | Too large | `TOO_LARGE` | false, unless a batch or a command ran and its results were too large |
+        | 503 | Unavailable, and safe to retry | `CLUSTERDOWN`, `TRYAGAIN`, `STALE`, `OVERLOADED`, `MISCONF`, `OOM`, `BUSY`, `CORRUPT`, `LOADING`, `READONLY`, or `NOREPLICAS` for a read or from `min-replicas-to-write` | false |
+        | 504 | The write missed its quorum, but is kept and spreads | any other `NOREPLICAS` | true |
+        | 504 | The outcome is unknown | `UNCERTAIN`, or any code for a partly applied batch | null |
+
+        A script that may write, and MIGRATE, can fail after they have had an effect. So their errors have `applied: null`, and
+        504 in place of 503. A write to several shards and an administrative command also get that 504.
       content:
         application/json:
           schema:

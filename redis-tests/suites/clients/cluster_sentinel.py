@@ -230,7 +230,7 @@ def test_the_shipped_example(context):
         return master["flags"] == b"master" and int(master["port"]) in [server.port for server in servers]
 
     wait_for(names_a_leader, "mymaster is one of the nodes", DEADLINE_S)
-    (snippet,) = [block for block in code_blocks("docs/reference/clients.md", "python") if "Sentinel" in block]
+    (snippet,) = [block for block in code_blocks("docs/guide/clients.md", "python") if "Sentinel" in block]
     ports = str([server.directives[SENTINEL] for server in servers])
     exec(snippet.replace("(26379, 26380, 26381)", ports), {})
     assert servers[0].call("GET", "greeting").value == b"hello"

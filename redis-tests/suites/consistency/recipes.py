@@ -32,7 +32,8 @@ def setup(context):
 def load_page(node):
     """Returns the page's code as a module, whose two clients use this node."""
     page = types.ModuleType("recipes")
-    blocks = code_blocks("docs/guide/recipes.md", "python") + code_blocks("docs/guide/conflicts.md", "python")
+    names = ("retries", "recipes", "conflicts")
+    blocks = [block for name in names for block in code_blocks("docs/guide/%s.md" % name, "python")]
     exec(program_for(node, blocks), vars(page))
     return page
 

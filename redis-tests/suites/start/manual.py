@@ -8,6 +8,7 @@ import sys
 
 import redis
 
+from testbed.clients.client_ports import cluster_with_ports
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import Skip, wait_for
@@ -16,7 +17,7 @@ from testbed.programs import output_of
 from testbed.project.manual_examples import add_logins, code_blocks, program_for
 
 ADMIN = "build/release/bin/capstan-admin"
-# Follows the code of recipes.md and conflicts.md. The suite `recipes` tests that code under failures.
+# Follows the code of retries.md, recipes.md and conflicts.md. The suite `recipes` tests that code under failures.
 USE_RECIPES = """
 lock, rival = Lock("a", 60_000), Lock("a", 60_000)
 assert (lock.acquire(), rival.acquire(), lock.renew(), rival.renew()) == (1, None, True, False)
@@ -103,9 +104,10 @@ def lose_majority(cluster, node):
 
 
 def run_python_examples(python, node, query=""):
-    pages = ("reference/clients", "guide/recipes", "guide/conflicts", "reference/types")
-    clients, recipes, conflicts, types = (code_blocks("docs/%s.md" % page, "python") for page in pages)
-    blocks = [block for block in clients if "Sentinel" not in block] + recipes + conflicts + [USE_RECIPES] + types
+    pages = ("guide/clients", "reference/clients", "guide/retries", "guide/recipes", "guide/conflicts")
+    blocks = [block for page in pages for block in code_blocks("docs/%s.md" % page, "python")
+              if "Sentinel" not in block and "RedisCluster" not in block]
+    blocks += [USE_RECIPES, *code_blocks("docs/reference/types.md", "python")]
     assert output_of([python, "-"], input=program_for(node, blocks, query)) == "{'item': 'book'}\n"
     assert node.call("FLUSHALL").value == b"OK"
 
@@ -116,9 +118,19 @@ def test_redis_py_snippets_and_redis_benchmark(context):
     add_user, benchmark = program_for(node, code_blocks("docs/guide/levels.md", "sh")).splitlines()
     assert output_of(shlex.split(add_user.replace("-p 7001", "-h %s -p %d" % (node.host, node.port)))) == "OK\n"
     lose_majority(cluster, node)
-    output_of([sys.executable, "-"], input=program_for(node, code_blocks("docs/reference/clients.md", "python")[:1]))
+    local_examples = [code_blocks("docs/%s/clients.md" % part, "python")[0] for part in ("guide", "reference")]
+    output_of([sys.executable, "-"], input=program_for(node, local_examples))
     output_of(shlex.split(benchmark))
     assert int(node.call("CONSISTENCY", "LOCAL", "GET", "counter:__rand_int__").value) >= 1000
+
+
+def test_cluster_client_of_the_guide(context):
+    cluster = cluster_with_ports(context, network="loopback")
+    blocks = code_blocks("docs/guide/clients.md", "python") + code_blocks("docs/reference/clients.md", "python")
+    example = "".join(block for block in blocks if "RedisCluster" in block)
+    ports = str([node.port for node in cluster.nodes])
+    output_of([sys.executable, "-"], input=example.replace("(7001, 7002, 7003)", ports))
+    assert cluster["n1"].call("GET", "greeting").value == b"hello"
 
 
 def test_current_redis_py_in_both_protocols(context):
