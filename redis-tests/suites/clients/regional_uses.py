@@ -15,12 +15,14 @@ from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.monitoring.surveys import survey
-from testbed.nodes.sites import PAGE, quoted
+from testbed.nodes.sites import quoted
+from testbed.project.manual_examples import code_blocks
 from testbed.releases.protocol_versions import wait_until_upgraded
 
 STALL_TIMEOUT = 0
 
-(LIMITER_SCRIPT,) = re.findall(r"customIncrTtlLuaScript: `(.*?)`", PAGE, re.DOTALL)
+(LIMITER_OPTION,) = code_blocks("docs/reference/regions.md", "js")
+(LIMITER_SCRIPT,) = re.findall(r"customIncrTtlLuaScript: `(.*?)`", LIMITER_OPTION, re.DOTALL)
 SHORT_SESSION_S = 6
 
 

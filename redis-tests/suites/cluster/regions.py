@@ -1,4 +1,4 @@
-"""The layouts of docs/reference/regions.md, with the page's own commands. The links between sites are slow and lose
+"""The layouts of docs/guide/regions.md, with the page's own commands. The links between sites are slow and lose
 packets."""
 
 import itertools

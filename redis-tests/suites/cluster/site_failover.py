@@ -1,4 +1,4 @@
-"""The failover of docs/reference/regions.md, with survivors that differ, and with an operator's mistakes."""
+"""The failover of docs/guide/regions.md, with survivors that differ, and with an operator's mistakes."""
 
 import contextlib
 import random

@@ -1,4 +1,4 @@
-"""The clusters of docs/reference/regions.md, and writers in all of their sites."""
+"""The clusters of docs/guide/regions.md, and writers in all of their sites."""
 
 import contextlib
 import itertools
@@ -14,7 +14,7 @@ from testbed.cluster import DEADLINE_S, wait_until_right
 from testbed.paths import ROOT
 from testbed.resp import Closed
 
-PAGE = pathlib.Path(ROOT, "docs/reference/regions.md").read_text().replace("\\\n", "")
+PAGE = pathlib.Path(ROOT, "docs/guide/regions.md").read_text().replace("\\\n", "")
 EXAMPLE = pathlib.Path(ROOT, "conf/two-sites.conf").read_text()
 THREE_REGIONS, TWO_SITES, TWO_MACHINES = re.findall(r"capstan-admin init .*", PAGE)
 DELAY_MS, DEEP_DELAY_MS, LOSS_PERCENT = 15, 30, 0.5  # in each direction
