@@ -10,7 +10,7 @@ from testbed.cluster import APPLIED, DEADLINE_S, error_word, fields, local, outc
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.monitoring.info_fields import info_number
-from testbed.nodes.repairs import DIRECTIVES, diverge, filled_cluster, repair, total, wait_until_equal
+from testbed.nodes.repairs import DIRECTIVES, diverge, filled_cluster, outrun_the_log, repair, total, wait_until_equal
 from testbed.workloads.cluster_load import Book, fill
 
 STALL_TIMEOUT = 0
@@ -197,15 +197,6 @@ def cluster_with_a_stopped_replica(context):
     lagging = cluster["n3"]
     lagging.terminate()
     return cluster, lagging, keys
-
-
-def outrun_the_log(cluster, key):
-    """Writes until the running nodes have dropped the entries that shard 0 has now, also from their log history."""
-    last = max(shard_field(node, 0, b"last") for node in cluster.up())
-    while any(shard_field(node, 0, b"first") <= last or b"log history" in node.call("CAPSTAN", "ACTIVITY").raw
-              for node in cluster.up()):
-        cluster.insist(cluster.up()[0], "SET", key, "x" * 1_000_000)
-    cluster.insist(cluster.up()[0], "DEL", key)
 
 
 def test_a_lagging_replica_receives_only_the_differing_buckets(context):

@@ -31,8 +31,11 @@ def new_root(codename, root):
     output("cp", "-a", f"{base}/.", root)
 
 
-def system_with(packages):
-    """Returns the folder of a current system with these packages. It is kept in build/, and must not be changed."""
+def system_with(packages, architectures=()):
+    """Returns the folder of a current system with these packages. It is kept in build/, and must not be changed.
+
+    `architectures` begins with the host's. A package of another one has a suffix, as in libssl-dev:arm64.
+    """
     names = ",".join(packages)
     system = pathlib.Path(ROOT, "build", f"debian-{CURRENT_DEBIAN}-{zlib.crc32(names.encode()):08x}")
     with open(__file__, "rb") as lock:
@@ -42,8 +45,9 @@ def system_with(packages):
             unfinished = system.with_suffix(".unfinished")
             shutil.rmtree(unfinished, ignore_errors=True)
             unfinished.mkdir(parents=True)
-            output("unshare", "--mount", "mmdebstrap", "--variant=apt", "--include=" + names, CURRENT_DEBIAN,
-                   unfinished, "http://deb.debian.org/debian")
+            options = ["--variant=apt", "--include=" + names, *("--architectures=" + each for each in architectures)]
+            output("unshare", "--mount", "mmdebstrap", *options, CURRENT_DEBIAN, unfinished,
+                   "http://deb.debian.org/debian")
             unfinished.rename(system)
     return system
 

@@ -5,6 +5,7 @@ import contextlib
 from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.harness import wait_for
 from testbed.monitoring.info_fields import info_number
+from testbed.nodes.shard_state import shard_field
 from testbed.resp import show
 from testbed.workloads.cluster_load import fill
 
@@ -49,6 +50,15 @@ def filled_cluster(context, nodes=3):
     fill(leader, 400, 20, keys=400)
     wait_until_equal(cluster, leader)
     return cluster, leader, cluster.others(leader)
+
+
+def outrun_the_log(cluster, key):
+    """Writes until the running nodes have dropped the entries that shard 0 has now, also from their log history."""
+    last = max(shard_field(node, b"last") for node in cluster.up())
+    while any(shard_field(node, b"first") <= last or b"log history" in node.call("CAPSTAN", "ACTIVITY").raw
+              for node in cluster.up()):
+        cluster.insist(cluster.up()[0], "SET", key, "x" * 1_000_000)
+    cluster.insist(cluster.up()[0], "DEL", key)
 
 
 @contextlib.contextmanager
