@@ -1,6 +1,7 @@
 """Runs every block of commands in docs/guide/production.md and then in docs/reference/runbook.md, in order, on
 testbed/machines/machines.py, which has stand-ins for the machines, ssh, scp, apt-get and systemctl. The package comes
-from CPack on the existing build. If the test's files are on tmpfs or an overlay, `--strict` replaces `--production`."""
+from CPack on the existing build. If the test's files are on tmpfs or an overlay, `--strict` replaces `--production`.
+The procedures of docs/guide/cluster.md run on the same machines."""
 
 import contextlib
 import pathlib
@@ -20,14 +21,19 @@ AT_REDIS = f"REDISCLI_AUTH=REDIS_PASSWORD redis-cli -h {REDIS} "
 AT_CLUSTER = "REDISCLI_AUTH=APP_PASSWORD redis-cli --user app --tls --cacert cluster/ca.crt -h 10.0.0.%d "
 
 
+def blocks_of(pages, folder):
+    """Returns the blocks of commands, each with its heading."""
+    text = "".join(pathlib.Path(ROOT, page).read_text() for page in pages).replace("./capstan package\n", "")
+    if output("stat", "-fc", "%T", folder).strip() in ("tmpfs", "overlayfs"):
+        text = text.replace("--production", "--strict")
+    return [(section.split("\n")[0], block) for section in re.split(r"(?m)^#+ ", text)
+            for block in re.findall(r"(?s)```\w*\n(.*?)```", section)]
+
+
 class Reader:
     def __init__(self, site):
         self.site = site
-        text = "".join(pathlib.Path(ROOT, page).read_text() for page in PAGES).replace("./capstan package\n", "")
-        if output("stat", "-fc", "%T", site.folder).strip() in ("tmpfs", "overlayfs"):
-            text = text.replace("--production", "--strict")
-        self.blocks = [(section.split("\n")[0], block) for section in re.split(r"(?m)^#+ ", text)
-                       for block in re.findall(r"(?s)```\w*\n(.*?)```", section)]
+        self.blocks = blocks_of(PAGES, site.folder)
 
     def run(self, script):
         return self.site.run(ADMIN, script).strip()
@@ -40,6 +46,13 @@ class Reader:
             text += self.with_second_terminal(block) if block.endswith("--follow\n") else self.run(block) + "\n"
         print(text)
         return text
+
+    def procedure(self, heading):
+        return [block for title, block in blocks_of(["docs/guide/cluster.md"], self.site.folder) if title == heading]
+
+    def change_the_nodes(self, *blocks):
+        for block in (*blocks, *self.procedure("Updating the lists of nodes")):
+            self.run(block)
 
     def skip_to(self, heading):
         del self.blocks[:[title for title, _ in self.blocks].index(heading)]
@@ -121,6 +134,18 @@ def test_names_ipv6_and_lost_disks(context):
         assert reader.run("ssh 10.0.0.2 cat /etc/capstan/node.crt") == reader.run("cat cluster/n2/node.crt")
 
 
+def test_restarting_adding_and_removing(context):
+    context.require_deep()
+    with after_installing(context) as reader:
+        reader.follow("Start a secure cluster")
+        for number in (1, 2, 3):
+            reader.site.run(f"10.0.0.{number}", reader.procedure("Rolling restart")[0])
+        reader.change_the_nodes(*reader.procedure("Adding a node"))
+        assert "10.0.0.4" in reader.run("capstan-admin status")
+        reader.change_the_nodes(*reader.procedure("Removing a node"))
+        assert "10.0.0.4" not in reader.run("capstan-admin status; cat /etc/capstan/admin.conf")
+
+
 def test_the_whole_page(context):
     context.require_deep()
     require("redis-server", "prometheus", "promtool", "openssl")
@@ -137,14 +162,16 @@ def test_the_whole_page(context):
         rehearsal = reader.follow("Rehearse a restore")
         assert rehearsal.split()[-1] == "1000" and "Created: app" in rehearsal and "adopt" not in rehearsal
         assert "Restored" in reader.follow("Restore the cluster")
-        assert "status has noticed" in reader.follow("Lose and replace a node")
+        reader.run("ssh 10.0.0.3 systemctl stop capstan; ! capstan-admin status")
+        force_out, forget = reader.procedure("Replacing a node")
+        reader.change_the_nodes(force_out, *reader.procedure("Adding a node"), forget)
         assert reader.run(AT_CLUSTER % 4 + "CONSISTENCY LOCAL GET 1999") == "2000"
         query = "promtool query instant http://127.0.0.1:9090 up || true"
         wait_for(lambda: '10.0.0.4:8379", job="capstan"} => 1' in reader.run(query), "Prometheus scrapes n4", 120, 0.5)
         reader.run("""ssh 10.0.0.1 'systemctl stop capstan && rm -r /var/lib/capstan/*'
           ssh 10.0.0.1 'cat >/etc/capstan/capstan.conf && systemctl start capstan' <cluster/n1/capstan.conf
           capstan-admin status --strict --wait 120""")
-        reader.follow("Split shards")
+        reader.run("capstan-admin reshard --shards 3")
         assert reader.run(AT_CLUSTER % 2 + "SET written later") == "OK"
         reader.follow("Renew the certificates")
         wait_for(lambda: all(map(reader.serves_its_certificate, (1, 2, 4))), "the new certificates are in use", 60)
