@@ -13,6 +13,7 @@ namespace {
 
 constexpr const char* kRewriteDirectory = "/rewrite";
 constexpr uint64_t kRewriteSliceBytes = 4 << 20;
+constexpr uint64_t kCopiedPageBytes = 4096;
 
 }  // namespace
 
@@ -48,7 +49,9 @@ bool LmdbRewrite::set(Table table, std::string_view key, std::optional<std::stri
   if (!result_ || is_written_by_target(table, key)) return result_.ok();
   changes_.push_back({table, std::string(key), std::optional<std::string>(value)});
   change_bytes_ += sizeof(Change) + key.size() + (value ? value->size() : 0);
-  return change_bytes_ < 2 * kRewriteSliceBytes || commit().ok();
+  const bool is_full =
+      change_bytes_ >= 2 * kRewriteSliceBytes || change_bytes_ + copied_page_bytes_ >= claim_.max_step_bytes();
+  return !is_full || commit().ok();
 }
 
 Result<> LmdbRewrite::commit() {
@@ -56,7 +59,7 @@ Result<> LmdbRewrite::commit() {
   result_ = write_changes();
   for (int attempt = 0; attempt < 8 && !result_ && target_->needs_growth(); ++attempt) result_ = write_changes();
   changes_.clear();
-  change_bytes_ = 0;
+  change_bytes_ = copied_page_bytes_ = 0;
   if (result_) result_ = write_back();
   return result_;
 }
@@ -125,6 +128,7 @@ Result<> LmdbRewrite::copy_slice() try {
     const auto index = static_cast<unsigned>(table);
     if (index > table_ || (index == table_ && key >= next_key_)) continue;
     if (table == Table::kKeys) revisited_keys_.push_back(key);
+    copied_page_bytes_ += kCopiedPageBytes;
     set(table, key, (*view)->get(table, key));
   }
   const uint64_t burst = pace_.burst();

@@ -62,6 +62,7 @@ class LmdbRewrite final : public StoreRewrite {
   std::vector<Change> changes_;
   std::vector<std::string> revisited_keys_;  // of those changes to Table::kKeys that are not appended
   uint64_t change_bytes_ = 0;
+  uint64_t copied_page_bytes_ = 0;  // that the changes which are not appended may add to the file
   Result<> result_;
   // A compaction has copied everything before this key of this table.
   unsigned table_ = 0;

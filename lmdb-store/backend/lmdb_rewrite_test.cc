@@ -6,10 +6,13 @@
 
 #include <boost/test/unit_test.hpp>
 #include <csignal>
+#include <filesystem>
 #include <thread>
 
 #include "base/random.h"
+#include "lmdb-store/io/disk.h"
 #include "lmdb-store/io/file.h"
+#include "lmdb-store/testing/fault_file.h"
 #include "lmdb-store/testing/store_testing.h"
 
 namespace capstan::lmdb_store {
@@ -45,7 +48,66 @@ bool wait_until_written(pid_t child, const std::string& path, off_t bytes) {
   return true;
 }
 
+// A volume whose free space only the new file of a rewrite takes.
+class VolumeOfRewrite : public FaultFileSystem {
+ public:
+  static constexpr uint64_t kFreeBytes = 6 << 20;
+
+  VolumeOfRewrite() : FaultFileSystem(1) {}
+  uint64_t least_free_bytes() const { return least_free_bytes_; }
+
+  std::optional<VolumeSize> volume_size(const std::string& path) override {
+    std::error_code missing;
+    const uint64_t written = std::filesystem::file_size(path + "/rewrite/data.mdb", missing);
+    VolumeSize volume;
+    volume.total_bytes = uint64_t{1} << 30;
+    volume.free_bytes = missing ? kFreeBytes : kFreeBytes - std::min(kFreeBytes, written);
+    least_free_bytes_ = std::min(least_free_bytes_, volume.free_bytes);
+    return volume;
+  }
+
+ private:
+  uint64_t least_free_bytes_ = kFreeBytes;
+};
+
 }  // namespace
+
+// A flush that runs beside the compaction needs the space below the floor.
+BOOST_AUTO_TEST_CASE(a_compaction_that_does_not_fit_gives_up_near_its_floor) {
+  constexpr uint64_t kKeys = 100'000;
+  for (const bool has_scattered_changes : {false, true}) {
+    TemporaryDirectory directory;
+    VolumeOfRewrite volume;
+    const auto environment = open_environment(directory.path, {.syncs = false, .disk = std::make_shared<Disk>(volume)});
+    Entries model = numbered_entries(kKeys, 100);
+    put_all(*environment, Table::kKeys, model);
+    const uint64_t floor = environment->measure_space().floor(DiskUse::kShrinking);
+    Result<DiskClaim> claim = environment->claim_space(DiskUse::kShrinking, 1);
+    BOOST_REQUIRE(claim.ok());
+
+    std::atomic<bool> done{false};
+    Result<> result;
+    std::jthread compaction([&] {
+      result = environment->compact({std::move(*claim)});
+      done = true;
+    });
+    Random random(1);
+    for (int batches = 0; has_scattered_changes && batches < 100 && !done; ++batches) {
+      const auto batch = batch_of(*environment);
+      for (int i = 0; i < 2000; ++i) {
+        const std::string key = numbered(random.below(kKeys));
+        BOOST_REQUIRE(batch->put(Table::kKeys, key, model[key] = std::string(100, 'w')).ok());
+      }
+      BOOST_REQUIRE(batch->commit().ok());
+    }
+    compaction.join();
+
+    BOOST_REQUIRE(!result.ok());
+    BOOST_TEST((result.error().code == ErrorCode::kFull));
+    BOOST_TEST(volume.least_free_bytes() >= floor / 4 * 3);
+    BOOST_TEST((rows_of(*environment, Table::kKeys) == model));
+  }
+}
 
 BOOST_AUTO_TEST_CASE(a_migration_keeps_concurrent_changes) {
   TemporaryDirectory directory;

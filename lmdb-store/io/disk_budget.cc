@@ -20,6 +20,7 @@ void DiskClaim::swap(DiskClaim& other) noexcept {
   std::swap(budget_, other.budget_);
   path_.swap(other.path_);
   std::swap(floor_bytes_, other.floor_bytes_);
+  std::swap(free_bytes_, other.free_bytes_);
   std::swap(total_bytes_, other.total_bytes_);
   std::swap(unwritten_bytes_, other.unwritten_bytes_);
 }
@@ -28,8 +29,14 @@ Result<> DiskClaim::note_written(uint64_t bytes) {
   if (budget_ == nullptr) return {};
   const uint64_t unwritten = std::min(unwritten_bytes_, total_bytes_ - std::min(total_bytes_, bytes));
   budget_->claimed_bytes_ -= std::exchange(unwritten_bytes_, unwritten) - unwritten;
-  if (budget_->measure(path_).free_bytes >= floor_bytes_) return {};
+  free_bytes_ = budget_->measure(path_).free_bytes;
+  if (free_bytes_ >= floor_bytes_) return {};
   return Error{ErrorCode::kFull, "the new file has outgrown the free disk space"};
+}
+
+uint64_t DiskClaim::max_step_bytes() const {
+  constexpr uint64_t kLeastStepBytes = 64 << 10;
+  return std::max(free_bytes_ / 16, kLeastStepBytes);
 }
 
 DiskSpace DiskBudget::measure(const std::string& path) const {
@@ -51,6 +58,7 @@ Result<DiskClaim> DiskBudget::claim(const std::string& path, DiskUse use, uint64
   granted.budget_ = this;
   granted.path_ = path;
   granted.floor_bytes_ = space.floor(use);
+  granted.free_bytes_ = space.free_bytes;
   granted.total_bytes_ = granted.unwritten_bytes_ = bytes;
   claimed_bytes_ += bytes;
   return granted;

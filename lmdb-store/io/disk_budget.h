@@ -29,6 +29,9 @@ class DiskClaim {
 
   // Takes the file's size so far. kFull: the free space has fallen below the floor, so the holder must give up.
   Result<> note_written(uint64_t bytes);
+  // How much the holder may write before it calls note_written() again. The steps shrink as the disk fills, so that the
+  // last one does not take the space below the floor, which journals and flushes need.
+  uint64_t max_step_bytes() const;
 
  private:
   friend class DiskBudget;
@@ -37,6 +40,7 @@ class DiskClaim {
   DiskBudget* budget_ = nullptr;
   std::string path_;
   uint64_t floor_bytes_ = 0;
+  uint64_t free_bytes_ = UINT64_MAX;  // at the last measurement
   uint64_t total_bytes_ = 0;
   uint64_t unwritten_bytes_ = 0;
 };
