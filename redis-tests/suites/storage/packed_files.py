@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import re
 
 from testbed.cluster import CALM, DEADLINE_S, error_word
@@ -51,10 +52,19 @@ def delete_keys(node, numbers):
             assert client.call("DEL", *batch).value == len(batch)
 
 
-def leave_free(node, megabytes):
+def free_bytes(node):
     space = os.statvfs(node.directory)
+    return space.f_bavail * space.f_frsize
+
+
+def leave_free(node, megabytes):
+    """The journal counts as free. In a cluster, the nodes that stop last keep a segment, and release it after a start.
+
+    Without this, a majority could have more space than the third node, whose reserve it would then use up.
+    """
+    journal_bytes = sum(path.stat().st_blocks * 512 for path in pathlib.Path(node.directory).glob("journal/*/*"))
     with open(os.path.dirname(node.directory) + "/ballast", "wb") as ballast:
-        os.posix_fallocate(ballast.fileno(), 0, space.f_bavail * space.f_frsize - megabytes * MIB)
+        os.posix_fallocate(ballast.fileno(), 0, free_bytes(node) + journal_bytes - megabytes * MIB)
 
 
 def pack(nodes, stored, free_megabytes, options=()):
@@ -85,6 +95,10 @@ def new_keys_leave_room_to_delete(context, count, options=()):
         first = nodes[0]
         pack(nodes, stored, 32, options)  # about half of what splitting every page would take
         start_all(nodes)
+        for node in nodes:
+            wait_for(lambda: not node.call("SAVE").is_error and free_bytes(node) > 24 * MIB, "its journal shrinks",
+                     DEADLINE_S)
+        expect_writes(first)
         added = write_keys(first, range(stored, 2 * stored), *options)
         assert 0 < added < stored
         for node in nodes:
