@@ -100,6 +100,7 @@ def test_check_config_has_the_hint_for_a_cluster(context):
 
 def test_entry_pages_link_to_the_logins(context):
     context.require_capstan()
-    for page in ("README.md", "conf/capstan.conf", "docs/reference/clients.md"):
+    assert "levels.md#give-each-level-a-login" in pathlib.Path(ROOT, "README.md").read_text()
+    for page in ("conf/capstan.conf", "docs/reference/clients.md"):
         assert "consistency.md#a-level-for-each-login" in pathlib.Path(ROOT, page).read_text(), page
     assert "CONNECTION\\|KEY" in subprocess.check_output([context.program, "--print-compatibility"], text=True)
