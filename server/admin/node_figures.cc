@@ -12,7 +12,6 @@
 #include "server/node/worker/worker.h"
 #include "server/process/platform.h"
 #include "server/scripting/script_engine.h"
-#include "server/shard/shard_figures.h"
 
 namespace capstan {
 namespace {
@@ -71,7 +70,6 @@ Figures worker_figures(Worker& worker) {
   figures["instantaneous_output_kbps"] = std::lround(rates.output_bytes_per_s);
 
   figures.add(transaction_figures(worker));
-  for (const auto& shard : worker.executor().shards()) figures.add(shard_figures(*shard));
   return figures;
 }
 

@@ -9,7 +9,7 @@ namespace capstan {
 
 class Worker;
 
-// Returns the figures of the worker and its shards. Call it on the worker's thread.
+// Returns the worker's own figures, to which the caller adds shard_figures(). Call it on the worker's thread.
 Figures worker_figures(Worker& worker);
 
 // Returns the figures that belong to no worker. Call it on the thread of `caller`.

@@ -14,6 +14,7 @@
 #include "server/node/load_monitor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker_charges.h"
+#include "server/shard/shard_figures.h"
 
 namespace capstan {
 namespace {
@@ -92,8 +93,9 @@ WorkerReport report_worker(Worker& worker) {
   report.by_command = worker.stats().by_command();
   for (const auto& shard : worker.executor().shards()) {
     figures["request_id_bytes"] += request_id_bytes(shard->keyspace());
-    report.shards.push_back(report_shard(worker.executor(), *shard));
-    report.shards.back().on_redirect_port = worker.host().redirector().covers(shard->id());
+    ShardReport& of_shard = report.shards.emplace_back(report_shard(worker.executor(), *shard));
+    of_shard.on_redirect_port = worker.host().redirector().covers(shard->id());
+    figures.add(shard_figures(*shard, of_shard.status, of_shard.feed));
   }
   report.journal = report_journal(worker.journal());
   report.transactions = list_transactions(worker);

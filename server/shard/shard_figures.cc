@@ -62,15 +62,17 @@ void measure_feed(Figures& figures, const backup::FeedStats& feed) {
 
 }  // namespace
 
-Figures shard_figures(Shard& shard) {
+Figures shard_figures(Shard& shard) { return shard_figures(shard, shard.status(), shard.feed_stats()); }
+
+Figures shard_figures(Shard& shard, const ShardStatus& status, const backup::FeedStats& feed) {
   const ShardStats& stats = shard.stats();
   Figures figures = stats.figures;
   figures["lmdb_last_flush_time"] = stats.last_flush_ms / 1000;
   figures["lmdb_last_flush_status"] = stats.last_flush_failed;
   figures["lmdb_file_bytes"] = stats.file_bytes;
   measure_keyspace(figures, shard.keyspace());
-  measure_replication(figures, shard.status());
-  measure_feed(figures, shard.feed_stats());
+  measure_replication(figures, status);
+  measure_feed(figures, feed);
   return figures;
 }
 

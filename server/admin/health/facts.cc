@@ -17,6 +17,7 @@
 #include "server/node/node.h"
 #include "server/process/memory_use.h"
 #include "server/process/platform.h"
+#include "server/shard/shard_figures.h"
 
 namespace capstan::health {
 namespace {
@@ -38,12 +39,14 @@ WorkerFacts worker_facts(Worker& worker) {
                     .is_paused = (worker.host().flags() & (kPausedWrites | kPausedAll)) != 0,
                     .lacks_files = is_deleted(worker, "journal")};
   for (const auto& shard : worker.executor().shards()) {
-    const bool leads = facts.statuses.emplace_back(worker.executor().shards().status(*shard)).leads;
+    const ShardStatus& status = facts.statuses.emplace_back(worker.executor().shards().status(*shard));
+    const backup::FeedStats feed = shard->feed_stats();
+    facts.figures.add(shard_figures(*shard, status, feed));
     facts.is_disk_full |= shard->stats().last_flush_failed;
     if (!worker.slot_table().contains(shard->id()) || (worker.settings().cluster && !shard->replica().exists()))
       continue;
     facts.lacks_files |= is_deleted(worker, "shards/" + std::to_string(shard->id()) + "/data.mdb");
-    facts.replicas.push_back({shard->id(), leads, shard->stats(), shard->feed_stats(), shard->feed_control(),
+    facts.replicas.push_back({shard->id(), status.leads, shard->stats(), feed, shard->feed_control(),
                               backup::applied_imports(shard->keyspace(), wall_ms()), shard->is_out_of_memory(),
                               shard->lacks_min_replicas(), shard->keyspace().slots().keys(kScriptDatabase),
                               shard->keyspace().credit().is_bottleneck()});
