@@ -45,7 +45,7 @@ capstan_batch(capstan-server execution execution/transactions execution/transfer
 capstan_batch(${clients_target} client client/pipeline client/pubsub client/tracking)
 capstan_batch(${clients_target} node/worker connection_commands)
 capstan_batch(capstan-server-admin node node/membership node/sentinel startup)
-capstan_batch(capstan-server-admin admin/health http)
+capstan_batch(capstan-server-admin admin/health admin/manual http)
 capstan_batch(capstan-server-admin admin admin/commands admin/commands/cluster commands/data/dump)
 capstan_batch(capstan-server replication replication/history replication/raft replication/transfer replication/writers
     backup)
@@ -143,10 +143,10 @@ target_link_libraries(capstan-admin PRIVATE capstan-tools CLI11::CLI11)
 
 # ---- tests
 # What they compare with lies in the source tree.
-set_source_files_properties(admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
+set_source_files_properties(admin/manual/generated_pages_test.cc config/config_test.cc process/error_table_test.cc
     testing/simulation/operations_simulation_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
-capstan_tests(server admin/compatibility_test.cc config/config_test.cc process/error_table_test.cc
+capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc process/error_table_test.cc
     BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc json/editor_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/commands/cold_attempt_test.cc
           shard/replica/replica_parts_test.cc

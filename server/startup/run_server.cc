@@ -17,8 +17,8 @@
 #include <string_view>
 #include <vector>
 
-#include "server/admin/compatibility.h"
 #include "server/admin/health/node_monitor.h"
+#include "server/admin/manual/pages.h"
 #include "server/config/config.h"
 #include "server/config/configured_users.h"
 #include "server/config/memory_plan.h"
@@ -95,8 +95,7 @@ Result<std::vector<std::string>> prepare_commands(const Configuration& configura
     for (const auto& name : names) list.append(list.empty() ? "" : ", ").append(name);
     if (!list.empty()) warnings.push_back(heading + list);
   };
-  warn_of("directives that have no meaning here (see docs/reference/compatibility.md): ",
-          configuration.without_meaning());
+  warn_of("directives that have no meaning here (see docs/reference/directives.md): ", configuration.without_meaning());
   warn_of("sentinel options that have no effect (see docs/reference/clients.md): ",
           configuration.unused_sentinel_options());
   warn_of("ignored environment variables: ", configuration.ignored_variables());
@@ -267,7 +266,9 @@ int run_server(const std::vector<std::string_view>& words) {
     return EXIT_SUCCESS;
   }
   if (words.size() == 1 && words[0] == "--print-compatibility") {
-    std::fputs(compatibility_page().c_str(), stdout);
+    const std::string text =
+        manual::compatibility_page() + '\n' + manual::commands_page() + '\n' + manual::directive_names();
+    std::fputs(text.c_str(), stdout);
     return EXIT_SUCCESS;
   }
   return serve(words);

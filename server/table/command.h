@@ -1,6 +1,6 @@
 // A row of the command table, and the look-ups in that table. One file for each family of commands has their functions
 // and their rows. Everything else that depends on commands reads the table: COMMAND, the checks of arity and keys,
-// routing, levels, ACL categories and docs/reference/compatibility.md. call.h has the argument of a command's function.
+// routing, levels, ACL categories and docs/reference/commands.md. call.h has the argument of a command's function.
 //
 // Where a command's keys are, its row says in one of these ways, or several, and key_positions.h finds them:
 //   .keys = {1, -1, 1}                       first, last, step: DEL key…; {1, -2, 1}: BLPOP key… timeout

@@ -1,5 +1,5 @@
 // The small grammar in which a command's row writes its arguments (command.h, CommandSpec::syntax), as a tree; COMMAND
-// DOCS and docs/reference/compatibility.md read it. Pure.
+// DOCS and docs/reference/commands.md read it. Pure.
 //
 //   syntax   = sequence *( "|" sequence )          alternatives
 //   sequence = *( item [ "…" ] )                   "…": once or more

@@ -38,8 +38,9 @@ def test_every_problem_is_documented_and_tested(context):
     server, api = http_server(context, QUIET)
     metrics = server.call("CAPSTAN", "METRICS").value.decode()
     found = dict(re.findall(r'problem="(.*)",severity="(.*)"', metrics))
-    manual = pathlib.Path(ROOT, "docs/reference/monitoring.md").read_text()
-    assert dict(re.findall(r"^\| `([a-z-]+)` \| (critical|warning) \|", manual, re.M)) == found
+    sections = pathlib.Path(ROOT, "docs/reference/problems.md").read_text().split("\n## ")
+    assert found == {name: severity for section in sections for severity in re.findall(r"severity `(\w+)`", section)
+                     for name in re.findall(r"^### (.*)", section, re.M)}
     suites = "".join(path.read_text() for path in pathlib.Path(__file__).parents[1].glob("*/*.py"))
     assert set(re.findall(r'expect_problem\(context, \w+, "([a-z-]+)"', suites)) == set(found)
     assert survey(server, "HEALTH") == {"entries": [], "missing": []}

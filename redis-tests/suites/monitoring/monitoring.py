@@ -156,6 +156,15 @@ def test_metrics_of_the_process(context):
     for name in ("connections_rejected_total", "connections", "memory_resident_bytes", "data_file_bytes",
                  "journal_last_fsync_seconds"):
         assert api.metric(name) > 0, name
-    manual = pathlib.Path(ROOT, "docs/reference/monitoring.md").read_text()
-    for name in re.findall(r"# TYPE kvstore_(\w+)", server.call("CAPSTAN", "METRICS").value.decode()):
-        assert "`%s`" % name in manual, name + " is not documented"
+
+
+@quick
+def test_the_manual_lists_the_metrics_of_a_cluster(context):
+    """Compares the names, the types and the labels. A metric without a sample shows no labels."""
+    manual = pathlib.Path(ROOT, "docs/reference/metrics.md").read_text()
+    rows = re.findall(r"^\| `(kvstore_\w+)` \| (\w+) \| (.*?) \| \S.* \|$", manual, re.M)
+    text = context.cluster().settle().call("CAPSTAN", "METRICS").value.decode()
+    assert sorted(re.findall(r"^# TYPE (\w+) (\w+)$", text, re.M)) == [(name, kind) for name, kind, _ in rows]
+    for name, _, labels in rows:
+        for sample in re.findall(r"^%s(?:_bucket)?({.*})? \S+$" % name, text, re.M):
+            assert re.findall(r'(\w+)="', sample) == re.findall(r"`(\w+)`", labels), (name, sample)

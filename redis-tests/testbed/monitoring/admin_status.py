@@ -12,8 +12,8 @@ ANY_DISK = {"health-min-free-disk": 0, "health-max-sync-time": 60_000}
 
 def unsafe(context, node, *options):
     entries = report(context, node, "status", *options)["unsafe"]
-    manual = pathlib.Path(ROOT, "docs/reference/admin.md").read_text()
-    assert all(f"| `{entry['problem']}` |" in manual for entry in entries)
+    manual = pathlib.Path(ROOT, "docs/reference/problems.md").read_text()
+    assert all(f"### {entry['problem']}\n" in manual for entry in entries)
     return {entry["problem"]: entry["nodes"] for entry in entries}
 
 

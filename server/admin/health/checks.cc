@@ -474,86 +474,156 @@ constexpr std::string_view kDiskRemedy =
 constexpr Severity kCritical = Severity::kCritical;
 constexpr Severity kWarning = Severity::kWarning;
 
+// Name, severity, detection, meaning and remedy.
 constexpr Check kChecks[] = {
     {"link-refused", kCritical, find_refused_links,
+     "A node answers, but handshakes with it have failed for 2 s, for example because it has another [cluster "
+     "secret](docs/reference/security.md#rotating-the-cluster-secret) or certificate. The node also counts as down.",
      "Do not remove the node. Give both nodes the same cluster secret and name, and check their TLS settings and "
      "addresses."},
     {"node-down", kCritical, find_down_nodes,
+     "A node [has failed](docs/reference/recovery.md#failures), or does not answer.",
      "Start the node, or check its network, TLS settings and log. Only if it is gone for good, run capstan-admin leave "
      "NODE --force."},
     {"no-leader", kCritical, find_missing_leaders,
+     "A node reaches no leader of a shard. STRONG commands on that shard fail there until a "
+     "[majority](docs/guide/recovery.md#a-lost-majority) of its replicas is back.",
      "Bring back a majority of the replicas; a new cluster needs all its nodes once. If they are lost, see "
      "docs/reference/recovery.md."},
     {"restore-incomplete", kCritical, find_incomplete_restores,
+     "A [restore](docs/reference/backup.md#restore) or a standby's first copy is running, or was interrupted.",
      "Wait for capstan-admin restore or standby, or run it again if it has stopped. CAPSTAN PROMOTE FORCE accepts the "
      "data as they are."},
     {"import-unfinished", kCritical, find_unfinished_imports,
+     "An [import](docs/reference/migration.md#interrupted-imports) is running or was interrupted, or a forced "
+     "promotion needs `import --finish`.",
      "Wait for capstan-admin import. If it has stopped, run it again, or keep its data with import --finish."},
     {"data-damaged", kCritical, find_damage,
+     "A replica has [damaged keys](docs/reference/recovery.md#damaged-keys), which answer `CORRUPT`.",
      "Check the disk. Other replicas repair the keys; if none has them, restore a backup or see "
      "docs/reference/recovery.md."},
     {"data-files-missing", kCritical, find_missing_files,
+     "A data file or the journal's folder was deleted or moved while the node runs. The node stops when it needs a new "
+     "journal segment in that folder.",
      "Move the files back if you can. Otherwise run capstan-admin export before the node stops, and see "
      "docs/reference/recovery.md."},
     {"replicas-diverged", kCritical, find_diverged_replicas,
+     "The leader's last [comparison of the replicas](docs/reference/storage.md#repair-and-anti-entropy) found a "
+     "difference, and no majority of them agrees on the content.",
      "Check the disks and logs, and take a backup. Then capstan-admin repair --force keeps the most common content."},
-    {"disk-full", kCritical, find_full_disk, kDiskRemedy},
+    {"disk-full", kCritical, find_full_disk,
+     "A node [cannot write](docs/guide/recovery.md#a-full-disk) its journal or data files, or has only its "
+     "`disk-reserve` left. The message says what takes the space.",
+     kDiskRemedy},
     {"maxmemory-reached", kCritical, find_reached_maxmemory,
+     "Writes answer `OOM`, because the [eviction policy](docs/reference/caching.md) finds nothing to evict.",
      "Delete keys, raise maxmemory, or choose an allkeys policy."},
-    {"too-few-replicas", kCritical, find_too_few_replicas, "Bring back the replicas, or lower min-replicas-to-write."},
+    {"too-few-replicas", kCritical, find_too_few_replicas,
+     "A replica refuses writes, because it reaches fewer other replicas than its "
+     "[`min-replicas-to-write`](docs/reference/consistency.md#a-minimum-of-replicas).",
+     "Bring back the replicas, or lower min-replicas-to-write."},
     {"quorum-impossible", kCritical, find_impossible_quorums,
+     "A [quorum](docs/reference/consistency.md#quorums) asks for more replicas than a shard has. It is a default "
+     "quorum, or that of a login or of a `consistency` rule.",
      "Add replicas, or lower the quorum: see ACL LIST and CONFIG GET consistency eventual-*-quorum."},
     {"overloaded", kCritical, find_overload,
+     "A write was answered with [`OVERLOADED`](docs/reference/errors.md) in the last 10 s.",
      "Write more slowly, use a faster disk, or reconnect the node to its peers."},
     {"transaction-in-doubt", kCritical, find_doubtful_transactions,
+     "A transaction has kept keys locked [without a decision](docs/reference/transactions.md#transactions-in-doubt) "
+     "for 10 s.",
      "CAPSTAN TRANSACTIONS names the shard that has the decision. Bring back a majority of its replicas."},
-    {"clients-paused", kCritical, find_pause, "Run CLIENT UNPAUSE on the node. After CLIENT PAUSE ALL, restart it.",
-     true},
-    {"certificate-expired", kCritical, find_certificates<true>, kCertificateRemedy},
+    {"clients-paused", kCritical, find_pause,
+     "`CLIENT PAUSE` has lasted for `health-max-lag`. After `CLIENT PAUSE ALL` the node cannot answer you, so only its "
+     "log and the other nodes show the problem.",
+     "Run CLIENT UNPAUSE on the node. After CLIENT PAUSE ALL, restart it.", true},
+    {"certificate-expired", kCritical, find_certificates<true>,
+     "A node's [certificate](docs/reference/security.md#tls) or one of its issuers has expired, so new connections "
+     "fail.",
+     kCertificateRemedy},
     {"replica-catching-up", kWarning, find_lagging_replicas,
+     "A replica is over 3 s behind, is in a state transfer, or does not vote yet.",
      "Stop no other node until it has caught up. If that does not end, check its disk and network."},
     {"writes-unsettled", kWarning, find_unsettled_writes,
+     "A replica has a [backlog](docs/reference/recovery.md#hints-and-backlogs) of EVENTUAL or LOCAL writes that no "
+     "majority has confirmed. Either its shard has no leader, or the backlog has used half of its limit.",
      "Reconnect the node to a majority. Do not delete its data: it may hold the only copy of these writes."},
     {"expiry-delayed", kWarning, find_delayed_expiry,
+     "A leader [keeps expired keys](docs/reference/conflicts.md#expiry) for up to `renewal-timeout`, because an absent "
+     "data centre may have renewed their TTLs.",
      "Bring that data centre back. If its nodes are down and not just cut off, CAPSTAN CONFIG SET renewal-timeout 0 "
      "removes the keys and sends their `expired` events now."},
     {"hints-undelivered", kWarning, find_hints,
+     "A node has stored writes for unreachable replicas, called "
+     "[hints](docs/reference/recovery.md#hints-and-backlogs), for `health-max-lag`.",
      "Bring back the replicas that CAPSTAN HINTS names. Do not delete this node's data until then.", true},
     {"no-fault-tolerance", kWarning, find_small_groups,
+     "A shard of a cluster has fewer than three voters, or will have after a move. One failure then stops its STRONG "
+     "commands.",
      "Add nodes until there are three. If `replicas` is lower, run CAPSTAN CONFIG SET replicas 3. Only nodes in "
      "`voter-dcs` vote, if that is set."},
     {"move-blocked", kWarning, find_blocked_moves,
+     "A [move](docs/reference/cluster.md#moves), split or merge needs a node that has failed, or lacks disk space.",
      "Start the node, or remove it with capstan-admin leave NODE --force. CAPSTAN CANCEL ends a split or merge."},
-    {"link-relayed", kWarning, find_relayed_links, "Repair the network between the two nodes."},
+    {"link-relayed", kWarning, find_relayed_links,
+     "Two nodes reach each other only through a third node, which serves as their "
+     "[relay](docs/reference/cluster.md#relays).",
+     "Repair the network between the two nodes."},
     {"secret-rotation-unfinished", kWarning, find_unfinished_rotation,
+     "After a reload, a node still accepts the [old cluster "
+     "secret](docs/reference/security.md#rotating-the-cluster-secret), or could not read the new one.",
      "Install the same cluster-secret file on every node, and reload them. Until then, restart only nodes of release "
      "0.4, which cannot reload it."},
-    {"clock-skew", kWarning, find_clock_skew, "Synchronise the clocks: TTLs and last-write-wins depend on them."},
+    {"clock-skew", kWarning, find_clock_skew,
+     "The [clocks](docs/reference/recovery.md#a-wrong-clock) of two nodes differ by more than `max-clock-skew`.",
+     "Synchronise the clocks: TTLs and last-write-wins depend on them."},
     {"resolve-rules-differ", kWarning, find_policy_mismatch,
+     "Nodes have different [`resolve` rules](docs/reference/conflicts.md), so they may read different values.",
      "Give all nodes the same rules, for example with CAPSTAN CONFIG SET resolve."},
     {"limit-not-enforced", kWarning, find_unconfirmed_limits,
+     "After an upgrade, `maxmemory` or `min-replicas-to-write` has no effect until you [confirm "
+     "it](docs/reference/upgrading.md#limits-that-need-a-confirmation).",
      "Confirm it with maxmemory-evict-old-data or min-replicas-enforce-old-data, or remove the limit."},
     {"backup-overdue", kWarning, find_overdue_backup,
+     "The [last complete backup](docs/reference/backup.md#monitoring) is older than `health-max-backup-age`. Without "
+     "any backup, the age counts from the node's start. `capstan-admin init` and the Kubernetes files set this limit "
+     "to 26 hours.",
      "Check the schedule and the log of capstan-admin backup, and run it now. If no backups are wanted, set "
      "health-max-backup-age 0."},
     {"archive-lagging", kWarning, find_archive_lag,
+     "The [archive](docs/reference/backup.md#monitoring) is more than `health-max-lag` behind. That limit must be "
+     "longer than the archiver's `--interval`.",
      "Start capstan-admin archive, or check its storage. If the archive is no longer wanted, run archive --stop."},
     {"standby-lagging", kWarning, find_standby_lag,
+     "This cluster is a [standby](docs/reference/standby.md) that is more than `health-max-lag` behind its source, or "
+     "that has not been linked to a source since `CAPSTAN DEMOTE`. The source does not report this problem.",
      "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable, also after "
      "export --fence."},
     {"export-lagging", kWarning, find_export_lag,
+     "The target of a [live export](docs/reference/export.md#lag-and-cost) is more than `health-max-lag` behind.",
      "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --stop."},
-    {"disk-low", kWarning, find_low_disk, kDiskRemedy},
+    {"disk-low", kWarning, find_low_disk, "Less than `health-min-free-disk` of the volume is free, by default 10 %.",
+     kDiskRemedy},
     {"disk-slow", kWarning, find_slow_disk,
+     "A [sync](docs/reference/storage.md#slow-disks) has taken longer than `health-max-sync-time`, or hangs.",
      "Check the device and its other users, give it more IOPS, or replace the node."},
     {"disk-saturated", kWarning, find_saturated_disk,
+     "The disk limits the node's throughput: for several seconds, reads of keys have queued up, or [writes have waited "
+     "for flushes](docs/reference/storage.md#overload). The guide has rules for [sizing](docs/guide/sizing.md).",
      "Add memory until the keys in use fit, give the volume more IOPS and throughput, or add nodes and shards. See "
      "docs/guide/production.md."},
-    {"memory-low", kWarning, find_low_memory, "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
-    {"connections-near-limit", kWarning, find_many_connections, "Raise maxclients, or close idle connections."},
+    {"memory-low", kWarning, find_low_memory,
+     "A node has allocated 90 % of the memory of its machine or control group.",
+     "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},
+    {"connections-near-limit", kWarning, find_many_connections, "Over 90 % of `maxclients` are connected.",
+     "Raise maxclients, or close idle connections."},
     {"many-scripts", kWarning, find_many_scripts,
+     "Over 10,000 [scripts](docs/reference/scripting.md) are stored. They stay until `SCRIPT FLUSH`.",
      "Pass varying values to EVAL as arguments, not in the script's text. Then run SCRIPT FLUSH."},
-    {"certificate-expiring", kWarning, find_certificates<false>, kCertificateRemedy},
+    {"certificate-expiring", kWarning, find_certificates<false>,
+     "A [certificate](docs/reference/security.md#renewing-certificates) expires within `health-min-certificate-days`, "
+     "by default 14.",
+     kCertificateRemedy},
 };
 
 }  // namespace

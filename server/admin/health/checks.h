@@ -1,5 +1,5 @@
-// The one definition of health: every kind of problem, how to detect it, and its remedy. docs/reference/monitoring.md
-// and deploy/prometheus/alerts.yml have an entry for each.
+// The one definition of health: every kind of problem, how to detect it, and its remedy. docs/reference/problems.md
+// is generated from it, and deploy/prometheus/alerts.yml has an alert for each problem.
 #pragma once
 
 #include <map>
@@ -33,6 +33,7 @@ struct Check {
   std::string_view name;
   Severity severity;
   void (*find)(const Facts&, Findings&);
+  std::string_view meaning;  // Markdown, for the manual
   std::string_view remedy;
   bool counts_after_max_lag = false;  // the state is normal until it has lasted for health-max-lag
 

@@ -148,32 +148,49 @@ void find_temporary_access(const Facts& facts, Findings& findings) {
 }
 
 constexpr Check kSetupChecks[] = {
-    {"volatile-storage", Severity::kWarning, find_volatile_storage, "Put dir on a disk or a persistent volume."},
-    {"network-storage", Severity::kWarning, find_network_storage,
+    {"volatile-storage", Severity::kWarning, find_volatile_storage,
+     "`dir` is on tmpfs, ramfs or a container's overlay file system.", "Put dir on a disk or a persistent volume."},
+    {"network-storage", Severity::kWarning, find_network_storage, "`dir` is on NFS, SMB, CephFS or 9P.",
      "Put dir on a block device with ext4 or XFS. LMDB's locks and memory maps need a local file system."},
-    {"file-limit-low", Severity::kWarning, find_low_file_limit, "Raise LimitNOFILE or ulimit -Hn to 65536."},
+    {"file-limit-low", Severity::kWarning, find_low_file_limit, "The server may open fewer than 10,000 files.",
+     "Raise LimitNOFILE or ulimit -Hn to 65536."},
     {"single-node", Severity::kWarning, find_single_node,
+     "The node is not in a cluster, so it has the only copy of the data.",
      "Run a cluster of three nodes; see docs/guide/production.md."},
     {"zone-majority", Severity::kWarning, find_zone_majority,
+     "The cluster has three or more data centres or zones, but a shard would lose its majority with one of them.",
      "Spread the voters over three zones: check replicas and voter-dcs, and run CAPSTAN REBALANCE."},
-    {"no-fsync", Severity::kWarning, find_unsynced_journal, "Set appendfsync to everysec or always."},
+    {"no-fsync", Severity::kWarning, find_unsynced_journal, "`appendfsync` is `no`.",
+     "Set appendfsync to everysec or always."},
     {"no-password", Severity::kWarning, find_missing_password,
+     "Clients on other machines can log in as some user with neither a password nor a certificate.",
      "Give a password to each user that ACL LIST shows with nopass, or turn it off."},
     {"no-cluster-secret", Severity::kWarning, find_missing_secret,
+     "Other machines can reach the cluster port, and the cluster has no secret.",
      "Give all nodes a cluster secret; docs/reference/security.md shows how to do that without downtime."},
-    {"plain-client-port", Severity::kWarning, find_plain_clients,
+    {"plain-client-port", Severity::kWarning, find_plain_clients, "Clients on other machines can connect without TLS.",
      "Move the clients to the TLS ports, and set the plain ports to 0."},
     {"plain-cluster-port", Severity::kWarning, find_plain_links,
+     "Nodes connect to each other beyond loopback, without `tls-cluster`.",
      "Stop all nodes, and start them with certificates and tls-cluster yes."},
     {"temporary-access", Severity::kWarning, find_temporary_access,
+     "`acl-recovery-password` or the previous cluster secret is still set.",
      "When the recovery or rotation is complete, remove the directive and restart the node."},
 };
 
 // No node can find it alone.
 constexpr Check kSharedMachine{"shared-machine", Severity::kWarning, nullptr,
+                               "Several voters of a shard run on one kernel, and the other voters are no majority. "
+                               "Containers on one machine count, but virtual machines on one host are not detected.",
                                "Run each node on its own machine, or give the nodes of each machine their own zone."};
 
 }  // namespace
+
+std::vector<Check> setup_checks() {
+  std::vector<Check> all{kSharedMachine};
+  all.insert(all.end(), std::begin(kSetupChecks), std::end(kSetupChecks));
+  return all;
+}
 
 // Containers share the boot id of their machine, whatever their names and addresses are.
 Rows setup_rows(const Facts& facts) {

@@ -1,11 +1,12 @@
 // CAPSTAN HEALTH SETUP: set-ups that work but are unsafe for production, and the nodes' versions. These are no problems
-// in the sense of checks.h: a cluster for development is healthy with them. docs/reference/admin.md has an entry for
-// each.
+// in the sense of checks.h: a cluster for development is healthy with them. docs/reference/problems.md lists them.
 #pragma once
 
 #include <map>
+#include <vector>
 
 #include "cluster/map/cluster_map.h"
+#include "server/admin/health/checks.h"
 #include "server/admin/health/rows.h"
 
 namespace capstan {
@@ -14,7 +15,8 @@ class Node;
 
 namespace capstan::health {
 
-struct Facts;
+// For the manual.
+std::vector<Check> setup_checks();
 
 // One row with this node's "version" and "machine", and a problem_row() for each finding.
 Rows setup_rows(const Facts& facts);
