@@ -53,6 +53,7 @@ spec:
           labels: {severity: critical, namespace: {{ quote .Release.Namespace }}, service: {{ $name }}-nodes}
           annotations:
             summary: Prometheus finds fewer than {{ int .Values.replicas }} pods of {{ $name }} in {{ .Release.Namespace }}.
+            runbook: docs/reference/monitoring.md#capstanpodmissing
 {{- end }}
 {{- if .Values.monitoring.dashboards }}
 ---

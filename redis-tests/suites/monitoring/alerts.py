@@ -1,6 +1,7 @@
-"""The metrics and alerts for backups, disk space, certificates and elections."""
+"""The metrics and alerts for backups, disk space, certificates and elections, and the alerts' links to the manual."""
 
 import os
+import pathlib
 import re
 import shutil
 import tempfile
@@ -17,8 +18,9 @@ from testbed.marks import quick
 from testbed.monitoring.health_problems import QUIET, expect_end, expect_problem, problems
 from testbed.monitoring.prometheus_rules import promtool
 from testbed.nodes.resharding import merge, split
-from testbed.paths import DEPLOY
+from testbed.paths import DEPLOY, ROOT
 from testbed.programs import skewed_clock
+from testbed.project.manual_links import resolves
 
 DAY_S = 86_400
 DAILY = {**QUIET, "health-max-backup-age": 93_600}
@@ -28,6 +30,16 @@ def samples(node, name):
     """Labels → value."""
     text = node.call("CAPSTAN", "METRICS").value.decode()
     return {labels: float(value) for labels, value in re.findall(r"^kvstore_%s({.*})? (\S+)$" % name, text, re.M)}
+
+
+@quick
+def test_each_alert_leads_to_its_own_section_of_the_manual(context):
+    (group,) = yaml.safe_load((DEPLOY / "prometheus/alerts.yml").read_text())["groups"]
+    for rule in group["rules"]:
+        problem = re.search(r'problem="([a-z-]+)"', rule["expr"])
+        section = "problems.md#" + problem[1] if problem else "monitoring.md#" + rule["alert"].lower()
+        runbook = rule["annotations"]["runbook"]
+        assert runbook == "docs/reference/" + section and resolves(pathlib.Path(ROOT, "README.md"), runbook), rule
 
 
 @quick
@@ -96,7 +108,8 @@ def test_only_unplanned_elections_alert(context):
                    "values": values}
                   for node in "abc" for name, values in (("term", term), ("unplanned_elections_total", unplanned))]
         alert = {"exp_labels": {"job": "capstan", "shard": "0", "severity": "warning"},
-                 "exp_annotations": {"summary": "Shard 0 had more than 5 unplanned elections in 10 minutes."}}
+                 "exp_annotations": {"summary": "Shard 0 had more than 5 unplanned elections in 10 minutes.",
+                                     "runbook": "docs/reference/monitoring.md#capstanfrequentelections"}}
         return {"interval": "1m", "input_series": series, "alert_rule_test": [
             {"eval_time": "10m", "alertname": "CapstanFrequentElections", "exp_alerts": [alert] * fires}]}
 

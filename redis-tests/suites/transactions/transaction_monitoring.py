@@ -119,7 +119,8 @@ def test_the_alert_ignores_transactions_that_end_soon(context):
         return {"interval": "10s", "input_series": [series], "alert_rule_test": [check]}
 
     summary = "A transaction in doubt keeps keys locked at n1. See CAPSTAN TRANSACTIONS."
-    fired = {"exp_labels": labels, "exp_annotations": {"summary": summary}}
+    runbook = "docs/reference/problems.md#transaction-in-doubt"
+    fired = {"exp_labels": labels, "exp_annotations": {"summary": summary, "runbook": runbook}}
     tests = {"rule_files": [str(DEPLOY / "prometheus/alerts.yml")], "evaluation_interval": "10s",
              "tests": [case("0 0 1+0x4", [fired]), case("0+0x6", []), case("0 0 0 0 0 0 1", [])]}
     with tempfile.TemporaryDirectory() as directory:
