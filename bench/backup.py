@@ -11,6 +11,7 @@ import subprocess
 import sys
 import time
 
+import figures
 import redis_benchmark
 import servers
 from testbed.harness import wait_for
@@ -18,28 +19,28 @@ from testbed.harness import wait_for
 ADMIN = pathlib.Path(servers.CAPSTAN).with_name("capstan-admin")
 
 
-def timed_row(name: str, *arguments: object) -> str:
+def timed(name: str, *arguments: object) -> figures.Record:
     start = time.monotonic()
     tool = servers.Process(name, [ADMIN, *arguments])
     _, status, usage = os.wait4(tool.pid, 0)
     if status != 0:
         sys.exit(tool.log())
-    return f"| {name} | {time.monotonic() - start:.1f} | {usage.ru_maxrss / 1024:.0f} |"
+    return {"task": name, "seconds": time.monotonic() - start, "peak_mib": usage.ru_maxrss / 1024}
 
 
-def throughput_row(server: servers.Server, backup: list[object], test: str, pipeline: int, keys: int) -> str:
+def throughput(server: servers.Server, backup: list[object], test: str, pipeline: int, keys: int) -> figures.Record:
     requests = redis_benchmark.requests_for([server], ("-t", test), pipeline, 0.6)
     alone, during = [], []
     for _ in range(3):
-        alone.append(redis_benchmark.run(server, ("-t", test), pipeline, requests, keys)["rps"] / 1000)
+        alone.append(redis_benchmark.run(server, ("-t", test), pipeline, requests, keys)["rps"])
         tool = servers.Process("backup", [ADMIN, *backup])
         wait_for(lambda: int(server.info("feed_subscribers")), "the backup starts", 30)
-        during.append(redis_benchmark.run(server, ("-t", test), pipeline, requests, keys)["rps"] / 1000)
+        during.append(redis_benchmark.run(server, ("-t", test), pipeline, requests, keys)["rps"])
         if not tool.is_running():
             sys.exit("the backup ended during the measurement: use more --keys")
         tool.stop()
-    before, after = statistics.median(alone), statistics.median(during)
-    return f"| {test.upper()}, pipeline {pipeline} | {before:.0f} | {after:.0f} | {after / before:.2f} |"
+    return {"command": test.upper(), "pipeline": pipeline, "alone": statistics.median(alone),
+            "during": statistics.median(during)}
 
 
 def feed_rows(server: servers.Server, address: str, pipeline: int, keys: int) -> list[str]:
@@ -69,16 +70,19 @@ def feed_rows(server: servers.Server, address: str, pipeline: int, keys: int) ->
             for name, after in cases.items()]
 
 
-def backup_lines(server: servers.Server, address: str, keys: int) -> list[str]:
+def backup_lines(server: servers.Server, address: str, options: argparse.Namespace) -> list[str]:
     place = servers.SCRATCH / "backups"
     backup: list[object] = ["backup", "--from", address, "--to", place]
-    lines = ["| | seconds | peak MiB |", "|---|---:|---:|"]
-    lines.append(timed_row("backup --load-percent 100", *backup, "--load-percent", 100))
-    lines.append(timed_row("restore", "restore", "--from", place, "--to", address, "--replace"))
-    lines += ["", "| thousand/s | alone | during a backup | ratio |", "|---|---:|---:|---:|"]
-    for test in ("get", "set"):
-        lines += [throughput_row(server, backup, test, pipeline, keys) for pipeline in (1, 16)]
-    return lines
+    tasks = [timed("backup --load-percent 100", *backup, "--load-percent", 100),
+             timed("restore", "restore", "--from", place, "--to", address, "--replace")]
+    loads = [throughput(server, backup, test, pipeline, options.keys)
+             for test in ("get", "set") for pipeline in (1, 16)]
+    figures.save(options.out, "backup", tasks + loads)
+    return ["| | seconds | peak MiB |", "|---|---:|---:|",
+            *(f"| {task['task']} | {task['seconds']:.1f} | {task['peak_mib']:.0f} |" for task in tasks),
+            "", "| thousand/s | alone | during a backup | ratio |", "|---|---:|---:|---:|",
+            *(f"| {load['command']}, pipeline {load['pipeline']} | {load['alone'] / 1000:.0f} "
+              f"| {load['during'] / 1000:.0f} | {load['during'] / load['alone']:.2f} |" for load in loads)]
 
 
 def main() -> None:
@@ -87,6 +91,7 @@ def main() -> None:
     parser.add_argument("--feed", action="store_true", help="measure the cost of the change feed instead")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
+    options.out.mkdir(parents=True, exist_ok=True)
     server = servers.capstan("everysec", "--io-threads", "1")
     servers.load(server, options.keys, 64)
     address = f"127.0.0.1:{server.port}"
@@ -95,8 +100,7 @@ def main() -> None:
         lines += ["| thousand/s | alone | with the feed | ratio |", "|---|---:|---:|---:|"]
         lines += [row for pipeline in (1, 16) for row in feed_rows(server, address, pipeline, options.keys)]
     else:
-        lines += backup_lines(server, address, options.keys)
-    options.out.mkdir(parents=True, exist_ok=True)
+        lines += backup_lines(server, address, options)
     (options.out / "backup.md").write_text("\n".join(lines) + "\n")
     print("\n".join(lines))
 

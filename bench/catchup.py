@@ -26,6 +26,7 @@ import subprocess
 import sys
 import time
 
+import figures
 import servers
 from testbed.harness import wait_for
 
@@ -138,6 +139,7 @@ def report(before, results, options):
                     f"| {r['worst_meanwhile'] / 1000:.0f} | {r['afterwards'] / 1000:.0f} | {ratio:.2f} |")
     (options.out / "catchup.md").write_text("\n".join(text) + "\n")
     (options.out / "catchup.json").write_text(json.dumps({"before": before, "results": results}, indent=1))
+    figures.save(options.out, "catchup", [{"before": before, **result} for result in results])
 
 
 def parse():

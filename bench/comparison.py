@@ -12,6 +12,7 @@ import sys
 import time
 from collections.abc import Callable, Collection, Sequence
 
+import figures
 import servers
 from testbed.harness import wait_for
 
@@ -20,6 +21,7 @@ IDLE_SAMPLE_S, IDLE_CORES, IDLE_DEADLINE_S = 0.1, 0.2, 120
 BACKLOG_PER_SECOND = 250_000
 SUSTAINED_FACTOR = 20
 YCSB_READ_PERCENT = {"YCSB A": 50, "YCSB B": 95, "YCSB C": 100}
+MEDIANS = ("per_second", "p99_us", "cpu_us")
 
 Figures = dict[str, float]
 
@@ -65,7 +67,7 @@ class Side:
         front = self.group.front
         seconds = options.seconds * (SUSTAINED_FACTOR if load.sustained else 1)
         # A consuming load has as many requests as its queue has elements, so each of them finds one.
-        extent = ["--requests", BACKLOG_PER_SECOND * seconds] if load.fill else ["--seconds", seconds]
+        extent = ["--requests", round(BACKLOG_PER_SECOND * seconds)] if load.fill else ["--seconds", seconds]
         common = ["--keys", load.keys or options.keys, "--value-size", VALUE_BYTES, *extent]
         if load.fill:
             for command in load.reset:
@@ -73,15 +75,15 @@ class Side:
             servers.generate(front, "--request", load.fill, *load.key_arguments(), "--pipeline", 16, *common)
             self.wait_until_idle()
         cpu_before = self.group.cpu_s()
-        figures = servers.generate(front, *load.arguments(), *common,
-                                   *(["--wait-replicas", self.wait] if self.wait else []))
+        found = servers.generate(front, *load.arguments(), *common,
+                                 *(["--wait-replicas", self.wait] if self.wait else []))
         if load.sustained:
-            figures["per_second"] *= seconds / (seconds + self.replication_lag_s())
+            found["per_second"] *= seconds / (seconds + self.replication_lag_s())
         self.wait_until_idle()
         cpu_s = self.group.cpu_s() - cpu_before
         if load.fill and front.command(*load.request.split()):
             raise RuntimeError(f"{self.group.label}: {load.workload} has left elements, so some requests took none")
-        return {**figures, "cpu_us": cpu_s / figures["operations"] * 1e6}
+        return {**found, "cpu_us": cpu_s / found["operations"] * 1e6}
 
     def replication_lag_s(self) -> float:
         """Returns how long one more write takes to reach all replicas, which apply a node's writes in order."""
@@ -118,8 +120,9 @@ class Report:
     def __init__(self, name: str, options: argparse.Namespace, introduction: str) -> None:
         self.name, self.options = name, options
         self.raw: list[object] = []
+        self.records: list[figures.Record] = []  # for each load, the medians of each side
         self.lines = [f"{servers.machine()}. {CLIENTS} clients, {options.keys:,} keys, {VALUE_BYTES}-byte values; "
-                      f"medians of {options.rounds} rounds of {options.seconds} s. {introduction}"]
+                      f"medians of {options.rounds} rounds of {options.seconds:g} s. {introduction}"]
         self.heading = ""
 
     def add(self, heading: str, cells: dict[str, object]) -> None:
@@ -132,6 +135,7 @@ class Report:
         print(self.lines[-1], file=sys.stderr)
         self.options.out.mkdir(parents=True, exist_ok=True)
         (self.options.out / f"{self.name}.json").write_text(json.dumps(self.raw, indent=1))
+        figures.save(self.options.out, self.name, self.records)
         (self.options.out / f"{self.name}.md").write_text(f"{self}\n")
 
     def measure(self, load: Load, sides: Sequence[Side]) -> list[Figures]:
@@ -144,8 +148,10 @@ class Report:
                 runs[turn % len(sides)].append(sides[turn % len(sides)].measure(load, self.options))
         self.raw += [{**vars(load), "servers": side.group.label, "side": side.label, "rounds": rounds}
                      for side, rounds in zip(sides, runs)]
-        return [{name: statistics.median(run[name] for run in rounds) for name in ("per_second", "p99_us", "cpu_us")}
-                for rounds in runs]
+        medians = [{name: statistics.median(run[name] for run in rounds) for name in MEDIANS} for rounds in runs]
+        self.records.append({"workload": load.workload, "pipeline": load.pipeline, "clients": load.clients,
+                             "sides": [{"label": side.label, **found} for side, found in zip(sides, medians)]})
+        return medians
 
     def compare(self, heading: str, row: Row) -> None:
         ours, *others = self.measure(row.load, [row.ours, *row.others])
@@ -208,6 +214,12 @@ def positive_integer(text: str) -> int:
     return int(text)
 
 
+def positive_number(text: str) -> float:
+    if not 0 < float(text) < float("inf"):
+        raise ValueError(text)
+    return float(text)
+
+
 def integer_list(text: str) -> list[int]:
     return [positive_integer(word) for word in text.split(",")]
 
@@ -223,7 +235,7 @@ def subset_of(known: Collection[str]) -> Callable[[str], list[str]]:
 def argument_parser(description: str, pipelines: bool = True) -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(description=description, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--rounds", type=positive_integer, default=3)
-    parser.add_argument("--seconds", type=positive_integer, default=2, help="of one measurement")
+    parser.add_argument("--seconds", type=positive_number, default=2, help="of one measurement")
     parser.add_argument("--keys", type=positive_integer, default=100_000)
     if pipelines:
         parser.add_argument("--pipelines", type=integer_list, default=[1, 16], help="separated by commas")

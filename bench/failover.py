@@ -26,6 +26,7 @@ import statistics
 import sys
 import time
 
+import figures
 import servers
 from testbed.cluster import Cluster, error_word, strong
 from testbed.harness import wait_for
@@ -141,6 +142,8 @@ def report(lost, restarts, options):
              f"Errors: {', '.join(f'{count} {word}' for word, count in errors.items()) or 'none'}."]
     (options.out / "failover.md").write_text("\n".join(text) + "\n")
     (options.out / "failover.json").write_text(json.dumps({"lost": lost, "restarts": restarts}, indent=1))
+    rolling = {"name": "rolling restart", "median_ms": statistics.median(pauses), "worst_ms": max(pauses), "errors": errors}
+    figures.save(options.out, "failover", [*lost, rolling])
 
 
 def parse():

@@ -14,6 +14,7 @@ import subprocess
 import time
 from collections.abc import Callable
 
+import figures
 import peers
 import servers
 from testbed.harness import wait_for
@@ -72,16 +73,19 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = peers.parse_args(parser)
-    names = " / ".join(["Capstan", *(peer.name for peer in options.peers)])
-    lines = [f"{servers.machine()}. MiB of {names}.", "", "| data | memory | disk |", "|---|---:|---:|"]
+    names, records = ["Capstan", *(peer.name for peer in options.peers)], []
+    lines = [f"{servers.machine()}. MiB of {' / '.join(names)}.", "", "| data | memory | disk |", "|---|---:|---:|"]
     for name, (keys, command) in DATA.items():
         requests = b"".join(encode(*command(number)) for number in range(keys))
         sizes = [measure(servers.capstan("everysec", "--io-threads", "1"), requests, keys),
                  *(measure(servers.redis(peer, "everysec"), requests, keys) for peer in options.peers)]
+        records.append({"data": name, **{server: {"memory_bytes": memory, "disk_bytes": disk}
+                                         for server, (memory, disk) in zip(names, sizes)}})
         cells = [" / ".join(f"{size / servers.MIB:.0f}" for size in column) for column in zip(*sizes)]
         lines.append("| " + " | ".join([name, *cells]) + " |")
     options.out.mkdir(parents=True, exist_ok=True)
     (options.out / "footprint.md").write_text("\n".join(lines) + "\n")
+    figures.save(options.out, "footprint", records)
     print("\n".join(lines))
 
 

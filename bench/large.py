@@ -22,6 +22,7 @@ from pathlib import Path
 from random import Random
 from typing import NamedTuple
 
+import figures
 import large_collections
 import large_ratios
 import peers
@@ -74,6 +75,7 @@ class Bench:
         self.nodes, self.size, self.seconds, self.pins_cache = nodes, size, seconds, False
         self.rests = True  # before each step
         self.loads: list[dict[str, float]] = []  # the summaries of capstan-bench
+        self.found: figures.Record = {}  # the step's own figures
         self.seed = 100  # rises, so that no load repeats the keys of an earlier one
 
     def leader(self) -> Node:
@@ -128,7 +130,7 @@ class Bench:
                 tool.discard()
 
     def begin_measuring(self) -> None:
-        self.loads = []
+        self.loads, self.found = [], {}
         for node in self.nodes:
             node.baseline = node.counters()
 
@@ -142,7 +144,8 @@ class Bench:
 
     def amplification(self, sets: float) -> str:
         written = max(node.counted()["MiB written"] for node in self.nodes) << 20
-        return f"{written / (sets * BYTES_PER_SET):.1f} bytes written for each byte of the clients"
+        self.found["amplification"] = written / (sets * BYTES_PER_SET)
+        return f"{self.found['amplification']:.1f} bytes written for each byte of the clients"
 
     def warm_up(self) -> None:
         for node in self.nodes:
@@ -153,14 +156,18 @@ class Bench:
                 for node in self.nodes:
                     node.command("CONSISTENCY", "LOCAL", "EXISTS", *keys)
 
-    def cells(self) -> list[str]:
-        def total(name: str) -> float:
-            return sum(load[name] for load in self.loads)
+    def load_summary(self) -> figures.Record:
+        """Sums the rates and errors of the step's loads, and takes their worst latencies. Empty without a load."""
+        if not self.loads:
+            return {}
+        return {"per_second": sum(load["per_second"] for load in self.loads),
+                "errors": sum(load["errors"] + load["lost"] for load in self.loads),
+                **{name: max(load[name] for load in self.loads) for name in ("p99_us", "max_us")}}
 
-        counted = [node.counted() for node in self.nodes]
-        load = [f"{total('per_second'):,}", f"{max(load['p99_us'] for load in self.loads) / 1000:,.1f}",
-                f"{max(load['max_us'] for load in self.loads) / 1000:,.0f}",
-                f"{total('errors') + total('lost'):,}"] if self.loads else [""] * 4
+    def cells(self) -> list[str]:
+        counted, summary = [node.counted() for node in self.nodes], self.load_summary()
+        load = [f"{summary['per_second']:,}", f"{summary['p99_us'] / 1000:,.1f}", f"{summary['max_us'] / 1000:,.0f}",
+                f"{summary['errors']:,}"] if summary else [""] * 4
         counters = [" / ".join(f"{each[name]:,}" for each in counted if name in each) for name in COUNTERS]
         return [*load, *counters, " / ".join(f"{node.disk_mib():,}" for node in self.nodes)]
 
@@ -178,7 +185,7 @@ def crash(bench: Bench) -> str:
     """after a steady load, all nodes crash and lose the page cache; the load resumes when all answer"""
     steady(bench)
     bench.begin_measuring()
-    seconds = bench.reboot(bench.nodes)
+    seconds = bench.found["seconds"] = bench.reboot(bench.nodes)
     steady(bench)
     return f"answers after {seconds:.1f} s"
 
@@ -190,7 +197,7 @@ def reboot(bench: Bench) -> str:
         bench.begin_measuring()
     leader = bench.leader()
     with bench.load(nodes=[node for node in bench.nodes if node is not leader]):
-        seconds = bench.reboot([leader])
+        seconds = bench.found["seconds"] = bench.reboot([leader])
         time.sleep(bench.seconds)
     return f"{leader.label} answers after {seconds:.1f} s"
 
@@ -205,6 +212,7 @@ def replace(bench: Bench) -> str:
         bench.reboot([empty])
         wait_for(lambda: empty.info("state_transfers") == "1", "the transfer ends", 3600, 0.2)
         seconds = time.monotonic() - began
+    bench.found.update(seconds=seconds, bytes=bench.size.keys * BYTES_PER_SET)
     return f"{empty.label} is whole after {seconds:.0f} s: {bench.size.keys * BYTES_PER_SET / seconds / 1e6:.1f} MB/s"
 
 
@@ -231,7 +239,8 @@ def gets(bench: Bench) -> str:
         bench.leader().fill_caches(bench.size.keys, bench.seconds / 2)
     bench.begin_measuring()
     bench.loads.append(bench.leader().saturate(bench.size.keys, "--workload", "get", "--seconds", bench.seconds))
-    return f"{bench.leader().counted()['reads'] / bench.loads[-1]['operations']:.2f} reads a key"
+    bench.found["reads_per_request"] = bench.leader().counted()["reads"] / bench.loads[-1]["operations"]
+    return f"{bench.found['reads_per_request']:.2f} reads a key"
 
 
 def sets(bench: Bench) -> str:
@@ -240,6 +249,7 @@ def sets(bench: Bench) -> str:
         bench.leader().fill_write_buffers(bench.size.keys)
     bench.begin_measuring()
     bench.loads.append(bench.leader().saturate(bench.size.keys, "--workload", "set", "--seconds", 4 * bench.seconds))
+    bench.found["reads_per_request"] = bench.leader().counted()["reads"] / bench.loads[-1]["operations"]
     return bench.amplification(bench.loads[-1]["operations"])
 
 
@@ -335,6 +345,7 @@ def backup(bench: Bench) -> str:
         taken = json.loads(servers.run([servers.BIN / "capstan-admin", "--json", "backup", "--to",
                                         BACKUP, "--from", f"127.0.0.1:{bench.leader().port}"]))
         seconds = time.monotonic() - began
+    bench.found.update(seconds=seconds, bytes=taken["keys"] * BYTES_PER_SET)
     return f"{taken['keys']:,} keys and {taken['bytes'] >> 20:,} MiB in {seconds:.1f} s"
 
 
@@ -343,7 +354,9 @@ def load_with_tool(bench: Bench, *arguments: object) -> str:
     began = time.monotonic()
     servers.run([servers.BIN / "capstan-admin", *arguments])
     keys = bench.leader().command("DBSIZE")
-    return f"{keys:,} keys at {keys / (time.monotonic() - began):,.0f} a second; {bench.amplification(keys)}"
+    seconds = time.monotonic() - began
+    bench.found.update(seconds=seconds, bytes=keys * BYTES_PER_SET)
+    return f"{keys:,} keys at {keys / seconds:,.0f} a second; {bench.amplification(keys)}"
 
 
 def restore(bench: Bench) -> str:
@@ -428,11 +441,14 @@ def measure(host: Host, name: str, options: argparse.Namespace, show: Callable[[
              f"{size.hot_keys:,} of them. Shards: {options.shards}. Counters are of {' / '.join(labels)}.\n")
         show(f"| step | result | per second | p99 ms | longest ms | errors | {' | '.join(COUNTERS)} | MiB on disk |")
         show("|---|---|" + "---:|" * (5 + len(COUNTERS)))
+        records = []
         for step in size.steps.split(","):
             if STEPS[step] not in EMPTY_STEPS and bench.rests:
                 bench.warm_up()
             bench.begin_measuring()
             show(f"| {' | '.join([step, STEPS[step](bench), *bench.cells()])} |")
+            records.append({"step": step, **bench.load_summary(), **bench.found})
+            figures.save(options.out, f"large-{name}", records)
             for node in nodes:
                 (options.out / f"large-{name}-{step}-{node.label}.info").write_bytes(node.command("INFO", "ALL"))
 

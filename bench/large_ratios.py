@@ -24,6 +24,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from random import Random
 
+import figures
 import servers
 from large_servers import AMPLE_MIB, BYTES_PER_SET, LimitedServer
 from peers import Peer
@@ -32,8 +33,9 @@ from testbed.machines.cloud_machines import Host, Machine, disk_gib_for
 from testbed.resp import Closed
 
 CAPSTAN = Peer(str(servers.CAPSTAN), "Capstan")
-COLUMNS = ("load/s", "disk MiB", "GET/s", "GET p99 ms", "mix/s", "mix p99 ms", "crash s", "SET/s", "SET p99 ms",
-           "bytes written per byte set", "errors")
+# With the number of decimals.
+COLUMNS = {"load/s": 0, "disk MiB": 0, "GET/s": 0, "GET p99 ms": 1, "mix/s": 0, "mix p99 ms": 1, "crash s": 1,
+           "SET/s": 0, "SET p99 ms": 1, "bytes written per byte set": 1, "errors": 0}
 LOADERS, KEYS_PER_MSET = 8, 100
 PATIENCE_S = 120  # a server that lacks memory may stall for long before it is killed
 
@@ -134,23 +136,23 @@ def grow(server: LimitedServer, keys: range, seconds: float) -> float:
     return rate
 
 
-def cells(server: LimitedServer, new_keys: range, seconds: float) -> Iterator[str]:
+def cells(server: LimitedServer, new_keys: range, seconds: float) -> Iterator[float | None]:
     """Measures one ratio, in the order of COLUMNS."""
     keys, loads = new_keys.stop, []
 
-    def rate_and_p99(*arguments: object) -> list[str]:
+    def rate_and_p99(*arguments: object) -> list[float]:
         loads.append(server.saturate(keys, *arguments))
-        return [f"{loads[-1]['per_second']:,}", f"{loads[-1]['p99_us'] / 1000:,.1f}"]
+        return [loads[-1]["per_second"], loads[-1]["p99_us"] / 1000]
 
-    yield f"{grow(server, new_keys, 3 * seconds):,.0f}"
-    yield f"{server.disk_mib():,}"
+    yield grow(server, new_keys, 3 * seconds)
+    yield server.disk_mib()
     with unthrottled(server):
         server.fill_caches(keys, seconds)
     yield from rate_and_p99("--workload", "get", "--seconds", seconds)
     with unthrottled(server):
         server.fill_caches(keys, seconds / 3, "--zipfian")
     yield from rate_and_p99("--workload", "mixed", "--get-percent", 80, "--zipfian", "--seconds", seconds)
-    yield f"{boot(server, server.machine.memory_mib):.1f}"
+    yield boot(server, server.machine.memory_mib)
     with unthrottled(server):
         sample = [b"key:%012d" % n for n in range(keys - 1, -1, -1 - keys // 1000)]
         if server.command("EXISTS", *sample) != len(sample):
@@ -159,11 +161,18 @@ def cells(server: LimitedServer, new_keys: range, seconds: float) -> Iterator[st
     before = server.machine.io()["MiB written"]
     yield from rate_and_p99("--workload", "set", "--seconds", 4 * seconds)
     written, sets = server.machine.io()["MiB written"] - before << 20, loads[-1]["operations"]
-    yield f"{written / sets / BYTES_PER_SET:.1f}" if sets else ""
-    yield f"{sum(load['errors'] + load['lost'] for load in loads):,}"
+    yield written / sets / BYTES_PER_SET if sets else None
+    yield sum(load["errors"] + load["lost"] for load in loads)
 
 
-def measure_server(host: Host, peer: Peer, options: argparse.Namespace, show: Callable[[str], None]) -> bool:
+def table_row(found: figures.Record) -> str:
+    row = ["" if found.get(name) is None else f"{found[name]:,.{decimals}f}" for name, decimals in COLUMNS.items()]
+    row[-1] = found.get("failure", row[-1])
+    return f"| {found['server']} | {found['ratio']:g} | {' | '.join(row)} |"
+
+
+def measure_server(host: Host, peer: Peer, options: argparse.Namespace,
+                   report: Callable[[figures.Record], None]) -> bool:
     """A failure ends the server's rows. Returns False for any failure but a peer's lack of memory."""
     name, memory_mib = peer.name.replace(" ", "-"), options.memory_mib
     counts = [math.ceil(ratio * (memory_mib << 20) / BYTES_PER_SET) for ratio in options.ratios]
@@ -173,26 +182,32 @@ def measure_server(host: Host, peer: Peer, options: argparse.Namespace, show: Ca
         server.directory.mkdir()
         boot(server, memory_mib)
         for ratio, first, end in zip(options.ratios, [0, *counts], counts):
-            row = [peer.name, f"{ratio:g}"]
+            found: figures.Record = {"server": peer.name, "ratio": ratio}
             try:
-                for cell in cells(server, range(first, end), options.seconds):
-                    row.append(cell)
+                for column, cell in zip(COLUMNS, cells(server, range(first, end), options.seconds)):
+                    found[column] = cell
             except (OSError, Closed, ServerFailed, AssertionError, servers.ReplyError,
                     subprocess.TimeoutExpired) as error:
                 killed = machine.killed_for_memory()
-                row += [""] * (len(COLUMNS) + 1 - len(row))
-                row.append("killed for lack of memory" if killed else "failed: " + str(error).partition("\n")[0])
-                show(f"| {' | '.join(row)} |")
+                failure = "killed for lack of memory" if killed else "failed: " + str(error).partition("\n")[0]
+                report({**found, "failure": failure})
                 return (killed or (ratio >= 1 and isinstance(error, TimeoutError))) and peer is not CAPSTAN
-            show(f"| {' | '.join(row)} |")
+            report(found)
             (options.out / f"large-ratios-{name}-{ratio:g}.info").write_bytes(server.command("INFO", "ALL"))
     return True
 
 
 def measure(host: Host, options: argparse.Namespace, show: Callable[[str], None]) -> bool:
+    records = []
+
+    def report(found: figures.Record) -> None:
+        records.append(found)
+        figures.save(options.out, "large-ratios", records)
+        show(table_row(found))
+
     show(f"\nOne node of {options.memory_mib} MiB. Settings other than the defaults:\n")
     for peer in options.servers:
         show(f"- {peer.name}: `{shlex.join(settings(peer, options.memory_mib))}`")
     show(f"\n| server | data / memory | {' | '.join(COLUMNS)} |")
     show("|---|" + "---:|" * (1 + len(COLUMNS)))
-    return all([measure_server(host, peer, options, show) for peer in options.servers])
+    return all([measure_server(host, peer, options, report) for peer in options.servers])

@@ -18,6 +18,7 @@ import pathlib
 import random
 import sys
 
+import figures
 import peers
 import servers
 import svg
@@ -50,29 +51,29 @@ class Data:
 
 def measure(start, options):
     """All figures of one server, by name; sizes in MiB, times in seconds."""
-    figures = {}
+    found = {}
 
     def read_memory(server, when):
-        figures[f"RSS {when}"], figures[f"anonymous {when}"] = (size / servers.MIB for size in server.memory())
+        found[f"RSS {when}"], found[f"anonymous {when}"] = (size / servers.MIB for size in server.memory())
 
     server = start()
     data = Data(server, options.keys, options.value_size)
     read_memory(server, "after loading")
     server.stop()
-    figures["disk after a clean stop"] = server.disk_bytes() / servers.MIB
-    figures["start after a clean stop"] = server.start()
+    found["disk after a clean stop"] = server.disk_bytes() / servers.MIB
+    found["start after a clean stop"] = server.start()
     read_memory(server, "after a clean restart")
-    figures["missing after a clean restart"] = data.differences(server)
+    found["missing after a clean restart"] = data.differences(server)
     server.discard()
 
     server = start()
     data = Data(server, options.keys, options.value_size)
     server.kill()
-    figures["start after kill -9"] = server.start()
-    figures["missing after kill -9"] = data.differences(server)
+    found["start after kill -9"] = server.start()
+    found["missing after kill -9"] = data.differences(server)
     read_memory(server, "after kill -9")
     server.discard()
-    return figures
+    return found
 
 
 def report(results, options):
@@ -87,10 +88,11 @@ def report(results, options):
     text += ["", "![memory](memory.svg)"]
     (options.out / "memory.md").write_text("\n".join(text) + "\n")
     (options.out / "memory.json").write_text(json.dumps(results, indent=1))
+    figures.save(options.out, "memory", [{"server": "Capstan", **capstan}, {"server": options.peer.name, **redis}])
     moments = ["after loading", "after a clean restart", "after kill -9"]
     (options.out / "memory.svg").write_text(svg.bars(
         f"Resident memory, {options.keys:,} keys", "MiB", ["loaded", "restarted", "killed"],
-        {label: [figures[f"RSS {moment}"] for moment in moments] for label, figures in results.items()}))
+        {label: [found[f"RSS {moment}"] for moment in moments] for label, found in results.items()}))
 
 
 def parse():

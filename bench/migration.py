@@ -7,6 +7,7 @@ import pathlib
 import subprocess
 import time
 
+import figures
 import peers
 import servers
 
@@ -41,13 +42,16 @@ def main(options: argparse.Namespace) -> None:
     lines = [f"{servers.machine()}; {options.keys:,} strings of {options.value_bytes} bytes.", ""]
     lines += ["| | seconds | ratio | tool's RSS, MiB |", "|---|---:|---:|---:|"]
     lines.append(f"| {options.peer.name} loads | {load_s:.2f} | | |")
+    records = []
     for action in ("import", "export"):
         seconds, memory = run_admin(capstan, action, str(redis.directory / "dump.rdb"))
+        records.append({"task": action, "seconds": seconds, "peak_mib": memory})
         lines.append(f"| {action} | {seconds:.2f} | {seconds / load_s:.1f} | {memory:.0f} |")
     if capstan.command("DBSIZE") != options.keys:
         raise SystemExit("keys are missing after the import")
     capstan.discard()
     (options.out / "migration.md").write_text("\n".join(lines) + "\n")
+    figures.save(options.out, "migration", records)
     print("\n".join(lines))
 
 

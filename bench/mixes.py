@@ -31,6 +31,7 @@ from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
 import comparison
+import figures
 import mix_cases
 import servers
 from mix_cases import Mix
@@ -222,6 +223,8 @@ def report(results: list[Result], options: argparse.Namespace) -> None:
     print(summary, end="")
     options.out.mkdir(parents=True, exist_ok=True)
     (options.out / "mixes.md").write_text("\n".join([summary, *table("All rows", results)]))
+    figures.save(options.out, "mixes", [{"mix": result.row.name, "shards": result.shards, "per_second": result.rate}
+                                        for result in results])
 
 
 def with_references(row: Row) -> list[Row]:
@@ -251,6 +254,7 @@ def main() -> int:
     parser.add_argument("--rounds", type=comparison.positive_integer, default=1, help="the tables show medians")
     parser.add_argument("--seed", type=int, default=1, help="of the sampled mixes")
     parser.add_argument("--worst", type=comparison.positive_integer, default=20, help="how many mixes to print")
+    parser.add_argument("--no-target", action="store_true", help="a missed target does not change the exit status")
     parser.add_argument("--server", type=pathlib.Path, default=servers.CAPSTAN, help="another capstan-server")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
@@ -266,7 +270,7 @@ def main() -> int:
     rates = {shards: measure(shards, rows, options) for shards in options.shards}
     results = [Result.of(row, shards, rates[shards], options.order) for row in rows for shards in rates]
     report(results, options)
-    return int(any(result.missed or result.rate is None for result in results))
+    return int(any(result.rate is None or (result.missed and not options.no_target) for result in results))
 
 
 if __name__ == "__main__":

@@ -21,6 +21,7 @@ import time
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import figures
 import servers
 from testbed.harness import free_port
 from testbed.machines.memory_limit import write
@@ -28,6 +29,7 @@ from testbed.machines.memory_limit import write
 KEYS = 100_000
 WORKERS = 4
 QUOTA_US, PERIOD_US = 2000, 16000
+CGROUPS = pathlib.Path("/sys/fs/cgroup")
 SLOW_TIMERS = ["--heartbeat", 200, "--election-timeout", 1500, "--stall-timeout", 30000]
 LAYOUTS = {"3x1": (3, 1), "3x3": (3, 3), "12x12": (12, 12)}
 SET = "SET <key> <value>"
@@ -50,14 +52,17 @@ ROWS = {
 }
 
 
+def quota_root() -> pathlib.Path:
+    return CGROUPS if (CGROUPS / "cgroup.controllers").exists() else CGROUPS / "cpu"
+
+
 @contextlib.contextmanager
 def cpu_quota(server: servers.Server) -> Iterator[None]:
     """Ends the server, because only an empty control group can be removed."""
-    root = pathlib.Path("/sys/fs/cgroup")
-    is_v2 = (root / "cgroup.controllers").exists()
+    is_v2 = quota_root() == CGROUPS
     limits = ({"cpu.max": f"{QUOTA_US} {PERIOD_US}"} if is_v2
               else {"cpu.cfs_period_us": str(PERIOD_US), "cpu.cfs_quota_us": str(QUOTA_US)})
-    group = pathlib.Path(tempfile.mkdtemp(prefix="capstan-quota.", dir=root if is_v2 else root / "cpu"))
+    group = pathlib.Path(tempfile.mkdtemp(prefix="capstan-quota.", dir=quota_root()))
     try:
         for name, value in {**limits, "cgroup.procs": server.pid}.items():
             write(group / name, value)
@@ -87,7 +92,7 @@ def routed_loads(group: servers.Group) -> Iterator[list[object]]:
                "--keys", KEYS // len(ranges), "--clients", 8 * len(group.members) // len(ranges)]
 
 
-def measure(group: servers.Group, row: Row, seconds: int, has_quota: bool) -> str:
+def measure(group: servers.Group, row: Row, seconds: float, has_quota: bool) -> figures.Record:
     for member in group.members:
         member.command("CONFIG", "SET", "pipeline-order", row.order)
     loads = (list(routed_loads(group)) if row.redirects
@@ -98,9 +103,15 @@ def measure(group: servers.Group, row: Row, seconds: int, has_quota: bool) -> st
                                "--seconds", seconds, "--seed", seed) for seed, load in enumerate(loads, 1)]
     cpu_s, segments, elapsed_s = group.cpu_s() - cpu_s, tcp_segments() - segments, time.monotonic() - began
     rate, commands = (sum(run.result()[field] for run in runs) for field in ("per_second", "operations"))
-    used = f"{cpu_s / elapsed_s / len(group.members) * PERIOD_US / QUOTA_US:.0%}" if has_quota else "none"
-    return (f"{rate / 1000:.1f} | {used} | {cpu_s * 1e6 / commands:.1f} | {(iterations(group) - turns) / commands:.3f}"
-            f" | {segments / commands:.2f}")
+    return {"per_second": rate, "cpu_us": cpu_s * 1e6 / commands, "segments": segments / commands,
+            "iterations": (iterations(group) - turns) / commands,
+            "quota_used": cpu_s / elapsed_s / len(group.members) * PERIOD_US / QUOTA_US if has_quota else None}
+
+
+def table_row(found: figures.Record) -> str:
+    used = "none" if found["quota_used"] is None else f"{found['quota_used']:.0%}"
+    return (f"| {found['layout']} | {found['command']} | {found['per_second'] / 1000:.1f} | {used} "
+            f"| {found['cpu_us']:.1f} | {found['iterations']:.3f} | {found['segments']:.2f} |")
 
 
 def start(layout: str, binary: pathlib.Path) -> servers.Group:
@@ -139,6 +150,7 @@ def table(options: argparse.Namespace) -> Iterator[str]:
         return
     yield "| nodes x shards | command | thousand/s | quota used | CPU µs | iterations | TCP segments |"
     yield "|---|---|" + "---:|" * 5
+    records = []
     for layout in options.layout or LAYOUTS:
         with contextlib.ExitStack() as stack:
             group = start(layout, options.server.resolve())
@@ -147,7 +159,10 @@ def table(options: argparse.Namespace) -> Iterator[str]:
                 for member in group.members if part == "quota" else []:
                     stack.enter_context(cpu_quota(member))
                 for name in options.row or ROWS:
-                    yield f"| {layout} | {name} | {measure(group, ROWS[name], options.seconds, part == 'quota')} |"
+                    found = measure(group, ROWS[name], options.seconds, part == "quota")
+                    records.append({"layout": layout, "command": name, **found})
+                    yield table_row(records[-1])
+    figures.save(options.out, "nodes", records)
 
 
 def main() -> None:
@@ -155,7 +170,7 @@ def main() -> None:
     parser.add_argument("--only", choices=["quota", "cost", "workers"])
     parser.add_argument("--layout", action="append", choices=LAYOUTS, help="nodes x shards; repeatable")
     parser.add_argument("--row", action="append", choices=ROWS, help="repeatable")
-    parser.add_argument("--seconds", type=int, default=5, help="per row")
+    parser.add_argument("--seconds", type=float, default=5, help="per row")
     parser.add_argument("--server", type=pathlib.Path, default=servers.CAPSTAN)
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()

@@ -16,6 +16,7 @@ import pathlib
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 
+import figures
 import peers
 import servers
 from testbed.clients.node_programs import NODE, install_node_packages
@@ -52,7 +53,7 @@ def is_capstan(group: servers.Group) -> bool:
     return bool(group.label == "capstan")
 
 
-def rates(group: servers.Group, names: list[str], clients: int, in_flight: int, seconds: int) -> Rows:
+def rates(group: servers.Group, names: list[str], clients: int, in_flight: int, seconds: float) -> Rows:
     for name in names:
         request = REQUESTS[name] if is_capstan(group) else REQUESTS[name].removeprefix("CONSISTENCY EVENTUAL ")
         turns = [word for turn in request.split("|") for word in ("--request", turn)]
@@ -61,19 +62,19 @@ def rates(group: servers.Group, names: list[str], clients: int, in_flight: int, 
         yield name, found["per_second"]
 
 
-def shared(group: servers.Group, seconds: int) -> Rows:
+def shared(group: servers.Group, seconds: float) -> Rows:
     return rates(group, list(REQUESTS), 1, 200, seconds)
 
 
-def pool(group: servers.Group, seconds: int) -> Rows:
+def pool(group: servers.Group, seconds: float) -> Rows:
     return rates(group, ["SET", "GET and SET in turn", "EVENTUAL SET", "MGET of 4 keys"], 50, 16, seconds)
 
 
-def single(group: servers.Group, seconds: int) -> Rows:
+def single(group: servers.Group, seconds: float) -> Rows:
     return rates(group, ["MGET of 4 keys"], 50, 16, seconds)
 
 
-def hot(group: servers.Group, seconds: int) -> Rows:
+def hot(group: servers.Group, seconds: float) -> Rows:
     fronts = group.members if is_capstan(group) else [group.front] * 3
     for name, (pipelined, alone) in HOT_KEYS.items():
         with ThreadPoolExecutor(len(fronts)) as threads:
@@ -84,7 +85,7 @@ def hot(group: servers.Group, seconds: int) -> Rows:
         yield name + ", p99 beside them in µs", beside["p99_us"]
 
 
-def applications(group: servers.Group, seconds: int) -> Rows:
+def applications(group: servers.Group, seconds: float) -> Rows:
     install_node_packages()
     for name, command in APPLICATIONS.items():
         yield name, float(servers.run([*command, f"redis://127.0.0.1:{group.front.port}", seconds]))
@@ -104,7 +105,7 @@ def capstan(binary: pathlib.Path, shards: int, clustered: bool) -> servers.Group
     return group
 
 
-def measure(start: Callable[[bool], servers.Group], parts: list[str], seconds: int) -> dict[str, float]:
+def measure(start: Callable[[bool], servers.Group], parts: list[str], seconds: float) -> dict[str, float]:
     found = {}
     for clustered in sorted({part != "single" for part in parts}, reverse=True):
         group = start(clustered)
@@ -133,13 +134,15 @@ def compare(options: argparse.Namespace) -> None:
         cells = " | ".join(f"{column[row]:,.0f}" for column in found.values())
         lines.append(f"| {row} | {cells} | {value / found['1 shard'][row]:.2f} |")
     (options.out / "pipelines.md").write_text("\n".join(lines) + "\n")
+    figures.save(options.out, "pipelines",
+                 [{"row": row, **{name: column[row] for name, column in found.items()}} for row in found["4 shards"]])
     print("\n".join(lines))
 
 
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--only", action="append", choices=PARTS, help="repeatable")
-    parser.add_argument("--seconds", type=int, default=3, help="per row")
+    parser.add_argument("--seconds", type=float, default=3, help="per row")
     parser.add_argument("--before", type=pathlib.Path, help="another capstan-server to measure on four shards")
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     raise SystemExit(peers.run_each(compare, peers.parse_args(parser)))

@@ -17,6 +17,7 @@ import sys
 import time
 from collections.abc import Iterator
 
+import figures
 import servers
 from testbed.cluster import Cluster, Node
 from testbed.network.namespaces import NetworkFailed
@@ -105,7 +106,8 @@ def write_steadily(node: Node, level: str, seconds: float) -> int:
     return writes
 
 
-def rows(name: str, server: pathlib.Path, seconds: float) -> Iterator[str]:
+def measure(name: str, server: pathlib.Path, seconds: float) -> Iterator[figures.Record]:
+    """Yields a record for each site."""
     with running(LAYOUTS[name], server) as (cluster, sites):
         sent = cluster.network.wan_bytes
         time.sleep(2 * seconds)  # the traffic of the start ends
@@ -113,17 +115,31 @@ def rows(name: str, server: pathlib.Path, seconds: float) -> Iterator[str]:
         time.sleep(2 * seconds)
         idle = (sent() - before) / (2 * seconds)
 
-        def bytes_per_write(node: Node, level: str) -> str:
+        def bytes_per_write(node: Node, level: str) -> float:
             before, began = sent(), time.monotonic()
             writes = write_steadily(node, level, seconds)
             time.sleep(seconds / 2)  # weak writes settle after their replies
-            return f"{(sent() - before - idle * (time.monotonic() - began)) / writes:.0f}"
+            return float(sent() - before - idle * (time.monotonic() - began)) / writes
 
-        traffic = {node: " / ".join(bytes_per_write(node, level) for level in LEVELS) for node in sites.values()}
+        traffic = {node: {level: bytes_per_write(node, level) for level in LEVELS} for node in sites.values()}
         for site, node in sites.items():
-            cells = [" / ".join(f"{latency_ms(node, level, command, seconds):.1f}"
-                                for command in ("GET {}", "SET {} " + VALUE)) for level in LEVELS]
-            yield f"| {name} | {idle / 1000:.0f} | {site} | {' | '.join(cells)} | {traffic[node]} |"
+            levels = {level: {"get_ms": latency_ms(node, level, "GET {}", seconds),
+                              "set_ms": latency_ms(node, level, "SET {} " + VALUE, seconds),
+                              "bytes_per_set": traffic[node][level]} for level in LEVELS}
+            yield {"layout": name, "site": site, "idle_bytes_per_second": idle, **levels}
+
+
+def table(options: argparse.Namespace) -> Iterator[str]:
+    yield f"# Regions\n\n{servers.machine()}.\n\n{HEAD}"
+    records = []
+    for name in options.layout or LAYOUTS:
+        for found in measure(name, options.server.resolve(), options.seconds):
+            records.append(found)
+            latencies = " | ".join(f"{found[level]['get_ms']:.1f} / {found[level]['set_ms']:.1f}" for level in LEVELS)
+            traffic = " / ".join(f"{found[level]['bytes_per_set']:.0f}" for level in LEVELS)
+            idle = found["idle_bytes_per_second"] / 1000
+            yield f"| {name} | {idle:.0f} | {found['site']} | {latencies} | {traffic} |"
+    figures.save(options.out, "regions", records)
 
 
 def main() -> None:
@@ -134,9 +150,8 @@ def main() -> None:
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
-    tables = (rows(name, options.server.resolve(), options.seconds) for name in options.layout or LAYOUTS)
     with open(options.out / "regions.md", "w", encoding="utf-8") as file:
-        for line in itertools.chain([f"# Regions\n\n{servers.machine()}.\n\n{HEAD}"], *tables):
+        for line in table(options):
             print(line, flush=True)
             print(line, file=file)
 

@@ -17,6 +17,7 @@ import sys
 import threading
 import time
 
+import figures
 import move
 import servers
 from testbed.harness import wait_for
@@ -61,7 +62,7 @@ def wait_until_compacted(group: servers.Group) -> None:
              TIMEOUT_S, 0.5)
 
 
-def measure(keys: int) -> list[str]:
+def measure(keys: int) -> list[figures.Record]:
     group = servers.capstan_cluster(3)
     try:
         front = group.front
@@ -82,11 +83,18 @@ def measure(keys: int) -> list[str]:
                     stop.set()
             rates += period.rates
             worst = min(statistics.mean(rates[:len(rates) - back][-5:]) for back in range(len(period.rates)))
-            rows.append(f"| {name} | {period.seconds:.0f} | {period.per_second:,.0f} | {worst:,.0f} "
-                        f"| {moving.result():.0f} | {staying.result():.0f} | {growth.result() / 1e6:.0f} |")
+            rows.append({"period": name, "seconds": period.seconds, "per_second": period.per_second,
+                         "worst_per_second": worst, "moving_ms": moving.result(), "staying_ms": staying.result(),
+                         "growth_bytes": growth.result()})
         return rows
     finally:
         group.discard()
+
+
+def table_row(found: figures.Record) -> str:
+    return (f"| {found['period']} | {found['seconds']:.0f} | {found['per_second']:,.0f} "
+            f"| {found['worst_per_second']:,.0f} | {found['moving_ms']:.0f} | {found['staying_ms']:.0f} "
+            f"| {found['growth_bytes'] / 1e6:.0f} |")
 
 
 def main() -> int:
@@ -95,9 +103,11 @@ def main() -> int:
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
     options.out.mkdir(parents=True, exist_ok=True)
+    records = measure(options.keys)
+    figures.save(options.out, "split", records)
     lines = ["# Splitting a shard", "", f"{servers.machine()}. {options.keys:,} keys.", "",
              "| period | seconds | SET per second | worst 5 s | moving range, ms | other range, ms | memory, MB |",
-             "|---|---:|---:|---:|---:|---:|---:|", *measure(options.keys)]
+             "|---|---:|---:|---:|---:|---:|---:|", *map(table_row, records)]
     text = "\n".join(lines) + "\n"
     (options.out / "split.md").write_text(text)
     print(text)

@@ -12,6 +12,7 @@ import argparse
 import pathlib
 import sys
 
+import figures
 import servers
 
 KEYS = 100_000
@@ -21,7 +22,7 @@ QUEUE = "MULTI; SADD {b}queues q; LPUSH {%s}queue:q <value>; EXEC"
 MGET = "MGET" + " <key>" * 10
 
 
-def measure(binary: pathlib.Path, requests: list[str], seconds: int) -> dict[str, dict[str, float]]:
+def measure(binary: pathlib.Path, requests: list[str], seconds: float) -> dict[str, dict[str, float]]:
     group = servers.capstan_cluster(3, "--shards", 3, binary=binary)
     try:
         servers.load(group.front, KEYS, VALUE_BYTES)
@@ -39,7 +40,7 @@ def row(name: str, across: dict[str, float], baseline: dict[str, float] | None) 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
-    parser.add_argument("--seconds", type=int, default=5, help="per row")
+    parser.add_argument("--seconds", type=float, default=5, help="per row")
     parser.add_argument("--before", type=pathlib.Path)
     parser.add_argument("--out", type=pathlib.Path, default=servers.RESULTS)
     options = parser.parse_args()
@@ -47,12 +48,15 @@ def main() -> int:
     requests = [MGET, TWO_SETS % "b", TWO_SETS % "c", QUEUE % "b", QUEUE % "c"]
     found = measure(servers.CAPSTAN, requests, options.seconds)
     before = measure(options.before.resolve(), [MGET], options.seconds) if options.before else {}
+    rows = [("MULTI of two SETs", found[TWO_SETS % "c"], found[TWO_SETS % "b"]),
+            ("MULTI of SADD and LPUSH on two hot keys", found[QUEUE % "c"], found[QUEUE % "b"]),
+            ("MGET of 10 keys", found[MGET], before.get(MGET))]
+    figures.save(options.out, "transactions",
+                 [{"request": name, "across": across, "baseline": baseline} for name, across, baseline in rows])
     text = "\n".join([
         "# Transactions across shards", "", f"{servers.machine()}.", "",
         "| request | per second | p99 ms | baseline per second | ratio |", "|---|---:|---:|---:|---:|",
-        row("MULTI of two SETs", found[TWO_SETS % "c"], found[TWO_SETS % "b"]),
-        row("MULTI of SADD and LPUSH on two hot keys", found[QUEUE % "c"], found[QUEUE % "b"]),
-        row("MGET of 10 keys", found[MGET], before.get(MGET)), ""])
+        *(row(*each) for each in rows), ""])
     (options.out / "transactions.md").write_text(text)
     print(text)
     return 0
