@@ -16,12 +16,12 @@ RATIO_PANELS = {"GET/s": "uniform GET", "mix/s": "Zipfian, 80 % GET", "SET/s": "
 
 @dataclasses.dataclass
 class Plot:
-    """A bar chart of the column "thousand/s" in the first table under a heading."""
+    """A bar chart of the columns that end in "thousand/s", in the first table under a heading."""
 
     name: str
     heading: str
     label: str  # of a row; column names in braces are filled in
-    series: dict[str, str]  # name and colour of each figure in a cell
+    series: dict[str, str]  # name and colour of each of a row's rates
 
 
 PLOTS = [
@@ -40,9 +40,14 @@ def table(page: str, heading: str) -> list[dict[str, str]]:
     return [dict(zip(rows[0], row)) for row in rows[2:]]
 
 
+def rates_of(row: dict[str, str]) -> list[float]:
+    return [1e3 * float(figure.replace(",", ""))
+            for column, cell in row.items() if column.endswith("thousand/s") for figure in cell.split("/")]
+
+
 def draw(plot: Plot, rows: list[dict[str, str]]) -> str:
     labels = [plot.label.format_map(row) for row in rows]
-    rates = {name: [1e3 * float(row["thousand/s"].split("/")[i]) for row in rows] for i, name in enumerate(plot.series)}
+    rates = {name: [rates_of(row)[index] for row in rows] for index, name in enumerate(plot.series)}
     return svg.bars(plot.heading, "commands per second", labels, rates, list(plot.series.values()))
 
 
@@ -57,12 +62,15 @@ def draw_ratios(rows: list[dict[str, str]]) -> str:
     return svg.log_panels(RATIOS_HEADING, "data / memory", "commands per second", panels, [*PAIR.values(), "#2da44e"])
 
 
+def pictures(page: str) -> dict[str, str]:
+    """Returns the SVG text of each plot, by its name."""
+    bars = {plot.name: draw(plot, table(page, plot.heading)) for plot in PLOTS}
+    return {**bars, "ratios": draw_ratios(table(page, RATIOS_HEADING))}
+
+
 def main() -> None:
     argparse.ArgumentParser(description=__doc__).parse_args()
-    page = (DOCS / "reference/performance.md").read_text()
-    pictures = {plot.name: draw(plot, table(page, plot.heading)) for plot in PLOTS}
-    pictures["ratios"] = draw_ratios(table(page, RATIOS_HEADING))
-    for name, picture in pictures.items():
+    for name, picture in pictures((DOCS / "reference/performance.md").read_text()).items():
         path = DOCS / "plots" / f"{name}.svg"
         path.write_text(picture)
         print(path)
