@@ -23,7 +23,7 @@ shards: 1
 minReadySeconds: 35
 
 # [fixed] Each node's volume: three times its data, plus half its memory, plus 6 GiB. It needs at least 3,000 IOPS, which
-# some classes give only to large volumes. See "Size the cluster" in docs/guide/production.md.
+# some classes give only to large volumes. See docs/guide/sizing.md.
 storage:
   size: 20Gi
   # Empty: the default class.

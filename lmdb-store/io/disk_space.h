@@ -1,6 +1,6 @@
-// The rules for a volume's free space (docs/reference/storage.md, "Full disks"). Each use of the disk has a floor: the
-// space that it must leave free. So optional work stops first, and deleting still works when the server has filled the
-// disk.
+// The rules for a volume's free space (docs/internals/storage.md, "Floors of free space"). Each use of the disk has a
+// floor: the space that it must leave free. So optional work stops first, and deleting still works when the server has
+// filled the disk.
 #pragma once
 
 #include <cstdint>

@@ -14,8 +14,8 @@ namespace capstan {
 
 inline constexpr std::string_view kSentinelAdvice =
     "Capstan does not monitor Redis: its nodes replace both Redis and its sentinels. Add `sentinel-port` and a "
-    "`sentinel monitor` line with a node's address to each node (docs/reference/clients.md), and copy the data with "
-    "`capstan-admin import` (docs/reference/migration.md)";
+    "`sentinel monitor` line with a node's address to each node (docs/reference/sentinel.md), and copy the data with "
+    "`capstan-admin import` (docs/guide/migration.md)";
 
 struct SentinelOptions {
   // An option that is another name for one of Capstan's directives.

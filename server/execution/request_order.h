@@ -1,4 +1,4 @@
-// The rules for when a client's request must wait for its earlier ones (docs/reference/consistency.md, "Order within a
+// The rules for when a client's request must wait for its earlier ones (docs/reference/ordering.md, "Order within a
 // connection"). A waiting request holds up only those that must follow it. The classes in brackets keep the state and
 // do the waiting.
 //

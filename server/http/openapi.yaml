@@ -276,7 +276,7 @@ paths:
   /ready:
     get:
       operationId: ready
-      summary: Succeeds while this node is ready for clients. See docs/reference/monitoring.md.
+      summary: Succeeds while this node is ready for clients. See docs/reference/monitoring.md#readiness.
       parameters:
         - name: consistency
           in: query

@@ -116,7 +116,7 @@ bool Verifier::print_verdict() const {
   if (problems_ == 0) {
     fmt::print("OK: {} verified\n", megabytes(total_bytes_));
   } else {
-    fmt::print("DAMAGED: {} problem{}; see docs/reference/recovery.md\n", problems_, problems_ == 1 ? "" : "s");
+    fmt::print("DAMAGED: {} problem{}; see docs/guide/recovery.md\n", problems_, problems_ == 1 ? "" : "s");
   }
   return problems_ == 0;
 }

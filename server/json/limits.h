@@ -1,4 +1,4 @@
-// The limits of JSON values and paths (docs/reference/types.md, "JSON limits"). All errors here are ready to be
+// The limits of JSON values and paths (docs/reference/limits.md, "JSON limits"). All errors here are ready to be
 // replied.
 #pragma once
 

@@ -1,4 +1,4 @@
-// JSONPath and the legacy paths, as a tree (docs/reference/types.md, "Paths").
+// JSONPath and the legacy paths, as a tree (docs/reference/json.md, "Paths").
 #pragma once
 
 #include <cstdint>

@@ -1,4 +1,4 @@
-// The regular expressions of filters (docs/reference/types.md, "Filters"). RE2 cannot be interrupted, so a match starts
+// The regular expressions of filters (docs/reference/json.md, "Filters"). RE2 cannot be interrupted, so a match starts
 // only if the budget covers its worst case. It is then charged for the time that it took, which is usually far less.
 #pragma once
 

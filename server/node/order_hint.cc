@@ -21,7 +21,7 @@ std::optional<std::string> order_hint(const Settings& settings) {
     return std::nullopt;
   return "the `consistency` patterns give some keys a weak level, which can make a pipelined or shared connection much "
          "slower; give each level a client of its own, or set `pipeline-order key` if they must share a connection "
-         "(see docs/reference/consistency.md#order-within-a-connection)";
+         "(see docs/reference/ordering.md#the-order-key)";
 }
 
 void log_order_hint(const Settings& before, const Settings& after) {

@@ -66,7 +66,7 @@ void UserStore::start() {
   if (!configured_.empty() && acl::describe_users(configured_) != acl::describe_users(users))
     log_warning(
         "the stored ACL users differ from those of the configuration, and take precedence (see "
-        "docs/reference/security.md)");
+        "docs/reference/security.md#files-and-stored-users)");
   const std::string& password = settings->require_pass;
   if (!password.empty() && !acl::effective_default_user(users, password).has_password(password))
     log_warning("requirepass has no effect, because the ACL user `default` is not `nopass`");

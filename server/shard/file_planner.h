@@ -1,4 +1,4 @@
-// Decides what happens next to a shard's data file (docs/reference/storage.md, "Returning disk space"). It is a pure
+// Decides what happens next to a shard's data file (docs/internals/storage.md, "Compaction"). It is a pure
 // function of the file's facts; StoreMaintenance gathers them and carries the decision out.
 #pragma once
 

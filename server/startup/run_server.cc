@@ -40,7 +40,7 @@ namespace {
 constexpr std::string_view kUsage =
     "usage: capstan-server [file] [--directive value ...] ...\n"
     "       capstan-server --check-config [file] [--directive value ...] ...\n"
-    "       capstan-server [file] ... --force-new-cluster[=survivor,...]   (see docs/reference/recovery.md)\n"
+    "       capstan-server [file] ... --force-new-cluster[=survivor,...]   (see docs/guide/recovery.md)\n"
     "       capstan-server -v | --version\n"
     "       capstan-server -h | --help\n"
     "       capstan-server --print-compatibility\n"
@@ -96,7 +96,7 @@ Result<std::vector<std::string>> prepare_commands(const Configuration& configura
     if (!list.empty()) warnings.push_back(heading + list);
   };
   warn_of("directives that have no meaning here (see docs/reference/directives.md): ", configuration.without_meaning());
-  warn_of("sentinel options that have no effect (see docs/reference/clients.md): ",
+  warn_of("sentinel options that have no effect (see docs/reference/sentinel.md): ",
           configuration.unused_sentinel_options());
   warn_of("ignored environment variables: ", configuration.ignored_variables());
   return warnings;

@@ -98,7 +98,7 @@ class LevelPolicy {
   resp::GlobRules<Rule> patterns_;
 };
 
-// Which requests of a pipeline keep their order (docs/reference/consistency.md, "Order within a connection").
+// Which requests of a pipeline keep their order (docs/reference/ordering.md, "Order within a connection").
 enum class PipelineOrder : uint8_t { kConnection, kStrong, kShard, kKey };
 std::optional<PipelineOrder> parse_pipeline_order(std::string_view word);
 

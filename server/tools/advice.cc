@@ -36,7 +36,7 @@ void add_order_advice(const Json& samples, Json& entries) {
                      {"remedy",
                       "Give each level a client of its own, with a login such as ACL SETUSER views on >secret ~* +@all "
                       "consistency=local. If they must share a connection, set pipeline-order key; "
-                      "docs/reference/consistency.md#order-within-a-connection says which order it gives up."}});
+                      "docs/reference/ordering.md#the-order-key says which order it gives up."}});
 }
 
 }  // namespace

@@ -98,7 +98,7 @@ secret() {  # name, whether it may be generated, filter
   local found random new
   found=$(api GET "$core/secrets/$1")
   if [[ $found == null ]]; then
-    [[ $2 ]] || report "The Secret $1 is missing. Create or restore it: see \"Secrets\" in docs/guide/kubernetes.md." >&2
+    [[ $2 ]] || report "The Secret $1 is missing. Create or restore it: see \"Secrets\" in docs/reference/kubernetes.md." >&2
     random=$(openssl rand -hex 32 && openssl rand -hex 32)
     new=$(query "$random" "{stringData: $3,"' metadata: {$name, annotations: (env.KEEP | fromjson),
       labels: {"app.kubernetes.io/instance": env.RELEASE}}}' --null-input --raw-input --arg name "$1")
@@ -155,7 +155,7 @@ read_map() {
   done
   [[ ! $rejecting ]] || report "The password in the Secret $AUTH_SECRET is rejected by $rejecting, because a running node" \
     "keeps its password when the Secret changes. Log in with the old one and run 'ACL SETUSER default >OLD >NEW', or go" \
-    "back to the old Secret. Before you delete a pod, see \"Change the password\" in docs/guide/kubernetes.md."
+    "back to the old Secret. Before you delete a pod, see \"Change the password\" in docs/reference/kubernetes.md."
   [[ $answers ]] || report "Waiting for a node to answer ($error)."
   answers=$(query "$answers" 'to_entries | sort_by(-.value.map.epoch, .key) | map(.value)' --slurp)
   map=$(query "$answers" '.[0].map | {nodes, copies: (.shards | map(.target | length) | max)}')

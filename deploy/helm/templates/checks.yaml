@@ -70,7 +70,7 @@
   {{- $before := .data }}
   {{- range $key, $value := include "capstan.fixed" $ | fromJson }}
     {{- if ne $value (get $before $key) }}
-      {{- fail (printf "%s cannot change from %q to %q: see \"Fixed values\" in docs/guide/kubernetes.md" $key (get $before $key) $value) }}
+      {{- fail (printf "%s cannot change from %q to %q: see \"Fixed values\" in docs/reference/kubernetes.md" $key (get $before $key) $value) }}
     {{- end }}
   {{- end }}
 {{- else }}

@@ -5,7 +5,7 @@ import re
 
 from testbed.marks import quick
 from testbed.paths import ROOT
-from testbed.project.manual_links import links, resolves
+from testbed.project.manual_links import anchor_of, links, resolves
 
 TOP = pathlib.Path(ROOT)
 PAGES = sorted([*TOP.glob("*.md"), *TOP.glob("docs/**/*.md"), TOP / "lmdb-store/FORMAT.md"])
@@ -21,14 +21,32 @@ def test_links_between_pages(context):
     assert found and not broken, broken
 
 
-def test_references_in_sources(context):
-    """Covers comments, error messages and configuration files."""
+def sources():
+    """Returns the text of each file that may refer to the manual, in a comment, a message or a configuration."""
     paths = [TOP / "capstan", *(path for folder in SOURCE_FOLDERS for path in (TOP / folder).rglob("*"))]
-    sources = [path for path in paths if path.is_file() and path.stat().st_size < MAX_SOURCE_BYTES]
-    found = [(path, link) for path in sources if ".terraform" not in path.parts
-             for link in re.findall(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?", path.read_text(encoding="latin-1"))]
+    return {path: path.read_text(encoding="latin-1") for path in paths
+            if path.is_file() and path.stat().st_size < MAX_SOURCE_BYTES and ".terraform" not in path.parts}
+
+
+def expect_resolved(found):
     broken = ["%s: %s" % (path.relative_to(TOP), link) for path, link in found if not resolves(TOP / "README.md", link)]
     assert found and not broken, broken
+
+
+def test_references_in_sources(context):
+    expect_resolved([(path, link) for path, text in sources().items()
+                     for link in re.findall(r"\bdocs/[\w/-]+\.md(?:#[\w-]+)?", text)])
+
+
+def test_headings_that_sources_cite(context):
+    """The forms are `PAGE, "Heading"` and `"Heading" in PAGE`."""
+    page, heading = r"(?P<page>docs/[\w/-]+\.md)", r'\\?"(?P<heading>[A-Z][\w ,\':-]+)\\?"'
+    found = []
+    for path, text in sources().items():
+        text = re.sub(r"\n\s*(//|#|\*) ", " ", text)
+        for form in (f"{page}, {heading}", rf"{heading} in [\w/]*{page}"):
+            found += [(path, match["page"] + "#" + anchor_of(match["heading"])) for match in re.finditer(form, text)]
+    expect_resolved(found)
 
 
 def test_named_methods_exist(context):

@@ -11,10 +11,13 @@ def links(page):
     return re.findall(r"\]\((?!https?:)([^)\s]+)\)", re.sub(r"`[^`\n]*`", "", prose(page)))
 
 
+def anchor_of(title):
+    """Returns the anchor that GitHub gives a heading."""
+    return re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-")
+
+
 def anchors(page):
-    """Returns the anchors that GitHub gives the page's headings."""
-    titles = re.findall(r"(?m)^#+ (.*)", prose(page))
-    return {re.sub(r"[^\w -]", "", title.lower()).replace(" ", "-") for title in titles}
+    return {anchor_of(title) for title in re.findall(r"(?m)^#+ (.*)", prose(page))}
 
 
 def resolves(source, link):

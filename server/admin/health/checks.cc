@@ -489,7 +489,7 @@ constexpr Check kChecks[] = {
      "A node reaches no leader of a shard. STRONG commands on that shard fail there until a "
      "[majority](docs/guide/recovery.md#a-lost-majority) of its replicas is back.",
      "Bring back a majority of the replicas; a new cluster needs all its nodes once. If they are lost, see "
-     "docs/reference/recovery.md."},
+     "docs/guide/recovery.md#a-lost-majority."},
     {"restore-incomplete", kCritical, find_incomplete_restores,
      "A [restore](docs/reference/backup.md#restore) or a standby's first copy is running, or was interrupted.",
      "Wait for capstan-admin restore or standby, or run it again if it has stopped. CAPSTAN PROMOTE FORCE accepts the "
@@ -501,12 +501,12 @@ constexpr Check kChecks[] = {
     {"data-damaged", kCritical, find_damage,
      "A replica has [damaged keys](docs/reference/recovery.md#damaged-keys), which answer `CORRUPT`.",
      "Check the disk. Other replicas repair the keys; if none has them, restore a backup or see "
-     "docs/reference/recovery.md."},
+     "docs/reference/recovery.md#damaged-keys."},
     {"data-files-missing", kCritical, find_missing_files,
      "A data file or the journal's folder was deleted or moved while the node runs. The node stops when it needs a new "
      "journal segment in that folder.",
      "Move the files back if you can. Otherwise run capstan-admin export before the node stops, and see "
-     "docs/reference/recovery.md."},
+     "docs/guide/recovery.md#replacing-a-nodes-data."},
     {"replicas-diverged", kCritical, find_diverged_replicas,
      "The leader's last [comparison of the replicas](docs/reference/storage.md#repair-and-anti-entropy) found a "
      "difference, and no majority of them agrees on the content.",
@@ -611,7 +611,7 @@ constexpr Check kChecks[] = {
      "The disk limits the node's throughput: for several seconds, reads of keys have queued up, or [writes have waited "
      "for flushes](docs/reference/storage.md#overload). The guide has rules for [sizing](docs/guide/sizing.md).",
      "Add memory until the keys in use fit, give the volume more IOPS and throughput, or add nodes and shards. See "
-     "docs/guide/production.md."},
+     "docs/guide/sizing.md."},
     {"memory-low", kWarning, find_low_memory,
      "A node has allocated 90 % of the memory of its machine or control group.",
      "Lower cache-memory, or add memory. CLIENT LIST shows large buffers."},

@@ -167,7 +167,8 @@ constexpr Check kSetupChecks[] = {
      "Give a password to each user that ACL LIST shows with nopass, or turn it off."},
     {"no-cluster-secret", Severity::kWarning, find_missing_secret,
      "Other machines can reach the cluster port, and the cluster has no secret.",
-     "Give all nodes a cluster secret; docs/reference/security.md shows how to do that without downtime."},
+     "Give all nodes a cluster secret; docs/reference/security.md#rotating-the-cluster-secret shows how to do that "
+     "without downtime."},
     {"plain-client-port", Severity::kWarning, find_plain_clients, "Clients on other machines can connect without TLS.",
      "Move the clients to the TLS ports, and set the plain ports to 0."},
     {"plain-cluster-port", Severity::kWarning, find_plain_links,

@@ -1,4 +1,4 @@
-// The rule between two requests of one connection (docs/reference/consistency.md, "Order within a connection"). Pure.
+// The rule between two requests of one connection (docs/reference/ordering.md, "Order within a connection"). Pure.
 //
 //   A request waits for an earlier, unanswered one if their order matters, and no shard keeps that order.
 //

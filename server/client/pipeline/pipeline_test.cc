@@ -1,4 +1,4 @@
-// The Pipeline alone, against the promises of docs/reference/consistency.md, "Order within a connection". It may cause
+// The Pipeline alone, against the promises of docs/reference/ordering.md, "Order within a connection". It may cause
 // a needless wait, but never omits one.
 #include "server/client/pipeline/pipeline.h"
 

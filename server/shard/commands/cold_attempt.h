@@ -1,4 +1,4 @@
-// Sets an evaluation aside when it would wait for the disk (docs/reference/storage.md, "Reading from disk"). Its record
+// Sets an evaluation aside when it would wait for the disk (docs/internals/storage.md, "Cold pages"). Its record
 // is dropped, the read pool fetches the pages, and it runs again. That also covers the pages that the join of its
 // record will need. Nothing here is used while the shard's data are in memory. Belongs to the shard's worker.
 #pragma once

@@ -1,4 +1,4 @@
-// State transfers into a site that was cut off for long, in the layouts of docs/reference/regions.md. The link flaps,
+// State transfers into a site that was cut off for long, in the layouts of docs/guide/regions.md. The link flaps,
 // nodes crash and clients write. After every loop iteration, the site must have a whole copy.
 
 #include <boost/test/unit_test.hpp>

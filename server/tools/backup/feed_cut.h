@@ -1,5 +1,5 @@
 // Cuts the feeds of several shards so that every transaction across shards is whole or absent (docs/internals/tools.md,
-// "Cuts"). It goes by the feeds' marks and needs no clocks. It does no I/O.
+// "Consistent points"). It goes by the feeds' marks and needs no clocks. It does no I/O.
 //
 // The cut is a prefix of each feed, plus the *early commits*: those behind a prefix whose decision is inside the home
 // shard's. Their keys were locked from the prepare on, so they can be applied ahead of the records before them.

@@ -56,7 +56,8 @@ const cutNode = ({ sites, names, effects }) =>
     "div.notice.bad",
     element("b", `This node cannot reach ${sites} (${names.join(", ")}).`),
     levelsNode(effects),
-    element("p", "Check the link and the nodes there, which may still serve. For a lost site, see docs/reference/regions.md."),
+    element("p",
+      "Check the link and the nodes there, which may still serve. For a lost site, see docs/guide/regions.md."),
     [...new Set(effects.map(({ remedy }) => remedy))].map((remedy) => {
       const messages = effects.filter((effect) => effect.remedy === remedy).map(({ message }) => message);
       return element("p", element("small", [...messages, remedy].map(sentence).join(" ")));

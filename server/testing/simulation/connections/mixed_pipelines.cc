@@ -207,7 +207,7 @@ class MixedPipeline {
 
   // ---- checks
 
-  // Whether the effects of two requests keep their order (docs/reference/consistency.md, "Order within a connection").
+  // Whether the effects of two requests keep their order (docs/reference/ordering.md, "Order within a connection").
   bool keeps_order(const Request& earlier, const Request& later) const {
     if (earlier.kind > Kind::kPublish || later.kind > Kind::kPublish) return false;
     const bool both_write = earlier.writes() && later.writes();

@@ -1,5 +1,5 @@
 // Many callers share a few connections, and send STRONG requests without waiting for each other: appends to lists in
-// all shards, alone, in MULTI and in scripts, reads, and publications. It checks (docs/reference/consistency.md):
+// all shards, alone, in MULTI and in scripts, reads, and publications. It checks (docs/reference/ordering.md):
 //   - replies come in the order of their requests;
 //   - the history is strictly serializable in an order that also keeps the order of each connection;
 //   - the writes of a broken connection that took effect are a prefix of those that it sent;
