@@ -156,7 +156,8 @@ std::string directives_page(std::string_view annotated_config) {
       "This page explains every directive, with the texts of [conf/capstan.conf](../../conf/capstan.conf). That file "
       "begins with the syntax, the units of sizes, and `include`. docs/reference/configuration.md describes where a "
       "node reads its directives, and the guide shows how to [set up a cluster](docs/guide/production.md).");
-  page.paragraph("Limits of sizes are in bytes. The column *Change* tells how to give a running node another value:");
+  page.paragraph(
+      "Ranges of sizes are given in bytes. The column *Change* tells how to give a running node another value:");
   page.table({"Change", "How"});
   page.row({"restart", "Edit the configuration, and restart the node."});
   page.row({"node", "Run `CONFIG SET` on that node."});
