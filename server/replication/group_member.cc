@@ -643,7 +643,8 @@ void GroupMember::retire_writers(Time now) {
   }
   Record record = blank_record(next_number());
   record.retires = end;
-  if (propose(record, now)) log_info("shard " + std::to_string(shard_) + ": a writer that is gone is retired");
+  if (propose(record, now))
+    log_info("shard " + std::to_string(shard_) + ": removing the vector clock entry of a restarted or removed node");
 }
 
 // ---- rebuilding

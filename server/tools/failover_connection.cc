@@ -72,7 +72,9 @@ Json FailoverConnection::call_for_json(const std::vector<std::string>& command) 
     try {
       if (monotonic_ms() >= next_discovery_ms_) refresh_nodes();
       if (!server_) connect();
-      return server_->call(command);
+      Json reply = server_->call(command);
+      if (!first && handler_ && recovery_handler_) recovery_handler_(nodes_[current_].address());
+      return reply;
     } catch (const ConnectionError& error) {
       if (!discovered_ && is_wrong_option(error.what())) throw;
       failure = error.what();

@@ -25,6 +25,8 @@ class FailoverConnection {
   ServerConnection& server() { return server_.value(); }
   // Replaces the time limit of retries.
   void on_failure(FailureHandler handler) { handler_ = std::move(handler); }
+  // Runs when a call succeeds after the failure handler has run.
+  void on_recovery(std::function<void(const std::string& address)> handler) { recovery_handler_ = std::move(handler); }
   // Those that were given, and those that the cluster has named. Calls refresh them once a second.
   std::vector<ConnectionOptions> nodes() const { return nodes_; }
   // Adds the nodes that have joined since, if the current node answers.
@@ -41,6 +43,7 @@ class FailoverConnection {
   bool discovered_ = false;
   int64_t next_discovery_ms_ = 0;
   FailureHandler handler_;
+  std::function<void(const std::string& address)> recovery_handler_;
 };
 
 }  // namespace capstan::tools

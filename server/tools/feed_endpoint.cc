@@ -9,6 +9,14 @@
 
 namespace capstan::tools {
 
+FeedEndpoint::FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses,
+                           FailoverConnection::FailureHandler on_failure)
+    : connection(options, addresses, std::move(on_failure)),
+      client([this](const auto& command) { return connection.call(command); }, ask_each_node(connection)) {
+  connection.on_recovery(
+      [](const std::string& address) { log_feed_event("the wait is over: " + address + " answers"); });
+}
+
 // The node whose reply was accepted is asked first the next time.
 backup::AskEachNode ask_each_node(const FailoverConnection& cluster) {
   return [&cluster, next = size_t{0}](const auto& command, const auto& accept) mutable {

@@ -17,9 +17,7 @@ backup::AskEachNode ask_each_node(const FailoverConnection& cluster);
 
 struct FeedEndpoint {
   FeedEndpoint(const ConnectionOptions& options, const std::vector<std::string>& addresses,
-               FailoverConnection::FailureHandler on_failure = {})
-      : connection(options, addresses, std::move(on_failure)),
-        client([this](const auto& command) { return connection.call(command); }, ask_each_node(connection)) {}
+               FailoverConnection::FailureHandler on_failure = {});
 
   FailoverConnection connection;
   backup::FeedClient client;

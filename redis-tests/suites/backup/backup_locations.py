@@ -297,6 +297,9 @@ def test_the_archiver_waits_for_its_source_at_the_start(context):
             source.start()
             assert "WRONGPASS" in refused.report()["error"]
             wait_archived(context, archiver, place)
+            assert "the wait is over" not in refused.log()
+            source.crash()
+            archiver.wait_for(lambda: "the wait is over" in archiver.log(), "it reports the end of the outage")
 
 
 def test_the_archiver_goes_on_after_a_damaged_segment(context):

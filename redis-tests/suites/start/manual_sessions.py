@@ -3,7 +3,7 @@
 A shell runs the examples in an empty folder, with the built programs on its PATH. Their ports stand for new servers:
 
     7001 to 7003   a cluster, as `./capstan up` starts it; 8081 to 8083 are its HTTP ports
-    7101           an empty single node
+    7501           an empty single node
     6379           an empty redis-server
 
 In the output, … matches any text within a line, and a line of only … matches any lines. A command with the comment
@@ -42,7 +42,7 @@ def start_servers(context, text):
         ports["700%d" % number] = node.port
         ports["808%d" % number] = node.directives["http-port"] = free_port()
     cluster.start().settle()
-    for port, start in (("7101", context.server), ("6379", context.reference_server)):
+    for port, start in (("7501", context.server), ("6379", context.reference_server)):
         if port in text:
             ports[port] = start().port
     folder = pathlib.Path(cluster["n1"].root, "shell")

@@ -313,7 +313,9 @@ void find_standby_lag(const Facts& facts, Findings& findings) {
   find_lag(facts, findings, "this standby", &backup::FeedStats::standby_lag_ms);
   for (const ReplicaFacts& replica : facts.replicas) {
     if (replica.feed.standby && !replica.feed.loading && replica.control.target.cursors.empty())
-      report_replicated(replica, findings, "", "this standby refuses writes, and has no copy of a source yet");
+      report_replicated(replica, findings, "",
+                        "this cluster refuses writes: an export has fenced it, or it is a standby that has no copy of "
+                        "a source yet");
   }
 }
 
@@ -596,9 +598,10 @@ constexpr Check kChecks[] = {
      "Start capstan-admin archive, or check its storage. If the archive is no longer wanted, run archive --stop."},
     {"standby-lagging", kWarning, find_standby_lag,
      "This cluster is a [standby](docs/reference/standby.md) that is more than `health-max-lag` behind its source, or "
-     "that has not been linked to a source since `CAPSTAN DEMOTE`. The source does not report this problem.",
-     "Start capstan-admin standby, or check its source. CAPSTAN PROMOTE makes this cluster writable, also after "
-     "export --fence."},
+     "that has not been linked to a source since `CAPSTAN DEMOTE` or `export --fence`. The source does not report this "
+     "problem.",
+     "For a standby, start capstan-admin standby, or check its source. To make this cluster writable, also after "
+     "export --fence, send CAPSTAN PROMOTE."},
     {"export-lagging", kWarning, find_export_lag,
      "The target of a [live export](docs/reference/export.md#lag-and-cost) is more than `health-max-lag` behind.",
      "Start capstan-admin export --follow, or check its target. If it is no longer wanted, run export --stop."},

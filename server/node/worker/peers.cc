@@ -225,8 +225,9 @@ void Peers::advance_founding() {
   save_founding();
   if (founding_.state() != state_) {
     state_ = founding_.state();
-    log_info(state_ == Founding::State::kFounded ? "cluster: founded"
-                                                 : "cluster: it was founded without this disk, which joins it");
+    log_info(state_ == Founding::State::kFounded
+                 ? "cluster: founded"
+                 : "cluster: it already exists, so this node joins it with an empty directory");
     MapAgent& agent = membership_->agent();
     if (!agent.map())
       static_cast<void>(agent.offer(cluster::first_map(founding_.document(), configured_, node_.layouts().layout())));

@@ -107,7 +107,7 @@ std::optional<FlushSpan> verify_and_measure(ObjectStore& store, bool needs_size,
     for (Change change; change.decode(in);) prepared.swaps_databases |= is_swap(change);
   };
   const Rehearsal rehearsal =
-      rehearse(store, prepared.plan, restore_phase(progress, load ? "loading " : "verifying "), measure);
+      rehearse(store, prepared.plan, restore_phase(progress, load ? "loading: " : "verifying: "), measure);
   prepared.size = size.finish();
   prepared.held_ttls = held.count();
   prepared.time_ms = std::max(rehearsal.until_ms, prepared.plan.backup.manifest.finished_ms);
@@ -197,7 +197,7 @@ bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore&
   };
   clear();
   if (prepared.is_verified) {
-    replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading "));
+    replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading: "));
   } else if (verify_while_loading()) {
     undo();
     return false;
