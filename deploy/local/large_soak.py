@@ -123,10 +123,9 @@ class LargeSoak(Soak):
         return "a shard was split"
 
     def plan(self) -> list[Callable[[], str]]:
-        """The split comes early, so that the judged quarters are alike."""
+        """The split comes first, so that the judged quarters are alike. It waits for the archiver's first backup."""
         cycle = [self.back_up, self.fail_over, self.replace_disk, self.back_up, self.fail_over]
-        events = cycle * max(1, round(self.duration_s / CYCLE_S))
-        return [events[0], self.split, *events[1:]]
+        return [self.split, *cycle * max(1, round(self.duration_s / CYCLE_S))]
 
     @contextlib.contextmanager
     def traffic(self) -> Iterator[None]:

@@ -43,7 +43,8 @@ bool WriteCredit::has_room(Flow flow, const Unapplied& more) const {
 
 bool WriteCredit::allows(Flow flow) const {
   if (flow == Flow::kClients) return proposed_.bytes < log_room_ && has_room(flow, proposed_);
-  if (flow == Flow::kBackground) return std::max(load(proposed_), entry_load()) <= 0.75;
+  if (flow == Flow::kErasure && round_.merge_bytes != 0 && load(proposed_) > 0.25) return false;
+  if (flow == Flow::kBackground || flow == Flow::kErasure) return std::max(load(proposed_), entry_load()) <= 0.75;
   return is_recovering_ ? limits_.flushes_fail || memory_load() < 1 + kReserve : has_room(flow, {});
 }
 

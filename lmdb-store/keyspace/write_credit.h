@@ -2,7 +2,8 @@
 // credit up, and flushes refill it. It does no I/O. Belongs to the shard's worker.
 //
 // The load is the share of the credit that is used. Background work stops at 3/4, and clients or replication alone at
-// 1. An eighth beyond that is open to whichever of the two has lately had less than its share.
+// 1. An eighth beyond that is open to whichever of the two has lately had less than its share. Erasure is
+// background work, but stops at 1/4 during a merge, which frees no credit until it ends.
 #pragma once
 
 #include <algorithm>
@@ -17,6 +18,7 @@ enum class Flow : uint8_t {
   kClients,      // writes that are evaluated here
   kReplication,  // records of other nodes
   kBackground,   // state transfers, splits and merges of shards
+  kErasure,      // deleting the keys that a split has moved away
 };
 
 class WriteCredit {

@@ -65,6 +65,15 @@ BOOST_FIXTURE_TEST_CASE(a_merge_paces_writes_from_its_start_if_they_have_just_wa
   BOOST_TEST(fill(Flow::kClients) == 25U);
 }
 
+BOOST_FIXTURE_TEST_CASE(an_erasure_leaves_most_of_a_merges_credit_to_clients, Credited) {
+  BOOST_TEST(fill(Flow::kErasure) == 750U);
+  flush();
+  credit().begin_round({.merge_bytes = 200'000});
+  const uint64_t erased = fill(Flow::kErasure);
+  BOOST_TEST((erased >= 37U && erased <= 38U));
+  BOOST_TEST(fill(Flow::kClients) == 150U);
+}
+
 BOOST_FIXTURE_TEST_CASE(a_long_job_grants_half_of_the_room_as_it_advances, Credited) {
   credit().set_job_progress(0);
   BOOST_TEST(fill(Flow::kClients) == 500U);

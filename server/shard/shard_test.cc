@@ -422,6 +422,32 @@ BOOST_AUTO_TEST_CASE(a_source_that_has_lost_its_release_still_erases_the_moved_s
   BOOST_TEST(world.call(0, {"exists", "b"}) == ":1\r\n");
 }
 
+BOOST_AUTO_TEST_CASE(an_erasure_waits_for_write_credit_and_keeps_its_position) {
+  using Step = TransferRequest::Step;
+  World world(1);
+  const auto take = [&](Step step) {
+    const TransferRequest request{.step = step, .id = 1, .target = 1, .slots = {kSlots / 2, kSlots}};
+    resp::OutputBuffer out;
+    world.shards[0]->transfer_step(to_bytes(request), wall_ms(), out);
+    return TransferReply::decode(out.view()).value();
+  };
+  world.call(0, {"set", "a", "moves"});
+  world.call(0, {"set", "b", "stays"});
+  take(Step::kBegin);
+  take(Step::kEnd);
+
+  lmdb_store::Keyspace& keyspace = world.shards[0]->keyspace();
+  keyspace.credit().begin_round({.merge_bytes = 3 * keyspace.memory().dirty_bytes()});
+  BOOST_REQUIRE(keyspace.credit().allows(lmdb_store::Flow::kBackground));
+  const TransferReply refused = take(Step::kErase);
+  BOOST_TEST((refused.status == TransferReply::Status::kBusy && refused.position == uint64_t{0}));
+  BOOST_TEST(keyspace.slots().keys(0) == 2U);
+
+  keyspace.credit().end_round();
+  BOOST_TEST((take(Step::kErase).status == TransferReply::Status::kDone));
+  BOOST_TEST(world.call(0, {"exists", "a"}) == ":0\r\n");
+}
+
 BOOST_AUTO_TEST_SUITE_END()
 
 }  // namespace capstan

@@ -18,9 +18,11 @@ uint64_t user_keys_in(Shard& shard, SlotRange slots) {
 
 bool stores_hints(Shard& shard) { return shard.quorums() == nullptr || shard.quorums()->report().hint_bytes != 0; }
 
+// The deletions arrive in the Raft log, so they would use up the credit that the replica needs for clients' writes.
 bool keeps_up_with_erasure(Shard& shard) {
   const ReplicaView replica = shard.replica();
   if (!replica.is_complete()) return true;
+  if (!shard.keyspace().credit().allows(lmdb_store::Flow::kErasure)) return false;
   const int64_t tolerable_lag_ms = replica.applied_index() < replica.raft().commit() ? 100 : 1000;
   return replica.current_since(boot_ns() - tolerable_lag_ms * consensus::kMillisecond);
 }

@@ -130,6 +130,10 @@ class TransferEvaluation {
     if (state_.owned.contains(state_.slots.first) || (receives && state_.cursor)) return refuse(Status::kBusy);
     for (KeyPosition at = KeyPosition::of(request_.position); at.database < kUserDatabases; at = {++at.database}) {
       if (!has_keys(at.database)) continue;
+      if (state_.owned.size() != 0 && !keyspace_.credit().allows(lmdb_store::Flow::kErasure)) {
+        reply_.position = request_.position;  // a reply without one would end the erasure
+        return refuse(Status::kBusy);
+      }
       changed_ = true;  // so that the feed leaves the record out
       if (state_.owned.size() == 0) {
         evaluation_.effects().clear(at.database);
