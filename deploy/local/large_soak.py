@@ -86,7 +86,6 @@ class LargeSoak(Soak):
             with node.connect(timeout=self.deadline_s) as client:
                 assert not client.call("SAVE").is_error
         self.crash_all()
-        self.throttle(True)
         print(f"{self.keys:,} keys were loaded in {self.elapsed_s():.0f} s", flush=True)
 
     def disk_space(self) -> growth.Sample:
@@ -123,12 +122,16 @@ class LargeSoak(Soak):
         return "a shard was split"
 
     def plan(self) -> list[Callable[[], str]]:
-        """The split comes first, so that the judged quarters are alike. It waits for the archiver's first backup."""
+        """The split comes first, so that the judged quarters are alike."""
         cycle = [self.back_up, self.fail_over, self.replace_disk, self.back_up, self.fail_over]
         return [self.split, *cycle * max(1, round(self.duration_s / CYCLE_S))]
 
     @contextlib.contextmanager
     def traffic(self) -> Iterator[None]:
+        """The archiver's first backup precedes the run. On throttled disks, it would delay the split for minutes."""
+        wait_for(lambda: "is complete" in self.archiver.log(), "the archiver has a backup", self.deadline_s, 0.2)
+        self.throttle(True)
+        self.began = time.monotonic()
         with contextlib.ExitStack() as stack:
             for generator in self.generators:
                 stack.enter_context(generator)

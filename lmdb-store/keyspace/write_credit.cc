@@ -13,10 +13,11 @@ double used_share(uint64_t used, uint64_t limit) {
 
 double WriteCredit::load(const Unapplied& more) const {
   const uint64_t dirty = memory_.dirty_bytes() + more.bytes;
-  if (round_.merge_bytes != 0) return used_share(dirty, round_.merge_bytes) / granted_;
+  const uint64_t rows = rows_.dirty().size() + more.keys;
+  if (round_.merge_bytes != 0)
+    return std::max(used_share(dirty, round_.merge_bytes), used_share(rows, round_.merge_rows)) / granted_;
   const uint64_t limit = std::min(2 * memory_.dirty_limit(), limits_.unflushed_bytes);
-  return std::max(used_share(dirty + flusher_.flushing_bytes(), limit),
-                  used_share(rows_.dirty().size() + more.keys, limits_.dirty_rows));
+  return std::max(used_share(dirty + flusher_.flushing_bytes(), limit), used_share(rows, limits_.dirty_rows));
 }
 
 double WriteCredit::memory_load() const {

@@ -35,6 +35,7 @@ class WriteCredit {
   struct Round {
     uint64_t entry_bytes = UINT64_MAX;  // of Raft entries, which a start holds in memory
     uint64_t merge_bytes = 0;           // of dirty rows; 0 for a flush in place
+    uint64_t merge_rows = UINT64_MAX;   // their number
   };
 
   WriteCredit(const RowCache& rows, const CacheBudget& memory, const Flusher& flusher)

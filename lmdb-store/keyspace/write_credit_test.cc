@@ -74,6 +74,16 @@ BOOST_FIXTURE_TEST_CASE(an_erasure_leaves_most_of_a_merges_credit_to_clients, Cr
   BOOST_TEST(fill(Flow::kClients) == 150U);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_merge_limits_rows_and_bytes_separately, Credited) {
+  credit().begin_round({.merge_bytes = 400'000, .merge_rows = 100});
+  fill(Flow::kClients);
+  BOOST_TEST((keys >= 75 && keys <= 76));
+  flush();
+  credit().begin_round({.merge_bytes = 400'000, .merge_rows = 100});
+  for (int i = 0; i < 20; ++i) set("large" + std::to_string(i), std::string(10'000, 'v'));
+  BOOST_TEST(credit().allows(Flow::kClients));
+}
+
 BOOST_FIXTURE_TEST_CASE(a_long_job_grants_half_of_the_room_as_it_advances, Credited) {
   credit().set_job_progress(0);
   BOOST_TEST(fill(Flow::kClients) == 500U);

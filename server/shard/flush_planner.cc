@@ -96,10 +96,11 @@ std::optional<FlushJob::Merge> FlushPlanner::claim_merge(uint64_t used_bytes) {
 uint64_t FlushPlanner::merge_credit_bytes() const {
   const uint64_t dirty = shard_.keyspace->memory().dirty_bytes();
   const uint64_t limit = shard_.keyspace->memory().dirty_limit();
-  uint64_t credit = std::clamp(2 * limit - std::min(dirty, 2 * limit), limit / 4, limit);
-  if (const double load = row_load(); load > 0)
-    credit = std::min(credit, static_cast<uint64_t>(static_cast<double>(dirty) / load));
-  return credit + 1;
+  return std::clamp(2 * limit - std::min(dirty, 2 * limit), limit / 4, limit) + 1;
+}
+
+uint64_t FlushPlanner::merge_credit_rows() const {
+  return shard_.keyspace->rows().file_fits_memory() ? UINT64_MAX : row_limit_;
 }
 
 void FlushPlanner::note_end(const FlushJob& job) {

@@ -30,6 +30,8 @@ class FlushPlanner {
   double row_load() const;
   // Writes wait at this many, so that a replay is short and a flush fits on the disk.
   uint64_t max_rows() const;
+  // How many rows may become dirty during a merge, so that a replay after a crash stays short.
+  uint64_t merge_credit_rows() const;
   // The disk space that a flush of all dirty rows may need at most.
   uint64_t flush_growth_bytes() const;
 

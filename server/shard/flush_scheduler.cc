@@ -190,7 +190,8 @@ void FlushScheduler::start_flush(int64_t now_ms) {
     // The journal holds the entries of two rounds at most.
     const uint64_t entry_bytes =
         std::max(limits_.journal_bytes / limits_.shards / 2 * 3, shard_.keyspace->memory().dirty_limit());
-    shard_.keyspace->credit().begin_round({entry_bytes, job_->merge ? job_->merge->credit_bytes : 0});
+    shard_.keyspace->credit().begin_round(
+        {entry_bytes, job_->merge ? job_->merge->credit_bytes : 0, planner_.merge_credit_rows()});
   }
   signals_.is_cancelled = false;
   job_->pace.is_cancelled = [this] { return signals_.is_cancelled.load(); };
