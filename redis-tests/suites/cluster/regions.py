@@ -96,10 +96,10 @@ def fail_over_and_back(context, layout, east_survives):
     writers.check(may_be_lost)
     if east_survives:
         spare = context.server()
-        layout.admin(quoted("import east.rdb").replace("7101", str(spare.port)), options="")
+        layout.admin(quoted("import east.rdb").replace("7501", str(spare.port)), options="")
         assert may_be_lost <= set(writers.stored(spare))
         if context.deep:  # compare takes seconds to rule out that the keys are only changing
-            assert "3 differences" in layout.admin(quoted(":7101").replace("7101", str(spare.port)), status=1)
+            assert "3 differences" in layout.admin(quoted(":7501").replace("7501", str(spare.port)), status=1)
 
 
 @quick

@@ -23,7 +23,7 @@ def exported(context, layout):
     """Returns a spare server with the keys of e1."""
     spare = context.server()
     layout.admin(quoted("export east.rdb"))
-    layout.admin(quoted("import east.rdb").replace("7101", str(spare.port)), options="")
+    layout.admin(quoted("import east.rdb").replace("7501", str(spare.port)), options="")
     return spare
 
 
