@@ -82,10 +82,11 @@ enum class Capability : ProtocolVersion {
   kTransferStreams = 7,  // state transfers keep several pieces in flight, and take turns within a data centre
   kWarmUpReports = 7,    // followers report that they are still reading their data, or short of write credit
 
-  kStopNotices = 8,  // a replica that shuts down says which weak writes it has
-  kFairParts = 8,    // a node names the clients that read too slowly, and says how large a request it can take
-  kCopySizes = 8,    // a replica tells one that needs a state transfer how large its keys are
-  kGroups = 8,       // a Raft entry may have the receipts and events of several writes
+  kStopNotices = 8,       // a replica that shuts down says which weak writes it has
+  kFairParts = 8,         // a node names the clients that read too slowly, and says how large a request it can take
+  kCopySizes = 8,         // a replica tells one that needs a state transfer how large its keys are
+  kFreeSpaceReports = 8,  // followers say how much of their disk's reserve is left
+  kGroups = 8,            // a Raft entry may have the receipts and events of several writes
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -86,6 +86,7 @@ struct Message {
   Round ordered_round = 0;  // kAppendReply: of the latest ordered kAppend received; entries before it came, or are lost
   bool low_disk = false;    // kAppendReply, for the hosts only: the sender's disk has only its reserve left
   bool warming_up = false;  // likewise: as the leader, the sender would have to wait for its disk
+  uint64_t free_disk = 0;   // likewise: the sender's free bytes if they are fewer than its reserve, but at least 1
 };
 
 }  // namespace capstan::consensus

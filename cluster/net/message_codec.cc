@@ -48,7 +48,7 @@ constexpr Field kFields[] = {
     {"rejected", nullptr, &Message::rejected},     {"gated", nullptr, &Message::gated},
     {"rebuilding", nullptr, &Message::rebuilding}, {"transfer", nullptr, &Message::transfer},
     {"ordered", nullptr, &Message::ordered},       {"low-disk", nullptr, &Message::low_disk},
-    {"warming-up", nullptr, &Message::warming_up},
+    {"warming-up", nullptr, &Message::warming_up}, {"free-disk", &Message::free_disk, nullptr},
 };
 constexpr size_t kFieldCount = std::size(kFields);
 

@@ -98,6 +98,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this] { return supports(protocol_version_, Capability::kLowDiskReports); },
                    [this](Index index) { return probe_record(index); },
                    [this] { return is_warming_up(); },
+                   [this] { return supports(protocol_version_, Capability::kFreeSpaceReports); },
                },
                std::move(recovered), first_unapplied, seed, now),
       history_(make_history(now)),

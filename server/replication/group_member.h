@@ -127,6 +127,7 @@ class GroupMember {
   // It leads, and what it inherited is applied: commands can be evaluated on applied and pending state.
   bool serves() const;
   bool majority_lacks_space() const { return replica_.majority_lacks_space(); }
+  uint64_t followers_free_bytes() const { return replica_.followers_free_bytes(); }
   void set_moving_in(bool moving_in) { replica_.set_moving_in(moving_in); }
   // Also true while a new leader on a full disk cannot commit (undecided_records.h). It then proposes nothing.
   bool serves_reads() const { return serves() || (leads_in(read_only_term_) && replica_.applied() < inherited_); }

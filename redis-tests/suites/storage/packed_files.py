@@ -5,7 +5,7 @@ import os
 import pathlib
 import re
 
-from testbed.cluster import CALM, DEADLINE_S, error_word
+from testbed.cluster import CALM, DEADLINE_S, error_word, fields
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.releases.released_server import SEVENTH, needs_release, released_server
@@ -211,6 +211,33 @@ def test_large_deletions_across_shards_leave_room_to_delete(context):
         wait_for(delete_some, "all keys are deleted", 4 * DEADLINE_S, 0)
         expect_writes(nodes[0])
         assert not any("a flush failed" in node.log() for node in nodes)
+
+
+def test_a_deletion_across_shards_must_fit_on_the_followers(context):
+    """The leader has plenty of space. One full follower limits nothing, but two do."""
+    with small_nodes(context, 3, 64, {"shards": 3}) as (leader, *followers):
+        names = [b"%d:%s" % (number, incompressible(120, number)) for number in range(5000)]
+        assert write_keys(leader, names) == len(names)
+
+        def leads_all():
+            for shard in range(3):
+                leader.ask("CAPSTAN", "TRANSFER", shard, leader.name)
+            return all(fields(shard)["leader"] == leader.name for shard in leader.call("CAPSTAN", "SHARDS").plain())
+
+        def fill(node):
+            assert node.terminate() == 0
+            leave_free(node, 5)
+            node.start()
+            wait_for(leads_all, f"{leader} leads all shards", DEADLINE_S, 0.1)
+
+        fill(followers[0])
+        wait_for(lambda: not leader.call("DEL", *names[:2500]).is_error, "a large deletion succeeds", DEADLINE_S)
+        fill(followers[1])
+        wait_for(lambda: all(error_word(leader.call("SET", name, VALUE)) == "MISCONF" for name in names[-20:]),
+                 "all shards refuse new data", DEADLINE_S)
+        assert b"change fewer at a time" in leader.call("DEL", *names[2500:]).value
+        assert leader.call("EXISTS", *names).value == 2500
+        assert leader.call("DEL", *names[-10:]).value == 10
 
 
 def test_a_large_packed_file_with_the_default_reserve(context):

@@ -88,7 +88,10 @@ void Replica::hold_back_leader(std::span<consensus::Message> messages) {
 
 // The space of a disconnected or silent follower does not count, because commits then depend on the others.
 void Replica::share_disk_state(std::span<consensus::Message> messages, Time now) {
-  if (!group_.leads()) low_disks_.clear();
+  if (!group_.leads()) {
+    low_disks_.clear();
+    free_disks_.clear();
+  }
   const auto has_space = [this, now](consensus::PeerId peer) {
     const consensus::Progress* const progress = group_.progress(peer);
     return peer == group_.self() || (!low_disks_.contains(peer) && !lost_peers_.contains(peer) && progress != nullptr &&
@@ -97,9 +100,24 @@ void Replica::share_disk_state(std::span<consensus::Message> messages, Time now)
   majority_lacks_space_ = !low_disks_.empty() && !group_.configuration().has_majority(has_space);
   for (consensus::Message& message : messages) {
     if (message.kind != consensus::MessageKind::kAppendReply) continue;
-    message.low_disk = services_.journal.space().in_reserve && services_.reports_low_disk();
+    const lmdb_store::DiskShare& space = services_.journal.space();
+    message.low_disk = space.in_reserve && services_.reports_low_disk();
     message.warming_up = services_.is_warming_up();
+    if (space.free_bytes < space.reserve_bytes && services_.reports_free_disk())
+      message.free_disk = std::max<uint64_t>(space.free_bytes, 1);
   }
+}
+
+uint64_t Replica::followers_free_bytes() const {
+  const auto has_reserve = [this](consensus::PeerId peer) {
+    return !free_disks_.contains(peer) && !lost_peers_.contains(peer);
+  };
+  uint64_t least = UINT64_MAX;
+  if (free_disks_.empty() || group_.configuration().has_majority(has_reserve)) return least;
+  for (const auto& [peer, bytes] : free_disks_) {
+    if (!lost_peers_.contains(peer) && group_.progress(peer) != nullptr) least = std::min(least, bytes);
+  }
+  return least;
 }
 
 bool Replica::reserve_empty_record() { return reserve(kEmptyRecordBytes, kSpareRoom / 4, true); }
@@ -117,11 +135,13 @@ void Replica::receive(const consensus::Message& message, Time now) {
   if (message.term > group_.term()) awaited_room_ = 0;  // another leader may have other entries
   if (message.kind == consensus::MessageKind::kAppendReply) {
     low_disks_.erase(message.from);
+    free_disks_.erase(message.from);
     warming_peers_.erase(message.from);
   }
   if (message.warming_up) warming_peers_.insert(message.from);
   lost_peers_.erase(message.from);
   if (message.low_disk) low_disks_.insert(message.from);
+  if (message.free_disk != 0) free_disks_[message.from] = message.free_disk;
   group_.receive(message, now);
 }
 

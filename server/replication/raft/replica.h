@@ -17,6 +17,7 @@
 #include <cstdint>
 #include <deque>
 #include <functional>
+#include <map>
 #include <memory>
 #include <optional>
 #include <set>
@@ -63,6 +64,8 @@ class Replica final : private consensus::Host {
     std::function<std::string(consensus::Index)> probe_record = {};
     // The value of Message::warming_up.
     std::function<bool()> is_warming_up = [] { return false; };
+    // Whether all nodes understand Message::free_disk.
+    std::function<bool()> reports_free_disk = [] { return true; };
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -114,6 +117,9 @@ class Replica final : private consensus::Host {
   bool make_room();
   // At the leader: every majority has a follower that is silent, or whose disk has only its reserve left.
   bool majority_lacks_space() const { return majority_lacks_space_; }
+  // At the leader: the free bytes of the fullest follower, if every majority has one that has used some of its reserve.
+  // Otherwise UINT64_MAX, so that a minority with full disks limits no write.
+  uint64_t followers_free_bytes() const;
   // A replica that a move is still copying here leaves the disk's reserve alone, so that the move can be undone. All
   // others keep following, or they would never receive the deletions that free their space.
   void set_moving_in(bool moving_in) { moving_in_ = moving_in; }
@@ -167,6 +173,7 @@ class Replica final : private consensus::Host {
   const consensus::Time disk_stall_;
   uint64_t promised_ = 0;  // bytes of the journal that entries will take which were let in since the last end_turn()
   std::set<consensus::PeerId> low_disks_;
+  std::map<consensus::PeerId, uint64_t> free_disks_;  // the followers' Message::free_disk, where it is set
   std::set<consensus::PeerId> warming_peers_;
   std::set<consensus::PeerId> lost_peers_;  // until their next message
   bool majority_lacks_space_ = false;

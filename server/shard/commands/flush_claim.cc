@@ -72,12 +72,16 @@ Result<> claim_flush(ShardState& shard, const Record& record) {
 
 // A long row needs adjacent pages, and deletions free scattered ones, so the file's free pages do not count. Its writes
 // pass through the journal twice. In the reserve, there is no margin for the other shards of the same transaction.
+//
+// The followers' space counts too. They learn of the commit later than the leader, so their flushes store the row more
+// often, and their files grow faster.
 Result<> claim_prepared_row(const ShardState& shard, uint64_t bytes) {
   constexpr uint64_t kCopies = 3;
   if (bytes <= kClaimPageBytes) return {};
   lmdb_store::DiskShare space = shard.journal->space();
   space.reusable_bytes = 0;
-  const uint64_t claimed = kCopies * bytes * (space.in_reserve ? space.shards : 1);
+  if (shard.member) space.free_bytes = std::min(space.free_bytes, shard.member->followers_free_bytes());
+  const uint64_t claimed = kCopies * bytes * (shard.lacks_space() ? space.shards : 1);
   return space.allows(lmdb_store::DiskUse::kLargeWrite, claimed) ? Result<>() : too_large_for_disk();
 }
 
