@@ -17,7 +17,7 @@ services:
   # Only for `docker compose run`.
   admin:
     profiles: [tools]
-    image: ${IMAGE:-capstan:0.7.0}
+    image: ${IMAGE:-capstan:0.8.0}
     entrypoint: [capstan-entrypoint, capstan-admin, --host, n1]
     environment: {CAPSTAN_REQUIREPASS_FILE: /run/secrets/password, TMPDIR: /tmp}
     secrets: [password]

@@ -1,7 +1,7 @@
 # Three nodes with Prometheus, Grafana and Jaeger, for `docker compose` and `docker stack deploy`.
 # See docs/reference/deployment.md.
 x-node: &node
-  image: ${IMAGE:-capstan:0.7.0}
+  image: ${IMAGE:-capstan:0.8.0}
   environment:
     CLUSTER_INITIAL_NODES: n1 n2 n3
     CAPSTAN_SHARDS: "${SHARDS:-3}"

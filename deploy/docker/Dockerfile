@@ -1,4 +1,4 @@
-# From the root of the checkout: docker build -f deploy/docker/Dockerfile -t capstan:0.7.0 .
+# From the root of the checkout: docker build -f deploy/docker/Dockerfile -t capstan:0.8.0 .
 FROM debian:13-slim AS build
 WORKDIR /src
 COPY . .

@@ -5,7 +5,7 @@
 
 namespace capstan {
 
-inline constexpr std::string_view kCapstanVersion = "0.7.0";
+inline constexpr std::string_view kCapstanVersion = "0.8.0";
 // The level of compatibility, which clients look for.
 inline constexpr std::string_view kRedisVersion = "7.4.0";
 

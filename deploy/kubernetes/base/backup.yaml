@@ -20,7 +20,7 @@ spec:
             - {name: NODES, value: 'capstan-0.capstan-nodes.$(POD_NAMESPACE).svc.cluster.local:6379,capstan-1.capstan-nodes.$(POD_NAMESPACE).svc.cluster.local:6379,capstan-2.capstan-nodes.$(POD_NAMESPACE).svc.cluster.local:6379'}
             - {name: BACKUP_LOCATION, value: /backups}
             - {name: CAPSTAN_REQUIREPASS_FILE, value: /run/secrets/capstan/password}
-            image: capstan:0.7.0
+            image: capstan:0.8.0
             name: backup
             resources:
               limits: {memory: 1Gi}

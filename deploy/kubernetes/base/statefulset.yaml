@@ -40,7 +40,7 @@ spec:
             fieldRef: {fieldPath: 'metadata.labels[''topology.kubernetes.io/zone'']'}
         - {name: CAPSTAN_REQUIREPASS_FILE, value: /run/secrets/capstan/password}
         - {name: CAPSTAN_CLUSTER_SECRET_FILE, value: /run/secrets/capstan/cluster-secret}
-        image: capstan:0.7.0
+        image: capstan:0.8.0
         lifecycle:
           preStop:
             exec:
