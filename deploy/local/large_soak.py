@@ -26,7 +26,7 @@ from temporary_cluster import temporary_cluster
 SHARDS = 2  # before the split
 HOT_SHARE = 0.06  # of the keys
 HOT_RATE_FACTOR = 10  # capstan-bench sends this many times --rate
-CYCLE_S = 1800
+CYCLE_S = 2700  # two backups and a replaced disk take about 40 minutes at the default size
 SPARE = "restored"  # the machine that receives the backup
 
 
@@ -89,7 +89,11 @@ class LargeSoak(Soak):
         print(f"{self.keys:,} keys were loaded in {self.elapsed_s():.0f} s", flush=True)
 
     def disk_space(self) -> growth.Sample:
-        """Also counts files that are deleted but open. The victim's disk is often unmounted or new."""
+        """Also counts files that are deleted but open. The victim's disk is often unmounted or new.
+
+        The backup location is left out. Backups take so long here that it grows for most of the run before the first
+        one is pruned. back_up() checks the number of backups instead.
+        """
         if shutil.disk_usage("build").free < 1 << 30:  # the sparse images keep every block that was ever written
             raise growth.CannotJudge("The machines' disks have filled the host's.")
         return {f"{node}: disk space": shutil.disk_usage(node.directory).used for node in self.survivors}

@@ -121,10 +121,11 @@ class Soak:
         return time.monotonic() - self.began
 
     def disk_space(self) -> growth.Sample:
-        return {f"{node}: disk space": disk_bytes(node.directory) for node in self.cluster.nodes}
+        sample: growth.Sample = {f"{node}: disk space": disk_bytes(node.directory) for node in self.cluster.nodes}
+        return sample | {"backups: disk space": disk_bytes(self.location)}
 
     def sample(self, file: TextIO) -> None:
-        sample = {"seconds": round(self.elapsed_s(), 1), "backups: disk space": disk_bytes(self.location),
+        sample = {"seconds": round(self.elapsed_s(), 1),
                   "requests": sum(client.requests for client in self.load.clients),
                   growth.MACHINE_LOAD: round(os.getloadavg()[0], 1)}
         sample |= measure_process("archiver", self.archiver)
@@ -142,6 +143,8 @@ class Soak:
     def back_up(self) -> str:
         self.admin("backup", *self.route, "--keep", str(self.kept_backups)).expect_success(self.deadline_s)
         self.backups += 1
+        kept = list(pathlib.Path(self.location).glob("backup-*.data"))
+        assert 0 < len(kept) <= self.kept_backups, f"pruning has left {len(kept)} backups"
         return "a backup was taken"
 
     def restart_victim(self) -> None:
