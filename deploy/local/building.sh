@@ -14,8 +14,11 @@ is_configured() {  # build folder, -DNAME=VALUE…
 configure() {  # build folder, -DNAME=VALUE…
   local definitions=("-DCAPSTAN_WERROR=${strict:?}" "${@:2}") log=$1.configure.log
   mkdir -p build
-  # Ninja runs CMake again only if one of its inputs has changed.
-  if is_configured "$1" "${definitions[@]}" && cmake --build "$1" --target build.ninja &>"$log"; then return; fi
+  # Ninja runs CMake again only if one of its inputs has changed. It does not notice a new package, which may provide
+  # an optional library.
+  if is_configured "$1" "${definitions[@]}" && [[ ! /var/lib/dpkg/status -nt $1/build.ninja ]]; then
+    if cmake --build "$1" --target build.ninja &>"$log"; then return; fi
+  fi
   cmake -S . -B "$1" -G Ninja "${definitions[@]}" &>"$log" || {
     cat "$log" >&2
     rm -f "$1/build.ninja"  # so that configure_release starts with the server alone again
