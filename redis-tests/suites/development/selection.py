@@ -135,7 +135,7 @@ def test_debug_builds_and_runs_only_the_matching_tests(context):
     assert "needs a pattern" in here.refuses("test", "--debug")
 
 
-def test_a_folder_is_configured_again_only_for_other_values(context):
+def configured_tree(context):
     here = sample_tree(context)
     here.program("cmake", 'case "$1" in -S) echo configure >>events;; esac')
     folder = pathlib.Path(here.path("build/release"))
@@ -143,6 +143,18 @@ def test_a_folder_is_configured_again_only_for_other_values(context):
     (folder / "CMakeCache.txt").write_text(
         f"CMAKE_HOME_DIRECTORY:INTERNAL={here.root}\nCMAKE_BUILD_TYPE:STRING=Release\nCAPSTAN_WERROR:BOOL=OFF\n"
         "CAPSTAN_TOOLS:BOOL=ON\nCAPSTAN_TESTS:BOOL=ON\n")
+    return here
+
+
+def test_a_folder_is_configured_again_if_it_is_older_than_the_installed_packages(context):
+    here = configured_tree(context)
+    os.utime(here.path("build/release/build.ninja"), (0, 0))
+    here.succeeds("test", "d_test")
+    assert "configure" in events(here)
+
+
+def test_a_folder_is_configured_again_for_other_values(context):
+    here = configured_tree(context)
     here.succeeds("test", "d_test")
     assert "configure" not in events(here)
     here.variables = {"CAPSTAN_STRICT": "yes"}
