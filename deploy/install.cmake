@@ -1,7 +1,9 @@
 # The rules of `cmake --install`, and the Debian package that CPack makes from them.
 include(GNUInstallDirs)
 set(CMAKE_INSTALL_DEFAULT_COMPONENT_NAME programs)
-install(TARGETS capstan-server-bin capstan-admin capstan-inspect bench-main)
+# Installed as a file, the server is not stripped. Its crash report needs the symbol table.
+install(PROGRAMS $<TARGET_FILE:capstan-server-bin> TYPE BIN)
+install(TARGETS capstan-admin capstan-inspect bench-main)
 install(FILES README.md LICENSE TYPE DOC)
 install(DIRECTORY docs conf TYPE DOC)
 # The manual links to these files.

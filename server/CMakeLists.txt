@@ -68,7 +68,7 @@ capstan_batch(${commands_target} commands/data/hashes commands/data/lists comman
 capstan_batch(${commands_target} commands/data/sorted_sets)
 capstan_batch(${commands_target} commands/data/streams commands/data/keys)
 target_link_libraries(capstan-server PUBLIC capstan-errors capstan-feed-format capstan-rdb capstan-json
-    PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA)
+    PRIVATE ${LUA_CJSON} ${LUA_BITOP} PkgConfig::LUA absl::stacktrace absl::str_format absl::symbolize)
 target_link_libraries(${commands_target} PRIVATE PkgConfig::LUA)
 
 # Configuration, reports and administration are on no hot path, and compile faster with less optimisation.
@@ -106,7 +106,8 @@ endforeach()
 add_executable(capstan-server-bin main.cc)
 set_target_properties(capstan-server-bin PROPERTIES OUTPUT_NAME capstan-server)
 target_link_libraries(capstan-server-bin PRIVATE capstan-server)
-if(NOT CAPSTAN_SANITIZE)  # sanitizers bring their own allocator
+if(NOT CAPSTAN_SANITIZE)  # sanitizers bring their own allocator and signal stacks
+  target_sources(capstan-server-bin PRIVATE process/interposed/pthread_create.cc)
   target_link_libraries(capstan-server-bin PRIVATE PkgConfig::JEMALLOC)
 endif()
 
@@ -147,6 +148,7 @@ set_source_files_properties(admin/manual/generated_pages_test.cc config/config_t
     testing/simulation/operations_simulation_test.cc PROPERTIES
     COMPILE_DEFINITIONS CAPSTAN_SOURCE_DIR="${CMAKE_SOURCE_DIR}")
 capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc process/error_table_test.cc
+    process/crash_report_test.cc
     BATCH commands/data/streams/stream_test.cc commands/data/json/nested_merge_test.cc json/editor_test.cc
     BATCH shard/shard_parts_test.cc shard/commands/command_parts_test.cc shard/commands/cold_attempt_test.cc
           shard/replica/replica_parts_test.cc
@@ -186,6 +188,9 @@ capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc 
           shard/file_planner_test.cc)
 if(CAPSTAN_TESTS)
   target_link_libraries(server-tests PRIVATE capstan-tools)
+  if(NOT CAPSTAN_SANITIZE)
+    target_sources(server-tests PRIVATE process/interposed/pthread_create.cc)
+  endif()
   add_library(capstan-server-testing)
   capstan_batch(capstan-server-testing testing)
   target_compile_options(capstan-server-testing PRIVATE $<$<CONFIG:Release>:-O1>)

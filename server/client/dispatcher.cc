@@ -18,6 +18,7 @@
 #include "server/client/tracking/client_tracking.h"
 #include "server/commands/data/common/scan_across_shards.h"
 #include "server/execution/executor.h"
+#include "server/process/running_command.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
 #include "server/table/reply_limit.h"
@@ -564,6 +565,7 @@ Outcome Dispatcher::run_on_connection(Connection& connection, const CommandSpec&
   Call call = host_.turn().make_call(spec, words, session.database, writer, nullptr);
   call.session = &session;
   call.node = host_.shared().node();
+  const RunningCommandScope running(spec);
   const Outcome outcome = spec.run(call);
   CHECK(outcome == Outcome::kDone || outcome == Outcome::kLater);
   return outcome;

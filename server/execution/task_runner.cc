@@ -5,6 +5,7 @@
 #include "base/check.h"
 #include "server/execution/transaction_runner.h"
 #include "server/process/error_table.h"
+#include "server/process/running_command.h"
 #include "server/process/stopwatch.h"
 #include "server/shard/bulk/bulk_applier.h"
 #include "server/shard/commands/key_digests.h"
@@ -226,6 +227,7 @@ CommandResult TaskRunner::write_blindly(Task& task, Shard& shard, resp::OutputBu
       call.translate(map);
       const size_t before = out.size();
       Stopwatch watch;
+      const RunningCommandScope running(spec);
       CHECK(run_data_command(spec, call) == Outcome::kDone);
       const std::string_view reply = out.view().substr(before);
       host_.account(task, call, watch.lap_ns(), reply);

@@ -6,6 +6,7 @@
 #include <vector>
 
 #include "base/check.h"
+#include "server/process/running_command.h"
 
 // The sanitizers have to be told about other stacks. These are null in a build without them.
 extern "C" {
@@ -61,6 +62,7 @@ struct FiberSide {
 void switch_fiber(FiberSide& from, FiberSide& to, bool returns) {
   void* fake_stack = nullptr;
   volatile bool is_back = false;
+  const CommandSpec* const volatile own_command = running_command;
   if (__tsan_get_current_fiber != nullptr) from.tsan_fiber = __tsan_get_current_fiber();
   CHECK(getcontext(&from.registers) == 0);
   if (!is_back) {
@@ -70,6 +72,7 @@ void switch_fiber(FiberSide& from, FiberSide& to, bool returns) {
     if (__tsan_switch_to_fiber != nullptr) __tsan_switch_to_fiber(to.tsan_fiber, 0);
     setcontext(&to.registers);
   }
+  running_command = own_command;
   if (__sanitizer_finish_switch_fiber != nullptr) __sanitizer_finish_switch_fiber(fake_stack, &to.bottom, &to.size);
 }
 

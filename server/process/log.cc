@@ -7,11 +7,18 @@
 #include <spdlog/spdlog.h>
 #include <unistd.h>
 
+#include <algorithm>
+#include <array>
+#include <atomic>
 #include <cerrno>
 #include <nlohmann/json.hpp>
 
 namespace capstan {
 namespace {
+
+void write_log_line(int descriptor, const spdlog::memory_buf_t& line) {
+  [[maybe_unused]] const ssize_t written = ::write(descriptor, line.data(), line.size());  // the disk may be full
+}
 
 // Opens the path for every line, so rotation needs no signal. If that fails, the line goes to the previous file.
 class ReopeningSink final : public spdlog::sinks::base_sink<std::mutex> {
@@ -22,24 +29,31 @@ class ReopeningSink final : public spdlog::sinks::base_sink<std::mutex> {
   }
 
   bool reopen() {
-    const int opened = ::open(path_.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0666);
+    const int opened = open_path();
     if (opened < 0) return false;
-    if (descriptor_ >= 0) ::close(descriptor_);
-    descriptor_ = opened;
+    if (const int previous = descriptor_.exchange(opened); previous >= 0) ::close(previous);
     return true;
   }
 
+  // Other threads may be logging meanwhile.
+  void write_without_lock(const spdlog::memory_buf_t& line) const {
+    const int opened = open_path();
+    write_log_line(opened >= 0 ? opened : descriptor_.load(), line);
+    if (opened >= 0) ::close(opened);
+  }
+
  private:
+  int open_path() const { return ::open(path_.c_str(), O_WRONLY | O_APPEND | O_CREAT | O_CLOEXEC, 0666); }
   void sink_it_(const spdlog::details::log_msg& message) override {
     spdlog::memory_buf_t line;
     formatter_->format(message, line);
     reopen();
-    [[maybe_unused]] const ssize_t written = ::write(descriptor_, line.data(), line.size());  // the disk may be full
+    write_log_line(descriptor_, line);
   }
   void flush_() override {}
 
   const std::string path_;
-  int descriptor_ = -1;
+  std::atomic<int> descriptor_ = -1;
 };
 
 // The message as a JSON string. Bytes that are not UTF-8 become U+FFFD.
@@ -52,26 +66,50 @@ class JsonMessage final : public spdlog::custom_flag_formatter {
   std::unique_ptr<custom_flag_formatter> clone() const override { return std::make_unique<JsonMessage>(); }
 };
 
-std::unique_ptr<spdlog::formatter> make_formatter(LogFormat format) {
+// `json_message` is the pattern that makes a JSON string of the message.
+std::unique_ptr<spdlog::formatter> make_formatter(LogFormat format, const std::string& json_message) {
   if (format == LogFormat::kText) return std::make_unique<spdlog::pattern_formatter>("%Y-%m-%d %H:%M:%S.%e %P %l: %v");
   auto formatter = std::make_unique<spdlog::pattern_formatter>(spdlog::pattern_time_type::utc);
   formatter->add_flag<JsonMessage>('*').set_pattern(
-      R"({"timestamp":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l","pid":%P,"message":%*})");
+      R"({"timestamp":"%Y-%m-%dT%H:%M:%S.%eZ","level":"%l","pid":%P,"message":)" + json_message + "}");
   return formatter;
+}
+
+// All that log_crash() needs, allocated beforehand.
+struct CrashLog {
+  std::shared_ptr<ReopeningSink> file;  // nullptr: standard output
+  std::unique_ptr<spdlog::formatter> formatter;
+  spdlog::memory_buf_t line;
+};
+CrashLog* crash_log = nullptr;  // never destroyed, because the process may crash while it exits
+
+void prepare_crash_log(std::shared_ptr<ReopeningSink> file, LogFormat format) {
+  if (crash_log == nullptr) crash_log = new CrashLog;
+  crash_log->file = std::move(file);
+  crash_log->formatter = make_formatter(format, R"("%v")");
+  crash_log->line.reserve(2 * kMaxCrashLineBytes);
+  ::tzset();
+}
+
+// Replaces the characters that JSON would have to escape or validate.
+char plain_character(char character) {
+  if (character == '"') return '\'';
+  return character >= ' ' && character <= '~' && character != '\\' ? character : '?';
 }
 
 }  // namespace
 
 Result<> open_log(const std::string& path, LogFormat format) {
   spdlog::sink_ptr sink = std::make_shared<spdlog::sinks::stdout_sink_mt>();
-  if (!path.empty()) {
-    const auto file = std::make_shared<ReopeningSink>(path);
+  const auto file = path.empty() ? nullptr : std::make_shared<ReopeningSink>(path);
+  if (file) {
     spdlog::details::os::create_dir(spdlog::details::os::dir_name(path));
     if (!file->reopen()) return system_error(errno, "cannot open the log file " + path);
     sink = file;
   }
   spdlog::set_default_logger(std::make_shared<spdlog::logger>("capstan", std::move(sink)));
-  spdlog::set_formatter(make_formatter(format));
+  spdlog::set_formatter(make_formatter(format, "%*"));
+  prepare_crash_log(file, format);
   spdlog::flush_on(spdlog::level::debug);
   return {};
 }
@@ -99,6 +137,17 @@ void log_audit(std::string_view message) {
   if (!spdlog::should_log(spdlog::level::warn)) return;
   const std::string line = "audit: " + std::string(message);
   spdlog::default_logger()->sinks().front()->log(spdlog::details::log_msg("", spdlog::level::info, line));
+}
+
+void log_crash(std::string_view message) {
+  std::array<char, kMaxCrashLineBytes> plain{};
+  message = message.substr(0, plain.size());
+  std::ranges::transform(message, plain.begin(), plain_character);
+  spdlog::memory_buf_t& line = crash_log->line;
+  line.clear();
+  crash_log->formatter->format({"", spdlog::level::critical, {plain.data(), message.size()}}, line);
+  if (crash_log->file) crash_log->file->write_without_lock(line);
+  write_log_line(crash_log->file ? STDERR_FILENO : STDOUT_FILENO, line);
 }
 
 }  // namespace capstan

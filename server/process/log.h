@@ -23,4 +23,9 @@ void log_warning(std::string_view message);
 // Has the level of log_info(), but only kNothing hides it.
 void log_audit(std::string_view message);
 
+inline constexpr size_t kMaxCrashLineBytes = 1024;
+// Writes a line of the crash report at any log level, without allocating or taking the log's lock. With a log file, the
+// line also goes to stderr, because the disk may be full. Only one thread may call it, and only after open_log().
+void log_crash(std::string_view message);
+
 }  // namespace capstan

@@ -26,6 +26,7 @@
 #include "server/node/import_hint.h"
 #include "server/node/node.h"
 #include "server/node/order_hint.h"
+#include "server/process/crash_report.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
 #include "server/process/memory_use.h"
@@ -124,7 +125,7 @@ std::optional<std::string> memory_warning(const Settings& settings) {
 
 // Reads the configuration and the files that it names. The error has a line for each mistake.
 Result<Settings> read_settings(const std::vector<std::string_view>& words, Configuration& configuration,
-                               std::vector<std::string>& warnings) {
+                               std::vector<std::string>& warnings) try {
   std::string errors;
   const auto passes = [&errors](const auto& result) {
     if (!result) errors.append(errors.empty() ? "" : "\n").append(result.error().message);
@@ -145,6 +146,8 @@ Result<Settings> read_settings(const std::vector<std::string_view>& words, Confi
   if (const std::optional<std::string> hint = sentinel_hint(*settings)) warnings.push_back(*hint);
   if (const std::optional<std::string> lack = memory_warning(*settings)) warnings.push_back(*lack);
   return settings;
+} catch (const std::exception& failure) {
+  return Error{ErrorCode::kInvalid, failure.what()};
 }
 
 int report_valid(const std::vector<std::string>& warnings) {
@@ -190,11 +193,28 @@ class PidFile {
   std::string path_;
 };
 
+// An exception during the start, as for an unreadable directory, is an error and no crash.
+Result<std::unique_ptr<Node>> open_node(const SettingsSnapshot& settings, NodeEnvironment& environment) try {
+  return Node::open(settings, environment);
+} catch (const std::exception& failure) {
+  return Error{ErrorCode::kInvalid, failure.what()};
+}
+
+// Searches the table, because an internal command is none of its rows.
+CommandName name_for_crash_report(const CommandSpec& spec) {
+  for (const CommandSpec* const container : all_commands()) {
+    for (const CommandSpec& subcommand : container->subcommands) {
+      if (&subcommand == &spec) return {container->name, spec.name};
+    }
+  }
+  return {"", spec.name};
+}
+
 int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settings,
         const ClusterSecretFiles& secret_files) {
   for (const std::string& warning : warnings) log_warning(warning);
   NodeEnvironment environment;
-  const Result<std::unique_ptr<Node>> node = Node::open(settings, environment);
+  const Result<std::unique_ptr<Node>> node = open_node(settings, environment);
   if (!node) {
     // Whoever reads only the log, and whoever sees only the terminal, shall know.
     if (!settings->log_file.empty()) log_warning(node.error().message);
@@ -246,6 +266,7 @@ int serve(std::vector<std::string_view> words) {
   const Result<> logging = open_log(settings->log_file, settings->log_format);
   if (!logging) return fail(logging.error().message);
   set_log_level(settings->log_level);
+  install_crash_report(name_for_crash_report);
   enable_rejoin(settings->directory, words);
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");
   set_background_purge(settings->background_purge);

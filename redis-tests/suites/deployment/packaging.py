@@ -58,6 +58,7 @@ def test_debian_package(context):
         control = dict(re.findall(r"(?m)^(\w+): (.*)", (root / "DEBIAN/control").read_text()))
         assert control["Package"] == "capstan" and "liblmdb" in control["Depends"]
         check_versions(context, root / "usr", control["Version"])
+        assert "capstan::Node::run" in output("nm", "--demangle", root / "usr/bin/capstan-server")  # for crash reports
         in_etc = {f"/{file.relative_to(root)}" for file in root.glob("etc/**/*") if file.is_file()}
         assert in_etc == set((root / "DEBIAN/conffiles").read_text().split())
         unit = (root / "usr/lib/systemd/system/capstan.service").read_text()

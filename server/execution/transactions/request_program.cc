@@ -5,6 +5,7 @@
 #include "server/execution/transaction_runner.h"
 #include "server/execution/transactions/run_ids.h"
 #include "server/process/error_table.h"
+#include "server/process/running_command.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/transactions/branch_commands.h"
@@ -279,6 +280,7 @@ bool RequestProgram::run_script(const Task& task, const PlannedCommand& command,
     return outcome;
   };
   const auto pause = [&] { return script.while_paused([this] { return host_.yield(); }); };
+  const RunningCommandScope running(*call.spec);
   const Result<> ran = script.run(call, {home_.id(), run_command, {.in_transaction = true}, pause},
                                   [&] { home_.commands().run_nested(call); });
   if (!ran) host_.fail(ran.error().message);

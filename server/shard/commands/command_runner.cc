@@ -2,6 +2,7 @@
 
 #include "base/check.h"
 #include "server/eval/bulk_writer.h"
+#include "server/process/running_command.h"
 #include "server/scripting/script_engine.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/table/key_positions.h"
@@ -75,6 +76,7 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
 // This is run_checked() for the case that no check is active and the command is an ordinary one.
 CommandResult CommandRunner::run(Call& call, Level level) {
   const CommandSpec& spec = *call.spec;
+  const RunningCommandScope running(spec);
   if (!enter_database(call, level)) [[unlikely]]
     return reply_error(call, kUnknownDatabases);
   parts_.missing_rows.clear();
@@ -124,6 +126,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
 }
 
 CommandResult CommandRunner::run_at_once(Call& call, Level level) {
+  const RunningCommandScope running(*call.spec);
   if (!enter_database(call, level)) return reply_error(call, kUnknownDatabases);
   parts_.evaluation.rows().read_at_once(true);
   call.can_postpone = false;
@@ -136,6 +139,7 @@ CommandResult CommandRunner::run_at_once(Call& call, Level level) {
 // because only it has the idle time that RESTORE has set, which OBJECT reports.
 TaskOutcome CommandRunner::read_at_follower(Call& call) {
   const CommandSpec& spec = *call.spec;
+  const RunningCommandScope running(spec);
   Evaluation& evaluation = parts_.evaluation;
   if (evaluation.notifier().wants(EventClass::kKeyMiss) || container_of(spec) != nullptr ||
       !enter_database(call, Level::kStrong) ||
@@ -263,6 +267,7 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
 
 Outcome CommandRunner::run_nested(Call& call) {
   const CommandSpec& spec = *call.spec;
+  const RunningCommandScope running(spec);
   call.evaluation = &parts_.evaluation;
   MemoryMeter& memory = call.eval().memory();
   if (memory.is_stopped()) [[unlikely]]

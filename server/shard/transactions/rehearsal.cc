@@ -1,6 +1,7 @@
 #include "server/shard/transactions/rehearsal.h"
 
 #include "lmdb-store/keyspace/join_pages.h"
+#include "server/process/running_command.h"
 #include "server/shard/commands/command_parts.h"
 #include "server/table/key_positions.h"
 #include "server/table/router.h"
@@ -22,6 +23,7 @@ bool is_worth_rehearsing(CommandParts& parts, const Call& call) {
 
 void rehearse(CommandParts& parts, Call call) {
   if (!is_worth_rehearsing(parts, call)) return;
+  const RunningCommandScope running(*call.spec);
   Evaluation& evaluation = parts.evaluation;
   resp::OutputBuffer reply;
   resp::Writer writer(reply, resp::Protocol::kResp2);
