@@ -54,6 +54,7 @@ LAYERS = {
 SHARED_WITH_TOOLS = (
     "server/backup/format/", "server/json/", "server/rdb/",
     "server/backup/load_marks.h", "server/commands/data/streams/stream_layout.h", "server/eval/bulk_format.h",
+    "server/commands/data/bloom/chunk_format.h", "server/process/request_cost.h",
     "server/eval/resolve_rule.h", "server/process/error_table.h", "server/process/progress_pacer.h",
     "server/process/text.h", "server/process/version.h", "server/replication/transfer/rebuild_wire.h",
 )

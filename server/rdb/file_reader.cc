@@ -52,6 +52,20 @@ void read_slot_import(Input& in, std::bitset<kSlots>& slots) {
   }
 }
 
+struct ErrorReply : FormatError {
+  using FormatError::FormatError;
+};
+
+// Capstan ends a snapshot that it cannot complete with an error reply.
+[[noreturn]] void report_error_reply(Input& in) {
+  constexpr size_t kMaxLineBytes = 4096;
+  std::string line;
+  while (!line.ends_with("\r\n") && line.size() < kMaxLineBytes && !in.at_end()) line += in.raw(1);
+  require(line.ends_with("\r\n"), "unknown opcode or value type 45");
+  line.resize(line.size() - 2);
+  throw ErrorReply("the server ended the snapshot with an error: " + line);
+}
+
 // The error of an unknown type names the key if it can. Only a short name is read, because the type may be an opcode.
 [[noreturn]] void refuse_type(Input& in, uint8_t code) {
   std::string problem = "unknown opcode or value type " + std::to_string(code);
@@ -152,6 +166,7 @@ void read_file(Input& in, FileVisitor& visitor) {
         read_metadata(in, Opcode{code}, key, visitor);
       } else {
         key.type = Type{code};
+        if (code == '-') report_error_reply(in);
         if (!is_known_type(key.type, version)) refuse_type(in, code);
         key.name = in.string();
         key.in_transit = is_valkey_version(version) && slots_in_transit[slot_of(key.name)];
@@ -162,6 +177,8 @@ void read_file(Input& in, FileVisitor& visitor) {
       }
     }
     read_file_end(in, version);
+  } catch (const ErrorReply&) {
+    throw;
   } catch (const FormatError& error) {
     throw FormatError("cannot read the RDB data at byte " + std::to_string(in.offset()) + ": " + error.what() +
                       (in_value ? ", in the key " + key.name.substr(0, 100) : ""));

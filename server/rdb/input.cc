@@ -9,6 +9,14 @@ extern "C" {
 }
 
 namespace capstan::rdb {
+namespace {
+
+uint64_t checked_size(uint64_t size, uint64_t max_bytes) {
+  if (size <= std::min<uint64_t>(max_bytes, UINT32_MAX)) return size;
+  throw FormatError("a string of " + std::to_string(size) + " bytes exceeds proto-max-bulk-len");
+}
+
+}  // namespace
 
 int64_t signed_integer(std::string_view bytes) {
   if (bytes.empty()) return 0;
@@ -47,23 +55,18 @@ uint64_t Input::length_from(uint8_t first) {
   return load_be64(raw(8).data());
 }
 
-uint64_t Input::checked_size(uint64_t size) const {
-  if (size <= std::min<uint64_t>(max_string_bytes_, UINT32_MAX)) return size;
-  throw FormatError("a string of " + std::to_string(size) + " bytes exceeds proto-max-bulk-len");
-}
-
-std::string_view Input::string() {
+std::string_view Input::string_within(uint64_t max_bytes) {
   const uint8_t first = byte();
-  if (first == kStringCompressed) return decompress();
-  if (first < kString8BitInteger || first > kStringCompressed) return raw(checked_size(length_from(first)));
+  if (first == kStringCompressed) return decompress(max_bytes);
+  if (first < kString8BitInteger || first > kStringCompressed) return raw(checked_size(length_from(first), max_bytes));
   decoded_ = std::to_string(signed_integer(raw(1u << (first - kString8BitInteger))));
   return decoded_;
 }
 
-std::string_view Input::decompress() {
+std::string_view Input::decompress(uint64_t max_bytes) {
   constexpr uint64_t kBestRatio = 88;  // a back reference of 3 bytes yields at most 264
-  const uint64_t compressed_size = checked_size(length());
-  const uint64_t size = checked_size(length());
+  const uint64_t compressed_size = checked_size(length(), max_bytes);
+  const uint64_t size = checked_size(length(), max_bytes);
   require(size > 0 && size <= compressed_size * kBestRatio, "invalid compressed string");
   const std::string_view compressed = raw(compressed_size);
   char* const bytes = decompressed_.prepare(size);

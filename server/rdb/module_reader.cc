@@ -21,7 +21,8 @@ std::string_view read_module_text(Input& in, ModuleTag tag) {
 Steps read_module_fields(Input& in, uint64_t module, ValueVisitor& visitor) {
   const Shape shape = shape_of(Type::kModule, module);
   if (shape == Shape::kJson) {
-    std::string_view document = read_module_text(in, read_module_tag(in));
+    require(read_module_tag(in) == ModuleTag::kText, "invalid module data");
+    std::string_view document = in.document();
     std::string text;
     if (module == kCborJsonModule) {
       for (Steps steps = cbor_to_json(document, in.max_string_bytes(), text); steps.next();) co_yield {};

@@ -1,18 +1,18 @@
 // SYNC and REPLCONF, as far as `redis-cli --rdb` and capstan-admin export need them: all keys as one RDB file.
 //
 // Each key is exported as of one moment. A large key is read in pieces into a temporary file, because bytes that were
-// sent cannot be taken back. If it changes meanwhile, it is read again in a single command.
+// sent cannot be taken back. If it changes meanwhile, it is read again in a single command, or in pieces if it is
+// too large for that. A JSON document is one piece, unless that is refused. It is then read by its top-level members.
 // The scan goes by slots, so it continues in whichever shard owns them after a split or merge.
-#include <fcntl.h>
-#include <unistd.h>
+#include <absl/strings/escaping.h>
 
-#include <cstdio>
-
+#include "server/admin/commands/key_spool.h"
 #include "server/admin/commands/shard_job.h"
 #include "server/client/client_host.h"
 #include "server/client/connection.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/dump/restored_value.h"
+#include "server/commands/data/dump/value_dump.h"
 #include "server/execution/executor.h"
 #include "server/process/log.h"
 #include "server/rdb/checksum.h"
@@ -36,13 +36,23 @@ class RdbExport final : public ShardJob {
   static constexpr int64_t kRetryDelayMs = 300;
   static constexpr int64_t kHandoverPollMs = 20;
   static constexpr std::string_view kWholeKey = "all";
+  static constexpr std::string_view kTooLargeError = "ERR request too large";
+
+  // The progress within a large key.
+  struct KeyRead {
+    std::string cursor = "0";
+    std::string version;
+    bool by_members = false;
+    std::string refusal;  // the last kTooLargeError
+    int refused_rereads = 0;
+  };
 
   void advance() {
     if (session_.connection.output_bytes() > kWindowBytes) return schedule([this] { advance(); }, 2);
     if (sent_ < unsent_.size()) return send_some();
     if (!started_) return request({"function", "dump"}, &RdbExport::on_functions);
-    if (spool_ != nullptr && key_cursor_ == "0") return read_spool();
-    if (!large_keys_.empty()) return request({"rdb.read", large_keys_.back(), key_cursor_}, &RdbExport::on_piece);
+    if (spool_is_complete_) return read_spool();
+    if (!large_keys_.empty()) return request({"rdb.read", large_keys_.back(), read_.cursor}, &RdbExport::on_piece);
     if (std::exchange(database_done_, false)) ++database_;
     if (database_ < kUserDatabases) return request({"rdb.scan", scan_cursor_}, &RdbExport::on_keys);
     std::string end;
@@ -61,11 +71,33 @@ class RdbExport final : public ShardJob {
     run_on_shard(shard, database_, words, [this, handle, epoch = table.epoch()](const resp::Reply& reply) {
       if (session_.host.executor().gate().is_closed() || session_.host.slot_table().epoch() != epoch)
         return schedule([this] { advance(); }, kHandoverPollMs);
+      if (reply.is_error() && reply.text.starts_with(kTooLargeError)) return on_too_large(reply.text);
       failures_ = reply.is_error() ? failures_ + 1 : 0;
       if (failures_ == kMaxAttempts) return fail(reply.text);
       schedule([this] { advance(); }, failures_ > 0 ? kRetryDelayMs : 0);
       if (failures_ == 0) (this->*handle)(reply);
     });
+  }
+
+  void on_too_large(std::string_view error) {
+    if (large_keys_.empty()) return fail(error);
+    read_.refusal = error;
+    if (read_.cursor == "0") {
+      read_.by_members = true;
+    } else if (read_.cursor != kWholeKey) {
+      return fail_key("");
+    } else if (++read_.refused_rereads == kMaxAttempts) {
+      return fail_key(". It cannot be read in pieces, because it keeps changing or the disk is full");
+    }
+    const int64_t delay_ms = read_.cursor == kWholeKey ? kRetryDelayMs : 0;
+    read_.cursor = std::to_string(read_.by_members ? kMembersCursor : 0);
+    schedule([this] { advance(); }, delay_ms);
+  }
+
+  void fail_key(const char* explanation) {
+    constexpr size_t kShownKeyBytes = 100;
+    const std::string name = absl::CHexEscape(large_keys_.back().substr(0, kShownKeyBytes));
+    fail(read_.refusal + ", for the key \"" + name + '"' + explanation);
   }
 
   void on_functions(const resp::Reply& reply) {
@@ -105,7 +137,10 @@ class RdbExport final : public ShardJob {
       return end_key();
     }
     const DumpedPiece piece(reply);
-    if (spool_ != nullptr) return piece.version == version_ ? write_spool(piece.bytes, piece.cursor) : reread_whole();
+    if (spool_ && piece.version != read_.version) return reread_whole();
+    read_.version = piece.version;
+    if (read_.by_members && read_.cursor != kWholeKey) return on_members(piece);
+    if (spool_) return on_spooled(spool_->append(piece.bytes), piece.cursor);
     if (session_.skips_filters && RestoredValue::kind_of(piece.bytes) == ElementKind::kBloom) return end_key();
     std::string bytes;
     rdb::Output(bytes).key(large_keys_.back(), piece.expire_at_ms, piece.bytes);
@@ -113,42 +148,47 @@ class RdbExport final : public ShardJob {
       emit(std::move(bytes));
       return end_key();
     }
-    version_ = piece.version;
-    const int descriptor = open(session_.host.settings().directory.c_str(), O_TMPFILE | O_RDWR | O_CLOEXEC, 0600);
-    if (descriptor >= 0) spool_.reset(fdopen(descriptor, "w+"));
-    write_spool(bytes, piece.cursor);
+    on_spooled(spool_.emplace(session_.host.settings().directory).append(bytes), piece.cursor);
+  }
+
+  void on_members(const DumpedPiece& piece) {
+    if (!spool_) spool_.emplace(session_.host.settings().directory);
+    bool is_written = spool_->add_members(piece.bytes);
+    if (is_written && piece.cursor == "0") {
+      if (spool_->is_empty()) return fail_key("");
+      is_written = spool_->finish_document(large_keys_.back(), piece.expire_at_ms);
+    }
+    on_spooled(is_written, piece.cursor);
   }
 
   // A full disk must not prevent an export.
-  void write_spool(std::string_view bytes, std::string_view next_cursor) {
-    if (spool_ == nullptr || std::fwrite(bytes.data(), 1, bytes.size(), spool_.get()) != bytes.size() ||
-        std::fflush(spool_.get()) != 0) {
-      return reread_whole();
-    }
+  void on_spooled(bool is_written, std::string_view next_cursor) {
+    if (!is_written) return reread_whole();
     emit(database_selector());  // keeps the client from timing out
-    key_cursor_ = next_cursor;
-    if (key_cursor_ != "0") return;
-    std::rewind(spool_.get());
-    end_key();
+    read_.cursor = next_cursor;
+    spool_is_complete_ = next_cursor == "0";
+    if (spool_is_complete_) end_key();
   }
 
   void read_spool() {
-    std::string bytes(kWindowBytes, '\0');
-    bytes.resize(std::fread(bytes.data(), 1, bytes.size(), spool_.get()));
-    if (std::ferror(spool_.get()) != 0) return fail("cannot read a temporary file");
-    if (bytes.empty()) spool_.reset();
-    emit(std::move(bytes));
+    std::optional<std::string> bytes = spool_->read(kWindowBytes);
+    if (!bytes) return fail("cannot read a temporary file");
+    if (bytes->empty()) {
+      spool_.reset();
+      spool_is_complete_ = false;
+    }
+    emit(std::move(*bytes));
     send_some();
   }
 
   void reread_whole() {
     spool_.reset();
-    key_cursor_ = kWholeKey;
+    read_.cursor = kWholeKey;
   }
 
   void end_key() {
     large_keys_.pop_back();
-    key_cursor_ = "0";
+    read_ = {};
   }
 
   // Precondition: all earlier bytes are sent.
@@ -165,7 +205,7 @@ class RdbExport final : public ShardJob {
     session_.connection.push(part);  // may close the connection, and so destroy this
   }
 
-  // Once the file has begun, only closing the connection can tell the client.
+  // Once the file has begun, the error follows the last whole key, and the connection closes.
   void fail(std::string_view error) override {
     log_warning("RDB export to " + session_.peer_address + " failed: " + std::string(error));
     if (started_ && !session_.connection.dead()) session_.connection.close_after_output();
@@ -186,9 +226,9 @@ class RdbExport final : public ShardJob {
   bool database_done_ = false;
 
   std::vector<std::string> large_keys_;  // the last one is being read
-  std::string key_cursor_ = "0";
-  std::string version_;
-  std::unique_ptr<FILE, int (*)(FILE*)> spool_{nullptr, std::fclose};
+  KeyRead read_;
+  std::optional<KeySpool> spool_;
+  bool spool_is_complete_ = false;
 };
 
 constexpr std::string_view kNoRedisReplicas =

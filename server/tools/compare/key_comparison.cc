@@ -162,6 +162,14 @@ bool KeyComparison::turn_page(size_t elements) {
   return elements >= std::exchange(page_size_, std::clamp<size_t>(fitting, 1, std::min(4 * page_size_, kMaxPageSize)));
 }
 
+bool KeyComparison::is_page_too_large() const {
+  return std::ranges::any_of(exchanges_, [](const Exchange& each) {
+    return !each.replies.empty() && each.replies[0].is_error && ReplyError(each.replies[0].text).is_too_large();
+  });
+}
+
+bool KeyComparison::shrink_page() { return is_page_too_large() && std::exchange(page_size_, 1) > 1; }
+
 void KeyComparison::expect_same_deadline(std::string_view kind, std::string_view at, std::array<int64_t, 2> times) {
   const auto text = [](int64_t time) { return time < 0 ? std::string(kAbsent) : to_string(time); };
   const auto accept_postponed = [&](Side side, int64_t real_time, bool will_be_restored) {
@@ -246,6 +254,7 @@ rdb::Steps KeyComparison::compare_by_rank(bool is_list) {
     if (!is_list) command.emplace_back("WITHSCORES");
     ask_both(command, Digest::kAll);
     co_yield {};
+    if (shrink_page()) continue;
     const Items& here = reply(kHere).items;
     const Items& there = reply(kThere).items;
     for (size_t i = 0; i < std::max(here.size(), there.size()); i += width, ++rank) {
@@ -265,6 +274,11 @@ rdb::Steps KeyComparison::compare_by_name(bool is_hash) {
     ask(kHere, {is_hash ? "HSCAN" : "SSCAN", key_, cursor, "COUNT", to_string(page_size_)},
         is_hash ? Digest::kValuesOfPairs : Digest::kNone);
     co_yield {};
+    if (shrink_page()) continue;
+    if (is_hash && cursor == "0" && is_page_too_large()) {
+      for (Steps steps = compare_each_field(); steps.next();) co_yield {};
+      break;
+    }
     cursor = reply(kHere).items.at(0).text;
     const Items page = std::move(reply(kHere).items.at(1).items);
     turn_page(is_hash ? page.size() / 2 : page.size());
@@ -278,6 +292,24 @@ rdb::Steps KeyComparison::compare_by_name(bool is_hash) {
     if (cursor == "0") break;
   }
   expect_same("length", "", last_reply(kHere).text, last_reply(kThere).text);
+}
+
+// HSCAN returns a hash with few fields at once, however large their values are. The last replies are the hashes' sizes.
+rdb::Steps KeyComparison::compare_each_field() {
+  ask(kHere, {"HKEYS", key_});
+  co_yield {};
+  const Items names = std::move(reply(kHere).items);
+  for (const Reply& name : names) {
+    ask(kHere, {"HGET", key_, name.text}, Digest::kAll);
+    co_yield {};
+    Items field(1, name);
+    field.push_back(std::move(reply(kHere)));
+    ask_for_elements(field, true);
+    co_yield {};
+    expect_same_fields(field);
+  }
+  ask_both({"HLEN", key_});
+  co_yield {};
 }
 
 void KeyComparison::ask_for_elements(const Items& page, bool is_hash) {
@@ -309,6 +341,7 @@ rdb::Steps KeyComparison::compare_stream() {
   for (std::string start = "-"; !start.ends_with(kLastStreamId);) {
     ask_both({"XRANGE", key_, start, "+", "COUNT", to_string(page_size_)}, Digest::kAll);
     co_yield {};
+    if (shrink_page()) continue;
     const Items& entries = reply(kHere).items;
     expect_same_entries(entries, reply(kThere).items);
     if (!turn_page(entries.size())) break;
@@ -356,7 +389,7 @@ rdb::Steps KeyComparison::compare_document() {
   ask_both({"JSON.GET", key_, "$"}, Digest::kAll);
   co_yield {};
   std::vector<std::string> paths(1, "$");
-  if (exchanges_[kHere].replies.at(0).is_error) {
+  if (exchanges_[kHere].replies.at(0).is_error || is_page_too_large()) {
     ask_both({"JSON.OBJKEYS", key_});
     co_yield {};
     paths = expect_same_names("member", "", reply(kHere).items, reply(kThere).items);

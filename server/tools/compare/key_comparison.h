@@ -55,10 +55,15 @@ class KeyComparison {
   Reply& last_reply(Side side) { return reply(side, exchanges_[side].replies.size() - 1); }
   // Adapts the page size to the size of the last replies. Returns whether a page of `elements` was full.
   bool turn_page(size_t elements);
+  // Whether a server has refused the last page for its size.
+  bool is_page_too_large() const;
+  // Returns true if the page should be asked for again, with one element.
+  bool shrink_page();
   void expect_same_deadline(std::string_view kind, std::string_view at, std::array<int64_t, 2> times);
 
   Steps check_presence();
   Steps compare_key();
+  Steps compare_each_field();
   Steps compare_value(const std::string& type);
   Steps compare_string();
   Steps compare_by_rank(bool is_list);

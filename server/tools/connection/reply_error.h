@@ -51,6 +51,8 @@ struct ReplyError : std::runtime_error {
     return ((kind == kinds) || ...);
   }
   bool is_denial() const { return is(ErrorKind::kDenied, ErrorKind::kKeyDenied); }
+  // Whether the request needs more memory than the server can give to one. It has had no effect.
+  bool is_too_large() const { return std::string_view(what()).starts_with("ERR request too large"); }
   // Whether the same command may succeed soon, perhaps at another node.
   bool is_transient() const {
     return is(ErrorKind::kTemporary, ErrorKind::kUpgrading, ErrorKind::kLoading, ErrorKind::kTooManyClients,

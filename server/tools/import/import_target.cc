@@ -5,8 +5,10 @@
 #include <random>
 
 #include "base/clock.h"
+#include "base/number_text.h"
 #include "base/protocol_version.h"
 #include "server/backup/format/status_reply.h"
+#include "server/process/request_cost.h"
 #include "server/tools/connection/printable.h"
 
 namespace capstan::tools {
@@ -25,6 +27,16 @@ uint64_t read_directive(ServerConnection& server, const std::string& name) {
 
 // The user may not run the command, or this node or the shard's leader does not have it.
 bool is_unavailable(const ReplyError& error) { return error.is_denial() || error.is(ErrorKind::kUnsupported); }
+
+// The most bytes that fit the memory of one request. There is no limit if the user may not ask.
+uint64_t max_request_bytes(ServerConnection& server) try {
+  const int64_t memory = parse_integer(server.info("memory")["request_memory_limit"]).value_or(0);
+  const bool is_clustered = server.info("cluster").contains("cluster_protocol_version");
+  return memory > 0 ? static_cast<uint64_t>(memory) / cost_of_bytes({.bytes = 1}, is_clustered) : UINT64_MAX;
+} catch (const ReplyError& error) {
+  if (!is_unavailable(error)) throw;
+  return UINT64_MAX;
+}
 
 // A user who may not ask is assumed to have a current target. A write that it then refuses ends the import.
 bool is_upgraded(ServerConnection& server) try {
@@ -56,8 +68,8 @@ ImportTarget::ImportTarget(const ConnectionOptions& options)
   constexpr uint64_t kMaxRecordBytes = 500 << 20;  // the server allows 512 MiB, with its own headers
   connect(control_);
   limits_.string_bytes = read_directive(control(), "proto-max-bulk-len");
-  limits_.command_bytes =
-      std::min(read_directive(control(), "client-query-buffer-limit"), std::max(kMaxRecordBytes, limits_.string_bytes));
+  limits_.command_bytes = std::min({read_directive(control(), "client-query-buffer-limit"),
+                                    std::max(kMaxRecordBytes, limits_.string_bytes), max_request_bytes(control())});
   read_unfinished();
   limits_.is_upgraded = is_upgraded(control());
 }

@@ -27,7 +27,12 @@ class SnapshotFraming {
   std::string_view next() {
     if (left_ == 0) return {};
     const auto has_end = [this] { return !mark_.empty() && socket_.input().ends_with(mark_); };
-    while (socket_.input().size() <= mark_.size() && !has_end()) socket_.receive();
+    try {
+      while (socket_.input().size() <= mark_.size() && !has_end()) socket_.receive();
+    } catch (const ConnectionError&) {
+      if (!socket_.input().ends_with("\r\n")) throw;
+      mark_.clear();  // the bytes that were held back may be the end of an error reply
+    }
     const bool ends = has_end();
     const std::string_view block = socket_.input().substr(0, std::min(left_, socket_.input().size() - mark_.size()));
     socket_.consume(block.size() + (ends ? mark_.size() : 0));
@@ -133,6 +138,7 @@ void RdbFile::publish(const std::string& path) {
 
 void survey_rdb(rdb::Input::Source source, uint64_t max_string_bytes, RdbSurvey& survey) {
   rdb::Input in(std::move(source), max_string_bytes);
+  in.allow_long_documents();
   rdb::read_file(in, survey);
 }
 

@@ -6,6 +6,7 @@
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
 #include "server/rdb/reader.h"
+#include "server/tools/import/large_values.h"
 
 namespace capstan::tools {
 namespace {
@@ -45,17 +46,15 @@ class RdbLoader final : public rdb::FileVisitor {
       --counts_.keys;
       ++counts_.expired;
     }
-    if (!payload_.empty()) {
-      rdb::Output(payload_).module_end();
-      rdb::append_trailer(payload_);
-      target_.add({"RESTORE", key_, "0", std::exchange(payload_, {}), "REPLACE"});
-    }
+    if (filter_) filter_->finish();
+    filter_.reset();
     if (!expiry_.empty()) target_.add({"PEXPIREAT", key_, expiry_});
     expiry_.clear();
   }
 
   void on_string(std::string_view value) override {
     if (skips_) return;
+    if (value.size() > kMaxWholeValueBytes) return send_string_in_parts(key_, value, send_);
     expiry_.empty() ? target_.extend({"MSET"}, {key_, value}) : target_.add({"SET", key_, value, "PXAT", expiry_});
     expiry_.clear();
   }
@@ -79,16 +78,19 @@ class RdbLoader final : public rdb::FileVisitor {
 
   void on_json(std::string_view text) override {
     if (skips_) return;
-    rdb::Output out(payload_);
+    if (options_.limits.divides_document(key_, text)) return send_document_in_parts(key_, text, send_);
+    std::string payload;
+    rdb::Output out(payload);
     out.module_header(rdb::kJsonModule);
     out.module_text(text);
+    out.module_end();
+    rdb::append_trailer(payload);
+    target_.add({"RESTORE", key_, "0", payload, "REPLACE"});
   }
   void on_filter_element(std::string_view id, std::string_view value) override {
     if (skips_) return;
-    rdb::Output out(payload_);
-    if (payload_.empty()) out.module_header(rdb::kFilterModule);
-    out.module_text(id);
-    out.module_text(value);
+    if (!filter_) filter_.emplace(key_, send_);
+    filter_->add(id, value);
   }
 
   void on_stream_entry(rdb::EntryId id, Words fields) override {
@@ -155,12 +157,13 @@ class RdbLoader final : public rdb::FileVisitor {
 
   WritePipeline& target_;
   const LoadOptions& options_;
+  const SendCommand send_ = [this](std::initializer_list<std::string_view> words) { target_.add(words); };
   const int64_t start_ms_ = wall_ms();
   LoadCounts counts_;
   // Of the current key.
   std::string_view key_;
-  std::string expiry_;   // empty: none is left to set
-  std::string payload_;  // of a document or a filter, so far
+  std::string expiry_;  // empty: none is left to set
+  std::optional<FilterSender> filter_;
   bool skips_ = false;
   bool has_entries_ = false;  // of a stream, or fields that have not expired
   bool has_expired_fields_ = false;
@@ -170,6 +173,7 @@ class RdbLoader final : public rdb::FileVisitor {
 
 LoadCounts load_rdb(rdb::Input& in, WritePipeline& target, const LoadOptions& options) {
   RdbLoader loader(target, options);
+  in.allow_long_documents();
   rdb::read_file(in, loader);
   target.drain();
   return loader.counts();
@@ -199,6 +203,10 @@ std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
                             {"RDB.CONSUMER", "k", "g", "c", "0"}});
   if (survey.has_new_stream_state)
     commands.insert(commands.end(), {{"XCFGSET", "k"}, {"RDB.STREAM", "k", "COUNTERS", "0", "0"}});
+  if (survey.sent_commands.contains("APPEND")) commands.push_back({"APPEND", "k", "v"});
+  if (survey.sent_commands.contains("JSON.SET"))
+    commands.insert(commands.end(), {{"DEL", "k"}, {"JSON.SET", "k", "$", "1"}});
+  if (survey.sent_commands.contains("BF.LOADCHUNK")) commands.push_back({"BF.LOADCHUNK", "k", "1", "v"});
   if (survey.libraries > 0) commands.push_back({"FUNCTION", "LOAD", ""});
   return commands;
 }

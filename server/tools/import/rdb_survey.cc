@@ -13,6 +13,8 @@ namespace capstan::tools {
 namespace {
 
 constexpr size_t kShownBytes = 100;
+constexpr const char* kValueTooLarge =
+    "the value exceeds the target's proto-max-bulk-len or client-query-buffer-limit, or its memory for one request";
 
 // `more_words` and `more_bytes` stand for the rest of the command.
 bool fits(const TargetLimits& limits, std::span<const std::string_view> words, size_t more_words, uint64_t more_bytes) {
@@ -48,6 +50,17 @@ void Findings::add_all(const Findings& others) {
 
 bool TargetLimits::admit(std::span<const std::string_view> command) const { return fits(*this, command, 0, 0); }
 
+bool TargetLimits::admit_payload(std::string_view key, uint64_t bytes) const {
+  constexpr size_t kHeaderAndTrailerBytes = 40;
+  constexpr size_t kOtherArgumentsBytes = 80;
+  const uint64_t size = bytes + kHeaderAndTrailerBytes;
+  return size < string_bytes && size + key.size() + kOtherArgumentsBytes < command_bytes;
+}
+
+bool TargetLimits::divides_document(std::string_view key, std::string_view text) const {
+  return text.size() > kMaxWholeValueBytes && !admit_payload(key, text.size());
+}
+
 bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits) {
   const bool is_known_module = limits.is_upgraded && rdb::shape_of(key.type, key.module) != rdb::Shape::kOther;
   return key.database >= kUserDatabases || key.in_transit || (key.type == rdb::Type::kModule && !is_known_module) ||
@@ -60,7 +73,7 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   is_export_target |= key.database == 0 && key.name == kExportStateKey;
   if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
-  payload_bytes_ = 0;
+  has_restored_elements_ = false;
   if (is_unsupported_key(key, limits_)) return;
   shapes.insert(rdb::shape_of(key.type, key.module));
   if (repeated_keys_) add_key_name(key);
@@ -92,14 +105,17 @@ void RdbSurvey::on_file_end() {
 void RdbSurvey::on_key_end() {
   check_size({});
   const bool is_restored = key_->type == rdb::Type::kModule && !is_unsupported_key(*key_, limits_);
-  rdb::require(!is_restored || payload_bytes_ > 0, "the value is empty");
+  rdb::require(!is_restored || has_restored_elements_, "the value is empty");
+  if (filter_) filter_->finish();
+  filter_.reset();
   for (const std::string_view what : std::exchange(lost_, {})) on_unsupported(what);
   is_unsupported_key(*key_, limits_) ? memory.discard_key() : memory.end_key(*key_);
   key_ = nullptr;
 }
 
 void RdbSurvey::on_string(std::string_view value) {
-  check_size({&value, 1});
+  value.size() > kMaxWholeValueBytes ? send_string_in_parts(key_->name, value, command_check())
+                                     : check_size({&value, 1});
   memory.add_string(value.size());
 }
 
@@ -148,11 +164,13 @@ void RdbSurvey::on_stream_producer(const rdb::Producer& producer) {
 void RdbSurvey::on_json(std::string_view text) {
   if (!limits_.is_upgraded) lost_.insert("the module type ReJSON-RL");
   if (is_unsupported_key(*key_, limits_)) return;
-  add_to_payload(text.size());
+  const bool is_divided = limits_.divides_document(key_->name, text);
+  rdb::require(is_divided || limits_.admit_payload(key_->name, text.size()), kValueTooLarge);
+  if (is_divided) send_document_in_parts(key_->name, text, command_check());
   for (json::ElementReader document(text); !document.done();) {
     const Result<json::Elements> elements = document.next();
     if (!elements) throw rdb::FormatError("the JSON text is refused (" + elements.error().message + ")");
-    for (const auto& [id, value] : *elements) add_restored_element(id, value);
+    for (const auto& [id, value] : *elements) add_restored_element(id, value, !is_divided);
   }
 }
 
@@ -160,25 +178,24 @@ void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
   if (!limits_.is_upgraded) lost_.insert("Bloom filters");
   if (is_unsupported_key(*key_, limits_)) return;
   rdb::require(is_valid_id(ElementKind::kBloom, id), "invalid part of a Bloom filter");
-  add_to_payload(id.size() + value.size());
-  add_restored_element(id, value);
+  if (!filter_) filter_.emplace(key_->name, command_check());
+  filter_->add(id, value);
+  add_restored_element(id, value, !filter_->is_in_parts());
 }
 
-void RdbSurvey::add_restored_element(std::string_view id, std::string_view value) {
+void RdbSurvey::add_restored_element(std::string_view id, std::string_view value, bool is_in_payload) {
+  has_restored_elements_ = true;
   restored_.require_unique(id);
-  restored_.charge(id.size() + value.size());
+  if (is_in_payload) restored_.charge(id.size() + value.size());
   add_element({{id, value}}, 0);
 }
 
-// A document or a filter is loaded with one RESTORE.
-void RdbSurvey::add_to_payload(size_t bytes) {
-  constexpr size_t kFramingBytes = 8;
-  constexpr size_t kHeaderAndTrailerBytes = 32;
-  constexpr size_t kOtherArgumentsBytes = 80;
-  payload_bytes_ += bytes + kFramingBytes;
-  const uint64_t size = payload_bytes_ + kHeaderAndTrailerBytes;
-  rdb::require(size < limits_.string_bytes && size + key_->name.size() + kOtherArgumentsBytes < limits_.command_bytes,
-               "the value exceeds the target's proto-max-bulk-len or client-query-buffer-limit");
+SendCommand RdbSurvey::command_check() {
+  return [this](std::initializer_list<std::string_view> words) {
+    if (is_unsupported_key(*key_, limits_)) return;
+    rdb::require(limits_.admit(words), kValueTooLarge);
+    sent_commands.emplace(*words.begin());
+  };
 }
 
 void RdbSurvey::add_element(std::span<const std::string_view> element, size_t more_bytes) {
@@ -199,7 +216,7 @@ void RdbSurvey::need_upgraded_target(bool& needed, std::string_view what) {
 void RdbSurvey::check_size(std::span<const std::string_view> element) const {
   constexpr uint64_t kOtherElementsBytes = 32 << 10;  // that WritePipeline::extend() may put before it
   rdb::require(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_, limits_),
-               "an element exceeds the target's client-query-buffer-limit, or the size of one command");
+               "an element exceeds the target's client-query-buffer-limit, or its memory for one request");
 }
 
 void RdbSurvey::on_function_library(std::string_view source) {

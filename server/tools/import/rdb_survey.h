@@ -7,6 +7,7 @@
 
 #include "server/rdb/element_check.h"
 #include "server/rdb/reader.h"
+#include "server/tools/import/large_values.h"
 #include "server/tools/import/memory_estimate.h"
 #include "server/tools/import/repeated_keys.h"
 
@@ -34,6 +35,10 @@ struct TargetLimits {
   bool is_upgraded = true;
 
   bool admit(std::span<const std::string_view> command) const;
+  // Whether one RESTORE can take a payload with so many bytes of content.
+  bool admit_payload(std::string_view key, uint64_t bytes) const;
+  // Whether the loader sends the document in parts. One RESTORE is better, because it replaces the key in one step.
+  bool divides_document(std::string_view key, std::string_view text) const;
 };
 
 // Whether the loader leaves the key out.
@@ -55,7 +60,8 @@ class RdbSurvey final : public rdb::FileVisitor {
   Findings unsupported;
   MemoryEstimate memory;
   std::set<rdb::Shape> shapes;
-  std::set<uint64_t> refused_code;  // hashes of the sources
+  std::set<std::string> sent_commands;  // the names of those from large_values.h
+  std::set<uint64_t> refused_code;      // hashes of the sources
   // These two count only what the target can store.
   bool has_field_ttls = false;
   bool has_new_stream_state = false;  // of XNACK or IDMP
@@ -94,8 +100,8 @@ class RdbSurvey final : public rdb::FileVisitor {
   void add_element(std::span<const std::string_view> element, size_t more_bytes);
   // Sets `needed`, or notes that the target cannot store `what`.
   void need_upgraded_target(bool& needed, std::string_view what);
-  void add_to_payload(size_t bytes);
-  void add_restored_element(std::string_view id, std::string_view value);
+  SendCommand command_check();
+  void add_restored_element(std::string_view id, std::string_view value, bool is_in_payload);
   void check_size(std::span<const std::string_view> element) const;
   void check_code(Code code, std::string_view source);
 
@@ -105,7 +111,8 @@ class RdbSurvey final : public rdb::FileVisitor {
   std::vector<uint64_t> recent_names_;  // a direct-mapped cache of their hashes
   rdb::ElementCheck restored_{0};       // of the current key
   const rdb::Key* key_ = nullptr;
-  uint64_t payload_bytes_ = 0;       // of the current key, as a payload
+  bool has_restored_elements_ = false;  // of the current key
+  std::optional<FilterSender> filter_;
   std::set<std::string_view> lost_;  // the kinds of content that the current key loses
 };
 

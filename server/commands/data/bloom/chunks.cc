@@ -5,10 +5,6 @@
 namespace capstan::bloom {
 namespace {
 
-constexpr std::string_view kChunkMagic = "CAPSBF01";
-// With all layers, a chunk stays below the lowest proto-max-bulk-len.
-constexpr size_t kMaxChunkBlocks = 1024;
-
 bool decode_blocks(Decoder& in, Chunk& chunk) {
   const uint32_t count = in.u32();
   if (count > kMaxChunkBlocks) return false;
@@ -34,25 +30,6 @@ bool decode_layers(Decoder& in, Chunk& chunk) {
 }
 
 }  // namespace
-
-std::string encode_chunk(const Chunk& chunk) {
-  std::string bytes(kChunkMagic);
-  Encoder out(bytes);
-  out.u64(chunk.source);
-  out.u64(chunk.from);
-  out.u64(chunk.to);
-  out.u32(static_cast<uint32_t>(chunk.blocks.size()));
-  for (const auto& [address, bits] : chunk.blocks) {
-    out.u64(address);
-    out.raw(view_of(bits));
-  }
-  for (const auto& [layer, items] : chunk.layers) {
-    out.raw(layer.description());
-    out.u64(items);
-  }
-  out.u64(rdb::crc64(bytes));
-  return bytes;
-}
 
 std::optional<Chunk> decode_chunk(std::string_view bytes) {
   if (!bytes.starts_with(kChunkMagic) || bytes.size() < kChunkMagic.size() + sizeof(uint64_t)) return std::nullopt;

@@ -4,23 +4,11 @@
 // chunk, where their counts cover all the bits that were dumped.
 #pragma once
 
-#include <string>
-#include <utility>
-#include <vector>
-
+#include "server/commands/data/bloom/chunk_format.h"
 #include "server/commands/data/bloom/filter.h"
 
 namespace capstan::bloom {
 
-struct Chunk {
-  uint64_t source = 0;                                  // LoadProgress::source
-  uint64_t from = 0;                                    // the iterator that BF.SCANDUMP was given
-  uint64_t to = 0;                                      // the iterator that it replied
-  std::vector<std::pair<uint64_t, Block>> blocks = {};  // by rising address
-  std::vector<std::pair<Layer, uint64_t>> layers = {};  // with their item counts
-};
-
-std::string encode_chunk(const Chunk& chunk);
 // Returns nullopt for a foreign, damaged or malformed chunk.
 std::optional<Chunk> decode_chunk(std::string_view bytes);
 

@@ -225,9 +225,9 @@ Outcome restore(Call& call) {
 }
 
 // nullopt: the error is replied.
-std::optional<uint64_t> dump_cursor(Call& call, std::string_view text) {
+std::optional<uint64_t> dump_cursor(Call& call, std::string_view text, uint64_t flags = 0) {
   const std::optional<uint64_t> cursor = parse_cursor(text);
-  if (cursor && *cursor >> lmdb_store::kScanPositionBits == 0) return cursor;
+  if (cursor && (*cursor & ~flags) >> lmdb_store::kScanPositionBits == 0) return cursor;
   reply_error(call, "ERR invalid cursor");
   return std::nullopt;
 }
@@ -235,7 +235,8 @@ std::optional<uint64_t> dump_cursor(Call& call, std::string_view text) {
 // The CONFLICT error does not name the key, and the client of an export has not chosen it.
 Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t max_bytes, std::string& out) {
   const bool refused = evaluation.conflicts().refused();
-  const Lookup lookup = dump_value(evaluation, key, cursor, max_bytes, out);
+  const auto dump_piece = (cursor & kMembersCursor) != 0 ? dump_document_members : dump_value;
+  const Lookup lookup = dump_piece(evaluation, key, cursor, max_bytes, out);
   if (!refused && evaluation.conflicts().refused()) {
     log_warning("cannot export the key \"" + absl::CHexEscape(std::string(key.name.substr(0, 200))) +
                 "\" of database " + std::to_string(evaluation.numbers().current().selected(key.database)) +
@@ -247,7 +248,7 @@ Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor,
 // Replies the next cursor, the version, the expiry time and the bytes; or null.
 Outcome rdb_read(Call& call) {
   const bool whole = same_word(call.args[2], "all");
-  std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2]);
+  std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2], kFineCursorBit | kMembersCursor);
   if (!cursor) return Outcome::kDone;
   call.eval().lookups().without_use();
   const KeyRef key = call.key(1);
@@ -262,16 +263,46 @@ Outcome rdb_read(Call& call) {
   return Outcome::kDone;
 }
 
-// Appends the key as an RDB file has it. False: it is too large, not in memory whole, or a Bloom filter, which the
-// export may skip.
-bool dump_small_key(Evaluation& evaluation, const KeyRef& key, std::string& out) {
-  if (out.size() >= kDumpPieceBytes || evaluation.keys().kind(key) == ElementKind::kBloom) return false;
-  std::string value;
-  uint64_t cursor = 0;
-  if (export_value(evaluation, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) return false;
-  rdb::Output(out).key(key.name, evaluation.keys().expire_at_ms(key), value);
-  return true;
-}
+// Collects the small keys of a scan, as an RDB file has them.
+class SmallKeyDumper {
+ public:
+  explicit SmallKeyDumper(Evaluation& evaluation) : evaluation_(evaluation) {}
+
+  // False: the key is too large, not in memory whole, or a Bloom filter, which the export may skip.
+  bool add(const KeyRef& key) {
+    constexpr size_t kMaxWastedBytes = 4 << 20;
+    if (bytes_.size() >= kDumpPieceBytes || wasted_bytes_ >= kMaxWastedBytes) return false;
+    const std::optional<ElementKind> kind = evaluation_.keys().kind(key);
+    if (kind == ElementKind::kBloom || (kind == ElementKind::kJson && is_large_document(key))) return false;
+    std::string value;
+    uint64_t cursor = 0;
+    if (export_value(evaluation_, key, cursor, kDumpPieceBytes / 16, value) != Lookup::kFound || cursor != 0) {
+      wasted_bytes_ += value.size();
+      return false;
+    }
+    rdb::Output(bytes_).key(key.name, evaluation_.keys().expire_at_ms(key), value);
+    return true;
+  }
+
+  const std::string& bytes() const { return bytes_; }
+
+ private:
+  // The first piece of a document is all of it.
+  bool is_large_document(const KeyRef& key) {
+    if (evaluation_.collections().find(key, ElementKind::kJson).lookup != Lookup::kFound) return true;
+    size_t size = 0;
+    evaluation_.collections().walk(key, 0, false, [&size](const Element& element) {
+      size += element.id.size() + element.value.size();
+      return size <= kDumpPieceBytes;
+    });
+    if (size > kDumpPieceBytes) wasted_bytes_ += size;
+    return size > kDumpPieceBytes;
+  }
+
+  Evaluation& evaluation_;
+  std::string bytes_;
+  size_t wasted_bytes_ = 0;  // read from the keys that were too large; they count towards the request's memory
+};
 
 // Replies like SCAN. The first item has the small keys in RDB format; the others name the keys left for RDB.READ.
 Outcome rdb_scan(Call& call) {
@@ -291,15 +322,13 @@ Outcome rdb_scan(Call& call) {
   bool resident = true;
   for (const Scanned& scanned : found) resident &= call.eval().keys().resident({call.database, scanned.key});
   if (!resident) return Outcome::kFetch;
-  std::string bytes;
-  std::erase_if(found, [&](const Scanned& one) {
-    return dump_small_key(call.eval(), {call.database, one.key}, bytes);
-  });
+  SmallKeyDumper small_keys(call.eval());
+  std::erase_if(found, [&](const Scanned& one) { return small_keys.add({call.database, one.key}); });
   const DatabaseMap databases = call.eval().numbers().current();
   call.reply().array(databases.is_identity() ? 2 : 3);
   call.reply().bulk(std::to_string(*cursor));
   call.reply().array(1 + found.size());
-  call.reply().bulk(bytes);
+  call.reply().bulk(small_keys.bytes());
   for (const Scanned& scanned : found) call.reply().bulk(scanned.key);
   if (!databases.is_identity()) call.reply().bulk(databases.text());
   return Outcome::kDone;

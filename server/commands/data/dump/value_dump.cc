@@ -1,6 +1,10 @@
 #include "server/commands/data/dump/value_dump.h"
 
+#include <map>
+
 #include "server/commands/data/streams/idempotency_records.h"
+#include "server/json/elements.h"
+#include "server/json/text.h"
 #include "server/rdb/output.h"
 #include "server/rdb/packed.h"
 
@@ -8,6 +12,7 @@ namespace capstan {
 namespace {
 
 constexpr uint64_t kElementsPerStep = 256;
+constexpr uint64_t kLargeElementBytes = 64 << 10;
 
 rdb::EntryId to_rdb(StreamId id) { return {id.ms, id.sequence}; }
 
@@ -24,6 +29,15 @@ rdb::Type stream_type(Stream& stream) {
   return records.count() > 0 || !records.state().has_default_limits() ? rdb::Type::kStream4 : rdb::Type::kStream2;
 }
 
+// Looks at a few entries only, because the number of a stream's nodes comes before the nodes.
+bool has_large_entries(Stream& stream, Stream::Ranks entries) {
+  constexpr uint64_t kSamples = 16;
+  for (uint64_t rank = 0; rank < entries.count; rank += entries.count / kSamples + 1) {
+    if (stream.elements().at(entries.first + rank).value.size() > kLargeElementBytes) return true;
+  }
+  return false;
+}
+
 // Records may expire between two pieces, so a stream's cursor has its type above the rank, unless that is kStream2.
 constexpr unsigned kRankBits = 40;
 
@@ -33,60 +47,74 @@ class ValueDumper {
   ValueDumper(Evaluation& evaluation, const KeyRef& key, size_t target_bytes, std::string& out)
       : evaluation_(evaluation), key_(key), target_bytes_(target_bytes), out_(out) {}
 
-  Lookup dump_string() {
-    const StringRead read = evaluation_.strings().get(key_);
+  Lookup dump_string(uint64_t& cursor) {
+    constexpr uint64_t kLeastPieceBytes = 1 << 20;
+    uint64_t size = 0;
+    if (const Lookup lookup = evaluation_.strings().size(key_, size); lookup != Lookup::kFound) return lookup;
+    const uint64_t offset = std::min(cursor & ~kFineCursorBit, size);
+    const uint64_t bytes = std::min(size - offset, std::max<uint64_t>(target_bytes_, kLeastPieceBytes));
+    const StringRead read = evaluation_.strings().range(key_, offset, bytes);
     if (read.lookup != Lookup::kFound) return read.lookup;
-    expect_copy_of(read.value.size());
-    out_.type(rdb::Type::kString);
-    out_.string(read.value);
+    expect_copy_of(bytes);
+    if (cursor == 0) write_header(rdb::Type::kString, size);
+    out_.raw(read.value);
     evaluation_.strings().release(read);
+    cursor = offset + bytes < size ? (offset + bytes) | kFineCursorBit : 0;
     return Lookup::kFound;
   }
 
   // Expired fields are included, so that the pieces add up to `size` whenever they are read. Loading drops them.
   uint64_t dump_hash_or_set(bool is_hash, uint64_t size, uint64_t cursor) {
     constexpr uint64_t kElementsPerScan = 32;
-    const bool with_deadlines = evaluation_.collections().has_deadlines(key_);
+    CollectionOperations& collections = evaluation_.collections();
+    const bool with_deadlines = collections.has_deadlines(key_);
     if (cursor == 0) {
       out_.type(with_deadlines ? rdb::Type::kHashWithTtls : is_hash ? rdb::Type::kHash : rdb::Type::kSet);
       if (with_deadlines) out_.int64(0);  // the time from which the deadlines count
       out_.length(size);
     }
+    const auto write = [&](const Element& element) {
+      if (with_deadlines) out_.length(static_cast<uint64_t>(element.expire_at_ms + 1));  // 0: none
+      out_.string(element.id);
+      if (is_hash) out_.string(element.value);
+    };
+    cursor &= ~kFineCursorBit;
+    // A scan would visit all of these elements at once, however large they are.
+    if (size <= lmdb_store::kMaxInline) {
+      const uint64_t rank = write_by_rank(size, cursor, write);
+      return rank != 0 ? rank | kFineCursorBit : 0;
+    }
+    uint64_t count = 1;  // it grows while the elements leave room
     do {
-      cursor = evaluation_.collections().scan_stored(key_, cursor, kElementsPerScan, [&](const Element& element) {
-        if (with_deadlines) out_.length(static_cast<uint64_t>(element.expire_at_ms + 1));  // 0: none
-        out_.string(element.id);
-        if (is_hash) out_.string(element.value);
-      });
+      cursor = collections.scan_stored(key_, cursor, count, write);
+      count = std::min(2 * count, kElementsPerScan);
     } while (cursor != 0 && has_room());
     return cursor;
   }
 
   uint64_t dump_list_or_sorted_set(bool is_list, uint64_t size, uint64_t rank) {
     if (rank == 0) write_header(is_list ? rdb::Type::kList : rdb::Type::kSortedSet, size);
-    if (rank >= size) return 0;
-    evaluation_.collections().walk(key_, rank, false, [&](const Element& element) {
+    return write_by_rank(size, rank, [&](const Element& element) {
       out_.string(is_list ? element.value : element.id);
       if (!is_list) out_.raw(element.value);
-      ++rank;
-      return has_room();
     });
-    return rank < size ? rank : 0;
   }
 
   // The last piece has the counters, but not what dump_stream_state() writes.
   uint64_t dump_stream_entries(uint64_t cursor) {
     Stream stream(evaluation_, key_);
-    const uint64_t type_bits = cursor >> kRankBits;
-    uint64_t rank = cursor - (type_bits << kRankBits);
+    const uint64_t type_bits = (cursor & ~kFineCursorBit) >> kRankBits;
+    uint64_t rank = cursor & ((uint64_t{1} << kRankBits) - 1);
     stream_type_ = cursor == 0 ? stream_type(stream) : std::max(static_cast<rdb::Type>(type_bits), rdb::Type::kStream2);
     const Stream::Ranks entries = stream.ranks({});
-    const uint64_t per_node = stream.block_size();
+    const bool is_fine = cursor == 0 ? has_large_entries(stream, entries) : (cursor & kFineCursorBit) != 0;
+    const uint64_t per_node = is_fine ? 1 : stream.block_size();
     if (rank == 0) write_header(stream_type_, (entries.count + per_node - 1) / per_node);
     while (rank < entries.count) {
       write_node(stream, entries.first + rank, std::min(per_node, entries.count - rank));
       rank += per_node;
       if (has_room()) continue;
+      if (is_fine) rank |= kFineCursorBit;
       return stream_type_ == rdb::Type::kStream2 ? rank : rank | static_cast<uint64_t>(stream_type_) << kRankBits;
     }
     out_.length(entries.count);
@@ -105,14 +133,12 @@ class ValueDumper {
   uint64_t dump_filter(uint64_t size, uint64_t rank) {
     if (rank == 0) out_.module_header(rdb::kFilterModule);
     if (rank >= size) return 0;
-    evaluation_.collections().walk(key_, rank, false, [&](const Element& element) {
+    rank = write_by_rank(size, rank, [&](const Element& element) {
       out_.module_text(element.id);
       out_.module_text(element.value);
-      ++rank;
-      return has_room();
     });
-    if (rank == size) out_.module_end();
-    return rank < size ? rank : 0;
+    if (rank == 0) out_.module_end();
+    return rank;
   }
 
   uint64_t dump_elements(ElementKind kind, uint64_t size, uint64_t cursor) {
@@ -141,6 +167,17 @@ class ValueDumper {
   }
 
  private:
+  // Returns the next rank, or 0 at the end.
+  uint64_t write_by_rank(uint64_t size, uint64_t rank, absl::FunctionRef<void(const Element&)> write) {
+    if (rank >= size) return 0;
+    evaluation_.collections().walk(key_, rank, false, [&](const Element& element) {
+      write(element);
+      ++rank;
+      return has_room();
+    });
+    return rank < size ? rank : 0;
+  }
+
   bool has_room() {
     expect_copy_of(out_.size());
     return out_.size() < target_bytes_;
@@ -272,15 +309,48 @@ Lookup dump_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, s
   const std::optional<ElementKind> kind = evaluation.keys().kind(key);
   if (!kind) return Lookup::kMissing;
   ValueDumper dumper(evaluation, key, target_bytes, out);
-  if (kind == ElementKind::kString) {
-    cursor = 0;
-    return dumper.dump_string();
-  }
+  if (kind == ElementKind::kString) return dumper.dump_string(cursor);
   const CollectionRead read = evaluation.collections().find(key, *kind);
   if (read.lookup != Lookup::kFound) return read.lookup;
   cursor = dumper.dump_elements(*kind, read.size, cursor);
   if (kind == ElementKind::kEntry && cursor == 0) dumper.dump_stream_state().finish();
   return Lookup::kFound;
+}
+
+Lookup dump_document_members(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes,
+                             std::string& out) try {
+  uint64_t rank = std::exchange(cursor, 0) & ~kMembersCursor;
+  const CollectionRead read = evaluation.collections().find(key, ElementKind::kJson);
+  if (read.lookup != Lookup::kFound) return read.lookup == Lookup::kWrongType ? Lookup::kFound : read.lookup;
+  if (rank >= read.size) return Lookup::kFound;
+  // A member that a concurrent write has removed lives on in its edits.
+  std::map<std::string, bool> has_own_element;
+  uint64_t bytes = 0;
+  evaluation.collections().walk(key, rank, false, [&](const Element& element) {
+    const bool is_edit = is_json_edit(element.id);
+    const std::string_view name = is_edit ? json::element_of_edit(element.id) : element.id;
+    if (!name.starts_with(kJsonInternalByte)) has_own_element[std::string(name)] |= !is_edit;
+    ++rank;
+    bytes += element.id.size() + element.value.size();
+    return bytes < target_bytes;
+  });
+  EvaluatedDocument source = evaluation.document(key);
+  json::Budget budget = json::Budget::unlimited();
+  json::Document document(source, budget);
+  if (document.type(document.root()) != json::Type::kObject) return Lookup::kFound;
+  Encoder members(out);
+  for (const auto& [name, is_own] : has_own_element) {
+    json::Node member = document.element(name);
+    if (!is_own && (source.contains(name) || !document.exists(member))) continue;
+    const std::optional<json::Stored> position = source.find(json::order_id(name));
+    members.varint(position ? json::decode_position(position->bytes) : json::kNoPosition);
+    members.bytes(name);
+    members.bytes(json::text_of(document, member));
+  }
+  if (rank < read.size) cursor = rank | kMembersCursor;
+  return Lookup::kFound;
+} catch (const json::Rejection& rejection) {
+  throw lmdb_store::DamagedData(rejection.message);
 }
 
 rdb::Steps dump_collection(Evaluation& evaluation, KeyRef key, std::string& out) {
