@@ -13,6 +13,7 @@
 #include "quorum/model/outlived.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
+#include "server/backup/string_capture.h"
 #include "server/backup/transfer_state.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/json/elements.h"
@@ -53,6 +54,10 @@ bool updates_unportable_member(std::string_view changes) {
     }
   }
   return false;
+}
+
+std::optional<lmdb_store::StringRows> string_rows_of(const TableRow* row) {
+  return row != nullptr ? lmdb_store::string_rows(row->payload()) : std::nullopt;
 }
 
 }  // namespace
@@ -132,6 +137,10 @@ void ChangeCapture::add_key(Database database, std::string_view key, const Table
     }
     const int64_t expire_at_ms = text.has(lmdb_store::kShapeTtl) ? expiry_of(*row) : kNeverExpires;
     return encode_string_change({Change::Type::kReplace, database, key, expire_at_ms}, text.hlc, text.value, out);
+  }
+  if (const auto rows = string_rows_of(row); rows && rows->size > rows->base_size + kStringPieceBytes) {
+    lmdb_store::StoredString bitmap(keyspace_.chunks(), *row);
+    return add_sparse_string(bitmap, {Change::Type::kReplace, database, key, expiry_of(*row)}, out);
   }
   if (KeyState state; row != nullptr && keyspace_.reader().state_of(database, key, state)) {
     if (std::vector<Dot> outlived = outlived_strings(state); !outlived.empty())
@@ -317,6 +326,7 @@ void ChangeCapture::add_element(ElementKind kind, std::string_view id, const lmd
 
 lmdb_store::WantedRows ChangeCapture::plan_snapshot(const SnapshotPosition& at, SlotRange slots, size_t bytes) {
   using lmdb_store::first_sort_key_at;
+  if (std::optional<lmdb_store::WantedRows> piece = plan_string_piece(at)) return std::move(*piece);
   std::vector<lmdb_store::SortKeyRange> ranges;
   for (Database database = at.database; database < kDatabases && slots.first < slots.end; ++database) {
     if (!is_backed_up(database) || keyspace_.slots().keys(database) == 0) continue;
@@ -329,6 +339,20 @@ lmdb_store::WantedRows ChangeCapture::plan_snapshot(const SnapshotPosition& at, 
   if (at.inside_key && at.database < kDatabases)
     read_ahead_part(keyspace_, at.database, at.key, at.element, bytes, wanted);
   return wanted;
+}
+
+// Returns nullopt unless the next frame is one more piece of a string, and not its last.
+std::optional<lmdb_store::WantedRows> ChangeCapture::plan_string_piece(const SnapshotPosition& at) try {
+  if (!at.inside_key || at.database >= kDatabases) return std::nullopt;
+  const TableRow* const row = row_of(at.database, at.key);
+  const std::optional<lmdb_store::StringRows> rows = string_rows_of(row);
+  const uint64_t offset = decode_string_offset(at.element).value_or(0);
+  if (!rows || offset >= rows->size || rows->size - offset <= kStringPieceBytes) return std::nullopt;
+  lmdb_store::WantedRows wanted;
+  lmdb_store::StoredString(keyspace_.chunks(), *row).resident(offset, kStringPieceBytes, wanted);
+  return wanted;
+} catch (const lmdb_store::DamagedData&) {
+  return std::nullopt;  // the read itself reports it
 }
 
 uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRange slots, size_t bytes,
@@ -385,6 +409,17 @@ void ChangeCapture::add_key_part(SnapshotPosition& at, const std::string& key, s
   if (std::exchange(at.inside_key, false) && at.key == key) behind = at.element;
   keyspace_.applier().finish(at.database, key);
   const TableRow* const row = row_of(at.database, key);
+  const uint64_t piece_bytes = std::max<uint64_t>(bytes, kStringPieceBytes);
+  if (const auto rows = string_rows_of(row); rows && rows->size > piece_bytes) {
+    // If the key was replaced since the previous piece, the reader has got all of the new value.
+    uint64_t offset = decode_string_offset(behind.value_or("")).value_or(0);
+    if (offset >= rows->size) offset = 0;
+    lmdb_store::StoredString text(keyspace_.chunks(), *row);
+    add_string_piece(text, {Change::Type::kReplace, at.database, key, expiry_of(*row)}, offset, piece_bytes, out);
+    if (rows->size - offset > piece_bytes)
+      at = {at.database, at.scan, true, key, encode_string_offset(offset + piece_bytes)};
+    return;
+  }
   if (row == nullptr || !lmdb_store::is_collection(row->payload())) return add_key(at.database, key, row, out);
   KeyState state;
   // The limit counts only ids and values, which are a fraction of a small element's encoding.

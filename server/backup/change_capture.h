@@ -39,6 +39,7 @@ class ChangeCapture {
   int64_t expiry_of(const lmdb_store::TableRow& row);
   // Appends a change with body_, and empties that.
   void finish(Change change, const lmdb_store::TableRow* row, std::string& out);
+  std::optional<lmdb_store::WantedRows> plan_string_piece(const SnapshotPosition& at);
   uint64_t add_some_keys(SnapshotPosition& at, SlotRange slots, size_t bytes, std::string& out);
   void add_key_part(SnapshotPosition& at, const std::string& key, size_t bytes, std::string& out);
   const lmdb_store::TableRow* row_of(Database database, std::string_view key);

@@ -12,6 +12,7 @@
 #include "server/backup/part_capture.h"
 #include "server/backup/read_changes.h"
 #include "server/backup/standby_store.h"
+#include "server/backup/string_capture.h"
 #include "server/backup/transfer_state.h"
 #include "server/process/log.h"
 
@@ -143,6 +144,9 @@ void ChangeFeed::maintain(int64_t now_ms) {
   has_user_reader_ = std::ranges::any_of(control_.subscribers, [now_ms](const Subscriber& each) {
     return each.expires_ms > now_ms && !is_internal_subscriber(each.name);
   });
+  has_link_ = std::ranges::any_of(control_.subscribers, [now_ms](const Subscriber& each) {
+    return each.expires_ms > now_ms && each.name.starts_with(kLinkSubscriberPrefix);
+  });
   const bool was_capturing = log_.recording() && !replaying_ && log_.end() == keyspace_.meta().applied();
   replaying_ = replaying_ && log_.recording() && keyspace_.meta().has_newer_rows() && !keyspace_.meta().rebuilding();
   if (replaying_) return;
@@ -179,6 +183,7 @@ Result<Frame> ChangeFeed::read_log(const FeedCursor& cursor, int64_t now_ms) {
   if (!frame && !is_of_this_shard(cursor.clock))
     return Error{ErrorCode::kNotFound, "ERR the source is a different cluster than before"};
   if (!frame) return frame;
+  if (cursor.snapshot) remove_uncopied_splices(*cursor.snapshot, frame->transactions);
   frame->next.newest_ms = std::max(frame->next.newest_ms, keyspace_.meta().last_stamp().ms());
   return frame;
 }
@@ -216,6 +221,8 @@ Result<Frame> ChangeFeed::read_for_transfer(const FeedCursor& cursor, SlotRange 
     add_open_prepares(keyspace_, frame.snapshot);
     return frame;
   }
+  // A large record and a large element together could exceed the limit of a reply.
+  if (frame.transactions.size() > 4 * kFrameTransactionBytes) return frame;
   if (keyspace_.damage().damaged()) throw lmdb_store::DamagedData("a snapshot would lack the damaged keys");
   const int64_t start_ns = thread_cpu_ns();  // a wait for the disk is no load
   frame.snapshot_keys =

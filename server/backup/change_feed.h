@@ -37,6 +37,8 @@ class ChangeFeed {
   TargetGuard& target() { return target_; }
   // Whether a subscriber shows its transactions to a user, and so needs one for each command.
   bool has_user_reader() const { return has_user_reader_; }
+  // Whether a standby's link subscribes, which needs to tell groups from transactions (format/group_mark.h).
+  bool has_link() const { return has_link_; }
 
   // What to fetch before the next read from this cursor.
   lmdb_store::WantedRows plan_read(const FeedCursor& cursor, SlotRange slots);
@@ -76,6 +78,7 @@ class ChangeFeed {
   bool loading_ = false;    // as the log's marks have it (load_marks.h)
   bool feeds_transfer_ = false;
   bool has_user_reader_ = false;
+  bool has_link_ = false;
   int64_t now_ms_ = 0;
   int64_t snapshot_read_ms_ = 0;
   std::string changes_;

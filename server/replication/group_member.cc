@@ -221,10 +221,10 @@ Result<> GroupMember::propose(const Record& record, Time now, std::string_view r
 }
 
 // The journal's room is reserved here, so that a full disk refuses this record and not the earlier ones.
-Result<> GroupMember::propose_shared(const Record& record, std::string_view receipts) {
+Result<> GroupMember::propose_shared(const Record& record, std::string_view receipts, std::string_view mark) {
   CHECK(record.dot.number == next_number(), "STRONG: a command has seen all pending records");
   const bool opens = !shared_.is_open();
-  if (opens) shared_.open(record, retired_writers_.shorten(record.context));
+  if (opens) shared_.open(record, retired_writers_.shorten(record.context), mark);
   const auto reserve = [this](size_t bytes) { return replica_.reserve_proposal(proposed_bytes_ = bytes); };
   if (!shared_.add(record, receipts, reserve)) return Error{ErrorCode::kFull, "no room in the journal"};
   if (opens) {

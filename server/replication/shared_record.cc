@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/hash.h"
 #include "base/mutant.h"
+#include "base/slot.h"
 
 namespace capstan {
 namespace {
@@ -13,6 +14,11 @@ namespace {
 // The command that reaches a limit is the entry's last.
 constexpr size_t kMaxSharedKeys = 64;
 constexpr size_t kMaxSharedBytes = 16 << 10;
+
+bool changes_several_slots(const Record& record) {
+  const auto differ = [](const KeyEffect& a, const KeyEffect& b) { return slot_of(a.key) != slot_of(b.key); };
+  return std::ranges::adjacent_find(record.keys, differ) != record.keys.end();
+}
 
 }  // namespace
 
@@ -30,8 +36,9 @@ bool SharedRecord::can_add(const Record& record) const {
          std::ranges::none_of(record.keys, [this](const KeyEffect& effect) { return has_key(effect.key); });
 }
 
-void SharedRecord::open(const Record& record, const Clock& wire_context) {
+void SharedRecord::open(const Record& record, const Clock& wire_context, std::string_view mark) {
   CHECK(!is_open());
+  mark_ = mark;
   head_.dot = record.dot;
   head_.hlc = record.hlc;
   head_.context = record.context;
@@ -46,7 +53,7 @@ bool SharedRecord::add(const Record& record, std::string_view receipts, absl::Fu
   const size_t before = keys_.size();
   Encoder out(keys_);
   encode_key_effects(record, out);
-  const size_t head_bytes = is_first ? encoded_head_.size() : 0;
+  const size_t head_bytes = is_first ? encoded_head_.size() + mark_.size() : 0;
   if (!reserve(head_bytes + keys_.size() - before + receipts.size())) {
     keys_.resize(before);
     if (is_first) encoded_head_.clear();
@@ -54,14 +61,16 @@ bool SharedRecord::add(const Record& record, std::string_view receipts, absl::Fu
   }
   if (is_first) first_bytes_ = keys_.size();
   for (const KeyEffect& effect : record.keys) key_hashes_.push_back(hash64(effect.key));
+  if (!mark_.empty() && changes_several_slots(record)) mark_ = {};
   receipts_ += receipts;
   return true;
 }
 
 RecordEncoder::Encoded SharedRecord::close() {
   entry_.swap(encoded_head_);
-  Encoder(entry_).varint(keys());
-  entry_.append(keys_).append(receipts_);
+  if (later_effects().empty()) mark_ = {};
+  Encoder(entry_).varint(keys() + (mark_.empty() ? 0 : 1));
+  entry_.append(keys_).append(mark_).append(receipts_);
   encoded_head_.clear();
   keys_.clear();
   receipts_.clear();

@@ -32,7 +32,9 @@ class SharedRecord {
   bool can_add(const Record& record) const;
 
   // `wire_context`: the record's context as it is encoded. Precondition: !is_open().
-  void open(const Record& record, const Clock& wire_context);
+  // `mark` is empty, or an encoded key effect that changes nothing and outlives the entry. The entry gets it as its
+  // last key if it has several records, and each of those changes only one slot.
+  void open(const Record& record, const Clock& wire_context, std::string_view mark);
   // Asks `reserve` for the bytes by which the entry grows. If that refuses, nothing is added, and an entry that was
   // empty is no longer open. Precondition: can_add().
   bool add(const Record& record, std::string_view receipts, absl::FunctionRef<bool(size_t)> reserve);
@@ -46,6 +48,7 @@ class SharedRecord {
   // The parts of the encoded entry.
   std::string encoded_head_;
   std::string keys_;
+  std::string_view mark_;
   std::string receipts_;
   std::string entry_;
 };

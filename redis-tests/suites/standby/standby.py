@@ -359,3 +359,19 @@ def test_a_demoted_cluster_splices_values_that_were_written_at_weak_levels(conte
         run_all(second, [("APPEND", "added", 7), ("SETRANGE", "counter", 0, 9)])
         catch_up(tool, second, first.nodes[0])
     assert_same(dump(first.nodes[0]), dump(second))
+
+
+def test_a_standby_with_more_shards_follows_pipelines_without_copies(context):
+    cluster, target = context.cluster(3, {"shards": 1}), context.server({"shards": 4})
+    source, steps = cluster.settle(), []
+    sets = [("SET", "key:%d" % n, n) for n in range(200)]
+    with Relay(target, lambda command: steps.append(command[1])) as relay, link(context, [source], [relay]) as tool:
+        catch_up(tool, source, target)
+        steps.clear()
+        run_all(source, [*sets, ("MSET", "{a}1", 1, "{a}2", 2), *sets])
+        catch_up(tool, source, target)
+        assert b"STAGE" not in steps
+        run_all(source, [*sets[:5], ("MSET", "a", 1, "b", 2), *sets[5:]])  # these two keys lie in different shards
+        catch_up(tool, source, target)
+        assert b"STAGE" in steps
+    assert_same(dump(target), dump(source))

@@ -24,7 +24,7 @@ inline constexpr int64_t kExportMarginMs = 7'200'000;
 struct SnapshotPosition {
   Database database = 0;
   uint64_t scan = 0;  // of KeyScanner::scan()
-  // Inside a large collection: the last element that was sent.
+  // Inside a large collection: the last element that was sent. Inside a long string: the offset of the next piece.
   bool inside_key = false;
   std::string key;
   std::string element;

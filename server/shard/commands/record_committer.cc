@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "server/backup/format/group_mark.h"
 #include "server/backup/transfer_state.h"
 #include "server/shard/commands/flush_claim.h"
 #include "server/shard/replica/replica_view.h"
@@ -13,6 +14,20 @@ namespace {
 bool changes_user_keys(const Record& record) {
   return std::any_of(record.keys.begin(), record.keys.end(),
                      [](const KeyEffect& key) { return key.database < kUserDatabases; });
+}
+
+// The encoded key effect for a shared record, or nothing if no reader needs it.
+std::string_view group_mark(const backup::ChangeFeed& feed) {
+  if (!feed.has_link()) return {};
+  static const std::string kEncoded = [] {
+    Record record;
+    record.keys.push_back({backup::kGroupMark.database, true, backup::kGroupMark.key, {}});
+    std::string bytes;
+    Encoder out(bytes);
+    encode_key_effects(record, out);
+    return bytes;
+  }();
+  return kEncoded;
 }
 
 // A command may read system keys without naming them, and so would miss their changes in an open shared record.
@@ -118,7 +133,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
   if (!effects.record().clears.empty()) [[unlikely]]
     spoil_hidden_copy(shard_, effects);
   observers_.announce_proposal(effects.record(), record.by_write);
-  Result<> committed = record.is_shared ? shard_.member->propose_shared(effects.record(), receipts)
+  Result<> committed = record.is_shared ? shard_.member->propose_shared(effects.record(), receipts, group_mark(feed_))
                                         : record.log->commit(effects.record(), receipts);
   if (!committed) [[unlikely]] {
     evaluation_.events().clear();

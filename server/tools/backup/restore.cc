@@ -167,7 +167,7 @@ PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& re
 bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore& prepared, FeedClient& target,
              const Progress& progress) {
   const uint64_t copy = prepared.staged ? random_identity() : 0;
-  bool can_undo = !prepared.is_verified;
+  bool can_undo = !prepared.staged;
   std::vector<ShardLoader> loaders = attach_loaders(target, [&](ShardId shard) {
     const TargetState before = target.status(shard).target;
     can_undo &= before.role == TargetState::Role::kPrimary;
@@ -195,9 +195,18 @@ bool restore(ObjectStore& store, const RestoreRequest& request, PreparedRestore&
       throw RestoreUndone(error.what());
     }
   };
+  const auto load_verified = [&] {
+    try {
+      replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading: "));
+    } catch (const ReplyError& error) {
+      if (!can_undo || !error.is_too_large()) throw;
+      undo();  // another attempt would fail too
+      throw RestoreUndone(error.what());
+    }
+  };
   clear();
   if (prepared.is_verified) {
-    replay(store, prepared.plan, sink_into(loaders), restore_phase(progress, "loading: "));
+    load_verified();
   } else if (verify_while_loading()) {
     undo();
     return false;

@@ -30,7 +30,7 @@ struct PreparedRestore {
 // it.
 PreparedRestore prepare_restore(const Catalog& catalog, const RestoreRequest& request, FeedClient& target,
                                 const Progress& progress);
-// An unverified plan has failed, and the target is empty and serves, as it did before.
+// An unverified plan has failed, or a value is too large for the target. The target is empty and serves, as before.
 struct RestoreUndone : std::runtime_error {
   using std::runtime_error::runtime_error;
 };

@@ -4,10 +4,10 @@
 
 #include "server/backup/format/database_marks.h"
 #include "server/backup/format/part_marks.h"
-#include "server/backup/format/sibling_batches.h"
 #include "server/backup/format/transfer_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/tools/backup/interrupt.h"
+#include "server/tools/backup/load_batches.h"
 
 namespace capstan::backup {
 
@@ -108,9 +108,8 @@ void ShardLoader::erase(const Erasure& erasure) {
 }
 
 std::vector<std::string> ShardLoader::take_batches() {
-  std::vector<std::string> batches = sibling_batches(queued_);
-  batches.insert(batches.begin(), std::exchange(queued_, {}));
-  return batches;
+  const bool is_hidden = is_staging() || state_.loading;
+  return load_batches(std::exchange(queued_, {}), is_hidden ? kMaxBatchCost : kMaxVisibleBatchCost);
 }
 
 void ShardLoader::commit(bool loading, int64_t source_time_ms, const std::string& cursors) {
@@ -129,7 +128,7 @@ void ShardLoader::commit(bool loading, int64_t source_time_ms, const std::string
 
 // --- staged copies
 
-// Neither a client nor a promotion may see a value without its siblings.
+// Neither a client nor a promotion may see a part of a value, or a value without its siblings.
 void ShardLoader::install_alone(const std::vector<std::string>& batches, const TargetState& next) {
   const uint64_t copy = random_identity();
   for (size_t i = 0; i + 1 < batches.size(); ++i) send_staged({.copy = copy}, state_, batches[i]);
@@ -179,7 +178,12 @@ void ShardLoader::send(const char* subcommand, TargetState state, std::vector<st
   arguments.insert(arguments.begin(), to_bytes(state));
   for (size_t at = 0; at < changes.size(); at += kArgumentBytes)
     arguments.emplace_back(changes.substr(at, kArgumentBytes));
-  target_.call(subcommand, shard_, std::move(arguments));
+  try {
+    target_.call(subcommand, shard_, std::move(arguments));
+  } catch (const ReplyError& error) {
+    if (error.is_too_large()) --state_.serial;
+    throw;
+  }
 }
 
 }  // namespace capstan::backup

@@ -33,7 +33,7 @@ class ShardLoader {
   // Queues the removal of everything in these slots.
   void clear(SlotRange slots);
   size_t queued_bytes() const { return queued_.size(); }
-  // Applies the queue as one transaction, followed by any further siblings. Stores the arguments with the last step.
+  // Applies the queue, in several steps if it is large or has siblings. Stores the arguments with the last step.
   // A standby that is not loading shows all steps at once. Precondition: !is_staging().
   void commit(bool loading, int64_t source_time_ms = 0, const std::string& cursors = "");
   ShardId shard() const { return shard_; }

@@ -6,9 +6,11 @@
 
 #include "base/clock.h"
 #include "server/backup/format/database_marks.h"
+#include "server/backup/format/group_mark.h"
 #include "server/backup/load_marks.h"
 #include "server/tools/backup/interrupt.h"
 #include "server/tools/backup/link_table.h"
+#include "server/tools/backup/load_batches.h"
 
 namespace capstan::backup {
 namespace {
@@ -68,13 +70,14 @@ uint64_t count_flushes(const Frame& frame) {
   return flushes;
 }
 
-// Whether the changes affect keys both inside and outside the slots.
+// Whether the changes affect keys both inside and outside the slots, and are not those of independent commands.
 bool straddles(std::string_view changes, SlotRange slots) {
   bool inside = false;
   bool outside = false;
   Decoder in(changes);
-  for (Change change; !(inside && outside) && change.decode(in);) {
+  for (Change change; change.decode(in);) {
     if (is_swap(change)) return true;
+    if (is_mark(change, kGroupMark)) return false;
     if (!holds_code(change.database)) (change.affects(slots) ? inside : outside) = true;
   }
   return inside && outside;
@@ -89,6 +92,13 @@ bool spans_feeds(const Frame& frame, SlotRange slots, SlotRange source_slots) {
     if (slots != source_slots && straddles(transaction.changes, slots)) return true;
   }
   return false;
+}
+
+uint64_t cost_of_frame(const Frame& frame) {
+  BatchCost cost;
+  Decoder in(frame.transactions);
+  for (Transaction transaction; transaction.decode(in);) cost.add(transaction.changes);
+  return cost.bytes();
 }
 
 }  // namespace
@@ -417,18 +427,22 @@ std::vector<Frame> StandbyLink::advance_cut() {
   return frames;
 }
 
-// Returns whether the frames must be applied in one step, and begins a joint copy unless one record can do that.
+// Returns whether the frames must be applied in one step, and begins a joint copy unless one record can do that. A
+// frame that is too large for one record needs a joint copy too.
 bool StandbyLink::join_if_needed(const std::vector<Frame>& frames, bool crosses) {
-  constexpr size_t kMaxRecordBytes = 8 << 20;
   if (copy_ != 0) return false;
   bool spans = false;
-  size_t bytes = 0;
+  uint64_t total_cost = 0;
+  uint64_t largest_cost = 0;
   for (size_t i = 0; i < feeds_.size(); ++i) {
     const Overlap& overlap = feeds_[i]->overlap;
     spans = spans || spans_feeds(frames[i], overlap.slots, table_.slots_of(overlap.source));
-    bytes += frames[i].transactions.size();
+    const uint64_t cost = cost_of_frame(frames[i]);
+    total_cost += cost;
+    largest_cost = std::max(largest_cost, cost);
   }
-  if (!crosses && cut_->is_whole() && (!spans || (shards_.size() == 1 && bytes <= kMaxRecordBytes))) return spans;
+  const bool fits = (!spans || shards_.size() == 1) && (spans ? total_cost : largest_cost) <= kMaxVisibleBatchCost;
+  if (!crosses && cut_->is_whole() && fits) return spans;
   copy_ = random_identity();
   joint_since_ms_ = monotonic_ms();
   for (TargetShard& shard : shards_) shard.loader.reset(copy_);

@@ -3,9 +3,10 @@
 // While it follows, the link applies every frame at once. Whatever takes several records or shards to become consistent
 // (a gap, a FLUSHALL, a restore of the source) is a copy instead: the link stages it on all shards, and the servers
 // install it (docs/internals/tools.md, "The standby link"). Only a shard that is still loading takes a copy directly.
-// A transaction with keys in several of the standby's shards needs a copy too. Such a *joint copy* holds only the next
-// changes, and does not wait for the link to catch up. The standby's visible data is always a whole cut (feed_cut.h).
-// The link also crosses each split or merge of the source in a joint copy, so all shards' cursors have one table.
+// A transaction with keys in several of the standby's shards needs a copy too, as does a very large one. Such a *joint
+// copy* holds only the next changes, and does not wait for the link to catch up. The standby's visible data is always
+// a whole cut (feed_cut.h). The link also crosses each split or merge of the source in a joint copy, so all shards'
+// cursors have one table.
 #pragma once
 
 #include "server/tools/backup/feed_cut.h"
