@@ -108,3 +108,12 @@ def test_a_standby_must_be_able_to_keep_what_its_source_may_hold(context):
         promote(target)
         assert tool.report()["promoted"] and "Warning" not in tool.log()
     assert_same(dump(target), dump(source))
+
+
+def test_the_limit_counts_for_a_user_without_config_get(context):
+    source, target = large_source(context), context.server(CACHE)
+    target.call("ACL", "SETUSER", "default", "-config")
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        assert "--allow-eviction" in restore(context, place, target).get("error", "")
+    assert target.call("DBSIZE").value == 0

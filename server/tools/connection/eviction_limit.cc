@@ -18,10 +18,18 @@ bool ignores_maxmemory(ServerConnection& server) try {
   return !server.config("maxmemory-evict-old-data");
 }
 
+// The user may lack CONFIG GET, or rename-command may have removed it.
+EvictionLimit configured_limit(ServerConnection& server) try {
+  return {std::stoull(server.config("maxmemory").value_or("0")), server.config("maxmemory-policy").value_or("")};
+} catch (const ReplyError&) {
+  std::map<std::string, std::string> memory = server.info("memory");
+  if (!memory.contains("maxmemory")) throw;
+  return {std::stoull(memory["maxmemory"]), memory["maxmemory_policy"]};
+}
+
 // nullopt: this node evicts nothing.
 std::optional<EvictionLimit> eviction_limit(ServerConnection& server) {
-  EvictionLimit limit{std::stoull(server.config("maxmemory").value_or("0")),
-                      server.config("maxmemory-policy").value_or("")};
+  EvictionLimit limit = configured_limit(server);
   if (limit.bytes == 0 || limit.policy == "noeviction" || ignores_maxmemory(server)) return std::nullopt;
   return limit;
 }
