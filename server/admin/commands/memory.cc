@@ -157,7 +157,7 @@ Outcome help(Call& call) {
 constexpr std::string_view kGatherTips = "nondeterministic_output request_policy:all_shards response_policy:special";
 
 // Replies one row: the node's maxmemory (0 if the shard does not evict), its policy, the bytes of all keys, the bytes
-// of those that the policy cannot evict, and whether all keys have been measured.
+// of those that the policy cannot evict, and whether all keys have been measured. The sizes then err high.
 Outcome rdb_usage(Call& call) {
   const auto& catalog = dynamic_cast<const KeyCatalog&>(*call.eval().usage());
   const bool evicts = catalog.enabled() && catalog.options().evicts();
@@ -166,8 +166,8 @@ Outcome rdb_usage(Call& call) {
   reply.array(5);
   reply.integer(evicts ? static_cast<int64_t>(catalog.options().max_bytes) : 0);
   reply.bulk(catalog.options().policy.name);
-  reply.integer(static_cast<int64_t>(catalog.live_bytes()));
-  reply.integer(static_cast<int64_t>(catalog.pinned_bytes()));
+  reply.integer(static_cast<int64_t>(catalog.live_bytes() + catalog.unindexed().uncertain_bytes()));
+  reply.integer(static_cast<int64_t>(catalog.pinned_bytes() + catalog.unindexed().uncertain_pinned_bytes()));
   reply.integer(!evicts || catalog.complete() ? 1 : 0);
   return Outcome::kDone;
 }

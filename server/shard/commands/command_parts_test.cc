@@ -1,6 +1,7 @@
 // The classes that run a command on a shard. A test's name begins with its class.
 #include <boost/test/unit_test.hpp>
 
+#include "base/random.h"
 #include "server/shard/commands/shard_transaction.h"
 #include "server/testing/single_node_parts.h"
 
@@ -227,19 +228,38 @@ BOOST_FIXTURE_TEST_CASE(checks_answer_a_repetition_before_they_look_at_memory, S
   transaction.discard();
 }
 
-BOOST_FIXTURE_TEST_CASE(catalog_lowers_the_limit_to_the_keys_that_it_may_index, Started) {
-  EvictionOptions options{.max_bytes = 1'000'000'000, .max_keys = 1000};
-  options.set_policy("allkeys-lru");
-  const auto budget = std::make_shared<MemoryBudget>(1);
-  parts.catalog.share(budget);
-  parts.catalog.configure(options);
-  parts.catalog.turn(0, true);
-  const uint64_t empty_bytes = parts.catalog.memory_bytes();
-  for (int i = 1000; i < 3000; ++i) shard.run({"set", std::to_string(i), "1"});
-  BOOST_TEST(parts.catalog.memory_bytes() - empty_bytes >= 2000u * 17);
-  BOOST_TEST(parts.catalog.max_bytes() == options.max_bytes);
-  budget->publish(0, {.counted = true, .bytes = parts.catalog.bytes(), .keys = parts.catalog.keys()});
-  BOOST_TEST(parts.catalog.max_bytes() == parts.catalog.bytes() / 2);
+// The reference has the same keys, and room to index all of them.
+BOOST_AUTO_TEST_CASE(catalog_bounds_its_index_and_never_overestimates_the_other_keys) {
+  for (const std::string_view policy : {"allkeys-lru", "volatile-lru"}) {
+    Started small;
+    Started reference;
+    EvictionOptions options{.max_bytes = 100'000};
+    options.set_policy(policy);
+    reference.parts.catalog.configure(options);
+    options.max_keys = 320;
+    KeyCatalog& catalog = small.parts.catalog;
+    catalog.configure(options);
+    Random random(1);
+    for (int step = 0; step < 6000; ++step) {
+      const std::string key = std::to_string(random.below(1500));
+      const std::string value(random.below(random.chance(0.02) ? 9000 : 300), 'v');
+      std::vector<std::string_view> words{"set", key, value};
+      if (random.chance(0.5)) words.insert(words.end(), {"ex", "1000"});
+      if (random.chance(0.2)) words = {"del", key};
+      for (Started* const each : {&small, &reference}) {
+        each->shard.run(words);
+        if (step >= 1000) each->parts.catalog.turn(0, true);
+      }
+      BOOST_REQUIRE_LE(catalog.keys(), options.max_keys * 5 / 4);
+      const KeyCatalog& exact = reference.parts.catalog;
+      if (step < 1100) continue;
+      BOOST_REQUIRE(catalog.complete() && exact.complete() && !catalog.unindexed().empty());
+      BOOST_REQUIRE_LE(catalog.bytes(), exact.bytes());
+      BOOST_REQUIRE_LE(catalog.pinned_bytes(), exact.pinned_bytes());
+      BOOST_REQUIRE_GE(catalog.bytes() + catalog.unindexed().uncertain_bytes(), exact.bytes());
+      BOOST_REQUIRE_GE(catalog.bytes(), exact.bytes() * 2 / 3);
+    }
+  }
 }
 
 BOOST_FIXTURE_TEST_CASE(transaction_makes_one_record_or_none, Started) {

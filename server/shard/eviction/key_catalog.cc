@@ -13,7 +13,8 @@ namespace {
 using lmdb_store::Keyspace;
 using lmdb_store::TableRow;
 
-constexpr uint64_t kKeyIndexBytes = 40;  // in the row table and the eviction index
+constexpr uint64_t kKeyIndexBytes = 40;   // in the row table and the eviction index
+constexpr uint64_t kReserveDivisor = 16;  // of max_keys
 constexpr uint64_t kMeasureSliceBytes = 256 << 10;
 constexpr uint64_t kMinMeasureBytes = 4096;  // the least that a collection costs to read
 
@@ -59,23 +60,17 @@ bool KeyCatalog::turn(int64_t monotonic_ms, bool enabled) {
   }
   const bool measures = !unmeasured_.empty() && measure_slice();
   if (scanned_all() && std::exchange(has_skipped_keys_, false)) restart_scan();
+  if (scanned_all() && needs_another_scan()) begin_scan();
   const bool more = measures || (unmeasured_.empty() && !scanned_all() && !is_index_full() && scan_slice());
+  if (scanned_all() && unindexed_.is_scanning()) unindexed_.end_scan(count_unindexed());
   check_memory();
   return more;
-}
-
-// Fewer keys are no sound basis for the mean.
-uint64_t KeyCatalog::max_bytes() const {
-  const uint64_t keys = budget_ ? budget_->keys() : 0;
-  if (keys <= options_.max_keys / 2) return options_.max_bytes;
-  const double mean_bytes = static_cast<double>(budget_->bytes()) / static_cast<double>(keys);
-  return std::min(options_.max_bytes, static_cast<uint64_t>(mean_bytes * static_cast<double>(options_.max_keys)));
 }
 
 // Far above the limit, further keys are indexed only after evictions. This bounds the index.
 bool KeyCatalog::is_index_full() const {
   const uint64_t sharers = stalled_ && budget_ ? std::max<uint64_t>(budget_->counted_shards(), 1) : 1;
-  return excess_bytes() > max_bytes() / sharers;
+  return excess_bytes() > max_bytes() / sharers + unindexed_.bytes();
 }
 
 uint64_t KeyCatalog::bytes_of(const KeyRef& key) const {
@@ -129,6 +124,8 @@ void KeyCatalog::on_applied(const Record& record) {
     if (index_) follow_key(effect, age_s);
     if (!restored_.empty()) apply_restored(KeyRef(effect.database, effect.key), record.dot);
   }
+  changes_since_scan_ += record.keys.size();
+  if (index_ && !unindexed_.empty()) unindexed_.trim(count_unindexed());
   if (bytes() < before) {
     backlog_bytes_ -= std::min(backlog_bytes_, before - bytes());
   } else if (!stalled_ && (!shard_.member || shard_.member->serves() || !record.dot.log.agreed())) {
@@ -170,7 +167,7 @@ bool KeyCatalog::is_being_trimmed(const KeyRef& key) const {
 }
 
 // Where the size is not known yet, the index gets a lower bound: too large a figure would evict keys that fit.
-void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
+void KeyCatalog::store(const KeyRef& key, uint32_t rank, Origin origin) try {
   Keyspace& keyspace = *shard_.keyspace;
   if (!shard_.shows(key.name)) return index_->erase(catalog_id(key));
   const bool trimmed = is_being_trimmed(key);
@@ -181,14 +178,14 @@ void KeyCatalog::store(const KeyRef& key, uint32_t rank) try {
     has_skipped_keys_ = true;
     return;
   }
-  // Without eviction, the index has only the frequencies. Further keys go without one.
-  if (!options_.evicts() && budget_ && budget_->keys() >= options_.max_keys && index_->find(row->sort_key) == nullptr)
-    return;
   const lmdb_store::KeySize size =
       trimmed ? lmdb_store::KeySize{row->allocated_bytes()} : keyspace.reader().size_of(*row, measure_budget_);
+  const uint64_t bytes = size.bytes + kKeyIndexBytes;
+  const bool pinned = is_pinned(info.expire_at_ms);
+  if (!admits(row->sort_key, size, pinned, origin))
+    return origin == Origin::kScan ? unindexed_.add_scanned(bytes, pinned) : unindexed_.add_written(bytes, pinned);
   if (!size.complete) unmeasured_.try_emplace(row->sort_key, key.name);
-  index_->put(row->sort_key, size.bytes + kKeyIndexBytes, ranking_.with_expiry(rank, info.expire_at_ms),
-              is_pinned(info.expire_at_ms));
+  index_->put(row->sort_key, bytes, ranking_.with_expiry(rank, info.expire_at_ms), pinned);
 } catch (const lmdb_store::DamagedData&) {
   index_->erase(catalog_id(key));
 }
@@ -270,6 +267,14 @@ void KeyCatalog::apply_restored(const KeyRef& key, const Dot& record) {
 // ---- existing keys
 
 void KeyCatalog::restart_scan() {
+  unindexed_ = {};
+  begin_scan();
+}
+
+void KeyCatalog::begin_scan() {
+  unindexed_.begin_scan();
+  changes_since_scan_ = 0;
+  admits_from_ = std::exchange(first_refused_, std::nullopt).value_or(0);
   scan_database_ = 0;
   scan_position_ = 0;
 }
@@ -288,12 +293,59 @@ bool KeyCatalog::scan_slice() try {
     if (index_->find(id) != nullptr && shard_.shows(key.name)) continue;
     const TableRow* const row = keyspace.rows().cached_row(id);
     const int64_t idle_s = row != nullptr ? keyspace.rows().idle_s(*row) : ranking_.now_ms() / 1000 + 1;
-    store(key, ranking_.rank_of({idle_s, std::nullopt}));
+    store(key, ranking_.rank_of({idle_s, std::nullopt}), Origin::kScan);
   }
+  if (!unindexed_.empty()) unindexed_.trim(count_unindexed());
   if (scan_position_ == 0) ++scan_database_;
   return true;
 } catch (const lmdb_store::DamagedData&) {
   return false;  // the scan goes on after the salvage
+}
+
+// ---- keys beyond the index
+
+uint64_t KeyCatalog::min_evictable_keys() const {
+  return options_.max_keys / kReserveDivisor / (budget_ ? std::max<uint64_t>(budget_->shards(), 1) : 1) + 1;
+}
+
+// Three reserves lie beyond max_keys. One lets each shard have keys to evict. One lets a scan replace evicted keys
+// before new writes do. One is for large keys, which UnindexedKeys would measure worst.
+bool KeyCatalog::admits(uint64_t id, lmdb_store::KeySize size, bool pinned, Origin origin) {
+  constexpr uint64_t kLargeKeyBytes = 4096;
+  const uint64_t indexed = indexed_on_node();
+  if (indexed < options_.max_keys || index_->find(id) != nullptr) return true;
+  if (!pinned && index_->evictable_keys() < min_evictable_keys()) return true;
+  const uint64_t beyond = indexed - options_.max_keys;
+  const uint64_t reserve = options_.max_keys / kReserveDivisor;
+  if (!size.complete || size.bytes >= kLargeKeyBytes) return beyond < 2 * reserve;
+  if (origin != Origin::kScan || pinned || id < admits_from_ || first_refused_) return false;
+  if (beyond >= reserve) first_refused_ = id;
+  return beyond < reserve;
+}
+
+UnindexedKeys::Counts KeyCatalog::count_unindexed() const {
+  const lmdb_store::SlotStatistics& slots = shard_.keyspace->slots();
+  uint64_t all = 0;
+  uint64_t evictable = 0;
+  for (Database database = 0; database < kUserDatabases; ++database) {
+    const uint64_t shown = slots.keys(database, shard_.slots.first, shard_.slots.end);
+    all += shown;
+    evictable += options_.policy.volatile_only ? slots.expiring(database, shard_.slots.first, shard_.slots.end) : shown;
+  }
+  const auto beyond = [](uint64_t existing, uint64_t indexed) { return existing - std::min(existing, indexed); };
+  return {beyond(evictable, index_->evictable_keys()), beyond(all - evictable, keys() - index_->evictable_keys())};
+}
+
+// A scan reads every key, so it is repeated only after many changes, and only if it can make a difference.
+bool KeyCatalog::needs_another_scan() const {
+  constexpr uint64_t kKeysPerChange = 8;
+  if (unindexed_.empty() || !options_.evicts()) return false;
+  if (unindexed_.evictable_keys() > 0 && index_->evictable_keys() <= min_evictable_keys() / 2) return true;
+  if (changes_since_scan_ * kKeysPerChange < keys() + unindexed_.keys()) return false;
+  const uint64_t others = budget_ ? budget_->bytes_beside(shard_.id) : 0;
+  const uint64_t sharers = budget_ ? std::max<uint64_t>(budget_->counted_shards(), 1) : 1;
+  const bool may_be_full = others + bytes() + sharers * unindexed_.uncertain_bytes() > max_bytes();
+  return may_be_full || excess_bytes() > 0 || indexed_on_node() + unindexed_.keys() <= options_.max_keys;
 }
 
 // ---- eviction

@@ -1,9 +1,13 @@
 // Keeps a replica's EvictionIndex in step with its user keys: applied records and reads update it, and a background
 // scan adds the keys that were there before. Belongs to the shard's worker.
+//
+// The node's memory bounds its indexes (EvictionOptions::max_keys), but that bound evicts nothing. Further keys count
+// towards maxmemory as UnindexedKeys, and later scans bring them into the index as evictions make room.
 #pragma once
 
 #include <map>
 #include <memory>
+#include <optional>
 #include <string>
 #include <utility>
 
@@ -11,6 +15,7 @@
 #include "server/shard/eviction/eviction_index.h"
 #include "server/shard/eviction/eviction_ranking.h"
 #include "server/shard/eviction/memory_budget.h"
+#include "server/shard/eviction/unindexed_keys.h"
 #include "server/shard/shard_state.h"
 
 namespace capstan {
@@ -51,13 +56,13 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   bool enabled() const { return index_ != nullptr; }
   uint64_t keys() const { return index_ ? index_->keys() : 0; }
   uint64_t memory_bytes() const { return (index_ ? index_->memory_bytes() : 0) + unshared_reads_.capacity(); }
-  // The node's limit: maxmemory, or less if the node could not index so many keys of the present mean size.
-  uint64_t max_bytes() const;
-  // A lower bound until complete().
-  uint64_t bytes() const { return index_ ? index_->bytes() : 0; }
+  uint64_t max_bytes() const { return options_.max_bytes; }
+  // A lower bound. Once complete(), it is at most unindexed().uncertain_bytes() too low.
+  uint64_t bytes() const { return index_ ? index_->bytes() + unindexed_.bytes() : 0; }
+  const UnindexedKeys& unindexed() const { return unindexed_; }
   uint64_t bytes_of(const KeyRef& key) const;
-  uint64_t pinned_bytes() const { return index_ ? index_->pinned_bytes() : 0; }
-  bool complete() const { return scanned_all() && unmeasured_.empty() && !has_skipped_keys_; }
+  uint64_t pinned_bytes() const { return index_ ? index_->pinned_bytes() + unindexed_.pinned_bytes() : 0; }
+  bool complete() const { return unindexed_.is_measured() && unmeasured_.empty() && !has_skipped_keys_; }
   // The size of the expired keys whose removal is not applied yet. ActiveExpiry maintains it.
   uint64_t& expiring_bytes() { return expiring_bytes_; }
   uint64_t live_bytes() const { return bytes() - std::min(bytes(), expiring_bytes_); }
@@ -93,18 +98,26 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
     uint64_t until = 0;  // it outlasts the Raft entries before this index, which were pending with it
   };
 
+  enum class Origin : uint8_t { kWrite, kScan };
+
   bool wants_records() const override { return index_ != nullptr || !restored_.empty(); }
   void on_applied(const Record& record) override;
   void follow_key(const KeyEffect& effect, int64_t age_s);
   void apply_restored(const KeyRef& key, const Dot& record);
   void follow_bulk_write(const KeyEffect& effect);
   bool is_being_trimmed(const KeyRef& key) const;
-  void store(const KeyRef& key, uint32_t rank);
+  void store(const KeyRef& key, uint32_t rank, Origin origin = Origin::kWrite);
   lmdb_store::WantedRows plan_measuring();
   bool measure_slice();
   bool scanned_all() const { return scan_database_ == kUserDatabases; }
   bool is_index_full() const;
   bool scan_slice();
+  void begin_scan();
+  uint64_t indexed_on_node() const { return keys() + (budget_ ? budget_->keys_beside(shard_.id) : 0); }
+  uint64_t min_evictable_keys() const;
+  bool admits(uint64_t id, lmdb_store::KeySize size, bool pinned, Origin origin);
+  UnindexedKeys::Counts count_unindexed() const;
+  bool needs_another_scan() const;
   void sample_candidates();
   std::optional<std::string> evictable_name(uint64_t id);
   bool is_pinned(int64_t expire_at_ms) const { return options_.policy.volatile_only && expire_at_ms == kNeverExpires; }
@@ -118,6 +131,11 @@ class KeyCatalog final : public KeyUsage, private RecordObserver {
   EvictionRanking ranking_{options_};
   std::unique_ptr<EvictionIndex> index_;
   uint64_t replacements_ = 0;  // the keyspace's state transfers and salvages, when the index was created
+  UnindexedKeys unindexed_;
+  uint64_t changes_since_scan_ = 0;
+  // Scans fill the index from this sort key on. The next one goes on where this one has first found no room.
+  uint64_t admits_from_ = 0;
+  std::optional<uint64_t> first_refused_;
   Database scan_database_ = 0;
   uint64_t scan_position_ = 0;
   std::map<uint64_t, std::string> unmeasured_;  // large collections that are only partly measured

@@ -39,9 +39,9 @@ class MemoryBudget {
   uint64_t shards() const { return shards_; }
   uint64_t counted_shards() const { return counted_shards_; }
   uint64_t bytes() const { return bytes_; }
-  uint64_t keys() const { return keys_; }
   // The sums over the other shards. Only the worker of `shard` may ask.
   uint64_t bytes_beside(ShardId shard) const { return bytes_ - published(shard).bytes; }
+  uint64_t keys_beside(ShardId shard) const { return keys_ - published(shard).keys; }
   uint64_t pinned_bytes_beside(ShardId shard) const { return pinned_bytes_ - published(shard).pinned_bytes; }
 
   struct Shortage {
