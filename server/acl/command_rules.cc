@@ -65,12 +65,12 @@ Result<> CommandRules::apply_to_command(bool allow, const std::string& name) {
 }
 
 void CommandRules::set(const CommandSpec& spec, bool allow) {
-  allowed_[command_number(spec)] = allow;
+  allowed_[spec.number.value()] = allow;
   first_arguments_.erase(&spec);
 }
 
 bool CommandRules::allows(const CommandSpec& spec, Words words) const {
-  if (allowed_[command_number(spec)] || (spec.flags & kNoAuth) != 0) return true;
+  if ((spec.number && allowed_[*spec.number]) || (spec.flags & kNoAuth) != 0) return true;
   const auto [first, last] = first_arguments_.equal_range(&spec);
   return words.size() > 1 &&
          std::any_of(first, last, [&](const auto& each) { return same_word(each.second, words[1]); });

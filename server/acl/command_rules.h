@@ -24,7 +24,7 @@ class CommandRules {
   Result<> apply_to_command(bool allow, const std::string& name);
   void set(const CommandSpec& spec, bool allow);
 
-  std::vector<bool> allowed_ = std::vector<bool>(command_count());  // by command_number()
+  std::vector<bool> allowed_ = std::vector<bool>(command_count());  // by CommandSpec::number
   std::multimap<const CommandSpec*, std::string> first_arguments_;
   std::vector<std::string> rules_ = {"-@all"};
 };

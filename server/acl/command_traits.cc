@@ -50,7 +50,7 @@ const CommandTraits& traits_of(const CommandSpec& spec) {
     for (size_t i = 0; i < command_count(); ++i) all.push_back(derive_traits(command_by_number(i)));
     return all;
   }();
-  return table[command_number(spec)];
+  return table[spec.number.value()];
 }
 
 KeyAccess exact_access(const CommandSpec& spec, Words words) { return access_of_use(used_keys(spec, words).at(0).use); }

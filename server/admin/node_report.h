@@ -71,7 +71,7 @@ void gather_report(Worker& caller, std::function<void(Worker&, const NodeReport&
 // The cluster as this node sees it now, given the status of all its shards. Call it on the worker's thread.
 Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_ports = false);
 
-// By command_number().
+// By CommandSpec::number.
 std::vector<CommandCounters> command_totals(const NodeReport& report);
 
 // The figures of the whole node. Call it on the thread of `caller`.

@@ -10,10 +10,9 @@ namespace {
 
 constexpr std::string_view kRecoveryUser = "capstan-recovery";
 
-constexpr CommandSpec kRefusedAtExec = {
-    .name = "(refused)", .arity = 1, .flags = kSkipMonitor, .traits = kUncounted, .run = [](Call& call) {
-      return reply_error(call, call.args[0]);
-    }};
+constexpr CommandSpec kRefusedAtExec = {.name = "(refused)", .arity = 1, .flags = kSkipMonitor, .run = [](Call& call) {
+                                          return reply_error(call, call.args[0]);
+                                        }};
 
 acl::UserSnapshot superuser_with_password(std::string_view name, std::string_view password) {
   auto user = std::make_shared<acl::User>(acl::User::superuser(name));

@@ -37,12 +37,12 @@ constexpr std::pair<std::string_view, ArgumentTest> kPartlyAuditedCommands[] = {
     {"rdb.import", [](AuditLog::Words words) { return !same_word(words[1], "renew"); }},
 };
 
-// By command_number(); nullptr: never.
+// By CommandSpec::number; nullptr: never.
 std::vector<ArgumentTest> audit_tests() {
   constexpr ArgumentTest kAlways = [](AuditLog::Words) { return true; };
   std::vector<ArgumentTest> tests(command_count());
   const auto test_of = [&tests](std::string_view name) -> auto& {
-    return tests[command_number(command_by_full_name(name))];
+    return tests[command_by_full_name(name).number.value()];
   };
   for (size_t i = 0; i < tests.size(); ++i) tests[i] = (command_by_number(i).flags & kAdmin) != 0 ? kAlways : nullptr;
   for (const std::string_view name : split_at(kUnauditedCommands, " ")) test_of(name) = nullptr;
@@ -82,7 +82,7 @@ std::string actor_text(const AuditLog::Actor& actor) {
 
 bool AuditLog::covers(const CommandSpec& spec, Words words) {
   static const std::vector<ArgumentTest> tests = audit_tests();
-  const ArgumentTest test = spec.is(kUncounted) ? nullptr : tests[command_number(spec)];
+  const ArgumentTest test = spec.number ? tests[*spec.number] : nullptr;
   return test != nullptr && test(words);
 }
 

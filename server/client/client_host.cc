@@ -312,9 +312,9 @@ LoggedWords ClientHost::loggable_words(const CommandSpec& spec, std::span<const 
 
 void ClientHost::account_waited(WaitingCommand& command, std::string_view reply, uint64_t client) {
   const CommandSpec* const spec = std::exchange(command.spec, nullptr);
-  if (spec == nullptr) return;
+  if (spec == nullptr || !spec->number) return;
   const int64_t waited_ns = command.waited_ns();
-  stats_.count_command(command_number(*spec), waited_ns, reply);
+  stats_.count_command(*spec->number, waited_ns, reply);
   const CommandCost cost{waited_ns, command.large_request_bytes, reply.size()};
   if (is_notable(cost)) [[unlikely]]
     account_notable(*spec, command.words, cost, client, index());

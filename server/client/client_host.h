@@ -115,7 +115,8 @@ class ClientHost final : public ClientContext, public ReplySink {
   }
   void account_queued(const CommandSpec& spec, std::span<const std::string_view> words, int64_t elapsed_ns,
                       std::string_view reply, uint64_t client, unsigned client_worker) override {
-    stats_.count_command(command_number(spec), elapsed_ns, reply);
+    if (!spec.number) return;
+    stats_.count_command(*spec.number, elapsed_ns, reply);
     const CommandCost cost{elapsed_ns, stats_.large_request_bytes(words), reply.size()};
     if (is_notable(cost)) [[unlikely]]
       account_notable(spec, loggable_words(spec, words), cost, client, client_worker);

@@ -329,7 +329,7 @@ void CommandChecks::note_weak_use(const Session& session, const CommandSpec& spe
 }
 
 void CommandChecks::reject(Connection& connection, std::string_view message, const CommandSpec* spec) {
-  if (spec != nullptr) ++host_.stats().command(command_number(*spec)).rejected;
+  if (spec != nullptr && spec->number) ++host_.stats().command(*spec->number).rejected;
   Session& session = connection.session;
   std::string aborted;
   if (spec != nullptr && spec->is(kRunsTransaction)) {

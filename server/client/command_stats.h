@@ -43,7 +43,7 @@ class CommandStats {
   }
   bool is_large_reply(size_t bytes) const { return bytes >= large_reply_; }
 
-  // `command`: its command_number().
+  // `command`: its CommandSpec::number.
   void count_command(size_t command, int64_t elapsed_ns, std::string_view reply) {
     CommandCounters& counters = by_command_[command];
     ++counters.calls;

@@ -32,7 +32,7 @@ bool run_queued(Connection& connection, uint64_t place, FinishingTransaction& fi
   if (finishing.recorded_publications > 0 && is_publication(*command.spec)) {
     --finishing.recorded_publications;
     ++finishing.next_shard;
-  } else if (!command.spec->is(kUncounted)) {
+  } else {
     host.account(*command.spec, words, watch.lap_ns(), finishing.reply.view().substr(before), session.id, host.index());
   }
   host.dispatcher().feed_monitors(session, *command.spec, session.database, words);

@@ -41,7 +41,7 @@ class OperationMeter {
     PendingOperation& operation = connection.operation;
     operation.level = static_cast<uint8_t>(level);
     operation.started_ns = (spec.flags & kBlocking) == 0 ? started_ns_ : PendingOperation::kUntimed;
-    stats_.count(command_number(spec), operation.level);
+    if (spec.number) stats_.count(*spec.number, operation.level);
     if (--until_sample_ == 0) [[unlikely]]
       request_sample();
     return {stats_, connection};

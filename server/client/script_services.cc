@@ -66,7 +66,7 @@ void ScriptServices::configure(const Settings& settings) {
 }
 
 void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {
-  host_.stats().count_command(command_number(*call.spec), elapsed_ns, reply);
+  if (call.spec->number) host_.stats().count_command(*call.spec->number, elapsed_ns, reply);
   if (AuditLog::covers(*call.spec, call.args)) audit_script_call(host_, call, reply);
   if ((host_.flags() & kMonitored) != 0)
     host_.monitors().send(monitor_line(wall_us(), call.selected_database(), "lua", call.args));

@@ -90,7 +90,7 @@ bool fits_in_batch(const CommandSpec& spec, std::span<const std::string_view> wo
   if (words.size() > kMaxItemArguments) return false;
   size_t bytes = 0;
   for (const std::string_view word : words) bytes += word.size();
-  return bytes <= kMaxItemBytes && container_of(spec) == nullptr;
+  return bytes <= kMaxItemBytes && spec.container == nullptr;
 }
 
 void batch_call(uint64_t id, const PlainCall& call, MessageBuffer& out) {

@@ -56,7 +56,7 @@ CallTicket CallGroup::add(const CommandSpec& spec, std::span<const std::string_v
   constexpr size_t kTypicalCalls = 16;
   if (commands_.empty()) commands_.reserve(std::min(kTypicalCalls * (bytes + kLengthBytes), kMaxGroupBytes));
   Encoder out(commands_);
-  out.varint(command_number(spec));
+  out.varint(spec.number.value());
   out.varint(bytes);
   const size_t begin = commands_.size();
   commands_.resize(begin + bytes);

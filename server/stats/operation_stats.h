@@ -79,7 +79,7 @@ class OperationStats {
   void note_outcome(PendingOperation& operation, std::string_view reply);
   void observe(const Run& run, int64_t now_ns);
 
-  std::vector<std::array<Counter, kLevelCount>> counts_;  // by command_number()
+  std::vector<std::array<Counter, kLevelCount>> counts_;  // by CommandSpec::number
   Run current_;
   std::vector<Run> runs_;
   std::vector<WaitingSpan> spans_;

@@ -11,6 +11,7 @@
 #pragma once
 
 #include <cstdint>
+#include <optional>
 #include <span>
 #include <string>
 #include <string_view>
@@ -124,7 +125,6 @@ enum CommandTrait : uint64_t {
   kBeginsTransaction = 1ul << 19,
   kRunsTransaction = 1ul << 20,  // it counts as all the queued commands together
   kWatchesKeys = 1ul << 21,
-  kUncounted = 1ul << 22,  // it stands in for a queued command, and has no row and no statistics
 
   // --- on a connection
   kLevelPrefix = 1ul << 23,  // another command may follow its arguments
@@ -223,6 +223,13 @@ struct CommandSpec {
   // Only of a write that changes nothing but TTLs.
   ExpiryArgument new_expiry = nullptr;
 
+  // --- set by the table
+  // The index into tables of counters and permissions, below command_count(). An internal command, such as a step of a
+  // transaction, is not in the table and has no number.
+  std::optional<uint16_t> number = {};
+  // The command of which this is a subcommand.
+  const CommandSpec* container = nullptr;
+
   // Whether the command has any of these traits.
   constexpr bool is(uint64_t any_of) const { return (traits & any_of) != 0; }
 };
@@ -256,13 +263,9 @@ inline bool is_publication(const CommandSpec& spec) {
 // The whole table, sorted by name; built once from the families. It holds copies of their rows: what it returns, and
 // the subcommands in it, are one object per command for the life of the process.
 std::span<const CommandSpec* const> all_commands();
-// Commands and subcommands are numbered from 0, below command_count(), for tables of counters. Precondition: spec is
-// the table's own.
-size_t command_number(const CommandSpec& spec);
+// With subcommands.
 size_t command_count();
 const CommandSpec& command_by_number(size_t number);
-// The command of which this is a subcommand, or nullptr.
-const CommandSpec* container_of(const CommandSpec& spec);
 // As Redis names it in INFO and errors: "get", "client|list".
 std::string command_full_name(const CommandSpec& spec);
 // By that name, whether or not clients can still call it so (rename_command). Precondition: there is one.

@@ -108,9 +108,9 @@ class CommandTable {
     for (const auto& [row, defaults] : top) count += row.subcommands.size();
     rows_.reserve(count);
     for (const auto& [row, defaults] : top) rows_.push_back(complete_row(row, defaults));
-    containers_.resize(count, nullptr);
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i, top[i].second);
     for (CommandSpec& row : rows_) {
+      row.number = own_functions_.size();
       own_functions_.push_back(row.run);
       if (is_new_kind(row.elements) && (row.flags & kWrite) != 0) row.run = run_if_kind_is_supported;
       const bool movable =
@@ -138,7 +138,6 @@ class CommandTable {
   std::span<const CommandSpec* const> sorted() const { return sorted_; }
   const std::vector<CommandSpec>& rows() const { return rows_; }
   CommandFunction own_function(size_t number) const { return own_functions_[number]; }
-  const CommandSpec* container(size_t number) const { return containers_[number]; }
 
   const CommandSpec* find(std::string_view name) const {
     if (name.size() > kMaxNameBytes) return nullptr;
@@ -155,8 +154,8 @@ class CommandTable {
     if (spec.subcommands.empty()) return;
     const size_t first = rows_.size();
     for (const CommandSpec& subcommand : spec.subcommands) {
-      containers_[rows_.size()] = &spec;
       CommandSpec& row = rows_.emplace_back(complete_row(subcommand, defaults));
+      row.container = &spec;
       row.protocol = std::max(row.protocol, spec.protocol);
       row.traits |= spec.traits & kKeepsCachingChoice;
     }
@@ -165,7 +164,6 @@ class CommandTable {
 
   std::vector<CommandSpec> rows_;
   std::vector<CommandFunction> own_functions_;  // as the families define them
-  std::vector<const CommandSpec*> containers_;  // of subcommands; else nullptr
   std::vector<const CommandSpec*> sorted_;
   absl::flat_hash_map<std::string_view, const CommandSpec*> by_name_;
   std::deque<std::string> new_names_;
@@ -178,25 +176,20 @@ CommandTable& table() {
 
 Outcome run_if_kind_is_supported(Call& call) {
   if (!require_kind_support(call, call.spec->elements)) return Outcome::kDone;
-  return table().own_function(command_number(*call.spec))(call);
+  return table().own_function(call.spec->number.value())(call);
 }
 
 }  // namespace
 
 std::span<const CommandSpec* const> all_commands() { return table().sorted(); }
 
-size_t command_number(const CommandSpec& spec) { return static_cast<size_t>(&spec - table().rows().data()); }
-
 size_t command_count() { return table().rows().size(); }
 
 const CommandSpec& command_by_number(size_t number) { return table().rows()[number]; }
 
-const CommandSpec* container_of(const CommandSpec& spec) { return table().container(command_number(spec)); }
-
 std::string command_full_name(const CommandSpec& spec) {
-  const CommandSpec* const container = container_of(spec);
   std::string name;
-  if (container != nullptr) name.append(container->name).append("|");
+  if (spec.container != nullptr) name.append(spec.container->name).append("|");
   return name.append(spec.name);
 }
 

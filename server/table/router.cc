@@ -94,7 +94,7 @@ std::vector<Part> Router::split(const CommandSpec& spec, Words words) const {
 std::vector<Part> Router::to_every_shard(const CommandSpec& spec, Words words) const {
   const std::vector<std::string_view> arguments(words.begin(), words.end());
   if (spec.join == Join::kCursor) {
-    const std::optional<Slot> slot = slot_of_cursor(words[container_of(spec) != nullptr ? 2 : 1]);
+    const std::optional<Slot> slot = slot_of_cursor(words[spec.container != nullptr ? 2 : 1]);
     return {Part{slot ? table_.shard_of(*slot) : 0, arguments, {}}};  // shard 0 rejects an invalid cursor
   }
   std::vector<Part> parts;

@@ -185,7 +185,7 @@ Outcome histogram(Call& call) {
                   resp::Writer writer(out, later.protocol());
                   size_t written = 0;
                   for (const CommandSpec* const spec : chosen) {
-                    const CommandCounters& command = totals[command_number(*spec)];
+                    const CommandCounters& command = totals[spec->number.value()];
                     if (command.calls == 0) continue;
                     write_histogram(writer, *spec, command);
                     ++written;

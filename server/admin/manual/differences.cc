@@ -30,6 +30,11 @@ constexpr Difference kData[] = {
     {"`SET` with an expiry time in the past", "Redis 8.8 reports at most the event `del`.",
      "It reports the events `set`, `expire` and `expired`, as Redis 7.0 does.",
      "Subscribers that were written for Redis 7.0 rely on `expired`."},
+    {"The event `keymiss`",
+     "A command reports each failed look-up. One that answers an error may or may not have looked its keys up.",
+     "A command with keys in several shards reports each missing key at least once, in any order. One that answers an "
+     "error may report other keys than in Redis.",
+     "Each shard reports its own keys, and commands do not all check their arguments in Redis' order."},
     {"`SET` with a comparison and `NX` or `XX`, as in `SET … IFEQ x NX`",
      "It is accepted if the comparison comes first.", "It is a syntax error.", "A `SET` has one condition."},
     {"The order of a hash's fields", "Up to 512 short fields keep the order of their insertion.",

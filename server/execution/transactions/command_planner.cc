@@ -244,9 +244,9 @@ bool CommandPlanner::narrow_to_failing_part(const PlannedCommand& command, bool 
   std::vector<Coordinator::Ticket> counts;
   lock_keys(command);
   for (const auto& part : parts) {
-    WordList keys;
-    for (const size_t i : part.second) keys.push_back(command.words[i]);
-    counts.push_back(call(command, command_by_full_name("exists"), keys));
+    WordList probe{kProbeName};
+    for (const size_t i : part.second) probe.push_back(command.words[i]);
+    counts.push_back(call(part.first, with_words(command, command_by_full_name("exists"), probe)));
   }
   if (!flush()) return false;
   for (const Coordinator::Ticket& ticket : counts) {
@@ -369,8 +369,10 @@ std::optional<size_t> CommandPlanner::first_failing_stream(const PlannedCommand&
   const CommandSpec& list_pending = command_by_full_name("xpending");
   std::vector<Coordinator::Ticket> tickets;
   lock_keys(command);
-  for (const std::string_view key : command.words.subspan(keys.first, keys.count))
-    tickets.push_back(call(command, list_pending, WordList{key, command.words[keys.group], "-", "+", "0"}));
+  for (const std::string_view key : command.words.subspan(keys.first, keys.count)) {
+    const WordList probe{kProbeName, key, command.words[keys.group], "-", "+", "0"};
+    tickets.push_back(call(router_.shard_of(key), with_words(command, list_pending, probe)));
+  }
   if (!flush()) return std::nullopt;
   for (size_t i = 0; i < keys.count; ++i) {
     const std::string_view id = command.words[keys.first + keys.count + i];

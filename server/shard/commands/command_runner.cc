@@ -141,7 +141,7 @@ TaskOutcome CommandRunner::read_at_follower(Call& call) {
   const CommandSpec& spec = *call.spec;
   const RunningCommandScope running(spec);
   Evaluation& evaluation = parts_.evaluation;
-  if (evaluation.notifier().wants(EventClass::kKeyMiss) || container_of(spec) != nullptr ||
+  if (evaluation.notifier().wants(EventClass::kKeyMiss) || spec.container != nullptr ||
       !enter_database(call, Level::kStrong) ||
       parts_.checks.any_active<kBeforeCommand | kAtCommand>({spec.flags, Level::kStrong, true, &call})) {
     return TaskOutcome::kForward;

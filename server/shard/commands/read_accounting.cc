@@ -1,5 +1,6 @@
 #include "server/shard/commands/read_accounting.h"
 
+#include "server/shard/transactions/branch_commands.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -20,7 +21,7 @@ void ReadAccounting::update_ranks(Call& call, bool tells_leader) {
 
 void ReadAccounting::notify_misses(Call& call) try {
   // Redis reports no misses of subcommands, such as those of OBJECT and MEMORY.
-  if (container_of(*call.spec) != nullptr) return;
+  if (call.spec->container != nullptr || call.args[0] == kProbeName) return;
   for_each_key(*call.spec, call.args, [&](size_t i) { call.eval().keys().notify_if_missing(call.key(i)); });
   call.eval().lookups().take();
 } catch (const lmdb_store::DamagedData&) {

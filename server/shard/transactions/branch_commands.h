@@ -23,6 +23,10 @@ inline constexpr char kRememberedPrefix = '=';
 // It replaces the '+' in the reply of kPeekKey if the key has siblings, which kCopyKey would decide.
 inline constexpr std::string_view kUndecidedPrefix = "?";
 
+// A coordinator that runs a command of the table only to plan another one writes this in place of the command's name.
+// Such a probe reports no missing key.
+inline constexpr std::string_view kProbeName = " probe";
+
 // --- in a run, with Capability::kOpenRuns
 // client numbers: as kClaimId, but the run returns unless the ID is new.
 extern const CommandSpec kClaimNewId;

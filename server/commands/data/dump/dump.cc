@@ -157,8 +157,8 @@ class DecodedPayload {
   // Replaces the key.
   void store() {
     Evaluation& evaluation = call_.eval();
-    if (kind_ == ElementKind::kString) return evaluation.strings().set(key_, elements_.front().value);
     evaluation.keys().remove(key_);  // it is reported as a new key
+    if (kind_ == ElementKind::kString) return evaluation.strings().set(key_, elements_.front().value);
     if (staged_ != nullptr) return staged_->commit(evaluation);
     if (kind_ != ElementKind::kPosition) return evaluation.collections().assign(key_, kind_, elements_);
     std::vector<std::string_view> items;
