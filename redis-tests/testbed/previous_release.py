@@ -12,21 +12,7 @@ PREVIOUS = list(PROTOCOL_VERSIONS)[-1]
 # These folders of suites test the release's own scripts, manual, manifests and testbed.
 ABOUT_THE_TREE = ("deployment", "development", "start")
 # The tests that fail on purpose, with the reason why no program breaks. A new release empties this list.
-INTENDED_DIFFERENCES: dict[str, str] = {
-    "health/every_problem_is_documented_and_tested": "the problem expiry-delayed is new",
-    "client_memory/the_sum_is_bounded_by_default": "a client that reads gets its replies or an error, and stays open",
-    "health/memory_near_the_limit_of_the_control_group": "a MULTI as large as the node's memory is refused",
-    "disk_reserve/one_record_that_fills_the_disk_can_be_deleted":
-        "a stored result that the disk cannot hold is refused, where it made every later flush fail",
-    "consistency/prefix_errors": "a bare CONSISTENCY is answered, where it was refused",
-    "consistency/config_set_consistency": "an empty value clears the rules, where it was refused",
-    "monitoring/metrics_of_the_process": "there are new metrics, which that release's manual lacks",
-    "merges/writes_slow_down_and_do_not_fail": "a burst gets more of dirty-memory at once during a rewrite",
-    "cluster_repair/missing_wrong_and_extra_keys_are_repaired":
-        "pipelined writes share a version, so DEBUG DIVERGE needs a key of another pipeline to change a digest",
-    "disk_reserve/a_trim_that_would_rewrite_too_much_works_in_steps":
-        "it trims again before the space of a refused trim is back; that release loses this race too, but less often",
-}
+INTENDED_DIFFERENCES: dict[str, str] = {}
 
 
 def main() -> int:

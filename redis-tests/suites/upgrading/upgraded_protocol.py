@@ -9,7 +9,7 @@ from testbed.monitoring.admin_status import wait_for_versions
 from testbed.nodes.lost_disks import lose_disk
 from testbed.nodes.small_logs import Trio
 from testbed.releases.protocol_versions import wait_for_version
-from testbed.releases.released_server import SEVENTH, SIXTH, needs_release, released_server
+from testbed.releases.released_server import EIGHTH, SEVENTH, SIXTH, needs_release, released_server
 from testbed.releases.upgrades import expect_quorums, expect_version_of, released_cluster, upgrade
 from testbed.workloads.bank import Bank, audit, open_accounts
 from testbed.workloads.mixed_load import MixedLoad
@@ -94,6 +94,16 @@ def test_from_0_7_under_load_with_clean_stops(context):
 @needs_release(SEVENTH)
 def test_from_0_7_under_load_with_kills(context):
     upgrade_under_every_load(context, SEVENTH, "kill")
+
+
+@needs_release(EIGHTH)
+def test_from_0_8_under_load_with_clean_stops(context):
+    upgrade_under_every_load(context, EIGHTH, "terminate")
+
+
+@needs_release(EIGHTH)
+def test_from_0_8_under_load_with_kills(context):
+    upgrade_under_every_load(context, EIGHTH, "kill")
 
 
 def trio_with_an_old_laggard(context):
