@@ -186,6 +186,7 @@ def run_sanitizers(report: Report, options: Options, kinds: Collection[str]) -> 
     builds.install_for("black-box", "sanitizers")
     if "address" in kinds:
         report.step("unit tests with ASan and UBSan", lambda: sanitized_tests(report.console, options, builds.ASAN))
+        report.step("random settings with ASan and UBSan", lambda: sanitized_random_settings(report))
     if "thread" in kinds:
         report.step("unit tests with TSan", lambda: sanitized_tests(report.console, options, builds.TSAN))
         report.step("servers with TSan", lambda: sanitized_servers(report))
@@ -195,6 +196,17 @@ def sanitized_tests(console: Console, options: Options, build: Build) -> Result:
     tests = configure_for_all_tests(console, build)
     build.compile(console, ["unit-tests"])
     return unit_tests.run(console, build, tests, options.jobs)
+
+
+def sanitized_random_settings(report: Report) -> Result:
+    """The tests kill their servers, which cannot report leaks then, and preload a library ahead of ASan's."""
+    builds.ASAN.compile(report.console, [builds.SERVER, "bin/capstan-admin"])
+    RELEASE.configure(report.console)
+    RELEASE.compile(report.console, ["redis-tests/all"])
+    pytest = [*black_box.PYTEST, str(black_box.FOLDER), f"--server={builds.ASAN.folder / builds.SERVER}", "--deep",
+              "--only=random_settings/new_seeds"]
+    command = ["env", "ASAN_OPTIONS=detect_leaks=0:verify_asan_link_order=0", *unit_tests.fixed_addresses(), *pytest]
+    return report.counted("random settings with ASan and UBSan", command)
 
 
 def sanitized_servers(report: Report) -> Result:

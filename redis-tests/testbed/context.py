@@ -34,11 +34,16 @@ class Context:
         self.is_redis = is_redis(options.server)
         self.random = random.Random("%s %s" % (self.seed, name))
         self.notes = []
+        self._arguments = options, name, settings
         self._small_segments = settings.small_segments and not self.is_redis
         self._io_threads = options.io_threads or settings.io_threads
         self._stall_timeout = settings.stall_timeout if options.stall_timeout is None else options.stall_timeout
         self._resources = []
         self._entered = contextlib.ExitStack()
+
+    def sibling(self):
+        """A new context with the same programs and settings, for servers that end before the test does."""
+        return Context(*self._arguments)
 
     def enter(self, manager):
         """Enters a context manager, and leaves it when this context is closed."""
