@@ -27,12 +27,13 @@ NORMALISERS = {
     **dict.fromkeys(["SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER", "RANDOMKEY", "DUMP"], "shape"),
     **dict.fromkeys(["KV.GET", "KV.PUT", "KV.DELETE", "VERSION", "SIBLINGS", "OBJECT"], "shape"),
     **dict.fromkeys(["SCAN", "HSCAN", "SSCAN", "ZSCAN", "JSON.DEBUG"], "type"),
-    # Each Bloom filter has its own seed, and so its own false positives.
+    # The layers of a Bloom filter are salted, so its false positives differ between servers.
     **dict.fromkeys(["BF.ADD", "BF.MADD", "BF.INSERT", "BF.EXISTS", "BF.MEXISTS", "BF.CARD", "BF.INFO", "BF.SCANDUMP"],
                     "shape"),
     "HGETALL": "pairs",
 }
 BLOCKING = ("BLPOP", "BRPOP", "BLMOVE", "BLMPOP", "BRPOPLPUSH", "BZPOPMIN", "BZPOPMAX", "BZMPOP")
+WEAK_STREAM_COMMANDS = ("XRANGE", "XREVRANGE", "XREAD", "XLEN", "XINFO", "XPENDING", "XDEL")
 SCANS = ("KEYS", "SCAN", "DBSIZE", "RANDOMKEY")
 
 
@@ -59,6 +60,14 @@ def has_comparable_reply(words: Words) -> bool:
 
 def may_block(words: Words) -> bool:
     return words[0] in BLOCKING or "BLOCK" in words
+
+
+def needs_strong(words: Words, has_streams: bool) -> bool:
+    """In a cluster, a weak level refuses these commands, and gives a stream's new entry another ID."""
+    if words[0] in ("RENAME", "RENAMENX", "COPY", "MOVE"):
+        return has_streams
+    is_stream_write = words[0].startswith("X") and words[0] not in WEAK_STREAM_COMMANDS
+    return may_block(words) or is_stream_write or words[0] == "BF.LOADCHUNK"
 
 
 def fits(words: Words, form: str, directives: Mapping[str, str], is_restricted: bool) -> bool:

@@ -106,9 +106,11 @@ class StepGenerator:
         streams = StreamGenerator if setup.reference == REDIS else NewerStreamGenerator
         focus = random.choice([Strings, SmallHashes, LargeHashes, Lists, Sets, streams, streams])
         self.generators = [TableGenerator(random, table, accepts)] * 3 + [focus(random)]
-        self.prefixes = sorted({*table_generator.DATA_GROUPS.values(), "lex"})
-        if setup.reference == REDIS:
-            self.prefixes = [prefix for prefix in self.prefixes if prefix not in ("bloom", "json")]
+        self.has_streams = focus is streams or not self.is_compared
+        unused = {"bloom", "json"} if setup.reference == REDIS else set()
+        if not self.has_streams:
+            unused.add("stream")
+        self.prefixes = sorted({*table_generator.DATA_GROUPS.values(), "lex"} - unused)
         self.levels = [""] * 4 + STRONG_LEVELS + WEAK_LEVELS * random.choice([0, 1, 3])
 
     def steps(self, count: int) -> list[Step]:
@@ -121,7 +123,7 @@ class StepGenerator:
         commands = table_generator.fill(prefix)
         if not self.is_compared:
             commands.insert(0, ["CAPSTAN", "PROMOTE", "FORCE"])  # in case a step has made the nodes read-only
-        return Step("pipeline", 0, [""] * len(commands), commands)
+        return Step("pipeline", 0, [self.level(commands)] * len(commands), commands)
 
     def step(self) -> Step:
         form = self.random.choice(FORMS[:3] + FORMS)
@@ -137,5 +139,6 @@ class StepGenerator:
         return Step(form, self.random.choice([0] * 9 + [1]), levels, commands)
 
     def level(self, commands: list[Words]) -> str:
-        """In a cluster, a blocking command is an error at a weak level."""
-        return self.random.choice(STRONG_LEVELS if any(map(comparable.may_block, commands)) else self.levels)
+        needs_strong = any(comparable.needs_strong(words, self.has_streams) for words in commands)
+        is_limited = needs_strong and self.is_compared and self.setup.nodes > 1
+        return self.random.choice(STRONG_LEVELS if is_limited else self.levels)
