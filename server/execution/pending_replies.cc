@@ -306,6 +306,12 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
                                                reply.bytes.size() + publications.bytes);
     return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
   }
+  // A repeated commit has no publications of its own, and queues behind those of the first one.
+  const bool is_branch_reply = reply.task && reply.task->branch_request() != nullptr;
+  if (is_branch_reply && std::exchange(reply.completion.follows_commit, false)) {
+    reply.publications = {.delivered = std::make_shared<const bool>(true)};
+    return by_shard_[shard.id()]->for_delivery.push_back(std::move(reply));
+  }
   release_queue(shard, reply);
   std::optional<unsigned> node;
   if (reply.task) {

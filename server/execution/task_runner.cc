@@ -30,6 +30,12 @@ constexpr CommandSpec kEndAsTimeout{
 constexpr CommandSpec kEndWithError{
     .flags = kBlocking, .scope = Scope::kShard, .run = reply_unblocked<Unblock::kWithError>};
 
+bool is_repeated_commit(const BranchRequest& request, Shard& shard) {
+  if (request.kind != BranchRequest::Kind::kCommit) return false;
+  const Branch* const branch = shard.participant().table().find(request.header.id);
+  return branch == nullptr || branch->state == Branch::State::kCommitted;
+}
+
 }  // namespace
 
 CommandResult TaskRunner::run_and_notify(Shard& shard, Call& call, const BasicConsistency& consistency,
@@ -147,7 +153,13 @@ CommandResult TaskRunner::run_branch_request(Task& task, Shard& shard, resp::Out
   // A run may reach this shard through its home before the subscription of its client's node does.
   environment.misses_invalidations =
       request.header.is_run && request.header.client != 0 && !shard.notices().notifies_caller();
+  const bool is_repeated = is_repeated_commit(request, shard);
   CommandResult result = shard.participant().handle(request, environment, out);
+  // Recovery may have committed the branch first. The client's reply must still follow the branch's notifications.
+  if (is_repeated && result.replied() && pending_.holds_any(shard.id())) {
+    result.outcome = TaskOutcome::kHeld;
+    result.completion.follows_commit = true;
+  }
   hold_or_publish(task, result);
   return result;
 }

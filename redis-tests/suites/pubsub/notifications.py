@@ -1,12 +1,14 @@
 """Keyspace notifications: the events of each command, in their order, as redis-server publishes them."""
 
 import itertools
+import select
 
 from compare.cases import split_words
 from compare.versions import in_older_words
+from testbed.differential.table_generator import PAYLOAD
 from testbed.harness import info, wait_for
 from testbed.marks import quick_among
-from testbed.resp import show
+from testbed.resp import Reply, show
 
 DIRECTIVE = "notify-keyspace-events"
 FLAGS = "KEg$lshzxetdmnA"
@@ -564,6 +566,47 @@ def test_every_shard_notifies(context):
             event = b"__keyevent@0__:" + (b"set" if flags == "E$" else b"del")
             messages = [subscriber.read().plain()[2:] for _ in keys]
             assert {channel for channel, _ in messages} == {event} and {key for _, key in messages} == keys, messages
+
+
+def test_misses_in_other_shards(context):
+    """Among these eight keys, no shard has them all."""
+    context.require_capstan()
+    missing = " ".join("abcdefgh")
+    script = [f"PFCOUNT {missing}", f"SUNION {missing}", f"BITOP OR to {missing}", f"ZUNIONSTORE to 8 {missing}",
+              *(f"COPY {key} to" for key in "abcdefgh"), "MSETNX i 1 j 1 k 1 l 1", "MSETNX i 1 m 1 n 1 o 1"]
+    servers = context.server({"shards": "4", "io-threads": "2"}), context.reference_server()
+    with Listener(servers[0], "Em") as ours, Listener(servers[1], "Em") as reference:
+        for line in script:
+            expect_same(sorted(ours.events(line.split())), sorted(reference.events(line.split())), line)
+            expect_same(*(each.client.call(*line.split()).raw for each in (ours, reference)), line)
+            ours.published(), reference.published()
+
+
+def test_a_restored_string_is_a_new_key(context):
+    ours, reference = listeners("En")
+    with ours, reference:
+        script = ["SET", "k", "v"], ["RESTORE", "k", 0, PAYLOAD, "REPLACE"]
+        expect_same(ours.events(*script), reference.events(*script), "RESTORE")
+
+
+def test_a_reply_follows_the_events_of_a_recovered_commit(context):
+    """The coordinator waits for a stalled subscriber, so recovery commits the other shard. Workers are by chance."""
+    context.require_capstan()
+    server = context.server({"shards": "2", "io-threads": "16", DIRECTIVE: "K$", "enable-debug-command": "yes"})
+    for attempt in range(2):
+        with server.connect() as writer, server.connect(3) as first, server.connect(3) as second:
+            first.call("SUBSCRIBE", "__keyspace@0__:b")  # of the coordinator shard
+            first.send("DEBUG", "SLEEP", 0.5)
+            server.call("PING")
+            writer.send("MSET", "a", attempt, "b", attempt)
+            wait_for(lambda: server.call("GET", "b").value == b"%d" % attempt, "the transaction is decided")
+            second.call("SUBSCRIBE", "__keyspace@0__:a")
+            second.send("DEBUG", "SLEEP", 1.5)
+            writer.read()
+            has_arrived = bool(second.buffer or select.select([second.socket], [], [], 0.6)[0])  # in its worker's turn
+            second.send("PING")
+            kinds = [reply.kind for reply in iter(second.read, Reply("+", b"PONG"))]
+            assert has_arrived or ">" not in kinds, "the event came after the reply"
 
 
 def served(listener, pop, push):
