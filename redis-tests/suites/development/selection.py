@@ -118,8 +118,11 @@ def test_ci_runs_every_test_once(context):
 
 def test_sanitize_runs_the_unit_tests_of_its_own_build(context):
     here = sample_tree(context)
+    suite = pathlib.Path(here.path("redis-tests/suites/random_settings.py"))
+    suite.write_text(SUITE.replace("test_long", "test_new_seeds"))
+    os.symlink("../release/bin", here.path("build/asan/bin"))
     here.succeeds("sanitize", "address")
-    assert events(here) == [f"asan/{letter}_test" for letter in "abcde"]
+    assert events(here) == [*(f"asan/{letter}_test" for letter in "abcde"), "long"]
 
 
 def test_debug_builds_and_runs_only_the_matching_tests(context):

@@ -3,6 +3,8 @@
 import binascii
 import contextlib
 import difflib
+import http.client
+import subprocess
 from typing import Any, Optional
 
 from compare.versions import in_older_words, is_mishandled, is_newer, reconciled
@@ -17,7 +19,8 @@ from testbed.harness import wait_for
 from testbed.resp import Closed, Connection, Reply, encode, show, to_bytes
 
 MARKER = b"end of the step"
-PATIENCE_S = 0.5  # for the replies to a step that may wait for ever, or get none
+# A step whose replies are not compared may wait for ever. Each one that does shortens the wait for the others.
+PATIENCE_S, SHORTEST_PATIENCE_S = 0.3, 0.03
 ALL_READERS = {**READERS, b"ReJSON-RL": lambda key: ("JSON.GET", key), b"MBbloom--": lambda key: ("BF.CARD", key)}
 
 
@@ -125,8 +128,6 @@ class Comparison:
         if deployment.archiver and deployment.archiver.process.poll() is not None:
             raise Fault("the backup has ended", deployment.archiver.log())
         expected = contents(deployment.reference, "STRONG" * (not deployment.reference.is_redis))
-        with deployment.node.connect() as client:
-            client.call("PING")
         self.clients[0].call("WAITSETTLED", 1000 * int(DEADLINE_S))
         if differing := differences(contents(deployment.node, "STRONG"), expected):
             raise Fault("other data", "\n".join(differing))
@@ -175,17 +176,26 @@ class Survival:
 
     def __init__(self, deployment: Deployment) -> None:
         self.deployment = deployment
+        self.patience_s = PATIENCE_S
 
     def run(self, step: Step) -> None:
+        try:
+            self.send(step)
+        except TimeoutError:
+            self.patience_s = max(self.patience_s * 0.8, SHORTEST_PATIENCE_S)
+        except (OSError, Closed, http.client.HTTPException):
+            pass
+
+    def send(self, step: Step) -> None:
         deployment = self.deployment
-        with contextlib.suppress(OSError, Closed, ValueError):
-            if step.form.startswith("http"):
-                post(deployment, step, PATIENCE_S)
-                return
-            with deployment.connect(deployment.node, deployment.setup.protocol) as client:
-                commands = [["SELECT", step.database], *requests(step, deployment.setup.protocol, True), ["QUIT"]]
-                client.send_raw(b"".join(encode(*words) for words in commands))
-                client.is_closed(PATIENCE_S)
+        if step.form.startswith("http"):
+            post(deployment, step, self.patience_s)
+            return
+        with deployment.connect(deployment.node, deployment.setup.protocol) as client:
+            commands = [["SELECT", step.database], *requests(step, deployment.setup.protocol, True), ["QUIT"]]
+            client.send_raw(b"".join(encode(*words) for words in commands))
+            if not client.is_closed(self.patience_s):
+                raise TimeoutError()
 
     def finish(self) -> None:
         def answers(node: Any) -> bool:
@@ -214,11 +224,10 @@ def fault_of(context: Any, case: Case) -> Optional[Fault]:
                 client.finish()
         except Fault as found:
             fault = found
-        except (AssertionError, OSError, Closed) as error:
+        except (AssertionError, OSError, Closed, http.client.HTTPException) as error:
             fault = Fault("no answer", "%r\n%s" % (error, context.logs()))
-            for node in deployment.nodes:  # its connections close before the process has ended
-                node.ask("PING") if hasattr(node, "ask") else None
-                with contextlib.suppress(Exception):
+            for node in deployment.nodes:  # a dying node closes its connections before it has ended
+                with contextlib.suppress(subprocess.TimeoutExpired):
                     node.process.wait(0.3)
         if deaths := deployment.deaths():
             fault = Fault("a node has died", deaths)

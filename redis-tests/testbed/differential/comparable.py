@@ -19,11 +19,11 @@ NOT_COMPARED = {"spop", "resolve", "wait", "waitaof", "waitsettled", "object|fre
 # The names of the normalisers in compare/normalise.py.
 NORMALISERS = {
     **MEASURED,
-    **dict.fromkeys(["HTTL", "HEXPIRETIME"], "near300"),
-    **dict.fromkeys(["TTL", "EXPIRETIME"], "near300"),
+    **dict.fromkeys(["TTL", "EXPIRETIME", "HTTL", "HEXPIRETIME"], "near300"),
     **dict.fromkeys(["PTTL", "PEXPIRETIME", "HPTTL", "HPEXPIRETIME"], "near300000"),
     **dict.fromkeys(["SMEMBERS", "SINTER", "SUNION", "SDIFF", "HKEYS", "HVALS"], "unordered"),
-    **dict.fromkeys(["GEORADIUS", "GEORADIUS_RO", "GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO", "GEOSEARCH"], "unordered"),
+    **dict.fromkeys(["GEORADIUS", "GEORADIUS_RO", "GEORADIUSBYMEMBER", "GEORADIUSBYMEMBER_RO"], "unordered"),
+    "GEOSEARCH": "unordered",
     **dict.fromkeys(["SRANDMEMBER", "HRANDFIELD", "ZRANDMEMBER", "RANDOMKEY", "DUMP"], "shape"),
     **dict.fromkeys(["KV.GET", "KV.PUT", "KV.DELETE", "VERSION", "SIBLINGS", "OBJECT"], "shape"),
     **dict.fromkeys(["SCAN", "HSCAN", "SSCAN", "ZSCAN", "JSON.DEBUG"], "type"),
@@ -48,7 +48,8 @@ def has_comparable_reply(words: Words) -> bool:
     if name in BLOCKING and "0.001" not in (str(words[-1]), str(words[1:2])[1:-1]):
         return False  # it might wait for ever
     if name.endswith(("RANDMEMBER", "RANDFIELD")):
-        return not any(len(option) > 4 and option.lstrip("-").isdigit() for option in options)  # Redis would run for long
+        # Redis would build a huge reply.
+        return not any(len(option) > 4 and option.lstrip("-").isdigit() for option in options)
     if name in ("ZRANK", "ZREVRANK"):
         return len(words) == 3 or "WITHSCORE" in options  # their arity is that of Redis 7.2
     if name.startswith("SORT"):
@@ -63,11 +64,11 @@ def may_block(words: Words) -> bool:
 
 
 def needs_strong(words: Words, has_streams: bool) -> bool:
-    """In a cluster, a weak level refuses these commands, and gives a stream's new entry another ID."""
+    """In a cluster, a weak level refuses these commands, chooses another ID for an entry, or rounds differently."""
     if words[0] in ("RENAME", "RENAMENX", "COPY", "MOVE"):
         return has_streams
     is_stream_write = words[0].startswith("X") and words[0] not in WEAK_STREAM_COMMANDS
-    return may_block(words) or is_stream_write or words[0] == "BF.LOADCHUNK"
+    return may_block(words) or is_stream_write or words[0] in ("BF.LOADCHUNK", "INCRBYFLOAT", "HINCRBYFLOAT")
 
 
 def fits(words: Words, form: str, directives: Mapping[str, str], is_restricted: bool) -> bool:

@@ -18,13 +18,14 @@ from testbed.monitoring.traces import collector
 from testbed.resp import Connection
 
 USER, PASSWORD = "restricted", "password"
-RULES = ["on", ">" + PASSWORD, "+@all", "-lcs", "-zdiff", "~[^g]*", "~", "%R~geo:small", "~geo:[lm]*", "resetchannels", "&news"]
+RULES = ["on", ">" + PASSWORD, "+@all", "-lcs", "-zdiff", "~[^g]*", "~", "%R~geo:small", "~geo:[lm]*",
+         "resetchannels", "&news"]
 # The directives that change a reply as they do in Redis, with Capstan's defaults.
 SHARED_DIRECTIVES = {"notify-keyspace-events": "", "proto-max-bulk-len": "64mb"}
 
 
 def compatible(program: str, directives: dict[str, Any]) -> dict[str, Any]:
-    """Drops each directive that the server refuses beside the earlier ones, such as a lease above the election timeout."""
+    """Drops each directive that the server refuses beside the earlier ones."""
     def accepts(some: dict[str, Any]) -> bool:
         words = [word for name, value in some.items() for word in ("--" + name, str(value))]
         cluster = ["--cluster", "me n1", "--cluster", "node n1 127.0.0.1:6379"]
@@ -120,7 +121,8 @@ class Deployment(contextlib.ExitStack):
             client = Connection(0, protocol=protocol, timeout=2 * DEADLINE_S, path=server.directives[port])
         else:
             tls = self.authority.client() if port == "tls-port" else None
-            client = Connection(server.directives.get(port, server.port), server.host, protocol, 2 * DEADLINE_S, tls=tls)
+            number = server.directives.get(port, server.port)
+            client = Connection(number, server.host, protocol, 2 * DEADLINE_S, tls=tls)
         if self.setup.is_restricted:
             client.call("AUTH", USER, PASSWORD)
         if server is self.node and "tracking" in self.setup.onlookers:

@@ -108,7 +108,7 @@ def drawable(may_refuse: bool) -> list[Directive]:
 
 
 def draw_directives(random: Random, may_refuse: bool) -> dict[str, str]:
-    """Some seeds change a few directives, and others most of them."""
+    """Some seeds change a few directives, and others most of them. Few refuse, or no command would get far."""
     share = random.choice([0.05, 0.2, 0.6])
     return {directive.name: draw_value(random, directive)
-            for directive in drawable(may_refuse) if random.random() < share}
+            for directive in drawable(may_refuse) if random.random() < (0.1 if directive.name in REFUSING else share)}

@@ -61,7 +61,8 @@ def post(deployment: Deployment, step: Step, timeout: float = 2 * DEADLINE_S) ->
         headers["Idempotency-Key"] = str(next(_tokens))
     if deployment.setup.is_restricted:
         headers["Authorization"] = "Basic " + base64.b64encode(b"%s:%s" % (USER.encode(), PASSWORD.encode())).decode()
-    connection = http.client.HTTPConnection(deployment.node.host, deployment.node.directives["http-port"], timeout)
+    connection = http.client.HTTPConnection(deployment.node.host, deployment.node.directives["http-port"],
+                                            timeout=timeout)
     try:
         connection.request("POST", "/command", json.dumps(body), headers)
         return json.loads(connection.getresponse().read())

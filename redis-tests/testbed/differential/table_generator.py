@@ -50,24 +50,24 @@ HOUR_S = 3600
 # The DUMP of the string "1".
 PAYLOAD = b"\x00\xc0\x01\x0a\x00\x26\x78\xe7\xb6\xd1\x01\x11\xfc"
 
-# The values of arguments, by their names. A name may be followed by a type or a group, which takes precedence.
+# The values of arguments, by their names. `name:type` and `name/group` take precedence.
 VALUES = {
     "seconds": [HOUR_S, 100 * HOUR_S, 0, -1],
     "milliseconds": [1000 * HOUR_S, 10**9, 0, -1],
     "ttl": [0, 0, 4 * 10**12, -1],
     "unix-time-seconds": [4 * 10**9, 41 * 10**8, 0],
     "unix-time-milliseconds": [4 * 10**12, 41 * 10**11, 0],
-    "timeout/integer milliseconds/stream": [1],
-    "timeout/double": [0.001],
+    "timeout:integer milliseconds/stream": [1],
+    "timeout:double": [0.001],
     "db destination-db index1 index2 index/connection": [0, 0, 1, 2],
-    "shard/integer other/integer": [0, 0, 1, 2, 3],
+    "shard:integer other:integer": [0, 0, 1, 2, 3],
     "node from to": ["n1", "n2", "n3"],
     "bit value/bitmap": [0, 1],
     "encoding": ["u8", "i5", "u63", "i64"],
     "value/string": MEMBERS + ["x" * 70000],
     "score increment/sorted-set": SCORES,
-    "increment/double float weight value/double": [1, 2, 0.5, 3],
-    "min/double max/double min/sorted-set max/sorted-set start/sorted-set stop/sorted-set": [0, 1, 2, -1, 7, 300, "(2"],
+    "increment:double float weight value:double": [1, 2, 0.5, 3],
+    "min:double max:double min/sorted-set max/sorted-set start/sorted-set stop/sorted-set": [0, 1, 2, -1, 7, 300, "(2"],
     "longitude latitude": [0, 13.3, 13.5, 38.1, 38.3],
     "radius width height": [0, 1, 30, 1000],
     "pattern": ["*", "*small", "#", "string:*", "hash:sma*->1", "nosort"],
@@ -159,7 +159,8 @@ def fill(prefix: str) -> list[Words]:
             "hll": [["PFADD", key, *range(count * 4)]],
             "bloom": [["BF.MADD", key, *numbers]],
             "json": [["JSON.SET", key, "$", '{"a":%s,"b":1,"c":"text","d":true}' % [*range(count * 2)]]],
-            "stream": [*(["XADD", key, each, "f", "v" * 60] for each in numbers[:100]), ["XGROUP", "CREATE", key, "g", 0],
+            "stream": [*(["XADD", key, each, "f", "v" * 60] for each in numbers[:100]),
+                       ["XGROUP", "CREATE", key, "g", 0],
                        ["XREADGROUP", "GROUP", "g", "g", "COUNT", 2, "STREAMS", key, ">"]],
         }[prefix]
     return commands
@@ -226,10 +227,7 @@ class TableGenerator(Generator):
             return [self.key_for(command)]
         if "lex" in command.name and name in ("min", "max"):
             return [self.random.choice(LEX_BOUNDS)]
-        if name == "value" and command.group == "string":
-            return [self.random.choice(VALUES_BY_NAME["value/string"])]
-        group = command.group if command.group != "string" else ""
-        for qualified in ("%s/%s" % (name, kind if kind != "string" else ""), "%s/%s" % (name, group), name):
+        for qualified in ("%s:%s" % (name, kind), "%s/%s" % (name, command.group), name):
             if qualified in VALUES_BY_NAME:
                 return [self.random.choice(VALUES_BY_NAME[qualified])]
         return [self.random.choice({"integer": INTEGERS, "unix-time": INTEGERS, "double": SCORES}.get(kind, MEMBERS))]
