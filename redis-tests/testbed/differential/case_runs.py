@@ -7,7 +7,6 @@ import http.client
 import subprocess
 from typing import Any, Optional
 
-from compare.versions import in_older_words, is_mishandled, is_newer, reconciled
 from testbed.backup.backup_tools import READERS
 from testbed.cluster import DEADLINE_S, wait_until_right
 from testbed.differential import comparable
@@ -54,8 +53,6 @@ class Comparison:
         return self.deployment.enter_context(self.deployment.connect(server, protocol))
 
     def run(self, step: Step) -> None:
-        if is_newer(self.deployment.reference) and any(map(is_mishandled, step.commands)):
-            return
         self.keys_of_errors.clear()
         if step.form.startswith("http"):
             self.compare_over_http(step)
@@ -100,10 +97,6 @@ class Comparison:
         for words, ours, theirs in zip(commands, got, expected):
             if theirs.is_error:
                 self.keys_of_errors.update(map(to_bytes, words))
-            if is_newer(self.deployment.reference):
-                if theirs.is_error:
-                    theirs = Reply("-", in_older_words(self.deployment.reference, theirs.value))
-                ours, theirs = reconciled(words, [], ours, theirs)
             if not comparable.same(words, ours, theirs):
                 raise Fault("another reply to %s" % words[0],
                             "\n    got      %s\n    expected %s %.500s" % (show(ours), show(theirs), source))

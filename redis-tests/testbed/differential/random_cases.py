@@ -4,6 +4,7 @@ import dataclasses
 from random import Random
 from typing import Any, NamedTuple
 
+from compare.versions import is_newer
 from testbed.differential import comparable, table_generator
 from testbed.differential.collection_generators import LargeHashes, Lists, Sets, SmallHashes
 from testbed.differential.directive_generator import draw_directives, event_classes
@@ -83,9 +84,13 @@ def draw_setup(random: Random) -> Setup:
 
 
 class CaseGenerator:
-    """The two servers only supply their command tables."""
+    """The two servers only supply their command tables.
+
+    A Redis after 7.0 has other errors and notifications than Capstan, so a plain node then takes its place.
+    """
 
     def __init__(self, plain: Server, redis: Server) -> None:
+        self.has_redis_7_0 = not is_newer(redis)
         table = table_generator.command_table(plain)
         compared = [command for command in table if comparable.has_comparable_effect(command)]
         self.tables = {NOBODY: table, PLAIN: compared, REDIS: table_generator.shared_with(redis, compared)}
@@ -93,6 +98,8 @@ class CaseGenerator:
     def draw(self, seed: int, steps: int) -> Case:
         random = Random(seed)
         setup = draw_setup(random)
+        if setup.reference == REDIS and not self.has_redis_7_0:
+            setup = dataclasses.replace(setup, reference=PLAIN)
         return Case(setup, StepGenerator(random, setup, self.tables[setup.reference]).steps(steps))
 
 
