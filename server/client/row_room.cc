@@ -51,7 +51,8 @@ bool RowRoom::must_evict_rows() const {
 bool RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
   expect(2 * need.bytes);
   // The regular purge may come too late, because a long evaluation delays it.
-  if (host_.settings().machine_memory != 0) purge_memory_near(host_.settings().machine_memory);
+  if (const uint64_t memory = host_.settings().machine_memory; memory != 0)
+    purge_memory_near(memory - std::min(memory, need.bytes));
   if (!need.can_postpone) {
     turns_.force_claim(need.bytes);
     return true;

@@ -62,7 +62,9 @@ void ScriptServices::configure(const Settings& settings) {
   engine_.set_limits({std::min(settings.script_blocking_limit_ms, silence_ms / 2), settings.script_memory_limit,
                       settings.script_time_limit_ms,
                       std::min(plan_memory(settings).scripts / host_.workers(), kMaxSharedBytes),
-                      settings.request_limit.bytes / 8 / host_.workers(), &host_.turn().memory_rules()});
+                      settings.request_limit.bytes / 8 / host_.workers(), &host_.turn().memory_rules(),
+                      &host_.shared().script_memory()});
+  host_.shared().script_memory().configure(settings.request_limit.bytes, settings.script_memory_limit, host_.workers());
 }
 
 void ScriptServices::script_called(const Call& call, int64_t elapsed_ns, std::string_view reply) {

@@ -14,6 +14,7 @@
 #include "server/client/client_mistakes.h"
 #include "server/memory/client_buffers.h"
 #include "server/memory/memory_ledger.h"
+#include "server/scripting/script_memory.h"
 #include "server/stats/command_log.h"
 
 namespace capstan {
@@ -69,6 +70,7 @@ class SharedClientState {
   };
   Counters& counters() { return counters_; }
   MemoryLedger& ledger() { return ledger_; }
+  scripting::ScriptMemory& script_memory() { return *script_memory_; }
 
   // How many workers have subscribers. It is counted before a subscription is answered: whoever publishes after that
   // answer finds it.
@@ -94,6 +96,7 @@ class SharedClientState {
   std::atomic<uint64_t> client_memory_{0};
   Counters counters_;
   MemoryLedger ledger_;
+  const std::shared_ptr<scripting::ScriptMemory> script_memory_ = std::make_shared<scripting::ScriptMemory>();
   // Every PUBLISH looks at it: not beside what changes all the time.
   alignas(64) std::atomic<uint32_t> subscribed_workers_{0};
   std::atomic<uint32_t> tracking_clients_{0};

@@ -8,6 +8,7 @@
 #include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
+#include "server/table/reply_limit.h"
 #include "server/table/request_guard.h"
 #include "server/table/router.h"
 
@@ -143,7 +144,7 @@ std::string_view CommandGateway::call(std::span<std::string_view> words, size_t 
   } else if (shard_->run(command) != Outcome::kDone) {
     return {};
   }
-  report_call(command, watch.lap_ns());
+  if (reply_.view() != kReplyOverLimit) report_call(command, watch.lap_ns());  // else the script is rolled back
   return reply_.view();
 }
 

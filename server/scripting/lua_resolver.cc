@@ -1,10 +1,12 @@
 #include "server/scripting/lua_resolver.h"
 
+#include <exception>
 #include <map>
 #include <memory>
 #include <vector>
 
 #include "resp/number.h"
+#include "server/eval/memory_meter.h"
 #include "server/process/log.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/lua/sandbox.h"
@@ -17,13 +19,24 @@ namespace {
 constexpr uint64_t kResolverPolls = 200'000;
 constexpr int64_t kResolverTimeMs = 1000;
 constexpr size_t kResolverMemoryBytes = 128 << 20;
+constexpr size_t kResolverRetainedBytes = 1 << 20;
 
 // Separate from the scripts' sandbox, because a redis.call may meet a conflict.
 class ResolverSandbox {
  public:
+  ResolverSandbox() {
+    rules_.on_growth = [this](const MemoryNeed& need) { return command_has_room(need); };
+  }
+
   // Calls `use` with the compiled script on the stack.
   Result<> with_script(const std::string& source, absl::FunctionRef<void(lua_State*)> use) {
-    sandbox_.set_limits({coarse_ms() + kResolverTimeMs, kResolverMemoryBytes, kResolverPolls});
+    watcher_ = static_cast<MemoryWatcher*>(resp::growth_watcher);
+    sandbox_.set_limits({.deadline_ms = coarse_ms() + kResolverTimeMs,
+                         .memory_bytes = kResolverMemoryBytes,
+                         .polls = kResolverPolls,
+                         .memory_rules = &rules_,
+                         .can_postpone = true,
+                         .retained_bytes = kResolverRetainedBytes});
     sandbox_.seed_random(0);
     return sandbox_.protect([&](lua_State* lua) {
       auto found = compiled_.find(source);
@@ -37,10 +50,28 @@ class ResolverSandbox {
   }
   bool prepare_for_reuse() { return sandbox_.prepare_for_reuse(); }
 
+  size_t used_bytes() const { return sandbox_.used_bytes(); }
+  // What the command's MemoryWatcher has thrown in order to end the command, if anything.
+  std::exception_ptr take_interruption() { return std::exchange(interruption_, nullptr); }
+
  private:
+  // The script's memory is part of the command that has met the conflict. Lua would catch the watcher's exception.
+  bool command_has_room(const MemoryNeed& need) try {
+    if (watcher_ != nullptr) watcher_->check({.bytes = need.bytes - sandbox_.allocated_bytes()}, 0);
+    return true;
+  } catch (...) {
+    interruption_ = std::current_exception();
+    return false;
+  }
+
+  MemoryRules rules_;
+  MemoryWatcher* watcher_ = nullptr;
+  std::exception_ptr interruption_;
   Sandbox sandbox_;
   std::map<std::string, int> compiled_;
 };
+
+thread_local std::unique_ptr<ResolverSandbox> resolver_sandbox;
 
 std::string call_resolver(lua_State* lua, std::string_view key, std::span<const Sibling> siblings) {
   std::vector<std::string_view> values;
@@ -71,14 +102,18 @@ Result<> check_lua_resolver(std::string_view source) {
 
 std::optional<std::string> run_lua_resolver(const std::string& source, std::string_view key,
                                             std::span<const Sibling> siblings) {
-  thread_local std::unique_ptr<scripting::ResolverSandbox> sandbox;
+  std::unique_ptr<scripting::ResolverSandbox>& sandbox = scripting::resolver_sandbox;
   if (!sandbox) sandbox = std::make_unique<scripting::ResolverSandbox>();
   std::optional<std::string> merged;
   const Result<> ran =
       sandbox->with_script(source, [&](lua_State* lua) { merged = scripting::call_resolver(lua, key, siblings); });
+  const std::exception_ptr interruption = sandbox->take_interruption();
   if (!sandbox->prepare_for_reuse()) sandbox.reset();
+  if (interruption) std::rethrow_exception(interruption);
   if (!ran) scripting::log_resolver_failure(ran.error().message);
   return merged;
 }
+
+size_t lua_resolver_bytes() { return scripting::resolver_sandbox ? scripting::resolver_sandbox->used_bytes() : 0; }
 
 }  // namespace capstan

@@ -34,12 +34,15 @@ Result<> PausingScript::run(Call& call, const ScriptShard& shard, absl::Function
                                        .pauser = this,
                                        .pause_at_ms = started_ms_ + kPausingSliceMs,
                                        .memory_rules = limits.memory_rules,
-                                       .retained_bytes = limits.retained_bytes},
+                                       .retained_bytes = limits.retained_bytes,
+                                       .node_memory = limits.node_memory,
+                                       .claim = &host_.script_claim()},
                                       evaluate);
   if (progress_ && progress_->killed) return script_killed_error();
   if (exceeded == Exceeded::kTime) return script_time_error(limit_ms_);
   if (exceeded == Exceeded::kMemory) return script_memory_error();
   if (exceeded == Exceeded::kRequestLimit) return own_->refusal();
+  if (exceeded == Exceeded::kCrowdedOut) host_.wait_for_claim();
   // The script's own reply may have stopped the request.
   if (exceeded == Exceeded::kNothing && call.eval().memory().is_stopped())
     return Error{ErrorCode::kInvalid, call.eval().memory().error()};

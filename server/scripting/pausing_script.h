@@ -19,6 +19,10 @@ class PausingHost {
   virtual void extend_deadline() = 0;
   // Aborts the transaction, which then waits for its turn. Returns false if this is its turn.
   virtual bool give_way() = 0;
+  // It lasts through all attempts of the request.
+  virtual scripting::ScriptClaim& script_claim() = 0;
+  // Aborts the transaction, which starts again when its claim waits no more.
+  virtual void wait_for_claim() = 0;
 
  protected:
   ~PausingHost() = default;

@@ -66,11 +66,12 @@ bool run_command(lua_State* lua) {
   MemoryMeter& meter = gateway.evaluation().memory();
   if (sandbox.allocated_bytes() >= MemoryRules::kFirstReportedBytes) meter.set_allocated(sandbox.allocated_bytes());
   std::string_view reply;
-  const auto call = [&] { reply = gateway.call({words.data(), words.size()}, sandbox.memory_limit()); };
+  const auto call = [&] { reply = gateway.call({words.data(), words.size()}, sandbox.max_reply_bytes()); };
   gateway.may_store_edits(words[0]) ? sandbox.run_discounted(call) : call();
   if (meter.is_stopped()) sandbox.stop_request(meter.error(), meter.is_postponed());
   if (reply.empty()) sandbox.interrupt();
-  sandbox.require_memory(lua, reply == kReplyOverLimit ? sandbox.memory_limit() : reply.size());
+  if (reply == kReplyOverLimit) sandbox.refuse_reply();
+  sandbox.require_memory(lua, reply.size());
   lua_settop(lua, 0);
   push_reply(lua, reply);
   return reply[0] != '-';
@@ -103,6 +104,7 @@ int redis_status_reply(lua_State* lua) {
 // The first word is the error code, unless it is the only word.
 int redis_error_reply(lua_State* lua) {
   if (!has_one_string(lua)) return return_field(lua, "err", kNotOneString);
+  Sandbox::of(lua).before_allocating(lua, 2 * lua_objlen(lua, 1));
   std::string text = lua_tostring(lua, 1);
   if (text.starts_with('-')) text.erase(0, 1);
   text.erase(text.find_last_not_of("\r\n") + 1);

@@ -87,11 +87,7 @@ class LuaToReply {
 
   void write_value(int index, int depth) {
     const int type = lua_type(lua_, index);
-    // A buffer that grows is copied.
-    const size_t bytes = type == LUA_TSTRING ? lua_objlen(lua_, index) : 0;
-    const size_t written = writer_.position() - start_;
-    const bool grows = writer_.out().size() + bytes + kRoomForHeaders > writer_.out().capacity();
-    Sandbox::of(lua_).require_memory(lua_, grows ? std::max(bytes, written) : 0, written);
+    require_room(type == LUA_TSTRING ? lua_objlen(lua_, index) : 0);
     switch (type) {
       case LUA_TSTRING:
         return writer_.bulk(check_text(lua_, index));
@@ -114,14 +110,28 @@ class LuaToReply {
  private:
   static constexpr size_t kRoomForHeaders = 64;
 
+  // A buffer that grows is copied.
+  void require_room(size_t bytes) {
+    const size_t written = writer_.position() - start_;
+    const bool grows = writer_.out().size() + bytes + kRoomForHeaders > writer_.out().capacity();
+    Sandbox::of(lua_).require_memory(lua_, grows ? std::max(bytes, written) : 0, written);
+  }
+
+  // Pushes a field that is a string, and that is about to be written.
+  bool push_text_field(int table, std::string_view name) {
+    if (!push_field(lua_, table, name, LUA_TSTRING)) return false;
+    require_room(lua_objlen(lua_, -1));
+    return true;
+  }
+
   void write_table(int table, int depth) {
     const int field = lua_gettop(lua_) + 1;
-    if (push_field(lua_, table, "err", LUA_TSTRING)) return writer_.error(lua_tostring(lua_, field));
-    if (push_field(lua_, table, "ok", LUA_TSTRING)) return writer_.simple(lua_tostring(lua_, field));
+    if (push_text_field(table, "err")) return writer_.error(lua_tostring(lua_, field));
+    if (push_text_field(table, "ok")) return writer_.simple(lua_tostring(lua_, field));
     if (push_field(lua_, table, "double", LUA_TNUMBER)) return writer_.real(lua_tonumber(lua_, field));
-    if (push_field(lua_, table, "big_number", LUA_TSTRING)) return writer_.big_number(check_text(lua_, field));
+    if (push_text_field(table, "big_number")) return writer_.big_number(check_text(lua_, field));
     if (push_field(lua_, table, "verbatim_string", LUA_TTABLE) && push_field(lua_, field, "format", LUA_TSTRING) &&
-        push_field(lua_, field, "string", LUA_TSTRING)) {
+        push_text_field(field, "string")) {
       std::string format(check_text(lua_, -2).substr(0, 3));
       format.resize(3, ' ');
       return writer_.verbatim(format, check_text(lua_, -1));

@@ -57,6 +57,7 @@ Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, c
   const int64_t started_ms = coarse_ms();
   const unsigned attempts = state ? progress_of(state)->attempts : 0;
   if (state && progress_of(state)->killed) return script_killed_error();
+  if (state && progress_of(state)->claim.is_waiting()) return Outcome::kAgain;
   if (attempts > 0 && started_ms < retry_at_ms_) return Outcome::kAgain;
   if (attempts == kAttempts) return script_time_error(limits_.time_ms);
   int64_t& used_ms = used_ms_[state != nullptr];
@@ -66,20 +67,24 @@ Result<Outcome> ScriptEngine::run_if_due(std::unique_ptr<CommandState>& state, c
   const int64_t time_ms = may_pause ? std::min(slice_ms(0), kFirstSliceMs) : slice_ms(attempts);
   ScriptShard limited = shard;
   limited.reach.long_runs = may_pause;
+  scripting::ScriptClaim first_claim;
+  scripting::ScriptClaim& claim = state ? progress_of(state)->claim : first_claim;
   const Exceeded exceeded = run(limited,
                                 {.deadline_ms = started_ms + time_ms,
                                  .memory_bytes = limits_.memory_bytes,
                                  .memory_rules = limits_.memory_rules,
                                  .can_postpone = true,
-                                 .retained_bytes = limits_.retained_bytes},
+                                 .retained_bytes = limits_.retained_bytes,
+                                 .node_memory = limits_.node_memory,
+                                 .claim = &claim},
                                 evaluate);
   used_ms += coarse_ms() - started_ms;
   if (exceeded == Exceeded::kNothing) return Outcome::kDone;
   if (exceeded == Exceeded::kMemory) return script_memory_error();
   if (exceeded == Exceeded::kRequestLimit) return refusal();
-  if (exceeded == Exceeded::kPostponed) return Outcome::kAgain;
-  if (exceeded == Exceeded::kInterrupted || may_pause) return Outcome::kSpan;
-  note_interruption(progress_of(state), started_ms);
+  if (exceeded == Exceeded::kInterrupted || (may_pause && exceeded != Exceeded::kPostponed)) return Outcome::kSpan;
+  if (!state) progress_of(state)->claim = std::move(first_claim);
+  if (exceeded == Exceeded::kTime) note_interruption(progress_of(state), started_ms);
   return Outcome::kAgain;
 }
 
@@ -95,6 +100,7 @@ Exceeded ScriptEngine::run(const ScriptShard& shard, const scripting::SandboxLim
   const Exceeded exceeded = interpreter_->sandbox().exceeded();
   if (exceeded == Exceeded::kRequestLimit) refusal_ = interpreter_->sandbox().refusal();
   if (!interpreter_->prepare_for_reuse()) interpreter_.reset();
+  if (limits.claim != nullptr) limits.claim->end_run();
   return exceeded;
 }
 

@@ -13,6 +13,7 @@
 #include "base/result.h"
 #include "server/scripting/script_host.h"
 #include "server/scripting/script_limits.h"
+#include "server/scripting/script_memory.h"
 #include "server/table/call.h"
 
 namespace capstan {
@@ -37,6 +38,7 @@ class ScriptEngine {
     size_t shared_bytes = SIZE_MAX;    // of all paused scripts and idle interpreters
     size_t retained_bytes = SIZE_MAX;  // of an interpreter between scripts, with its compiled code
     const MemoryRules* memory_rules = nullptr;
+    scripting::ScriptMemory* node_memory = nullptr;  // with memory_rules
   };
   // A command or transaction between two attempts.
   struct Progress {
@@ -45,6 +47,7 @@ class ScriptEngine {
     bool may_pause = true;  // else it restarts, whatever ScriptReach::long_runs says
     int64_t started_ms = 0;
     std::vector<std::string> function_call;  // the FCALL that was interrupted, if it was one
+    scripting::ScriptClaim claim;
   };
 
   explicit ScriptEngine(ScriptHost& host);

@@ -10,6 +10,9 @@ struct MemoryRules;
 
 namespace capstan::scripting {
 
+class ScriptClaim;
+class ScriptMemory;
+
 class Pauser {
  public:
   // Lets other work run, and calls Sandbox::continue_until(). Returns false to interrupt the script.
@@ -28,6 +31,8 @@ struct SandboxLimits {
   const MemoryRules* memory_rules = nullptr;  // they apply besides memory_bytes
   bool can_postpone = false;                  // see MemoryNeed
   size_t retained_bytes = SIZE_MAX;           // after the script; at most a quarter of memory_bytes in any case
+  ScriptMemory* node_memory = nullptr;        // it needs memory_rules and a claim
+  ScriptClaim* claim = nullptr;
 };
 
 enum class Exceeded : uint8_t {
@@ -37,6 +42,7 @@ enum class Exceeded : uint8_t {
   kInterrupted,
   kRequestLimit,  // the node has too little memory for the request
   kPostponed,     // the node has to make room first
+  kCrowdedOut,    // the script has to start again once its ScriptClaim has a reservation
 };
 
 }  // namespace capstan::scripting

@@ -9,6 +9,7 @@
 
 #include "server/execution/executor_host.h"
 #include "server/execution/task.h"
+#include "server/scripting/script_memory.h"
 #include "server/table/router.h"
 
 namespace capstan {
@@ -54,6 +55,7 @@ struct SpanningRequest {
   bool may_batch = false;
   bool has_large_script = false;  // an attempt has lacked memory; such requests run one at a time
   bool awaits_turn = false;       // the attempt was aborted because its replies outgrew its turn
+  scripting::ScriptClaim script_claim;
 
   // An earlier attempt has failed with this error, and the next one only stores it for the request's ID.
   std::string error_to_remember;

@@ -196,6 +196,12 @@ bool TransactionAttempt::give_way() {
   return true;
 }
 
+void TransactionAttempt::wait_for_claim() {
+  if (!is_executing()) return;
+  services_.timeouts.note_progress(*requests_[0]->task, services_.host.turn.monotonic_now_ms());
+  coordinator_.header().is_run ? return_run() : retry();
+}
+
 int64_t TransactionAttempt::least_time_left_ms() const {
   int64_t least_ms = INT64_MAX;
   for (const auto& each : requests_) least_ms = std::min(least_ms, services_.timeouts.lock_time_left_ms(*each->task));

@@ -58,6 +58,8 @@ class TransactionAttempt final : private ProgramHost {
   bool yield() override;
   void extend_deadline() override;
   bool give_way() override;
+  scripting::ScriptClaim& script_claim() override { return requests_[0]->script_claim; }
+  void wait_for_claim() override;
   void retry() override;
   void add_events(uint32_t position, std::string events) override {
     coordinator_.add_events(position, std::move(events));

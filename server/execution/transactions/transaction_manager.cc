@@ -111,8 +111,9 @@ void TransactionManager::check_periodically(int64_t now_ms) {
     Task& task = *request->task;
     const bool awaits_credit =
         request->attempts == 0 && task.consistency.has_default_timeout && shards_.peek(task.shard).overloaded();
-    if (awaits_credit || (request->has_large_script && running_.contains(large_script_)))
-      timeouts_.note_progress(task, now_ms);
+    const bool awaits_memory =
+        request->script_claim.is_waiting() || (request->has_large_script && running_.contains(large_script_));
+    if (awaits_credit || awaits_memory) timeouts_.note_progress(task, now_ms);
   }
   const auto is_overdue = [this, now_ms](const SpanningRequest& each) {
     return timeouts_.lock_time_left_ms(*each.task) < 0 ||

@@ -74,12 +74,14 @@ void TransactionQueue::add(std::unique_ptr<SpanningRequest> request) {
 }
 
 std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t now_ms, Capacity capacity) {
+  constexpr int64_t kClaimPollMs = 2;
   std::vector<Batch> batches;
   std::vector<const SpanningRequest*> passed_over;
   next_start_ms_ = INT64_MAX;
   for (auto at = waiting_.begin(); at != waiting_.end();) {
     const SpanningRequest& request = **at++;
-    const int64_t due_ms = std::max(request.not_before_ms, shares_commits(request) ? runs_wait_until_ms_ : 0);
+    int64_t due_ms = std::max(request.not_before_ms, shares_commits(request) ? runs_wait_until_ms_ : 0);
+    if (request.script_claim.is_waiting()) due_ms = now_ms + kClaimPollMs;
     if (due_ms > now_ms) {
       next_start_ms_ = std::min(next_start_ms_, due_ms);
       continue;

@@ -27,12 +27,12 @@ constexpr const char* kJsonArraySettingName = "decode_array_with_array_mt";
 class JsonSize {
  public:
   explicit JsonSize(lua_State* lua) : lua_(lua) {}
-  size_t bytes() const { return bytes_; }
+  size_t bytes() const { return bytes_ + escape_bytes_; }
   bool has_marked_arrays() const { return has_marked_arrays_; }
 
   void add_value(int index, int depth) {
     constexpr size_t kScalarBytes = 24;
-    add(lua_type(lua_, index) == LUA_TSTRING ? lua_objlen(lua_, index) + 3 : kScalarBytes);
+    lua_type(lua_, index) == LUA_TSTRING ? add_string(index) : add(kScalarBytes);
     if (lua_istable(lua_, index)) add_table(index, depth + 1);
   }
 
@@ -40,6 +40,19 @@ class JsonSize {
   void add(size_t more) {
     bytes_ += more;
     if (bytes_ > kMaxJsonBytes) luaL_error(lua_, "Cannot serialise, the JSON text would be too large");
+  }
+
+  // The escapes of a short text are not worth a pass over it.
+  void add_string(int index) {
+    constexpr size_t kShortTextBytes = 64 << 10;
+    add(lua_objlen(lua_, index) + 3);
+    if (bytes_ <= kShortTextBytes) return;
+    size_t escape_bytes = 0;
+    for (const char c : check_text(lua_, index)) {
+      const bool is_short = c == '"' || c == '\\' || c == '/' || (c >= '\b' && c <= '\r' && c != '\v');
+      escape_bytes += is_short ? 1 : static_cast<unsigned char>(c) < ' ' || c == '\x7f' ? 5 : 0;
+    }
+    escape_bytes_ += escape_bytes;
   }
 
   void add_table(int table, int depth) {
@@ -55,7 +68,7 @@ class JsonSize {
     double highest_index = 0;
     for (lua_pushnil(lua_); lua_next(lua_, table) != 0; lua_pop(lua_, 1), ++entries) {
       if (lua_type(lua_, -2) == LUA_TNUMBER) highest_index = std::max(highest_index, lua_tonumber(lua_, -2));
-      if (lua_type(lua_, -2) == LUA_TSTRING) add(lua_objlen(lua_, -2) + 3);
+      if (lua_type(lua_, -2) == LUA_TSTRING) add_string(-2);
       add_value(lua_gettop(lua_), depth);
     }
     if (highest_index > entries) add_gaps(entries, std::min<double>(highest_index, INT32_MAX));
@@ -73,11 +86,12 @@ class JsonSize {
 
   lua_State* const lua_;
   size_t bytes_ = 0;
+  size_t escape_bytes_ = 0;
   bool has_marked_arrays_ = false;
 };
 
 int run_cjson(lua_State* lua, size_t memory_bytes) {
-  Sandbox::of(lua).require_memory(lua, memory_bytes);
+  Sandbox::of(lua).before_allocating(lua, memory_bytes);
   const Sandbox::Uninterrupted uninterrupted(Sandbox::of(lua));
   return lua_tocfunction(lua, kJsonOriginal)(lua);
 }
@@ -94,17 +108,20 @@ int guard_json_encode(lua_State* lua) {
 
 int guard_json_decode(lua_State* lua) {
   constexpr size_t kBytesPerValue = 64;
+  constexpr size_t kMoreBytesPerObject = 48;
   luaL_argcheck(lua, lua_gettop(lua) == 1, 1, "expected 1 argument");
   const std::string_view text = check_text(lua, 1);
   luaL_argcheck(lua, text.size() <= kMaxJsonBytes, 1, "the JSON text is too large");
   const size_t values =
       std::count_if(text.begin(), text.end(), [](char c) { return c == ',' || c == '[' || c == ':'; });
-  const size_t memory_bytes = 2 * text.size() + kBytesPerValue * values;
+  const size_t objects = std::count(text.begin(), text.end(), '{');
+  const size_t memory_bytes = 2 * text.size() + kBytesPerValue * values + kMoreBytesPerObject * objects;
   run_cjson(lua, memory_bytes);  // errors name positions in the original text
   lua_getupvalue(lua, kJsonArraySetting, 1);
   const bool marks_arrays = lua_toboolean(lua, -1) != 0;
   lua_pop(lua, 1);
   if (!marks_arrays) return 1;
+  Sandbox::of(lua).before_allocating(lua, 2 * text.size());
   push_text(lua, pad_json_arrays(text));
   lua_replace(lua, 1);
   lua_settop(lua, 1);

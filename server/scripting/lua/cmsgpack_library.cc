@@ -58,7 +58,7 @@ class MsgpackEncoder {
 
   void add_string(std::string_view text) {
     text.size() < 32 ? add(kFixString + text.size()) : add_narrowest(kString8, 1, text.size(), text.size());
-    out_ += text;
+    Sandbox::append(lua_, out_, text);
   }
 
   void add_number(double number) {

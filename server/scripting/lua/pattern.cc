@@ -55,8 +55,10 @@ PatternMatcher::PatternMatcher(lua_State* lua, std::string_view subject, std::st
     : lua_(lua), subject_(subject) {
   if (pattern.size() > kMaxPatternBytes) luaL_error(lua, "pattern too complex");
   std::string_view rest = pattern.substr(0, pattern.find('\0'));
-  while (!rest.empty() && (items_.empty() || items_.back().kind != Kind::kMalformed))
+  while (!rest.empty() && (items_.empty() || items_.back().kind != Kind::kMalformed)) {
+    if (items_.size() == items_.capacity()) Sandbox::of(lua).before_allocating(lua, items_.size() * sizeof(Item));
     items_.push_back(parse_item(rest));
+  }
   items_.push_back({Kind::kMark});
 }
 

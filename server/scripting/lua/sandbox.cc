@@ -12,13 +12,13 @@
 #include "server/scripting/lua/libraries.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/lua/readonly_table.h"
+#include "server/scripting/script_memory.h"
 
 namespace capstan::scripting {
 namespace {
 
 // Few, because one instruction may concatenate or compare very long strings.
 constexpr int kInstructionsPerPoll = 50;
-constexpr size_t kAllocatedBytesPerCheck = 64 << 10;
 // Far below the sizes at which the lexer's counters overflow (CVE-2025-46819).
 constexpr size_t kMaxSourceBytes = 16 << 20;
 
@@ -58,6 +58,7 @@ std::string location_of_error(lua_State* lua) {
 
 Sandbox::Sandbox() : lua_(lua_newstate(&Sandbox::allocate, this)) {
   CHECK(lua_ != nullptr);
+  lua_atpanic(lua_, &Sandbox::on_unprotected_error);
   seed_random(static_cast<uint32_t>(monotonic_ns()));
   intern_unprotected_messages(lua_);
   open_standard_libraries(lua_);
@@ -124,6 +125,7 @@ uint32_t Sandbox::next_random() {
 
 void Sandbox::set_limits(const Limits& limits) {
   limits_ = limits;
+  initial_bytes_ = used_bytes_;
   thread_baseline_ = thread_allocated_bytes() - static_cast<int64_t>(used_bytes_);
   discounted_bytes_ = discounted_ms_ = 0;
   allocated_bytes_ = reported_bytes_ = 0;
@@ -149,7 +151,7 @@ void Sandbox::check_limits(size_t more_bytes, size_t outside_bytes) {
     exceeded_ = Exceeded::kMemory;
   } else if (limits_.polls == 0 || coarse_ms() - discounted_ms_ * 3 / 4 > limits_.deadline_ms) {
     exceeded_ = Exceeded::kTime;
-  } else if (allocated_bytes_ + more_bytes >= MemoryRules::kFirstReportedBytes) [[unlikely]] {
+  } else if (allocated_bytes_ + more_bytes > ScriptClaim::kFreeBytes) [[unlikely]] {
     check_memory_rules(allocated_bytes_ + more_bytes);
   }
 }
@@ -157,11 +159,30 @@ void Sandbox::check_limits(size_t more_bytes, size_t outside_bytes) {
 void Sandbox::check_memory_rules(uint64_t needed_bytes) {
   const MemoryRules* const rules = limits_.memory_rules;
   if (rules == nullptr) return;
-  if (needed_bytes > rules->limit.bytes) {
-    stop_request(rules->limit.error(needed_bytes), false);
-  } else if (!rules->report({needed_bytes, limits_.can_postpone}, reported_bytes_)) {
-    stop_request({}, true);
+  if (needed_bytes > rules->limit.bytes) return stop_request(rules->limit.error(needed_bytes), false);
+  const uint64_t grown_bytes = needed_bytes - std::min<uint64_t>(needed_bytes, initial_bytes_);
+  if (limits_.node_memory != nullptr && !limits_.claim->grow(*limits_.node_memory, grown_bytes)) {
+    exceeded_ = Exceeded::kCrowdedOut;
+    return;
   }
+  // A script that can pause waits here while the node makes room, even in the middle of an allocation.
+  const bool can_pause = limits_.pauser != nullptr;
+  while (!rules->report({needed_bytes, limits_.can_postpone || can_pause}, reported_bytes_)) {
+    if (!can_pause || !limits_.pauser->pause()) return stop_request({}, true);
+    reported_bytes_ = 0;
+  }
+}
+
+// The commands of a script that pauses cannot be postponed, so their large replies need a reservation in advance.
+size_t Sandbox::max_reply_bytes() const {
+  if (limits_.pauser == nullptr || limits_.node_memory == nullptr) return limits_.memory_bytes;
+  return std::min<uint64_t>(limits_.memory_bytes, limits_.claim->max_unchecked_bytes(*limits_.node_memory));
+}
+
+void Sandbox::refuse_reply() {
+  if (exceeded_ != Exceeded::kNothing) return;
+  exceeded_ = max_reply_bytes() == limits_.memory_bytes ? Exceeded::kMemory : Exceeded::kCrowdedOut;
+  if (exceeded_ == Exceeded::kCrowdedOut) limits_.claim->reserve(*limits_.node_memory);
 }
 
 void Sandbox::stop_request(std::string_view error, bool is_postponed) {
@@ -174,29 +195,54 @@ void Sandbox::poll(lua_State* lua) { require_memory(lua, 0); }
 
 void Sandbox::require_memory(lua_State* lua, size_t bytes, size_t outside_bytes) {
   --limits_.polls;
+  polled_thread_ = lua;
   const bool pauses =
       limits_.pauser != nullptr && exceeded_ == Exceeded::kNothing && coarse_ms() >= limits_.pause_at_ms;
   if (pauses && !limits_.pauser->pause()) interrupt();
   check_limits(bytes, outside_bytes);
-  // This allocation fails. Unlike lua_error(), that calls no xpcall handler, which would run with the hook disabled.
+  unwind_if_exceeded(lua);
+}
+
+void Sandbox::before_allocating(lua_State* lua, size_t bytes) {
+  check_allocation(bytes);
+  unwind_if_exceeded(lua);
+}
+
+void Sandbox::retain(lua_State* lua, size_t bytes) {
+  before_allocating(lua, bytes);
+  used_bytes_ += bytes;
+}
+
+// This allocation fails. Unlike lua_error(), that calls no xpcall handler, which would run with the hook disabled.
+void Sandbox::unwind_if_exceeded(lua_State* lua) const {
   if (exceeded_ != Exceeded::kNothing) lua_newuserdata(lua, 0);
 }
 
-bool Sandbox::may_grow(size_t old_size, size_t size) {
-  unchecked_bytes_ += size - old_size;
-  if (unchecked_bytes_ >= kAllocatedBytesPerCheck) {
-    unchecked_bytes_ = 0;
-    check_limits(size - old_size);
-  }
-  if (exceeded_ == Exceeded::kNothing || !interruptible_) return true;
-  // Lua grows the stack of a suspended coroutine outside a protected call. The next poll stops the script instead.
-  constexpr size_t kStackSlackBytes = 256 << 10;
-  return old_size != 0 && size <= 2 * old_size + kStackSlackBytes;
+// Resuming a coroutine grows its stack outside a protected call. If that fails, Lua ends the coroutine and calls this
+// function, and would exit if it returned. The call hook of resume has just polled, so the error goes to that caller.
+int Sandbox::on_unprotected_error(lua_State* lua) {
+  const Sandbox& sandbox = of(lua);
+  if (lua != sandbox.lua_ && lua != sandbox.polled_thread_) sandbox.unwind_if_exceeded(sandbox.polled_thread_);
+  CHECK(false, "Lua raises errors only in protected calls");
+  return 0;
+}
+
+// The node learns of a large block even if the script has been larger before. The allocator may still hold the freed
+// pages, and the cache may have grown again.
+void Sandbox::check_allocation(size_t bytes) {
+  unchecked_bytes_ += bytes;
+  if (unchecked_bytes_ < kAllocatedBytesPerCheck) return;
+  unchecked_bytes_ = 0;
+  if (bytes >= MemoryRules::kFirstReportedBytes) reported_bytes_ = 0;
+  check_limits(bytes);
 }
 
 void* Sandbox::allocate(void* self, void* block, size_t old_size, size_t size) {
   Sandbox& sandbox = *static_cast<Sandbox*>(self);
-  if (size > old_size && !sandbox.may_grow(old_size, size)) return nullptr;
+  if (size > old_size) {
+    sandbox.check_allocation(size - old_size);
+    if (sandbox.exceeded_ != Exceeded::kNothing && sandbox.interruptible_) return nullptr;
+  }
   void* resized = nullptr;
   if (size == 0) {
     std::free(block);
@@ -211,10 +257,12 @@ void* Sandbox::allocate(void* self, void* block, size_t old_size, size_t size) {
 bool Sandbox::prepare_for_reuse() {
   constexpr size_t kToleratedGarbageBytes = 8 << 20;
   limits_.pauser = nullptr;
+  limits_.node_memory = nullptr;
   if (exceeded_ == Exceeded::kInterrupted) exceeded_ = Exceeded::kNothing;
   if (exceeded_ != Exceeded::kNothing) return false;
   const size_t most_retained = std::min(limits_.memory_bytes / 4, limits_.retained_bytes);
-  if (used_bytes_ <= std::min(2 * live_bytes_ + kToleratedGarbageBytes, 2 * most_retained)) return true;
+  const size_t tolerated_garbage = std::min(kToleratedGarbageBytes, most_retained / 4);
+  if (used_bytes_ <= std::min(2 * live_bytes_ + tolerated_garbage, 2 * most_retained)) return true;
   limits_ = {};
   const Result<> collected = protect([](lua_State* lua) { lua_gc(lua, LUA_GCCOLLECT, 0); });
   live_bytes_ = used_bytes_;
@@ -226,11 +274,12 @@ bool Sandbox::prepare_for_reuse() {
 int Sandbox::describe_error(lua_State* lua) {
   Sandbox& sandbox = of(lua);
   sandbox.error_location_ = location_of_error(lua);
-  if (!lua_istable(lua, 1)) {
-    sandbox.error_.assign("ERR ").append(lua_isstring(lua, 1) ? lua_tostring(lua, 1) : luaL_typename(lua, 1));
-  } else if (push_field(lua, 1, "err", LUA_TSTRING)) {
-    sandbox.error_ = lua_tostring(lua, -1);
-  }
+  const bool is_table = lua_istable(lua, 1);
+  if (is_table && !push_field(lua, 1, "err", LUA_TSTRING)) return 1;
+  const std::string_view text = lua_isstring(lua, -1) ? lua_tostring(lua, -1) : luaL_typename(lua, -1);
+  constexpr size_t kCopiesOfError = 4;  // on its way into the reply
+  sandbox.before_allocating(lua, kCopiesOfError * text.size());
+  sandbox.error_.assign(is_table ? "" : "ERR ").append(text);
   return 1;
 }
 

@@ -4,6 +4,7 @@
 
 #include <absl/functional/function_ref.h>
 
+#include <algorithm>
 #include <cstdint>
 #include <lua.hpp>
 #include <string>
@@ -55,7 +56,9 @@ class Sandbox {
   // What the script had allocated at the last poll, in Lua and outside.
   uint64_t allocated_bytes() const { return allocated_bytes_; }
   size_t used_bytes() const { return used_bytes_; }
-  size_t memory_limit() const { return limits_.memory_bytes; }
+  // For a command that the script calls. A longer reply is dropped, and refuse_reply() must follow.
+  size_t max_reply_bytes() const;
+  void refuse_reply();
   // A script cannot catch an exceeded limit. The sandbox runs nothing afterwards, and must be replaced.
   Exceeded exceeded() const { return exceeded_; }
   // Call it between scripts. It collects garbage if there is much. False: the sandbox must be replaced.
@@ -72,6 +75,16 @@ class Sandbox {
   // The same, and `bytes` more must fit into the memory limit.
   // The script has allocated `outside_bytes` outside Lua already.
   void require_memory(lua_State* lua, size_t bytes, size_t outside_bytes = 0);
+  // The script is about to allocate `bytes` outside Lua. Unlike require_memory(), it does not count as a poll.
+  void before_allocating(lua_State* lua, size_t bytes);
+  // The same for memory that lasts as long as the sandbox.
+  void retain(lua_State* lua, size_t bytes);
+  // Appends to a string outside Lua, if the limits allow that.
+  static void append(lua_State* lua, std::string& out, std::string_view text) {
+    if (out.size() + text.size() > std::max(out.capacity(), kAllocatedBytesPerCheck)) [[unlikely]]
+      of(lua).before_allocating(lua, std::max(out.size(), text.size()));
+    out += text;
+  }
   // Pushes the compiled function, or returns false and pushes the message.
   bool compile(lua_State* lua, std::string_view source, const char* chunk_name);
   // Pops a value into a global variable.
@@ -87,9 +100,13 @@ class Sandbox {
   uint32_t next_random();
 
  private:
+  static constexpr size_t kAllocatedBytesPerCheck = 64 << 10;
+
   static void* allocate(void* self, void* block, size_t old_size, size_t size);
   static int describe_error(lua_State* lua);
-  bool may_grow(size_t old_size, size_t size);
+  static int on_unprotected_error(lua_State* lua);
+  void unwind_if_exceeded(lua_State* lua) const;
+  void check_allocation(size_t bytes);
   void check_limits(size_t more_bytes, size_t outside_bytes = 0);
   void check_memory_rules(uint64_t needed_bytes);
   void seal_globals();
@@ -97,7 +114,9 @@ class Sandbox {
   Limits limits_;
   Exceeded exceeded_ = Exceeded::kNothing;
   bool interruptible_ = true;
-  size_t used_bytes_ = 0;  // by Lua
+  lua_State* polled_thread_ = nullptr;  // the coroutine that has polled last
+  size_t used_bytes_ = 0;               // by Lua, and what retain() has added
+  size_t initial_bytes_ = 0;            // of those, at set_limits()
   size_t unchecked_bytes_ = 0;
   size_t live_bytes_ = 0;         // after the last full collection
   int64_t thread_baseline_ = 0;   // what the thread had allocated outside Lua at set_limits()

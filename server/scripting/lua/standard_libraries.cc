@@ -61,7 +61,7 @@ int guard_tohex(lua_State* lua) {
 int guard_rep(lua_State* lua) {
   const std::string_view text = check_text(lua, 1);
   const size_t size = text.size() * static_cast<size_t>(std::max(luaL_checkint(lua, 2), 0));
-  Sandbox::of(lua).require_memory(lua, 2 * size);
+  Sandbox::of(lua).before_allocating(lua, 2 * size);
   std::string result(text.substr(0, size));
   result.reserve(size);
   while (result.size() < size) result.append(result, 0, size - result.size());
@@ -146,7 +146,7 @@ int guard_load(lua_State* lua) {
     lua_call(lua, 0, 1);
     if (!lua_isnil(lua, -1) && !lua_isstring(lua, -1)) return luaL_error(lua, "reader function must return a string");
     if (lua_objlen(lua, -1) == 0) return load_source(lua, source, chunk_name);
-    source += check_text(lua, -1);
+    Sandbox::append(lua, source, check_text(lua, -1));
     Sandbox::of(lua).require_memory(lua, source.size());
   }
 }

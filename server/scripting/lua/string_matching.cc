@@ -83,16 +83,16 @@ int string_gmatch(lua_State* lua) {
 
 void expand_template(lua_State* lua, const PatternMatcher& matcher, std::string& out) {
   for (std::string_view rest = check_text(lua, 3); !rest.empty();) {
-    out += rest.substr(0, rest.find('%'));
+    Sandbox::append(lua, out, rest.substr(0, rest.find('%')));
     rest.remove_prefix(std::min(rest.find('%'), rest.size()));
     if (rest.empty()) return;
     const char escaped = rest.size() > 1 ? rest[1] : '\0';
     rest.remove_prefix(std::min<size_t>(rest.size(), 2));
     if (escaped == '0') {
-      out += matcher.matched();
+      Sandbox::append(lua, out, matcher.matched());
     } else if (escaped >= '1' && escaped <= '9') {
       matcher.push_capture(escaped - '1');
-      out += check_text(lua, -1);
+      Sandbox::append(lua, out, check_text(lua, -1));
       lua_pop(lua, 1);
     } else {
       out += escaped;
@@ -112,7 +112,7 @@ void append_replacement(lua_State* lua, const PatternMatcher& matcher, std::stri
   }
   const bool replaces = lua_toboolean(lua, -1);
   if (replaces && !lua_isstring(lua, -1)) luaL_error(lua, "invalid replacement value (a %s)", luaL_typename(lua, -1));
-  out += replaces ? check_text(lua, -1) : matcher.matched();
+  Sandbox::append(lua, out, replaces ? check_text(lua, -1) : matcher.matched());
   lua_pop(lua, 1);
 }
 
@@ -125,12 +125,13 @@ int string_gsub(lua_State* lua) {
   size_t copied = 0;
   int count = 0;
   for (size_t from = 0; count < most && match.search(from); from = next_offset(match.matcher), ++count) {
-    out += match.subject.substr(copied, match.matcher.begin() - copied);
+    Sandbox::append(lua, out, match.subject.substr(copied, match.matcher.begin() - copied));
     append_replacement(lua, match.matcher, out);
     copied = match.matcher.end();
     Sandbox::of(lua).require_memory(lua, out.size());
   }
-  push_text(lua, out.append(match.subject.substr(copied)));
+  Sandbox::append(lua, out, match.subject.substr(copied));
+  push_text(lua, out);
   lua_pushinteger(lua, count);
   return 2;
 }

@@ -96,7 +96,7 @@ int struct_pack(lua_State* lua) {
     if (field->code == 'c' || field->code == 's') {
       const std::string_view text = check_text(lua, ++argument);
       luaL_argcheck(lua, text.size() >= field->size, argument + 1, "string too short");
-      out += field->size == 0 ? text : text.substr(0, field->size);
+      Sandbox::append(lua, out, field->size == 0 ? text : text.substr(0, field->size));
     } else if (field->code != 'x') {
       append_integer(out, bits_of_field(field->code, luaL_checknumber(lua, ++argument)), field->size, field->order);
     }
