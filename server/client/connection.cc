@@ -649,6 +649,7 @@ bool Connection::is_idle_too_long() const {
 // A client that is still sending a pipeline reads nothing until the server has taken the rest.
 bool Connection::is_stalled() const {
   constexpr int64_t kStalledAfterMs = 2000;
+  if (gateway_ != nullptr) return gateway_->is_stalled();
   return (writing_ || !input_.empty() || session.has(kInMulti)) && idle_since_ms_ &&
          host_.turn().monotonic_now_ms() - *idle_since_ms_ >= kStalledAfterMs &&
          !is_socket_ready(descriptor_, reading_ || waits_for_server(), writing_);

@@ -143,7 +143,8 @@ class Connection {
   size_t memory_bytes() const {
     const size_t requests = input_.capacity() + parser.memory() + submitted_bytes();
     const size_t replies = output_.capacity() + places_.capacity() * sizeof(Place) + place_bytes_;
-    return sizeof(Connection) + requests + replies + session.memory_bytes() + pipeline.memory_bytes();
+    const size_t at_gateway = gateway_ != nullptr ? gateway_->memory_bytes() : 0;
+    return sizeof(Connection) + requests + replies + at_gateway + session.memory_bytes() + pipeline.memory_bytes();
   }
   // Tells ClientShares the size of its requests and replies, or that they do not count.
   void count_in_shares(bool counts);

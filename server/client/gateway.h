@@ -23,6 +23,10 @@ class Gateway {
   virtual TraceContext trace() const = 0;
   // For the replies of those commands together. The gateway may get kReplyOverLimit for one that does not fit.
   virtual size_t max_reply_bytes() const = 0;
+  // The replies that the gateway has taken and not sent yet count towards maxmemory-clients.
+  virtual size_t memory_bytes() const = 0;
+  // Whether the client has for seconds read nothing of them.
+  virtual bool is_stalled() const = 0;
 
  protected:
   ~Gateway() = default;

@@ -111,7 +111,7 @@ Response batch_response(BatchPlan& plan, Json& replies) {
   if (whole.status != 200 && applied->is_null()) whole.status = 504;
   whole.body["atomic"] = plan.transactions.size() <= 1;
   whole.body["results"] = std::move(results);
-  return whole.response();
+  return std::move(whole).response();
 }
 
 }  // namespace

@@ -3,6 +3,7 @@
 #include <absl/strings/escaping.h>
 
 #include "server/client/access_control.h"
+#include "server/client/row_room.h"
 #include "server/http/browser_guard.h"
 #include "server/http/idempotency.h"
 #include "server/process/log.h"
@@ -11,6 +12,12 @@
 
 namespace capstan::http {
 namespace {
+
+// While a body is parsed and becomes a command.
+constexpr uint64_t kCopiesOfBody = 5;
+// The stored values, the connection's reply and the response.
+constexpr uint64_t kCopiesOfRead = 3;
+constexpr timeval kMemoryPollTime{0, 2000};
 
 // Basic carries a user and a password, Bearer the default user's password.
 Words auth_command(std::string_view authorization) {
@@ -35,7 +42,7 @@ Response refusal_response(const Refusal& refusal) {
 
 Client::Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes)
     : host_(host),
-      transport_(host, connection, buffered_bytes),
+      transport_(host, connection, buffered_bytes, [this] { count_memory(); }),
       proceed_event_(event_new(host.base(), -1, 0, on_proceed, this), event_free) {
   connection_ = host.clients().add_for(*this, transport_.descriptor());
   if (connection_->session.has(kClosing)) {
@@ -100,8 +107,23 @@ void Client::proceed() try {
 }
 
 Exchange Client::endpoint_exchange() {
+  if (!has_room_for_body())
+    return {.proceed = [this](const Json&) { return endpoint_exchange(); }, .waits_for_memory = true};
   if (!host_.settings().trace_endpoint.empty() && route_->is_for_data()) begin_trace();
-  return call_endpoint(*route_, request_, connection_->session);
+  Exchange exchange = call_endpoint(*route_, request_, connection_->session);
+  request_.body = {};
+  transport_.free_body();
+  if (request_.only_reads()) exchange.max_reply_bytes = host_.settings().request_limit.bytes / kCopiesOfRead;
+  return exchange;
+}
+
+// A large body takes turns with the large requests of other workers, and the cache gives way to it.
+bool Client::has_room_for_body() {
+  const uint64_t bytes = kCopiesOfBody * request_.body.size();
+  if (bytes < RowRoom::kNotableBytes) return true;
+  const RequestLimit& limit = host_.settings().request_limit;
+  if (bytes > limit.bytes) throw Refusal(413, "TOO_LARGE", limit.error(bytes).substr(std::string_view("ERR ").size()));
+  return host_.row_room().has_room_for_evaluation({bytes, true, connection_->session.id});
 }
 
 void Client::begin_trace() {
@@ -123,7 +145,9 @@ void Client::run(Exchange exchange) {
       if (connection_ != nullptr) connection_->check_limits();
     });
   }
-  exchange_.command_count == 0 ? finish_exchange() : connection_->process(exchange_.commands.view());
+  if (exchange_.waits_for_memory) return void(event_add(proceed_event_.get(), &kMemoryPollTime));
+  const resp::OutputBuffer commands = std::move(exchange_.commands);  // the connection copies what it keeps
+  exchange_.command_count == 0 ? finish_exchange() : connection_->process(commands.view());
 }
 
 void Client::claim_key() {
@@ -156,23 +180,44 @@ size_t Client::take_replies(std::string_view bytes) {
 
 Json Client::decode_within_limit(std::string_view reply) {
   const size_t limit = exchange_.max_reply_bytes;
-  if (limit == SIZE_MAX) return decode_reply(reply, exchange_.form);
+  if (limit == SIZE_MAX) return decode_reply(reply);
   const size_t room = std::max(limit - std::min(limit, decoded_bytes_), kShortReplyBytes);
-  if (reply != kReplyOverLimit && reply.size() <= room) {
-    Json decoded = decode_reply(reply, exchange_.form);
-    if (const size_t bytes = std::max(reply.size(), serialized_size(decoded)); bytes <= room) {
+  const bool fits = reply != kReplyOverLimit && reply.size() <= room;
+  if (exchange_.form == ReplyForm::kInternal) {
+    if (fits) return decode_reply(reply);
+    return error_reply(std::string(kReadTooLarge) + " its reply exceeds " + std::to_string(limit) +
+                       " bytes; read the value in parts");
+  }
+  if (std::optional<Json> result = fits ? decode_result(reply, exchange_.form, room) : std::nullopt) {
+    if (const size_t bytes = std::max(reply.size(), serialized_size(*result)); bytes <= room) {
       decoded_bytes_ += bytes;
-      return decoded;
+      return std::move(*result);
     }
   }
   return error_reply("ERR the command was executed, but the replies exceed " + std::to_string(limit) +
                      " bytes; read the data in parts");
 }
 
+// Otherwise ClientEviction would close a client in the middle of its response.
+bool Client::has_room_for_response(const Response& response) const {
+  constexpr size_t kLargeResponseBytes = 256 << 10;
+  const size_t bytes = response.body.memory_bytes();
+  if (bytes < kLargeResponseBytes || connection_ == nullptr) return true;
+  const uint64_t others = host_.shared().client_memory() - connection_->counted_bytes;
+  return others == 0 || others + bytes <= host_.settings().client_memory.shared_bytes;
+}
+
+void Client::count_memory() {
+  if (connection_ != nullptr) host_.clients().eviction().count(*connection_);
+}
+
 void Client::finish_exchange() try {
   if (exchange_.proceed) return event_active(proceed_event_.get(), 0, 0);  // on_replies() must not run commands
   Json replies = std::exchange(replies_, nullptr);
-  respond(exchange_.respond(replies));
+  Response response = exchange_.respond(replies);
+  if (request_.only_reads() && !has_room_for_response(response))
+    response = api_error(503, "OVERLOADED", "unread responses of other clients fill maxmemory-clients").response();
+  respond(std::move(response));
 } catch (const Json::exception& failure) {
   log_warning("unexpected reply for " + std::string(route_->path) + ": " + failure.what());
   respond(api_error(500, "INTERNAL", "a command gave an unexpected reply", nullptr).response());
@@ -186,7 +231,7 @@ void Client::respond(Response response) {
   }
   hangup_watch_.reset();
   if (connection_ != nullptr) reset_session();
-  transport_.send(response);
+  transport_.send(std::move(response));
   request_ = {};
   exchange_ = {};
 }

@@ -24,17 +24,22 @@ class Client final : public Gateway {
   void on_closed() override;
   TraceContext trace() const override { return span_ ? span_->context() : TraceContext(); }
   size_t max_reply_bytes() const override { return exchange_.max_reply_bytes; }
+  size_t memory_bytes() const override { return transport_.response_bytes(); }
+  bool is_stalled() const override { return transport_.is_stalled(); }
 
  private:
   static void on_proceed(evutil_socket_t, short, void* self);
   void proceed();
   Exchange endpoint_exchange();
+  bool has_room_for_body();
   void begin_trace();
   void run(Exchange exchange);
   void claim_key();
   // Returns the number of bytes that were complete replies.
   size_t take_replies(std::string_view bytes);
   Json decode_within_limit(std::string_view reply);
+  bool has_room_for_response(const Response& response) const;
+  void count_memory();
   void finish_exchange();
   void respond(Response response);
   void reset_session();

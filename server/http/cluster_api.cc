@@ -136,7 +136,7 @@ ApiResult readiness(const Json& replies, FailedProbes probe, bool is_strict) {
 }
 
 Exchange answer_at_once(const ApiResult& result) {
-  return {.respond = [result](Json&) { return result.response(); }};
+  return {.respond = [result](Json&) { return ApiResult(result).response(); }};
 }
 
 // Asks whether clients would be better off at another node. It runs no command unless this node is cut off, so it is
@@ -210,7 +210,7 @@ Exchange get_metrics(ApiCall&) {
   exchange.add({"CAPSTAN", "METRICS"});
   exchange.respond = [](Json& replies) {
     if (is_error(replies.at(0))) return api_error(replies.at(0)).response();
-    return Response{200, replies.at(0).get<std::string>(), "text/plain; version=0.0.4; charset=utf-8"};
+    return Response{200, ResponseBody(replies.at(0).get<std::string>()), "text/plain; version=0.0.4; charset=utf-8"};
   };
   return exchange;
 }

@@ -104,14 +104,14 @@ std::optional<ApiResult> preparation_failure(const CommandPlan& plan, const Json
   if (const auto error = std::find_if(replies.begin(), replies.end(), is_error); error != replies.end())
     return preparation_error(*error);
   for (size_t i = 0; i < plan.expected.size(); ++i) {
-    if (replies.at(replies.size() - 1 - plan.expected.size() + i) != plan.expected[i])
+    if (!result_equals(replies.at(replies.size() - 1 - plan.expected.size() + i), plan.expected[i]))
       return api_error(412, "MISMATCH", "if[" + std::to_string(i) + "] has another result");
   }
   return std::nullopt;
 }
 
 Exchange portable_exchange(const CommandPlan& plan) {
-  return {.form = ReplyForm::kPortable, .max_reply_bytes = plan.max_reply_bytes};
+  return {.form = ReplyForm::kResult, .max_reply_bytes = plan.max_reply_bytes};
 }
 
 KeyCoverage key_coverage(const CommandPlan& plan) {
@@ -138,6 +138,7 @@ Exchange execution_of(const std::shared_ptr<CommandPlan>& plan) {
     if (!plan->unsent.contains(i)) plan->commands[i].add_to(execution, plan->level, token);
   }
   if (plan->atomic) execution.add({"EXEC"}, plan->level.prefix(plan->level.key));
+  if (plan->atomic) execution.form = ReplyForm::kTransaction;
   execution.must_respond = true;
   execution.respond = [plan](Json& replies) {
     return (plan->atomic ? transaction_results(*plan, replies) : command_results(*plan, replies)).response();
@@ -187,8 +188,8 @@ Exchange post_command(ApiCall& call) {
   if (plan->atomic) preparation.add({"MULTI"});
   if (preparation.command_count == 0) return execution;
   preparation.proceed = [plan, next = std::move(execution)](const Json& replies) mutable {
-    const std::optional<ApiResult> failure = preparation_failure(*plan, replies);
-    return failure ? Exchange::answering(failure->response()) : std::move(next);
+    std::optional<ApiResult> failure = preparation_failure(*plan, replies);
+    return failure ? Exchange::answering(std::move(*failure).response()) : std::move(next);
   };
   return preparation;
 }

@@ -20,7 +20,8 @@ Exchange exchange_for(KeyOperation::Type type, ApiCall& call) {
   exchange.respond = [done = std::move(operation), raw](Json& replies) mutable {
     Json& reply = replies.at(0);
     if (!raw || done.failure(reply)) return done.take_result(reply).response();
-    return Response{200, take_string(reply.at(0)), kRawType, {"Capstan-Version", take_string(reply.at(1))}};
+    return Response{
+        200, ResponseBody(take_string(reply.at(0))), kRawType, {"Capstan-Version", take_string(reply.at(1))}};
   };
   return exchange;
 }
@@ -36,7 +37,7 @@ Exchange exchange_about(const std::string& key, const Words& command, const Word
     ApiResult result =
         is_error(replies.at(0)) ? api_error(replies.at(0)) : ApiResult{200, describe(replies.at(0), writers)};
     set_key(result.body, key);
-    return result.response();
+    return std::move(result).response();
   };
   return exchange;
 }

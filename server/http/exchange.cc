@@ -1,7 +1,5 @@
 #include "server/http/exchange.h"
 
-#include <absl/strings/escaping.h>
-
 #include <algorithm>
 
 #include "resp/writer.h"
@@ -12,11 +10,9 @@ namespace capstan::http {
 namespace {
 
 void set_bytes(Json& object, const char* name, const char* encoding_name, std::string bytes) {
-  if (!json::is_utf8(bytes)) {
-    bytes = absl::Base64Escape(bytes);
-    object[encoding_name] = "base64";
-  }
-  object[name] = std::move(bytes);
+  const bool is_text = json::is_utf8(bytes);
+  if (!is_text) object[encoding_name] = "base64";
+  object[name] = is_text ? Json(std::move(bytes)) : base64_string(std::move(bytes));
 }
 
 }  // namespace
@@ -33,10 +29,7 @@ Exchange Exchange::answering(Response response) {
   return {.respond = [ready = std::move(response)](Json&) mutable { return std::move(ready); }};
 }
 
-// An error message may quote bytes that are not UTF-8.
-Response ApiResult::response() const {
-  return {status, body.dump(-1, ' ', false, Json::error_handler_t::replace) + "\n"};
-}
+Response ApiResult::response() && { return {status, ResponseBody::of_json(std::move(body))}; }
 
 ApiResult api_error(int status, std::string_view code, std::string_view message, const Json& applied) {
   return {status, {{"code", code}, {"error", message}, {"applied", applied}}};
@@ -48,7 +41,7 @@ ApiResult api_error(const Json& reply) {
   const std::string_view code = text.substr(0, text.find(' '));
   const std::string_view message = text.substr(std::min(code.size() + 1, text.size()));
   const ErrorClass& error = classify_error(text);
-  const int status = error.http_status;
+  const int status = text.starts_with(kReadTooLarge) ? 413 : error.http_status;
   const Json applied =
       error.effect == ErrorClass::Effect::kUnknown ? Json() : Json(error.effect == ErrorClass::Effect::kApplied);
   const bool is_bad_request = status == 400 && error.reason != ErrorClass::Reason::kMissingScript;

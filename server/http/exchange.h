@@ -41,7 +41,8 @@ struct Exchange {
   ReplyForm form = ReplyForm::kInternal;
   size_t max_reply_bytes = SIZE_MAX;  // of all replies together; an error replaces each that does not fit
   bool may_block = false;
-  bool must_respond = false;  // even if the server closes the Connection
+  bool waits_for_memory = false;  // it has no commands, and proceeds after a pause
+  bool must_respond = false;      // even if the server closes the Connection
 };
 
 // A status with its JSON body: the response to a request, or the result of one operation of a batch.
@@ -49,8 +50,11 @@ struct ApiResult {  // NOLINT(bugprone-exception-escape): a null Json is constru
   int status = 200;
   Json body;
 
-  Response response() const;
+  Response response() &&;
 };
+
+// Begins the error that replaces a reply of a GET request, if the node could not hold its copies.
+inline constexpr std::string_view kReadTooLarge = "ERR response too large:";
 
 // `applied` is null if that is unknown.
 ApiResult api_error(int status, std::string_view code, std::string_view message, const Json& applied = false);

@@ -7,9 +7,11 @@
 #include <utility>
 #include <vector>
 
+#include "server/http/response_body.h"
+
 namespace capstan::http {
 
-// The views are valid until the response is sent.
+// The views are valid until the response is sent, and the body until an endpoint has taken it.
 struct Request {
   std::string_view method;  // empty: one that no endpoint takes
   std::string_view target;
@@ -31,7 +33,7 @@ struct Header {
 
 struct Response {
   int status = 200;
-  std::string body;
+  ResponseBody body;
   const char* content_type = "application/json";
   Header header;  // besides the usual ones
 };

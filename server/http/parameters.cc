@@ -3,6 +3,7 @@
 #include <absl/strings/escaping.h>
 #include <absl/time/time.h>
 
+#include <algorithm>
 #include <set>
 
 #include "server/process/text.h"
@@ -12,6 +13,8 @@ namespace {
 
 constexpr size_t kMaxJsonDepth = 8;
 constexpr size_t kMaxJsonTokens = 20'000;
+// The parser's error message repeats line breaks and tabs, with eight bytes for each.
+constexpr ptrdiff_t kMaxJsonControlBytes = 500'000;
 
 // curl -d sends the form type, whatever the body is. A body that looks like an envelope must then be a valid one, so
 // that a typing error is not stored as the value.
@@ -41,6 +44,8 @@ Json parse_json_object(std::string_view text) {
   };
   // The parser would take a zero byte for the end.
   if (text.find('\0') != std::string_view::npos) throw Refusal("the JSON body has a zero byte; send it as UTF-8");
+  if (std::ranges::count_if(text, [](char c) { return c == '\n' || c == '\r' || c == '\t'; }) > kMaxJsonControlBytes)
+    throw Refusal(413, "TOO_LARGE", "the JSON body has too many line breaks and tabs");
   try {
     Json body = Json::parse(text, check);
     if (!body.is_object()) throw Refusal("the body must be a JSON object");

@@ -14,8 +14,8 @@ Refusal no_such_path() { return {404, "NO_SUCH_PATH", "there is no such path; /o
 
 Exchange get_asset(ApiCall& call) {
   const std::string_view path = call.request.path() == "/" ? "/console/index.html" : call.request.path();
-  Response response{.body = std::string(find_asset(path)), .content_type = "text/plain; charset=utf-8"};
-  if (response.body.empty()) throw no_such_path();
+  Response response{.body = ResponseBody(std::string(find_asset(path))), .content_type = "text/plain; charset=utf-8"};
+  if (response.body.size() == 0) throw no_such_path();
   if (path.ends_with(".html")) response.content_type = "text/html; charset=utf-8";
   if (path.ends_with(".css")) response.content_type = "text/css; charset=utf-8";
   if (path.ends_with(".js")) response.content_type = "text/javascript; charset=utf-8";

@@ -44,12 +44,14 @@ bool has_clear_length(const Request& request) {
 
 }  // namespace
 
-Transport::Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes)
+Transport::Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes,
+                     std::function<void()> on_resize)
     : host_(host),
       connection_(connection),
       stream_(evhttp_connection_get_bufferevent(connection)),
       deferred_(event_new(host.base(), -1, 0, on_deferred, this), event_free),
-      all_buffered_bytes_(buffered_bytes) {
+      all_buffered_bytes_(buffered_bytes),
+      on_resize_(std::move(on_resize)) {
   evhttp_connection_set_max_headers_size(connection_, kMaxHeaderBytes);
   bufferevent_set_max_single_write(stream_, kMaxWriteBytes);
   evbuffer_add_cb(bufferevent_get_input(stream_), on_input, this);
@@ -102,7 +104,12 @@ Request Transport::receive(evhttp_request* request) {
   return received;
 }
 
-void Transport::send(const Response& response) {
+void Transport::free_body() {
+  evbuffer* const body = evhttp_request_get_input_buffer(request_);
+  evbuffer_drain(body, evbuffer_get_length(body));
+}
+
+void Transport::send(Response response) {
   evkeyvalq* const headers = evhttp_request_get_output_headers(request_);
   evhttp_add_header(headers, "Content-Type", response.content_type);
   evhttp_add_header(headers, "Content-Length", std::to_string(response.body.size()).c_str());
@@ -113,14 +120,40 @@ void Transport::send(const Response& response) {
     evhttp_add_header(headers, "WWW-Authenticate", R"(Basic realm="Capstan", charset="UTF-8")");
   if (response.header.name != nullptr) evhttp_add_header(headers, response.header.name, response.header.value.c_str());
   if (last_request_) evhttp_add_header(headers, "Connection", "close");
-  if (evhttp_request_get_command(request_) != EVHTTP_REQ_HEAD)
-    evbuffer_add(evhttp_request_get_output_buffer(request_), response.body.data(), response.body.size());
-  evhttp_send_reply(request_, response.status, nullptr, nullptr);
-  request_ = nullptr;
-  // evhttp would read on without a bound, and would drop the response of a client that has shut down its sending side.
-  bufferevent_disable(stream_, EV_READ);
+  if (evhttp_request_get_command(request_) != EVHTTP_REQ_HEAD) body_ = std::move(response.body);
+  evhttp_send_reply_start(request_, response.status, nullptr);
+  send_piece();
   set_buffered(0);
   restart_timeout();
+}
+
+// The output is never empty at the end, so evhttp finishes the request in a later callback.
+void Transport::send_piece() {
+  const std::string piece = body_.take_piece();
+  evbuffer* const buffer = evhttp_request_get_output_buffer(request_);
+  evbuffer_add(buffer, piece.data(), piece.size());
+  evhttp_send_reply_chunk_with_cb(request_, buffer, on_piece_sent, this);
+  if (!body_.has_piece()) {
+    evhttp_send_reply_end(request_);
+    request_ = nullptr;
+    body_ = {};
+  }
+  // evhttp would read on without a bound, and would drop the response of a client that has shut down its sending side.
+  bufferevent_disable(stream_, EV_READ);
+}
+
+void Transport::on_piece_sent(evhttp_connection*, void* self) { static_cast<Transport*>(self)->send_piece(); }
+
+void Transport::count_response() {
+  const size_t bytes = evbuffer_get_length(bufferevent_get_output(stream_)) + body_.memory_bytes();
+  if (std::exchange(response_bytes_, bytes) == bytes) return;
+  shares_.replies.set(id_, bytes);
+  on_resize_();
+}
+
+bool Transport::is_stalled() const {
+  constexpr int64_t kStalledAfterMs = 2000;
+  return response_bytes_ != 0 && host_.turn().monotonic_now_ms() - last_output_ms_ >= kStalledAfterMs;
 }
 
 // Small requests are served even while large ones exhaust the shared bound.
@@ -160,10 +193,9 @@ void Transport::ask_for_turn() {
 void Transport::on_output(evbuffer* output, const evbuffer_cb_info* change, void* self) {
   auto& transport = *static_cast<Transport*>(self);
   transport.host_.figures()["total_net_output_bytes"] += change->n_deleted;
-  // A response is one block, which is freed when all of it has been sent.
-  const size_t unsent = evbuffer_get_length(output);
-  if (unsent == 0 || change->n_added >= ClientEviction::kSmallBytes)
-    transport.shares_.replies.set(transport.id_, unsent);
+  transport.last_output_ms_ = transport.host_.turn().monotonic_now_ms();
+  // A piece is one block, which is freed when all of it has been sent.
+  if (evbuffer_get_length(output) == 0 || change->n_added >= ClientEviction::kSmallBytes) transport.count_response();
   transport.shares_.replies.note_transfer(transport.id_, change->n_deleted);
   if (change->n_added > 0 && transport.request_ == nullptr) event_active(transport.deferred_.get(), 0, 0);
 }
@@ -178,13 +210,13 @@ void Transport::replace_error_page() {
   const std::string_view page(reinterpret_cast<const char*>(evbuffer_pullup(output, -1)), evbuffer_get_length(output));
   if (!page.starts_with("HTTP/") || !page.ends_with("</HTML>\n")) return;
   const bool too_large = page.find("<TITLE>413") != std::string_view::npos;
-  const ApiResult error = too_large ? api_error(413, "TOO_LARGE",
-                                                "the body has a malformed chunk or exceeds " +
-                                                    std::to_string(max_body_bytes()) + " bytes (http-max-body-size)")
-                                    : api_error(400, "BAD_REQUEST",
-                                                "the request is malformed, or its URL and headers exceed " +
-                                                    std::to_string(kMaxHeaderBytes) + " bytes");
-  const std::string body = error.response().body;
+  ApiResult error = too_large ? api_error(413, "TOO_LARGE",
+                                          "the body has a malformed chunk or exceeds " +
+                                              std::to_string(max_body_bytes()) + " bytes (http-max-body-size)")
+                              : api_error(400, "BAD_REQUEST",
+                                          "the request is malformed, or its URL and headers exceed " +
+                                              std::to_string(kMaxHeaderBytes) + " bytes");
+  const std::string body = std::move(error).response().body.take_piece();
   evbuffer_unfreeze(output, 1);
   evbuffer_drain(output, page.size());
   if (!uses_tls(stream_)) evbuffer_freeze(output, 1);  // only a plain stream unfreezes it to write
@@ -221,8 +253,8 @@ void Transport::check_timeout() {
   const Settings& settings = host_.settings();
   const int64_t timeout_ms =
       in_tls_handshake(stream_) ? settings.tls_handshake_timeout_ms : settings.http_timeout_s * 1000;
-  if (request_ == nullptr && !awaits_turn_ && host_.turn().monotonic_now_ms() - waiting_since_ms_ > timeout_ms)
-    close_soon();
+  const bool waits_for_client = (request_ == nullptr && !awaits_turn_) || body_.has_piece();
+  if (waits_for_client && host_.turn().monotonic_now_ms() - waiting_since_ms_ > timeout_ms) close_soon();
 }
 
 void Transport::set_buffered(uint64_t bytes) {

@@ -5,6 +5,8 @@
 #include <event2/buffer.h>
 #include <event2/http.h>
 
+#include <functional>
+
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
 #include "server/http/event_owner.h"
@@ -14,8 +16,8 @@ namespace capstan::http {
 
 class Transport {
  public:
-  // `buffered_bytes` is shared by the worker's transports.
-  Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes);
+  // `buffered_bytes` is shared by the worker's transports. `on_resize` is called when response_bytes() has changed.
+  Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes, std::function<void()> on_resize);
   Transport(const Transport&) = delete;
   ~Transport();
 
@@ -24,7 +26,13 @@ class Transport {
   void restrict_to_one_request();
   // Throws a Refusal if the request's length is ambiguous. In either case send() must follow.
   Request receive(evhttp_request* request);
-  void send(const Response& response);
+  // Invalidates the view of the request's body.
+  void free_body();
+  void send(Response response);
+  // The memory of a large response that the client has not read yet.
+  size_t response_bytes() const { return response_bytes_; }
+  // Whether the client has for seconds read nothing of that response.
+  bool is_stalled() const;
   // Never destroys this object before it returns.
   void close_soon();
   void check_timeout();
@@ -32,10 +40,13 @@ class Transport {
  private:
   static void on_input(evbuffer* input, const evbuffer_cb_info* change, void* self);
   static void on_output(evbuffer* output, const evbuffer_cb_info* change, void* self);
+  static void on_piece_sent(evhttp_connection*, void* self);
   static void on_deferred(evutil_socket_t, short, void* self);
   static void on_error_sent(bufferevent* stream, void* self);
   static void on_unwanted_input(bufferevent* stream, void*);
   static void on_end_after_error(bufferevent*, short, void* self);
+  void send_piece();
+  void count_response();
   void replace_error_page();
   void set_buffered(uint64_t bytes);
   void ask_for_turn();
@@ -51,7 +62,11 @@ class Transport {
   const uint64_t id_ = shares_.next_http_id();
   uint64_t& all_buffered_bytes_;
   uint64_t buffered_bytes_ = 0;
-  evhttp_request* request_ = nullptr;  // from receive() to send()
+  const std::function<void()> on_resize_;
+  evhttp_request* request_ = nullptr;  // from receive() until evhttp has the last piece of the response
+  ResponseBody body_;                  // the pieces that evhttp does not have yet
+  size_t response_bytes_ = 0;
+  int64_t last_output_ms_ = 0;
   int64_t waiting_since_ms_ = 0;
   bool last_request_ = false;
   bool discards_input_ = false;

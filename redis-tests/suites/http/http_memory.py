@@ -1,0 +1,131 @@
+"""No HTTP request exhausts a node of 256 MiB, although JSON is much larger than its data. The kernel enforces that
+limit."""
+
+import base64
+import concurrent.futures
+import contextlib
+import http.client
+import json
+import os
+
+from testbed.clients.http_client import RAW, Api, http_server
+from testbed.harness import free_port, wait_for
+from testbed.machines.small_nodes import MIB, SmallNodes, memory_figure
+from testbed.marks import quick
+
+SMALL_SEGMENTS = False
+TIMEOUT_S = 180
+
+
+@contextlib.contextmanager
+def small_api(context, workers=1, **directives):
+    with SmallNodes(context, enforced=True) as small:
+        node = small.single({"http-port": free_port(), "http-timeout": TIMEOUT_S, "io-threads": workers,
+                             "shards": workers, **directives})
+        yield node, Api(node)
+
+
+def begin(api, line, body=None):
+    """Returns the response, whose body is still unread."""
+    connection = http.client.HTTPConnection(api.host, api.port, timeout=TIMEOUT_S)
+    connection.request(*line.split(" "), body, {"Connection": "close"})
+    return connection.getresponse()
+
+
+def together(count, request):
+    with concurrent.futures.ThreadPoolExecutor(count) as pool:
+        return list(pool.map(request, range(count)))
+
+
+def test_values_of_every_length_and_encoding(context):
+    """The lengths surround those of the pieces in which a response is encoded."""
+    _, api = http_server(context)
+    text = "\0\x1f\x7f\"\\/\b\t\n\v\f\ré€\U0001f600a"
+    with contextlib.closing(http.client.HTTPConnection(api.host, api.port, timeout=TIMEOUT_S)) as connection:
+        def send(method, target, body=None):
+            connection.request(method, target, body, RAW)
+            return connection.getresponse().read()
+
+        for size in (255, 256, 257, 48 << 10, (48 << 10) + 1, (256 << 10) - 1, 256 << 10, 1_000_001):
+            string, binary = (text * size)[:size], b"\xff" + os.urandom(size - 1)
+            for value, shown, result in ((string.encode(), string, string),
+                                         (binary, encoded := base64.b64encode(binary).decode(), {"$base64": encoded})):
+                assert json.loads(send("PUT", "/kv/k", value))["value"] == shown
+                assert send("HEAD", "/kv/k") == b""
+                assert json.loads(send("GET", "/kv/k"))["value"] == shown
+                assert json.loads(send("POST", "/command", '{"command": ["GET", "k"]}')) == {"result": result}
+
+
+@quick
+def test_a_large_bitmap_is_served(context):
+    with small_api(context) as (node, api):
+        node.call("SETBIT", "bitmap", 24 * MIB * 8 - 1, 1)
+        assert api.expect(200, "GET /kv/bitmap")["value"] == "\0" * (24 * MIB - 1) + "\1"
+        node.call("SETBIT", "bitmap", 63 * MIB * 8, 1)
+        error = api.expect(413, "GET /kv/bitmap")
+        assert (error["code"], error["applied"]) == ("TOO_LARGE", False)
+
+
+def test_a_batch_is_served_or_has_no_effect(context):
+    def batch(value, reads):
+        return {"operations": [{"type": "PUT", "key": "mark", "value": value}] + [{"type": "GET", "key": "k"}] * reads}
+
+    with small_api(context) as (node, api):
+        node.call("SET", "k", b"\0" * MIB)
+        results = api.expect(200, "POST /batch", batch("served", 24))["results"]
+        assert [len(result["value"]) for result in results[1:]] == [MIB] * 24
+        error = api.expect(400, "POST /batch", batch("refused", 200))
+        assert "too large" in error["error"] and error["applied"] is False
+        assert node.call("GET", "mark").value == b"served"
+
+
+def test_results_with_many_small_elements(context):
+    script = "local t, each = {}, {{{{{{{{}}}}}}}} for i = 1, 240000 do t[i] = each end return t"
+    expected = [[[[[[[[[]]]]]]]]] * 240_000
+    with small_api(context, workers=4) as (_, api):
+        def request(number):
+            return begin(api, "POST /command", json.dumps({"command": ["EVAL", script, 1, number]})).read()
+
+        assert set(together(4, request)) == {json.dumps({"result": expected}, separators=(",", ":")).encode() + b"\n"}
+
+
+def test_large_bodies_on_all_workers(context):
+    context.require_deep()
+    body = json.dumps({"value": "v" * 8_000_000})
+    with small_api(context, workers=8) as (_, api):
+        def request(number):
+            response = begin(api, "PUT /kv/%d" % number, body)
+            return response.status, len(response.read()) > 8_000_000
+
+        assert together(16, request) == [(200, True)] * 16
+
+
+def test_bodies_that_the_parser_could_not_hold(context):
+    with small_api(context, **{"http-max-body-size": "64mb"}) as (_, api):
+        for body in ("{" + "\n" * 8_000_000 + "x", '{"command": ["SET", "k", "%s"]}' % ("v" * 60_000_000)):
+            error = api.expect(413, "POST /command", body)
+            assert (error["code"], error["applied"]) == ("TOO_LARGE", False)
+
+
+def test_clients_that_do_not_read(context):
+    """Further reads are refused, and the responses that have begun can still be read."""
+    with small_api(context) as (node, api):
+        node.call("SET", "k", b"v" * (24 * MIB))
+        responses = [begin(api, "GET /kv/k")]
+        while responses[-1].status == 200 and len(responses) < 20:
+            responses.append(begin(api, "GET /kv/k"))
+        assert json.load(responses.pop())["code"] == "OVERLOADED"
+        assert all(len(json.load(response)["value"]) == 24 * MIB for response in responses)
+        wait_for(lambda: memory_figure(node, "clients_memory_used") < MIB, "the responses are freed")
+        assert len(api.expect(200, "GET /kv/k")["value"]) == 24 * MIB
+
+
+def test_writers_that_do_not_read_are_closed(context):
+    context.require_deep()
+    value = b"v" * 8_000_000
+    with small_api(context) as (node, api):
+        responses = [begin(api, "PUT /kv/k", value) for _ in range(32)]
+        assert all(response.status == 200 for response in responses)
+        assert memory_figure(node, "clients_memory_used") < 128 * MIB
+        for response in responses:
+            response.close()

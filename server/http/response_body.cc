@@ -1,0 +1,95 @@
+#include "server/http/response_body.h"
+
+#include <utility>
+
+#include "server/http/json_strings.h"
+#include "server/http/reply_json.h"
+#include "server/json/scanner.h"
+
+namespace capstan::http {
+namespace {
+
+constexpr size_t kShortStringBytes = 256;
+constexpr size_t kPieceBytes = 256 << 10;
+// A multiple of three, so that base64 pads only the end of a string.
+constexpr size_t kSliceBytes = 48 << 10;
+
+// An error message may quote bytes that are not UTF-8.
+std::string dump_with_replacements(const Json& value) {
+  return value.dump(-1, ' ', false, Json::error_handler_t::replace);
+}
+
+}  // namespace
+
+ResponseBody ResponseBody::of_json(Json value) {
+  ResponseBody body;
+  std::string text;
+  body.add_json(value, text);
+  body.add(Encoding::kNone, std::move(text += '\n'));
+  return body;
+}
+
+void ResponseBody::add(Encoding encoding, std::string bytes) {
+  if (bytes.empty()) return;
+  size_ += encoding == Encoding::kEscaped  ? escaped_size(bytes)
+           : encoding == Encoding::kBase64 ? base64_size(bytes)
+                                           : bytes.size();
+  memory_bytes_ += bytes.size();
+  parts_.push_back({encoding, std::move(bytes)});
+}
+
+void ResponseBody::add_json(Json& value, std::string& text) {
+  if (std::string* const json = find_json_text(value)) return add_string(Encoding::kNone, std::move(*json), text);
+  if (std::string* const bytes = find_base64_string(value))
+    return add_string(Encoding::kBase64, std::move(*bytes), text);
+  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && json::is_utf8(*bytes))
+    return add_string(Encoding::kEscaped, std::move(*bytes), text);
+  if (value.is_primitive()) return void(text += dump_with_replacements(value));
+  text += value.is_object() ? '{' : '[';
+  for (auto item = value.begin(); item != value.end(); ++item) {
+    if (item != value.begin()) text += ',';
+    if (value.is_object()) {
+      Json name = item.key();
+      add_json(name, text);
+      text += ':';
+    }
+    add_json(*item, text);
+  }
+  text += value.is_object() ? '}' : ']';
+}
+
+void ResponseBody::add_string(Encoding encoding, std::string bytes, std::string& text) {
+  const std::string_view quote = encoding == Encoding::kNone ? "" : "\"";
+  text += quote;
+  if (bytes.size() <= kShortStringBytes) {
+    append_encoded(encoding, bytes, text);
+  } else {
+    add(Encoding::kNone, std::exchange(text, {}));
+    add(encoding, std::move(bytes));
+  }
+  text += quote;
+}
+
+void ResponseBody::append_encoded(Encoding encoding, std::string_view bytes, std::string& out) {
+  if (encoding == Encoding::kEscaped) return append_escaped(out, bytes);
+  if (encoding == Encoding::kBase64) return append_base64(out, bytes);
+  out += bytes;
+}
+
+std::string ResponseBody::take_piece() {
+  std::string piece;
+  while (has_piece() && piece.size() < kPieceBytes) {
+    Part& part = parts_[next_part_];
+    const size_t slice_bytes = part.encoding == Encoding::kNone ? kPieceBytes : kSliceBytes;
+    const std::string_view slice = std::string_view(part.bytes).substr(taken_bytes_, slice_bytes);
+    append_encoded(part.encoding, slice, piece);
+    taken_bytes_ += slice.size();
+    if (taken_bytes_ < part.bytes.size()) continue;
+    memory_bytes_ -= std::exchange(taken_bytes_, 0);
+    std::string().swap(part.bytes);
+    ++next_part_;
+  }
+  return piece;
+}
+
+}  // namespace capstan::http

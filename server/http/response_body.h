@@ -1,0 +1,45 @@
+// The body of a response. Escapes make JSON up to six times as long as its strings, so long strings are kept as they
+// are, and encoded piece by piece while the client reads.
+#pragma once
+
+#include <nlohmann/json_fwd.hpp>
+#include <string>
+#include <vector>
+
+namespace capstan::http {
+
+class ResponseBody {
+ public:
+  ResponseBody() = default;
+  explicit ResponseBody(std::string bytes) { add(Encoding::kNone, std::move(bytes)); }
+  // One line of JSON. The value may contain json_text() and base64_string() of reply_json.h.
+  static ResponseBody of_json(nlohmann::json value);
+
+  // Of the whole encoded body.
+  uint64_t size() const { return size_; }
+  size_t memory_bytes() const { return memory_bytes_; }
+  bool has_piece() const { return next_part_ < parts_.size(); }
+  // Returns the next bytes of the body, and frees the parts that are finished.
+  std::string take_piece();
+
+ private:
+  enum class Encoding : uint8_t { kNone, kEscaped, kBase64 };
+  struct Part {
+    Encoding encoding;
+    std::string bytes;
+  };
+
+  void add(Encoding encoding, std::string bytes);
+  // `text` collects the short values that precede the next long one.
+  void add_json(nlohmann::json& value, std::string& text);
+  void add_string(Encoding encoding, std::string bytes, std::string& text);
+  static void append_encoded(Encoding encoding, std::string_view bytes, std::string& out);
+
+  std::vector<Part> parts_;
+  size_t next_part_ = 0;
+  size_t taken_bytes_ = 0;  // of that part
+  uint64_t size_ = 0;
+  size_t memory_bytes_ = 0;
+};
+
+}  // namespace capstan::http
