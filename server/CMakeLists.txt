@@ -162,7 +162,8 @@ capstan_tests(server admin/manual/generated_pages_test.cc config/config_test.cc 
           commands/data/common/slicing_test.cc commands/data/common/version_text_test.cc eval/event_test.cc
           eval/field_deadlines_test.cc execution/batch_test.cc execution/shard_activity_test.cc process/machine_memory_test.cc
           process/progress_pacer_test.cc memory/memory_ledger_test.cc memory/request_turns_test.cc
-          memory/evaluation_turns_test.cc memory/waiting_line_test.cc
+          memory/evaluation_turns_test.cc memory/waiting_line_test.cc scripting/script_memory_test.cc
+          json/lru_cache_test.cc
     BATCH commands/data/bitmaps/bitfield_test.cc commands/data/common/scan_options_test.cc
           eval/conflict_resolver_test.cc eval/changed_string_test.cc eval/evaluation_test.cc
           eval/changed_keys_test.cc eval/collection_operations_test.cc eval/database_operations_test.cc

@@ -59,6 +59,7 @@ void write_memory_shares(InfoText& text, const InfoContext& context) {
   share("http", plan.http, MemoryShare::kHttp);
   share("clients", plan.clients, MemoryShare::kClients);
   share("tracking", tracking_memory(context.settings), MemoryShare::kTracking);
+  share("json", json_memory(context.settings), MemoryShare::kJson);
   share("commands", std::nullopt, MemoryShare::kTasks);
   share("indexes", std::nullopt, MemoryShare::kIndexes);
   const uint64_t allocated = context.memory.used_bytes;

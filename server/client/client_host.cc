@@ -18,8 +18,10 @@
 #include "server/client/spanning_waits.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/client/write_pause.h"
+#include "server/config/memory_plan.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
+#include "server/json/cache_memory.h"
 #include "server/table/key_positions.h"
 #include "server/traffic/traffic_sampler.h"
 
@@ -69,6 +71,8 @@ void ClientHost::adopt_settings(SettingsSnapshot settings) {
   access_->adopt_settings();
   scripts_->configure(*settings_);
   clients_->shares().configure();
+  mailbox_.limit_spare_batches(plan_memory(*settings_).links);
+  json::CacheMemory::set_limit(json_memory(*settings_), settings_->io_threads);
   executor_->shards().configure_quorums();
   limits_.max_bulk_bytes = settings_->proto_max_bulk_bytes;
   limits_.max_inline_bytes = settings_->proto_inline_max_bytes;

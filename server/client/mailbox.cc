@@ -23,6 +23,17 @@ Mailbox::Mailbox(unsigned index, std::span<Mailbox*> all)
 
 Mailbox::~Mailbox() { close(wake_descriptor_); }
 
+// Each pair of workers has a queue in each direction.
+void Mailbox::limit_spare_batches(size_t node_bytes) {
+  max_spare_bytes_ = std::min(BatchQueue::kMaxSpareBytes, node_bytes / all_.size() / all_.size());
+}
+
+size_t Mailbox::spare_bytes() const {
+  size_t bytes = 0;
+  for (const auto& queue : queues_from_) bytes += queue->spare_bytes();
+  return bytes;
+}
+
 void Mailbox::post(unsigned worker, Action action) {
   if (worker == index_) {
     posted_.push_back(std::move(action));

@@ -20,6 +20,11 @@ class Mailbox {
   Mailbox(const Mailbox&) = delete;
   ~Mailbox();
 
+  // Limits the emptied batches that all mailboxes of the node keep for reuse.
+  void limit_spare_batches(size_t node_bytes);
+  // Of those that this worker has received.
+  size_t spare_bytes() const;
+
   // --- sending
   // The action never runs before this returns.
   void post(unsigned worker, Action action);
@@ -39,7 +44,7 @@ class Mailbox {
     for (const auto& queue : queues_from_) {
       while (std::unique_ptr<Batch> batch = queue->pop()) {
         batch->visit(receiver);
-        queue->give_back(std::move(batch));
+        queue->give_back(std::move(batch), max_spare_bytes_);
       }
     }
   }
@@ -75,7 +80,8 @@ class Mailbox {
   std::vector<Action> posted_;                    // to itself
   std::vector<std::unique_ptr<Batch>> outgoing_;  // by worker
   std::deque<HeldBatch> held_batches_;
-  bool release_stalled_ = false;  // by a full queue
+  size_t max_spare_bytes_ = BatchQueue::kMaxSpareBytes;  // of each queue
+  bool release_stalled_ = false;                         // by a full queue
 };
 
 }  // namespace capstan

@@ -3,6 +3,7 @@
 #include <algorithm>
 
 #include "server/config/settings.h"
+#include "server/json/cache_memory.h"
 
 namespace capstan {
 namespace {
@@ -15,6 +16,10 @@ uint64_t memory_of(const Settings& settings) {
 }  // namespace
 
 uint64_t tracking_memory(const Settings& settings) { return memory_of(settings) / 8; }
+
+uint64_t json_memory(const Settings& settings) {
+  return std::min<uint64_t>(memory_of(settings) / 16, 2 * json::kMaxCacheBytes * settings.io_threads);
+}
 
 MemoryPlan plan_memory(const Settings& settings) {
   constexpr uint64_t kMinRowBytes = 16 << 20;

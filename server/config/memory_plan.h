@@ -37,5 +37,7 @@ MemoryPlan plan_memory(const Settings& settings);
 
 // The limit for the names that CLIENT TRACKING remembers. Few nodes use any, so it is taken from the rows only then.
 uint64_t tracking_memory(const Settings& settings);
+// The limit for the caches of JSON documents, which are likewise taken from the rows while they are in use.
+uint64_t json_memory(const Settings& settings);
 
 }  // namespace capstan

@@ -37,9 +37,9 @@ void Batch::add_action(Action action) {
   actions_.push_back(std::move(action));
 }
 
-void BatchQueue::give_back(std::unique_ptr<Batch> batch) {
+void BatchQueue::give_back(std::unique_ptr<Batch> batch, size_t max_spare_bytes) {
   const size_t bytes = batch->capacity_bytes();
-  if (spare_bytes_.load(std::memory_order_relaxed) + bytes > kMaxSpareBytes) return;
+  if (spare_bytes_.load(std::memory_order_relaxed) + bytes > max_spare_bytes) return;
   batch->clear();
   spare_bytes_.fetch_add(bytes, std::memory_order_relaxed);
   if (!spare_.push(batch)) spare_bytes_.fetch_sub(bytes, std::memory_order_relaxed);

@@ -74,7 +74,8 @@ class BatchQueue {
   std::unique_ptr<Batch> pop() { return full_.pop(); }
   bool empty() const { return full_.empty(); }
   // By the consumer.
-  void give_back(std::unique_ptr<Batch> batch);
+  void give_back(std::unique_ptr<Batch> batch, size_t max_spare_bytes = kMaxSpareBytes);
+  size_t spare_bytes() const { return spare_bytes_.load(std::memory_order_relaxed); }
   // By the producer: an empty batch.
   std::unique_ptr<Batch> fresh();
 

@@ -1,4 +1,5 @@
-// A cache of up to 16 MiB for what a thread has derived from stored JSON. It drops the least recently used entries.
+// A cache for what a thread has derived from stored JSON. It drops the least recently used entries when its
+// CacheMemory is exceeded.
 #pragma once
 
 #include <absl/container/flat_hash_map.h>
@@ -6,6 +7,8 @@
 #include <cstdint>
 #include <list>
 #include <memory>
+
+#include "server/json/cache_memory.h"
 
 namespace capstan::json {
 
@@ -18,7 +21,6 @@ struct CacheEntry {
 template <typename Entry>
 class LruCache {
  public:
-  static constexpr size_t kMaxBytes = size_t{16} << 20;
   static constexpr size_t kEntryBytes = 256;
 
   // Returns nullptr for an unknown key.
@@ -41,23 +43,30 @@ class LruCache {
 
   void resize(Entry& entry, size_t memory_bytes) {
     if (!entry.is_cached) return;
-    bytes_ = bytes_ - entry.memory_bytes + memory_bytes;
+    memory_.set(memory_.bytes() - entry.memory_bytes + memory_bytes);
     entry.memory_bytes = memory_bytes;
-    for (; bytes_ > kMaxBytes && recent_.size() > 1; recent_.pop_front()) {
-      const auto& [key, oldest] = recent_.front();
-      oldest->is_cached = false;
-      bytes_ -= oldest->memory_bytes;
-      by_key_.erase(key);
-    }
+    while (memory_.is_exceeded() && recent_.size() > 1) drop_oldest();
   }
-  size_t memory_bytes() const { return bytes_; }
+  // Unlike resize(), it also drops the only entry, if the other caches need its memory.
+  void trim() {
+    while (memory_.crowds_others() && !recent_.empty()) drop_oldest();
+  }
+  size_t memory_bytes() const { return memory_.bytes(); }
 
  private:
   using Recent = std::list<std::pair<uint64_t, std::shared_ptr<Entry>>>;
 
+  void drop_oldest() {
+    const auto& [key, oldest] = recent_.front();
+    oldest->is_cached = false;
+    memory_.set(memory_.bytes() - oldest->memory_bytes);
+    by_key_.erase(key);
+    recent_.pop_front();
+  }
+
   Recent recent_;  // the least recently used comes first
   absl::flat_hash_map<uint64_t, typename Recent::iterator> by_key_;
-  size_t bytes_ = 0;
+  CacheMemory memory_;
 };
 
 }  // namespace capstan::json

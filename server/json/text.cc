@@ -16,7 +16,6 @@ struct MergedText : CacheEntry {
 };
 thread_local LruCache<MergedText> merged_texts;
 constexpr size_t kLeastCachedEdits = 8;
-constexpr size_t kMostCachedBytes = LruCache<MergedText>::kMaxBytes / 2;
 
 void print_prefetched(Document& document, Node& node, Printer& printer) {
   if (printer.overflowed()) return;
@@ -50,6 +49,11 @@ TextDocument::TextDocument(std::string_view text, Budget& budget)
 
 size_t cached_bytes() { return cached_outline_bytes() + merged_texts.memory_bytes(); }
 
+void trim_caches() {
+  trim_outline_cache();
+  merged_texts.trim();
+}
+
 void print(Document& document, Node& node, Printer& printer) {
   if (printer.overflowed()) return;
   if (document.has_complete_text(node)) return print_prefetched(document, node, printer);
@@ -65,7 +69,7 @@ void print(Document& document, Node& node, Printer& printer) {
   print_prefetched(document, node, printer);
   const std::string_view text = std::string_view(printer.text()).substr(start);
   if (!version || printer.overflowed() || !document.elements().version()) return;
-  if (node.edits.edits().size() < kLeastCachedEdits || text.size() > kMostCachedBytes) return;
+  if (node.edits.edits().size() < kLeastCachedEdits || text.size() > CacheMemory::most_for_one() / 2) return;
   const std::shared_ptr<MergedText> entry = merged_texts.get(key);
   entry->version = version->content;
   entry->text = text;

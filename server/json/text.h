@@ -30,6 +30,8 @@ class TextDocument {
 
 // The memory of the outlines and merged texts that this thread caches.
 size_t cached_bytes();
+// Shrinks those caches if other threads need the memory (cache_memory.h).
+void trim_caches();
 
 // --- these may throw a Rejection
 void print(Document& document, Node& node, Printer& printer);

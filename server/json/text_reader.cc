@@ -233,4 +233,6 @@ uint32_t TextReader::fingerprint(Fragment value) {
 
 size_t cached_outline_bytes() { return outline_cache.memory_bytes(); }
 
+void trim_outline_cache() { outline_cache.trim(); }
+
 }  // namespace capstan::json

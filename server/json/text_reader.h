@@ -43,6 +43,7 @@ struct Outline;
 
 // The memory of this thread's cached outlines.
 size_t cached_outline_bytes();
+void trim_outline_cache();
 
 class TextReader {
  public:

@@ -19,6 +19,7 @@ enum class MemoryShare : uint8_t {
   kReceipts,  // replies that are kept for a failover
   kScripts,
   kHttp,
+  kJson,      // the caches of outlines and merged texts
   kClients,   // the buffers of connections
   kTasks,     // requests that wait or run at a shard, and their held replies
   kTracking,  // the names that CLIENT TRACKING remembers

@@ -3,6 +3,7 @@
 #include <sys/mman.h>
 #include <ucontext.h>
 
+#include <algorithm>
 #include <vector>
 
 #include "base/check.h"
@@ -35,12 +36,14 @@ struct UnmapStack {
 using FiberStack = std::unique_ptr<void, UnmapStack>;
 
 thread_local std::vector<FiberStack> idle_fiber_stacks;
+thread_local size_t unused_fiber_stacks = 0;  // the first of those, since free_unused_stacks()
 thread_local Fiber* starting_fiber = nullptr;
 
 FiberStack take_fiber_stack() {
   if (!idle_fiber_stacks.empty()) {
     FiberStack stack = std::move(idle_fiber_stacks.back());
     idle_fiber_stacks.pop_back();
+    unused_fiber_stacks = std::min(unused_fiber_stacks, idle_fiber_stacks.size());
     return stack;
   }
   void* const memory = mmap(nullptr, kFiberStackBytes, PROT_READ | PROT_WRITE,
@@ -115,6 +118,13 @@ void Fiber::resume() {
 }
 
 void Fiber::pause() { switch_fiber(context_->own, context_->caller, true); }
+
+// A stack keeps every page that a deep recursion has touched. One stays, for the occasional fiber.
+void Fiber::free_unused_stacks() {
+  const auto surplus = static_cast<ptrdiff_t>(std::max<size_t>(unused_fiber_stacks, 1) - 1);
+  idle_fiber_stacks.erase(idle_fiber_stacks.begin(), idle_fiber_stacks.begin() + surplus);
+  unused_fiber_stacks = idle_fiber_stacks.size();
+}
 
 void Fiber::enter() {
   Fiber& fiber = *starting_fiber;

@@ -21,6 +21,9 @@ class Fiber {
   void pause();
   bool ended() const { return ended_; }
 
+  // Frees the stacks that this thread has kept for later fibers, and has not needed since the previous call.
+  static void free_unused_stacks();
+
  private:
   struct Context;
 

@@ -231,6 +231,19 @@ def tracked_names(sweep, is_thorough):
     assert invalidated or sweep.memory > 256 * MIB
 
 
+def messages_between_eight_workers(context):
+    """Each pair of workers keeps emptied batches for reuse."""
+    value = b"v" * 900_000
+    with SmallNodes(context) as small, contextlib.ExitStack() as stack:
+        node = small.single({"io-threads": 8, "shards": 8})
+        before = memory_figure(node, "uncharged_memory")
+        for client in [stack.enter_context(node.connect(timeout=TIMEOUT_S)) for _ in range(16)]:
+            for key in range(24):
+                assert client.call("SET", key, value, "XX").is_null
+        wait_for(lambda: memory_figure(node, "uncharged_memory") - before < 16 * MIB, "the batches are charged")
+        assert memory_figure(node, "links_memory_used") <= memory_figure(node, "links_memory")
+
+
 def run_case(case, is_cluster, mib, enforced, context):
     with SmallNodes(context, mib, enforced) as small:
         nodes = small.cluster(PATIENT) if is_cluster else [small.single(PATIENT)]
@@ -243,6 +256,7 @@ def tests(context):
              tracked_names]
     for case in cases:
         yield case.__name__, functools.partial(run_case, case, case is not tracked_names, 256, False)
+    yield "messages_between_eight_workers", messages_between_eight_workers
     cases.append(growing_reads)
     for mib, is_cluster, case in itertools.product((256, 1024) if context.deep else (), (False, True), cases):
         name = f"in_{mib}_mib_{'cluster' if is_cluster else 'single'}_{case.__name__}"

@@ -9,6 +9,7 @@
 #include "server/config/tls_contexts.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
+#include "server/json/text.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/node.h"
 #include "server/node/sentinel/client_address.h"
@@ -18,6 +19,7 @@
 #include "server/node/worker/publication_relay.h"
 #include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker_charges.h"
+#include "server/process/fiber.h"
 #include "server/process/log.h"
 #include "server/process/memory_use.h"
 #include "server/shard/store_maintenance.h"
@@ -180,6 +182,8 @@ void Worker::tick() {
   stats().sample_rates(now);
   clients().tick(now);
   host_.dispatcher().scratch().clear();  // frees the memory of a large reply
+  json::trim_caches();
+  Fiber::free_unused_stacks();
   host_.shared().ledger().update(charges_, measure_charges(*this, clients().memory_bytes()));
   host_.row_room().adjust();
 }

@@ -6,8 +6,10 @@
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/executor.h"
 #include "server/execution/transactions/transaction_manager.h"
+#include "server/json/text.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
+#include "server/scripting/lua_resolver.h"
 #include "server/shard/quorums/shard_quorums.h"
 #include "server/shard/transactions/participant.h"
 
@@ -46,9 +48,10 @@ MemoryCharges measure_charges(Worker& worker, uint64_t clients_bytes) {
   for (const auto& shard : executor.shards().observe()) add_shard_charges(*shard, charges);
   if (worker.index() == 0) add_node_charges(worker.node(), charges);
   charges[MemoryShare::kLogs] += worker.journal().memory_bytes();
-  charges[MemoryShare::kLinks] += worker.outbox().memory_bytes();
+  charges[MemoryShare::kLinks] += worker.outbox().memory_bytes() + worker.host().mailbox().spare_bytes();
   charges[MemoryShare::kReceipts] += executor.receipts().memory_bytes();
-  charges[MemoryShare::kScripts] += worker.host().turn().scripts().lua_bytes();
+  charges[MemoryShare::kScripts] += worker.host().turn().scripts().lua_bytes() + lua_resolver_bytes();
+  charges[MemoryShare::kJson] += json::cached_bytes();
   charges[MemoryShare::kHttp] += worker.clients().shares().http.buffers().all_bytes();
   charges[MemoryShare::kClients] += clients_bytes;
   charges[MemoryShare::kClients] += worker.pubsub().fan_out().memory_bytes();
