@@ -15,7 +15,7 @@ from testbed.harness import wait_for
 from testbed.machines.small_nodes import MIB, SmallNodes
 from testbed.migration.export_tools import exporting
 from testbed.migration.import_tools import run_import
-from testbed.nodes.resharding import merge, split
+from testbed.nodes.resharding import merge, slot_of, split
 
 # Such a node can write 6 MiB with one request, and read 16 MiB.
 NODE_MIB = 64
@@ -170,11 +170,11 @@ def test_collections_of_large_elements(context):
         source, target = nodes.single(), nodes.single()
         for number in range(14):
             value = b"%d" % number + b"v" * (3 * MIB // 2)
-            for command in (("HSET", "hash", number, value), ("RPUSH", "list", value), ("XADD", "log", "*", "f", value)):
-                run_all(source, [command])
+            run_all(source, [("HSET", "hash", number, value), ("RPUSH", "list", value)])
+            run_all(source, [("XADD", "log", "*", "f", value)])
         export_and_import(context, source, target)
         run_all(target, [("HSET", "hash", 13, "other")])
-        assert not attempt(context, "-p", source.port, "compare", "--with", address(target))["ok"]
+        assert attempt(context, "-p", source.port, "compare", "--with", address(target), "--recheck", 0)["differences"]
         back_up(context, source, place)
         assert restore(context, place, target, "--replace")["ok"]
         assert_equal(context, source, target)
@@ -219,6 +219,7 @@ def test_a_string_that_is_larger_than_the_memory(context):
         source, target = nodes.cluster(directives)[1], nodes.cluster(directives)[1]
         grow(source, "text", 299, context.random)
         back_up(context, source, place)
-        assert restore(context, place, target)["ok"]
+        assert restore(context, place, target, "--replace")["ok"]
+        split(target, 0, at=slot_of("text"))
         assert digest(target, "text") == digest(source, "text")
         export_and_import(context, source, target)
