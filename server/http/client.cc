@@ -118,7 +118,12 @@ Exchange Client::endpoint_exchange() {
 }
 
 // A large body takes turns with the large requests of other workers, and the cache gives way to it.
+// The response may repeat the body. If that would not fit, the request first waits until the clients that do not read
+// count as stalled, so that ClientEviction closes those instead of this one.
 bool Client::has_room_for_body() {
+  constexpr int64_t kLongestWaitMs = 2500;
+  const int64_t waited_ms = host_.turn().monotonic_now_ms() - connection_->session.last_interaction_ms;
+  if (waited_ms < kLongestWaitMs && !has_room_for_response(request_.body.size())) return false;
   const uint64_t bytes = kCopiesOfBody * request_.body.size();
   if (bytes < RowRoom::kNotableBytes) return true;
   const RequestLimit& limit = host_.settings().request_limit;
@@ -199,9 +204,8 @@ Json Client::decode_within_limit(std::string_view reply) {
 }
 
 // Otherwise ClientEviction would close a client in the middle of its response.
-bool Client::has_room_for_response(const Response& response) const {
+bool Client::has_room_for_response(size_t bytes) const {
   constexpr size_t kLargeResponseBytes = 256 << 10;
-  const size_t bytes = response.body.memory_bytes();
   if (bytes < kLargeResponseBytes || connection_ == nullptr) return true;
   const uint64_t others = host_.shared().client_memory() - connection_->counted_bytes;
   return others == 0 || others + bytes <= host_.settings().client_memory.shared_bytes;
@@ -215,7 +219,7 @@ void Client::finish_exchange() try {
   if (exchange_.proceed) return event_active(proceed_event_.get(), 0, 0);  // on_replies() must not run commands
   Json replies = std::exchange(replies_, nullptr);
   Response response = exchange_.respond(replies);
-  if (request_.only_reads() && !has_room_for_response(response))
+  if (request_.only_reads() && !has_room_for_response(response.body.memory_bytes()))
     response = api_error(503, "OVERLOADED", "unread responses of other clients fill maxmemory-clients").response();
   respond(std::move(response));
 } catch (const Json::exception& failure) {

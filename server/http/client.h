@@ -38,7 +38,7 @@ class Client final : public Gateway {
   // Returns the number of bytes that were complete replies.
   size_t take_replies(std::string_view bytes);
   Json decode_within_limit(std::string_view reply);
-  bool has_room_for_response(const Response& response) const;
+  bool has_room_for_response(size_t bytes) const;
   void count_memory();
   void finish_exchange();
   void respond(Response response);

@@ -3,16 +3,16 @@
 #include <algorithm>
 
 #include "resp/writer.h"
-#include "server/json/scanner.h"
+#include "server/http/json_strings.h"
 #include "server/process/error_table.h"
 
 namespace capstan::http {
 namespace {
 
 void set_bytes(Json& object, const char* name, const char* encoding_name, std::string bytes) {
-  const bool is_text = json::is_utf8(bytes);
-  if (!is_text) object[encoding_name] = "base64";
-  object[name] = is_text ? Json(std::move(bytes)) : base64_string(std::move(bytes));
+  const bool is_binary = !is_text(bytes);
+  if (is_binary) object[encoding_name] = "base64";
+  object[name] = is_binary ? base64_string(std::move(bytes)) : Json(std::move(bytes));
 }
 
 }  // namespace

@@ -210,7 +210,7 @@ class ResultWriter {
   }
 
   void write_string(std::string_view bytes) {
-    if (json::is_utf8(bytes)) {
+    if (is_text(bytes)) {
       write("\"");
       if (take_room(escaped_size(bytes))) append_escaped(text_, bytes);
       return write("\"");
@@ -249,7 +249,7 @@ class ResultWriter {
       const resp::Reply key = take_value(rest);
       const std::string_view name = key.type == '=' ? without_format(key.text) : key.text;
       const bool is_string = !key.is_null && (key.type == '$' || key.type == '+' || key.type == '=');
-      if (!is_string || name.starts_with('$') || !json::is_utf8(name)) return std::nullopt;
+      if (!is_string || name.starts_with('$') || !is_text(name)) return std::nullopt;
       members.push_back({name, take_value(rest).bytes});
     }
     std::ranges::sort(members, {}, &Member::name);

@@ -4,7 +4,6 @@
 
 #include "server/http/json_strings.h"
 #include "server/http/reply_json.h"
-#include "server/json/scanner.h"
 
 namespace capstan::http {
 namespace {
@@ -42,7 +41,7 @@ void ResponseBody::add_json(Json& value, std::string& text) {
   if (std::string* const json = find_json_text(value)) return add_string(Encoding::kNone, std::move(*json), text);
   if (std::string* const bytes = find_base64_string(value))
     return add_string(Encoding::kBase64, std::move(*bytes), text);
-  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && json::is_utf8(*bytes))
+  if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && is_text(*bytes))
     return add_string(Encoding::kEscaped, std::move(*bytes), text);
   if (value.is_primitive()) return void(text += dump_with_replacements(value));
   text += value.is_object() ? '{' : '[';

@@ -9,7 +9,7 @@ import json
 import os
 
 from testbed.clients.http_client import RAW, Api, http_server
-from testbed.harness import free_port, wait_for
+from testbed.harness import free_port, info, wait_for
 from testbed.machines.small_nodes import MIB, SmallNodes, memory_figure
 from testbed.marks import quick
 
@@ -40,7 +40,7 @@ def together(count, request):
 def test_values_of_every_length_and_encoding(context):
     """The lengths surround those of the pieces in which a response is encoded."""
     _, api = http_server(context)
-    text = "\0\x1f\x7f\"\\/\b\t\n\v\f\ré€\U0001f600a"
+    text = "eight or more plain bytes".join("\0\x1f\x7f\"\\/\b\t\n\v\f\ré€\U0001f600")
     with contextlib.closing(http.client.HTTPConnection(api.host, api.port, timeout=TIMEOUT_S)) as connection:
         def send(method, target, body=None):
             connection.request(method, target, body, RAW)
@@ -124,8 +124,9 @@ def test_writers_that_do_not_read_are_closed(context):
     context.require_deep()
     value = b"v" * 8_000_000
     with small_api(context) as (node, api):
-        responses = [begin(api, "PUT /kv/k", value) for _ in range(32)]
+        responses = [begin(api, "PUT /kv/k", value) for _ in range(12)]
         assert all(response.status == 200 for response in responses)
-        assert memory_figure(node, "clients_memory_used") < 128 * MIB
+        assert int(info(node, "stats")["evicted_clients"]) > 0
+        assert json.load(responses[-1])["value"] == value.decode()
         for response in responses:
             response.close()

@@ -107,6 +107,7 @@ def test_the_scripts_of_all_workers_take_turns(context):
 
 
 def test_large_replies_to_the_scripts_of_all_workers(context):
+    context.require_deep()
     script = ("local began = os.clock() while os.clock() < began + ARGV[1] do end "
               "return #redis.call('srandmember', KEYS[1], -280)")
     keys = ["set%d" % number for number in range(12)]
