@@ -181,11 +181,12 @@ void Group::become_leader() {
   transfer_to_ = kNoPeer;
   term_start_ = log_.last() + 1;
   adopt_configuration();
+  consider_yielding();
   begin_term();
 }
 
 void Group::begin_term() {
-  if (term_begun() || transfer_to_ != kNoPeer || !host_.reserve_empty_record()) return;
+  if (term_begun() || transfer_to_ != kNoPeer || yields() || !host_.reserve_empty_record()) return;
   append_own(host_.empty_record(term_start_), {});
 }
 

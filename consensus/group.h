@@ -59,6 +59,9 @@ class Host {
   virtual bool holds_context_of(Index index, std::string_view record) = 0;
   // Whether that peer could serve at once as the leader. A leader that hands over by itself prefers those.
   virtual bool ready_to_lead(PeerId) { return true; }
+  // Whether the first entry of a term would wait long for its context to spread, and another voter's would not. A new
+  // leader then tries to hand over before it appends that entry.
+  virtual bool should_yield() { return false; }
   // Reserves journal space for one empty_record(). A new leader that gets none delays the first entry of its term.
   virtual bool reserve_empty_record() { return true; }
   // The record of the entry with which a handover tests the replicas' disks, with its journal space reserved. It has no
@@ -317,6 +320,8 @@ class Group {
   void drive_configuration();
   void drive_transfer();
   bool must_hand_over() const;
+  void consider_yielding();
+  bool yields() const { return !term_begun() && now_ < yields_until_ && host_.should_yield(); }
   bool should_hand_over() const;
   Time quick_commit_time() const;
   PeerId best_successor() const;
@@ -410,6 +415,8 @@ class Group {
   PeerId failed_successor_ = kNoPeer;  // the last that was asked in vain in this term
   unsigned failed_hand_overs_ = 0;     // by its own wish, in this term
   Time next_hand_over_ = 0;            // not before then
+  Time yields_until_ = 0;              // see consider_yielding()
+  Index yielded_term_start_ = 0;       // term_start_ of the last term in which it yielded
 };
 
 }  // namespace capstan::consensus

@@ -14,6 +14,10 @@ namespace {
 constexpr Time kLongestSyncWait = 12'000 * kMillisecond;
 // A leader with a slow disk hands over to replicas whose disks are so many times faster, even if these are slow too.
 constexpr Time kFasterDiskFactor = 16;
+// A new leader that yields waits so long for a successor to catch up, and then so many election timeouts for it to
+// campaign. The request may queue behind the backlog.
+constexpr Time kLongestYield = 30'000 * kMillisecond;
+constexpr Time kYieldTimeouts = 8;
 
 }  // namespace
 
@@ -91,12 +95,23 @@ bool Group::must_hand_over() const {
   return !willing_ || (!configuration().is_voter(options_.self) && log_.configuration_index() <= commit_);
 }
 
+// A handover needs a successor with the whole log, so it would be too late once the first entry waits for its context.
+// The delay costs little, because that context spreads meanwhile, and the entry could not commit before some voter has
+// the whole log either. The successor may be unable to win, so a replica yields again only after a later entry has
+// committed.
+void Group::consider_yielding() {
+  yields_until_ = 0;
+  if (commit_ < yielded_term_start_ || !host_.should_yield()) return;
+  yielded_term_start_ = term_start_;
+  yields_until_ = now_ + kLongestYield;
+}
+
 // An optional handover needs commits that are at least this quick.
 Time Group::quick_commit_time() const { return std::max(election_timeout_max(), disk_delay() / kFasterDiskFactor); }
 
 // Even a handover that fails pauses the shard, so a leader with a slow disk tries it only if commits are quick.
 bool Group::should_hand_over() const {
-  if (must_hand_over()) return true;
+  if (must_hand_over() || yields()) return true;
   if (!disk_is_slow_ && disk_delay() <= options_.disk_stall) return false;
   return std::max(commit_time_, timed_index_ == 0 ? 0 : now_ - timed_since_) < quick_commit_time();
 }
@@ -149,7 +164,7 @@ bool Group::transfer_is_overdue() const {
 // then serves between its attempts, for longer and longer.
 void Group::abandon_transfer() {
   failed_successor_ = std::exchange(transfer_to_, kNoPeer);
-  if (transfer_request_) return;
+  if (transfer_request_ || yields()) return;
   next_hand_over_ = now_ + election_timeout_max() * ((1 << std::min(failed_hand_overs_++, 6u)) - 1);
 }
 
@@ -168,6 +183,7 @@ void Group::drive_transfer() {
   if (successor != nullptr && may_ask && successor->match() == log_.last()) {
     transfer_asked_ = lease_over_ = true;
     transfer_since_ = now_;  // an entry that is proposed during the election would defeat the successor
+    yields_until_ = std::min(yields_until_, now_ + kYieldTimeouts * election_timeout_max());
     outbox_.push_back(message(MessageKind::kTimeoutNow, transfer_to_));
   } else if (successor == nullptr || transfer_is_overdue()) {
     abandon_transfer();

@@ -356,6 +356,50 @@ BOOST_AUTO_TEST_CASE(a_transfer_to_one_that_is_gone_is_given_up) {
   BOOST_TEST(groups[1].released(point));
 }
 
+BOOST_AUTO_TEST_CASE(a_new_leader_with_a_backlog_hands_over_before_its_first_entry) {
+  TestGroups groups(3);
+  groups.crash(3);
+  groups.node(1).host.has_backlog = true;
+  groups.loses = [](const Parcel& parcel) {
+    return parcel.head.from == 2 && parcel.head.kind == MessageKind::kPreVote;
+  };
+  BOOST_REQUIRE(groups.run_until([&] { return groups.leader() == 2; }));
+  BOOST_TEST(terms_of(groups[1].log()) == std::vector<Term>{2});
+}
+
+BOOST_AUTO_TEST_CASE(a_new_leader_with_a_backlog_waits_for_its_successor_to_catch_up) {
+  TestGroups groups;
+  const Log::Base base{0, 0, configuration_of({1, 2, 3})};
+  groups.add(1, base, entries_of({1, 1}), {1, kNoPeer});
+  groups.add(2, base, entries_of({1}), {1, kNoPeer});
+  groups.node(1).host.has_backlog = true;
+  groups.loses = [](const Parcel& parcel) { return !parcel.entries.empty(); };
+  groups.run_for(10'000 * kMillisecond);
+  groups.loses = nullptr;
+  BOOST_TEST(groups.run_until([&] { return groups.leader() == 2; }));
+}
+
+BOOST_AUTO_TEST_CASE(a_backlog_makes_a_replica_yield_only_once_to_a_successor_that_cannot_win) {
+  TestGroups groups(3);
+  groups.crash(3);
+  groups.node(1).host.has_backlog = true;
+  groups.loses = [](const Parcel& parcel) {
+    const MessageKind kind = parcel.head.kind;
+    return parcel.head.to == 2 && (kind == MessageKind::kVoteReply || kind == MessageKind::kPreVoteReply);
+  };
+  groups.run_for(5000 * kMillisecond);
+  BOOST_TEST(groups.leader() == 1u);
+  BOOST_TEST(terms_of(groups[2].log()) == std::vector<Term>{3});
+}
+
+BOOST_AUTO_TEST_CASE(a_new_leader_with_a_backlog_begins_its_term_if_nobody_takes_over) {
+  TestGroups groups(3);
+  groups.node(1).host.has_backlog = true;
+  for (const PeerId peer : {2, 3}) groups[peer].set_willing(false, groups.now);
+  groups.run_for(4000 * kMillisecond);
+  BOOST_TEST((groups.leader() == 1 && groups[1].term() == 1 && groups[1].commit() == 1));
+}
+
 BOOST_AUTO_TEST_CASE(only_another_voter_may_succeed) {
   Members groups({1, 2, 3}, {4});
   BOOST_TEST(invalid(groups[1].transfer(4, groups.now)));

@@ -61,7 +61,7 @@ capstan_mutable_sources(capstan-server client/pipeline/key_order.cc client/pipel
     execution/transactions/command_planner.cc execution/transactions/coordinator.cc
     execution/transactions/request_program.cc execution/transactions/transaction_attempt.cc
     execution/transfer/transfer_driver.cc execution/transfer/transfer_reporter.cc
-    shard/quorums/home_replica.cc replication/shared_record.cc
+    shard/quorums/home_replica.cc replication/group_member.cc replication/shared_record.cc
     shard/transactions/branch_records.cc shard/transactions/branch_table.cc shard/transactions/participant.cc)
 capstan_batch(${commands_target} commands/data/bitmaps commands/data/bloom commands/data/geo commands/data/json)
 capstan_batch(${commands_target} commands/data/hashes commands/data/lists commands/data/sets)

@@ -21,11 +21,13 @@ class TestHost : public Host {
  public:
   std::string empty_record(Index index) override { return "empty " + std::to_string(index); }
   bool holds_context_of(Index, std::string_view record) override { return !closed.contains(record); }
+  bool should_yield() override { return has_backlog; }
   std::optional<std::string> probe_record(Index index) override {
     return probes ? std::optional("probe " + std::to_string(index)) : std::nullopt;
   }
 
   bool probes = false;
+  bool has_backlog = false;
   std::set<std::string, std::less<>> closed;  // records whose context is not there yet
 };
 

@@ -238,15 +238,18 @@ bool LogExchange::has_backlog(std::string_view node) const {
   return records > (peer->second.has_more ? 0 : kManyRecords);
 }
 
+// A node without a link, such as a leader that has just died, cannot complete a majority, whatever it holds.
 bool LogExchange::has_own_backlog() const {
   constexpr uint64_t kManyWindows = 4;
-  const auto behind = std::ranges::count_if(peers_, [this](const auto& entry) {
-    const auto& [node, peer] = entry;
-    const bool awaits_pushes =
-        peer.pushed && own_bytes_above(*peer.pushed) > kManyWindows * push_limit(peer) && transport_.connected(node);
-    return (peer.lacks_more || awaits_pushes) && !has_left(node);
-  });
-  return 2 * static_cast<size_t>(behind) > others_.size();
+  const auto is_away = [this](const std::string& node) { return !transport_.connected(node); };
+  const auto is_behind = [&](const std::string& node) {
+    const auto found = peers_.find(node);
+    if (found == peers_.end() || is_away(node)) return false;
+    const Peer& peer = found->second;
+    return peer.lacks_more || (peer.pushed && own_bytes_above(*peer.pushed) > kManyWindows * push_limit(peer));
+  };
+  const auto behind = std::ranges::count_if(others_, is_behind);
+  return behind > 0 && 2 * (behind + std::ranges::count_if(others_, is_away)) > std::ssize(others_);
 }
 
 }  // namespace capstan

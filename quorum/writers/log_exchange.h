@@ -83,7 +83,7 @@ class LogExchange {
   std::string_view node_of(LogId writer) const;
   // That node holds much that this one lacks. As the leader it could commit nothing until that has spread.
   bool has_backlog(std::string_view node) const;
-  // The same of this node: most others lack much that it holds.
+  // The same of this node: every majority that it can reach has a node that lacks much of what it holds.
   bool has_own_backlog() const;
 
  private:

@@ -5,6 +5,7 @@
 
 #include "base/bytes.h"
 #include "base/check.h"
+#include "base/mutant.h"
 #include "lmdb-store/keyspace/prefetcher.h"
 #include "quorum/model/contribution_folding.h"
 #include "server/process/log.h"
@@ -99,6 +100,7 @@ GroupMember::GroupMember(ShardId shard, const StoredGroup& stored, const Options
                    [this](Index index) { return probe_record(index); },
                    [this] { return is_warming_up(); },
                    [this] { return supports(protocol_version_, Capability::kFreeSpaceReports); },
+                   [this] { return should_yield(); },
                },
                std::move(recovered), first_unapplied, seed, now),
       history_(make_history(now)),
@@ -625,6 +627,15 @@ bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
   if (peer == group().self() ? lags : replica_.is_warming_up(peer)) return false;
   return !(peer == group().self() ? writers_.exchange().has_own_backlog()
                                   : writers_.exchange().has_backlog(node_of(peer)));
+}
+
+bool GroupMember::should_yield() const {
+  const auto could_take_over = [this](const Member& voter) {
+    return voter.id != group().self() && services_.to_node(voter.node) != nullptr &&
+           !writers_.exchange().has_backlog(voter.node);
+  };
+  return writers_.exchange().has_own_backlog() && !is_mutant(ElectionMutant::kNeverYields) &&
+         std::ranges::any_of(group().configuration().voters(), could_take_over);
 }
 
 bool GroupMember::is_warming_up() const {

@@ -57,6 +57,8 @@ struct ReplyGate {
 // if it only reads; that nobody here will ever know.
 enum class ReplyFate : uint8_t { kOpen, kTrue, kVoid, kUnknown };
 
+enum class ElectionMutant : uint8_t { kNone, kNeverYields };
+
 class AntiEntropy;
 class CatchUp;
 class LogHistory;
@@ -272,6 +274,7 @@ class GroupMember {
   bool majority_lags() const;
   void settle_in_time(consensus::Time now);
   bool ready_to_lead(consensus::PeerId peer) const;
+  bool should_yield() const;
   void retire_writers(consensus::Time now);
   std::vector<std::string> others() const;
   bool is_replaying() const { return replica_.lag().entries_to_replay() > 0; }

@@ -76,9 +76,19 @@ def a_full_cache_takes_the_writes_and_evicts_later(context):
     wait_for(lambda: evicted_keys() >= KEYS - (8 << 20) // len(VALUE), "the excess goes", DEADLINE_S)
 
 
+def the_other_follower_succeeds_a_dead_leader(context):
+    cluster, _ = start(context, "n1", {"shards": 1})
+    loaded, leader, other = cluster.nodes
+    load(loaded)
+    leader.kill()
+    assert other.call(*strong(30_000, "INCR", "counter")).value == 1
+    assert backlog_bytes(loaded) > len(VALUE) * KEYS / 4
+
+
 @quick_among("at_a_follower")
 def tests(context):
     yield "at_a_follower", functools.partial(other_clients_go_on, "n1", 1)
     yield "at_the_leader", functools.partial(other_clients_go_on, "n2", 1)
     yield "with_four_shards", functools.partial(other_clients_go_on, "n2", 4)
+    yield "the_other_follower_succeeds_a_dead_leader", the_other_follower_succeeds_a_dead_leader
     yield "a_full_cache_takes_the_writes_and_evicts_later", a_full_cache_takes_the_writes_and_evicts_later

@@ -168,10 +168,10 @@ void Replica::consider_leading(Time now) {
   // A replica that could not serve at once, or whose disk hangs or is nearly full, refuses handovers and leaves the
   // first rounds of an election to the others. A leader with a nearly full disk hands over. One with a slow disk does
   // so only if the others' disks are quick.
-  constexpr Time kHeadStart = 500 * consensus::kMillisecond;
+  const Time head_start = 500 * consensus::kMillisecond + 4 * group_.round_trip();
   const bool is_unfit =
       group_.leads() ? journal.space().in_reserve : journal.disk_is_poor() || !ready_to_lead(group_.self());
-  const bool defers = is_unfit && now - led_at_ < kHeadStart;
+  const bool defers = is_unfit && now - led_at_ < head_start;
   const auto keeps_up = [this](consensus::PeerId peer) {
     return peer != group_.self() && !warming_peers_.contains(peer) && !lost_peers_.contains(peer);
   };

@@ -66,6 +66,8 @@ class Replica final : private consensus::Host {
     std::function<bool()> is_warming_up = [] { return false; };
     // Whether all nodes understand Message::free_disk.
     std::function<bool()> reports_free_disk = [] { return true; };
+    // Whether this replica, if it has just been elected, should hand over (consensus::Host).
+    std::function<bool()> should_yield = [] { return false; };
   };
 
   // Applied is recovered.applied; replaying what is committed above it is the group's matter. first_unapplied: a
@@ -154,6 +156,7 @@ class Replica final : private consensus::Host {
   // False: nothing was appended.
   bool journal_commit(consensus::Index commit);
   bool ready_to_lead(consensus::PeerId peer) override { return services_.ready_to_lead(peer); }
+  bool should_yield() override { return services_.should_yield(); }
   void consider_leading(consensus::Time now);
   std::string empty_record(consensus::Index index) override { return services_.empty_record(index); }
   std::optional<std::string> probe_record(consensus::Index index) override;

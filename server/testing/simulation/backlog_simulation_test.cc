@@ -3,12 +3,14 @@
 
 #include <algorithm>
 #include <boost/test/unit_test.hpp>
+#include <map>
 #include <string>
 #include <vector>
 
 #include "base/mutant.h"
 #include "base/random_testing.h"
 #include "server/execution/session_tracker.h"
+#include "server/replication/group_member.h"
 #include "server/shard/eviction/renewal_guard.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
@@ -44,6 +46,9 @@ struct SlowLinks : SimulationObserver {
     for (SimulatedNode& node : cluster.nodes()) cluster.crash(node);
   }
 
+  void turned(const SimulatedNode& node) override {
+    if (node.member() != nullptr && node.member()->group().leads()) leaders[node.member()->group().term()] = node.index;
+  }
   void run_for(consensus::Time duration) {
     for (const consensus::Time end = cluster.now() + duration; cluster.now() < end;) cluster.step();
   }
@@ -73,6 +78,7 @@ struct SlowLinks : SimulationObserver {
     });
   }
 
+  std::map<consensus::Term, unsigned> leaders;  // their node numbers
   SimulatedCluster cluster;
   SimulatedNode& leader = *cluster.homes()[0];
   SimulatedNode& follower = *cluster.homes()[1];
@@ -158,7 +164,66 @@ unsigned lost_renewals(uint64_t seed) {
   return lost;
 }
 
+struct Failover {
+  consensus::Time outage = 0;     // until a STRONG write has succeeded
+  std::vector<unsigned> leaders;  // in that time
+};
+
+// Kills the leader.
+Failover fail_over(SlowLinks& world) {
+  const SimulatedNode& other = *world.cluster.homes()[2];
+  const consensus::Time began = world.cluster.now();
+  world.cluster.crash(world.leader);
+  world.leaders.clear();
+  BOOST_TEST(world.call(other, kBystander, kPatient, {"set", "after", "v"}) == "+OK\r\n");
+  Failover failover{world.cluster.now() - began, {}};
+  for (const auto& [term, node] : world.leaders) failover.leaders.push_back(node);
+  return failover;
+}
+
+// The other node misses the last Raft entry, so only the follower with the backlog can win.
+Failover fail_over_to_longer_log(SlowLinks& world) {
+  world.load(world.follower, 5'000'000);
+  world.cluster.cut(world.leader.index, world.cluster.homes()[2]->index);
+  world.call(world.leader, kBystander, {}, {"set", "before", "v"});
+  return fail_over(world);
+}
+
 }  // namespace
+
+BOOST_AUTO_TEST_CASE(a_follower_with_a_backlog_leaves_the_election_to_the_other) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 2, .usual = 4, .deep = 40}); ++seed) {
+    SlowLinks world(seed);
+    const SimulatedNode& loaded = *world.cluster.homes()[1 + seed % 2];
+    world.load(loaded, 5'000'000);
+    world.run_for(static_cast<consensus::Time>(Random(seed).below(1000)) * kMs);
+    const Failover failover = fail_over(world);
+    BOOST_TEST(std::ranges::count(failover.leaders, loaded.index) == 0, "seed " << seed);
+    BOOST_TEST(failover.outage < 1500 * kMs, "seed " << seed << ": " << failover.outage / kMs << " ms");
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_new_leader_with_a_backlog_hands_over_once) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 1, .usual = 3, .deep = 30}); ++seed) {
+    SlowLinks world(seed);
+    const Failover failover = fail_over_to_longer_log(world);
+    BOOST_TEST(failover.outage < 2500 * kMs, "seed " << seed << ": " << failover.outage / kMs << " ms");
+    BOOST_TEST((failover.leaders == std::vector{world.follower.index, world.cluster.homes()[2]->index}),
+               "seed " << seed);
+  }
+  const ActiveMutant mutant(ElectionMutant::kNeverYields);
+  SlowLinks world(1);
+  BOOST_TEST(fail_over_to_longer_log(world).outage > 5000 * kMs);
+}
+
+BOOST_AUTO_TEST_CASE(a_new_leader_stays_if_every_node_has_a_backlog) {
+  SlowLinks world(1);
+  world.load(world.follower, 4'000'000);
+  world.load(*world.cluster.homes()[2], 4'000'000);
+  const Failover failover = fail_over(world);
+  BOOST_TEST(failover.leaders.size() == 1U);
+  BOOST_TEST(failover.outage < 10'000 * kMs);
+}
 
 BOOST_AUTO_TEST_CASE(local_writes_never_wait_for_other_nodes_or_links) {
   for (uint64_t seed = 1; seed <= test_size({.sanitized = 2, .usual = 12, .deep = 200}); ++seed) {
