@@ -29,6 +29,7 @@ void ClientShares::configure() {
   http.configure(plan.http / 2, step_bytes, context_.workers());  // a body is copied into its command
   replies.configure(backlog_bytes, step_bytes);
   reply_turns_.configure(2 * backlog_bytes, context_.shared().counters().replies);
+  crowded_bytes_ = 2 * plan.clients;  // half of the default maxmemory-clients
 }
 
 void ClientShares::set_paused(uint64_t client, bool is_paused) {
@@ -55,8 +56,14 @@ void ClientShares::resume() {
 
 // A paused client may have become slow, or the others may have read their replies.
 void ClientShares::tick() {
-  for (RequestTurns* const turns : {&requests, &weak_requests, &http}) turns->tick();
-  replies.tick();
+  uint64_t bytes = replies.node_bytes();
+  for (const RequestTurns* const turns : {&requests, &weak_requests, &http}) bytes += turns->buffers().node_bytes();
+  const auto left_for = [&](const ClientBuffers& share) {
+    const uint64_t of_other_shares = bytes - std::min(bytes, share.node_bytes());
+    return crowded_bytes_ - std::min(crowded_bytes_, of_other_shares);
+  };
+  for (RequestTurns* const turns : {&requests, &weak_requests, &http}) turns->tick(left_for(turns->buffers()));
+  replies.tick(left_for(replies));
   for (const uint64_t client : std::vector(paused_.begin(), paused_.end())) {
     if (Connection* const connection = clients_.find(client)) connection->check_backlog();
   }

@@ -41,6 +41,7 @@ class ClientShares {
   ReplyTurns& reply_turns_;
   RowRoom& row_room_;
   absl::btree_set<uint64_t> paused_;
+  uint64_t crowded_bytes_ = UINT64_MAX;  // of all shares together
   uint64_t last_http_id_ = UINT64_MAX;
 };
 

@@ -621,7 +621,7 @@ void Connection::count_in_shares(bool counts) {
   const size_t unsent = counts_replies ? output_.capacity() + place_bytes_ : 0;
   const bool is_held_up = !writing_ && place_bytes_ > 0 && (holds_large_reply() || session.has(kAwaitsReader));
   counted_replies_ = counts ? output_bytes() : 0;
-  backlog_.count(unsent, writing_ || !(is_held_up || holding()));
+  backlog_.count(unsent, writing_ || !(is_held_up || holding()), has_unread_input_);
   if (unsent != 0 && is_held_up && !places_[head_].ready && !places_[head_].retry.held)
     backlog_.request_first_turn(first_place_);
 }

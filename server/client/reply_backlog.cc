@@ -6,10 +6,10 @@
 
 namespace capstan {
 
-void ReplyBacklog::count(size_t unsent_bytes, bool waits_for_client) {
+void ReplyBacklog::count(size_t unsent_bytes, bool waits_for_client, bool has_unread_input) {
   ClientSet& clients = session_.host.clients();
   clients.shares().replies.set(session_.id, waits_for_client ? unsent_bytes : 0, waits_for_client ? 0 : unsent_bytes);
-  const bool pauses = unsent_bytes != 0 && holds_too_much();
+  const bool pauses = unsent_bytes != 0 && holds_too_much(unsent_bytes, has_unread_input);
   if (pauses == session_.has(kAwaitsReader)) return;
   session_.set(kAwaitsReader, pauses);
   clients.shares().set_paused(session_.id, pauses);
@@ -18,13 +18,14 @@ void ReplyBacklog::count(size_t unsent_bytes, bool waits_for_client) {
 }
 
 // A pause lasts until half of either figure is left, so that it does not begin and end with every reply.
-bool ReplyBacklog::holds_too_much() const {
+bool ReplyBacklog::holds_too_much(size_t unsent_bytes, bool has_unread_input) const {
   constexpr uint64_t kLeastBytes = 64 << 10;
   const ClientBuffers& replies = session_.host.clients().shares().replies;
   const ShareState share = replies.state_for(session_.id);
   const uint64_t divisor = session_.has(kAwaitsReader) ? 2 : 1;
-  return share.used >= share.limit / divisor &&
-         replies.counted_bytes(session_.id) > std::max(share.fair_part(), kLeastBytes) / divisor;
+  if (share.used < share.limit / divisor || unsent_bytes <= std::max(share.fair_part(), kLeastBytes) / divisor)
+    return false;
+  return replies.counted_bytes(session_.id) != 0 || (!has_unread_input && replies.is_crowded_besides(unsent_bytes));
 }
 
 // This worker's executor is told at once, because it may be in the middle of the client's queue.

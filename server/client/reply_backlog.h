@@ -3,7 +3,8 @@
 // and those that it has sent on wait at their shards (execution/paused_clients.h). That costs a client nothing as long
 // as it has replies to read.
 //
-// A slow client is not paused, because it may be sending a whole pipeline before it reads. Belongs to the connection.
+// A slow client is not paused, because it may be sending a whole pipeline before it reads. A crowded node makes that
+// exception only for a stalled client whose requests back up in the socket. Belongs to the connection.
 #pragma once
 
 #include <cstddef>
@@ -19,7 +20,7 @@ class ReplyBacklog {
   explicit ReplyBacklog(Session& session) : session_(session) {}
 
   // `waits_for_client`: the socket is full. Otherwise the replies wait for a sync or for an earlier request.
-  void count(size_t unsent_bytes, bool waits_for_client);
+  void count(size_t unsent_bytes, bool waits_for_client, bool has_unread_input);
   // The request at `first_place` holds up later replies. They may fill the share, so it needs no room: its reply leaves
   // at once, and frees theirs.
   void request_first_turn(uint64_t first_place);
@@ -27,7 +28,7 @@ class ReplyBacklog {
   void renew();
 
  private:
-  bool holds_too_much() const;
+  bool holds_too_much(size_t unsent_bytes, bool has_unread_input) const;
   void tell_executors(bool pauses);
 
   Session& session_;

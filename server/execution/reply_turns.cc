@@ -51,14 +51,16 @@ bool ReplyTurns::take_turn(Task& task) {
   const unsigned node = node_of(task);
   Destination& destination = destinations_[node];
   const uint64_t listed_bytes = destination.turns.line().wanted_by(key);
-  const uint64_t expected = std::max(sizes_.expected(key.client, task.spec), listed_bytes);
+  const uint64_t predicted = sizes_.expected(key.client, task.spec);
+  const uint64_t expected = std::max(predicted, listed_bytes);
   if (!is_paused && expected < ReplyWindow::kLargeReplyBytes) return true;
   bool goes = is_running_out_of_time(task, is_paused || listed_bytes != 0);
   if (goes || is_paused) {
     destination.turns.leave(key);
     if (!goes) paused_.wait(key);
   } else {
-    const uint64_t wanted = expected + (listed_bytes == 0 ? window_.bytes_of(key.client) : 0);
+    // A turn runs the client's whole queue, so the replies that it has produced so far count too.
+    const uint64_t wanted = std::max(predicted + window_.bytes_of(key.client), listed_bytes);
     goes = destination.turns.admit(key, wanted, state_of(node, destination), turn_.monotonic_now_ms());
   }
   if (goes) reserve(task, expected);

@@ -123,17 +123,28 @@ Result<> TaskReplies::on_window_message(unsigned node, ShardId shard, std::span<
 }
 
 void TaskReplies::acknowledge(unsigned node, ShardId shard, uint64_t total) {
-  if (const uint64_t percent = turns_.used_percent(); percent >= 100) {
+  if (turns_.used_percent() >= 100) {
     told_full_.emplace(node, shard);
-    send_turns_message(node, shard, "holders", turns_.holders(), Capability::kFairParts);
-    send_turns_message(node, shard, "full", percent);
+    report_full(node, shard);
   }
   send_window_message(node, shard, "received", total);
 }
 
+void TaskReplies::report_full(unsigned node, ShardId shard) {
+  send_turns_message(node, shard, "holders", turns_.holders(), Capability::kFairParts);
+  send_turns_message(node, shard, "full", turns_.used_percent());
+}
+
+// A report expires at its receiver, and clients on a slow link may need longer than that to make room.
 void TaskReplies::announce_room() {
-  if (told_full_.empty() || turns_.used_percent() >= 100) return;
-  for (const auto& [node, shard] : std::exchange(told_full_, {})) send_turns_message(node, shard, "full", 0);
+  constexpr int64_t kReportIntervalMs = 500;
+  if (told_full_.empty()) return;
+  if (turns_.used_percent() < 100) {
+    for (const auto& [node, shard] : std::exchange(told_full_, {})) send_turns_message(node, shard, "full", 0);
+  } else if (host_.turn.monotonic_now_ms() >= next_report_ms_) {
+    next_report_ms_ = host_.turn.monotonic_now_ms() + kReportIntervalMs;
+    for (const auto& [node, shard] : told_full_) report_full(node, shard);
+  }
 }
 
 int64_t TaskReplies::next_turn_ms() const {

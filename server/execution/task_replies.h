@@ -52,7 +52,8 @@ class TaskReplies {
   const ReplyWindow& window() const { return window_; }
   ReplyTurns& turns() { return turns_; }
   bool is_open() const { return window_.is_open() && turns_.is_open(); }
-  // Tells the nodes that hold back large answers when there is room again. Call it in every loop iteration.
+  // Tells the nodes that hold back large answers when there is room again, and until then repeats that there is none.
+  // Call it in every loop iteration.
   void announce_room();
   // When that or ReplyTurns::resume() is due, on the monotonic clock.
   int64_t next_turn_ms() const;
@@ -65,6 +66,7 @@ class TaskReplies {
 
  private:
   void acknowledge(unsigned node, ShardId shard, uint64_t total);
+  void report_full(unsigned node, ShardId shard);
   void send_commit(unsigned node, Shard& shard);
   void send_window_message(unsigned node, ShardId shard, std::string_view kind, uint64_t total);
 
@@ -74,6 +76,7 @@ class TaskReplies {
   ReplyWindow window_;
   ReplyTurns turns_{host_.turn, timeouts_, window_};
   std::set<std::pair<unsigned, ShardId>> told_full_;
+  int64_t next_report_ms_ = 0;
   absl::flat_hash_map<std::pair<unsigned, ShardId>, consensus::Index> sent_commits_;  // by node and shard
 };
 

@@ -12,9 +12,13 @@ void add_change(std::atomic<uint64_t>& sum, uint64_t change) {
 
 }  // namespace
 
+bool ClientBuffers::counts(const Use& use) const {
+  return use.idle_ticks < kSlowTicks || (use.silent_ticks < kStalledTicks && is_crowded_besides(use.buffered));
+}
+
 void ClientBuffers::recount(Use& use) {
-  if (use.is_waiting || use.submitted != 0) use.idle_ticks = 0;
-  const uint64_t counted = use.idle_ticks < kSlowTicks ? use.buffered + use.submitted : 0;
+  if (use.is_waiting || use.submitted != 0) use.idle_ticks = use.silent_ticks = 0;
+  const uint64_t counted = counts(use) ? use.buffered + use.submitted : 0;
   const uint64_t waiting = use.is_waiting ? use.buffered : 0;
   add_change(node_.bytes, counted - use.counted);
   add_change(node_.holders, uint64_t{counted != 0} - uint64_t{use.counted != 0});
@@ -31,7 +35,9 @@ void ClientBuffers::set(uint64_t client, size_t buffered, size_t submitted) {
   if (buffered + submitted == 0 && !uses_.contains(client)) return;
   const auto found = uses_.try_emplace(client).first;
   Use& use = found->second;
-  all_ += buffered + submitted - use.buffered - use.submitted;
+  const uint64_t change = buffered + submitted - use.buffered - use.submitted;
+  all_ += change;
+  add_change(node_.all_bytes, change);
   use.buffered = buffered;
   use.submitted = submitted;
   recount(use);
@@ -47,8 +53,9 @@ void ClientBuffers::set_waiting(uint64_t client, bool is_waiting) {
 
 void ClientBuffers::note_transfer(uint64_t client, size_t bytes) {
   const auto found = uses_.find(client);
-  if (found == uses_.end()) return;
+  if (found == uses_.end() || bytes == 0) return;
   Use& use = found->second;
+  use.silent_ticks = 0;
   use.transferred += bytes;
   if (use.transferred < step_bytes_) return;
   use.transferred = 0;
@@ -56,8 +63,10 @@ void ClientBuffers::note_transfer(uint64_t client, size_t bytes) {
   recount(use);
 }
 
-void ClientBuffers::tick() {
+void ClientBuffers::tick(uint64_t crowded_bytes) {
+  crowded_bytes_ = crowded_bytes;
   for (auto& [client, use] : uses_) {
+    ++use.silent_ticks;
     if (++use.idle_ticks % kSlowTicks == 0) use.transferred = 0;
     recount(use);
   }

@@ -77,9 +77,9 @@ void RequestTurns::resume(int64_t now_ms) {
 }
 
 // A slow finisher loses its turn. One that is too small to be counted gets as long to prove that it is not slow.
-void RequestTurns::tick() {
+void RequestTurns::tick(uint64_t crowded_bytes) {
   constexpr unsigned kFirstTicks = 3;
-  buffers_.tick();
+  buffers_.tick(crowded_bytes);
   if (++finisher_ticks_ >= kFirstTicks && buffers_.counted_bytes(finisher_) == 0) finisher_ = 0;
 }
 

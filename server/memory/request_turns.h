@@ -40,8 +40,8 @@ class RequestTurns {
   // When resume() is due, unless another worker frees memory first; INT64_MAX: nobody waits.
   int64_t next_turn_ms() const;
   void resume(int64_t now_ms);
-  // Call it ten times a second.
-  void tick();
+  // As in ClientBuffers.
+  void tick(uint64_t crowded_bytes);
 
  private:
   ShareState state_for_turns() const;

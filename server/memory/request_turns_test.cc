@@ -18,6 +18,8 @@ namespace {
 constexpr uint64_t kLimit = 8 << 20;
 constexpr uint64_t kStepBytes = 64 << 10;
 constexpr uint64_t kReadBytes = 64 << 10;
+constexpr uint64_t kCrowdedBytes = 4 * kLimit;
+constexpr uint64_t kClosingBytes = 8 * kLimit;  // where a node closes clients
 
 struct Sender {
   uint64_t size = 0;          // of each request
@@ -45,10 +47,12 @@ class Crowd {
   bool run(int64_t most_ms) {
     for (; now_ms_ < most_ms; ++now_ms_) {
       for (RequestTurns& worker : workers_) {
-        if (now_ms_ % 100 == 0) worker.tick();
+        if (now_ms_ % 100 == 0) worker.tick(kCrowdedBytes);
         if (worker.next_turn_ms() <= now_ms_) worker.resume(now_ms_);
       }
-      for (size_t i = 0; i < senders.size(); ++i) step(i);
+      const int64_t sending = std::max<int64_t>(std::ranges::count_if(senders, is_sending), 1);
+      for (size_t i = 0; i < senders.size(); ++i) step(i, link_bytes_per_ms / static_cast<uint64_t>(sending));
+      peak_of_all_bytes = std::max<uint64_t>(peak_of_all_bytes, counters_.all_bytes);
       peak_bytes = std::max<uint64_t>(peak_bytes, counters_.bytes);
       if (std::ranges::all_of(senders, [](const Sender& each) { return each.requests == 0 || stops(each); }))
         return true;
@@ -57,13 +61,16 @@ class Crowd {
   }
 
   std::vector<Sender> senders;
+  uint64_t link_bytes_per_ms = UINT64_MAX;  // which the senders share
   uint64_t peak_bytes = 0;
+  uint64_t peak_of_all_bytes = 0;  // including the requests that do not count
 
  private:
   static bool stops(const Sender& sender) { return sender.stops_at != UINT64_MAX; }
+  static bool is_sending(const Sender& sender) { return sender.received < sender.admitted; }
   RequestTurns& worker_of(size_t index) { return workers_[index % workers_.size()]; }
 
-  void step(size_t index) {
+  void step(size_t index, uint64_t link_bytes) {
     Sender& sender = senders[index];
     RequestTurns& worker = worker_of(index);
     const uint64_t id = index + 1;
@@ -76,7 +83,7 @@ class Crowd {
       return worker.buffers().set(id, 0);
     }
     if (sender.received == sender.admitted && !ask(index)) return;
-    const uint64_t bytes = std::min(sender.bytes_per_ms, sender.admitted - sender.received);
+    const uint64_t bytes = std::min({sender.bytes_per_ms, link_bytes, sender.admitted - sender.received});
     sender.received += bytes;
     worker.buffers().note_transfer(id, bytes);
     if (sender.received < sender.size) return;
@@ -144,6 +151,27 @@ BOOST_AUTO_TEST_CASE(senders_that_have_stopped_hold_up_nobody_for_long) {
   BOOST_TEST(crowd.senders.back().waited_ms < 1000);
 }
 
+BOOST_AUTO_TEST_CASE(a_few_slow_senders_hold_up_nobody_for_long) {
+  Crowd crowd(1);
+  crowd.add(3, {.size = kLimit, .is_announced = true, .bytes_per_ms = 10, .stops_at = kLimit});
+  crowd.add(1, {.size = kLimit, .is_announced = true, .requests = 20});
+  BOOST_TEST(crowd.run(10'000));
+  BOOST_TEST(crowd.senders.back().waited_ms < 1000);
+}
+
+BOOST_AUTO_TEST_CASE(senders_that_share_a_slow_link_keep_it_busy_in_bounded_memory) {
+  constexpr uint64_t kSenders = 40;
+  constexpr uint64_t kSize = 3'000'000;
+  constexpr uint64_t kLinkBytesPerMs = 2500;
+  for (const unsigned workers : {1, 4}) {
+    Crowd crowd(workers);
+    crowd.link_bytes_per_ms = kLinkBytesPerMs;
+    crowd.add(kSenders, {.size = kSize, .is_announced = true});
+    BOOST_TEST(crowd.run(kSenders * kSize / kLinkBytesPerMs * 11 / 10));
+    BOOST_TEST(crowd.peak_of_all_bytes < kClosingBytes, workers << " workers: " << crowd.peak_of_all_bytes);
+  }
+}
+
 BOOST_AUTO_TEST_CASE(requests_that_the_server_holds_let_the_share_grow_ever_more_slowly) {
   Crowd crowd(2);
   crowd.add(100, {.size = 1 << 20, .is_announced = true, .answer_ms = 1'000'000});
@@ -165,8 +193,7 @@ BOOST_AUTO_TEST_CASE(every_random_crowd_finishes_in_bounded_memory) {
                                        .requests = 1 + random.below(3)});
     }
     BOOST_TEST(crowd.run(600'000), "seed " << seed);
-    // At eight times the limit, a node closes clients.
-    BOOST_TEST(crowd.peak_bytes < 8 * kLimit, "seed " << seed << ": " << crowd.peak_bytes);
+    BOOST_TEST(crowd.peak_bytes < kClosingBytes, "seed " << seed << ": " << crowd.peak_bytes);
   });
 }
 
