@@ -573,7 +573,8 @@ def test_misses_in_other_shards(context):
     context.require_capstan()
     missing = " ".join("abcdefgh")
     script = [f"PFCOUNT {missing}", f"SUNION {missing}", f"BITOP OR to {missing}", f"ZUNIONSTORE to 8 {missing}",
-              *(f"COPY {key} to" for key in "abcdefgh"), "MSETNX i 1 j 1 k 1 l 1", "MSETNX i 1 m 1 n 1 o 1"]
+              *(f"COPY {key} to" for key in "abcdefgh"), "MSETNX i 1 j 1 k 1 l 1", "MSETNX i 1 m 1 n 1 o 1",
+              *(f"GEORADIUS z 0 0 1 km STORE {key} STOREDIST to" for key in "abcd")]
     servers = context.server({"shards": "4", "io-threads": "2"}), context.reference_server()
     with Listener(servers[0], "Em") as ours, Listener(servers[1], "Em") as reference:
         for line in script:

@@ -10,7 +10,7 @@
 
 namespace capstan {
 
-// A command that begins by reading a key names its destination last.
+// A command that begins by reading a key names its destination last. Destinations between the two are overridden.
 GuestPlan::GuestPlan(CommandPlanner& planner, const PlannedCommand& command, Database database, std::string& reply)
     : planner_(planner),
       rounds_(planner.rounds()),
@@ -26,6 +26,7 @@ GuestPlan::GuestPlan(CommandPlanner& planner, const PlannedCommand& command, Dat
   });
   const size_t overwritten = command.spec->key_use.find("OW");
   if (overwritten != std::string_view::npos && last != first) destination_ = overwritten == 0 ? first : last;
+  last_source_ = destination_ == last ? first : last;
   // Only the source's own shard can remove it.
   shard_ = router_.shard_of(command.words[destination_ != 0 && !command.spec->is(kMovesKey) ? destination_ : first]);
 }
@@ -53,7 +54,7 @@ bool GuestPlan::accepts(const std::string& reply) {
 std::set<std::string> GuestPlan::source_names(bool local) const {
   std::set<std::string> names;
   for_each_key(*command_.spec, command_.words, [&](size_t i) {
-    if (i != destination_ && (router_.shard_of(command_.words[i]) == shard_) == local) names.emplace(command_.words[i]);
+    if (i != destination_ && i <= last_source_ && (router_.shard_of(command_.words[i]) == shard_) == local) names.emplace(command_.words[i]);
   });
   return names;
 }

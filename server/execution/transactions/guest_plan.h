@@ -47,6 +47,7 @@ class GuestPlan {
   const Database database_;
   std::string& reply_;
   size_t destination_ = 0;  // its position, if the command overwrites a key
+  size_t last_source_ = 0;  // its position
   ShardId shard_ = 0;       // where the command runs
   std::map<std::string, Source> sources_;
   bool is_running_ = true;
