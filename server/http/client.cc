@@ -184,6 +184,9 @@ size_t Client::take_replies(std::string_view bytes) {
 }
 
 Json Client::decode_within_limit(std::string_view reply) {
+  if (request_.only_reads() && !has_room_for_response(reply.size()))
+    return error_reply("OVERLOADED unread responses of other clients fill maxmemory-clients");
+  host_.row_room().expect(kCopiesOfRead * reply.size());
   const size_t limit = exchange_.max_reply_bytes;
   if (limit == SIZE_MAX) return decode_reply(reply);
   const size_t room = std::max(limit - std::min(limit, decoded_bytes_), kShortReplyBytes);
@@ -218,10 +221,7 @@ void Client::count_memory() {
 void Client::finish_exchange() try {
   if (exchange_.proceed) return event_active(proceed_event_.get(), 0, 0);  // on_replies() must not run commands
   Json replies = std::exchange(replies_, nullptr);
-  Response response = exchange_.respond(replies);
-  if (request_.only_reads() && !has_room_for_response(response.body.memory_bytes()))
-    response = api_error(503, "OVERLOADED", "unread responses of other clients fill maxmemory-clients").response();
-  respond(std::move(response));
+  respond(exchange_.respond(replies));
 } catch (const Json::exception& failure) {
   log_warning("unexpected reply for " + std::string(route_->path) + ": " + failure.what());
   respond(api_error(500, "INTERNAL", "a command gave an unexpected reply", nullptr).response());
