@@ -4,6 +4,7 @@ import binascii
 import contextlib
 import difflib
 import http.client
+import re
 import subprocess
 from typing import Any, Optional
 
@@ -80,8 +81,8 @@ class Comparison:
 
     def compare_over_http(self, step: Step) -> None:
         response = post(self.deployment, step)
-        if "results" not in response and "wrong number of arguments" in response["error"]:
-            return  # which refuses the whole request
+        if re.search("wrong number of arguments|unknown subcommand", response.get("error", "")):
+            return  # these refuse the whole request
         expected = self.send(self.instead_of_http, step, False)
         if step.form == "http multi":
             if expected[-1].is_error and "results" not in response:

@@ -96,7 +96,8 @@ def same(words: Words, got: Reply, expected: Reply) -> bool:
     name = str(words[0])
     if got.is_error or expected.is_error:
         # If several keys of JSON.MSET fail, the order of their shards decides which error is reported.
-        return got.is_error and expected.is_error and (name in ("JSON.MSET", "JSON.DEBUG") or same_reply(got, expected))
+        may_differ = name in ("JSON.MSET", "JSON.DEBUG")
+        return got.is_error and expected.is_error and (may_differ or same_reply(got, expected))
     got, expected = with_sorted_maps(got), with_sorted_maps(expected)
     if name.startswith("X"):
         return same_reply(*map(stream_7_0, (got, expected))) if name == "XINFO" else same_reply(got, expected)
