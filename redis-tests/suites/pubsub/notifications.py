@@ -5,6 +5,7 @@ import select
 
 from compare.cases import split_words
 from compare.versions import in_older_words
+from testbed.cluster import CALM
 from testbed.differential.table_generator import PAYLOAD
 from testbed.harness import info, wait_for
 from testbed.marks import quick_among
@@ -581,6 +582,17 @@ def test_misses_in_other_shards(context):
             expect_same(sorted(ours.events(line.split())), sorted(reference.events(line.split())), line)
             expect_same(*(each.client.call(*line.split()).raw for each in (ours, reference)), line)
             ours.published(), reference.published()
+
+
+def test_a_run_reports_a_large_result_in_its_place(context):
+    """The result is computed in the shard of its large source, and stored in that of `a` and `{a}to`."""
+    cluster = context.cluster(3, {**CALM, "shards": "4"}, network="loopback")
+    pipeline = [["SET", key, 1] for key in "cdabcda"] + [["SUNIONSTORE", "{a}to", "{b}set"], ["SET", "c", 2]]
+    with Listener(cluster.nodes[0], "E$s") as ours, Listener(shared["servers"][1], "E$s") as reference:
+        for listener in (ours, reference):
+            listener.events(["SADD", "{b}set", "x" * 20_000])
+            listener.client.pipeline(pipeline)
+        expect_same(ours.published(), reference.published(), "the pipeline")
 
 
 def test_a_restored_string_is_a_new_key(context):

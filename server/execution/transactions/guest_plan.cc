@@ -54,7 +54,8 @@ bool GuestPlan::accepts(const std::string& reply) {
 std::set<std::string> GuestPlan::source_names(bool local) const {
   std::set<std::string> names;
   for_each_key(*command_.spec, command_.words, [&](size_t i) {
-    if (i != destination_ && i <= last_source_ && (router_.shard_of(command_.words[i]) == shard_) == local) names.emplace(command_.words[i]);
+    if (i != destination_ && i <= last_source_ && (router_.shard_of(command_.words[i]) == shard_) == local)
+      names.emplace(command_.words[i]);
   });
   return names;
 }
@@ -164,7 +165,8 @@ bool GuestPlan::store_result(std::string part) {
   while (accepts(part)) {
     const std::optional<ExportedResult> result = ExportedResult::decode(part);
     const std::string_view words[] = {command_.words[destination_], part};
-    const Coordinator::Ticket stored = planner_.call({.database = database_}, kStoreResult, words);
+    const Coordinator::Ticket stored =
+        planner_.call({.database = database_, .position = command_.position}, kStoreResult, words);
     std::optional<Coordinator::Ticket> next;
     if (result && !result->is_last()) next = planner_.call(shard_, command_, {}, exported_key());
     if (!flush()) return false;
