@@ -141,6 +141,8 @@ class StepGenerator:
             if not self.is_compared or comparable.fits(words, form, self.setup.directives, self.setup.is_restricted):
                 commands.append(words)
         levels = [self.level(commands)] * count
+        if any(words[0] == "PUBLISH" for words in commands):  # ONCE refuses a transaction that only publishes
+            levels = [level.replace(" ONCE", "") for level in levels]
         if form == "pipeline" and self.random.randrange(3) == 0:
             levels = [self.level([words]) for words in commands]
         return Step(form, self.random.choice([0] * 9 + [1]), levels, commands)
