@@ -34,6 +34,15 @@ bool same_resolve_rules(const Settings& before, const Settings& after) {
   });
 }
 
+// The reply window bounds smaller replies. A larger one counts for the whole node from before it is copied for another
+// worker, until that worker's connection counts it. `change` is 1 or -1.
+void count_as_unsent(ShareCounters& replies, size_t bytes, int64_t change) {
+  if (bytes < ReplyWindow::kWindowBytes) [[likely]]
+    return;
+  replies.bytes.fetch_add(static_cast<uint64_t>(change) * bytes, std::memory_order_relaxed);
+  replies.holders.fetch_add(static_cast<uint64_t>(change), std::memory_order_relaxed);
+}
+
 }  // namespace
 
 ClientHost::ClientHost(SharedClientState& shared, unsigned index, event_base* base, SettingsSnapshot settings,
@@ -143,6 +152,7 @@ void ClientHost::submit_to_owner(std::unique_ptr<Task> task) {
 
 void ClientHost::deliver(const ReplyAddress& to, std::string_view reply, uint64_t weight) {
   if (to.worker != index()) {
+    count_as_unsent(shared_.counters().replies, reply.size(), 1);
     mailbox_.outgoing(to.worker).add_reply(to, reply, weight);
     return count_in_transit(to, reply.size());
   }
@@ -162,7 +172,10 @@ void ClientHost::count_in_transit(const ReplyAddress& to, size_t bytes) {
   if (bytes < ReplyWindow::kLargeReplyBytes) return;
   const ReplyWindow::Destination receiver{to.worker, false};
   const uint64_t total = executor_->reply_window().sent(receiver, to.client, bytes);
-  const auto acknowledge = [=](ClientHost& self) { self.executor_->reply_window().acknowledged(receiver, total); };
+  const auto acknowledge = [=](ClientHost& self) {
+    count_as_unsent(self.shared_.counters().replies, bytes, -1);
+    self.executor_->reply_window().acknowledged(receiver, total);
+  };
   post(to.worker, [sender = index(), acknowledge](ClientHost& other) { other.post(sender, acknowledge); });
 }
 
@@ -172,6 +185,7 @@ void ClientHost::finish_task(std::unique_ptr<Task> task, std::string_view reply)
   task->state.reset();
   task->reservations.reset();
   const ReplyAddress to = task->reply_to;
+  count_as_unsent(shared_.counters().replies, reply.size(), 1);
   post(to.worker, [task = std::move(task), bytes = std::string(reply)](ClientHost& origin) mutable {
     origin.note_positions(*task);
     Transaction* const transaction = task->as<Transaction>();

@@ -10,6 +10,16 @@
 #include "server/process/memory_use.h"
 
 namespace capstan {
+namespace {
+
+// The limit of a request is meant for one that runs alone. Rows make room only for the largest request, so other
+// evaluations and unsent replies may take only a quarter of the limit beside it.
+EvaluationRoom room_for_claim(EvaluationRoom room, uint64_t bytes) {
+  room.limit_bytes = std::min(room.limit_bytes, bytes + room.limit_bytes / 4);
+  return room;
+}
+
+}  // namespace
 
 RowRoom::RowRoom(ClientHost& host) : host_(host), turns_(host.shared().ledger(), host.index()) {}
 
@@ -31,7 +41,8 @@ EvaluationRoom RowRoom::evaluation_room(int64_t now_ms) const {
   const uint64_t rows = ledger.row_bytes();
   const uint64_t allowed = ledger.room_for_rows(plan_memory(settings).chargeable, now_ms) + settings.cache_memory / 8;
   Executor& executor = host_.executor();
-  const uint64_t replies = executor.reply_turns().unsent_bytes() + executor.reply_window().in_transit_to_workers();
+  // A reply is held twice while it moves to the next buffer.
+  const uint64_t replies = 2 * executor.reply_turns().unsent_bytes() + executor.reply_window().in_transit_to_workers();
   return {.limit_bytes = settings.request_limit.bytes,
           .taken_bytes = rows - std::min(rows, allowed) + lmdb_store::RowFetcher::bytes_in_flight() + replies};
 }
@@ -58,7 +69,8 @@ bool RowRoom::has_room_for_evaluation(const MemoryNeed& need) {
     return true;
   }
   const int64_t now_ms = monotonic_ms();
-  const bool has_room = turns_.claim(need.bytes, evaluation_room(now_ms), now_ms) && !must_evict_rows();
+  const EvaluationRoom room = room_for_claim(evaluation_room(now_ms), need.bytes);
+  const bool has_room = turns_.claim(need.bytes, room, now_ms) && !must_evict_rows();
   if (!has_room) refused_ = need;
   return has_room;
 }
@@ -75,7 +87,8 @@ void RowRoom::give_turn() {
   if (now_ms < turns_.next_turn_ms()) return;
   expect(2 * turns_.next_claim_bytes());
   adjust();
-  if (const auto queue = turns_.take_turn(evaluation_room(now_ms), now_ms)) host_.executor().retry_soon(*queue);
+  const EvaluationRoom room = room_for_claim(evaluation_room(now_ms), turns_.next_claim_bytes());
+  if (const auto queue = turns_.take_turn(room, now_ms)) host_.executor().retry_soon(*queue);
 }
 
 // The limits move in steps, because a change visits all cached collections.

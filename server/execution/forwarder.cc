@@ -19,6 +19,8 @@ constexpr std::string_view kReplicaLostError =
 constexpr std::string_view kNoAnswerError =
     "UNCERTAIN the node that runs the command has not answered in time: it may have taken effect";
 
+constexpr std::string_view kNoRoomError = "OVERLOADED unread replies of other clients fill maxmemory-clients";
+
 // After this time, a weak read is tried at another replica, once.
 constexpr int64_t kFirstReadMs = 1000;
 
@@ -27,6 +29,12 @@ ProtocolVersion needed_protocol(const Task& task) {
   ProtocolVersion needed = kOldestProtocol;
   task.for_each_command([&](const CommandSpec& spec, Database, auto) { needed = std::max(needed, spec.protocol); });
   return needed;
+}
+
+// Whether running the task again has no effect but its reply.
+bool only_reads(const Task& task) {
+  return !task.is_internal() && !task.is_run() && !task.pinned && !task.invokes_script() &&
+         (task.flags() & (kWrite | kPubsub | kBlocking)) == 0;
 }
 
 }  // namespace
@@ -273,6 +281,22 @@ void Forwarder::on_answer(unsigned node, const Answer& answer) {
     constexpr int64_t kRefusalMs = 1000;  // for so long, farther replicas are asked first
     if (task->level() != Level::kStrong) silent_[node] = host_.turn.monotonic_now_ms() + kRefusalMs;
     return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+  }
+  if (answer.reply.size() >= ReplyWindow::kWindowBytes && only_reads(*task)) [[unlikely]] {
+    // The workers of other nodes answer independently, so together they can send more than this node has room for.
+    // A repeated read waits for its turn there. It must not fall behind a later command of its client.
+    const ReplyTurns& turns = replies_.turns();
+    const uint64_t unsent_bytes = turns.holders() > 1 ? turns.unsent_bytes() : 0;
+    const uint64_t limit = host_.turn.settings().client_memory.shared_bytes;
+    const bool may_repeat = !sessions_.has_unanswered(ClientShard(*task), kAnyUnanswered) &&
+                            !sessions_.has_later_write(*task, answer.id) &&
+                            timeouts_.left_ms(*task) > task->deadline.timeout_ms / 2;
+    if (may_repeat && unsent_bytes != 0 && unsent_bytes + answer.reply.size() > limit)
+      return queues_.put_back(std::move(task), host_.turn.monotonic_now_ms());
+    if (unsent_bytes > limit) {
+      queues_.wake();
+      return replies_.fail(std::move(task), kNoRoomError);
+    }
   }
   sessions_.call_answered(*task, node, answer.seen);
   queues_.wake();
