@@ -2,7 +2,8 @@
 //
 // Each key is exported as of one moment. A large key is read in pieces into a temporary file, because bytes that were
 // sent cannot be taken back. If it changes meanwhile, it is read again in a single command, or in pieces if it is
-// too large for that. A JSON document is one piece, unless that is refused. It is then read by its top-level members.
+// too large for that. A JSON document is one piece, unless that is refused. It is then read by its top-level members,
+// or else by ranges of its text.
 // The scan goes by slots, so it continues in whichever shard owns them after a split or merge.
 #include <absl/strings/escaping.h>
 
@@ -42,8 +43,8 @@ class RdbExport final : public ShardJob {
   struct KeyRead {
     std::string cursor = "0";
     std::string version;
-    bool by_members = false;
-    std::string refusal;  // the last kTooLargeError
+    uint64_t first_cursor = 0;  // or kMembersCursor, or kTextCursor
+    std::string refusal;        // the last kTooLargeError
     int refused_rereads = 0;
   };
 
@@ -82,16 +83,25 @@ class RdbExport final : public ShardJob {
   void on_too_large(std::string_view error) {
     if (large_keys_.empty()) return fail(error);
     read_.refusal = error;
-    if (read_.cursor == "0") {
-      read_.by_members = true;
-    } else if (read_.cursor != kWholeKey) {
+    const bool was_whole = read_.cursor == kWholeKey;
+    if (was_whole) {
+      if (++read_.refused_rereads == kMaxAttempts)
+        return fail_key(". It cannot be read in pieces, because it keeps changing or the disk is full");
+      restart_key(read_.first_cursor);
+    } else if (read_.cursor == "0") {
+      restart_key(kMembersCursor);
+    } else if (read_.first_cursor == kMembersCursor) {
+      restart_key(kTextCursor);
+    } else {
       return fail_key("");
-    } else if (++read_.refused_rereads == kMaxAttempts) {
-      return fail_key(". It cannot be read in pieces, because it keeps changing or the disk is full");
     }
-    const int64_t delay_ms = read_.cursor == kWholeKey ? kRetryDelayMs : 0;
-    read_.cursor = std::to_string(read_.by_members ? kMembersCursor : 0);
-    schedule([this] { advance(); }, delay_ms);
+    schedule([this] { advance(); }, was_whole ? kRetryDelayMs : 0);
+  }
+
+  void restart_key(uint64_t first_cursor) {
+    spool_.reset();
+    read_.first_cursor = first_cursor;
+    read_.cursor = std::to_string(first_cursor);
   }
 
   void fail_key(const char* explanation) {
@@ -139,8 +149,9 @@ class RdbExport final : public ShardJob {
     const DumpedPiece piece(reply);
     if (spool_ && piece.version != read_.version) return reread_whole();
     read_.version = piece.version;
-    if (read_.by_members && read_.cursor != kWholeKey) return on_members(piece);
+    if (read_.first_cursor == kMembersCursor && read_.cursor != kWholeKey) return on_members(piece);
     if (spool_) return on_spooled(spool_->append(piece.bytes), piece.cursor);
+    if (piece.bytes.empty()) return fail_key("");  // it is no document
     if (session_.skips_filters && RestoredValue::kind_of(piece.bytes) == ElementKind::kBloom) return end_key();
     std::string bytes;
     rdb::Output(bytes).key(large_keys_.back(), piece.expire_at_ms, piece.bytes);
@@ -155,7 +166,7 @@ class RdbExport final : public ShardJob {
     if (!spool_) spool_.emplace(session_.host.settings().directory);
     bool is_written = spool_->add_members(piece.bytes);
     if (is_written && piece.cursor == "0") {
-      if (spool_->is_empty()) return fail_key("");
+      if (spool_->is_empty()) return restart_key(kTextCursor);
       is_written = spool_->finish_document(large_keys_.back(), piece.expire_at_ms);
     }
     on_spooled(is_written, piece.cursor);

@@ -235,7 +235,9 @@ std::optional<uint64_t> dump_cursor(Call& call, std::string_view text, uint64_t 
 // The CONFLICT error does not name the key, and the client of an export has not chosen it.
 Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t max_bytes, std::string& out) {
   const bool refused = evaluation.conflicts().refused();
-  const auto dump_piece = (cursor & kMembersCursor) != 0 ? dump_document_members : dump_value;
+  auto dump_piece = dump_value;
+  if ((cursor & kMembersCursor) != 0) dump_piece = dump_document_members;
+  if ((cursor & kTextCursor) != 0) dump_piece = dump_document_text;
   const Lookup lookup = dump_piece(evaluation, key, cursor, max_bytes, out);
   if (!refused && evaluation.conflicts().refused()) {
     log_warning("cannot export the key \"" + absl::CHexEscape(std::string(key.name.substr(0, 200))) +
@@ -248,7 +250,8 @@ Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor,
 // Replies the next cursor, the version, the expiry time and the bytes; or null.
 Outcome rdb_read(Call& call) {
   const bool whole = same_word(call.args[2], "all");
-  std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2], kFineCursorBit | kMembersCursor);
+  constexpr uint64_t kCursorFlags = kFineCursorBit | kMembersCursor | kTextCursor;
+  std::optional<uint64_t> cursor = dump_cursor(call, whole ? "0" : call.args[2], kCursorFlags);
   if (!cursor) return Outcome::kDone;
   call.eval().lookups().without_use();
   const KeyRef key = call.key(1);

@@ -45,7 +45,7 @@ constexpr unsigned kRankBits = 40;
 class ValueDumper {
  public:
   ValueDumper(Evaluation& evaluation, const KeyRef& key, size_t target_bytes, std::string& out)
-      : evaluation_(evaluation), key_(key), target_bytes_(target_bytes), out_(out) {}
+      : evaluation_(evaluation), key_(key), target_bytes_(target_bytes), bytes_(out), out_(out) {}
 
   Lookup dump_string(uint64_t& cursor) {
     constexpr uint64_t kLeastPieceBytes = 1 << 20;
@@ -124,8 +124,12 @@ class ValueDumper {
   }
 
   uint64_t dump_document() {
+    constexpr size_t kFramingBytes = 32;
+    const std::string text = evaluation_.document(key_).text();
+    // Otherwise the last byte would double the capacity, which counts towards the request's memory.
+    bytes_.reserve(bytes_.size() + text.size() + kFramingBytes);
     out_.module_header(rdb::kJsonModule);
-    out_.module_text(evaluation_.document(key_).text());
+    out_.module_text(text);
     out_.module_end();
     return 0;
   }
@@ -299,9 +303,24 @@ class ValueDumper {
   const KeyRef& key_;
   size_t target_bytes_;
   uint64_t expected_bytes_ = 0;
-  rdb::Output out_;
+  std::string& bytes_;
+  rdb::Output out_;  // appends to bytes_
   rdb::Type stream_type_ = rdb::Type::kStream2;
 };
+
+// Visits the parts of a value's compact text in their order, without copying the stored ones.
+void visit_text(json::Document& document, json::Node& node, absl::FunctionRef<void(std::string_view)> visit) {
+  if (document.has_complete_text(node)) return visit(node.value.text);
+  const bool is_object = document.type(node) == json::Type::kObject;
+  bool is_first = true;
+  visit(is_object ? "{" : "[");
+  document.for_each_child(node, [&](json::Node& child) {
+    if (!std::exchange(is_first, false)) visit(",");
+    if (is_object) visit('"' + json::escaped(child.key) + "\":");
+    visit_text(document, child, visit);
+  });
+  visit(is_object ? "}" : "]");
+}
 
 }  // namespace
 
@@ -348,6 +367,39 @@ Lookup dump_document_members(Evaluation& evaluation, const KeyRef& key, uint64_t
     members.bytes(json::text_of(document, member));
   }
   if (rank < read.size) cursor = rank | kMembersCursor;
+  return Lookup::kFound;
+} catch (const json::Rejection& rejection) {
+  throw lmdb_store::DamagedData(rejection.message);
+}
+
+Lookup dump_document_text(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes,
+                          std::string& out) try {
+  constexpr uint64_t kLeastPieceBytes = 4 << 20;
+  const uint64_t start = std::exchange(cursor, 0) & (kTextCursor - 1);
+  const uint64_t end = start + std::max<uint64_t>(target_bytes, kLeastPieceBytes);
+  const Lookup lookup = evaluation.collections().find(key, ElementKind::kJson).lookup;
+  if (lookup != Lookup::kFound) return lookup == Lookup::kWrongType ? Lookup::kFound : lookup;
+  EvaluatedDocument source = evaluation.document(key);
+  json::Budget budget = json::Budget::unlimited();
+  json::Document document(source, budget);
+  document.prefetch(document.root());
+  std::string piece;
+  uint64_t size = 0;
+  visit_text(document, document.root(), [&](std::string_view part) {
+    const uint64_t first = std::max(start, size);
+    const uint64_t last = std::min(end, size + part.size());
+    if (first < last) piece += part.substr(first - size, last - first);
+    size += part.size();
+  });
+  rdb::Output value(out);
+  if (start == 0) {
+    value.module_header(rdb::kJsonModule);
+    value.length(static_cast<uint64_t>(rdb::ModuleTag::kText));
+    value.length(size);
+  }
+  value.raw(piece);
+  if (end >= size) value.module_end();
+  cursor = end < size ? end | kTextCursor : 0;
   return Lookup::kFound;
 } catch (const json::Rejection& rejection) {
   throw lmdb_store::DamagedData(rejection.message);

@@ -23,6 +23,14 @@ inline constexpr uint64_t kMembersCursor = uint64_t{1} << 61;
 Lookup dump_document_members(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes,
                              std::string& out);
 
+// The first cursor of dump_document_text(), and a bit of all its others.
+inline constexpr uint64_t kTextCursor = uint64_t{1} << 60;
+
+// As dump_value(), for a JSON document that cannot be divided by members. A piece is a range of the text, and each one
+// walks the whole document. It appends nothing for other keys.
+Lookup dump_document_text(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor, size_t target_bytes,
+                          std::string& out);
+
 // Appends a whole collection to `out`, which the caller may empty between the steps. Each step is a short piece, also
 // within a stream's groups. The key must not change until they have ended. Throws as dump_value().
 rdb::Steps dump_collection(Evaluation& evaluation, KeyRef key, std::string& out);
