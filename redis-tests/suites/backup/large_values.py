@@ -195,6 +195,31 @@ def test_a_large_document_and_a_large_filter_travel_in_parts(context):
         assert list(json.loads(source.call("JSON.GET", "document").value).items()) == list(document.items())
 
 
+def test_large_arrays_travel_in_parts(context):
+    """The root array fits no reply, and the nested values fit no command."""
+    with SmallNodes(context, NODE_MIB) as nodes:
+        source, target = nodes.single(), nodes.single()
+        nested = {'quote "': [[], 1], "b": None}
+        run_all(source, [("JSON.SET", "root", "$", json.dumps([0, nested, "end"]))])
+        run_all(source, [("JSON.SET", "member", "$", json.dumps({"z": [], "a": 1}))])
+        for number in range(17):
+            item = json.dumps("%d" % number + "x" * MIB)
+            run_all(source, [("JSON.ARRAPPEND", "root", '$[1]["quote \\""][0]' if number < 5 else "$", item, number)])
+            run_all(source, [("JSON.ARRAPPEND", "member", "$.z", item)] * (number < 8))
+        with tempfile.TemporaryDirectory() as folder:
+            path = os.path.join(folder, "all.rdb")
+            succeed(context, "-p", source.port, "export", path)
+            report = run_import(context, target, path)
+            assert report["ok"], report
+        for node in source, target:
+            node.terminate()
+            node.environment = {}  # the replies need more memory
+            node.start()
+        for key, least_mib in ("root", 17), ("member", 8):
+            text = source.call("JSON.GET", key).value
+            assert len(text) > least_mib * MIB and target.call("JSON.GET", key).value == text, key
+
+
 def test_a_refusal_reaches_the_user(context):
     """No tool can divide one element, and the small node has less memory than the one that stored it."""
     with SmallNodes(context, NODE_MIB) as nodes, tempfile.TemporaryDirectory() as folder:
@@ -205,7 +230,8 @@ def test_a_refusal_reaches_the_user(context):
         assert restore(context, place, target)["error"].startswith("ERR request too large")
         assert target.call("DBSIZE").value == 0
         succeed(context, "-p", source.port, "export", path)
-        assert "memory for one request, in the key list" in run_import(context, target, path)["error"]
+        error = run_import(context, target, path)["error"]
+        assert "memory for one request, in the key list" in error and "cannot read" not in error, error
         assert target.call("DBSIZE").value == 0
         source.terminate()
         error = attempt(context, "-p", nodes.confine(source).start().port, "export", path)["error"]

@@ -4,6 +4,7 @@
 #include "server/json/elements.h"
 #include "server/json/parser.h"
 #include "server/json/patch.h"
+#include "server/json/text.h"
 #include "server/rdb/output.h"
 
 namespace capstan::tools {
@@ -20,10 +21,90 @@ json::Elements next_elements(json::ElementReader& document) {
 // A value takes at least two bytes of text, so a short text needs no parsing.
 bool fits_json_command(std::string_view text) {
   json::Size size;
+  if (text.size() > json::kMaxBytes) return false;
   return text.size() < 2 * json::kMaxValues || static_cast<bool>(json::parse(text, size));
 }
 
+// A value that is too large for one command is sent empty, and then filled.
+class DocumentSender {
+ public:
+  DocumentSender(std::string_view key, uint64_t part_bytes, const SendCommand& send)
+      : key_(key), part_bytes_(part_bytes), send_(send) {}
+
+  // The text is canonical.
+  void set(const std::string& path, std::string_view text) try {
+    const std::string_view first = first_part(text);
+    send_(command("JSON.SET", path, first));
+    if (first.size() == text.size()) return;
+    json::Budget budget = json::Budget::unlimited();
+    json::TextDocument value(text, budget);
+    fill(value.tree(), value.value(), path);
+  } catch (const json::Rejection& rejection) {
+    require_fit(false, key_, "the JSON document cannot be divided (" + rejection.message + ")");
+  }
+
+ private:
+  // Returns the whole text, or an empty container.
+  std::string_view first_part(std::string_view text) const {
+    const bool is_container = text.starts_with('{') || text.starts_with('[');
+    if ((!is_container || text.size() <= part_bytes_) && fits_json_command(text)) return text;
+    require_fit(is_container, key_, "a string in the JSON document exceeds the limit of 32 MiB for one command");
+    return text.starts_with('{') ? "{}" : "[]";
+  }
+
+  std::vector<std::string_view> command(std::string_view name, std::string_view path, std::string_view text) const {
+    require_fit(path.size() <= json::kMaxPathBytes, key_, "the path to a part of the JSON document is too long");
+    return {name, key_, path, text};
+  }
+
+  void fill(json::Document& tree, json::Node& container, const std::string& path) {
+    if (tree.type(container) == json::Type::kArray) return fill_array(tree, container, path);
+    tree.for_each_child(container, [&](json::Node& member) {
+      const std::string member_path = path + json::member_step(member.key);
+      const std::string_view first = first_part(member.value.text);
+      send_(command("JSON.SET", member_path, first));
+      if (first.size() != member.value.text.size()) fill(tree, member, member_path);
+    });
+  }
+
+  void fill_array(json::Document& tree, json::Node& array, const std::string& path) {
+    constexpr size_t kBatchBytes = 256 << 10;
+    constexpr size_t kBatchWords = 1000;
+    std::vector<std::string_view> batch;
+    size_t bytes = 0;
+    const auto flush = [&] {
+      if (!batch.empty()) send_(std::exchange(batch, {}));
+      bytes = 0;
+    };
+    tree.for_each_child(array, [&](json::Node& item) {
+      const std::string_view first = first_part(item.value.text);
+      if (bytes + first.size() > kBatchBytes || batch.size() == kBatchWords) flush();
+      if (batch.empty()) {
+        batch = command("JSON.ARRAPPEND", path, first);
+      } else {
+        batch.push_back(first);
+      }
+      bytes += first.size();
+      if (first.size() == item.value.text.size()) return;
+      flush();
+      fill(tree, item, path + '[' + std::to_string(item.index) + ']');
+    });
+    flush();
+  }
+
+  const std::string_view key_;
+  const uint64_t part_bytes_;
+  const SendCommand& send_;
+};
+
 }  // namespace
+
+void require_fit(bool fits, std::string_view key, std::string_view problem) {
+  constexpr size_t kShownKeyBytes = 100;
+  if (fits) return;
+  throw std::runtime_error("a value is too large to import: " + std::string(problem) + ", in the key " +
+                           std::string(key.substr(0, kShownKeyBytes)));
+}
 
 void send_string_in_parts(std::string_view key, std::string_view value, const SendCommand& send) {
   constexpr size_t kPartBytes = 512 << 10;  // half of the lowest client-query-buffer-limit
@@ -31,19 +112,16 @@ void send_string_in_parts(std::string_view key, std::string_view value, const Se
     send({at == 0 ? "SET" : "APPEND", key, value.substr(at, kPartBytes)});
 }
 
-void send_document_in_parts(std::string_view key, std::string_view text, const SendCommand& send) {
-  constexpr const char* kTooLarge = "the JSON document is too large for one request, and cannot be divided by members";
+void send_document_in_parts(std::string_view key, std::string_view text, uint64_t part_bytes, const SendCommand& send) {
   json::ElementReader document(text);
-  rdb::require(next_elements(document)[0].second == json::kObjectRoot, kTooLarge);
+  DocumentSender sender(key, part_bytes, send);
   send({"DEL", key});
-  send({"JSON.SET", key, "$", json::kObjectRoot});
+  sender.set("$", next_elements(document)[0].second);
   for (size_t members = 1; !document.done(); ++members) {
     const auto [name, value] = std::move(next_elements(document)[0]);
     if (name == kJsonNextId) continue;
-    const std::string path = '$' + json::member_step(name);
-    rdb::require(members <= json::kMaxTopMembers && path.size() <= json::kMaxPathBytes && fits_json_command(value),
-                 kTooLarge);
-    send({"JSON.SET", key, path, value});
+    require_fit(members <= json::kMaxTopMembers, key, "the JSON document has too many top-level members");
+    sender.set('$' + json::member_step(name), value);
   }
 }
 

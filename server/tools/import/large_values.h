@@ -5,6 +5,7 @@
 #include <functional>
 #include <optional>
 #include <string>
+#include <vector>
 
 #include "server/commands/data/bloom/chunk_format.h"
 #include "server/tools/connection/resp_socket.h"
@@ -14,12 +15,16 @@ namespace capstan::tools {
 // A value of up to this size is always loaded with one command.
 inline constexpr size_t kMaxWholeValueBytes = 4 << 20;
 
-using SendCommand = std::function<void(std::initializer_list<std::string_view>)>;
+using SendCommand = std::function<void(const std::vector<std::string_view>&)>;
+
+// Throws std::runtime_error unless `fits`. That is no rdb::FormatError, because the data are intact.
+void require_fit(bool fits, std::string_view key, std::string_view problem);
 
 // Both replace the key.
 void send_string_in_parts(std::string_view key, std::string_view value, const SendCommand& send);
-// Sends one top-level member at a time. Throws rdb::FormatError if JSON.SET would refuse a part.
-void send_document_in_parts(std::string_view key, std::string_view text, const SendCommand& send);
+// Divides the root, and each value of over `part_bytes` in it: an object by members, and an array by items. Throws as
+// require_fit() if a JSON command would refuse a part.
+void send_document_in_parts(std::string_view key, std::string_view text, uint64_t part_bytes, const SendCommand& send);
 
 // Sends a RESTORE with the filter's first elements, and then BF.LOADCHUNK for the others. Throws rdb::FormatError if a
 // large filter's blocks are out of order.

@@ -78,7 +78,8 @@ class RdbLoader final : public rdb::FileVisitor {
 
   void on_json(std::string_view text) override {
     if (skips_) return;
-    if (options_.limits.divides_document(key_, text)) return send_document_in_parts(key_, text, send_);
+    if (options_.limits.divides_document(key_, text))
+      return send_document_in_parts(key_, text, options_.limits.document_part_bytes(), send_);
     std::string payload;
     rdb::Output out(payload);
     out.module_header(rdb::kJsonModule);
@@ -157,7 +158,7 @@ class RdbLoader final : public rdb::FileVisitor {
 
   WritePipeline& target_;
   const LoadOptions& options_;
-  const SendCommand send_ = [this](std::initializer_list<std::string_view> words) { target_.add(words); };
+  const SendCommand send_ = [this](const std::vector<std::string_view>& words) { target_.add(words); };
   const int64_t start_ms_ = wall_ms();
   LoadCounts counts_;
   // Of the current key.
@@ -206,6 +207,7 @@ std::vector<std::vector<std::string>> loader_commands(const RdbSurvey& survey) {
   if (survey.sent_commands.contains("APPEND")) commands.push_back({"APPEND", "k", "v"});
   if (survey.sent_commands.contains("JSON.SET"))
     commands.insert(commands.end(), {{"DEL", "k"}, {"JSON.SET", "k", "$", "1"}});
+  if (survey.sent_commands.contains("JSON.ARRAPPEND")) commands.push_back({"JSON.ARRAPPEND", "k", "$", "1"});
   if (survey.sent_commands.contains("BF.LOADCHUNK")) commands.push_back({"BF.LOADCHUNK", "k", "1", "v"});
   if (survey.libraries > 0) commands.push_back({"FUNCTION", "LOAD", ""});
   return commands;

@@ -165,8 +165,8 @@ void RdbSurvey::on_json(std::string_view text) {
   if (!limits_.is_upgraded) lost_.insert("the module type ReJSON-RL");
   if (is_unsupported_key(*key_, limits_)) return;
   const bool is_divided = limits_.divides_document(key_->name, text);
-  rdb::require(is_divided || limits_.admit_payload(key_->name, text.size()), kValueTooLarge);
-  if (is_divided) send_document_in_parts(key_->name, text, command_check());
+  require_fit(is_divided || limits_.admit_payload(key_->name, text.size()), key_->name, kValueTooLarge);
+  if (is_divided) send_document_in_parts(key_->name, text, limits_.document_part_bytes(), command_check());
   for (json::ElementReader document(text); !document.done();) {
     const Result<json::Elements> elements = document.next();
     if (!elements) throw rdb::FormatError("the JSON text is refused (" + elements.error().message + ")");
@@ -186,14 +186,16 @@ void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
 void RdbSurvey::add_restored_element(std::string_view id, std::string_view value, bool is_in_payload) {
   has_restored_elements_ = true;
   restored_.require_unique(id);
-  if (is_in_payload) restored_.charge(id.size() + value.size());
+  // The commands for the parts were checked.
+  if (!is_in_payload) return memory.add_element(id.size() + value.size(), std::max(id.size(), value.size()));
+  restored_.charge(id.size() + value.size());
   add_element({{id, value}}, 0);
 }
 
 SendCommand RdbSurvey::command_check() {
-  return [this](std::initializer_list<std::string_view> words) {
+  return [this](const std::vector<std::string_view>& words) {
     if (is_unsupported_key(*key_, limits_)) return;
-    rdb::require(limits_.admit(words), kValueTooLarge);
+    require_fit(limits_.admit(words), key_->name, kValueTooLarge);
     sent_commands.emplace(*words.begin());
   };
 }
@@ -215,8 +217,8 @@ void RdbSurvey::need_upgraded_target(bool& needed, std::string_view what) {
 
 void RdbSurvey::check_size(std::span<const std::string_view> element) const {
   constexpr uint64_t kOtherElementsBytes = 32 << 10;  // that WritePipeline::extend() may put before it
-  rdb::require(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_, limits_),
-               "an element exceeds the target's client-query-buffer-limit, or its memory for one request");
+  require_fit(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_, limits_),
+              key_->name, "an element exceeds the target's client-query-buffer-limit, or its memory for one request");
 }
 
 void RdbSurvey::on_function_library(std::string_view source) {

@@ -39,6 +39,8 @@ struct TargetLimits {
   bool admit_payload(std::string_view key, uint64_t bytes) const;
   // Whether the loader sends the document in parts. One RESTORE is better, because it replaces the key in one step.
   bool divides_document(std::string_view key, std::string_view text) const;
+  // Larger values in such a document are divided too. It leaves room for the key, the path and the parsed value.
+  uint64_t document_part_bytes() const { return std::min(string_bytes, command_bytes / 2); }
 };
 
 // Whether the loader leaves the key out.
@@ -51,7 +53,7 @@ class RdbSurvey final : public rdb::FileVisitor {
   using CodeCheck = std::function<std::string(Code, std::string_view source)>;
 
   RdbSurvey() = default;
-  // An element that exceeds the limits is a FormatError, and so is a repeated key.
+  // An element that exceeds the limits throws as require_fit(). A repeated key is a FormatError.
   RdbSurvey(const TargetLimits& limits, CodeCheck check)
       : limits_(limits), check_(std::move(check)), repeated_keys_(std::in_place) {}
 
