@@ -3,13 +3,14 @@
 import os
 import shutil
 import tempfile
+import time
 
 from testbed.backup.backup_tools import (LIBRARY, PATIENCE_S, address, assert_same, attempt, dump, figure, repeatedly,
                                          run_all, succeed, write_randomly)
 from testbed.backup.link_relay import Relay, after
 from testbed.backup.standby_links import MARKERS, catch_up, drop_changes, link, promote, refusal
 from testbed.cluster import error_word, local, strong
-from testbed.harness import wait_for
+from testbed.harness import info, wait_for
 from testbed.marks import quick
 from testbed.nodes.hints import homes_and_fallbacks
 from testbed.storage.directories import copy_directory, restore_directory
@@ -375,3 +376,23 @@ def test_a_standby_with_more_shards_follows_pipelines_without_copies(context):
         catch_up(tool, source, target)
         assert b"STAGE" in steps
     assert_same(dump(target), dump(source))
+
+
+def test_a_standby_with_more_shards_follows_expiry_and_eviction_without_copies(context):
+    for source in context.server({"shards": 1}), context.cluster(3, {"shards": 1}).settle():
+        target, steps = context.server({"shards": 4}), []
+        with Relay(target, lambda command: steps.append(command[1])) as relay, link(context, [source], [relay]) as tool:
+            catch_up(tool, source, target)
+            steps.clear()
+            for n in range(20):
+                run_all(source, [("SET", "key:%d" % n, n), ("HSET", "hash:%d" % n, "stays", 1, "goes", 2)])
+            deadline = int(time.time() * 1000) + 300
+            run_all(source, [("PEXPIREAT", "key:%d" % n, deadline) for n in range(20)])
+            run_all(source, [("HPEXPIREAT", "hash:%d" % n, deadline + 200, "FIELDS", 1, "goes") for n in range(20)])
+            with source.connect() as client:  # a read of the keys would remove them itself
+                wait_for(lambda: {int(info(client, "stats")[name]) for name in ("expired_keys", "expired_subkeys")}
+                         == {20}, "the expiry")
+            catch_up(tool, source, target)
+            run_all(source, [("CONFIG", "SET", "maxmemory-policy", "allkeys-random", "maxmemory", 1)])
+            wait_for(lambda: target.call("DBSIZE").value == 0, "the evictions reach the standby")
+            assert b"STAGE" not in steps

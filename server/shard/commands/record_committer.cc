@@ -176,7 +176,11 @@ void RecordCommitter::discard() {
   evaluation_.events().clear();
 }
 
+// Only a bulk write needs atomicity. Other background work, such as expiry and eviction, changes each key by itself.
 bool RecordCommitter::commit_in_background(OpenRecord record) {
+  Effects& effects = evaluation_.effects();
+  if (feed_.has_link() && !record.completes && effects.record().keys.size() > 1 && changes_user_keys(effects.record()))
+    effects.remove(backup::kGroupMark.database, backup::kGroupMark.key);
   if (!propose(record) || !record.proposed) return false;
   CommandResult result = finish(record);
   result.record = nullptr;  // the next record may begin before the result is taken
