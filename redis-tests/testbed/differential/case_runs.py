@@ -56,7 +56,9 @@ class Comparison:
     def run(self, step: Step) -> None:
         self.keys_of_errors.clear()
         if step.form.startswith("http"):
+            self.catch_up()
             self.compare_over_http(step)
+            self.catch_up()
         else:
             self.compare_over_resp(step)
         if self.subscribers:
@@ -65,6 +67,12 @@ class Comparison:
                 lines = difflib.unified_diff(*(["%.40r %r %r" % each for each in events] for events in (expected, got)),
                                              "expected", "got", n=1, lineterm="")
                 raise Fault("other notifications", "\n" + "\n".join(lines))
+
+    def catch_up(self) -> None:
+        """An HTTP request has a connection of its own, and weak levels promise no order between connections."""
+        if self.setup.nodes > 1:
+            for level in (["STRONG", "SESSION"], ["EVENTUAL", "R", "ALL"]):
+                self.clients[0].call("CONSISTENCY", *level, "DBSIZE")
 
     def send(self, client: Connection, step: Step, with_levels: bool) -> list[Reply]:
         client.call("SELECT", step.database)
@@ -111,9 +119,10 @@ class Comparison:
             key, event = (subject, message[1]) if channel.startswith(b"__keyspace") else (message[1], subject)
             if event != b"keymiss" or key not in self.keys_of_errors:
                 events.append((key, event, channel))
-        if self.setup.shards > 1:
+        is_pipeline = step.form in ("pipeline", "http")
+        if self.setup.shards > 1 or (is_pipeline and self.setup.nodes > 1):
             events = with_misses_once(events)
-        if step.form in ("pipeline", "http") and "pipeline-order" in self.setup.directives:
+        if is_pipeline and "pipeline-order" in self.setup.directives:
             return sorted(events, key=lambda event: event[0])
         return sorted(events, key=lambda event: self.deployment.shard_of(binascii.crc_hqx(event[0], 0) % 16384))
 
@@ -135,7 +144,7 @@ class Comparison:
 
 
 def with_misses_once(events: list[tuple[Any, ...]]) -> list[tuple[Any, ...]]:
-    """Across shards, the number and the order of a command's misses differ from Redis'."""
+    """Across shards, misses differ from Redis' in number and order. In a cluster, a pipelined read's may overtake."""
     misses = {event for event in events if event[1] == b"keymiss"}
     return [event for event in events if event not in misses] + sorted(misses)
 

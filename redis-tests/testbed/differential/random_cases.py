@@ -112,7 +112,9 @@ class StepGenerator:
         # The generator of one type adds the sequences that the grammar alone would rarely reach.
         streams = StreamGenerator if setup.reference == REDIS else NewerStreamGenerator
         focus = random.choice([Strings, SmallHashes, LargeHashes, Lists, Sets, streams, streams])
-        self.generators = [TableGenerator(random, table, accepts)] * 3 + [focus(random)]
+        # A malformed command on a forbidden key may get either error.
+        spoils = not (self.is_compared and setup.is_restricted)
+        self.generators = [TableGenerator(random, table, accepts, spoils)] * 3 + [focus(random)]
         self.has_streams = focus is streams or not self.is_compared
         unused = {"bloom", "json"} if setup.reference == REDIS else set()
         if not self.has_streams:

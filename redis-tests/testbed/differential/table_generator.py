@@ -169,10 +169,11 @@ def fill(prefix: str) -> list[Words]:
 class TableGenerator(Generator):
     """Draws from `table`, and repeats a draw until `accepts` its words."""
 
-    def __init__(self, random: Random, table: list[Command], accepts: Callable[[Words], bool]) -> None:
+    def __init__(self, random: Random, table: list[Command], accepts: Callable[[Words], bool], spoils: bool) -> None:
         super().__init__(random)
         self.table = table
         self.accepts = accepts
+        self.spoils = spoils
 
     def command(self) -> Words:
         while True:
@@ -186,7 +187,7 @@ class TableGenerator(Generator):
         if command.name in ("config|set", "capstan|config"):
             return words + ["SET"] * (command.name == "capstan|config") + self.setting()
         words += self.sequence(command, command.arguments)
-        if self.random.randrange(25) == 0:
+        if self.random.randrange(25) == 0 and self.spoils:
             self.spoil(words)
         return words
 

@@ -33,8 +33,10 @@ constexpr Difference kData[] = {
     {"The event `keymiss`",
      "A command reports each failed look-up. One that answers an error may or may not have looked its keys up.",
      "A command with keys in several shards reports each missing key at least once, in any order. One that answers an "
-     "error may report other keys than in Redis.",
-     "Each shard reports its own keys, and commands do not all check their arguments in Redis' order."},
+     "error may report other keys than in Redis. In a cluster, a pipelined read's event may overtake those of earlier "
+     "commands.",
+     "Each shard reports its own keys, commands do not all check their arguments in Redis' order, and reads do not "
+     "wait for other commands' events."},
     {"`SET` with a comparison and `NX` or `XX`, as in `SET … IFEQ x NX`",
      "It is accepted if the comparison comes first.", "It is a syntax error.", "A `SET` has one condition."},
     {"The order of a hash's fields", "Up to 512 short fields keep the order of their insertion.",
