@@ -46,6 +46,7 @@ REFUSING = {
     "client-output-buffer-limit", "maxmemory-clients", "maxmemory", "min-replicas-to-write", "disk-reserve",
     "timeout", "http-timeout", "http-max-body-size", "strong-timeout", "overload-timeout", "script-time-limit",
     "election-timeout", "heartbeat", "stall-timeout", "retry-safe-errors", "client-query-buffer-limit", "backlog-limit",
+    "script-memory-limit",
 }
 
 # Above these values, a start takes too long or the disk fills, or the node is told to use memory that it lacks.
