@@ -58,9 +58,9 @@ class Deployment(contextlib.ExitStack):
         if self.setup.reference != NOBODY:
             shared = {name: self.setup.directives.get(name, value) for name, value in SHARED_DIRECTIVES.items()}
             is_redis = self.setup.reference == REDIS
-            # A higher hz ends Redis' blocking commands sooner.
-            self.reference = (self.context.reference_server({**shared, "hz": 500}) if is_redis
-                              else self.context.server({**shared, "io-threads": 1}))
+            # A higher hz ends Redis' blocking commands sooner. Its SORT ALPHA follows the locale.
+            self.reference = (self.context.reference_server({**shared, "hz": 500}, environment={"LC_ALL": "C"})
+                              if is_redis else self.context.server({**shared, "io-threads": 1}))
         for server in filter(None, [self.node, self.reference]):
             for command in (["FUNCTION", "LOAD", LIBRARY % EACH], ["ACL", "SETUSER", USER, *RULES]):
                 reply = server.call(*command)

@@ -42,7 +42,8 @@ while at <= #args do
 end
 return replies"""
 
-MEMBERS = ["1", "2", "3", "7", "300", "599", "a", "", b"\x00\xff\r\n", "y" * 70]
+# Redis' SORT ALPHA compares only up to a NUL byte, so the members differ before it.
+MEMBERS = ["1", "2", "3", "7", "300", "599", "a", "", b"\xff\x00\r\n", "y" * 70]
 INTEGERS = [0, 0, 1, 1, 1, 2, 2, 3, 5, 10, 100, 1000, 70000, -1, -1, -2, -5, -100, 2**40, 2**63 - 1]
 SCORES = [0, 1, 2, 7, 300, -1, 0.5, "inf", "-inf"]
 STREAM_IDS = ["0", "1", "2-0", "3", "300", "599-0", "1000", "*", "$", ">", "-", "+"]

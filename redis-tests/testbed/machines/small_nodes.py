@@ -5,7 +5,7 @@ import os
 
 from testbed.clients.slow_readers import MB
 from testbed.cluster import CALM
-from testbed.harness import Skip, info
+from testbed.harness import Skip, info, wait_for
 from testbed.machines.memory_limit import MemoryLimit
 
 MIB = 1 << 20
@@ -53,15 +53,24 @@ def memory_figure(node, name):
 
 
 def fill_cache(node, nodes=()):
-    """Writes through `node` until it and the other `nodes` evict rows."""
+    """Writes through `node` until it and the other `nodes` evict rows.
+
+    After a large request the cache stays smaller for a few seconds, so the writes may have to be repeated.
+    """
     value = os.urandom(2000)
-    with node.connect(timeout=120) as client:
-        for batch in range(memory_figure(node, "cache_memory") * 5 // 4 // (250 * len(value))):
-            pairs = [word for number in range(250) for word in (f"cached:{batch}:{number}", value)]
-            assert client.call("MSET", *pairs).value == b"OK"
-    for each in {node, *nodes}:
+
+    def is_full(each):
         assert each.call("SAVE").value == b"OK"
-        assert memory_figure(each, "cache_memory_used") > memory_figure(each, "cache_memory") * 3 // 4
+        return memory_figure(each, "cache_memory_used") > memory_figure(each, "cache_memory") * 3 // 4
+
+    def fills():
+        with node.connect(timeout=120) as client:
+            for batch in range(memory_figure(node, "cache_memory") * 5 // 4 // (250 * len(value))):
+                pairs = [word for number in range(250) for word in (f"cached:{batch}:{number}", value)]
+                assert client.call("MSET", *pairs).value == b"OK"
+        return all(map(is_full, {node, *nodes}))
+
+    wait_for(fills, "the caches are full", 60)
 
 
 def shrink(context, node):
