@@ -561,6 +561,8 @@ void fall_behind_with_writes(World& w, int pages, consensus::Time stall) {
   for (int i = 0; i < 15; ++i) w.ask({"set", w.c, std::string(100'000, 'x')});  // more than the log history keeps
   w.cut_logs(&w.caller);
   w.cluster.heal();
+  // Without a link to `other`, the caller would hand its writes to the leader before any state transfer.
+  w.await([&w] { return w.caller.process->links().is_greeted_by(w.other.name); });
   w.cluster.stall(w.caller, w.other, stall);
 }
 
