@@ -96,7 +96,9 @@ def test_the_parts_of_a_split_add_up_to_the_whole(context):
     assert not server.call("MSET", *(word for number in range(30000) for word in (number, 1))).is_error
     assert not server.call("SAVE").is_error
     server.call("SET", "newer than the flush", 1)
-    (whole,) = wait_for_keys(server, 30001)
+    # Right after a flush, the size may still lack the data file.
+    (whole,) = wait_for(lambda: [row for row in wait_for_keys(server, 30001) if row["bytes"] > row["keys"]],
+                        "the size includes the flushed keys", DEADLINE_S)
     split(server, 0)
     assert not server.call("SAVE").is_error
     server.call("DEL", "newer than the flush")
