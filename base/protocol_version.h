@@ -10,7 +10,7 @@ namespace capstan {
 using ProtocolVersion = uint32_t;
 
 inline constexpr ProtocolVersion kOldestProtocol = 1;  // Raft, forwarding, LOCAL writes, full state transfer
-inline constexpr ProtocolVersion kNewestProtocol = 8;
+inline constexpr ProtocolVersion kNewestProtocol = 9;
 
 // The value is the version that introduced the capability.
 enum class Capability : ProtocolVersion {

@@ -3,7 +3,7 @@
 from testbed.cluster import DEADLINE_S
 from testbed.harness import info, wait_for
 
-NEWEST_VERSION = 8
+NEWEST_VERSION = 9
 
 
 def wait_until_upgraded(cluster):
