@@ -87,6 +87,8 @@ enum class Capability : ProtocolVersion {
   kCopySizes = 8,         // a replica tells one that needs a state transfer how large its keys are
   kFreeSpaceReports = 8,  // followers say how much of their disk's reserve is left
   kGroups = 8,            // a Raft entry may have the receipts and events of several writes
+
+  kEvictionSurveys = 9,  // nodes report their maxmemory and its policy
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

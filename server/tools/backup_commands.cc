@@ -147,8 +147,8 @@ std::string adoption_advice(backup::ObjectStore& store, backup::FeedClient& targ
 }
 
 backup::PreparedRestore prepare_with_room(const backup::Catalog& catalog, const BackupArguments& arguments,
-                                          FeedEndpoint& target, bool may_read_once, const backup::Progress& progress) {
-  const std::optional<EvictingCluster> evicting = find_eviction(target);
+                                          FeedEndpoint& target, const std::optional<EvictingCluster>& evicting,
+                                          bool may_read_once, const backup::Progress& progress) {
   backup::RestoreRequest request = arguments.request;
   request.needs_size = evicting.has_value();
   request.may_read_once = may_read_once;
@@ -184,10 +184,13 @@ Report run_restore(const GlobalOptions& options, const BackupArguments& argument
   FeedEndpoint target(options.server, arguments.target);
   if (arguments.is_rehearsal) require_other_cluster(catalog, target.client);
   if (arguments.users.without_data) return restore_only_users(catalog, arguments, target);
+  NodeLimits limits(target.connection.nodes());
+  const std::optional<EvictingCluster> evicting = find_eviction(target, limits);
+  limits.require_all_checked(arguments.allow_eviction);
   backup::PreparedRestore prepared;
   std::optional<UserRestore> users;
   const auto prepare = [&](bool may_read_once) {
-    prepared = prepare_with_room(catalog, arguments, target, may_read_once, backup_progress(options));
+    prepared = prepare_with_room(catalog, arguments, target, evicting, may_read_once, backup_progress(options));
     if (arguments.users.restore) users.emplace(*store, prepared.plan.backup, target, arguments.users.replace);
   };
   prepare(location.path.starts_with("s3://"));

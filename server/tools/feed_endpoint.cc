@@ -35,13 +35,12 @@ backup::AskEachNode ask_each_node(const FailoverConnection& cluster) {
   };
 }
 
-std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
+std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster, NodeLimits& limits) {
   constexpr int kAttempts = 50;
   for (int attempt = 1;; ++attempt) {
     const SlotTable& table = cluster.client.slot_table();
     cluster.client.status(0);  // waits for the cluster as every other call does
     try {
-      NodeLimits limits(cluster.connection.nodes());
       const std::optional<EvictionLimit> limit = limits.read_lowest();
       if (!limit) return std::nullopt;
       ServerConnection server = limits.connect();
@@ -51,6 +50,11 @@ std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
     }
     backup::interruptible_sleep(std::chrono::milliseconds(100));
   }
+}
+
+std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster) {
+  NodeLimits limits(cluster.connection.nodes());
+  return find_eviction(cluster, limits);
 }
 
 void log_feed_event(const std::string& line) {

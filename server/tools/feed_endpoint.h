@@ -6,7 +6,7 @@
 #include <vector>
 
 #include "server/tools/backup/feed_client.h"
-#include "server/tools/connection/eviction_limit.h"
+#include "server/tools/connection/node_limits.h"
 #include "server/tools/failover_connection.h"
 #include "server/tools/subcommand.h"
 
@@ -23,7 +23,9 @@ struct FeedEndpoint {
   backup::FeedClient client;
 };
 
-// Returns nullopt if the cluster evicts nothing, and after a warning if the user may not read its configuration.
+// Returns nullopt if no node is known to evict. `limits` is for the cluster's nodes.
+std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster, NodeLimits& limits);
+// The same, for a caller that accepts nodes that cannot be checked.
 std::optional<EvictingCluster> find_eviction(FeedEndpoint& cluster);
 
 // Prints a line with the time to standard error.

@@ -14,8 +14,8 @@ void require_whole_data(const ImportTarget& target) {
 }
 
 // The TTLs are restored by now, so a mark that stays must not report them as held. Returns whether keys get evicted.
-bool check_finished_size(ImportTarget& target, bool allow_eviction) try {
-  return TargetMemory(target, allow_eviction).check_result();
+bool check_finished_size(ImportTarget& target, TargetMemory& memory) try {
+  return memory.check_result();
 } catch (const OverLimit&) {
   target.note_overfull();
   throw;
@@ -28,6 +28,8 @@ Report finish_imports(const GlobalOptions& options, bool force, bool allow_evict
   target.require_permission_for_marks();
   if (!force) require_whole_data(target);
   const size_t imports = target.unfinished().size();
+  TargetMemory memory(target, allow_eviction);
+  if (imports > 0) memory.check_nodes();
   std::string text;
   for (const UnfinishedImport& found : target.unfinished()) text += "Accepted: " + printable(found.describe()) + ".\n";
   target.adopt();
@@ -37,7 +39,7 @@ Report finish_imports(const GlobalOptions& options, bool force, bool allow_evict
   const uint64_t restored =
       imports > 0 || force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());
   target.reconnect();  // the server may have closed a connection that was idle during the scan
-  const bool evicts = imports > 0 && check_finished_size(target, allow_eviction);
+  const bool evicts = imports > 0 && check_finished_size(target, memory);
   target.finish();
   return {true,
           {{"imports", imports}, {"restored", restored}},

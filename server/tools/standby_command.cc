@@ -29,6 +29,7 @@ Report run_standby(const GlobalOptions& options, const StandbyArguments& argumen
     wait_forever("source")(error, first);
     backup::check_standby_target(target.client, log_feed_event);
   });
+  // A standby evicts nothing until its promotion, which checks its nodes again. So a node may be down now.
   if (const std::optional<EvictingCluster> evicting = find_eviction(target))
     evicting->require_room_for_link(find_eviction(source), arguments.allow_eviction);
   backup::StandbyLink link(source.client, target.client, arguments.read, log_feed_event);

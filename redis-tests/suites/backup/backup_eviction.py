@@ -12,6 +12,7 @@ from testbed.harness import free_port, wait_for
 from testbed.marks import quick
 from testbed.migration.import_tools import TargetRelay
 from testbed.monitoring.info_fields import field
+from testbed.releases.protocol_versions import wait_for_version
 
 
 @quick
@@ -66,26 +67,52 @@ def test_the_limit_of_every_node_counts(context):
     assert "--allow-eviction" in report["error"]
 
 
-def test_only_an_announced_address_leads_to_the_other_nodes(context):
-    cluster = context.cluster(2, network="loopback")
+def test_a_node_behind_a_load_balancer_reports_the_others(context):
+    source, cluster = large_source(context), context.cluster(2)
+    first, second = cluster.nodes
+    cluster.settle()
+    wait_for_version(cluster)
+    with tempfile.TemporaryDirectory() as place, TargetRelay(first) as service:
+        back_up(context, source, place)
+        line = ("restore", "--from", place, "--to", address(service), "--replace")
+        assert attempt(context, *line)["ok"]
+        second.call("CONFIG", "SET", *(word for pair in CACHE.items() for word in pair))
+        assert "raise maxmemory" in attempt(context, *line)["error"]
+
+
+def test_without_the_survey_only_an_announced_address_leads_to_the_other_nodes(context):
+    cluster = context.cluster(2, {"user": "default on nopass ~* &* +@all -capstan|health"}, network="loopback")
     node = cluster.settle()
     assert node.host == "127.0.0.1"
     with tempfile.TemporaryDirectory() as place, TargetRelay(node) as service:
         back_up(context, context.server(), place)
-        with Tool(context, "restore", "--from", place, "--to", address(service), "--replace") as tool:
-            assert tool.report()["ok"] and "use one from CAPSTAN NODES" in tool.log()
+        error = attempt(context, "restore", "--from", place, "--to", address(service), "--replace")["error"]
+        assert "not the address that its node announces" in error and "+capstan|health" in error
         for entry in (address(node), f"localhost:{node.port}"):
-            with Tool(context, "restore", "--from", place, "--to", entry, "--replace") as tool:
-                assert tool.report()["ok"] and "cannot check" not in tool.log()
+            assert attempt(context, "restore", "--from", place, "--to", entry, "--replace")["ok"]
 
 
-def test_a_node_that_cannot_be_checked_is_named(context):
-    source, target = large_source(context), context.server()
-    down = "127.0.0.1:%d" % free_port()
+def test_a_node_that_is_down_stops_a_restore_before_its_first_change(context):
+    source, cluster = large_source(context), context.cluster(3)
+    leader = cluster.settle()
+    leader.call("SET", "own", "kept")
+    down = cluster.others(leader)[0]
+    down.kill()
     with tempfile.TemporaryDirectory() as place:
         back_up(context, source, place)
-        with Tool(context, "restore", "--from", place, "--to", address(target) + "," + down) as tool:
-            assert tool.report()["ok"] and "cannot check whether " + down in tool.log()
+        error = restore(context, place, leader, "--replace")["error"]
+        assert address(down) + " does not answer" in error and "--allow-eviction" in error
+        assert leader.call("GET", "own").value == b"kept"
+        assert restore(context, place, leader, "--replace", "--allow-eviction")["ok"]
+    assert_same(dump(leader), dump(source))
+
+
+def test_a_silent_address_outside_the_cluster_does_not_count(context):
+    source, target = large_source(context), context.server()
+    with tempfile.TemporaryDirectory() as place:
+        back_up(context, source, place)
+        nodes = "127.0.0.1:%d,%s" % (free_port(), address(target))
+        assert attempt(context, "restore", "--from", place, "--to", nodes)["ok"]
 
 
 def test_a_standby_must_be_able_to_keep_what_its_source_may_hold(context):

@@ -212,4 +212,4 @@ def test_compose_is_backed_up_and_restored(context):
         shell("docker compose down --volumes; docker compose up --detach --wait")
         assert shell("redis-cli -p 7002 DBSIZE") == "0\n"
         said = shell("\n".join(["exec 2>&1", back_up[0], restore]))
-        assert shell("redis-cli -p 7002 GET a") == "1\n" and "cannot check" not in said, said
+        assert shell("redis-cli -p 7002 GET a") == "1\n", said

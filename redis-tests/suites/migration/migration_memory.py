@@ -1,6 +1,7 @@
 """Imports into a target that has maxmemory and an eviction policy."""
 
 import re
+import signal
 
 from testbed.cluster import CALM
 from testbed.harness import info, wait_for
@@ -111,10 +112,33 @@ def test_the_limit_of_every_node_counts(context):
     assert "--allow-eviction" in run_import(context, leader, path, "--replace").get("error", "")
     assert leader.call("EXISTS", 0).value == 0
     small.kill()
-    with Importer(context, leader, path, "--replace") as importer:
-        assert importer.report()["ok"] and importer.log().count("cannot check whether " + address(small)) == 1
-    with TargetRelay(leader) as relay, Importer(context, relay, path, "--replace") as importer:
-        assert importer.report()["ok"] and "cannot check whether another node" in importer.log()
+    assert address(small) + " does not answer" in run_import(context, leader, path, "--replace")["error"]
+    assert leader.call("EXISTS", 0).value == 0
+    assert run_import(context, leader, path, "--replace", "--allow-eviction")["ok"]
+
+
+def test_a_node_that_fails_during_an_import_keeps_its_limit(context):
+    cluster, source = context.cluster(3, {**CACHE, **CALM, "maxmemory": "9mb"}), context.reference_server(SOURCE)
+    leader = cluster.settle()
+    small = cluster.others(leader)[0]
+    small.call("CONFIG", "SET", "maxmemory", "1mb")
+    with following(context, leader, source) as importer:
+        small.kill()
+        run_all(source, [["SET", i, VALUE] for i in range(30)])
+        assert "raise maxmemory" in importer.report()["error"]
+    assert "does not answer" in run_import(context, leader, "--finish")["error"]
+
+
+def test_a_source_that_outgrows_the_only_node_that_evicts(context):
+    cluster, source = context.cluster(3, CALM), context.reference_server(SOURCE)
+    leader = cluster.settle()
+    small = cluster.others(leader)[0]
+    small.call("CONFIG", "SET", *(word for pair in CACHE.items() for word in pair))
+    with following(context, leader, source) as importer:
+        run_all(source, [["SET", i, VALUE] for i in range(30)])
+        importer.wait_for(lambda: memory_used(small) > 1 << 20, "the follower measures the keys")
+        importer.process.send_signal(signal.SIGINT)
+        assert "raise maxmemory" in importer.report()["error"]
 
 
 def test_a_limit_that_is_raised_while_following_counts(context):

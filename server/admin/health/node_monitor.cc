@@ -26,16 +26,30 @@ void gather_rows(Worker& caller, Rows (*report)(Worker&, size_t), size_t count, 
 }
 
 bool peers_know(Topic topic, Node& node) {
-  const Capability needed = topic == Topic::kSetup     ? Capability::kSetupSurveys
-                            : topic == Topic::kTraffic ? Capability::kTrafficSamples
-                            : topic == Topic::kClients ? Capability::kClientSurveys
-                                                       : Capability::kSurveys;
+  const Capability needed = topic == Topic::kSetup      ? Capability::kSetupSurveys
+                            : topic == Topic::kEviction ? Capability::kEvictionSurveys
+                            : topic == Topic::kTraffic  ? Capability::kTrafficSamples
+                            : topic == Topic::kClients  ? Capability::kClientSurveys
+                                                        : Capability::kSurveys;
   return node.peers() != nullptr && supports(node.peers()->compatibility().version(), needed);
 }
 
 Survey setup_survey(Node& node, const Rows& rows, Texts missing) {
   const cluster::MapSnapshot map = node.peers() != nullptr ? node.peers()->membership().agent().map() : nullptr;
   return {merge_setup(rows, map), std::move(missing), node_versions(rows, node)};
+}
+
+// `maxmemory` is 0 if the node evicts nothing.
+Row eviction_row(const Facts& facts) {
+  const auto ignores_limit = [](const ReplicaFacts& replica) {
+    return replica.stats.figures["maxmemory_unconfirmed_shards"] != 0;
+  };
+  const auto& options = facts.settings->eviction;
+  const bool evicts = options.evicts() && std::ranges::none_of(facts.replicas, ignores_limit);
+  return Row()
+      .set("maxmemory", evicts ? options.max_bytes : 0)
+      .set("policy", options.policy.name)
+      .set("used", facts.figures["maxmemory_used"]);
 }
 
 }  // namespace
@@ -100,6 +114,8 @@ void NodeMonitor::answer(const Question& question, const TakeRows& done) {
       return gather_facts(worker_, [sign](const Facts& facts) { sign(writer_rows(facts)); });
     case Topic::kSetup:
       return gather_facts(worker_, [sign](const Facts& facts) { sign(setup_rows(facts)); });
+    case Topic::kEviction:
+      return gather_facts(worker_, [sign](const Facts& facts) { sign({eviction_row(facts)}); });
     case Topic::kSlowCommands:
       return gather_rows(worker_, slow_command_rows, question.limit, sign);
     case Topic::kHotKeys:
@@ -183,6 +199,7 @@ Survey NodeMonitor::merge(const Question& question, Rows rows, const NodePoll::A
       return {map != nullptr ? Distances(rows).between_zones(*map) : Rows(), missing};
     }
     case Topic::kClients:
+    case Topic::kEviction:
     case Topic::kTraffic:
       return {std::move(rows), missing};
     case Topic::kHistory:

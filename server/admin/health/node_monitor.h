@@ -23,7 +23,8 @@ enum class Topic : uint8_t {
   kAdvice,
   kClients,
   kWriters,
-  kZones
+  kZones,
+  kEviction
 };
 
 struct Question {

@@ -4,7 +4,6 @@
 
 #include <functional>
 #include <optional>
-#include <set>
 
 #include "cluster/map/slot_table.h"
 #include "server/tools/connection/server_connection.h"
@@ -13,7 +12,7 @@ namespace capstan::tools {
 
 inline constexpr const char* kAllowEvictionFlag = "--allow-eviction";
 inline constexpr const char* kAllowEvictionHelp =
-    "Load more than the target's maxmemory; it evicts the excess afterwards";
+    "Load the keys even if they may exceed the target's maxmemory; it evicts the excess afterwards";
 inline constexpr const char* kPersistAdvice =
     "With command-scope node, CONFIG SET lasts only until a restart, so change the nodes' configuration too";
 
@@ -24,32 +23,13 @@ struct EvictionLimit {
   bool keeps_persistent_keys() const { return policy.starts_with("volatile"); }
 };
 
-// The keys do not fit the target's maxmemory.
+// The keys do not fit the target's maxmemory, or may not.
 struct OverLimit : std::runtime_error {
   using runtime_error::runtime_error;
 };
 
-// Asks every node of a cluster for its limit, because a follower evicts by its own once it leads. Prints one warning
-// for each node that it cannot check.
-class NodeLimits {
- public:
-  // The first of these nodes to answer names the others.
-  explicit NodeLimits(const std::vector<ConnectionOptions>& nodes);
-
-  // Returns nullopt if no node that answers evicts. Throws ConnectionError if none answers.
-  std::optional<EvictionLimit> read_lowest();
-  // Connects to the last node that answered read_lowest().
-  ServerConnection connect() const { return ServerConnection(answered_.value()); }
-
- private:
-  void add(ConnectionOptions node);
-  void discover(ServerConnection& server, const ConnectionOptions& entry);
-  void warn(const std::string& nodes, const std::string& reason);
-
-  std::vector<ConnectionOptions> nodes_;
-  std::optional<ConnectionOptions> answered_;
-  std::set<std::string> warned_;
-};
+// Throws OverLimit, or only prints a warning with `allow_eviction`.
+void refuse_eviction(const std::string& problem, const std::string& advice, bool allow_eviction);
 
 class EvictingCluster {
  public:

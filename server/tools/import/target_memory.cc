@@ -38,6 +38,7 @@ std::optional<TargetMemory::Usage> TargetMemory::read_shards() {
   for (const Json& row : rows) {
     const EvictionLimit limit{row.at(0), row.at(1)};  // the leader may be a node that this tool cannot reach
     if (limit.bytes != 0 && (!lowest || limit.bytes < lowest->bytes)) lowest = limit;
+    usage.has_all_shards &= limit.bytes != 0;
     usage.measured &= row.at(4) == 1;
   }
   if (!lowest) return usage;
@@ -54,8 +55,13 @@ bool TargetMemory::check(const Usage& usage, const MemoryEstimate& snapshot, Mod
                                       usage.fullest_node(&Need::pinned_bytes, snapshot, mode));
 }
 
-void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
+void TargetMemory::check_nodes() {
   limit_ = nodes_.read_lowest();
+  nodes_.require_all_checked(allow_eviction_);
+}
+
+void TargetMemory::check_estimate(const MemoryEstimate& estimate, Mode mode) {
+  check_nodes();
   check(read_usage(), estimate, mode);
 }
 
@@ -72,7 +78,11 @@ void TargetMemory::check_growth() {
 bool TargetMemory::check_result() {
   limit_ = nodes_.read_lowest();
   for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
-    if (const Usage usage = read_usage(); usage.measured) return check(usage);
+    const Usage usage = read_usage();
+    if (!usage.measured) continue;
+    if (check(usage)) return true;
+    return usage.cluster && !usage.has_all_shards &&
+           !usage.cluster->require_room(nodes_.most_used_bytes(), allow_eviction_);
   }
 }
 

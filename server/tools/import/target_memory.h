@@ -2,7 +2,7 @@
 // when a check fails. The checks throw OverLimit.
 #pragma once
 
-#include "server/tools/connection/eviction_limit.h"
+#include "server/tools/connection/node_limits.h"
 #include "server/tools/import/import_target.h"
 
 namespace capstan::tools {
@@ -20,6 +20,8 @@ class TargetMemory {
       : target_(target), nodes_({target.options()}), allow_eviction_(allow_eviction) {}
 
   // Before the first change.
+  void check_nodes();
+  // Instead of check_nodes(), for an import that loads keys.
   void check_estimate(const MemoryEstimate& estimate, Mode mode);
   // While following, so that the import does not fail only at its cut-over.
   void check_growth();
@@ -32,6 +34,7 @@ class TargetMemory {
     std::optional<EvictingCluster> cluster;  // nullopt: the target evicts nothing
     std::map<ShardId, Need> shards;          // only with a cluster
     bool measured = true;                    // otherwise the sizes are lower bounds
+    bool has_all_shards = true;              // a leader that evicts nothing does not measure its shard
 
     // The bytes of that kind on the fullest node, once the snapshot is loaded.
     uint64_t fullest_node(uint64_t Need::*kind, const MemoryEstimate& snapshot = {}, Mode mode = Mode::kMerge) const;

@@ -14,6 +14,10 @@ using health::NodeMonitor;
 
 constexpr uint32_t kDefaultSurveyEntries = 20;
 constexpr uint32_t kMaxSurveyEntries = 1000;
+constexpr std::pair<std::string_view, health::Topic> kHealthTopics[] = {
+    {"setup", health::Topic::kSetup},     {"advice", health::Topic::kAdvice},     {"zones", health::Topic::kZones},
+    {"writers", health::Topic::kWriters}, {"eviction", health::Topic::kEviction},
+};
 
 NodeMonitor::Done survey_sender(const SendReply& send, bool upgrading = false) {
   return [send, upgrading](const health::Survey& survey) {
@@ -57,10 +61,9 @@ Outcome capstan_activity(Call& call) { return reply_survey(call, {health::Topic:
 
 Outcome capstan_health(Call& call) {
   if (call.args.size() == 2) return reply_survey(call, {health::Topic::kProblems});
-  if (call.args.size() == 3 && same_word(call.args[2], "setup")) return reply_survey(call, {health::Topic::kSetup});
-  if (call.args.size() == 3 && same_word(call.args[2], "advice")) return reply_survey(call, {health::Topic::kAdvice});
-  if (call.args.size() == 3 && same_word(call.args[2], "zones")) return reply_survey(call, {health::Topic::kZones});
-  if (call.args.size() == 3 && same_word(call.args[2], "writers")) return reply_survey(call, {health::Topic::kWriters});
+  for (const auto& [word, topic] : kHealthTopics) {
+    if (call.args.size() == 3 && same_word(call.args[2], word)) return reply_survey(call, {topic});
+  }
   if (call.args.size() > 3 || !same_word(call.args[2], "local")) return reply_syntax_error(call);
   return on_first_worker(
       call, [](Node& node, const SendReply& send) { NodeMonitor::of(node).own_problems(survey_sender(send)); });
