@@ -29,8 +29,10 @@ struct FinishingTransaction {
   size_t next_shard = 0;  // in shard_reply_ends
   resp::OutputBuffer reply;
   std::string instead;  // of the reply; empty: none
-  // So many of the first publications were part of the record, and only need their receivers counted.
+  // So many of the first publications that are still to be answered were part of the record.
   size_t recorded_publications = 0;
+  // The replies of all those. They are counted beforehand, because a subscriber may leave when it has its message.
+  std::vector<size_t> recorded_receivers;
   bool lets_others_pass = false;  // it has only shard commands and publications, so later requests may have run
   std::vector<LaterPart> later;
   size_t later_bytes = 0;

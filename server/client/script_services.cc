@@ -97,9 +97,7 @@ void ScriptServices::spread_script(std::string_view source) {
 }
 
 size_t ScriptServices::count_receivers(std::string_view channel, bool sharded) const {
-  size_t count = 0;
-  host_.pubsub().subscriptions().for_each_receiver(channel, sharded, [&count](Subscriber&, const Topic*) { ++count; });
-  return count;
+  return host_.pubsub().count_receivers(channel, sharded);
 }
 
 bool ScriptServices::lacks_min_replicas(ShardId shard) const {

@@ -12,6 +12,7 @@
 #include "server/acl/denial_log.h"
 #include "server/client/audit_log.h"
 #include "server/client/client_mistakes.h"
+#include "server/client/pubsub/subscriber_census.h"
 #include "server/memory/client_buffers.h"
 #include "server/memory/memory_ledger.h"
 #include "server/scripting/script_memory.h"
@@ -39,6 +40,7 @@ class SharedClientState {
   // nullptr on a single node. Only worker 0 may call it.
   RemoteSubscribers* remote_subscribers() const { return remote_subscribers_; }
   void set_remote_subscribers(RemoteSubscribers& relay) { remote_subscribers_ = &relay; }
+  SubscriberCensus& subscriber_census() { return subscriber_census_; }
   acl::DenialLog& denials() { return denials_; }
   AuditLog& audit() { return audit_; }
   ClientMistakes& mistakes() { return mistakes_; }
@@ -87,6 +89,7 @@ class SharedClientState {
   std::vector<ClientHost*> hosts_;
   std::vector<Mailbox*> mailboxes_;
   RemoteSubscribers* remote_subscribers_ = nullptr;
+  SubscriberCensus subscriber_census_;
   acl::DenialLog denials_;
   AuditLog audit_;
   ClientMistakes mistakes_;

@@ -125,7 +125,7 @@ Outcome ssubscribe(Call& call) {
 
 // ---- PUBLISH, SPUBLISH
 
-// In the shard part of a transaction. The client's worker counts the receivers afterwards, and replaces this reply.
+// In the shard part of a transaction. The client's worker has counted the receivers, and replaces this reply.
 Outcome publish_with_record(Call& call, bool sharded) {
   call.eval().events().push_back({.event_class = sharded ? EventClass::kShardMessage : EventClass::kMessage,
                                   .key = std::string(call.args[1]),
@@ -137,13 +137,15 @@ Outcome publish_with_record(Call& call, bool sharded) {
 Outcome publish_message(Call& call, bool sharded) {
   if (call.session == nullptr) return publish_with_record(call, sharded);
   Session& session = *call.session;
-  const bool recorded = session.exec_commands > 0 &&
-                        session.connection.finishing_at(session.reply_address.place)->recorded_publications > 0;
-  const Publication publication{
-      .channel = call.args[1], .message = call.args[2], .sharded = sharded, .count_only = recorded};
-  const PubSub::Published published =
-      session.host.pubsub().publish({&publication, 1}, recorded ? PubSub::Reach::kNode : PubSub::Reach::kCluster);
-  // The reply is about this node's subscribers alone.
+  const FinishingTransaction* const exec =
+      session.exec_commands > 0 ? session.connection.finishing_at(session.reply_address.place) : nullptr;
+  if (exec != nullptr && exec->recorded_publications > 0) {
+    const size_t position = exec->recorded_receivers.size() - exec->recorded_publications;
+    call.reply().integer(static_cast<int64_t>(exec->recorded_receivers[position]));
+    return Outcome::kDone;
+  }
+  const Publication publication{.channel = call.args[1], .message = call.args[2], .sharded = sharded};
+  const Published published = session.host.pubsub().publish({&publication, 1}, PubSub::Reach::kCluster);
   if (!published.pending) {
     call.reply().integer(static_cast<int64_t>(published.receivers));
     return Outcome::kDone;

@@ -161,6 +161,8 @@ std::vector<TransactionCommand> take_shard_part(const Session& session, Finishin
     } else if (i < recorded_end && is_publication(*command.spec)) {
       part.push_back({command.spec, command.database, OwnedArguments(command.arguments.words())});
       ++finishing.recorded_publications;
+      finishing.recorded_receivers.push_back(
+          session.host.pubsub().count_receivers(command.arguments.words()[1], command.spec->keys.first != 0));
     }
   }
   return part;

@@ -595,9 +595,8 @@ def test_publications_reach_all_nodes(context):
             client.call("SUBSCRIBE", "news")
             for publisher in cluster.nodes:
                 with publisher.connect() as other:
-                    here = 1 if publisher is subscriber else 0
                     for n in range(3):
-                        expect(other, b":%d\r\n" % here, "PUBLISH", "news", "%s %d" % (publisher, n))
+                        expect(other, b":1\r\n", "PUBLISH", "news", "%s %d" % (publisher, n))
                 for n in range(3):
                     message = client.read().plain()
                     assert message == [b"message", b"news", b"%s %d" % (publisher.name.encode(), n)], message

@@ -61,8 +61,8 @@ def test_messages_keep_their_order_and_their_counts(context):
                     subscriber.call("SUBSCRIBE", "news")
                 commands = [each for n, key in enumerate(keys(64, node.name)) for each in publishing_request(n, key)]
                 replies = in_runs(node, client, commands)
-                assert {reply for reply, each in zip(replies, commands) if each[0] == "PUBLISH"} == {1, b"QUEUED"}
-                assert [reply for reply, each in zip(replies, commands) if each[0] == "EXEC"] == [[1, 1]] * 16
+                assert {reply for reply, each in zip(replies, commands) if each[0] == "PUBLISH"} == {2, b"QUEUED"}
+                assert [reply for reply, each in zip(replies, commands) if each[0] == "EXEC"] == [[1, 2]] * 16
                 for subscriber in (near, far):
                     heard = [int(subscriber.read().plain()[2]) for _ in range(64)]
                     assert heard == list(range(64)), heard

@@ -149,8 +149,7 @@ std::unique_ptr<Task> PipelineRun::pack(ClientHost& host) {
                               !task.consistency.id && task.spec->scope != Scope::kEveryShard;
     all.lone_reads.resize(all.commands.size(), is_lone_read ? 1 : 0);
     if (request.step.is_publication()) {
-      const Publication counted{.channel = task.words()[1], .sharded = task.spec->keys.first != 0, .count_only = true};
-      subscribers.push_back(host.pubsub().publish({&counted, 1}, PubSub::Reach::kNode));
+      subscribers.push_back({host.pubsub().count_receivers(task.words()[1], task.spec->keys.first != 0), nullptr});
       continue;
     }
     last_on_keys = &task;

@@ -36,7 +36,7 @@ struct PipelineRun {
   void answer(ClientHost& host, const Run& run, std::string_view replies);
 
   std::vector<Pipeline::Request> requests;
-  std::vector<PubSub::Published> subscribers = {};  // of each publication, on this node
+  std::vector<Published> subscribers = {};  // of each publication, on this node
 };
 
 }  // namespace capstan

@@ -11,7 +11,7 @@ namespace capstan {
 
 struct Delivery {
   unsigned awaited = 0;  // confirmations
-  size_t receivers = 0;  // on this node
+  size_t receivers = 0;
   bool done = false;
   absl::AnyInvocable<void(size_t receivers)> on_done;
 
@@ -25,6 +25,12 @@ struct Delivery {
 
 // nullptr: there is nothing to wait for. Otherwise the delivery ends after the call that returned it.
 using PendingDelivery = std::shared_ptr<Delivery>;
+
+// With `pending`, the final number of receivers is the one that the delivery ends with.
+struct Published {
+  size_t receivers = 0;
+  PendingDelivery pending;
+};
 
 // Adds a confirmation to wait for, and creates the delivery for the first.
 inline const PendingDelivery& await_confirmation(PendingDelivery& delivery) {

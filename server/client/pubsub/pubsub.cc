@@ -153,14 +153,17 @@ PubSub::PubSub(ClientHost& host, unsigned workers) : host_(host), fan_out_(host,
 template <typename Request>
 void PubSub::ask_relay(size_t bytes, PendingDelivery& delivery, Request request) {
   unconfirmed_bytes_ += bytes;
-  const auto confirm = [bytes, awaiting = await_confirmation(delivery)](ClientHost& origin) {
+  const auto confirm = [bytes, awaiting = await_confirmation(delivery)](ClientHost& origin, size_t receivers) {
     origin.pubsub().release(bytes);
-    awaiting->confirm();
+    awaiting->confirm(receivers);
   };
   host_.post(0, [ask = std::move(request), confirm, origin = host_.index()](ClientHost& first) {
-    const PendingDelivery remote = ask(*first.shared().remote_subscribers());
-    if (!remote) return first.post(origin, confirm);
-    remote->on_done = [&first, origin, confirm](size_t) { first.post(origin, confirm); };
+    const auto answer = [&first, origin, confirm](size_t receivers) {
+      first.post(origin, [confirm, receivers](ClientHost& host) { confirm(host, receivers); });
+    };
+    const Published remote = ask(*first.shared().remote_subscribers());
+    if (!remote.pending) return answer(remote.receivers);
+    remote.pending->on_done = answer;
   });
 }
 
@@ -168,9 +171,9 @@ void PubSub::ask_relay(size_t bytes, PendingDelivery& delivery, Request request)
 void PubSub::await_delivery(const PendingDelivery& other, size_t bytes, PendingDelivery& delivery) {
   if (!other) return;
   unconfirmed_bytes_ += bytes;
-  other->on_done = [this, bytes, awaiting = await_confirmation(delivery)](size_t) {
+  other->on_done = [this, bytes, awaiting = await_confirmation(delivery)](size_t receivers) {
     release(bytes);
-    awaiting->confirm();
+    awaiting->confirm(receivers);
   };
 }
 
@@ -189,8 +192,10 @@ bool PubSub::subscribe(Connection& connection, TopicKind kind, std::string_view 
 PendingDelivery PubSub::announce() {
   PendingDelivery delivery;
   if (changes_.empty()) return delivery;
-  auto request = [changes = std::exchange(changes_, {})](RemoteSubscribers& relay) { return relay.announce(changes); };
-  if (host_.index() == 0) return request(*host_.shared().remote_subscribers());
+  auto request = [changes = std::exchange(changes_, {})](RemoteSubscribers& relay) {
+    return Published{0, relay.announce(changes)};
+  };
+  if (host_.index() == 0) return request(*host_.shared().remote_subscribers()).pending;
   ask_relay(0, delivery, std::move(request));
   return delivery;
 }
@@ -221,8 +226,9 @@ void PubSub::unsubscribe_all(Connection& connection) {
 }
 
 void PubSub::note_change(const Session& session, TopicKind kind, std::string_view name, bool added) {
-  if (host_.shared().remote_subscribers() != nullptr && hears_other_nodes(session))
-    changes_.push_back({kind, std::string(name), added});
+  if (!hears_other_nodes(session)) return;
+  host_.shared().subscriber_census().add(kind, name, added ? 1 : -1);
+  if (host_.shared().remote_subscribers() != nullptr) changes_.push_back({kind, std::string(name), added});
 }
 
 void PubSub::note_subscriptions(Session& session) {
@@ -283,7 +289,7 @@ void PubSub::release(size_t bytes) {
 
 bool PubSub::others_subscribe() const { return host_.shared().subscribed_workers() > (has_subscribers() ? 1u : 0u); }
 
-PubSub::Published PubSub::publish_here(std::span<const Publication> publications) {
+Published PubSub::publish_here(std::span<const Publication> publications) {
   size_t messages = 0;
   for (const Publication& publication : publications) {
     if (publication.only_node || subscriptions_.empty() || !duplicates_.passes(publication.id)) continue;
@@ -292,7 +298,6 @@ PubSub::Published PubSub::publish_here(std::span<const Publication> publications
       Connection& connection = *subscriber.connection;
       if (connection.dead() || !may_receive(connection.session, publication, pattern)) return;
       ++messages;
-      if (publication.count_only) return;
       if (!encoded || encoded->pattern() != pattern) encoded.emplace(publication, pattern);
       encoded->push_to(connection, fan_out_);
     };
@@ -306,7 +311,7 @@ PubSub::Published PubSub::publish_here(std::span<const Publication> publications
   return published;
 }
 
-PubSub::Published PubSub::publish(std::span<const Publication> publications, Reach reach) {
+Published PubSub::publish(std::span<const Publication> publications, Reach reach) {
   Published published = publish_here(publications);
   RemoteSubscribers* const relay = reach == Reach::kCluster ? host_.shared().remote_subscribers() : nullptr;
   std::shared_ptr<const Batch> batch;
@@ -318,13 +323,19 @@ PubSub::Published PubSub::publish(std::span<const Publication> publications, Rea
       send_to_worker(i, copy(), published.pending);
   }
   if (relay != nullptr && host_.index() == 0) {
-    await_delivery(relay->send(publications), size_of(publications), published.pending);
+    const Published remote = relay->send(publications);
+    if (!remote.pending) published.receivers += remote.receivers;
+    await_delivery(remote.pending, size_of(publications), published.pending);
   } else if (relay != nullptr) {
     ask_relay(size_of(publications), published.pending,
               [kept = copy()](RemoteSubscribers& remote) { return remote.send(kept->publications()); });
   }
   if (published.pending) published.pending->receivers = published.receivers;
   return published;
+}
+
+size_t PubSub::count_receivers(std::string_view channel, bool sharded) const {
+  return host_.shared().subscriber_census().receivers(channel, sharded);
 }
 
 void PubSub::reply_receivers(const Published& published, const ReplyAddress& to) {

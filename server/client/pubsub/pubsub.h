@@ -30,7 +30,7 @@ struct TopicChange {
 // The other nodes of a cluster. Belongs to worker 0.
 class RemoteSubscribers {
  public:
-  virtual PendingDelivery send(std::span<const Publication> publications) = 0;
+  virtual Published send(std::span<const Publication> publications) = 0;
   // The delivery ends when the other nodes know the added topics.
   virtual PendingDelivery announce(std::span<const TopicChange> changes) = 0;
 
@@ -41,10 +41,6 @@ class RemoteSubscribers {
 class PubSub {
  public:
   enum class Reach : uint8_t { kNode, kCluster };
-  struct Published {
-    size_t receivers = 0;  // on this worker
-    PendingDelivery pending;
-  };
 
   PubSub(ClientHost& host, unsigned workers);
 
@@ -69,6 +65,8 @@ class PubSub {
   bool admit_publisher(Connection& connection, size_t message_bytes);
   // Even without publications, the delivery ends after those of this worker's earlier ones on this node.
   Published publish(std::span<const Publication> publications, Reach reach);
+  // How many subscribers of the cluster a message would reach now.
+  size_t count_receivers(std::string_view channel, bool sharded) const;
   // Answers a PUBLISH whose reply has a place, once its delivery has ended.
   void reply_receivers(const Published& published, const ReplyAddress& to);
   // Keyspace notifications and the messages of scripts. Notifications that this node's notify-keyspace-events names are

@@ -37,8 +37,7 @@ struct Publication {
   bool sharded = false;               // SPUBLISH: to a shard channel
   std::optional<unsigned> only_node;  // nullopt: for this node and all others
   bool sentinel_event = false;
-  bool for_tls = false;     // a sentinel event names ports, so it goes either to TLS clients or to the others
-  bool count_only = false;  // its receivers are counted, and get nothing
+  bool for_tls = false;  // a sentinel event names ports, so it goes either to TLS clients or to the others
   MessageId id = {};
 };
 

@@ -31,6 +31,19 @@ void PeerTopics::remove(TopicKind kind, std::string_view name) {
   missed_[static_cast<size_t>(kind)].erase(table_key(name));
 }
 
+int64_t PeerTopics::set_subscribers(TopicKind kind, std::string_view name, uint32_t subscribers) {
+  auto& topics = topics_[static_cast<size_t>(kind)];
+  const auto topic = topics.find(table_key(name));
+  return topic == topics.end() ? 0 : int64_t{subscribers} - std::exchange(topic->second.subscribers, subscribers);
+}
+
+void PeerTopics::clear_subscribers(absl::FunctionRef<void(TopicKind, std::string_view, int64_t)> report) {
+  for (size_t kind = 0; kind < kTopicKinds; ++kind) {
+    for (auto& [name, topic] : topics_[kind])
+      report(static_cast<TopicKind>(kind), name, -int64_t{std::exchange(topic.subscribers, 0)});
+  }
+}
+
 void PeerTopics::for_each_match(const Publication& publication,
                                 absl::FunctionRef<void(TopicKind, std::string_view, Known&)> f) {
   const TopicKind kind = publication.sharded ? TopicKind::kShardChannel : TopicKind::kChannel;
@@ -49,11 +62,14 @@ bool PeerTopics::covers(const Publication& publication) {
   return any;
 }
 
-void PeerTopics::note_sent(const Publication& publication, uint64_t position, int64_t now_ms) {
+size_t PeerTopics::note_sent(const Publication& publication, uint64_t position, int64_t now_ms) {
+  size_t subscribers = 0;
   for_each_match(publication, [&](TopicKind, std::string_view, Known& topic) {
     topic.sent_position = position;
     topic.sent_ms = now_ms;
+    subscribers += topic.subscribers;
   });
+  return subscribers;
 }
 
 void PeerTopics::note_missed(const Publication& publication, int64_t now_ms) {

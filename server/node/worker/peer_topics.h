@@ -27,10 +27,15 @@ class PeerTopics {
   // Returns false if the topic was known.
   bool add(TopicKind kind, std::string_view name);
   void remove(TopicKind kind, std::string_view name);
+  // Returns the change. A topic has no subscribers until this is called, and an unknown one gets none.
+  int64_t set_subscribers(TopicKind kind, std::string_view name, uint32_t subscribers);
+  // Sets them all to 0, and reports each change.
+  void clear_subscribers(absl::FunctionRef<void(TopicKind, std::string_view name, int64_t change)> report);
 
   bool covers(const Publication& publication);
-  // The publication arrives unless the link is lost before `position` is confirmed.
-  void note_sent(const Publication& publication, uint64_t position, int64_t now_ms);
+  // The publication arrives unless the link is lost before `position` is confirmed. Returns the number of its
+  // subscribers.
+  size_t note_sent(const Publication& publication, uint64_t position, int64_t now_ms);
   void note_missed(const Publication& publication, int64_t now_ms);
   void note_missed(TopicKind kind, std::string_view name, int64_t published_ms);
   void link_lost(uint64_t confirmed);
@@ -43,6 +48,7 @@ class PeerTopics {
  private:
   struct Known {
     bool listed = true;  // on the current link
+    uint32_t subscribers = 0;
     uint64_t sent_position = 0;
     int64_t sent_ms = 0;
   };

@@ -87,18 +87,20 @@ void PublicationRelay::request_confirmation(unsigned node) {
 
 // ---- publications
 
-PendingDelivery PublicationRelay::send(std::span<const Publication> publications) {
+Published PublicationRelay::send(std::span<const Publication> publications) {
   for (const Publication& publication : publications) last_published_ms(publication.channel) = now_ms();
-  PendingDelivery delivery;
-  for (unsigned node = 0; node < nodes(); ++node) send_to(node, publications, delivery);
-  return delivery;
+  Published sent;
+  for (unsigned node = 0; node < nodes(); ++node) send_to(node, publications, sent);
+  if (sent.pending) sent.pending->receivers = sent.receivers;
+  return sent;
 }
 
-void PublicationRelay::send_to(unsigned node, std::span<const Publication> publications, PendingDelivery& delivery) {
+void PublicationRelay::send_to(unsigned node, std::span<const Publication> publications, Published& sent) {
   Peer& to = peer(node);
   const bool reachable = to.confirms ? to.window.has_room() : states_.connected(node) && !states_.crowded(node);
   if (reachable && to.confirms) report_missed(node);
   const uint64_t before = to.window.sent();
+  size_t subscribers = 0;
   for (const Publication& publication : publications) {
     if (publication.only_node.value_or(node) != node) continue;
     if (!reachable || (to.topics.complete() && !to.topics.covers(publication))) {
@@ -109,10 +111,15 @@ void PublicationRelay::send_to(unsigned node, std::span<const Publication> publi
     const size_t bytes = write_publication(transport_.to_peer(node), publication);
     if (!to.confirms) continue;
     to.window.add_sent(bytes);
-    to.topics.note_sent(publication, to.window.sent(), now_ms());
+    to.awaited_counts.note_sent();
+    subscribers += to.topics.note_sent(publication, to.window.sent(), now_ms());
     if (to.window.sent() - to.requested >= kBytesPerConfirmation) request_confirmation(node);
   }
-  if (to.window.sent() != before) to.window.await_publication(delivery);
+  if (to.window.sent() == before) return;
+  to.window.await_publication(sent.pending);
+  sent.receivers += subscribers;
+  // Several publications are a record's events, whose count is no reply.
+  if (sent.pending && publications.size() == 1) to.awaited_counts.await(sent.pending, subscribers, to.window.sent());
 }
 
 // Precedes later publications, so that a subscriber gets no message after the gap.
@@ -136,7 +143,10 @@ PendingDelivery PublicationRelay::announce(std::span<const TopicChange> changes)
     auto& topics = own_topics_[static_cast<size_t>(change.kind)];
     OwnTopic& topic = topics[change.name];
     if (!change.added) {
-      if (--topic.subscribers > 0) continue;
+      if (--topic.subscribers > 0) {
+        announce_subscribers(change, topic.subscribers);
+        continue;
+      }
       topics.erase(change.name);
       announce_topic("remove", change.kind, change.name);
     } else if (++topic.subscribers == 1) {
@@ -144,6 +154,7 @@ PendingDelivery PublicationRelay::announce(std::span<const TopicChange> changes)
       announce_topic("add", change.kind, change.name);
       waits = true;
     } else {
+      announce_subscribers(change, topic.subscribers);
       waits |= !topic.answered();
     }
   }
@@ -168,12 +179,19 @@ void PublicationRelay::announce_topic(std::string_view verb, TopicKind kind, std
   }
 }
 
+// Messages reach a known topic anyway, so no command waits for this.
+void PublicationRelay::announce_subscribers(const TopicChange& change, size_t subscribers) {
+  for (unsigned node = 0; node < nodes(); ++node) {
+    if (peer(node).confirms) write(node, {"add", kind_word(change.kind), change.name, std::to_string(subscribers)});
+  }
+}
+
 void PublicationRelay::send_topics(unsigned node) {
   peer(node).confirms = true;
   write_counted(node, {"begin"});
   for (size_t kind = 0; kind < kTopicKinds; ++kind) {
     for (const auto& [name, topic] : own_topics_[kind])
-      write_counted(node, {"add", kind_word(static_cast<TopicKind>(kind)), name});
+      write_counted(node, {"add", kind_word(static_cast<TopicKind>(kind)), name, std::to_string(topic.subscribers)});
   }
   write_counted(node, {"end"});
 }
@@ -183,6 +201,9 @@ void PublicationRelay::send_topics(unsigned node) {
 void PublicationRelay::link_changed(unsigned node) {
   Peer& changed = peer(node);
   ++changed.link;
+  forget_subscribers(node);
+  changed.awaited_counts.link_lost();
+  changed.unreported_counts = {};
   if (states_.connected(node)) {
     if (enabled_) send_topics(node);
     return;
@@ -212,7 +233,10 @@ void PublicationRelay::tick() {
     Peer& each = peer(node);
     each.window.tick();
     if (each.confirms && each.window.has_room()) continue;
-    if (!each.confirms && host_.settings().cluster->find(states_.names()[node]) == nullptr) each.topics = {};
+    if (!each.confirms && host_.settings().cluster->find(states_.names()[node]) == nullptr) {
+      forget_subscribers(node);
+      each.topics = {};
+    }
     each.topics.visit_newly_missed([&](TopicKind kind, std::string_view name, int64_t published_ms) {
       write_via_others(node, {"missed", kind_word(kind), name, std::to_string(now_ms() - published_ms)});
     });
@@ -234,7 +258,8 @@ Result<> PublicationRelay::receive(unsigned node, std::span<const std::string_vi
     const MessageId given{id.number<uint64_t>(), id.number<uint64_t>()};
     if (id.ok()) publication.id = given;
   }
-  host_.pubsub().publish({&publication, 1}, PubSub::Reach::kNode);
+  Published published = host_.pubsub().publish({&publication, 1}, PubSub::Reach::kNode);
+  peer(node).unreported_counts.add(std::move(published));
   return {};
 }
 
@@ -243,11 +268,13 @@ bool PublicationRelay::take_message(unsigned node, WordReader& in) {
   if (verb == "via") return take_via(in);
   if (verb == "begin") {
     peer(node).topics.begin_list();
+    peer(node).unreported_counts.begin();
   } else if (verb == "end") {
     peer(node).topics.end_list();
   } else if (verb == "confirm" || verb == "confirmed") {
     const auto position = in.number<uint64_t>();
-    if (in.ok()) verb == "confirm" ? confirm_after_delivery(node, position) : peer(node).window.confirm(position);
+    const std::string_view report = in.more() ? in.next() : "";
+    if (in.ok()) verb == "confirm" ? confirm_after_delivery(node, position) : take_confirmation(node, position, report);
   } else {
     return take_about_topic(node, verb, in);
   }
@@ -273,9 +300,11 @@ bool PublicationRelay::take_about_topic(unsigned node, std::string_view verb, Wo
   const auto number = in.number<size_t>();
   const std::string_view name = in.next();
   const int64_t age_ms = verb == "missed" ? in.number<int64_t>() : 0;
+  const uint32_t subscribers = verb != "add" ? 0 : in.more() ? in.number<uint32_t>() : 1;
   if (!in.ok() || number >= kTopicKinds || age_ms < 0) return false;
   const auto kind = static_cast<TopicKind>(number);
   if (verb == "add") take_topic(node, kind, name);
+  if (verb != "missed" && states_.connected(node)) take_subscribers(node, kind, name, subscribers);
   if (verb == "remove") peer(node).topics.remove(kind, name);
   if (verb == "missed") take_missed(kind, name, age_ms);
   return true;
@@ -289,6 +318,23 @@ void PublicationRelay::take_topic(unsigned node, TopicKind kind, std::string_vie
   const int64_t published_ms =
       kind == TopicKind::kPattern ? from.skipped_ms : std::min(from.skipped_ms, last_published_ms(name));
   if (published_ms != 0) from.topics.note_missed(kind, name, published_ms);
+}
+
+void PublicationRelay::take_subscribers(unsigned node, TopicKind kind, std::string_view name, uint32_t subscribers) {
+  host_.shared().subscriber_census().add(kind, name, peer(node).topics.set_subscribers(kind, name, subscribers));
+}
+
+// Without a link, they get no messages.
+void PublicationRelay::forget_subscribers(unsigned node) {
+  peer(node).topics.clear_subscribers([this](TopicKind kind, std::string_view name, int64_t change) {
+    host_.shared().subscriber_census().add(kind, name, change);
+  });
+}
+
+// The counts come first, because the confirmation ends their deliveries.
+void PublicationRelay::take_confirmation(unsigned node, uint64_t position, std::string_view report) {
+  peer(node).awaited_counts.take_report(position, report);
+  peer(node).window.confirm(position);
 }
 
 void PublicationRelay::take_missed(TopicKind kind, std::string_view name, int64_t age_ms) {
@@ -309,7 +355,7 @@ void PublicationRelay::confirm_after_delivery(unsigned node, uint64_t position) 
   const auto answer = [this, node, position, link = peer(node).link](size_t) {
     if (peer(node).link != link) return;
     if (peer(node).confirms) report_missed(node);
-    write(node, {"confirmed", std::to_string(position)});
+    write(node, {"confirmed", std::to_string(position), peer(node).unreported_counts.take_report()});
   };
   const PendingDelivery on_workers = host_.pubsub().publish({}, PubSub::Reach::kNode).pending;
   if (!on_workers) return answer(0);

@@ -4,13 +4,15 @@
 //   publish 1 <sharded: 0 or 1> <channel> <message> [<stream> <position>]     a MessageId, from protocol version 6 on
 //   pubsub 1 begin                                      first on a link: an `add` for each topic follows,
 //   pubsub 1 end                                        and then this; until then the node is sent everything
-//   pubsub 1 add|remove <kind> <name>
+//   pubsub 1 add <kind> <name> [<subscribers>]          again whenever their number changes; the default is 1
+//   pubsub 1 remove <kind> <name>
 //   pubsub 1 confirm <position>                         answered when all before it has reached the connections:
-//   pubsub 1 confirmed <position>
+//   pubsub 1 confirmed <position> [<receivers>]         see receiver_counts.h
 //   pubsub 1 missed <kind> <name> <age in ms>           of the last publication that was not delivered
 //   pubsub 1 via <from> <to> add|remove|missed …        through the other nodes, while the own link is down
 //
-// Before protocol version 3 there is only `publish`, to every node that keeps up. Belongs to worker 0.
+// Before protocol version 3 there is only `publish`, to every node that keeps up. Releases before 0.9 omit and ignore
+// the numbers of subscribers and receivers. Belongs to worker 0.
 #pragma once
 
 #include <absl/container/btree_map.h>
@@ -26,6 +28,7 @@
 #include "server/node/worker/confirmation_window.h"
 #include "server/node/worker/peer_states.h"
 #include "server/node/worker/peer_topics.h"
+#include "server/node/worker/receiver_counts.h"
 
 namespace capstan {
 
@@ -40,7 +43,7 @@ class PublicationRelay final : public RemoteSubscribers {
   PublicationRelay(ClientHost& host, const PeerStates& states, PeerTransport& transport)
       : host_(host), states_(states), transport_(transport) {}
 
-  PendingDelivery send(std::span<const Publication> publications) override;
+  Published send(std::span<const Publication> publications) override;
   PendingDelivery announce(std::span<const TopicChange> changes) override;
 
   // A message of either name.
@@ -59,6 +62,8 @@ class PublicationRelay final : public RemoteSubscribers {
     bool confirms = false;  // it is connected, and has been sent this node's topics
     PeerTopics topics;
     ConfirmationWindow window;
+    AwaitedCounts awaited_counts;
+    UnreportedCounts unreported_counts;
     uint64_t requested = 0;  // the last position that it was asked to confirm
     int64_t skipped_ms = 0;  // of the last publication that it did not get, for any reason
   };
@@ -76,7 +81,7 @@ class PublicationRelay final : public RemoteSubscribers {
   int64_t now_ms();
   int64_t& last_published_ms(std::string_view channel);
 
-  void send_to(unsigned node, std::span<const Publication> publications, PendingDelivery& delivery);
+  void send_to(unsigned node, std::span<const Publication> publications, Published& sent);
   void write(unsigned node, Words words);
   void write_counted(unsigned node, Words words);
   void write_via(unsigned node, std::string_view from, std::string_view to, std::span<const std::string_view> words);
@@ -84,12 +89,16 @@ class PublicationRelay final : public RemoteSubscribers {
   void request_confirmation(unsigned node);
   void send_topics(unsigned node);
   void announce_topic(std::string_view verb, TopicKind kind, std::string_view name);
+  void announce_subscribers(const TopicChange& change, size_t subscribers);
   void report_missed(unsigned node);
 
   bool take_message(unsigned node, WordReader& in);
   bool take_via(WordReader& in);
   bool take_about_topic(unsigned node, std::string_view verb, WordReader& in);
   void take_topic(unsigned node, TopicKind kind, std::string_view name);
+  void take_subscribers(unsigned node, TopicKind kind, std::string_view name, uint32_t subscribers);
+  void forget_subscribers(unsigned node);
+  void take_confirmation(unsigned node, uint64_t position, std::string_view report);
   void take_missed(TopicKind kind, std::string_view name, int64_t age_ms);
   void confirm_after_delivery(unsigned node, uint64_t position);
 

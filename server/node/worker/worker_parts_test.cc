@@ -135,10 +135,11 @@ struct Relaying : TwoHosts {
     return all;
   }
   bool has_sent(std::string_view word) { return sent().find("\r\n" + std::string(word) + "\r\n") != std::string::npos; }
-  void confirm_all() {
+  void confirm_all(std::string_view report = "") {
     const std::string messages = sent();
     const size_t begin = messages.rfind('\n', messages.size() - 2) + 1;
-    receive({"pubsub", "1", "confirmed", std::string_view(messages).substr(begin, messages.size() - 2 - begin)});
+    receive(
+        {"pubsub", "1", "confirmed", std::string_view(messages).substr(begin, messages.size() - 2 - begin), report});
   }
 
   PublicationRelay relay{first, peers, outbox};
@@ -381,7 +382,7 @@ BOOST_FIXTURE_TEST_CASE(a_publication_from_another_node_is_not_sent_on, Relaying
   BOOST_TEST(sent() == "");
   turn();
   BOOST_TEST(client.received() == bulk_array({"message", "news", "incoming"}));
-  BOOST_TEST(sent() == bulk_array({"pubsub", "1", "confirmed", "7"}));
+  BOOST_TEST(sent() == bulk_array({"pubsub", "1", "confirmed", "7", ""}));
 }
 
 BOOST_FIXTURE_TEST_CASE(a_node_gets_everything_until_it_has_listed_its_topics, Relaying) {
@@ -396,6 +397,22 @@ BOOST_FIXTURE_TEST_CASE(a_node_gets_everything_until_it_has_listed_its_topics, R
   BOOST_TEST(delivery->done);
 }
 
+BOOST_FIXTURE_TEST_CASE(a_report_corrects_the_announced_number_of_subscribers, Relaying) {
+  listen_to_news();
+  receive({"pubsub", "1", "add", "0", "news", "3"});
+  BOOST_TEST(first.pubsub().count_receivers("news", false) == 3u);
+  const PendingDelivery reported = publish("news");
+  confirm_all("\x05");
+  BOOST_TEST((reported->done && reported->receivers == 5));
+  const PendingDelivery to_earlier_release = publish("news");
+  confirm_all();
+  BOOST_TEST((to_earlier_release->done && to_earlier_release->receivers == 3));
+  const PendingDelivery lost = publish("news");
+  set_link(false);
+  BOOST_TEST((lost->done && lost->receivers == 0));
+  BOOST_TEST(first.pubsub().count_receivers("news", false) == 0u);
+}
+
 BOOST_FIXTURE_TEST_CASE(older_protocols_skip_disconnected_and_crowded_nodes, TwoHosts) {
   PublicationRelay relay(first, peers, outbox);
   const Publication publication{"news", "hello"};
@@ -403,7 +420,7 @@ BOOST_FIXTURE_TEST_CASE(older_protocols_skip_disconnected_and_crowded_nodes, Two
   peers.set_connected(2, true);
   peers.set_crowded(2, true);
   relay.flush(first_version(Capability::kQuorums));
-  BOOST_TEST(!relay.send({&publication, 1}));
+  BOOST_TEST(!relay.send({&publication, 1}).pending);
   BOOST_TEST(outbox.to_peer(1).view() == bulk_array({"publish", "1", "0", "news", "hello"}));
   BOOST_TEST((outbox.to_peer(0).empty() && outbox.to_peer(2).empty()));
 }
