@@ -1,13 +1,53 @@
 #include "resp/number.h"
 
+#include <algorithm>
 #include <cerrno>
 #include <charconv>
 #include <cmath>
 #include <cstdlib>
 
-#include "base/check.h"
-
 namespace capstan::resp {
+namespace {
+
+// The significant digits of a finite number that is not negative, and the power of ten of the first one.
+class ShortestDecimal {
+ public:
+  explicit ShortestDecimal(double value) {
+    char* const end = std::to_chars(text_, std::end(text_), value, std::chars_format::scientific).ptr;
+    char* const mark = std::find(text_, end, 'e');
+    std::from_chars(mark + (mark[1] == '+' ? 2 : 1), end, exponent_);
+    size_ = static_cast<size_t>(std::remove(text_, mark, '.') - text_);
+  }
+
+  std::string_view digits() const { return {text_, size_}; }
+  int exponent() const { return exponent_; }
+
+ private:
+  char text_[kMaxDoubleBytes];
+  size_t size_ = 0;
+  int exponent_ = 0;
+};
+
+char* append(char* to, std::string_view text) { return std::copy(text.begin(), text.end(), to); }
+
+// Redis leaves out the exponent if that takes at most seven further zeros or six decimals, or if it is small.
+char* store_decimal(char* to, const ShortestDecimal& number) {
+  const std::string_view digits = number.digits();
+  const int exponent = number.exponent();
+  const int decimals = static_cast<int>(digits.size()) - 1 - exponent;
+  if (decimals <= 0 && decimals >= -7) return std::fill_n(append(to, digits), -decimals, '0');
+  if (decimals > 0 && (decimals <= 6 || std::abs(exponent) <= 3)) {
+    if (exponent < 0) return append(std::fill_n(append(to, "0."), -exponent - 1, '0'), digits);
+    const size_t whole = static_cast<size_t>(exponent) + 1;
+    return append(append(append(to, digits.substr(0, whole)), "."), digits.substr(whole));
+  }
+  *to++ = digits[0];
+  if (digits.size() > 1) to = append(append(to, "."), digits.substr(1));
+  to = append(to, exponent < 0 ? "e-" : "e+");
+  return std::to_chars(to, to + 3, std::abs(exponent)).ptr;
+}
+
+}  // namespace
 
 std::optional<double> parse_double(std::string_view text) {
   double value;
@@ -25,14 +65,14 @@ std::optional<double> parse_double(std::string_view text) {
 }
 
 char* store_double(char* to, double value) {
-  // Most scores and most numbers in scripts are whole. They have the same text as integers, which is faster.
-  if (std::fabs(value) >= 1 && std::fabs(value) < 1e17) {
+  if (std::fabs(value) >= 1 && std::fabs(value) <= 0x1p62) {
     const auto whole = static_cast<int64_t>(value);
     if (static_cast<double>(whole) == value) return std::to_chars(to, to + kMaxDoubleBytes, whole).ptr;
   }
-  const auto [end, error] = std::to_chars(to, to + kMaxDoubleBytes, value, std::chars_format::general, 17);
-  CHECK(error == std::errc());
-  return end;
+  if (std::isnan(value)) return append(to, "nan");
+  if (std::signbit(value)) *to++ = '-';
+  if (std::isinf(value)) return append(to, "inf");
+  return store_decimal(to, ShortestDecimal(std::fabs(value)));
 }
 
 std::string format_double(double value) {

@@ -1,4 +1,4 @@
-// Numbers as redis-server 7.0 reads and writes them. Every reader takes its whole input or refuses it; none depends on
+// Numbers as redis-server 7.4 reads and writes them. Every reader takes its whole input or refuses it; none depends on
 // a locale (the process stays in "C").
 #pragma once
 
@@ -18,7 +18,8 @@ using capstan::parse_long_double;
 // not NaN, nor a number that overflows or becomes zero though it is not.
 [[nodiscard]] std::optional<double> parse_double(std::string_view text);
 
-// 17 significant digits, as a score is replied: "3.2999999999999998", "1e+17", "-0", "inf", "-nan" (printf's %.17g).
+// The text of a score or another double. A whole number up to 2^62 is written as an integer. Any other has the fewest
+// digits that read back as the same double: "19.99", "9e+18", "1.234e-4", "-0", "inf", "nan".
 inline constexpr size_t kMaxDoubleBytes = 32;
 // Writes at `to`, which has room for kMaxDoubleBytes; returns the end.
 [[nodiscard]] char* store_double(char* to, double value);

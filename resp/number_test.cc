@@ -89,53 +89,55 @@ BOOST_AUTO_TEST_CASE(long_doubles_reach_further_but_are_bounded_in_length) {
   BOOST_TEST(!parse_long_double(std::string(5119, '0') + "1").has_value());
 }
 
-BOOST_AUTO_TEST_CASE(scores_are_replied_with_17_digits) {
-  const std::vector<std::pair<double, std::string>> cases = {{3.3, "3.2999999999999998"},
-                                                             {0.1, "0.10000000000000001"},
-                                                             {3.0, "3"},
-                                                             {-1.5, "-1.5"},
-                                                             {100000, "100000"},
-                                                             {1e16, "10000000000000000"},
-                                                             {1e17, "1e+17"},
-                                                             {123456789012345678.0, "1.2345678901234568e+17"},
-                                                             {1e20, "1e+20"},
-                                                             {1e-5, "1.0000000000000001e-05"},
-                                                             {0.0001, "0.0001"},
-                                                             {123456.789, "123456.789"},
-                                                             {9007199254740993.0, "9007199254740992"},
-                                                             {1e300, "1.0000000000000001e+300"},
-                                                             {1234567890.123456789, "1234567890.1234567"},
-                                                             {5e-324, "4.9406564584124654e-324"},
-                                                             {-0.0, "-0"},
-                                                             {kInfinity, "inf"},
-                                                             {-kInfinity, "-inf"},
-                                                             {std::nan(""), "nan"},
-                                                             {-std::nan(""), "-nan"}};
-  for (const auto& [value, text] : cases) BOOST_TEST(format_double(value) == text);
+// These are the texts of Redis 7.4.7.
+BOOST_AUTO_TEST_CASE(scores_are_replied_with_the_fewest_digits) {
+  for (const std::string text : {"0",
+                                 "-0",
+                                 "3",
+                                 "-1.5",
+                                 "0.1",
+                                 "19.99",
+                                 "100000000000000000",
+                                 "1700000000123456768",
+                                 "4611686018427387904",
+                                 "4611686018427389000",
+                                 "9e+18",
+                                 "123456789012345670000000",
+                                 "1.234567890123456e+23",
+                                 "1e+300",
+                                 "0.000001",
+                                 "1e-7",
+                                 "0.000015",
+                                 "1.5e-6",
+                                 "0.0012345678",
+                                 "1.234e-4",
+                                 "1234.12345678",
+                                 "12345.123456",
+                                 "1.23451234567e+4",
+                                 "5e-324",
+                                 "inf",
+                                 "-inf"}) {
+    BOOST_TEST(format_double(parse_double(text).value()) == text);
+  }
+  BOOST_TEST(format_double(std::nan("")) == "nan");
+  BOOST_TEST(format_double(-std::nan("")) == "nan");
 }
 
-BOOST_AUTO_TEST_CASE(doubles_are_formatted_as_by_printf_and_read_back) {
+BOOST_AUTO_TEST_CASE(doubles_are_read_back) {
   const uint64_t seed = 11;
   Random random(seed);
   for (int i = 0; i < 20'000; ++i) {
     const uint64_t bits = random.next();
     double value;
     std::memcpy(&value, &bits, sizeof value);
-    char expected[64];
-    std::snprintf(expected, sizeof expected, "%.17g", value);
-    BOOST_TEST_REQUIRE(format_double(value) == expected, "seed " << seed);
-    if (!std::isnan(value)) BOOST_TEST_REQUIRE((parse_double(expected) == value), expected);
+    if (!std::isnan(value)) BOOST_TEST_REQUIRE((parse_double(format_double(value)) == value), "seed " << seed);
   }
 }
 
-BOOST_AUTO_TEST_CASE(whole_doubles_are_formatted_as_by_printf) {
-  for (double power = 1; power < 1e20; power *= 10) {
+BOOST_AUTO_TEST_CASE(doubles_near_powers_of_ten_are_read_back) {
+  for (double power = 1e-12; power < 1e30; power *= 10) {
     for (const double size : {power, power - 1, power + 0.5, std::nextafter(power, 0.0), 7 * power + 1}) {
-      for (const double value : {size, -size}) {
-        char expected[64];
-        std::snprintf(expected, sizeof expected, "%.17g", value);
-        BOOST_TEST(format_double(value) == expected);
-      }
+      for (const double value : {size, -size}) BOOST_TEST((parse_double(format_double(value)) == value), value);
     }
   }
 }

@@ -67,7 +67,7 @@ BOOST_AUTO_TEST_CASE(what_resp2_has_to_imitate) {
 BOOST_AUTO_TEST_CASE(doubles) {
   constexpr double kInfinity = std::numeric_limits<double>::infinity();
   expect([](Writer& w) { w.real(3.141); }, "$5\r\n3.141\r\n", ",3.141\r\n");
-  expect([](Writer& w) { w.real(3.3); }, "$18\r\n3.2999999999999998\r\n", ",3.2999999999999998\r\n");
+  expect([](Writer& w) { w.real(3.3); }, "$3\r\n3.3\r\n", ",3.3\r\n");
   expect([](Writer& w) { w.real(kInfinity); }, "$3\r\ninf\r\n", ",inf\r\n");
   expect([](Writer& w) { w.real(-kInfinity); }, "$4\r\n-inf\r\n", ",-inf\r\n");
   expect([](Writer& w) { w.real(-0.0); }, "$2\r\n-0\r\n", ",-0\r\n");

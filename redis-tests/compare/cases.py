@@ -6,6 +6,7 @@
                                      it is said of them all
     protocols: 2                     default: 2 and 3
     places: single shards            in newer/ and valkey/; default: single, follower and shards
+    release: Redis 7.4               the server that the replies are recorded from; default: that of the folder
     SET k "a b\\x00"                  a command; quoting as redis-cli's
     [2] GET k                        the same on a second connection
     @near2 TTL k                     how the reply is compared (see normalise.py); several may stand together
@@ -52,6 +53,7 @@ class Case:
     needs: list = field(default_factory=list)
     protocols: tuple = (2, 3)
     places: tuple = PLACES
+    own_release: str = ""
     steps: list = field(default_factory=list)
     values: dict = field(default_factory=dict)  # the times that $now and $nowms stand for in this run
 
@@ -63,6 +65,10 @@ class Case:
     def source(self):
         """The key in SOURCES."""
         return os.path.dirname(self.file)
+
+    @property
+    def release(self):
+        return self.own_release or SOURCES[self.source]
 
 
 ESCAPES = {"n": b"\n", "r": b"\r", "t": b"\t", "a": b"\a", "b": b"\b"}
@@ -124,6 +130,8 @@ def parse_file(path):
                 (cases[-1].needs if cases else needs_of_all).extend(line.split()[1:])
             elif line.startswith("protocols:"):
                 cases[-1].protocols = tuple(int(word) for word in line.split()[1:])
+            elif line.startswith("release:"):
+                cases[-1].own_release = line.removeprefix("release:").strip()
             elif line.startswith("places:"):
                 cases[-1].places = tuple(line.split()[1:])
                 assert set(cases[-1].places) <= set(PLACES), "%s:%d: unknown place" % (path, number)

@@ -1,4 +1,4 @@
-"""Records the replies of Redis 7.0, Redis 8.8 and Valkey 9.1. In redis-tests, run:
+"""Records the replies of Redis 7.0, 7.4 and 8.8, and of Valkey 9.1. In redis-tests, run:
 
     python3 -m compare.record [hashes.cases newer/streams.cases …]
 
@@ -6,6 +6,7 @@ Without arguments, it records all cases and command tables. Replies that still f
 Each server must be the redis-server on the PATH, or be named in CAPSTAN_OTHER_SERVERS.
 """
 
+import contextlib
 import os
 import re
 import sys
@@ -22,8 +23,8 @@ from testbed.resp import Reply
 FIRST_CLIENT_ID = 3100  # so that no count in a reply is mistaken for a client's id
 
 
-def start(source):
-    return Server(other_server(SOURCES[source]), DIRECTIVES, environment=ENVIRONMENT)
+def start(release):
+    return Server(other_server(release), DIRECTIVES, environment=ENVIRONMENT)
 
 
 def reply_text(reply, step, placeholders):
@@ -56,6 +57,8 @@ def record_case(server, case, protocol):
 def case_lines(server, case):
     replies = [record_case(server, case, protocol) for protocol in case.protocols]
     yield "\n== " + case.title
+    if case.own_release:
+        yield "# This case is recorded from %s." % case.own_release
     for step, *texts in zip(case.steps, *replies):
         yield step.text
         if len(texts) == 2 and texts[0] == texts[1]:
@@ -91,10 +94,13 @@ def record_file(file):
     cases = [case for case in cases_of(SOURCES) if case.file == file]
     if not cases:
         sys.exit("there are no cases in compare/%s.cases" % file)
-    with start(cases[0].source) as server:
-        while server.call("CLIENT", "ID").value < FIRST_CLIENT_ID:
-            pass
-        write(replies_path(file), cases[0].source, [line for case in cases for line in case_lines(server, case)])
+    with contextlib.ExitStack() as stack:
+        servers = {release: stack.enter_context(start(release)) for release in {case.release for case in cases}}
+        for server in servers.values():
+            while server.call("CLIENT", "ID").value < FIRST_CLIENT_ID:
+                pass
+        lines = [line for case in cases for line in case_lines(servers[case.release], case)]
+        write(replies_path(file), cases[0].source, lines)
 
 
 def file_of(path):
@@ -104,7 +110,7 @@ def file_of(path):
 
 def main(paths):
     for source in () if paths else SOURCES:
-        with start(source) as server:
+        with start(SOURCES[source]) as server:
             write(commands_path(source), source, command_lines(server, source))
     for file in [file_of(path) for path in paths] or sorted({case.file for case in cases_of(SOURCES)}):
         record_file(file)

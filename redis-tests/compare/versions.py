@@ -1,7 +1,8 @@
 """How Redis 7.2 to 8.8 differ from Redis 7.0, for tests that compare Capstan with a running redis-server.
 
-Capstan answers the commands of Redis 7.0 as that version does. A test allows for the differences below only if
-is_newer() is true, so a run with Redis 7.0 stays exact. The recorded cases pin Capstan's side of each difference.
+Capstan answers the commands of Redis 7.0 as that version does, but follows Redis 7.4 in the text of numbers and in
+creating consumers. A test allows for these two with shared_with_7_0(), and for the others only if is_newer() is true.
+The recorded cases pin Capstan's side of each difference.
 """
 
 import functools
@@ -23,6 +24,8 @@ REWORDED = [
     (rb"sentinel_total_tilt:0\r\n", rb""),
     (rb"^g\$lshzxetdn?", rb"A"),  # in notify-keyspace-events, the A of Redis 8.8 also stands for arrays
 ]
+# Redis 7.0 has fewer consumers to report.
+CONSUMER_EVENTS = {b"xgroup-createconsumer", b"xgroup-delconsumer"}
 # Commands whose ACL categories have changed.
 IN_OTHER_CATEGORIES = {"wait"}
 # Redis 8.8 waits for more input instead of sending these errors.
@@ -78,30 +81,42 @@ def with_number_format(reply: Reply, number_format: bytes) -> Reply:
     return reply
 
 
-def without_inactive_consumers(reply: Reply) -> Reply:
+def without_empty_consumers(reply: Reply) -> Reply:
+    """Removes from a reply of XINFO the consumers without pending entries, and the numbers of consumers."""
     if not isinstance(reply.value, list):
         return reply
     items = []
     for before, item in zip([None, *reply.value], reply.value):
         fields = [each.value for each in item.value] if isinstance(item.value, list) else []
-        if (b"inactive", -1) in zip(fields, fields[1:]) or (b"active-time", -1) in zip(fields, fields[1:]):
+        pairs = [*zip(fields[::2], fields[1::2])]
+        if (b"pel-count", 0) in pairs and b"seen-time" in fields or (b"pending", 0) in pairs and b"idle" in fields:
             continue
         is_count = item.kind == ":" and before is not None and before.value == b"consumers"
-        items.append(Reply(":", 0) if is_count else without_inactive_consumers(item))
+        items.append(Reply(":", 0) if is_count else without_empty_consumers(item))
     return Reply(reply.kind, items)
 
 
-def common_part(command: list[Any], reply: Reply) -> Reply:
-    """Removes from a reply the details on which the versions disagree."""
-    if reply.is_error:
-        return Reply(reply.kind, b"ERR Unbalanced") if reply.value.startswith(b"ERR Unbalanced") else reply
-    # Newer versions print a double with as few digits as possible.
-    if command[0].startswith(("Z", "GEO")):
-        return with_number_format(reply, b"%.17g" if command[0].startswith("Z") else b"%.17f")
-    # They also create a consumer whose read gets nothing.
+def has_scores(command: list[Any]) -> bool:
+    return str(command[0]).startswith(("Z", "BZ"))
+
+
+def shared_with_7_0(command: list[Any], reply: Reply) -> Reply:
+    """Redis 7.0 prints scores with 17 digits, and creates no consumer for a read or claim that gets nothing."""
+    if has_scores(command) and not reply.is_error:
+        return with_number_format(reply, b"%.17g")
     if command[:2] == ["XGROUP", "CREATECONSUMER"] and reply.kind == ":":
         return Reply(":", 0)
-    return without_inactive_consumers(stream_8(reply)) if command[0] == "XINFO" else reply
+    return without_empty_consumers(reply) if command[0] == "XINFO" else reply
+
+
+def common_part(command: list[Any], reply: Reply) -> Reply:
+    """Removes from a reply the details on which Capstan and a newer server disagree."""
+    if reply.is_error:
+        return Reply(reply.kind, b"ERR Unbalanced") if reply.value.startswith(b"ERR Unbalanced") else reply
+    # Newer servers do not always find the fewest digits of a score, and Redis 8 also shortens coordinates.
+    if has_scores(command) or command[0].startswith("GEO"):
+        return with_number_format(reply, b"%.17g" if has_scores(command) else b"%.17f")
+    return stream_8(reply) if command[0] == "XINFO" else reply
 
 
 def is_mishandled(command: list[Any]) -> bool:
@@ -116,12 +131,17 @@ def is_refused_earlier(command: list[Any], older: Reply, newer: Reply) -> bool:
     return command[0] in ("BITCOUNT", "BITPOS") and about_the_key and about_arguments
 
 
-def reconciled(command: list[Any], queued: list[list[Any]], older: Reply, newer: Reply) -> tuple[Reply, Reply]:
-    """Two replies to a command, without the known differences. `queued` has the commands that an EXEC runs."""
-    if command[0] == "EXEC" and older.kind == newer.kind == "*" and older.value and newer.value:
-        if len(older.value) == len(newer.value) == len(queued):
-            pairs = [reconciled(each, [], *replies) for each, *replies in zip(queued, older.value, newer.value)]
+def reconciled(server: Server, command: list[Any], queued: list[list[Any]], ours: Reply,
+               theirs: Reply) -> tuple[Reply, Reply]:
+    """The replies of Capstan and of `server`, without the known differences. An EXEC runs the `queued` commands."""
+    if not server.is_redis:
+        return ours, theirs
+    if command[0] == "EXEC" and ours.kind == theirs.kind == "*" and ours.value and theirs.value:
+        if len(ours.value) == len(theirs.value) == len(queued):
+            pairs = [reconciled(server, each, [], *replies) for each, *replies in zip(queued, ours.value, theirs.value)]
             return Reply("*", [pair[0] for pair in pairs]), Reply("*", [pair[1] for pair in pairs])
-    if is_refused_earlier(command, older, newer):
-        return older, older
-    return common_part(command, older), common_part(command, newer)
+    if not is_newer(server):
+        return shared_with_7_0(command, ours), shared_with_7_0(command, theirs)
+    if is_refused_earlier(command, ours, theirs):
+        return ours, ours
+    return common_part(command, ours), common_part(command, theirs)

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "server/eval/collection_operations.h"
+#include "server/eval/consumer_polls.h"
 #include "server/eval/database_operations.h"
 #include "server/eval/document_source.h"
 #include "server/eval/held_reports.h"
@@ -60,6 +61,7 @@ class Evaluation {
   LookupCounter& lookups() { return state_.view.lookups(); }
   LockTable& locks() { return locks_; }
   HeldReports& reports() { return reports_; }
+  ConsumerPolls& consumer_polls() { return consumer_polls_; }
   MemoryMeter& memory() { return state_.writes.memory; }
   // Returns a copy that lives as long as the write set.
   std::string_view keep(std::string_view bytes) {
@@ -159,6 +161,7 @@ class Evaluation {
   VersionEditor version_editor_{state_, strings_};
   LockTable locks_;
   HeldReports reports_;
+  ConsumerPolls consumer_polls_;
   KeyUsage* usage_ = nullptr;
   BranchServices* branch_ = nullptr;
   bool blind_ = false;

@@ -2,6 +2,7 @@
 
 #include <absl/container/inlined_vector.h>
 
+#include <cmath>
 #include <ctime>
 
 #include "resp/number.h"
@@ -35,6 +36,13 @@ int return_field(lua_State* lua, const char* field, std::string_view text) {
   return 1;
 }
 
+// Lua's own conversion keeps only 14 digits. Unlike a reply, an argument has no negative zero, and a sign on NaN.
+void push_argument_text(lua_State* lua, double number) {
+  if (std::isnan(number) && std::signbit(number)) return push_text(lua, "-nan");
+  char digits[resp::kMaxDoubleBytes];
+  push_text(lua, {digits, resp::store_double(digits, number == 0 ? 0 : number)});
+}
+
 // Returns the error, or nothing.
 std::string_view read_command(lua_State* lua, CommandWords& words) {
   const int count = lua_gettop(lua);
@@ -42,8 +50,7 @@ std::string_view read_command(lua_State* lua, CommandWords& words) {
   size_t bytes = 0;
   for (int i = 1; i <= count; ++i) {
     if (const int type = lua_type(lua, i); type == LUA_TNUMBER) {
-      char digits[resp::kMaxDoubleBytes];  // Lua's own conversion keeps only 14 digits
-      push_text(lua, {digits, resp::store_double(digits, lua_tonumber(lua, i))});
+      push_argument_text(lua, lua_tonumber(lua, i));
       lua_replace(lua, i);
     } else if (type != LUA_TSTRING) {
       return "ERR Lua redis lib command arguments must be strings or integers";

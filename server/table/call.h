@@ -59,6 +59,8 @@ struct Awaited : CommandState {
   std::optional<std::string_view> woken_by;
   // What the command determined when it first ran (the IDs that XREAD's `$` stood for). It moves to the next leader.
   std::string resume_point;
+  // The run that has just blocked has effects to commit nevertheless, such as a new consumer.
+  bool keeps_effects = false;
 };
 
 // The steps on a reply's way to its client. Each makes further copies of it.

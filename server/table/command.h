@@ -169,7 +169,7 @@ enum class Outcome : uint8_t {
   kFetch,  // no effect: rows are missing (RowReader::missing); run it again when they are in memory
   kAgain,  // more work follows in the next loop iteration, from Call::state
   kWait,   // no effect: a key is locked
-  kBlock,  // no effect: run it again when one of its keys gets elements; Call::state is an Awaited
+  kBlock,  // run it again when one of its keys gets elements; Call::state is an Awaited
   kSpan,   // no effect: the script has to run as a transaction with locks
   kLater,  // only on a connection: a LaterReply will answer
 };

@@ -21,18 +21,18 @@ def setup(context):
 
 
 @functools.cache
-def real_server(source):
+def real_server(release):
     context = shared["context"]
-    program = other_server(SOURCES[source], context.reference)
+    program = other_server(release, context.reference)
     return context.server(DIRECTIVES, program=program, environment=ENVIRONMENT)
 
 
 def check_case(case, _context):
-    Comparison(real_server(case.source), []).check(case)
+    Comparison(real_server(case.release), []).check(case)
 
 
 def check_command_table(source, _context):
-    differing = set(command_lines(real_server(source), source)) ^ set(read_lines(commands_path(source)))
+    differing = set(command_lines(real_server(SOURCES[source]), source)) ^ set(read_lines(commands_path(source)))
     assert not differing, "\n".join(sorted(differing))
 
 

@@ -8,6 +8,7 @@ import re
 import subprocess
 from typing import Any, Optional
 
+from compare.versions import CONSUMER_EVENTS
 from testbed.backup.backup_tools import READERS
 from testbed.cluster import DEADLINE_S, wait_until_right
 from testbed.differential import comparable
@@ -40,6 +41,7 @@ class Comparison:
         self.deployment = deployment
         self.setup = deployment.setup
         self.servers = (deployment.node, deployment.reference)
+        self.is_from_redis = deployment.reference.is_redis
         self.clients = [self.connect(server, self.setup.protocol) for server in self.servers]
         self.instead_of_http = self.connect(deployment.reference, 3)
         self.keys_of_errors: set[bytes] = set()  # among other arguments of the step's commands that have failed
@@ -106,7 +108,7 @@ class Comparison:
         for words, ours, theirs in zip(commands, got, expected):
             if theirs.is_error:
                 self.keys_of_errors.update(map(to_bytes, words))
-            if not comparable.same(words, ours, theirs):
+            if not comparable.same(words, ours, theirs, self.is_from_redis):
                 raise Fault("another reply to %s" % words[0],
                             "\n    got      %s\n    expected %s %.500s" % (show(ours), show(theirs), source))
 
@@ -117,6 +119,8 @@ class Comparison:
         while (message := subscriber.read().plain()[2:])[1] != MARKER:
             channel, _, subject = message[0].partition(b":")
             key, event = (subject, message[1]) if channel.startswith(b"__keyspace") else (message[1], subject)
+            if self.is_from_redis and event in CONSUMER_EVENTS:
+                continue
             if event != b"keymiss" or key not in self.keys_of_errors:
                 events.append((key, event, channel))
         is_pipeline = step.form in ("pipeline", "http")
@@ -132,13 +136,14 @@ class Comparison:
             raise Fault("the backup has ended", deployment.archiver.log())
         expected = contents(deployment.reference, "STRONG" * (not deployment.reference.is_redis))
         self.clients[0].call("WAITSETTLED", 1000 * int(DEADLINE_S))
-        if differing := differences(contents(deployment.node, "STRONG"), expected):
+        if differing := differences(contents(deployment.node, "STRONG"), expected, self.is_from_redis):
             raise Fault("other data", "\n".join(differing))
         if self.setup.crashes:
             deployment.node.crash()
         try:
             for node in deployment.nodes:
-                wait_until_right(lambda: differences(contents(node, "LOCAL"), expected), "it has the data")
+                wait_until_right(lambda: differences(contents(node, "LOCAL"), expected, self.is_from_redis),
+                                 "it has the data")
         except AssertionError as error:
             raise Fault("other data in a replica", str(error)) from None
 
@@ -165,12 +170,12 @@ def contents(server: Any, level: str) -> dict[tuple[int, bytes], list[tuple[Word
     return found
 
 
-def differences(got: dict[Any, Any], expected: dict[Any, Any]) -> list[str]:
+def differences(got: dict[Any, Any], expected: dict[Any, Any], is_from_redis: bool) -> list[str]:
     lines = ["%.80r exists only in one server" % (key,) for key in got.keys() ^ expected.keys()]
     for key in got.keys() & expected.keys():
         lines += ["%.80r: %s, not %s" % (key, show(ours), show(theirs))
                   for (words, ours), (_, theirs) in zip(got[key], expected[key])
-                  if not comparable.same(words, ours, theirs)]
+                  if not comparable.same(words, ours, theirs, is_from_redis)]
     return sorted(lines)
 
 

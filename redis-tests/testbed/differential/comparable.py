@@ -7,6 +7,7 @@ docs/reference/compatibility.md lists. They are still drawn where replies are no
 from typing import Mapping
 
 from compare.normalise import equal, pairs, stream_7_0
+from compare.versions import shared_with_7_0
 from testbed.differential.sequences import MEASURED
 from testbed.differential.stream_generator import same_reply
 from testbed.differential.table_generator import DATA_GROUPS, Command, Words
@@ -92,7 +93,9 @@ def with_sorted_maps(reply: Reply) -> Reply:
     return pairs(nested) if reply.kind == "%" else nested
 
 
-def same(words: Words, got: Reply, expected: Reply) -> bool:
+def same(words: Words, got: Reply, expected: Reply, is_from_redis: bool) -> bool:
+    if is_from_redis:
+        got, expected = shared_with_7_0(words, got), shared_with_7_0(words, expected)
     name = str(words[0])
     if got.is_error or expected.is_error:
         # If several keys of JSON.MSET fail, the order of their shards decides which error is reported.

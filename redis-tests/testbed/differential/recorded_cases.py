@@ -2,7 +2,7 @@
 
 from compare.cases import DIRECTIVES, ENVIRONMENT, read_differences
 from compare.engine import Comparison
-from testbed.harness import command_names, require_commands
+from testbed.harness import Skip, command_names, require_commands
 
 shared = {}
 
@@ -17,6 +17,8 @@ def start_server(context, own_directives):
 
 def run_case(case):
     def run(context):
+        if context.is_redis and case.own_release:
+            raise Skip("recorded from " + case.own_release)
         require_commands(shared["comparison"].server, case.needs)
         shared["comparison"].check(case)
 

@@ -230,9 +230,7 @@ class Pair:
         for command in commands:
             got, expected = (client.read() for client in pair)
             self.compared += 1
-            replies_to_compare = got, expected
-            if is_newer(self.servers[1]):
-                replies_to_compare = reconciled(command, commands[1:-1], got, expected)
+            replies_to_compare = reconciled(self.servers[1], command, commands[1:-1], got, expected)
             if not self.alike(command, commands, *replies_to_compare):
                 self.fail(command, got, expected)
             replies.append(expected)

@@ -90,7 +90,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
   OpenRecord record = parts_.records.begin(level, call.now_ms, (spec.flags & kWrite) != 0);
   call.evaluation = &parts_.evaluation;
   if (const Outcome outcome = run_alone(call, reply_start); outcome != Outcome::kDone) [[unlikely]]
-    return suspend(call, level, outcome);
+    return suspend(call, record, outcome);
   return conclude(call, record, reply_start, true);
 }
 
@@ -115,7 +115,7 @@ CommandResult CommandRunner::run(Call& call, Level level) {
       if (std::optional<CommandResult> result = check_in_record(request, record)) return std::move(*result);
     }
     if (const Outcome outcome = run_alone(call, reply_start); outcome != Outcome::kDone) [[unlikely]]
-      return suspend(call, Level::kStrong, outcome);
+      return suspend(call, record, outcome);
     if (records.try_sharing(record)) [[likely]]
       return conclude(call, record, reply_start, true);
     call.reply().out().truncate(reply_start);
@@ -185,7 +185,7 @@ std::optional<Outcome> CommandRunner::check_before(const CheckedRequest& request
 std::optional<CommandResult> CommandRunner::check_in_record(const CheckedRequest& request, const OpenRecord& record) {
   const std::optional<Objection> objection = parts_.checks.check(kAtCommand, request);
   if (!objection) return std::nullopt;
-  if (objection->outcome != Outcome::kDone) return suspend(*request.call, request.level, objection->outcome);
+  if (objection->outcome != Outcome::kDone) return suspend(*request.call, record, objection->outcome);
   reply_objection(*request.call, *objection);
   return parts_.records.finish(record);
 }
@@ -197,7 +197,7 @@ std::optional<CommandResult> CommandRunner::check_in_record(const CheckedRequest
   OpenRecord record = parts_.records.begin(level, call.now_ms, request.has(kWrite));
   call.evaluation = &parts_.evaluation;
   if (std::optional<CommandResult> result = check_in_record(request, record)) return std::move(*result);
-  if (const Outcome outcome = evaluate(call, record); outcome != Outcome::kDone) return suspend(call, level, outcome);
+  if (const Outcome outcome = evaluate(call, record); outcome != Outcome::kDone) return suspend(call, record, outcome);
   CommandResult result = conclude(call, record, reply_start, can_wait);
   if (record.from_feed && !record.by_write && !parts_.shard.member) hold_until_synced(result, *parts_.shard.journal);
   return result;
@@ -339,14 +339,18 @@ Outcome CommandRunner::run_nested(Call& call) {
   static_cast<void>(parts_.records.propose(record));
 }
 
-// The command has not replied, and its record is dropped.
-[[gnu::noinline]] CommandResult CommandRunner::suspend(Call& call, Level level, Outcome outcome) {
+// The command has not replied, and its record is dropped unless it blocks with Awaited::keeps_effects.
+[[gnu::noinline]] CommandResult CommandRunner::suspend(Call& call, const OpenRecord& record, Outcome outcome) {
   call.eval().lookups().take();
   if (call.state != nullptr && *call.state) (*call.state)->databases = call.eval().numbers().current();
-  if (outcome == Outcome::kAgain) return stage_bulk_write(call, level);
+  if (outcome == Outcome::kAgain) return stage_bulk_write(call, record.level);
   if (outcome == Outcome::kFetch) parts_.missing_rows.assign(std::move(call.eval().rows().missing()));
   CommandResult result(outcome);
   result.saw_unsettled = call.eval().saw_unsettled();
+  if (outcome == Outcome::kBlock && static_cast<Awaited&>(**call.state).keeps_effects &&
+      !call.eval().memory().is_stopped()) {
+    parts_.records.commit_in_background(record);
+  }
   return result;
 }
 

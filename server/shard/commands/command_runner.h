@@ -51,7 +51,7 @@ class CommandRunner {
   bool hands_over(Call& call, Level level, bool can_wait);
   void reply_failed_proposal(Call& call, OpenRecord& record, size_t reply_start, const Error& error);
   void remember_reply(Call& call, size_t reply_start);
-  CommandResult suspend(Call& call, Level level, Outcome outcome);
+  CommandResult suspend(Call& call, const OpenRecord& record, Outcome outcome);
   CommandResult stage_bulk_write(Call& call, Level level);
 
   CommandParts& parts_;

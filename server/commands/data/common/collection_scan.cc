@@ -1,7 +1,7 @@
 #include "server/commands/data/common/collection_scan.h"
 
 #include <algorithm>
-#include <cmath>
+#include <charconv>
 
 #include "quorum/model/element_value.h"
 #include "resp/number.h"
@@ -13,17 +13,14 @@ namespace capstan {
 namespace {
 
 constexpr uint64_t kLastCursor = (uint64_t{1} << lmdb_store::kScanPositionBits) - 1;
-// Up to here Redis packs whole scores as integers while a sorted set is small, and ZSCAN shows them as they are stored.
-constexpr double kMaxPackedInteger = 0x1p62;
 
+// For a sorted set that is too large to be packed, Redis 7.4 still writes 17 digits.
 void write_score(resp::Writer& writer, std::string_view value, bool packed) {
   const auto score = static_cast<double>(number_in(ElementKind::kScore, value)->as_real());
-  if (packed && std::fabs(score) <= kMaxPackedInteger && std::trunc(score) == score) {
-    writer.bulk_integer(static_cast<int64_t>(score));
-  } else {
-    char digits[resp::kMaxDoubleBytes];
-    writer.bulk({digits, static_cast<size_t>(resp::store_double(digits, score) - digits)});
-  }
+  char digits[resp::kMaxDoubleBytes];
+  const char* const end = packed ? resp::store_double(digits, score)
+                                 : std::to_chars(digits, std::end(digits), score, std::chars_format::general, 17).ptr;
+  writer.bulk({digits, end});
 }
 
 // The cursor goes before the elements, but is known after them.

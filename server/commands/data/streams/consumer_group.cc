@@ -2,6 +2,8 @@
 
 #include <set>
 
+#include "base/hash.h"
+
 namespace capstan {
 namespace {
 
@@ -202,6 +204,18 @@ std::vector<StreamConsumer> ConsumerGroup::consumers(Slice slice) {
     found.push_back(decode_consumer(element.id.substr(StreamKey::kNameOffset), element.value));
   });
   return found;
+}
+
+uint64_t ConsumerGroup::poll_id(std::string_view consumer) {
+  return hash64(consumer, hash64(element_id_, hash64(elements().key().name, elements().key().database)));
+}
+
+void ConsumerGroup::note_poll(std::string_view name) {
+  elements().evaluation().consumer_polls().note(poll_id(name), elements().evaluation().now_ms());
+}
+
+int64_t ConsumerGroup::last_seen_ms(const StreamConsumer& consumer) {
+  return std::max(consumer.seen_ms, elements().evaluation().consumer_polls().last_ms(poll_id(consumer.name)));
 }
 
 // The index lacks consumers whose entries an earlier release delivered, or that survived a concurrent DEL.

@@ -119,6 +119,10 @@ class ConsumerGroup {
   uint64_t consumer_count() { return elements().count(prefix(StreamSection::kConsumers)); }
   // It exists once it is saved.
   StreamConsumer new_consumer(std::string_view name) { return {std::string(name), stored_.next_consumer++, 0}; }
+  // Remembers in memory that the consumer has asked for entries now.
+  void note_poll(std::string_view name);
+  // The later of the stored time and that of note_poll().
+  int64_t last_seen_ms(const StreamConsumer& consumer);
   // Writes the consumer and the group. Call it after deliver() and set_pending().
   void save(const StreamConsumer& consumer);
   // Writes the group alone, which is enough for released entries.
@@ -181,6 +185,7 @@ class ConsumerGroup {
     return prefix(StreamSection::kPendingByConsumer).with(consumer);
   }
   StreamKey name_key(uint64_t consumer) const { return prefix(StreamSection::kConsumerNames).with(consumer); }
+  uint64_t poll_id(std::string_view consumer);
   static uint64_t take_group_number(Stream& stream);
   void find_names(ConsumerNames& names);
   void unmark_up_to(StreamId last);

@@ -144,4 +144,16 @@ StreamConsumer active_consumer(Stream& stream, ConsumerGroup& group, std::string
   return std::move(*consumer);
 }
 
+bool record_empty_poll(Stream& stream, ConsumerGroup& group, std::string_view name) {
+  // Other replicas, and so the next leader, know the time of a poll only this exactly.
+  constexpr int64_t kStoreIntervalMs = 10'000;
+  const std::optional<StreamConsumer> known = group.find_consumer(name);
+  if (known && stream.elements().evaluation().now_ms() - known->seen_ms < kStoreIntervalMs) {
+    group.note_poll(name);
+    return false;
+  }
+  group.save(active_consumer(stream, group, name));
+  return true;
+}
+
 }  // namespace capstan

@@ -64,6 +64,9 @@ inline Outcome commit_in_slices_and_notify(Call& call, Stream& stream, std::stri
   return outcome;
 }
 
+// For a read or claim that gets nothing: the consumer exists afterwards, and counts as seen now. Returns true if that
+// has changed the stream, which the caller then commits.
+bool record_empty_poll(Stream& stream, ConsumerGroup& group, std::string_view name);
 // Runs `function` on the stream args[index], which may be missing. Another type: WRONGTYPE.
 template <Outcome (*function)(Call&, Stream&), size_t index = 1>
 Outcome on_stream(Call& call) {

@@ -67,6 +67,8 @@ class EntryClaimer {
     if (consumer_) {
       consumer_->active_ms = consumer_->seen_ms;
       group_.save(*consumer_);
+    } else if (call_.importer == 0) {  // an import's source also removes pending entries this way
+      record_empty_poll(stream_, group_, call_.args[3]);
     }
     stream_.commit();
   }

@@ -176,7 +176,7 @@ Outcome describe_consumers(Call& call, Stream& stream) {
       call.reply().map(4);
       write_info(call.reply(), "name", consumer.name);
       write_info(call.reply(), "pending", group->pending_count(consumer));
-      write_info(call.reply(), "idle", idle_since(call, consumer.seen_ms));
+      write_info(call.reply(), "idle", idle_since(call, group->last_seen_ms(consumer)));
       write_info(call.reply(), "inactive", consumer.active_ms < 0 ? -1 : idle_since(call, consumer.active_ms));
     }
     return consumers.size();
@@ -220,7 +220,7 @@ void write_full_group(Call& call, ConsumerGroup& group, uint64_t limit) {
   for (const StreamConsumer& consumer : consumers) {
     reply.map(5);
     write_info(reply, "name", consumer.name);
-    write_info(reply, "seen-time", consumer.seen_ms);
+    write_info(reply, "seen-time", group.last_seen_ms(consumer));
     write_info(reply, "pel-count", group.pending_count(consumer));
     reply.bulk("pending");
     write_pending(call, group.pending({{}, limit, &consumer}), {}, PendingTime::kDelivered);

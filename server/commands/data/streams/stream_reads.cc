@@ -189,6 +189,7 @@ class StreamRead {
     const uint64_t count = sliced != nullptr ? sliced->items : write_entries(after, rest, one_step_limit(after));
     if (count == 0 && !reads_history(after)) {
       if (options_.claim_idle_ms) note_next_claim();
+      if (group_) note_empty_poll();
       reply().out().truncate(start);
       return false;
     }
@@ -201,6 +202,14 @@ class StreamRead {
     stream_->commit();
     if (sliced != nullptr && sliced->bulk_writer()->elements() > 0) sliced->bulk_writer()->commit(call_.eval());
     return true;
+  }
+
+  // A new entry wakes all consumers and serves one. The others write nothing for that.
+  void note_empty_poll() {
+    if (awaited_ != nullptr) return group_->note_poll(options_.consumer);
+    if (!record_empty_poll(*stream_, *group_, options_.consumer)) return;
+    stream_->commit();
+    has_stored_poll_ = true;
   }
 
   // Returns how many it wrote, and removes them from `rest` unless the group's position counts instead.
@@ -369,6 +378,7 @@ class StreamRead {
       }
       static_cast<AwaitedClaim*>(awaited_)->claimable_in_ms = next_claim_in_ms_;
     }
+    awaited_->keeps_effects = has_stored_poll_;
     awaited_->first_key = options_.first_key;
     awaited_->keys = options_.keys;
     awaited_->timeout_ms = *options_.timeout_ms;
@@ -384,6 +394,7 @@ class StreamRead {
   std::optional<ConsumerGroup> group_;
   std::optional<StreamConsumer> consumer_;
   bool claims_ = false;  // the open stream may have further entries to claim
+  bool has_stored_poll_ = false;
   std::optional<int64_t> next_claim_in_ms_;
   size_t sliced_key_ = 0;
   SlicedEntries* sliced_ = nullptr;  // once all its slices are read
