@@ -20,7 +20,7 @@ inline constexpr std::string_view kWeakUseRemedy =
 
 class ClientMistakes {
  public:
-  // The command ends with CONSISTENCY and a level, but has no trailing form.
+  // The command ends with CONSISTENCY and a level, not in capitals, and has no trailing form.
   void note_misplaced_level(const CommandSpec& spec, const std::string& address);
   // Describes the last such command; empty if there was none for an hour.
   std::string misplaced_level() const;

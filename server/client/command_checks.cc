@@ -14,6 +14,7 @@
 #include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
+#include "server/table/misplaced_level.h"
 
 namespace capstan {
 namespace {
@@ -123,9 +124,18 @@ CommandChecks::Next CommandChecks::validate(Connection& connection, Request& req
            &spec);
     return Next::kAnswered;
   }
-  if (spec.scope != Scope::kConnection && ends_with_consistency(request.words, words_needed(spec))) [[unlikely]]
+  return check_misplaced_level(connection, request);
+}
+
+CommandChecks::Next CommandChecks::check_misplaced_level(Connection& connection, const Request& request) {
+  if (request.own_level || connection.session.has_literal_arguments) return Next::kGoOn;
+  const CommandSpec& spec = *request.spec;
+  const MisplacedLevel found = find_misplaced_level(spec, request.words);
+  if (found == MisplacedLevel::kLikelyData)
     host_.shared().mistakes().note_misplaced_level(spec, connection.session.peer_address);
-  return Next::kGoOn;
+  if (found != MisplacedLevel::kAmbiguous) return Next::kGoOn;
+  reject(connection, "ERR " + ambiguous_level_error(spec), &spec);
+  return Next::kAnswered;
 }
 
 CommandChecks::Next CommandChecks::strip_prefix(Connection& connection, Request& request) {
@@ -283,7 +293,11 @@ Consistency CommandChecks::level_of(const Session& session, const Request& reque
   if (session.has(kOwnLevel)) return session.consistency;
   // Cluster clients send READONLY on their own, and read from such connections when they have lost a master.
   const bool local_reads = session.has(kLocalReads) && session.listener != ListenerKind::kRedirect;
-  if (local_reads && (request.spec->flags & kReadonly) != 0) return {{Level::kLocal}};
+  // Only a leader lets a command wait, so XREAD BLOCK keeps its usual level. In a transaction it does not wait.
+  if (local_reads && (request.spec->flags & kReadonly) != 0 &&
+      (session.has(kInMulti) || !may_block(*request.spec, request.words))) {
+    return {{Level::kLocal}};
+  }
   return rules_.configured_level(*request.spec, request.words, session.user_level);
 }
 

@@ -58,6 +58,7 @@ class CommandChecks {
  private:
   Next strip_prefix(Connection& connection, Request& request);
   Next strip_trailing(Connection& connection, Request& request);
+  Next check_misplaced_level(Connection& connection, const Request& request);
   Next resolve(Connection& connection, Request& request);
   Next check(Connection& connection, Request& request);
 

@@ -36,7 +36,7 @@ void close_if_over_limit(Connection& connection, std::string_view reply) {
 bool plainly_fits(const CommandSpec& spec, std::span<const std::string_view> words) {
   if (!arity_fits(spec, words.size())) return false;
   return words.size() <= words_needed(spec) + 1 ||
-         ((spec.flags & kTrailingLevel) == 0 && !ends_with_consistency(words, words_needed(spec)));
+         ((spec.flags & kTrailingLevel) == 0 && !find_final_consistency(words, words_needed(spec)));
 }
 
 size_t size_of_words(std::span<const std::string_view> words) {

@@ -126,6 +126,7 @@ class Session {
   bool asks_every_node = false;  // a cluster client on the plain port: see write_cluster_slots_as_one_shard()
   bool no_evict = false;
   bool no_touch = false;
+  bool has_literal_arguments = false;  // CONSISTENCY LITERAL
   bool follows_redirects = false;
 
   // "127.0.0.1:40384", "[::1]:40384", "/path:0".

@@ -146,7 +146,7 @@ Outcome reset(Call& call) {
   session.protocol = resp::Protocol::kResp2;
   session.name.clear();
   session.library.note_client_name({});
-  session.no_evict = session.no_touch = false;
+  session.no_evict = session.no_touch = session.has_literal_arguments = false;
   session.consistency = Consistency();
   session.set(kOwnLevel, false);
   session.set(kLocalReads, false);

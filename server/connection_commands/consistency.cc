@@ -1,5 +1,5 @@
-// CONSISTENCY without a command behind it: the connection's level, GET, RESET, TOKEN, ORDER. As a prefix or suffix of
-// other commands it is taken off by the dispatcher.
+// CONSISTENCY without a command behind it: the connection's level, GET, RESET, TOKEN, ORDER, LITERAL. As a prefix or
+// suffix of other commands it is taken off by the dispatcher.
 #include <memory>
 
 #include "quorum/quorums/token.h"
@@ -61,13 +61,20 @@ Outcome set_order(Call& call) {
   return Outcome::kDone;
 }
 
+Outcome take_arguments_literally(Call& call) {
+  call.session->has_literal_arguments = true;
+  call.reply().ok();
+  return Outcome::kDone;
+}
+
 Outcome consistency_help(Call& call) {
   return reply_help(call, "CONSISTENCY",
                     {"STRONG|EVENTUAL|LOCAL [<option> ...] [<command> [<arg> ...]]",
                      "    Runs the command at that level. Without a command, sets the connection's level.",
                      "    Options: W <replicas>, R <replicas>, TIMEOUT <ms>, MAXAGE <ms>, SESSION, AFTER <token>,",
                      "    ONCE <token>, ID <client> <serial>, TRACEPARENT <value>. w=2 is the same as W 2.", "GET",
-                     "    Shows the connection's level, as CONSISTENCY alone does.",
+                     "    Shows the connection's level, as CONSISTENCY alone does.", "LITERAL",
+                     "    From now on, a level at the end of a command without a trailing form is data, not an error.",
                      "ORDER CONNECTION|KEY|STRONG|SHARD", "    Chooses which requests of a pipeline keep their order.",
                      "RESET", "    Returns to the level of the user, or of the node.", "TOKEN",
                      "    Returns a token for AFTER that covers all that this connection has seen."});
@@ -79,6 +86,7 @@ Outcome consistency(Call& call) {
   if (call.args.size() == 2) {
     if (same_word(call.args[1], "get")) return get_level(call);
     if (same_word(call.args[1], "help")) return consistency_help(call);
+    if (same_word(call.args[1], "literal")) return take_arguments_literally(call);
     if (same_word(call.args[1], "reset")) return reset_level(call);
     if (same_word(call.args[1], "token")) return get_token(call);
   }
@@ -113,7 +121,8 @@ constexpr CommandSpec kCommands[] = {
      .since = "capstan",
      .complexity = "O(1), or that of the command",
      .summary = "Chooses the consistency level of one command, or of the connection",
-     .syntax = "[GET|HELP|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL] [CONNECTION|KEY|STRONG|SHARD] [W <replicas:string>] "
+     .syntax = "[GET|HELP|LITERAL|RESET|TOKEN|ORDER|STRONG|EVENTUAL|LOCAL] [CONNECTION|KEY|STRONG|SHARD] [W "
+               "<replicas:string>] "
                "[R <replicas:string>] "
                "[TIMEOUT <milliseconds:integer>] [MAXAGE <milliseconds:integer>] [AFTER <token:string>] [SESSION] "
                "[ONCE <token:string>] [ID <client:string> <serial:integer>] [TRACEPARENT <traceparent:string>] [IMPORT "

@@ -9,6 +9,7 @@
 #include "server/process/text.h"
 #include "server/table/arity.h"
 #include "server/table/key_positions.h"
+#include "server/table/misplaced_level.h"
 
 namespace capstan::http {
 namespace {
@@ -94,6 +95,9 @@ PostedCommand::PostedCommand(Json arguments, const Session& session) {
   }
   if (!arity_fits(*spec_, words.size()))
     throw Refusal("wrong number of arguments for " + in_quotes(command_full_name(*spec_)) + " command");
+  // The request's level or token would become a prefix, after which the words are data.
+  if (options_at_ == 0 && find_misplaced_level(*spec_, words) == MisplacedLevel::kAmbiguous)
+    throw Refusal(ambiguous_level_error(*spec_));
   if (spec_->scope != Scope::kConnection)
     for_each_key(*spec_, words, [&](size_t key) { keys_.emplace_back(words[key]); });
   permitted_ = AccessControl::allows(session, *spec_, words);

@@ -234,11 +234,12 @@ std::optional<size_t> find_trailing_consistency(std::span<const std::string_view
   return std::nullopt;
 }
 
-bool ends_with_consistency(std::span<const std::string_view> words, size_t from) {
-  constexpr size_t kMostWords = 8;
-  const std::optional<size_t> at =
-      find_trailing_consistency(words, std::max(from + kMostWords, words.size()) - kMostWords);
-  return at && parse_whole_consistency(words.subspan(*at + 1)).ok();
+std::optional<size_t> find_final_consistency(std::span<const std::string_view> words, size_t from) {
+  constexpr size_t kMostWords = 20;  // with all options
+  for (size_t i = std::max(from + kMostWords, words.size()) - kMostWords; i + 1 < words.size(); ++i) {
+    if (same_word(words[i], "CONSISTENCY") && parse_whole_consistency(words.subspan(i + 1)).ok()) return i;
+  }
+  return std::nullopt;
 }
 
 Result<> LevelPolicy::add(std::span<const std::string_view> words) {

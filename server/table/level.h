@@ -72,8 +72,8 @@ Result<Consistency> parse_default_consistency(std::span<const std::string_view> 
 // CONSISTENCY and is followed by a level. nullopt: there is none.
 std::optional<size_t> find_trailing_consistency(std::span<const std::string_view> words, size_t from);
 
-// Whether the words from `from` on end with CONSISTENCY, a level and at most three options.
-bool ends_with_consistency(std::span<const std::string_view> words, size_t from);
+// The same, but only if the level and valid options are the last words.
+std::optional<size_t> find_final_consistency(std::span<const std::string_view> words, size_t from);
 
 // The `consistency` directives: the server's default and levels by key pattern, first match wins.
 class LevelPolicy {

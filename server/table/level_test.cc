@@ -145,10 +145,10 @@ BOOST_AUTO_TEST_CASE(the_error_of_a_directive_names_the_wrong_word) {
 }
 
 BOOST_AUTO_TEST_CASE(only_a_complete_level_at_the_end_is_misplaced) {
-  BOOST_TEST(ends_with_consistency(words_of("rpush q a CONSISTENCY LOCAL"), 3));
-  BOOST_TEST(ends_with_consistency(words_of("rpush q a b c d e f g h consistency eventual w 2 r=1"), 3));
-  BOOST_TEST(!ends_with_consistency(words_of("rpush q a consistency local b"), 3));
-  BOOST_TEST(!ends_with_consistency(words_of("hset h consistency local"), 4));
+  BOOST_CHECK(find_final_consistency(words_of("rpush q a CONSISTENCY LOCAL"), 3));
+  BOOST_CHECK(find_final_consistency(words_of("rpush q a b c d e f g h consistency eventual w 2 r=1"), 3));
+  BOOST_CHECK(!find_final_consistency(words_of("rpush q a consistency local b"), 3));
+  BOOST_CHECK(!find_final_consistency(words_of("hset h consistency local"), 4));
 }
 
 BOOST_AUTO_TEST_SUITE_END()

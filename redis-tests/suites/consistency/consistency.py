@@ -220,12 +220,12 @@ def test_trailing_words_are_not_taken_from_what_redis_accepts(context):
     client = fresh(context)
     expect(client, "+OK", "SET", "k", "CONSISTENCY")
     expect(client, "$CONSISTENCY", "GET", "k")
-    expect(client, "+OK", "MSET", "a", "1", "CONSISTENCY", "LOCAL")
-    expect(client, "$LOCAL", "GET", "CONSISTENCY")
-    reply = client.call("MGET", "a", "CONSISTENCY", "LOCAL")
-    assert reply.plain() == [b"1", b"LOCAL", None], show(reply)
-    expect(client, ":2", "EXISTS", "a", "CONSISTENCY", "LOCAL")
-    expect(client, ":2", "DEL", "a", "CONSISTENCY", "STRONG")
+    expect(client, "+OK", "MSET", "a", "1", "consistency", "local")
+    expect(client, "$local", "GET", "consistency")
+    reply = client.call("MGET", "a", "consistency", "local")
+    assert reply.plain() == [b"1", b"local", None], show(reply)
+    expect(client, ":2", "EXISTS", "a", "consistency", "local")
+    expect(client, ":2", "DEL", "a", "consistency", "strong")
     expect(client, "$CONSISTENCY", "ECHO", "CONSISTENCY")
 
 
@@ -523,7 +523,7 @@ def test_a_key_created_where_an_expired_one_lingers_has_no_ttl(context):
             for write in WRITES_THAT_CREATE:
                 expect(client, "+OK", "FLUSHALL")
                 expect(client, "+OK", "SET", "k", "5", "PX", "1")
-                wait_for(lambda: client.call("EXISTS", "k", "CONSISTENCY", "LOCAL").value == 0, "k expires")
+                wait_for(lambda: client.call("CONSISTENCY", "LOCAL", "EXISTS", "k").value == 0, "k expires")
                 reply = client.call("CONSISTENCY", level, *write)
                 assert not reply.is_error, show(reply)
                 expect(client, ":-1", "TTL", "k")

@@ -117,7 +117,7 @@ def test_writers_have_names(context):
 def test_console_shows_zones_advice_and_conflicts(context):
     with open_console(context) as console:
         outsider, writers = conflict_beside_a_node_without_replica(context)
-        outsider.call("RPUSH", "queue", "a", "CONSISTENCY", "LOCAL")
+        outsider.call("RPUSH", "queue", "a", "consistency", "local")
         console.visit(outsider, "cluster")
         console.wait_for("#zones", "south")
         console.wait_for("#advice", "CONSISTENCY")

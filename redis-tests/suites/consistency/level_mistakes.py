@@ -7,6 +7,8 @@ from testbed.clients.command_text import run, send
 from testbed.clients.levels import set_level
 from testbed.cluster import CALM, error_word, local
 from testbed.marks import quick
+from testbed.migration.export_tools import run_export
+from testbed.migration.import_tools import SOURCE, address, following
 from testbed.monitoring.admin_status import ANY_DISK
 from testbed.monitoring.surveys import survey
 from testbed.project.admin_tool import admin, report, until_ok
@@ -45,18 +47,63 @@ def test_another_connection_normally_sees_it_too(context):
     assert stale < 50, stale
 
 
+def is_ambiguous(reply):
+    return error_word(reply) == "ERR" and b"put the level first" in reply.value
+
+
+def test_an_ambiguous_trailing_level_is_refused(context):
+    lines = ("HSET {0} f v", "SADD {0} a", "RPUSH {0} a", "MSET {0} 1", "MGET {0}", "DEL {0}", "PFADD {0}", "WATCH {0}",
+             "XADD {0} * f v", "ZADD {0} 1 a", "JSON.GET {0}", "EVAL return 1 {0}", "SCAN 0")
+    levels = ("EVENTUAL", "LOCAL w=1", "EVENTUAL W 1 R 1 TIMEOUT 900 MAXAGE 900 SESSION")
+    for node in (shared["server"], shared["cluster"]["n2"]):
+        with node.connect() as client:
+            for command in (f"{line} CONSISTENCY {level}" for line in lines for level in levels):
+                assert is_ambiguous(client.call(*command.format("unclear").split())), command
+            _, queued, aborted = send(client, "MULTI; HSET unclear f v CONSISTENCY STRONG; EXEC")
+            assert is_ambiguous(queued) and error_word(aborted) == "EXECABORT", (queued, aborted)
+            assert run(client, "EXISTS unclear CONSISTENCY") == 0
+
+
+def test_a_trailing_level_that_is_clearly_data(context):
+    tail = "a CONSISTENCY LOCAL"
+    script = "redis.call('rpush', KEYS[1], 'a', 'CONSISTENCY', 'LOCAL')"
+    with shared["cluster"]["n2"].connect() as client:
+        for lines in (f"CONSISTENCY STRONG RPUSH clear {tail}", f'EVAL "{script}" 1 clear',
+                      "RPUSH clear a; RPUSH clear CONSISTENCY LOCAL", f"CONSISTENCY LITERAL; RPUSH clear {tail}"):
+            assert run(client, f"DEL clear; {lines}; LRANGE clear 0 -1") == tail.encode().split(), lines
+        assert is_ambiguous(send(client, f"RESET; RPUSH clear {tail}")[1])
+        assert run(client, "COMMAND GETKEYS GET clear CONSISTENCY LOCAL") == [b"clear"]
+
+
+def test_the_tools_copy_data_that_ends_like_a_level(context):
+    redis, first, second = context.reference_server(SOURCE), context.server(), context.server()
+    redis.call("RPUSH", "list", "a", "CONSISTENCY", "LOCAL")
+    redis.call("HSET", "hash", "a", 1, "CONSISTENCY", 2, "LOCAL", 3)
+    with following(context, first, redis) as importer:
+        redis.call("RPUSH", "list", "b", "CONSISTENCY", "STRONG")
+        importer.cut_over()
+    assert first.call("LRANGE", "list", 0, -1).plain() == redis.call("LRANGE", "list", 0, -1).plain()
+    first.call("DEL", "list")
+    first.call("CONSISTENCY", "STRONG", "HSET", "hash", "a", 1, "CONSISTENCY", "LOCAL")
+    first.call("CONSISTENCY", "STRONG", "RPUSH", "list", "a", "CONSISTENCY", "LOCAL")
+    exported = run_export(context, first, second)
+    assert exported["ok"], exported
+    compared = admin(context, first, "compare", "--with", address(second))
+    assert compared.returncode == 0, compared
+
+
 def test_a_level_that_is_stored_as_data(context):
     cluster, server = shared["cluster"], shared["server"]
     for node, asked in ((server, server), (cluster["n3"], cluster["n1"])):
         with node.connect() as client:
             run(client, "SET k v CONSISTENCY LOCAL; RPUSH words consistency matters; CONSISTENCY LOCAL RPUSH words a")
             assert survey(asked, "HEALTH", "ADVICE")["entries"] == [] and "as data" not in node.log()
-            stored = run(client, "RPUSH q private CONSISTENCY LOCAL; LRANGE q 0 -1")
-            assert stored == [b"private", b"CONSISTENCY", b"LOCAL"]
+            stored = run(client, "RPUSH q private consistency local; LRANGE q 0 -1")
+            assert stored == [b"private", b"consistency", b"local"]
             (advice,) = until_ok(context, asked, "status", "--strict")["advice"]
             assert "RPUSH" in advice["message"].upper() and (node is server or advice["nodes"] == ["n3"]), advice
             assert advice["message"] in admin(context, asked, "status").stdout
-            for lines in ("SADD s a consistency eventual W 1", "MULTI; SADD s a CONSISTENCY LOCAL w=1; EXEC"):
+            for lines in ("SADD s a consistency eventual W 1", "MULTI; SADD s a CONSISTENCY local w=1; EXEC"):
                 run(client, "CONFIG RESETSTAT")
                 assert report(context, asked, "status")["advice"] == []
                 run(client, lines)

@@ -275,3 +275,12 @@ def test_blocking_commands(context):
         assert killed.result() == ("UNCERTAIN", None)
     assert server.call("DBSIZE").value == 0
     wait_for(lambda: info(server)["connected_clients"] == "1", "all are closed", DEADLINE_S, 0.1)
+
+
+def test_an_ambiguous_trailing_level_is_refused(context):
+    _, api = http_server(context)
+    command = ["RPUSH", "list", "a", "CONSISTENCY", "LOCAL"]
+    assert "put the level first" in str(post(api, 400, command=command))
+    repeatable = api.expect(400, "POST /command", {"command": command}, {"Idempotency-Key": "a"})
+    assert "put the level first" in str(repeatable)
+    assert result(api, "CONSISTENCY", "STRONG", *command) == 3

@@ -142,6 +142,62 @@ def test_example_of_the_manual(context):
     assert handled == [{"item": "book"}] and client.xpending("orders", "billing")["pending"] == 0
 
 
+def consumer_of(node, *level):
+    (row,) = node.call(*level, "XINFO", "CONSUMERS", "s", "g").plain()
+    return dict(zip(row[::2], row[1::2]))
+
+
+def test_an_empty_poll_resets_idle_and_writes_nothing(context):
+    _, leader, follower, _ = leader_and_followers(context)
+    run_all(follower, [("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM"), ("XADD", "s", 1, "f", "v"),
+                       ("XREADGROUP", "GROUP", "g", "c", "STREAMS", "s", ">")])
+    version = leader.call("VERSION", "s")
+    for line in ("XREADGROUP GROUP g c STREAMS s >", "XREADGROUP GROUP g c BLOCK 1 STREAMS s >",
+                 f"XAUTOCLAIM s g c {HOUR_MS} 0", f"XCLAIM s g c {HOUR_MS} 1"):
+        before = wait_for(lambda: (found := consumer_of(follower))[b"idle"] >= 50 and found, "it is idle", DEADLINE_S)
+        run_all(follower, [line.split()])
+        after = consumer_of(follower)
+        assert after[b"inactive"] - after[b"idle"] >= before[b"inactive"], (line, before, after)
+    assert after[b"inactive"] > 9000 or leader.call("VERSION", "s") == version
+
+
+def test_a_poll_is_stored_now_and_then(context):
+    """So a new leader, and every other replica, knows that the consumer is alive."""
+    context.require_deep()
+    _, _, follower, _ = leader_and_followers(context)
+    follower.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+    for options in ([], ["BLOCK", 1]):
+        follower.call("XREADGROUP", "GROUP", "g", "c", *options, "STREAMS", "s", ">")
+        wait_for(lambda: consumer_of(follower)[b"idle"] > 10_000, "it is idle", DEADLINE_S)
+        follower.call("XREADGROUP", "GROUP", "g", "c", *options, "STREAMS", "s", ">")
+        wait_for(lambda: consumer_of(follower, *local())[b"idle"] < 10_000, "the follower knows", DEADLINE_S)
+
+
+def test_a_blocked_new_consumer_is_stored(context):
+    _, leader, follower, other = leader_and_followers(context)
+    leader.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")
+    with follower.connect() as reader:
+        reader.send("XREADGROUP", "GROUP", "g", "c", "BLOCK", 0, "STREAMS", "s", ">")
+        wait_for(lambda: b"inactive" in other.call(*local("XINFO", "CONSUMERS", "s", "g")).raw, "it is listed",
+                 DEADLINE_S)
+        hand_over(leader, other)
+        assert consumer_of(other)[b"inactive"] == -1
+        other.call("XADD", "s", 1, "f", "v")
+        expect(reader, [[b"s", [[b"1-0", [b"f", b"v"]]]]])
+
+
+def test_a_blocking_read_after_readonly(context):
+    _, leader, follower, _ = leader_and_followers(context)
+    for number, node in enumerate((leader, follower), 1):
+        with node.connect() as reader:
+            reader.call("READONLY")
+            assert reader.call("XREAD", "BLOCK", 1, "STREAMS", "s", "$").raw == b"*-1\r\n"
+            reader.send("XREAD", "BLOCK", 0, "STREAMS", "s", number - 1)
+            wait_for(lambda: info(node, "clients")["blocked_clients"] == "1", "the reader waits", DEADLINE_S)
+            leader.call("XADD", "s", number, "f", "v")
+            expect(reader, [[b"s", [[b"%d-0" % number, [b"f", b"v"]]]]])
+
+
 def test_what_needs_strong(context):
     _, leader, _, _ = leader_and_followers(context)
     leader.call("XGROUP", "CREATE", "s", "g", 0, "MKSTREAM")

@@ -70,7 +70,8 @@ void write_missing(Markdown& page) {
 void write_differences(Markdown& page) {
   page.heading(2, "Differences");
   page.paragraph(
-      "A command that is valid in Redis 7.0 means the same in Capstan and gets the same reply, except in these cases.");
+      "A command that is valid in Redis 7.0 means the same in Capstan and gets the same reply, except in these cases. "
+      "The text of numbers and the consumers of streams follow Redis 7.4.");
   for (const DifferenceGroup& group : difference_groups()) {
     page.heading(3, group.title);
     page.table({"Topic", "In Redis", "In Capstan", "Reason"});

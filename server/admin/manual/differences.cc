@@ -18,6 +18,10 @@ constexpr Difference kLimits[] = {
     {"A connection beyond `maxclients`", "It is refused at once.",
      "It may log in. Its first ordinary command is refused, unless it has sent an administrative command before.",
      "Probes and administrators must be able to connect."},
+    {"A command that ends with `CONSISTENCY` and a level in capitals, as `SADD tags a CONSISTENCY LOCAL` does",
+     "These words are data.", "It is an error, unless the command has a prefix or comes from a script.",
+     "They were probably meant as the level. See [setting the "
+     "level](docs/reference/consistency.md#setting-the-level)."},
     {"A NUL byte in an inline command", "The line ends there.", "The byte is part of the argument.",
      "Arguments are binary everywhere else."},
 };
@@ -43,9 +47,9 @@ constexpr Difference kData[] = {
      "Up to 128 short fields keep that order.",
      "A small hash is stored as one row, and a larger row would be slow to rewrite at each change. Neither server "
      "promises an order."},
-    {"The text of a score, and of a Lua number that is passed as an argument",
-     "Since 7.2, it is the shortest text that parses to the same number.",
-     "It has 17 digits, as in 7.0: `0.10000000000000001`, `1e+17`.", "Both texts parse to the same double."},
+    {"The digits of a score, and of a Lua number that is passed as an argument",
+     "Since 7.2, about one fraction in a thousand has more digits than it needs: `1.8848800000000001`.",
+     "It always has the fewest digits: `1.88488`.", "Both texts parse to the same double."},
     {"A score of −0", "It reads as `0` while the sorted set is small, and otherwise as `-0`.",
      "It always reads as `0`.", "The order by score does not tell them apart."},
     {"`ZRANGE … BYLEX` and similar commands, on members with different scores", "The result is unspecified.",
@@ -136,6 +140,9 @@ constexpr Difference kCluster[] = {
      "Nodes replicate by their own protocol."},
     {"`min-replicas-to-write` in a transaction", "The queued command is refused.", "`EXEC` is refused.",
      "The shard's leader decides. See [a minimum of replicas](docs/reference/consistency.md#a-minimum-of-replicas)."},
+    {"The reply of `PUBLISH` and `SPUBLISH` in a cluster", "It counts the subscribers of one node.",
+     "It counts those of all nodes.",
+     "Any node takes any subscriber. See [the reply](docs/reference/pubsub.md#the-reply-of-publish)."},
     {"Keyspace notifications in a cluster", "A subscriber hears only of its own node's keys.",
      "A subscriber hears of all keys, except on the redirect port. The last events of a leader that crashes may be "
      "lost.",

@@ -54,6 +54,7 @@ ComparedServer::ComparedServer(const ConnectionOptions& options) try
     throw std::runtime_error(options.address() + " is a redirect port, which lists only some keys; use the plain port");
   if (is_capstan_) {
     connection_.call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(timeout_ms_ / 2)});
+    error_of({"CONSISTENCY", "LITERAL"});  // earlier releases refuse it, and do not need it
     cluster_ = cluster_identity(options);
   }
   error_of({"CLIENT", "NO-TOUCH", "ON"});  // keeps the order of eviction, where the server and the ACL allow it

@@ -169,10 +169,11 @@ resp::Reply ExportTarget::send_script(ServerConnection& server, const TargetWrit
       kExportStateKey, token_,      next_token,
       position,        own_writes,  mode == Mode::kWrite ? "0" : "1"};
   std::string head;
-  append_array_header(head, words.size() + writes.operations.words());
+  append_array_header(head, words.size() + writes.operations.words() + 1);
   for (const std::string_view word : words) append_bulk(head, word);
   server.socket().send(head);
   server.socket().send(writes.operations.bytes());
+  server.socket().send("$3\r\nEND\r\n");  // Capstan would refuse a command whose data ends like a consistency level
   const resp::Reply reply = server.socket().read_reply();
   if (reply.is_error()) throw ReplyError(reply.text);
   token_ = next_token;

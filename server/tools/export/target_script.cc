@@ -198,7 +198,7 @@ if ARGV[3] == '' then
 end
 if ARGV[5] == '1' then call('PERSIST', KEYS[1]) end
 call('HSET', KEYS[1], 'token', ARGV[2])
-local at, words = 6, #ARGV
+local at, words = 6, #ARGV - 1
 local ok, problem = pcall(function()
   while at <= words do
     local last, op = at + ARGV[at], ops[ARGV[at + 1]]

@@ -76,6 +76,9 @@ ImportTarget::ImportTarget(const ConnectionOptions& options)
 
 void ImportTarget::connect(std::optional<ServerConnection>& connection) const {
   connection.emplace(options_).call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900)});
+  // Earlier releases refuse the command, and take all arguments literally anyway.
+  connection->socket().send_command({"CONSISTENCY", "LITERAL"});
+  connection->socket().read_reply();
 }
 
 // A cluster that has just started needs a moment to agree on its protocol version.
