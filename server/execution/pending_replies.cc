@@ -6,6 +6,7 @@
 
 #include "server/execution/forwarding.h"
 #include "server/process/error_table.h"
+#include "server/scripting/script_engine.h"
 #include "server/shard/commands/record_committer.h"
 #include "server/shard/quorums/shard_quorums.h"
 
@@ -327,6 +328,7 @@ void PendingReplies::send(Shard& shard, Reply& reply) {
 // A deposed leader leaves a call, or the end of a transaction, to the next leader.
 void PendingReplies::end_without_commit(Shard& shard, Reply& reply, ReplyFate fate) {
   const ReplyGate& gate = reply.completion.gate;
+  host_.turn.scripts().reset_variables();  // the request may have called a function, and may run again
   const Task* const task = gate.term != 0 ? reply.task.get() : nullptr;
   if (task != nullptr && task->is_ticketed_call()) {
     release_queue(shard, reply);

@@ -74,10 +74,12 @@ CommandResult TransactionRunner::run() {
   const auto evaluate = [&] { run_checked(*unchanged ? flags_to_check(task_) : 0, run_or_abort); };
   if (const Result<Outcome> outcome = attempt(flags, evaluate); !outcome || *outcome != Outcome::kDone) {
     shard_transaction_.discard();
+    undo_function_calls();
     discard_replies();
     return outcome ? CommandResult(*outcome) : fail(std::string(kExecAbortPrefix) + outcome.error().message);
   }
   Result<CommandResult> result = shard_transaction_.commit();
+  if (!result || !result->replied()) undo_function_calls();
   if (!result) return fail(result.error().message);
   if (!result->replied()) discard_replies();
   return std::move(*result);
@@ -112,9 +114,14 @@ Result<Outcome> TransactionRunner::attempt(uint32_t flags, absl::FunctionRef<voi
     outcome = host_.turn.scripts().attempt(task_.state, {shard_.id(), run_command, reach}, evaluate);
   }
   if (is_large_ && outcome && *outcome == Outcome::kDone) outcome = Outcome::kSpan;
-  if (!cold.end(outcome && *outcome == Outcome::kDone)) return outcome;
+  const bool keeps_attempt = (flags & kScripting) != 0 && host_.turn.scripts().function_calls().lacks_checkpoint();
+  if (!cold.end(outcome && *outcome == Outcome::kDone && !keeps_attempt)) return outcome;
   task_.state.reset();
   return Outcome::kFetch;
+}
+
+void TransactionRunner::undo_function_calls() {
+  if ((task_.flags() & kScripting) != 0) host_.turn.scripts().function_calls().undo();
 }
 
 void TransactionRunner::discard_replies() {

@@ -38,6 +38,7 @@ class TransactionRunner {
   void account(const Call& call, int64_t elapsed_ns, size_t reply_start);
   void run_commands();
   bool may_restart_with_locks();
+  void undo_function_calls();
   void discard_replies();
   CommandResult fail(const std::string& error);
 

@@ -35,7 +35,8 @@ Outcome fcall(Call& call) {
   if (!keys) return reply_error(call, "ERR Bad number of keys provided");
   if (!check_key_count(call, *keys)) return Outcome::kDone;
   call.scripts->function_called(call);
-  call.scripts->interpreter().run(function->second, call, *keys, call.scripts->shard());
+  call.scripts->interpreter().run_function(**library, function->second, call, *keys, call.scripts->shard(),
+                                           call.scripts->function_calls());
   call.scripts->function_returned();
   return Outcome::kDone;
 }

@@ -1,6 +1,9 @@
 #include "server/scripting/interpreter.h"
 
+#include <algorithm>
+
 #include "server/process/error_table.h"
+#include "server/scripting/library_variables.h"
 #include "server/scripting/lua/lua_values.h"
 #include "server/scripting/reply_conversion.h"
 
@@ -18,6 +21,17 @@ void clear_script_arguments(lua_State* lua) {
 
 Interpreter::Interpreter(ScriptHost& host) : gateway_(host) {
   CHECK(sandbox_.protect([this](lua_State* lua) { open_redis(lua, binding_); }).ok());
+}
+
+// Replacing the interpreter is the quickest way to free a stopped script's memory, but it resets all variables.
+bool Interpreter::prepare_for_reuse() {
+  const auto has_variables = [](const auto& each) { return each.second.orders->calls > 0; };
+  if (sandbox_.exceeded() != Exceeded::kNothing && std::ranges::any_of(libraries_, has_variables)) sandbox_.recover();
+  return compilations_ < kMaxCompilations && sandbox_.prepare_for_reuse();
+}
+
+void Interpreter::reset_variables() {
+  for (const auto& [sha, library] : libraries_) library.orders->must_reload |= library.orders->calls > 0;
 }
 
 // Returns a reference in the registry, which lasts as long as the sandbox.
@@ -46,7 +60,7 @@ Result<const Callable*> Interpreter::script(std::string_view sha, Source source)
 
 Result<const Library*> Interpreter::library(std::string_view sha, Source source) {
   const auto found = libraries_.find(absl::string_view(sha.data(), sha.size()));
-  if (found != libraries_.end()) return &found->second;
+  if (found != libraries_.end() && !found->second.orders->must_reload) return &found->second;
   return load_library(std::string(source()));
 }
 
@@ -60,7 +74,13 @@ Result<const Library*> Interpreter::load_library(std::string_view source) {
   const Result<> ran = sandbox_.protect([&](lua_State* lua) {
     clear_script_arguments(lua);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, *reference);
+    luaL_unref(lua, LUA_REGISTRYINDEX, *reference);
+    loaded.assigns_upvalues = assigns_upvalues(lua);
     lua_call(lua, 0, 0);
+    if (const auto earlier = libraries_.find(loaded.sha); earlier != libraries_.end() && !loaded.functions.empty()) {
+      const Sandbox::Uninterrupted uninterrupted(sandbox_);
+      release_library(lua, earlier->second);
+    }
   });
   binding_ = {};
   if (!ran) return script_error("Error registering functions: " + ran.error().message);
@@ -69,7 +89,13 @@ Result<const Library*> Interpreter::load_library(std::string_view source) {
   return &(cached = std::move(loaded));
 }
 
-void Interpreter::run(const Callable& callable, Call& call, size_t keys, const ScriptShard& shard) {
+void Interpreter::run_function(const Library& library, const Callable& function, Call& call, size_t keys,
+                               const ScriptShard& shard, FunctionCalls& calls) {
+  run(function, call, keys, shard, [&](lua_State* lua) { checkpoint_variables(lua, library, function, calls); });
+}
+
+void Interpreter::run(const Callable& callable, Call& call, size_t keys, const ScriptShard& shard,
+                      absl::FunctionRef<void(lua_State*)> prepare) {
   const bool command_writes = (call.spec->flags & kWrite) != 0;
   const bool script_writes = (callable.flags.value_or(0) & kNoWrites) == 0;
   if (callable.flags && script_writes && !command_writes)
@@ -85,6 +111,7 @@ void Interpreter::run(const Callable& callable, Call& call, size_t keys, const S
     sandbox_.seed_random(static_cast<uint32_t>(random.below(UINT32_MAX)));
   const size_t reply_start = call.reply().position();
   const Result<> ran = sandbox_.protect([&](lua_State* lua) {
+    prepare(lua);
     lua_rawgeti(lua, LUA_REGISTRYINDEX, callable.reference);
     push_list(lua, call.args.subspan(3, keys));
     push_list(lua, call.args.subspan(3 + keys));

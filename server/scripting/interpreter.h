@@ -18,7 +18,7 @@ class Interpreter {
 
   Sandbox& sandbox() { return sandbox_; }
   // False: the interpreter must be replaced.
-  bool prepare_for_reuse() { return compilations_ < kMaxCompilations && sandbox_.prepare_for_reuse(); }
+  bool prepare_for_reuse();
 
   // These ask for the source only if it is not compiled yet. Errors are ready to be replied.
   Result<const Callable*> script(std::string_view sha, Source source);
@@ -26,13 +26,22 @@ class Interpreter {
   // Runs the library's code even if it has run before, which resets its local variables.
   Result<const Library*> load_library(std::string_view source);
 
-  // Runs an EVAL or FCALL whose first `keys` arguments are keys, and writes its reply.
-  void run(const Callable& callable, Call& call, size_t keys, const ScriptShard& shard);
+  // Has each library whose variables may have changed start again at its next call.
+  void reset_variables();
+
+  // These two run an EVAL or FCALL whose first `keys` arguments are keys, and write its reply.
+  void run(const Callable& script, Call& call, size_t keys, const ScriptShard& shard) {
+    run(script, call, keys, shard, [](lua_State*) {});
+  }
+  void run_function(const Library& library, const Callable& function, Call& call, size_t keys, const ScriptShard& shard,
+                    FunctionCalls& calls);
 
  private:
   static constexpr size_t kMaxCompilations = 10'000;
 
   Result<int> compile(std::string_view source, const char* chunk_name, std::string_view error_prefix);
+  void run(const Callable& callable, Call& call, size_t keys, const ScriptShard& shard,
+           absl::FunctionRef<void(lua_State*)> prepare);
 
   CommandGateway gateway_;
   RedisBinding binding_;

@@ -38,6 +38,7 @@ Result<> PausingScript::run(Call& call, const ScriptShard& shard, absl::Function
                                        .node_memory = limits.node_memory,
                                        .claim = &host_.script_claim()},
                                       evaluate);
+  host_.function_calls().take_from(own_->function_calls());
   if (progress_ && progress_->killed) return script_killed_error();
   if (exceeded == Exceeded::kTime) return script_time_error(limit_ms_);
   if (exceeded == Exceeded::kMemory) return script_memory_error();

@@ -21,6 +21,8 @@ class PausingHost {
   virtual bool give_way() = 0;
   // It lasts through all attempts of the request.
   virtual scripting::ScriptClaim& script_claim() = 0;
+  // Those of the current attempt.
+  virtual scripting::FunctionCalls& function_calls() = 0;
   // Aborts the transaction, which starts again when its claim waits no more.
   virtual void wait_for_claim() = 0;
 

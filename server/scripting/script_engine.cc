@@ -37,13 +37,20 @@ ScriptEngine::~ScriptEngine() = default;
 
 Result<Outcome> ScriptEngine::attempt(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
                                       absl::FunctionRef<void()> evaluate) {
+  function_calls_.keep();
   Result<Outcome> outcome = run_if_due(state, shard, evaluate);
+  if (!outcome || *outcome != Outcome::kDone) function_calls_.undo();
   if (outcome && *outcome == Outcome::kAgain) {
     progress_of(state);
   } else {
     state.reset();
   }
   return outcome;
+}
+
+void ScriptEngine::reset_variables() {
+  if (interpreter_) interpreter_->reset_variables();
+  for (const auto& idle : idle_engines_) idle->reset_variables();
 }
 
 std::unique_ptr<CommandState> ScriptEngine::restarting_state() {

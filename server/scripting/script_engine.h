@@ -11,6 +11,7 @@
 #include <vector>
 
 #include "base/result.h"
+#include "server/scripting/function_calls.h"
 #include "server/scripting/script_host.h"
 #include "server/scripting/script_limits.h"
 #include "server/scripting/script_memory.h"
@@ -65,6 +66,14 @@ class ScriptEngine {
   Result<Outcome> attempt(std::unique_ptr<CommandState>& state, const ScriptShard& shard,
                           absl::FunctionRef<void()> evaluate);
 
+  // Those of the last attempt(). The next one keeps their changes, unless the caller has undone or taken them.
+  // After run(), the caller must take them.
+  scripting::FunctionCalls& function_calls() { return function_calls_; }
+  // For an attempt that turns out to be lost when nobody has its calls any more.
+  void reset_variables();
+  // Whether an attempt is running that should rather wait for the disk than be abandoned.
+  bool is_costly_to_abandon() const { return shard_ != nullptr && function_calls_.lacks_checkpoint(); }
+
   // A `state` for attempt() with which a long script restarts instead of pausing.
   static std::unique_ptr<CommandState> restarting_state();
 
@@ -106,6 +115,7 @@ class ScriptEngine {
   Limits limits_;
   std::unique_ptr<scripting::Interpreter> interpreter_;  // created on demand
   const ScriptShard* shard_ = nullptr;
+  scripting::FunctionCalls function_calls_;
   // In this iteration: by new scripts, and by those that have waited. Separate budgets keep either from starving.
   std::array<int64_t, 2> used_ms_ = {};
   int64_t retry_at_ms_ = 0;

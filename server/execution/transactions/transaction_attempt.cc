@@ -78,6 +78,7 @@ void TransactionAttempt::run_program() {
     if (is_mutant(TransactionMutant::kIgnoresTimeWindows)) window = {};
     if (!window.empty() || !supports(home_.protocol_version(), Capability::kTimeWindows))
       return commit(*branch, program.refusal());
+    function_calls_.undo();
     if (!prepare_rerun(window)) return retry();
   }
 }
@@ -235,6 +236,8 @@ void TransactionAttempt::advance() {
   has_yielded_ = false;
   if (!fiber_.ended() && !coordinator_.awaits_replies()) fiber_.resume();
   if (coordinator_.phase() == Coordinator::Phase::kPublishing) publish();
+  if (coordinator_.phase() == Coordinator::Phase::kDone)
+    coordinator_.ending() == Coordinator::Ending::kCommitted ? function_calls_.keep() : function_calls_.undo();
   if (requests_[0]->task->trace) trace_phase();
   for (Coordinator::Message& message : coordinator_.take_messages()) send(std::move(message));
 }

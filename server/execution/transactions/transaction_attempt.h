@@ -59,6 +59,7 @@ class TransactionAttempt final : private ProgramHost {
   void extend_deadline() override;
   bool give_way() override;
   scripting::ScriptClaim& script_claim() override { return requests_[0]->script_claim; }
+  scripting::FunctionCalls& function_calls() override { return function_calls_; }
   void wait_for_claim() override;
   void retry() override;
   void add_events(uint32_t position, std::string events) override {
@@ -87,6 +88,7 @@ class TransactionAttempt final : private ProgramHost {
   Coordinator coordinator_;
   std::vector<Event> logged_events_;  // of a run with receipts
   std::unique_ptr<OpenBranch> open_home_;
+  scripting::FunctionCalls function_calls_;
   int64_t started_ms_;                     // monotonic; when the timestamp was taken
   std::shared_ptr<const bool> delivered_;  // the run's events
   int64_t delivery_deadline_ms_ = 0;

@@ -9,14 +9,14 @@ constexpr const char* kReadonlyMessage = "Attempt to modify a readonly table";
 
 int reject_assignment(lua_State* lua) { return luaL_error(lua, "%s", kReadonlyMessage); }
 
-bool first_argument_is_proxy(lua_State* lua) {
-  if (luaL_getmetafield(lua, 1, "__newindex") == 0) return false;
+}  // namespace
+
+bool is_readonly(lua_State* lua, int index) {
+  if (luaL_getmetafield(lua, index, "__newindex") == 0) return false;
   const bool proxy = lua_tocfunction(lua, -1) == reject_assignment;
   lua_pop(lua, 1);
   return proxy;
 }
-
-}  // namespace
 
 void make_readonly(lua_State* lua) {
   wrap_in_table(lua, "__index");
@@ -30,13 +30,13 @@ void make_readonly(lua_State* lua) {
 }
 
 void check_writable(lua_State* lua) {
-  if (!first_argument_is_proxy(lua)) return;
+  if (!is_readonly(lua, 1)) return;
   lua_pushstring(lua, kReadonlyMessage);
   lua_error(lua);
 }
 
 void unwrap_readonly(lua_State* lua) {
-  if (first_argument_is_proxy(lua) && luaL_getmetafield(lua, 1, "__index") != 0) lua_replace(lua, 1);
+  if (is_readonly(lua, 1) && luaL_getmetafield(lua, 1, "__index") != 0) lua_replace(lua, 1);
 }
 
 }  // namespace capstan::scripting

@@ -8,6 +8,7 @@ namespace capstan::scripting {
 
 // Replaces the table on top of the stack by its proxy.
 void make_readonly(lua_State* lua);
+bool is_readonly(lua_State* lua, int index);
 
 // Raises an error if the first argument is a proxy.
 void check_writable(lua_State* lua);

@@ -263,10 +263,22 @@ bool Sandbox::prepare_for_reuse() {
   const size_t most_retained = std::min(limits_.memory_bytes / 4, limits_.retained_bytes);
   const size_t tolerated_garbage = std::min(kToleratedGarbageBytes, most_retained / 4);
   if (used_bytes_ <= std::min(2 * live_bytes_ + tolerated_garbage, 2 * most_retained)) return true;
-  limits_ = {};
+  return collect_garbage() && live_bytes_ <= most_retained;
+}
+
+// Other requests may be waiting for the script's memory.
+void Sandbox::recover() {
+  if (exceeded_ != Exceeded::kTime && exceeded_ != Exceeded::kPostponed && exceeded_ != Exceeded::kCrowdedOut) return;
+  exceeded_ = Exceeded::kNothing;
+  if (!collect_garbage()) exceeded_ = Exceeded::kMemory;
+}
+
+bool Sandbox::collect_garbage() {
+  const Limits limits = std::exchange(limits_, {});
   const Result<> collected = protect([](lua_State* lua) { lua_gc(lua, LUA_GCCOLLECT, 0); });
+  limits_ = {.memory_bytes = limits.memory_bytes, .retained_bytes = limits.retained_bytes};
   live_bytes_ = used_bytes_;
-  return collected && live_bytes_ <= most_retained;
+  return collected.ok();
 }
 
 // --- running code

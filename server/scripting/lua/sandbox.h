@@ -59,10 +59,12 @@ class Sandbox {
   // For a command that the script calls. A longer reply is dropped, and refuse_reply() must follow.
   size_t max_reply_bytes() const;
   void refuse_reply();
-  // A script cannot catch an exceeded limit. The sandbox runs nothing afterwards, and must be replaced.
+  // A script cannot catch an exceeded limit. The sandbox runs nothing afterwards, unless it can recover().
   Exceeded exceeded() const { return exceeded_; }
   // Call it between scripts. It collects garbage if there is much. False: the sandbox must be replaced.
   bool prepare_for_reuse();
+  // Call it before that to keep the sandbox of a script that was stopped for lack of time or of the node's memory.
+  void recover();
 
   // All use of the state goes through here. A Lua error becomes the text of an error reply.
   Result<> protect(absl::FunctionRef<void(lua_State*)> body);
@@ -109,6 +111,7 @@ class Sandbox {
   void check_allocation(size_t bytes);
   void check_limits(size_t more_bytes, size_t outside_bytes = 0);
   void check_memory_rules(uint64_t needed_bytes);
+  bool collect_garbage();
   void seal_globals();
 
   Limits limits_;

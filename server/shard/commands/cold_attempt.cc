@@ -70,9 +70,9 @@ void ColdAttempt::note_nested_miss() {
   evaluation_.reports().drop();
 }
 
-bool ColdAttempt::close(bool is_complete) {
+bool ColdAttempt::close(bool checks_join) {
   has_new_miss_ = false;
-  if (is_complete && missed_.empty()) add_pages_of_join(missed_);
+  if (checks_join && missed_.empty()) add_pages_of_join(missed_);
   if (missed_.empty()) {
     evaluation_.reports().release();
     return false;

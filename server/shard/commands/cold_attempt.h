@@ -57,11 +57,11 @@ class ColdAttempt {
   void note_nested_miss();
   // Whether there was a miss since the last call.
   bool take_miss() { return std::exchange(has_new_miss_, false); }
-  // `is_complete`: the record is about to be proposed. Returns true if it has to be dropped instead, and the request
-  // run again after Shard::fetch().
-  bool end(bool is_complete) {
+  // `checks_join`: the record is about to be proposed, and its join should not wait for the disk either. Returns true
+  // if it has to be dropped, and the request run again after Shard::fetch().
+  bool end(bool checks_join) {
     evaluation_.random().unseed();
-    return is_open() && close(is_complete);
+    return is_open() && close(checks_join);
   }
 
  private:
@@ -75,7 +75,7 @@ class ColdAttempt {
   void allow_setting_aside(Call& call);
   Outcome set_aside_if_cold(Call& call, Outcome outcome, size_t reply_start);
   void open();
-  bool close(bool is_complete);
+  bool close(bool checks_join);
 
   ShardState& shard_;
   Evaluation& evaluation_;

@@ -23,6 +23,11 @@ void reply_objection(Call& call, const Objection& objection) {
   objection.first_reply ? call.reply().raw(objection.first_reply->reply) : call.reply().error(objection.error);
 }
 
+// Precondition: the call has been evaluated, and its effects are dropped.
+void undo_function_calls(Call& call) {
+  if ((call.spec->flags & kScripting) != 0) call.scripts->function_calls().undo();
+}
+
 // A reader of a single node's change feed must not get changes that a power failure can still take back.
 void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal) {
   if (journal.synced() >= journal.end()) return;
@@ -62,6 +67,7 @@ void hold_until_synced(CommandResult& result, const lmdb_store::Journal& journal
     return Outcome::kAgain;
   if (parts_.checks.any_active<kAfterCommand>({}) && hands_over(call, record.level, can_wait)) [[unlikely]] {
     call.reply().out().truncate(reply_start);
+    undo_function_calls(call);
     return Outcome::kAgain;
   }
   parts_.reads.count(call);
@@ -220,6 +226,7 @@ Outcome CommandRunner::evaluate(Call& call, OpenRecord& record) {
   if (!interrupted && call.state != nullptr && *call.state && (*call.state)->holds_locks()) call.state->reset();
   call.reply().out().truncate(reply_start);
   parts_.records.discard();
+  undo_function_calls(call);
   return Outcome::kWait;
 }
 
@@ -253,10 +260,11 @@ Outcome CommandRunner::evaluate_script(Call& call, OpenRecord& record) {
   const Result<Outcome> outcome = call.scripts->attempt(*call.state, shard, run_script);
   call.eval().rows().read_at_once(false);
   const bool is_complete = outcome && *outcome == Outcome::kDone;
-  const bool is_set_aside = parts_.cold.end(is_complete);
+  const bool is_set_aside = parts_.cold.end(is_complete && !call.scripts->function_calls().lacks_checkpoint());
   if (is_complete && !is_set_aside) return Outcome::kDone;
   call.reply().out().truncate(reply_start);
   record = parts_.records.begin(record.level, call.now_ms, record.by_write);  // drops the effects
+  undo_function_calls(call);
   if (is_set_aside) {
     call.state->reset();
     call.eval().rows().request_all(parts_.missing_rows.take());
@@ -286,8 +294,10 @@ Outcome CommandRunner::run_nested(Call& call) {
   if (call.from_script && parts_.notices.active() && (spec.flags & kReadonly) != 0)
     for_each_key(spec, call.args, [&](size_t i) { parts_.notices.read_by_script(call.args[i]); });
   const size_t reply_start = call.reply().position();
-  if (parts_.cold.is_open() && !parts_.cold.begin_nested(call)) [[unlikely]]
-    return Outcome::kFetch;
+  if (parts_.cold.is_open()) [[unlikely]] {
+    if (!parts_.cold.begin_nested(call)) return Outcome::kFetch;
+    if (call.from_script && call.scripts->is_costly_to_abandon()) call.may_set_aside = false;
+  }
   const Outcome outcome = parts_.lock_gate.active() ? parts_.lock_gate.run(spec, call) : run_data_command(spec, call);
   if (outcome == Outcome::kAgain) return outcome;
   if (outcome == Outcome::kFetch && call.may_set_aside) [[unlikely]] {
@@ -307,6 +317,7 @@ Outcome CommandRunner::run_nested(Call& call) {
 // Drops the effects. Returns false, and leaves no reply, if the request is only postponed.
 [[gnu::noinline]] bool CommandRunner::refuses_stopped_request(Call& call, size_t reply_start) {
   const bool is_postponed = call.eval().memory().is_postponed();
+  undo_function_calls(call);
   call.reply().out().truncate(reply_start);
   if (!is_postponed) call.reply().error(call.eval().memory().error());
   if (call.state != nullptr && *call.state && dynamic_cast<Awaited*>(call.state->get()) == nullptr) call.state->reset();
@@ -329,6 +340,7 @@ Outcome CommandRunner::run_nested(Call& call) {
   // A single node answers a read although it cannot remove the expired keys, which stay hidden. A leader must not,
   // because the next leader's clock may be behind.
   if (!record.by_write && call.once == nullptr && !parts_.shard.member) return;
+  undo_function_calls(call);
   call.reply().out().truncate(reply_start);
   call.reply().error(proposal_error_reply(error));
   const bool too_large = error.code == ErrorCode::kInvalid && call.eval().damage() == Damage::kNone;

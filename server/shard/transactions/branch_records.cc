@@ -93,6 +93,7 @@ BranchRecords::Step BranchRecords::finish(const OpenRecord& record, BranchReply:
 
 // Pending state does not show the weak writes that survive the record, so nobody may read it.
 BranchRecords::Step BranchRecords::end_committed(Branch& branch, const OpenRecord& record) {
+  branch.function_calls.keep();
   const Record& built = evaluation_.effects().record();
   if (record.proposed && !built.evaluated->seen.empty()) {
     table_.erase_when_applied(branch, built.dot.number);
@@ -114,6 +115,7 @@ BranchRecords::Step BranchRecords::confirmed(BranchReply::Status status) {
 BranchRecords::Step BranchRecords::confirm_reader(Branch& branch, int64_t now_ms) {
   const OpenRecord record = resume(branch, now_ms);
   if (!evaluation_.effects().empty()) records_.discard();  // a standby removes no expired key
+  branch.function_calls.keep();
   table_.erase(branch);
   return finish(record, ReplyStatus::kCommitted);
 }

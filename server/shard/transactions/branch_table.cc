@@ -29,6 +29,7 @@ void Branch::rerun_at(Hlc requested, Hlc own) {
   progress = {};
   bulk_writes = {};
   writes.reset();
+  function_calls.undo();
   arguments.clear();
   argument_bytes = 0;
   locked_effects = 0;

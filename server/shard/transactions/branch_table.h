@@ -9,6 +9,7 @@
 #include <optional>
 #include <vector>
 
+#include "server/scripting/function_calls.h"
 #include "server/shard/commands/record_observers.h"
 #include "server/shard/lock_gate.h"
 #include "server/shard/transactions/branch_bulk_writes.h"
@@ -86,6 +87,7 @@ struct Branch {
   uint64_t seen_index = 0;                       // the last record of log R that was applied when it saw them
   size_t locked_effects = 0;                     // so many of the write set's keys are known to have an exclusive lock
   absl::flat_hash_set<std::string_view> guests;  // of the command that runs
+  scripting::FunctionCalls function_calls;       // they are undone unless the branch commits
 
   // --- work in slices (BranchWork)
   CallProgress progress;

@@ -30,6 +30,7 @@ Outcome run_in_branch(OpenBranch& open, Call& call, const BranchCall& sent, Shar
   const ScriptReach reach = script_reach(open.evaluation(), call.spec->is(kInvokesScript), false);
   const Result<Outcome> attempted =
       call.scripts->attempt(state, {shard, run_command, reach}, [&] { outcome = open.run(call); });
+  open.branch().function_calls.take_from(call.scripts->function_calls());
   return attempted && *attempted == Outcome::kDone ? outcome : Outcome::kWait;
 }
 
