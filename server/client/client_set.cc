@@ -127,20 +127,24 @@ void ClientSet::resume_connections() {
   }
 }
 
-void ClientSet::send(lmdb_store::Position written, bool needs_sync) {
+bool ClientSet::send(lmdb_store::Position written, bool needs_sync, uint64_t next_round) {
+  bool needs_round = false;
   // send() may list connections again (never for this turn's replies): by index.
   for (size_t i = 0; i < with_output_.size(); ++i) {
     Connection& connection = *with_output_[i];
     connection.listed = false;
-    if (needs_sync) {
+    const bool awaits_round = connection.take_sync_request();
+    if (needs_sync || awaits_round) {
+      needs_round |= awaits_round;
       if (!connection.holding()) holding_.push_back(&connection);
-      connection.hold(written);
+      connection.hold({needs_sync ? written : 0, awaits_round ? next_round : 0});
     }
     connection.send();
   }
   with_output_.clear();
   eviction_.enforce_hard_limit();
   host_.pubsub().fan_out().begin_turn();
+  return needs_round;
 }
 
 void ClientSet::retire(Connection& connection) {
@@ -197,7 +201,7 @@ void ClientSet::stop_accepting() {
   });
 }
 
-void ClientSet::release(lmdb_store::Position synced) {
+void ClientSet::release(SyncPoint synced) {
   std::erase_if(holding_, [synced](Connection* connection) { return connection->release(synced); });
 }
 

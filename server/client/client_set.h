@@ -74,10 +74,11 @@ class ClientSet {
   // --- for the event loop, in this order
   void process_received();
   void resume_connections();
-  // Sends the held output that needed the journal synced up to this position.
-  void release(lmdb_store::Position synced);
-  // Sends the new output; with `needs_sync`, holds it until release(written).
-  void send(lmdb_store::Position written, bool needs_sync);
+  // Sends the held output that needed the journals synced up to this point.
+  void release(SyncPoint synced);
+  // Sends the new output. With `needs_sync`, it holds all of it until the journal is synced up to `written`. Returns
+  // true if a connection has asked for a sync of all journals, and so waits for `next_round`.
+  bool send(lmdb_store::Position written, bool needs_sync, uint64_t next_round);
   bool has_work() const;
   void free_retired();
   // Several times a second: ends an expired pause, and enforces idle timeouts and memory limits.

@@ -321,6 +321,38 @@ Consistency CommandChecks::level_of_transaction(const Session& session, const Re
   return level;
 }
 
+// A restore syncs at its end.
+bool CommandChecks::syncs_named_writes(uint32_t flags) const {
+  const Settings& settings = host_.settings();
+  return (flags & (kWrite | kChangeFeed)) == kWrite && !settings.cluster &&
+         settings.append_fsync == Fsync::kEverySecond;
+}
+
+// Whether the connection, its login or a key pattern names STRONG. The server's default level does not count.
+bool CommandChecks::is_strong_by_rule(const Session& session, const CommandSpec& spec,
+                                      std::span<const std::string_view> words) const {
+  const auto is_strong = [](const Consistency* named) { return named != nullptr && named->level == Level::kStrong; };
+  if (session.has(kOwnLevel)) return is_strong(&session.consistency);
+  bool found = is_strong(session.user_level);
+  if (const LevelPolicy& policy = host_.settings().levels; !found && policy.has_patterns())
+    for_each_key(spec, words, [&](size_t key) { found = found || is_strong(policy.match(words[key])); });
+  return found;
+}
+
+// An import syncs at its end.
+bool CommandChecks::awaits_sync(const Session& session, const Request& request) const {
+  if (request.consistency.level != Level::kStrong || request.consistency.importer != 0 ||
+      !syncs_named_writes(flags_of(session, *request.spec)))
+    return false;
+  if (!request.spec->is(kRunsTransaction))
+    return request.own_level || is_strong_by_rule(session, *request.spec, request.words);
+  const std::optional<Consistency>& named = session.queue_named_level;
+  if (request.own_level || (named && named->level == Level::kStrong)) return true;
+  return !session.multi_named_level && std::ranges::any_of(session.queue, [&](const TransactionCommand& queued) {
+    return is_strong_by_rule(session, *queued.spec, queued.arguments.words());
+  });
+}
+
 void CommandChecks::note_weak_use(const Session& session, const CommandSpec& spec,
                                   std::span<const std::string_view> words, Level level) {
   if (spec.is(kRunsTransaction) && !session.queue_named_level) {

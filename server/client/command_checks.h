@@ -42,6 +42,13 @@ class CommandChecks {
 
   Consistency level_of(const Session& session, const Request& request) const;
   Consistency level_of_transaction(const Session& session, const Request& exec) const;
+  // Whether the request is a write on a single node, and its reply has to wait for a sync although `appendfsync` is
+  // `everysec`. Precondition: the request has its level, before any promotion to STRONG.
+  bool awaits_sync(const Session& session, const Request& request) const;
+  // The same for a command whose level is STRONG, if no key pattern decides that.
+  bool awaits_sync(const Session& session, const CommandSpec& spec, bool has_own_level) const {
+    return (has_own_level || session.has(kOwnLevel) || session.user_level != nullptr) && syncs_named_writes(spec.flags);
+  }
   // The command's flags; of EXEC, together with those of the queued commands.
   static uint32_t flags_of(const Session& session, const CommandSpec& spec);
   static bool involves(const Session& session, const CommandSpec& spec, uint32_t flags) {
@@ -56,6 +63,9 @@ class CommandChecks {
   void reject_as_too_large(Connection& connection, const RequestSize& size);
 
  private:
+  bool syncs_named_writes(uint32_t flags) const;
+  bool is_strong_by_rule(const Session& session, const CommandSpec& spec,
+                         std::span<const std::string_view> words) const;
   Next strip_prefix(Connection& connection, Request& request);
   Next strip_trailing(Connection& connection, Request& request);
   Next check_misplaced_level(Connection& connection, const Request& request);

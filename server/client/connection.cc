@@ -573,20 +573,20 @@ void Connection::want_writes(bool wanted) {
   CHECK((wanted ? event_add(write_event_, nullptr) : event_del(write_event_)) == 0);
 }
 
-void Connection::hold(lmdb_store::Position position) {
+void Connection::hold(SyncPoint point) {
   const uint64_t end = sent_ + output_.size();
   if (held_.empty()) released_ = sent_;
-  if (held_.empty() || held_.back().end < end) held_.push_back({position, end});
+  if (held_.empty() || held_.back().end < end) held_.push_back({point, end});
 }
 
-bool Connection::release(lmdb_store::Position synced) {
-  const auto waiting = std::ranges::find_if(held_, [synced](const Held& h) { return h.position > synced; });
+bool Connection::release(SyncPoint synced) {
+  const auto waiting = std::ranges::find_if(held_, [synced](const Held& h) { return !synced.covers(h.point); });
   if (waiting == held_.begin()) return false;
   released_ = (waiting - 1)->end;
   // While something is held, no more than what was released leaves: the output may have got replies of this turn.
   send();
   held_.erase(held_.begin(), waiting);
-  // What came behind it in turns that needed no sync (appendfsync was changed) has waited for it, too.
+  // What came behind it in turns that needed no sync has waited for it, too.
   if (held_.empty() && !output_.empty()) host_.clients().list_output(*this);
   return held_.empty();
 }

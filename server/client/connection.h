@@ -35,6 +35,14 @@
 
 namespace capstan {
 
+// How far a node's journals are synced, as one worker sees it.
+struct SyncPoint {
+  lmdb_store::Position position = 0;  // in the worker's own journal
+  uint64_t round = 0;                 // of the worker's requests to sync all journals
+
+  bool covers(const SyncPoint& other) const { return position >= other.position && round >= other.round; }
+};
+
 // The rest of EXEC when its queue holds commands that need no shard: they run here, in order, after the shard part.
 struct FinishingTransaction;
 
@@ -119,10 +127,18 @@ class Connection {
   // --- sending
   // Sends what may leave. Called once per turn for a connection with new output.
   void send();
-  // What is in the output now may leave only when the journal is synced up to `position`.
-  void hold(lmdb_store::Position position);
-  // The journal is synced up to here. True if nothing is held any more.
-  bool release(lmdb_store::Position synced);
+  // What is in the output now may leave only when the journals are synced up to `point`.
+  void hold(SyncPoint point);
+  // True if nothing is held any more.
+  bool release(SyncPoint synced);
+  // The reply to the next command may leave only when all journals of the node are synced.
+  void sync_before_next_reply() { synced_places_end_ = next_place() + 1; }
+  // Whether the output may have such a reply. Call it once before each send().
+  bool take_sync_request() {
+    const bool is_requested = synced_places_end_ != 0;
+    if (is_requested && (outstanding() == 0 || first_place_ >= synced_places_end_)) synced_places_end_ = 0;
+    return is_requested;
+  }
   bool has_output() const { return !output_.empty(); }
   // Replies that wait to be sent, those behind an outstanding one included.
   size_t output_bytes() const { return output_.size() + place_bytes_; }
@@ -199,7 +215,7 @@ class Connection {
     PendingOperation operation;
   };
   struct Held {
-    lmdb_store::Position position;
+    SyncPoint point;
     uint64_t end;  // in bytes ever put out
   };
   static constexpr size_t kMaxOutstandingBytes = 1 << 20;
@@ -295,7 +311,8 @@ class Connection {
   bool write_awaits_errors_ = false;
   size_t request_bytes_ = 0;  // received since replies were last sent
 
-  uint64_t sent_ = 0;  // bytes ever sent
+  uint64_t sent_ = 0;               // bytes ever sent
+  uint64_t synced_places_end_ = 0;  // 0: no reply has asked for a sync
   std::vector<Held> held_;
   uint64_t released_ = 0;  // while anything is held: bytes up to here may leave
   int64_t over_soft_limit_since_ms_ = 0;

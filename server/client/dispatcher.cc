@@ -240,6 +240,8 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
     return run_slowly(connection);
   if (consistency.level != Level::kStrong && (spec.flags & (kWrite | kBlocking)) != 0 && !parsed.level)
     checks_.note_weak_use(connection.session, spec, parsed.command, consistency.level);
+  if (consistency.level == Level::kStrong && checks_.awaits_sync(connection.session, spec, parsed.level.has_value()))
+    connection.sync_before_next_reply();
   if (!host_.executor().runs_at_once(*parsed.shard, spec, consistency, connection.session.id) ||
       consistency.read.is_set()) [[unlikely]] {
     return run_not_at_once(connection, parsed, consistency);
@@ -466,9 +468,11 @@ bool Dispatcher::route(Connection& connection, Request& request) {
     gives_up ? checks_.reject(connection, kSlotsMovingError, &spec) : session.set(kPostponed);
     return gives_up;
   }
+  const bool awaits_sync = checks_.awaits_sync(session, request);
   const bool is_promoted =
       found && found->spans && std::exchange(request.consistency.level, Level::kStrong) != Level::kStrong;
   if (!admit(connection, request, found ? &*found : nullptr)) return false;
+  if (awaits_sync) connection.sync_before_next_reply();
   if (is_promoted) ++host_.figures()["transaction_weak_requests"];
   if (request.consistency.level != Level::kStrong && !request.own_level)
     checks_.note_weak_use(session, spec, request.words, request.consistency.level);

@@ -72,7 +72,7 @@ struct OneWorker {
     CHECK(journal->write().ok() && journal->sync().ok());
     host.executor().journal_advanced();
     host.executor().follow_map();
-    host.clients().send(0, false);
+    host.clients().send(0, false, 1);
     host.executor().turn(wall_ms());
     host.turn().end();
   }

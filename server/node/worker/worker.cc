@@ -106,7 +106,7 @@ int64_t Worker::end_turn() {
   serve_sync_waiters();
   release_held();
   stats().operations().end_turn(journal_->written(), journal_->synced(), needs_sync);
-  clients().send(journal_->written(), needs_sync);
+  if (clients().send(journal_->written(), needs_sync, started_rounds_ + 1)) start_sync_round();
   host_.mailbox().send(journal_->written(), needs_sync);
   more_to_do_ |= executor().turn(now_ms());
   // What background work has to say to other workers leaves in the next turn.
@@ -218,7 +218,7 @@ bool Worker::make_durable() {
 
 void Worker::release_held() {
   const lmdb_store::Position synced = journal_->synced();
-  clients().release(synced);
+  clients().release({synced, synced_rounds_});
   host_.mailbox().release(synced);
 }
 
@@ -237,6 +237,19 @@ void Worker::serve_sync_waiters() {
     sync_waiters_.pop_front();
     done(*this);
   }
+}
+
+// A write may lie in any worker's journal, and so may the writes that it has read. The syncs run on the journals' own
+// threads, so only the connections that have asked for the round wait.
+void Worker::start_sync_round() {
+  const auto left = std::make_shared<unsigned>(node_.workers());  // only this worker's thread uses it
+  const auto count = [left, round = ++started_rounds_](Worker& origin) {
+    if (--*left == 0) origin.synced_rounds_ = std::max(origin.synced_rounds_, round);
+  };
+  const auto report = [count, origin = index()](Worker& worker) {
+    worker.index() == origin ? count(worker) : worker.post(origin, count);
+  };
+  post_to_all([report](Worker& worker) { worker.when_synced(report); });
 }
 
 void Worker::fail_stop(const Error& error) {

@@ -128,6 +128,7 @@ class Worker {
   void flush_to_peers();
   void release_held();
   void serve_sync_waiters();
+  void start_sync_round();
   void close_shards();
   [[noreturn]] void fail_stop(const Error& error);
 
@@ -147,6 +148,8 @@ class Worker {
   const std::unique_ptr<CopyInstaller> copy_installer_;
 
   std::deque<SyncWaiter> sync_waiters_;
+  uint64_t started_rounds_ = 0;  // see SyncPoint::round
+  uint64_t synced_rounds_ = 0;
   bool votes_ = false;  // in all its shards' groups
   Callback retired_groups_;
 

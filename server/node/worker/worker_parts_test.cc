@@ -87,7 +87,7 @@ struct TwoHosts {
       host->receive_batches();
       host->clients().resume_connections();
       host->mailbox().run_posted();
-      host->clients().send(0, false);
+      host->clients().send(0, false, 1);
       host->mailbox().send(0, false);
       host->clients().free_retired();
     }
@@ -270,14 +270,14 @@ BOOST_FIXTURE_TEST_CASE(maxclients_counts_the_clients_of_all_workers, TwoHosts) 
 BOOST_FIXTURE_TEST_CASE(output_waits_for_the_sync_of_its_iteration, TwoHosts) {
   const TestClient client(first);
   client.connection->push("+one\r\n");
-  first.clients().send(10, true);
+  first.clients().send(10, true, 1);
   client.connection->push("+two\r\n");
-  first.clients().send(20, true);
-  first.clients().release(9);
+  first.clients().send(20, true, 1);
+  first.clients().release({9});
   BOOST_TEST(client.received() == "");
-  first.clients().release(19);
+  first.clients().release({19});
   BOOST_TEST(client.received() == "+one\r\n");
-  first.clients().release(20);
+  first.clients().release({20});
   BOOST_TEST(client.received() == "+two\r\n");
 }
 
