@@ -6,6 +6,7 @@
 #include "base/result.h"
 #include "server/backup/change_capture.h"
 #include "server/backup/change_log.h"
+#include "server/backup/change_watch.h"
 #include "server/backup/feed_control.h"
 #include "server/backup/feed_stats.h"
 #include "server/backup/target_guard.h"
@@ -20,11 +21,13 @@ class ChangeFeed {
 
   // Call it right after the keyspace has applied the record.
   void applied(const Record& record) {
+    watch_.applied(record);
     if (in_use()) [[unlikely]]
       note(record);
   }
   // Call it after recovery, and once per loop iteration.
   void turn(int64_t now_ms) {
+    if (keyspace_.meta().rebuilding()) watch_.note_change();  // a state transfer makes no records
     if (!in_use()) return;
     maintain(now_ms);
     log_.turn(now_ms);
@@ -34,6 +37,7 @@ class ChangeFeed {
 
   bool read_only() const { return target_.read_only(); }
   const FeedControl& control() const { return control_; }
+  ChangeWatch& watch() { return watch_; }
   TargetGuard& target() { return target_; }
   // Whether a subscriber shows its transactions to a user, and so needs one for each command.
   bool has_user_reader() const { return has_user_reader_; }
@@ -72,6 +76,7 @@ class ChangeFeed {
   ChangeLog log_;
   FeedControl control_;
   TargetGuard target_;
+  ChangeWatch watch_;
   uint64_t control_digest_ = 0;
   uint64_t max_bytes_ = 0;  // of the log
   bool replaying_;          // the journal is being replayed up to the end of the log

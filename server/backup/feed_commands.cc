@@ -16,6 +16,7 @@
 #include "server/commands/data/common/help.h"
 #include "server/commands/data/common/slicing.h"
 #include "server/commands/data/dump/cut_over_notes.h"
+#include "server/eval/transaction_rows.h"
 
 namespace capstan::backup {
 namespace {
@@ -54,7 +55,18 @@ Outcome feed_note(Call& call) {
   return Outcome::kDone;
 }
 
+// A prepared transaction counts as a change, because other shards may have applied their parts.
+Outcome feed_version(Call& call) {
+  const auto is_prepared = [](const TransactionRowName& row) {
+    return row.kind == TransactionRowName::Kind::kPrepared;
+  };
+  if (std::ranges::any_of(transaction_rows(call.eval().keyspace()), is_prepared)) call.feed->watch().note_change();
+  call.reply().bulk(std::to_string(call.feed->watch().version()));
+  return Outcome::kDone;
+}
+
 Outcome feed_status(Call& call, FeedControl& control) {
+  if (call.args.size() == 4 && same_word(call.args[3], "version")) return feed_version(call);
   if (call.args.size() > 3) return feed_details(call, control);
   StatusReply reply{status_of(call, control)};
   const SlotTable& table = call.router->table();
@@ -206,7 +218,7 @@ constexpr CommandSpec kSubcommands[] = {
      .key_use = "RO ACCESS",
      .since = "capstan",
      .summary = "Returns a shard's size and role",
-     .syntax = "<shard:key> [DETAILS]",
+     .syntax = "<shard:key> [DETAILS|VERSION]",
      .all_keys = AllKeys::kReads},
     {.name = "subscribe",
      .arity = -6,

@@ -13,7 +13,7 @@ struct ExportArguments {
   bool stop = false;
 };
 
-// Returns the option --to, which all others need.
+// Returns the option --to, which most others need.
 CLI::Option* define_live_export(CLI::App& command, ExportArguments& arguments) {
   LiveExportOptions& live = arguments.live;
   CLI::Option* const to = add_nodes_option(command, "--to", arguments.target);
@@ -37,6 +37,8 @@ CLI::Option* define_live_export(CLI::App& command, ExportArguments& arguments) {
     mode->excludes(follow, replace, dry_run, "--skip-unsupported", "--buffer-mb", "--buffer-hours", "--load-percent");
   const std::vector<CLI::Option*> options = command.get_options();
   for (CLI::Option* const option : std::span(options).subspan(first)) option->needs(to);
+  for (const char* const name : {"--buffer-mb", "--buffer-hours", "--load-percent"})
+    command.get_option(name)->remove_needs(to);
   return to;
 }
 
@@ -44,7 +46,7 @@ CLI::Option* define_live_export(CLI::App& command, ExportArguments& arguments) {
 
 Action define_export(CLI::App& command) {
   const auto arguments = std::make_shared<ExportArguments>();
-  const Action to_file = define_file_export(command);
+  const Action to_file = define_file_export(command, arguments->live.read);
   command.add_flag("--skip-unsupported", arguments->live.skip_unsupported, "Leave out what the target cannot take");
   CLI::Option* const to = define_live_export(command, *arguments);
   command.callback([arguments, to, file = command.get_option("file")] {

@@ -235,7 +235,7 @@ def test_a_refusal_reaches_the_user(context):
         assert target.call("DBSIZE").value == 0
         source.terminate()
         error = attempt(context, "-p", nodes.confine(source).start().port, "export", path)["error"]
-        assert "ended the snapshot with an error: ERR request too large" in error and '"list"' in error, error
+        assert "ERR request too large" in error and '"list"' in error, error
 
 
 def test_a_string_that_is_larger_than_the_memory(context):

@@ -1,11 +1,14 @@
 // SYNC and REPLCONF, as far as `redis-cli --rdb` and capstan-admin export need them: all keys as one RDB file.
 //
-// Each key is exported as of one moment. A large key is read in pieces into a temporary file, because bytes that were
-// sent cannot be taken back. If it changes meanwhile, it is read again in a single command, or in pieces if it is
-// too large for that. A JSON document is one piece, unless that is refused. It is then read by its top-level members,
-// or else by ranges of its text.
-// The scan goes by slots, so it continues in whichever shard owns them after a split or merge.
+// The file must be a snapshot, so the job fails if any shard has a change while it runs (change_watch.h). It holds the
+// first bytes back until it has watched for a moment, because redis-cli shows no error once the file has begun.
+//
+// A large key is read in pieces into a temporary file, because bytes that were sent cannot be taken back. If a part of
+// it expires meanwhile, it is read again in a single command, or in pieces if it is too large for that. A JSON document
+// is one piece, unless that is refused. It is then read by its top-level members, or else by ranges of its text.
 #include <absl/strings/escaping.h>
+
+#include <map>
 
 #include "server/admin/commands/key_spool.h"
 #include "server/admin/commands/shard_job.h"
@@ -16,6 +19,7 @@
 #include "server/commands/data/dump/value_dump.h"
 #include "server/execution/executor.h"
 #include "server/process/log.h"
+#include "server/rdb/changed_error.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
 #include "server/replication/transfer/rebuild_wire.h"
@@ -28,7 +32,7 @@ class RdbExport final : public ShardJob {
  public:
   explicit RdbExport(Session& session) : ShardJob(session) {
     while (end_mark_.size() < rdb::kEndMarkBytes) end_mark_ += "0123456789abcdef"[session.host.random() % 16];
-    schedule([this] { advance(); });
+    check_versions();
   }
 
  private:
@@ -36,6 +40,8 @@ class RdbExport final : public ShardJob {
   static constexpr int kMaxAttempts = 10;
   static constexpr int64_t kRetryDelayMs = 300;
   static constexpr int64_t kHandoverPollMs = 20;
+  static constexpr int64_t kFirstWatchMs = 200;
+  static constexpr int64_t kCheckIntervalMs = 1000;
   static constexpr std::string_view kWholeKey = "all";
   static constexpr std::string_view kTooLargeError = "ERR request too large";
 
@@ -50,34 +56,73 @@ class RdbExport final : public ShardJob {
 
   void advance() {
     if (session_.connection.output_bytes() > kWindowBytes) return schedule([this] { advance(); }, 2);
-    if (sent_ < unsent_.size()) return send_some();
-    if (!started_) return request({"function", "dump"}, &RdbExport::on_functions);
+    if (is_sending_ && sent_ < unsent_.size()) return send_some();
+    if (!unchecked_.empty()) return check_version();
+    if (!has_functions_) return request(0, {"function", "dump"}, &RdbExport::on_functions);
+    if (is_complete_) return end_file();
+    if (!is_sending_ && (unsent_.size() >= kWindowBytes || spool_)) return begin_sending();
     if (spool_is_complete_) return read_spool();
-    if (!large_keys_.empty()) return request({"rdb.read", large_keys_.back(), read_.cursor}, &RdbExport::on_piece);
+    // A successful check must not restart the count of a request's failures.
+    if (failures_ == 0 && now_ms() >= next_check_ms_) return check_versions();
+    if (!large_keys_.empty()) {
+      return request(table_.shard_of(slot_of(large_keys_.back())), {"rdb.read", large_keys_.back(), read_.cursor},
+                     &RdbExport::on_piece);
+    }
     if (std::exchange(database_done_, false)) ++database_;
-    if (database_ < kUserDatabases) return request({"rdb.scan", scan_cursor_}, &RdbExport::on_keys);
-    std::string end;
-    rdb::Output(end).opcode(rdb::Opcode::kEnd);
-    Encoder(end).u64(rdb::crc64(end, crc_));
-    finish(end + end_mark_);
+    if (database_ < kUserDatabases) return request(scanned_shard(), {"rdb.scan", scan_cursor_}, &RdbExport::on_keys);
+    is_complete_ = true;
+    check_versions();
   }
 
-  // Retries, so that the export survives a change of leader. While slots are handed over, the shard that answers may
-  // have other slots than this node's table says.
-  void request(std::initializer_list<std::string_view> words, void (RdbExport::*handle)(const resp::Reply&)) {
-    const SlotTable& table = session_.host.slot_table();
-    const ShardId shard =
-        table.shard_of(large_keys_.empty() ? *slot_of_cursor(scan_cursor_) : slot_of(large_keys_.back()));
-    scanned_ = table.slots_of(shard);
-    run_on_shard(shard, database_, words, [this, handle, epoch = table.epoch()](const resp::Reply& reply) {
-      if (session_.host.executor().gate().is_closed() || session_.host.slot_table().epoch() != epoch)
-        return schedule([this] { advance(); }, kHandoverPollMs);
+  int64_t now_ms() const { return session_.host.turn().monotonic_now_ms(); }
+  ShardId scanned_shard() const { return table_.shard_of(*slot_of_cursor(scan_cursor_)); }
+
+  // While slots are handed over, the shard that answers may have other slots than this node's table says.
+  void request(ShardId shard, std::initializer_list<std::string_view> words,
+               void (RdbExport::*handle)(const resp::Reply&)) {
+    run_on_shard(shard, database_ % kUserDatabases, words, [this, handle](const resp::Reply& reply) {
+      if (session_.host.slot_table().epoch() != table_.epoch()) return fail(rdb::kChangedError);
+      if (session_.host.executor().gate().is_closed()) return schedule([this] { advance(); }, kHandoverPollMs);
       if (reply.is_error() && reply.text.starts_with(kTooLargeError)) return on_too_large(reply.text);
+      // A leader that cannot tell its version yet, during a rolling upgrade.
+      if (reply.is_error() && reply.text.starts_with("ERR syntax")) return fail(rdb::kChangedError);
       failures_ = reply.is_error() ? failures_ + 1 : 0;
       if (failures_ == kMaxAttempts) return fail(reply.text);
       schedule([this] { advance(); }, failures_ > 0 ? kRetryDelayMs : 0);
       if (failures_ == 0) (this->*handle)(reply);
     });
+  }
+
+  // Has the next steps compare the version of each shard with its first one.
+  void check_versions(int64_t delay_ms = 0) {
+    const auto& ids = table_.ids();
+    unchecked_.assign(ids.begin(), ids.end());
+    schedule([this] { advance(); }, delay_ms);
+  }
+
+  void check_version() {
+    const ShardId shard = unchecked_.back();
+    request(shard, {"changefeed", "status", '#' + std::to_string(shard), "version"}, &RdbExport::on_version);
+  }
+
+  void on_version(const resp::Reply& reply) {
+    if (versions_.try_emplace(unchecked_.back(), reply.text).first->second != reply.text)
+      return fail(rdb::kChangedError);
+    unchecked_.pop_back();
+    next_check_ms_ = now_ms() + kCheckIntervalMs;
+  }
+
+  void begin_sending() {
+    if (!std::exchange(has_watched_, true)) return check_versions(kFirstWatchMs);
+    is_sending_ = true;
+    send_some();
+  }
+
+  void end_file() {
+    std::string end;
+    rdb::Output(end).opcode(rdb::Opcode::kEnd);
+    Encoder(end).u64(rdb::crc64(end, crc_));
+    finish(unsent_.substr(sent_) + end + end_mark_);
   }
 
   void on_too_large(std::string_view error) {
@@ -86,7 +131,7 @@ class RdbExport final : public ShardJob {
     const bool was_whole = read_.cursor == kWholeKey;
     if (was_whole) {
       if (++read_.refused_rereads == kMaxAttempts)
-        return fail_key(". It cannot be read in pieces, because it keeps changing or the disk is full");
+        return fail_key(". It cannot be read in pieces, because its fields keep expiring or the disk is full");
       restart_key(read_.first_cursor);
     } else if (read_.cursor == "0") {
       restart_key(kMembersCursor);
@@ -116,17 +161,15 @@ class RdbExport final : public ShardJob {
     head += rdb::check_trailer(reply.text).value().body;
     emit(std::move(head));
     unsent_.insert(0, "$EOF:" + end_mark_ + "\r\n");
-    started_ = true;
+    has_functions_ = true;
   }
 
   void on_keys(const resp::Reply& reply) {
     const std::vector<resp::Reply> parts = resp::array_items(reply);
-    const std::string databases(parts.size() > 2 ? parts[2].text : "");
-    if (std::exchange(databases_, databases).value_or(databases) != databases)
-      return fail("ERR SWAPDB has run during the export, which could have one database twice and lack the other");
+    const SlotRange scanned = table_.slots_of(scanned_shard());
     scan_cursor_ = parts.at(0).text;
-    database_done_ = scan_cursor_ == "0" && scanned_.end == kSlots;
-    if (scan_cursor_ == "0" && !database_done_) scan_cursor_ = std::to_string(slot_position(scanned_.end));
+    database_done_ = scan_cursor_ == "0" && scanned.end == kSlots;
+    if (scan_cursor_ == "0" && !database_done_) scan_cursor_ = std::to_string(slot_position(scanned.end));
     const std::vector<resp::Reply> items = resp::array_items(parts.at(1));
     for (size_t i = 1; i < items.size(); ++i) large_keys_.emplace_back(items[i].text);
     if (items.at(0).text.empty() && large_keys_.empty()) return;
@@ -193,6 +236,7 @@ class RdbExport final : public ShardJob {
   }
 
   void reread_whole() {
+    next_check_ms_ = 0;  // a client may have changed the key
     spool_.reset();
     read_.cursor = kWholeKey;
   }
@@ -202,11 +246,14 @@ class RdbExport final : public ShardJob {
     read_ = {};
   }
 
-  // Precondition: all earlier bytes are sent.
   void emit(std::string bytes) {
     crc_ = rdb::crc64(bytes, crc_);
-    unsent_ = std::move(bytes);
-    sent_ = 0;
+    if (sent_ < unsent_.size()) {
+      unsent_ += bytes;
+    } else {
+      unsent_ = std::move(bytes);
+      sent_ = 0;
+    }
   }
 
   void send_some() {
@@ -219,20 +266,26 @@ class RdbExport final : public ShardJob {
   // Once the file has begun, the error follows the last whole key, and the connection closes.
   void fail(std::string_view error) override {
     log_warning("RDB export to " + session_.peer_address + " failed: " + std::string(error));
-    if (started_ && !session_.connection.dead()) session_.connection.close_after_output();
+    if (is_sending_ && !session_.connection.dead()) session_.connection.close_after_output();
     ShardJob::fail(error);
   }
 
   std::string end_mark_;
-  bool started_ = false;
+  bool has_functions_ = false;
+  bool has_watched_ = false;
+  bool is_sending_ = false;
+  bool is_complete_ = false;  // all keys are read
   int failures_ = 0;
   std::string unsent_;  // from sent_ on
   size_t sent_ = 0;
   uint64_t crc_ = 0;
 
+  const SlotTable table_ = session_.host.slot_table();
+  std::map<ShardId, std::string> versions_;
+  std::vector<ShardId> unchecked_;  // in the current round of checks
+  int64_t next_check_ms_ = 0;
+
   Database database_ = 0;
-  std::optional<std::string> databases_;  // the DatabaseMap in the last reply
-  SlotRange scanned_;                     // by the last request
   std::string scan_cursor_ = "0";
   bool database_done_ = false;
 
@@ -248,6 +301,7 @@ constexpr std::string_view kNoRedisReplicas =
 Outcome sync_command(Call& call) {
   Session& session = *call.session;
   if (!session.wants_rdb_only || session.connection.gateway() != nullptr) return reply_error(call, kNoRedisReplicas);
+  session.effective.level = Level::kStrong;  // only the leaders have the state that their versions describe
   session.connection.block(std::make_unique<RdbExport>(session));
   return Outcome::kLater;
 }

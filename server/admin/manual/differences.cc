@@ -136,8 +136,9 @@ constexpr Difference kCluster[] = {
      "Only `NO ONE` is accepted. It changes nothing, and fails on a standby.",
      "Capstan follows other servers with a [standby](docs/reference/standby.md) or an "
      "[import](docs/reference/migration.md)."},
-    {"`SYNC`, `REPLCONF`", "They feed a replica.", "They serve only `redis-cli --rdb`.",
-     "Nodes replicate by their own protocol."},
+    {"`SYNC`, `REPLCONF`", "They feed a replica.",
+     "They serve only `redis-cli --rdb`, and fail if a client writes meanwhile.",
+     "Nodes replicate by their own protocol. An [export](docs/reference/migration.md) takes a snapshot under writes."},
     {"`min-replicas-to-write` in a transaction", "The queued command is refused.", "`EXEC` is refused.",
      "The shard's leader decides. See [a minimum of replicas](docs/reference/consistency.md#a-minimum-of-replicas)."},
     {"The reply of `PUBLISH` and `SPUBLISH` in a cluster", "It counts the subscribers of one node.",

@@ -132,7 +132,7 @@ Result<> RecordCommitter::propose(OpenRecord& record) {
     lock_gate_.cancel_overwritten(effects);
   if (!effects.record().clears.empty()) [[unlikely]]
     spoil_hidden_copy(shard_, effects);
-  observers_.announce_proposal(effects.record(), record.by_write);
+  observers_.announce_proposal(effects.record(), record.by_write, record.only_expires);
   Result<> committed = record.is_shared ? shard_.member->propose_shared(effects.record(), receipts, group_mark(feed_))
                                         : record.log->commit(effects.record(), receipts);
   if (!committed) [[unlikely]] {

@@ -35,9 +35,10 @@ inline std::string_view proposal_error_reply(const Error& error) {
 struct OpenRecord {
   ReplicationLog* log = nullptr;
   Level level = Level::kStrong;
-  bool by_write = false;   // a read has an effect only if it expires a key or resolves a conflict
-  bool from_feed = false;  // it may change the keys of a standby
-  bool completes = false;  // a prepared branch or a committed bulk write, which nothing may refuse any more
+  bool by_write = false;      // a read has an effect only if it expires a key or resolves a conflict
+  bool from_feed = false;     // it may change the keys of a standby
+  bool completes = false;     // a prepared branch or a committed bulk write, which nothing may refuse any more
+  bool only_expires = false;  // it removes only keys and fields whose time is over
   bool proposed = false;
   bool ends_request = false;  // the request has replied, so the record carries its receipt
   bool is_shared = false;     // it joins the Raft entry of its group

@@ -25,7 +25,8 @@ class RecordObservers {
     std::erase_if(observers_, [](const RecordObserver* observer) { return !observer->wants_records(); });
   }
 
-  void announce_proposal(const Record& record, bool by_write) const {
+  void announce_proposal(const Record& record, bool by_write, bool only_expires = false) const {
+    feed_.watch().proposed(record, by_write && !only_expires);
     for (RecordObserver* const observer : observers_) observer->on_proposal(record, by_write);
   }
   void announce_applied(const Record& record) const {

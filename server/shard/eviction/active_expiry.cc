@@ -156,7 +156,8 @@ bool ActiveExpiry::propose(const std::vector<std::pair<Database, std::string>>& 
                            std::optional<int64_t> due_ms) {
   constexpr uint64_t kFieldsPerKey = 4;  // a field is cheaper to remove than a key
   const uint64_t max_fields = std::min(kFieldsPerKey * slice_keys(), max_slice_keys());
-  const OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
+  record.only_expires = true;
   Evaluation& evaluation = records_.evaluation();
   // is_busy() has left out the keys of a backlog.
   if (!evaluation.dependencies().has_backlog()) evaluation.dependencies().add_all_keys();

@@ -4,6 +4,7 @@
 #include <netinet/tcp.h>
 #include <poll.h>
 #include <sys/socket.h>
+#include <sys/un.h>
 
 #include <cerrno>
 #include <charconv>
@@ -32,10 +33,19 @@ void enable_keepalive(int descriptor) {
   set(IPPROTO_TCP, TCP_KEEPCNT, 3);
 }
 
+Result<std::vector<cluster::SocketAddress>> socket_addresses(const ConnectionOptions& options) {
+  if (options.unix_socket.empty()) return cluster::resolve(options.host, static_cast<uint16_t>(options.port));
+  sockaddr_un path{.sun_family = AF_UNIX};
+  options.unix_socket.copy(path.sun_path, sizeof path.sun_path - 1);
+  cluster::SocketAddress address{.size = sizeof path};
+  std::memcpy(&address.storage, &path, sizeof path);
+  return std::vector{address};
+}
+
 // Tries each address of the host.
 cluster::Channel connect_channel(const ConnectionOptions& options) {
   const std::string failed = "cannot connect to " + options.address() + ": ";
-  const auto addresses = cluster::resolve(options.host, static_cast<uint16_t>(options.port));
+  const auto addresses = socket_addresses(options);
   if (!addresses) throw ConnectionError(failed + addresses.error().message);
   const auto tls = options.tls ? options.tls->context() : nullptr;
   std::string problem;
@@ -58,6 +68,7 @@ cluster::Channel connect_channel(const ConnectionOptions& options) {
 }  // namespace
 
 std::string ConnectionOptions::address() const {
+  if (!unix_socket.empty()) return unix_socket;
   return (host.find(':') == std::string::npos ? host : "[" + host + "]") + ":" + std::to_string(port);
 }
 

@@ -25,6 +25,7 @@ struct ConnectionOptions {
   std::string password;
   std::shared_ptr<TlsFiles> tls;  // nullptr: plain
   int timeout_s = 10;
+  std::string unix_socket;  // if set, it replaces the host and the port
 
   std::string address() const;
   // The same options for "host:port" or "[IPv6]:port".
