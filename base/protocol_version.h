@@ -89,6 +89,7 @@ enum class Capability : ProtocolVersion {
   kGroups = 8,            // a Raft entry may have the receipts and events of several writes
 
   kEvictionSurveys = 9,  // nodes report their maxmemory and its policy
+  kOptionalReads = 9,    // a forwarded write says that it may go on without its read quorum
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -211,6 +211,8 @@ class Group {
   PeerId leader() const { return leader_; }  // kNoPeer: not known
   const Log& log() const { return log_; }
   Index commit() const { return commit_; }
+  // The leader has announced a commit index beyond the end of this follower's log.
+  bool lacks_committed_entries() const { return !leads() && told_commit_ > log_.last(); }
   Index durable_index() const { return durable_index_; }
   // It leads, and could commit more if its own log were durable.
   bool commit_awaits_own_copy() const { return leads() && majority_index(log_.last()) > commit_; }

@@ -208,7 +208,7 @@ if(CAPSTAN_TESTS)
             testing/simulation/catch_up_simulation_test.cc testing/simulation/site_transfer_simulation_test.cc
             testing/simulation/renewal_simulation_test.cc testing/simulation/backlog_simulation_test.cc
       BATCH testing/simulation/small_disk_simulation_test.cc testing/simulation/window_messages_simulation_test.cc
-            testing/simulation/request_groups_simulation_test.cc
+            testing/simulation/request_groups_simulation_test.cc testing/simulation/quorum_write_simulation_test.cc
       BATCH client/pipeline/pipeline_test.cc testing/simulation/round_trip_simulation_test.cc
             testing/simulation/timeout_simulation_test.cc testing/simulation/progress_simulation_test.cc
       BATCH testing/simulation/connection_simulation_test.cc testing/simulation/feed_simulation_test.cc

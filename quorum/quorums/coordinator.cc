@@ -90,6 +90,20 @@ QuorumStatus QuorumCoordinator::check_round(ReadTicket& ticket, const Quorum& qu
   return {QuorumStatus::State::kUnreachable, possible};
 }
 
+bool QuorumCoordinator::expects_answers(const ReadTicket& ticket, const Quorum& quorum) const {
+  const auto answers = [&](NodeIndex node) {
+    if (node == nodes_.self()) return host_.state() == ReplicaState::kComplete;
+    const std::optional<ProbeReply>& reply = ticket.round_->replies[node];
+    return responsive(node) && (!reply || reply->state == ReplicaState::kComplete);
+  };
+  return nodes_.tally(quorum, answers).met();
+}
+
+bool QuorumCoordinator::has_read_after(int64_t time_ms, const Quorum& quorum) {
+  return last_read_ && last_read_.round_->sent_ms > time_ms &&
+         check_round(last_read_, quorum, true).state == QuorumStatus::State::kMet;
+}
+
 bool QuorumCoordinator::includes_state_of(const ProbeReply& reply, ReadTicket& ticket) {
   if (ticket.key_count_ > 0 && !reply.digests.empty()) {
     if (digests_match(reply, ticket)) return true;
@@ -208,6 +222,7 @@ void QuorumCoordinator::receive(NodeIndex from, const ProbeReply& reply) {
 
 // The replica may have restarted and lost records that its earlier replies name.
 void QuorumCoordinator::link_changed(NodeIndex node) {
+  last_read_ = {};
   replicas_[node] = {.acknowledged = replicas_[node].acknowledged, .sent_ms = now_ms_ - kReprobeMs};
   for (const std::shared_ptr<ReadRound>& round : open_reads_) {
     std::optional<ProbeReply>& reply = round->replies[node];
@@ -216,6 +231,7 @@ void QuorumCoordinator::link_changed(NodeIndex node) {
 }
 
 void QuorumCoordinator::nodes_changed() {
+  last_read_ = {};
   replicas_.assign(nodes_.homes(), {.sent_ms = now_ms_ - kReprobeMs});
   for (const std::shared_ptr<ReadRound>& round : open_reads_) round->replies.assign(nodes_.homes(), std::nullopt);
   if (next_reads_) next_reads_->replies.resize(nodes_.homes());
@@ -226,7 +242,7 @@ void QuorumCoordinator::flush(int64_t now_ms) {
   now_ms_ = now_ms;
   check_freshness();
   const bool oldest_ended = !open_reads_.empty() && open_reads_.front().use_count() == 1;
-  std::erase_if(open_reads_, [](const auto& round) { return round.use_count() == 1; });
+  close_ended_reads();
   bool wanted = next_reads_ || last_write_round_ > round_;
   for (NodeIndex node = 0; node < nodes_.homes(); ++node) {
     if (!nodes_.connected(node)) continue;
@@ -240,6 +256,15 @@ void QuorumCoordinator::flush(int64_t now_ms) {
     return;
   if (wanted) send_round();
   if (acknowledged < last_write_round_ && host_.prepare_acknowledgement()) acknowledged = round_;
+}
+
+void QuorumCoordinator::close_ended_reads() {
+  for (std::shared_ptr<ReadRound>& round : open_reads_) {
+    if (round.use_count() > 1) continue;
+    std::string().swap(round->keys);
+    last_read_.round_ = std::move(round);
+  }
+  std::erase(open_reads_, nullptr);
 }
 
 int64_t QuorumCoordinator::deadline_ms() const {

@@ -79,6 +79,10 @@ class QuorumCoordinator {
   // After kMet the read must be evaluated before another record is applied: a key that is absent on both sides may be
   // one whose creation and deletion are both still to arrive here.
   QuorumStatus check_read(ReadTicket& ticket, const Quorum& quorum);
+  // False if too few replicas are responsive and complete, so that the read would wait for a repair of the cluster.
+  bool expects_answers(const ReadTicket& ticket, const Quorum& quorum) const;
+  // Whether the last read that has ended also serves a read of any key that arrived at that time.
+  bool has_read_after(int64_t time_ms, const Quorum& quorum);
   // Whether this replica has every write that a majority had acknowledged by then. If not, it starts to find out.
   bool fresh_since(int64_t time_ms);
   // Renews that knowledge once a second, so that it exists when the other replicas become unreachable. Unlike
@@ -123,6 +127,7 @@ class QuorumCoordinator {
   bool needs_another_probe(NodeIndex node) const;
   bool is_background(const std::shared_ptr<ReadRound>& round) const;
   bool lags_behind(NodeIndex node) const;
+  void close_ended_reads();
   void send_round();
   void check_freshness();
 
@@ -135,6 +140,7 @@ class QuorumCoordinator {
   QuorumRound last_write_round_ = 0;
   std::shared_ptr<ReadRound> next_reads_;
   std::vector<std::shared_ptr<ReadRound>> open_reads_;  // oldest first
+  ReadTicket last_read_;                                // of the newest round that has ended; it names no keys
   ReadTicket freshness_;
   bool freshness_is_awaited_ = false;
   int64_t fresh_at_ms_ = INT64_MIN;

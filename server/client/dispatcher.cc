@@ -232,7 +232,7 @@ bool Dispatcher::run_fast(Connection& connection, const Parsed& parsed) {
   const BasicConsistency& default_level = connection.session.default_level(host_.settings());
   BasicConsistency consistency = parsed.level ? *parsed.level : default_level;
   connection.session.library.fit_timeout(consistency, host_.settings());
-  rules_.complete(consistency, spec.flags);
+  rules_.complete(consistency, spec, parsed.command);
   step_ = shard_step(spec.flags, parsed.shard->id(), consistency);
   consistency.is_ordered_by_key = connection.pipeline.orders_by_key(host_.settings());
   if (consistency.is_ordered_by_key) connection.pipeline.describe_keys(step_, spec, parsed.command);
@@ -292,7 +292,7 @@ bool Dispatcher::run_not_at_once(Connection& connection, const Parsed& parsed, c
       call.now_ms = verdict.now_ms;
       return CommandResult(shard.commands().read_at_follower(call));
     });
-  } else if (const Result<> possible = rules_.check_read_quorum(consistency); !possible) {
+  } else if (const Result<> possible = rules_.check_quorums(consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);
   } else {
     const Request request{parsed.command, &spec, false, {consistency}};
@@ -458,7 +458,8 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   const bool reads_digests = spec.is(kWatchesKeys) || (spec.is(kRunsTransaction) && !session.watched.empty());
   session.library.fit_timeout(request.consistency, host_.settings());
   rules_.complete(request.consistency,
-                  CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0));
+                  CommandChecks::flags_of(session, spec) | (reads_digests ? uint32_t{kReadonly} : 0),
+                  [&] { return reads_before_writing(session, spec, request.words); });
   const bool on_connection = spec.scope == Scope::kConnection;
   Result<Router::Route> found = find_route(session, request);
   if ((host_.flags() & kSlotsClosed) != 0 && found && waits_for_slots(session, request, *found)) {
@@ -479,7 +480,7 @@ bool Dispatcher::route(Connection& connection, Request& request) {
   note_write(session, spec, request.consistency.level);
   host_.note_command(session, session.database, spec, request.words);
   const OperationMeter::Dispatch measured = meter_.measure_and_trace(connection, spec, request.consistency);
-  if (const Result<> possible = rules_.check_read_quorum(request.consistency); !possible) {
+  if (const Result<> possible = rules_.check_quorums(request.consistency); !possible) {
     checks_.reject(connection, possible.error().message, &spec);
     return true;
   }

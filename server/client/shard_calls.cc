@@ -26,7 +26,7 @@ std::unique_ptr<Task> ShardCalls::command(ShardId shard, const std::vector<std::
                                           Consistency consistency, Database database) const {
   const CommandSpec* spec = &command_by_full_name(arguments[0]);
   if (!spec->subcommands.empty()) spec = find_subcommand(*spec, arguments[1]);
-  host_.dispatcher().consistency_rules().complete(consistency, spec->flags);
+  host_.dispatcher().consistency_rules().complete(consistency, *spec, arguments);
   const RequestOrigin origin{{host_.index(), 0, client_, 0}, database};
   return make_task(origin, shard, std::move(consistency), *spec, OwnedArguments(arguments));
 }

@@ -47,6 +47,7 @@ Outcome set_level(Call& call) {
   if (!consistency.after.empty() && !decode_token(consistency.after)) {
     return reply_error(call, "ERR AFTER needs a token of CONSISTENCY TOKEN");
   }
+  consistency.read_use = ReadUse::kDefault;
   call.session->consistency = std::move(consistency);
   call.session->set(kOwnLevel);
   call.reply().ok();

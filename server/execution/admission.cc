@@ -6,9 +6,12 @@
 #include "base/mutant.h"
 #include "quorum/quorums/token.h"
 #include "server/commands/data/keys/siblings.h"
+#include "server/execution/consistency_rules.h"
 #include "server/execution/max_age.h"
+#include "server/execution/task_keys.h"
 #include "server/shard/commands/min_replicas.h"
 #include "server/shard/quorums/shard_quorums.h"
+#include "server/table/command_info.h"
 #include "server/table/key_positions.h"
 
 namespace capstan {
@@ -32,10 +35,52 @@ bool has_quorums(Shard& shard) {
   return shard.quorums() != nullptr && supports(shard.protocol_version(), Capability::kQuorums);
 }
 
-// A write reads no quorum, so it would act on a state without the writes that were acknowledged in this replica's
+// An assignment reads no quorum, so it would act on a state without the writes that were acknowledged in this replica's
 // place.
 bool awaits_resumption(const BasicConsistency& consistency, Shard& shard) {
   return consistency.level == Level::kEventual && shard.quorums() != nullptr && shard.quorums()->holds_back_commands();
+}
+
+bool is_weak_quorum_write(const BasicConsistency& consistency) {
+  return consistency.write.is_set() && consistency.level != Level::kStrong;
+}
+
+// Whether a write that reads no quorum of its own may be evaluated without a look at its keys.
+bool takes_write_at_once(const BasicConsistency& consistency, Shard& shard) {
+  ShardQuorums& quorums = *shard.quorums();
+  if (!quorums.possible_acknowledgements(consistency.write, consistency.level).met()) return false;
+  return consistency.level == Level::kStrong ||
+         (quorums.strong_lag().last_entry() == 0 && !quorums.knows_that_it_lags());
+}
+
+// Returns the error for a write that cannot meet its W. A write that may have begun to take effect has to end.
+std::optional<std::string> refusal_for_write_quorum(const Task& task, Shard& shard) {
+  const Quorum& write = task.consistency.write;
+  if (!write.is_set() || task.is_internal() || task.state || task.ticket.is_lost || task.spanning->decided ||
+      is_mutant(QuorumWriteMutant::kRunsWithoutQuorum))
+    return std::nullopt;
+  const QuorumTally possible = shard.clustered() ? shard.quorums()->possible_acknowledgements(write, task.level())
+                                                 : QuorumTally{1, write.needed(1)};
+  if (possible.met()) return std::nullopt;
+  if (shard.clustered()) shard.quorums()->count_failure();
+  return write_quorum_error(possible);
+}
+
+// Scans name no keys, SORT has patterns, and a script may use any key.
+bool uses_only_named_keys(const CommandSpec& spec) {
+  return spec.scope != Scope::kEveryShard && (spec.flags & kScripting) == 0 && !spec.is(kUsesOtherDatabase) &&
+         spec.key_use.find('?') == std::string_view::npos &&
+         ((spec.flags & kWrite) == 0 || (has_keys(spec) && (spec.flags & kChangeFeed) == 0));
+}
+
+consensus::Index last_strong_entry_for(const Task& task, StrongLag& lag) {
+  const consensus::Index last = lag.last_entry();
+  if (last == 0 || is_mutant(QuorumWriteMutant::kIgnoresHeldEntries)) return 0;
+  const TaskKeys keys = TaskKeys::of(task);
+  if (keys.uses_all_keys) return last;
+  consensus::Index entry = 0;
+  for (const uint64_t hash : keys.hashes) entry = std::max(entry, lag.last_entry_for(hash));
+  return entry;
 }
 
 // Protocol version 1 has no quorum messages. Its release accepted a W or R up to a majority at STRONG.
@@ -46,9 +91,10 @@ bool is_met_by_raft(const BasicConsistency& consistency, const ShardSet& shards)
   return consistency.level == Level::kStrong && is_met(consistency.write) && is_met(consistency.read);
 }
 
-// AFTER, MAXAGE, SESSION and WATCH all need a replica's state.
+// R, AFTER, MAXAGE, SESSION and WATCH all need a replica's state.
 bool is_blind(const Task& task) {
-  bool blind = task.writes() && task.consistency.is_basic() && task.watched_keys().empty();
+  bool blind =
+      task.writes() && task.consistency.is_basic() && !task.consistency.read.is_set() && task.watched_keys().empty();
   task.for_each_command([&blind](const CommandSpec& spec, Database, auto words) {
     blind &= is_blind_write(spec, words) || (spec.flags & kPubsub) != 0;
   });
@@ -99,6 +145,11 @@ std::string read_quorum_error(const QuorumTally& tally) {
          " replicas can answer the read";
 }
 
+std::string write_quorum_error(const QuorumTally& tally) {
+  return "NOREPLICAS " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
+         " replicas can take the write; it was not applied";
+}
+
 bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency, const CommandSpec& spec,
                                uint64_t client) const {
   if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.is(kResolvesSiblings)) return false;
@@ -106,13 +157,17 @@ bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency
   if (consistency.level == Level::kStrong && shard.replica().leads_with_backlog()) return false;
   if (consistency.level == Level::kLocal && sessions_.expects_commit(shard, client)) return false;
   if (awaits_resumption(consistency, shard)) return false;
-  return (!uses_quorums(consistency) || has_quorums(shard)) &&
-         sessions_.may_run_here(shard, client, consistency, spec.flags);
+  if (uses_quorums(consistency) && !has_quorums(shard)) return false;
+  if (consistency.write.is_set() && !takes_write_at_once(consistency, shard)) return false;
+  return sessions_.may_run_here(shard, client, consistency, spec.flags);
 }
 
 Admission::Verdict Admission::check(Task& task) {
   Shard& shard = shards_[task.shard];
-  if (!shard.clustered()) return has_applied_token(task, shard) ? Verdict{} : refused(kNotRecentError);
+  if (!shard.clustered()) {
+    if (const std::optional<std::string> error = refusal_for_write_quorum(task, shard)) return refused(*error);
+    return has_applied_token(task, shard) ? Verdict{} : refused(kNotRecentError);
+  }
   if (task.level() != Level::kStrong) {
     if (task.as<OwnedArguments>() && may_block(*task.spec, task.words())) {
       return refused("ERR a command that waits for elements needs the level STRONG where a shard has several replicas");
@@ -128,11 +183,14 @@ Admission::Verdict Admission::check(Task& task) {
     task.consistency.write = task.consistency.read = {};
   }
   if (!shard.serves(task.level())) return check_without_replica(task, shard);
+  if (const std::optional<std::string> error = refusal_for_write_quorum(task, shard)) return refused(*error);
   begin_read(task);
   if (awaits_resumption(task.consistency, shard)) return {VerdictKind::kWait};
   if (!recent_enough(task, shard) || waits_for_backlog(task, shard)) return wait_or_forward(task);
   if (settles_lost_writes(task, shard)) return refused(kLostWritesError);
-  return task.freshness.read_ticket ? check_read_quorum(task, shard) : Verdict{};
+  Verdict verdict = task.freshness.read_ticket ? check_read_quorum(task, shard) : Verdict{};
+  if (verdict.kind == VerdictKind::kRun && awaits_strong_entry(task, shard)) verdict.kind = VerdictKind::kWait;
+  return verdict;
 }
 
 // A leader that does not serve yet keeps its tasks, so that later ones cannot overtake them.
@@ -149,6 +207,8 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
   // Another leader or a state transfer may replace what a long read has collected.
   task.restart_long_read();
   task.freshness.read_ticket = {};
+  if (task.freshness.before_write.reads_for_lag) task.consistency.read = {};
+  task.freshness.before_write = {};
   if (task.level() == Level::kStrong || task.remote) return wait_or_forward(task);
   const bool eventual = task.level() == Level::kEventual;
   // While this replica catches up, weak commands go to the nearest other one, except LOCAL change feed commands.
@@ -161,6 +221,7 @@ Admission::Verdict Admission::check_without_replica(Task& task, Shard& shard) co
   }
   if (shard.quorums()->blind_writes() != nullptr && is_blind(task)) {
     if (refuses_blind_writes(shard, shards_, host_.turn.settings())) return refused(kNoReplicasError);
+    if (const std::optional<std::string> error = refusal_for_write_quorum(task, shard)) return refused(*error);
     return shard.quorums()->notice().read_only()
                ? refused("READONLY You can't write against a standby, or during a restore.")
                : Verdict{VerdictKind::kWriteBlindly};
@@ -181,17 +242,59 @@ bool Admission::recent_enough(Task& task, Shard& shard) const {
   return !task.freshness.seen || SessionTracker::has_caught_up(shard, *task.freshness.seen);
 }
 
+// Decides what a weak write with W above 1 waits for. STRONG writes that arrive later do not delay it.
+void Admission::prepare_write(Task& task, Shard& shard) {
+  FreshnessPart::BeforeWrite& before = task.freshness.before_write;
+  BasicConsistency& consistency = task.consistency;
+  ShardQuorums& quorums = *shard.quorums();
+  before.patience_ends_ms =
+      host_.turn.monotonic_now_ms() + std::min(StrongLag::kPatienceMs, consistency.timeout_ms / 2);
+  before.strong_entry = last_strong_entry_for(task, quorums.strong_lag());
+  if (consistency.read.is_set()) {
+    before.skips_read = consistency.read_use == ReadUse::kOptional &&
+                        (quorums.coordinator().has_read_after(before.queued_ms, consistency.read) ||
+                         is_mutant(QuorumWriteMutant::kReadsNothing));
+  } else if (quorums.knows_that_it_lags() && !is_mutant(QuorumWriteMutant::kIgnoresLag)) {
+    consistency.read = ConsistencyRules(host_.turn, shards_)
+                           .quorum_before_write(consistency.write, host_.turn.settings().eventual_read_quorum);
+    before.reads_for_lag = true;
+  }
+}
+
+bool Admission::awaits_strong_entry(const Task& task, const Shard& shard) const {
+  const FreshnessPart::BeforeWrite& before = task.freshness.before_write;
+  return before.strong_entry != 0 && before.strong_entry > shard.replica().applied_index() &&
+         host_.turn.monotonic_now_ms() < before.patience_ends_ms;
+}
+
+// A removal or test waits like a read while enough replicas answer, because only this replica is then behind. It also
+// waits while it could not be acknowledged anyway, so that it fails without an effect.
+bool Admission::gives_up_read(const Task& task, Shard& shard, QuorumStatus::State state) const {
+  const FreshnessPart::BeforeWrite& before = task.freshness.before_write;
+  if (task.consistency.read_use != ReadUse::kOptional && !before.reads_for_lag) return false;
+  ShardQuorums& quorums = *shard.quorums();
+  if (before.reads_for_lag && host_.turn.monotonic_now_ms() >= before.patience_ends_ms) {
+    quorums.strong_lag().note_long_lag();
+    return true;
+  }
+  if (state != QuorumStatus::State::kWaiting) return state == QuorumStatus::State::kUnreachable;
+  return !quorums.coordinator().expects_answers(task.freshness.read_ticket, task.consistency.read) &&
+         quorums.expects_acknowledgements(task.consistency.write, task.level());
+}
+
 void Admission::begin_read(Task& task) {
+  const bool is_new_write = is_weak_quorum_write(task.consistency) && task.freshness.before_write.patience_ends_ms == 0;
+  if (!is_new_write && !task.consistency.read.is_set()) return;
   Shard& shard = shards_[task.shard];
-  if (!task.consistency.read.is_set() || !has_quorums(shard) || !shard.serves(task.level())) return;
+  if (!has_quorums(shard) || !shard.serves(task.level())) return;
+  if (is_new_write) prepare_write(task, shard);
+  if (!task.consistency.read.is_set() || task.freshness.before_write.skips_read) return;
   const DatabaseMap map = shard.database_map(task.level());
   if (std::exchange(task.freshness.probed_databases, map) == map && task.freshness.read_ticket) return;
   keys_.clear();
   bool names_all_keys = task.watched_keys().empty();
   task.for_each_command([&](const CommandSpec& spec, Database database, std::span<const std::string_view> words) {
-    // Scans name no keys, SORT has patterns, and COPY and MOVE reach into other databases.
-    names_all_keys &= spec.scope != Scope::kEveryShard && (spec.flags & (kWrite | kScripting)) == 0 &&
-                      spec.key_use.find('?') == std::string_view::npos;
+    names_all_keys &= uses_only_named_keys(spec);
     for_each_key(spec, words, [&](size_t i) { keys_.push_back({map.stored(database), words[i]}); });
   });
   if (!names_all_keys) keys_.clear();
@@ -201,6 +304,11 @@ void Admission::begin_read(Task& task) {
 Admission::Verdict Admission::check_read_quorum(Task& task, Shard& shard) {
   const QuorumStatus status =
       shard.quorums()->coordinator().check_read(task.freshness.read_ticket, task.consistency.read);
+  if (gives_up_read(task, shard, status.state)) {
+    task.freshness.read_ticket = {};
+    task.freshness.before_write.skips_read = true;
+    return {};
+  }
   if (status.state == QuorumStatus::State::kMet) return {};
   task.restart_long_read();  // a long read must not keep its key locked while it waits
   if (status.state == QuorumStatus::State::kWaiting) {

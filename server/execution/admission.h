@@ -1,5 +1,5 @@
 // Decides whether a task may be evaluated on this node now: the replica must serve the task's level and be as recent
-// as R, AFTER, MAXAGE and SESSION demand. Belongs to the worker.
+// as R, AFTER, MAXAGE and SESSION demand, and a write must be able to meet its W. Belongs to the worker.
 #pragma once
 
 #include <string>
@@ -10,6 +10,8 @@
 namespace capstan {
 
 inline constexpr std::string_view kLostWritesError = "ERR weak writes were lost with their only copy";
+
+enum class QuorumWriteMutant : uint8_t { kNone, kReadsNothing, kIgnoresHeldEntries, kIgnoresLag, kRunsWithoutQuorum };
 
 class Admission {
  public:
@@ -30,7 +32,7 @@ class Admission {
   Verdict check(Task& task);
   // Whether a task that cannot run now has to go to another node.
   bool must_forward(const Task& task) const;
-  // Starts the task's quorum read, if it needs one. Pipelined reads call it early to share one round.
+  // Starts the task's quorum read, if it needs one. Pipelined requests call it early to share one round.
   void begin_read(Task& task);
   // Whether the task waits for a leader or a replica, rather than for its turn on a healthy shard.
   bool lacks_replica(const Task& task) const;
@@ -41,6 +43,9 @@ class Admission {
   Verdict wait_or_forward(const Task& task) const;
   Verdict check_without_replica(Task& task, Shard& shard) const;
   Verdict check_read_quorum(Task& task, Shard& shard);
+  void prepare_write(Task& task, Shard& shard);
+  bool gives_up_read(const Task& task, Shard& shard, QuorumStatus::State state) const;
+  bool awaits_strong_entry(const Task& task, const Shard& shard) const;
   bool recent_enough(Task& task, Shard& shard) const;
 
   const ExecutorHost& host_;
@@ -53,5 +58,7 @@ class Admission {
 
 // "NOREPLICAS 1 of 2 replicas can answer the read"
 std::string read_quorum_error(const QuorumTally& tally);
+// "NOREPLICAS 1 of 2 replicas can take the write; it was not applied"
+std::string write_quorum_error(const QuorumTally& tally);
 
 }  // namespace capstan

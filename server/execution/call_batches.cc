@@ -14,6 +14,7 @@ constexpr size_t kMaxItemArguments = 256;
 constexpr uint8_t kBatchNoTouch = 1;
 constexpr uint8_t kBatchHasTickets = 2;
 constexpr uint8_t kBatchHasDefaultTimeout = 4;
+constexpr uint8_t kBatchHasOptionalRead = 8;
 
 // Encodes on the stack, because appending each field to a string costs three times as much. The limits above, and the
 // shortness of command names, bound what it is given.
@@ -59,7 +60,8 @@ void write_call_head(const PlainCall& call, FieldWriter& fields) {
   fields.u8(static_cast<uint8_t>(call.origin.protocol));
   fields.u8(call.origin.database);
   fields.u8((call.origin.no_touch ? kBatchNoTouch : 0) | (call.ticket.number != 0 ? kBatchHasTickets : 0) |
-            (call.consistency.has_default_timeout ? kBatchHasDefaultTimeout : 0));
+            (call.consistency.has_default_timeout ? kBatchHasDefaultTimeout : 0) |
+            (call.consistency.read_use == ReadUse::kOptional ? kBatchHasOptionalRead : 0));
   fields.varint(static_cast<uint64_t>(call.consistency.timeout_ms));
   fields.varint(call.origin.max_reply_bytes);
   if (call.ticket.number == 0) return;
@@ -143,6 +145,7 @@ CallBatchReader::CallBatchReader(std::span<const std::string_view> message) {
   const uint8_t flags = head.u8();
   origin_.no_touch = (flags & kBatchNoTouch) != 0;
   consistency_.has_default_timeout = (flags & kBatchHasDefaultTimeout) != 0;
+  if ((flags & kBatchHasOptionalRead) != 0) consistency_.read_use = ReadUse::kOptional;
   consistency_.timeout_ms = static_cast<int64_t>(head.varint());
   origin_.max_reply_bytes = std::min<uint64_t>(head.varint(), resp::Writer::kNoLimit);
   if ((flags & kBatchHasTickets) != 0) {

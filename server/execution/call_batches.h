@@ -14,7 +14,8 @@
 //
 // From Capability::kReceipts on, STRONG calls have tickets. 2 is then added to no-touch, and the reply limit is
 // followed by varint term and u64 caller minus client. An item's client is followed by varint 2 * number + follows
-// calls. From Capability::kDefaultTimeouts on, 4 is added to no-touch for the option `default`.
+// calls. From Capability::kDefaultTimeouts on, 4 is added to no-touch for the option `default`. From
+// Capability::kOptionalReads on, 8 is added for the option `optional`.
 //
 // A call of a batch may also get any `answer` message.
 #pragma once

@@ -17,15 +17,33 @@ BasicConsistency ConsistencyRules::with_default_quorums(BasicConsistency consist
   return consistency;
 }
 
-void ConsistencyRules::complete_quorums(BasicConsistency& consistency, uint32_t flags) const {
-  consistency = with_default_quorums(consistency);
+// Only the evaluating replica counts by itself. A Raft commit does not: followers apply the entry later.
+bool ConsistencyRules::is_implied(const Quorum& quorum) const {
   const uint32_t replicas = shards_.replicas();
-  // Only the evaluating replica counts by itself. A Raft commit does not: followers apply the entry later.
-  const auto is_implied = [&](const Quorum& quorum) {
-    return quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= 1;
+  return !quorum.is_set() || (quorum.per_data_centre() ? replicas == 1 : quorum.needed(replicas) <= 1);
+}
+
+void ConsistencyRules::complete_quorums(BasicConsistency& consistency, uint32_t flags, bool reads_first) const {
+  consistency = with_default_quorums(consistency);
+  const bool writes = (flags & kWrite) != 0;
+  if (!writes || is_implied(consistency.write)) consistency.write = {};
+  if ((flags & (kReadonly | kScripting)) != 0 || (writes && consistency.read_use == ReadUse::kNamed)) {
+    if (is_implied(consistency.read)) consistency.read = {};
+    if (consistency.read_use == ReadUse::kOptional) consistency.read_use = ReadUse::kDefault;
+    return;
+  }
+  const bool reads = reads_first && consistency.level != Level::kStrong;
+  consistency.read = reads ? quorum_before_write(consistency.write, consistency.read) : Quorum();
+  consistency.read_use = consistency.read.is_set() ? ReadUse::kOptional : ReadUse::kDefault;
+}
+
+// If either quorum stays within the data centre, the read does too.
+Quorum ConsistencyRules::quorum_before_write(const Quorum& write, const Quorum& read) const {
+  if (is_implied(write) || is_implied(read)) return {};
+  const auto rank = [replicas = shards_.replicas()](const Quorum& quorum) {
+    return std::pair(quorum.kind == Quorum::Kind::kLocalQuorum ? 0 : quorum.needed(replicas), quorum.kind);
   };
-  if ((flags & kWrite) == 0 || is_implied(consistency.write)) consistency.write = {};
-  if ((flags & (kReadonly | kScripting)) == 0 || is_implied(consistency.read)) consistency.read = {};
+  return std::ranges::min(write, read, {}, rank);
 }
 
 // Only ALL implies both a quorum per data centre and a different kind of quorum.
@@ -47,6 +65,7 @@ void ConsistencyRules::strengthen(Consistency& into, const Consistency& other) c
   into.level = std::min(into.level, other.level);
   into.write = stricter(own.write, others.write);
   into.read = stricter(own.read, others.read);
+  if (other.read_use == ReadUse::kNamed) into.read_use = ReadUse::kNamed;
   into.timeout_ms = tighter(into.timeout_ms, other.timeout_ms);
   into.max_age_ms = tighter(into.max_age_ms, other.max_age_ms);
   into.session |= other.session;
@@ -75,11 +94,14 @@ Consistency ConsistencyRules::configured_level(const CommandSpec& spec, std::spa
   return chosen.value_or(fallback);
 }
 
-Result<> ConsistencyRules::check_read_quorum(const BasicConsistency& consistency) const {
-  if (!consistency.read.is_set()) return {};
-  const QuorumTally most{shards_.replicas(), consistency.read.needed(shards_.replicas())};
-  if (most.met()) return {};
-  return Error{ErrorCode::kInvalid, read_quorum_error(most)};
+Result<> ConsistencyRules::check_quorums(const BasicConsistency& consistency) const {
+  if (!consistency.write.is_set() && !consistency.read.is_set()) return {};
+  const uint32_t replicas = shards_.replicas();
+  if (const QuorumTally most{replicas, consistency.write.needed(replicas)}; !most.met())
+    return Error{ErrorCode::kInvalid, write_quorum_error(most)};
+  if (const QuorumTally most{replicas, consistency.read.needed(replicas)}; !most.met())
+    return Error{ErrorCode::kInvalid, read_quorum_error(most)};
+  return {};
 }
 
 }  // namespace capstan

@@ -298,6 +298,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   if (task->remote) return forwarder_.refuse(*task);
   task->freshness.seen.reset();
   task->freshness.read_ticket = {};
+  task->freshness.before_write.strong_entry = 0;
   task->reservations.reset();
   task->forwarded = false;
   task->ticket.number = 0;

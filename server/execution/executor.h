@@ -72,7 +72,8 @@ class Executor {
     if (!replies_.is_open() || gate_.guards(shard.id()) || timeouts_.has_failures(client)) return false;
     if (spec.is(kSpansKeyspace) && shard.lock_gate().active()) [[unlikely]]
       return false;
-    return !shard.clustered() || admission_.admits_at_once(shard, consistency, spec, client);
+    return shard.clustered() ? admission_.admits_at_once(shard, consistency, spec, client)
+                             : !consistency.write.is_set();
   }
   // Precondition: runs_at_once(). After kHeld, take the reply back and hold() it. After any other outcome but kDone,
   // nothing was replied: make a task and proceed() with it.

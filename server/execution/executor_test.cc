@@ -135,16 +135,22 @@ BOOST_AUTO_TEST_CASE(client_queues_wait_for_both_rows_and_answers) {
 
 BOOST_FIXTURE_TEST_CASE(consistency_rules_keep_only_the_quorums_that_need_waiting, Nodes) {
   const ConsistencyRules& rules = leader->process->node().worker(0).dispatcher().consistency_rules();
-  const auto completed = [&rules](const std::string& text, uint32_t flags) {
+  const auto completed = [&rules](const std::string& text, uint32_t flags, bool reads_first = false) {
     Consistency consistency = consistency_of(text);
-    rules.complete(consistency, flags);
+    rules.complete(consistency, flags, [reads_first] { return reads_first; });
     return consistency.to_string();
   };
   BOOST_TEST(completed("EVENTUAL", kWrite) == "EVENTUAL W QUORUM TIMEOUT 5000");
   BOOST_TEST(completed("EVENTUAL W ALL TIMEOUT 7", kReadonly) == "EVENTUAL R QUORUM TIMEOUT 7");
   BOOST_TEST(completed("STRONG W 2 R 3", kWrite | kReadonly) == "STRONG W 2 R 3 TIMEOUT 5000");
   BOOST_TEST(completed("STRONG W 1 R 1", kWrite | kReadonly) == "STRONG TIMEOUT 5000");
-  BOOST_TEST(!rules.check_read_quorum(consistency_of("LOCAL R 4")).ok());
+  BOOST_TEST(completed("EVENTUAL W ALL", kWrite, true) == "EVENTUAL W ALL R QUORUM TIMEOUT 5000");
+  BOOST_TEST(completed("EVENTUAL W LOCAL_QUORUM", kWrite, true) ==
+             "EVENTUAL W LOCAL_QUORUM R LOCAL_QUORUM TIMEOUT 5000");
+  BOOST_TEST(completed("EVENTUAL W 1", kWrite, true) == "EVENTUAL TIMEOUT 5000");
+  BOOST_TEST(completed("EVENTUAL W 1 R 3", kWrite) == "EVENTUAL R 3 TIMEOUT 5000");
+  BOOST_TEST(!rules.check_quorums(consistency_of("LOCAL R 4")).ok());
+  BOOST_TEST(!rules.check_quorums(consistency_of("LOCAL W 4")).ok());
   Consistency both = consistency_of("LOCAL W 3 TIMEOUT 9");
   rules.strengthen(both, consistency_of("EVENTUAL TIMEOUT 20"));
   BOOST_TEST(both.to_string() == "EVENTUAL W 3 R QUORUM TIMEOUT 9");
@@ -203,7 +209,7 @@ BOOST_FIXTURE_TEST_CASE(pending_replies_time_out_without_delaying_other_quorums,
   BOOST_TEST(call(leader, "EVENTUAL", "incr a") == ":2\r\n");
   BOOST_TEST(call(leader, "EVENTUAL W ALL", "lpush a x").starts_with("-WRONGTYPE"));
   BOOST_TEST(all.empty());
-  BOOST_TEST(await(all).starts_with("-NOREPLICAS 2 of 3"));
+  BOOST_TEST(await(all).starts_with("-UNCERTAIN 2 of 3"));
 }
 
 BOOST_FIXTURE_TEST_CASE(pending_replies_tell_unknown_outcomes_from_replaced_entries, SilentNodes) {

@@ -216,6 +216,10 @@ void Forwarder::encode(uint64_t id, Task& task, ProtocolVersion version, Message
   if (timeouts_.stalled_ms(task) > kShortWaitMs)
     task.consistency.timeout_ms = std::min(timeouts_.left_ms(task), asked.timeout_ms);
   task.consistency.has_default_timeout &= supports(version, Capability::kDefaultTimeouts);
+  if (asked.read_use == ReadUse::kOptional && !supports(version, Capability::kOptionalReads)) {
+    task.consistency.read = {};
+    task.consistency.read_use = ReadUse::kDefault;
+  }
   if (!supports(version, Capability::kBatches) ||
       !batch_call(id, task, out, supports(version, Capability::kCallChains)))
     encode_call(id, task, now_ms, out.messages());

@@ -30,6 +30,7 @@ constexpr std::string_view kSeen = "seen";
 constexpr std::string_view kTraceOption = "trace";
 constexpr std::string_view kWriteQuorum = "w";
 constexpr std::string_view kReadQuorum = "r";
+constexpr std::string_view kOptionalRead = "optional";
 constexpr std::string_view kInstead = "instead";
 constexpr std::string_view kDone = "done";
 constexpr std::string_view kRefused = "refused";
@@ -167,6 +168,7 @@ void write_options(MessageWriter& message, const Task& task, int64_t now_ms) {
     if (!quorum.is_set()) continue;
     write_fields(message, name, quorum_text(quorum));
   }
+  if (task.consistency.read_use == ReadUse::kOptional) message.word(kOptionalRead);
   if (task.max_reply_bytes != resp::Writer::kNoLimit) write_fields(message, kMaxReply, task.max_reply_bytes);
   if (task.no_touch) message.word(kNoTouch);
   if (task.consistency.has_default_timeout) message.word(kDefaultTimeout);
@@ -316,6 +318,8 @@ bool read_option(WordReader& words, std::string_view kind, int64_t now_ms, Task&
     const std::optional<Quorum> quorum = parse_quorum(words.next());
     if (!quorum) return false;
     (kind == kWriteQuorum ? task.consistency.write : task.consistency.read) = *quorum;
+  } else if (kind == kOptionalRead) {
+    task.consistency.read_use = ReadUse::kOptional;
   } else if (kind == kCallerOption) {
     if (!read_caller(words, task)) return false;
   } else if (kind == kUserOption) {

@@ -2,7 +2,7 @@
 // links between nodes (cluster/net/links.h). RESP arrays of bulk strings; numbers are decimal:
 //
 //   call 1 <id> <client> <shard> <level> <protocol> <timeout ms> [once <client's own id> <serial>]
-//                                                [import <id>] [default]
+//                                                [import <id>] [default] [optional]
 //                                                [after <token>] [maxage <ms>] [w <quorum>] [r <quorum>] [seen <clock>]
 //                                                [maxreply <bytes>] [notouch] [trace <traceparent>] [chain <id>]
 //                                                [caller <user> <permissions> <client info> | user <user>]
@@ -41,6 +41,7 @@
 // version 4, and `runid` Capability::kOpenRuns. A run and its answer have the form of EXEC. `ticket`, and the
 // answers `lost` and `notrun`, need Capability::kReceipts. The serial of a token (once.h) is followed by its TTL in ms.
 // `default` says that the client has named no timeout, and needs Capability::kDefaultTimeouts.
+// `optional` says that a write may go on without its `r`, and needs Capability::kOptionalReads.
 //
 // The name is the command's own, whatever a node's rename-command makes of it; the words are the client's. `client`
 // tells the calling node's clients apart: what one of them sends takes effect in its order.

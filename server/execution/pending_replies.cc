@@ -265,7 +265,7 @@ void PendingReplies::release_acknowledged(Shard& shard, QuorumQueue& queue) {
   }
 }
 
-// On a single node, only a W above 1 is held.
+// On a single node, a W above 1 is refused before the write.
 QuorumStatus PendingReplies::quorum_status(Shard& shard, const Reply& reply) {
   if (!shard.clustered()) return {QuorumStatus::State::kUnreachable, {1, reply.consistency.write.needed(1)}};
   return shard.quorums()->check_write(reply.round, reply.consistency.write, reply.consistency.level);
@@ -278,7 +278,7 @@ void PendingReplies::finish_quorum(Shard& shard, Reply& reply, const QuorumTally
     // The transaction took effect, so its commands that need no shard must still run.
     Transaction* const transaction = reply.task ? reply.task->as<Transaction>() : nullptr;
     (transaction != nullptr ? transaction->instead : reply.bytes) =
-        encode_error("NOREPLICAS " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
+        encode_error("UNCERTAIN " + std::to_string(tally.count) + " of " + std::to_string(tally.needed) +
                      " replicas acknowledged; the write is kept and will spread");
   }
   send(shard, reply);

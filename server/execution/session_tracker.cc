@@ -191,6 +191,8 @@ void SessionTracker::call_answered(const Task& task, unsigned node, const Clock&
   if (task.level() == Level::kStrong) {
     note_strong_answer(client, task.shard, shown);
   } else if (task.writes()) {
+    if (Shard* const shard = shards_.find(task.shard); shard != nullptr && shard->quorums() != nullptr)
+      shard->quorums()->note_forwarded_write(task.consistency.write);
     client.unsettled.merge(shown);
     client.unsettled.set(shards_.peek(task.shard).log(), 0);
     // A write with a larger W may be answered after a later one.

@@ -174,6 +174,16 @@ struct FreshnessPart {
   uint64_t prepared_before = 0;    // for BranchTable::delays_scan()
   ReadTicket read_ticket;          // for a quorum read
   DatabaseMap probed_databases;    // by which read_ticket names its keys
+
+  // For a weak write with W above 1.
+  struct BeforeWrite {
+    int64_t queued_ms = INT64_MAX;      // when it joined its connection's queue, on the boot clock
+    int64_t patience_ends_ms = 0;       // for strong_entry and a read for lag; 0: the replica has not seen the write
+    consensus::Index strong_entry = 0;  // the last Raft entry for its keys that was unapplied when the write came
+    bool reads_for_lag = false;         // it has a read quorum only because the replica lags
+    bool skips_read = false;            // an earlier round has served its optional read, or R cannot be met
+  };
+  BeforeWrite before_write;
 };
 
 // Adds bytes to a sum until it is destroyed.

@@ -135,7 +135,8 @@ Exchange post_batch(ApiCall& call) {
     std::iota(plan.transactions[0].begin(), plan.transactions[0].end(), size_t{0});
   }
   require_commands(call.session, plan);
-  const Words level = take_level(call, keys);
+  const auto is_get = [](const KeyOperation& each) { return each.type == KeyOperation::Type::kGet; };
+  const Words level = take_level(call, keys, std::ranges::any_of(plan.operations, is_get));
   Exchange exchange;
   for (const std::vector<size_t>& indexes : plan.transactions) {
     exchange.add({"MULTI"}, level);

@@ -137,7 +137,8 @@ Exchange execution_of(const std::shared_ptr<CommandPlan>& plan) {
     if (!token.empty() && !plan->single) token += '\n' + std::to_string(i);
     if (!plan->unsent.contains(i)) plan->commands[i].add_to(execution, plan->level, token);
   }
-  if (plan->atomic) execution.add({"EXEC"}, plan->level.prefix(plan->level.key));
+  const bool reads = !plan->conditions.empty() || std::ranges::any_of(plan->commands, &PostedCommand::reads);
+  if (plan->atomic) execution.add({"EXEC"}, plan->level.for_request(reads).prefix(plan->level.key));
   if (plan->atomic) execution.form = ReplyForm::kTransaction;
   execution.must_respond = true;
   execution.respond = [plan](Json& replies) {

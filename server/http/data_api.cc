@@ -16,7 +16,7 @@ Exchange exchange_for(KeyOperation::Type type, ApiCall& call) {
   KeyOperation operation(type, call.parameters);
   const bool raw = type == KeyOperation::Type::kGet && call.request.header("accept").starts_with(kRawType);
   Exchange exchange;
-  exchange.add(operation.command(), take_level(call, {&operation.key, 1}));
+  exchange.add(operation.command(), take_level(call, {&operation.key, 1}, type == KeyOperation::Type::kGet));
   exchange.respond = [done = std::move(operation), raw](Json& replies) mutable {
     Json& reply = replies.at(0);
     if (!raw || done.failure(reply)) return done.take_result(reply).response();
@@ -119,6 +119,13 @@ Words RequestLevel::prefix(std::string_view token) const {
   return words;
 }
 
+RequestLevel RequestLevel::for_request(bool reads) const {
+  constexpr Quorum kOne{Quorum::Kind::kNumber, 1};
+  RequestLevel level = *this;
+  if (!reads && consistency.read_use != ReadUse::kNamed && consistency.read != kOne) level.consistency.read = {};
+  return level;
+}
+
 std::optional<Quorum> take_quorum(Parameters& parameters, std::string_view name) {
   const std::optional<std::string> text = parameters.take(name);
   if (!text) return std::nullopt;
@@ -148,12 +155,13 @@ RequestLevel take_request_level(ApiCall& call, std::span<const std::string> keys
   }
   consistency.write = write.value_or(consistency.write);
   consistency.read = read.value_or(consistency.read);
+  if (read) consistency.read_use = ReadUse::kNamed;
   consistency.timeout_ms = timeout_ms.value_or(consistency.timeout_ms);
   return {std::move(consistency), is_given, std::move(key)};
 }
 
-Words take_level(ApiCall& call, std::span<const std::string> keys) {
-  const RequestLevel level = take_request_level(call, keys);
+Words take_level(ApiCall& call, std::span<const std::string> keys, bool reads) {
+  const RequestLevel level = take_request_level(call, keys).for_request(reads);
   if (!level.key.empty()) call.coverage = KeyCoverage::kWhole;
   return level.prefix(level.key);
 }
@@ -171,7 +179,7 @@ Exchange get_siblings(ApiCall& call) {
     return Json{{"context", reply.at(0)}, {"siblings", describe_siblings(reply.at(1), writers)}};
   };
   const bool with_writers = call.parameters.take_boolean("writers").value_or(false);
-  return exchange_about(key, command, take_level(call, {&key, 1}), describe, with_writers);
+  return exchange_about(key, command, take_level(call, {&key, 1}, true), describe, with_writers);
 }
 
 Exchange put_siblings(ApiCall& call) {
@@ -180,7 +188,7 @@ Exchange put_siblings(ApiCall& call) {
   if (!context) throw Refusal("'context' is missing; GET /siblings/{key} returns it");
   Words command = sibling_command("RESOLVE", key, call.parameters);
   command.insert(command.end(), {"CONTEXT", *context, call.parameters.take_value()});
-  return exchange_about(key, command, take_level(call, {&key, 1}), [](Json&, const Json&) {
+  return exchange_about(key, command, take_level(call, {&key, 1}, false), [](Json&, const Json&) {
     return Json{{"resolved", true}};
   });
 }

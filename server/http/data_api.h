@@ -27,6 +27,9 @@ struct KeyOperation {
 struct RequestLevel {
   // Returns the CONSISTENCY prefix for a command with this ONCE token, or without one. It may be empty.
   Words prefix(std::string_view token = {}) const;
+  // Returns the level for a request that reads, or else only writes. In a prefix, the R of a login or directive would
+  // become mandatory for a write.
+  RequestLevel for_request(bool reads) const;
 
   Consistency consistency;
   bool is_given = false;  // by a parameter
@@ -37,7 +40,7 @@ std::optional<Quorum> take_quorum(Parameters& parameters, std::string_view name)
 // Takes consistency, w, r and timeout. Options without a level amend the level that the directives give these keys.
 RequestLevel take_request_level(ApiCall& call, std::span<const std::string> keys);
 // The same as a prefix, for a request that is one command or transaction on keys.
-Words take_level(ApiCall& call, std::span<const std::string> keys);
+Words take_level(ApiCall& call, std::span<const std::string> keys, bool reads);
 
 Exchange get_key(ApiCall& call);
 Exchange put_key(ApiCall& call);

@@ -380,8 +380,8 @@ components:
         | 409 | The key has siblings, or another type | `CONFLICT`, `WRONGTYPE` | false |
         | 412 | A failed condition | `MISMATCH` | false |
         | 413 | Too large | `TOO_LARGE` | false, unless a batch or a command ran and its results were too large |
-        | 503 | Unavailable, and safe to retry | `CLUSTERDOWN`, `TRYAGAIN`, `STALE`, `OVERLOADED`, `MISCONF`, `OOM`, `BUSY`, `CORRUPT`, `LOADING`, `READONLY`, or `NOREPLICAS` for a read or from `min-replicas-to-write` | false |
-        | 504 | The write missed its quorum, but is kept and spreads | any other `NOREPLICAS` | true |
+        | 503 | Unavailable, and safe to retry | `CLUSTERDOWN`, `TRYAGAIN`, `STALE`, `OVERLOADED`, `MISCONF`, `OOM`, `BUSY`, `CORRUPT`, `LOADING`, `READONLY`, `NOREPLICAS` | false |
+        | 504 | The write missed its quorum, but is kept and spreads | `UNCERTAIN` | true |
         | 504 | The outcome is unknown | `UNCERTAIN`, or any code for a partly applied batch | null |
 
         A script that may write, and MIGRATE, can fail after they have had an effect. So their errors have `applied: null`, and

@@ -126,7 +126,7 @@ bool PostedCommand::only_reads_keys() const {
 }
 
 void PostedCommand::add_to(Exchange& exchange, const RequestLevel& request, std::string_view token) const {
-  const Words level = request.prefix(options_at_ == 0 ? token : "");
+  const Words level = request.for_request(reads()).prefix(options_at_ == 0 ? token : "");
   std::vector<std::string_view> all(level.begin(), level.end());
   all.insert(all.end(), words_.begin(), words_.end());
   // The second test is for a command that was renamed to one of the prefix's options.

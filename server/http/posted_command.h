@@ -18,6 +18,7 @@ class PostedCommand {
   const CommandSpec& spec() const { return *spec_; }
   const std::set<ShardId>& shards() const { return shards_; }
   bool only_reads_keys() const;
+  bool reads() const { return (spec_->flags & (kReadonly | kScripting)) != 0; }
   bool has_own_id() const { return own_level_.id.has_value(); }
   bool is_permitted() const { return permitted_; }
   bool takes_token() const;

@@ -10,10 +10,12 @@ std::span<const ErrorClass> error_table() {
   using Reason = ErrorClass::Reason;
   static constexpr ErrorClass kErrors[] = {
       {"TRYAGAIN", 503, Cause::kInterrupted, RetryGuard::kUnavailable},
+      {"UNCERTAIN", 504, Cause::kQuorum, RetryGuard::kNone, Effect::kApplied, Reason::kOther, " replicas acknowledged"},
       {"UNCERTAIN", 504, Cause::kInterrupted, RetryGuard::kNone, Effect::kUnknown},
       {"CLUSTERDOWN", 503, Cause::kShardDown, RetryGuard::kUnavailable},
       {"NOREPLICAS Not enough good replicas", 503, Cause::kReplicas, RetryGuard::kAll, Effect::kNone,
        Reason::kClosedShard},
+      // From a replica of release 0.8, during a rolling upgrade.
       {"NOREPLICAS", 504, Cause::kQuorum, RetryGuard::kAll, Effect::kApplied, Reason::kOther, " replicas acknowledged"},
       {"NOREPLICAS", 503, Cause::kQuorum, RetryGuard::kAll},
       {"STALE", 503, Cause::kReplicas},

@@ -95,6 +95,8 @@ enum CommandTrait : uint64_t {
   // --- on a shard
   // It has its intended effect without the stored value, so a node without a replica may take it. See is_conditional.
   kBlindWrite = 1ul << 0,
+  // It only adds data, like many blind writes, but needs a replica. See is_conditional.
+  kOnlyAdds = 1ul << 22,
   // It needs only the existence and type of keys, and so does not wait while a bulk write is applied.
   kIgnoresElements = 1ul << 1,
   // It is about the keys of all shards. The redirect port limits it to the shards that the node leads.
@@ -105,8 +107,9 @@ enum CommandTrait : uint64_t {
   kUsesOnlyTtl = 1ul << 34,
   // It may remove its one key or elements of it, and is no pop or move. See expired_removal.h.
   kRemovesData = 1ul << 35,
-  kSpansDatabases = 1ul << 6,  // with kSpansKeyspace: of all databases
-  kSwapsDatabases = 1ul << 7,  // it runs only as a transaction with locks, so at STRONG, even on one shard
+  kUsesOtherDatabase = 1ul << 40,  // its arguments may name a database besides the connection's
+  kSpansDatabases = 1ul << 6,      // with kSpansKeyspace: of all databases
+  kSwapsDatabases = 1ul << 7,      // it runs only as a transaction with locks, so at STRONG, even on one shard
 
   // --- with keys in several shards. By default a command runs at its destination, on copies of the other keys.
   kMovesKey = 1ul << 8,          // from the first key to the second
@@ -216,7 +219,7 @@ struct CommandSpec {
   ProtocolVersion protocol = kOldestProtocol;
   // The kind of collection that the command is about; kString: none in particular.
   ElementKind elements = ElementKind::kString;
-  // With kBlindWrite: whether these arguments make the command depend on the stored value after all.
+  // With kBlindWrite or kOnlyAdds: whether these arguments make the command depend on the stored value after all.
   ArgumentTest is_conditional = nullptr;
   // With VARIABLE_FLAGS in key_use: returns the key's use for these arguments.
   std::string_view (*exact_key_use)(std::span<const std::string_view> args) = nullptr;
@@ -254,6 +257,13 @@ struct CommandFamily {
 
 inline bool is_blind_write(const CommandSpec& spec, std::span<const std::string_view> args) {
   return spec.is(kBlindWrite) && (spec.is_conditional == nullptr || !spec.is_conditional(args));
+}
+
+// Whether a write removes or tests stored data, so that a stale replica could drop it. This holds for every write that
+// is not known to be an assignment, an addition or an increment.
+inline bool needs_current_data(const CommandSpec& spec, std::span<const std::string_view> args) {
+  return (spec.flags & kWrite) != 0 &&
+         (!spec.is(kBlindWrite | kOnlyAdds) || (spec.is_conditional != nullptr && spec.is_conditional(args)));
 }
 
 inline bool is_publication(const CommandSpec& spec) {

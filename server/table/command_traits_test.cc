@@ -40,6 +40,34 @@ BOOST_AUTO_TEST_CASE(blind_writes_are_those_that_need_no_stored_value) {
     BOOST_TEST(!is_blind(line), line);
 }
 
+// A new write reads a quorum unless its row says otherwise.
+BOOST_AUTO_TEST_CASE(every_write_needs_current_data_unless_it_assigns_adds_or_increments) {
+  BOOST_TEST(commands_with(kOnlyAdds) == "bf.add bf.madd setbit xadd");
+  for (size_t i = 0; i < command_count(); ++i) {
+    const CommandSpec& spec = command_by_number(i);
+    BOOST_TEST_INFO_SCOPE(command_full_name(spec));
+    const bool writes = (spec.flags & kWrite) != 0;
+    if (spec.is(kBlindWrite | kOnlyAdds)) {
+      const bool removes =
+          spec.is(kRemovesData | kUsesOnlyTtl) || spec.key_use.find("DELETE") != std::string_view::npos;
+      BOOST_TEST((writes && !removes && (spec.flags & kDenyOom) != 0));
+      // A condition in the syntax needs a test of the arguments.
+      for (const char* word : {"NX", "XX", "GET", "IFEQ", "IFVERSION", "MAXLEN"})
+        BOOST_TEST((spec.syntax.find(word) == std::string_view::npos || spec.is_conditional != nullptr), word);
+    } else {
+      BOOST_TEST(needs_current_data(spec, {}) == writes);
+    }
+  }
+  const auto reads_first = [](std::string_view line) {
+    const std::vector<std::string_view> words = split_at(line, " ");
+    return needs_current_data(*find_command(words[0]), words);
+  };
+  for (const char* line : {"set k v ex 1", "incr k", "sadd k m", "setbit k 7 1", "xadd k * f v", "bf.add k i"})
+    BOOST_TEST(!reads_first(line), line);
+  for (const char* line : {"set k v nx", "zadd k gt 1 m", "setbit k 7 0", "xadd k maxlen 1 * f v", "xadd k 1-* f v"})
+    BOOST_TEST(reads_first(line), line);
+}
+
 // These traits let a command past a guard, so a new one must be a deliberate choice.
 BOOST_AUTO_TEST_CASE(only_known_commands_pass_guards) {
   BOOST_TEST(commands_with(kIgnoresElements) == "dbsize del exists flushall flushdb keys randomkey scan type unlink");

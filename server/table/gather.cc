@@ -30,7 +30,11 @@ Header header_of(std::string_view bytes) {
   return header;
 }
 
-bool is_uncertain(std::string_view reply) { return classify_reply(reply).effect == ErrorClass::Effect::kUnknown; }
+// An error without an effect must not hide that another part may have had one, or has missed its quorum.
+std::pair<ErrorClass::Effect, bool> rank_of_error(std::string_view reply) {
+  const ErrorClass& error = classify_reply(reply);
+  return {error.effect, error.cause == ErrorClass::Cause::kQuorum};
+}
 
 }  // namespace
 
@@ -76,15 +80,11 @@ void Gather::check_size() {
 void Gather::write(resp::OutputBuffer& out) const {
   CHECK(waiting_ == 0);
   if (is_too_large()) return resp::Writer(out, resp::Protocol::kResp2).error(refusal_);
-  // An error without an effect must not hide that another part may have had one, or has missed its quorum.
   const PartReply* error = nullptr;
   for (const PartReply& reply : replies_) {
     if (reply.bytes[0] != '-' && join_ == Join::kAnySuccess) return out.append(reply.bytes);
     if (reply.bytes[0] != '-') continue;
-    const bool outranks =
-        is_uncertain(reply.bytes) || (error != nullptr && !is_uncertain(error->bytes) &&
-                                      classify_reply(reply.bytes).cause == ErrorClass::Cause::kQuorum);
-    if (error == nullptr || outranks) error = &reply;
+    if (error == nullptr || rank_of_error(reply.bytes) > rank_of_error(error->bytes)) error = &reply;
   }
   if (error != nullptr) return out.append(error->bytes);
   switch (join_) {

@@ -67,6 +67,7 @@ Result<> set_option(Consistency& to, const OptionSpec& spec, std::span<const std
     case Option::kWrite:
       return set_quorum(to.write, spec, values[0]);
     case Option::kRead:
+      to.read_use = ReadUse::kNamed;
       return set_quorum(to.read, spec, values[0]);
     case Option::kTimeout:
       return set_milliseconds(to.timeout_ms, spec, values[0]);
@@ -224,6 +225,7 @@ Result<Consistency> parse_default_consistency(std::span<const std::string_view> 
   Result<Consistency> parsed = parse_whole_consistency(words);
   if (parsed && parsed->id && parsed->id->is_token()) return invalid("ONCE belongs to one command");
   if (parsed && (parsed->id || !parsed->after.empty())) return invalid("ID and AFTER belong to one command");
+  if (parsed) parsed->read_use = ReadUse::kDefault;
   return parsed;
 }
 

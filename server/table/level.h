@@ -27,6 +27,13 @@ std::optional<Level> parse_level(std::string_view word);
 std::optional<Quorum> parse_quorum(std::string_view word);
 std::string quorum_text(const Quorum& quorum);
 
+// What R means to a request that only writes (docs/reference/consistency.md, "Writes that read first").
+enum class ReadUse : uint8_t {
+  kDefault,   // R comes from the connection, a login or a directive, so it only limits the read
+  kNamed,     // R stands on the command, so it applies as it does to a read
+  kOptional,  // set by ConsistencyRules: the write goes on without the read if only W can be met
+};
+
 // A level with the options that a command can carry without a Task.
 struct BasicConsistency {
   Level level = Level::kStrong;
@@ -35,7 +42,8 @@ struct BasicConsistency {
   // The connection has the order `key`, so it has already waited for its requests of the other kind, STRONG or weak.
   bool is_ordered_by_key = false;
   bool has_default_timeout = false;  // the server has filled in the timeout, so progress restarts it
-  int64_t timeout_ms = -1;           // -1: the server's
+  ReadUse read_use = ReadUse::kDefault;
+  int64_t timeout_ms = -1;  // -1: the server's
   bool operator==(const BasicConsistency&) const = default;
 };
 

@@ -67,15 +67,15 @@ def count(node, key):
 
 
 @quick
-def test_a_write_that_misses_its_quorum_counts_once(context):
+def test_a_write_that_cannot_meet_its_quorum_never_counts(context):
     node = lone_node(context)
     with GoRedis(node.connect()) as client:
         writes = (("INCR", "w"), ("R", 1, "EVAL", INCREMENT_SCRIPT, 1, "w"), ("W", 9, "INCR", "w"))
-        for number, write in enumerate(writes, 1):
-            assert client.run(eventual(*write)) == "UNCERTAIN"
-            assert count(node, "w") == number
+        for write in writes:
+            assert client.run(eventual(*write)) == "NOREPLICAS"
         reply = client.connection.pipeline([("MULTI",), ("INCR", "w"), eventual("EXEC")])[2]
-        assert reply.value == b"UNCERTAIN 1 of 2 replicas acknowledged; the write is kept and will spread", reply
+        assert reply.value == b"NOREPLICAS 1 of 2 replicas can take the write; it was not applied", reply
+    assert count(node, "w") == 0
 
 
 def test_a_write_behind_a_refused_read_counts_once(context):
@@ -83,9 +83,10 @@ def test_a_write_behind_a_refused_read_counts_once(context):
     for number, read in enumerate((eventual("GET", "a"), eventual("R", 9, "GET", "a")), 1):
         with GoRedis(node.connect()) as client:
             assert client.run(read, local("INCR", "b")) == "UNCERTAIN"
-            assert client.run(read, eventual("INCR", "b")) == "UNCERTAIN"
+            assert client.run(read, eventual("W", 1, "INCR", "b")) == "UNCERTAIN"
             assert count(node, "b") == 2 * number
-            for harmless in ([], [read, local("GET", "b"), ("PING",)], [strong(20, "INCR", "b")]):
+            for harmless in ([], [read, local("GET", "b"), ("PING",)], [strong(20, "INCR", "b")],
+                             [eventual("INCR", "b")]):
                 assert client.run(read, *harmless) == "NOREPLICAS"
 
 
@@ -118,14 +119,15 @@ def test_the_redirect_port(context):
 
 def test_which_clients_are_protected(context):
     node = lone_node(context)
+    read = eventual("GET", "a")
     with GoRedis(node.connect(), login=("AUTH", "app", "secret")) as without_setinfo:
-        assert without_setinfo.run(eventual("INCR", "acl")) == "UNCERTAIN"
+        assert without_setinfo.run(read, local("INCR", "acl")) == "UNCERTAIN"
     with GoRedis(node.connect(), "9.17.3") as old:
-        assert old.run(eventual("INCR", "old")) == "NOREPLICAS"
+        assert old.run(read, local("INCR", "old")) == "NOREPLICAS"
     with GoRedis(node.connect(), named=False) as unnamed:
-        assert error_word(unnamed.connection.call(*eventual("INCR", "other"))) == "NOREPLICAS"
+        assert error_word(unnamed.connection.pipeline([read, local("INCR", "other")])[0]) == "NOREPLICAS"
         assert node.call("CONFIG", "SET", "retry-safe-errors", "yes").value == b"OK"
-        error = unnamed.run(eventual("INCR", "unnamed"))
+        error = unnamed.run(read, local("INCR", "unnamed"))
         node.call("CONFIG", "SET", "retry-safe-errors", "no")
         assert error == "UNCERTAIN"
     assert [count(node, key) for key in ("acl", "old", "other", "unnamed")] == [1] * 4

@@ -66,14 +66,16 @@ def test_local_quorum_does_not_need_the_other_site(context):
     until(sites[0][0], "EVENTUAL W EACH_QUORUM SADD set both", 0)  # 0: the repetition
     until(sites[1][0], "STRONG SCARD set", 1)
     cluster.partition(*sites)
+    kept = 0
     for writer, reader in sites:
         until(writer, "EVENTUAL W LOCAL_QUORUM SET %s v" % writer, b"OK")
         until(reader, "EVENTUAL R LOCAL_QUORUM GET %s" % writer, b"v")
         reply = writer.call(*"CONSISTENCY EVENTUAL W EACH_QUORUM TIMEOUT 100 SADD set".split(), writer.name)
-        assert reply.is_error and reply.value.startswith(b"NOREPLICAS"), reply
+        assert reply.raw.startswith((b"-NOREPLICAS", b"-UNCERTAIN")), reply
+        kept += reply.raw.startswith(b"-UNCERTAIN")  # until the links are known to be down
     cluster.heal()
     for node in cluster.nodes:
-        until(node, "LOCAL SCARD set", 3)
+        until(node, "LOCAL SCARD set", 1 + kept)
 
 
 def test_commands_rarely_fail(context):

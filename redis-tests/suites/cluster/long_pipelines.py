@@ -3,7 +3,7 @@ cases."""
 
 import socket
 
-from testbed.cluster import CALM, DEADLINE_S, error_word, local
+from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.marks import quick_among
 from testbed.resp import encode
@@ -58,7 +58,7 @@ def test_a_missed_quorum_fails_no_other_write(context):
         replies = client.pipeline([("CONSISTENCY", "EVENTUAL", "W", "ALL", "INCR", key) for key in keys[:2]] +
                                   [("INCR", key) for key in keys[2:]])
     frozen.resume()
-    assert error_word(replies[0]) == "NOREPLICAS" and replies[1].is_error
+    assert b"the write is kept" in replies[0].value and replies[1].is_error
     assert [reply.value for reply in replies[2:]] == [1] * 20
 
 

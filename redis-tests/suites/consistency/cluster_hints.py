@@ -5,7 +5,7 @@ from testbed.cluster import DEADLINE_S
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.monitoring.info_fields import counter
-from testbed.nodes.availability import KEPT, NEVER
+from testbed.nodes.availability import KEPT, NEVER, NOT_TAKEN
 from testbed.nodes.hints import hints, homes_and_fallbacks, wait_until_delivered
 from testbed.nodes.lost_disks import lose_disk
 
@@ -23,7 +23,7 @@ def test_hints_outlive_their_coordinator_and_a_crash_of_their_holder(context):
     for node in fallbacks:
         (backlog,) = hints(node)
         assert backlog[b"records"] == 3 and {n.name.encode() for n in away} <= set(backlog[b"waiting-for"]), backlog
-    expect(coordinator, "CONSISTENCY EVENTUAL W ALL TIMEOUT %d SET k v" % NEVER, KEPT % (1, 3))
+    expect(coordinator, "CONSISTENCY EVENTUAL W ALL TIMEOUT %d SET k v" % NEVER, NOT_TAKEN % (1, 3))
     expect(coordinator, "CONSISTENCY EVENTUAL TIMEOUT %d GET counter" % NEVER, "-NOREPLICAS")
     lose_disk(coordinator)
     for node in fallbacks:
@@ -64,10 +64,12 @@ def test_the_minority_side_writes_through_hints(context):
     for node in fallbacks:
         wait_for(lambda: leaves_a_hint(node), "%s has hints" % node, DEADLINE_S)
     expect(homes[0], "CONFIG SET sloppy no", b"OK")
-    expect(homes[0], "CONSISTENCY EVENTUAL TIMEOUT 300 INCR counter", KEPT % (1, 2))
+    reply = homes[0].call("CONSISTENCY", "EVENTUAL", "TIMEOUT", 300, "INCR", "counter").raw.decode()
+    is_kept = reply.startswith(KEPT % (1, 2))  # until the links are known to be down
+    assert is_kept or reply.startswith(NOT_TAKEN % (1, 2)), reply
     cluster.heal()
     for node in homes:
-        eventually(node, "CONSISTENCY LOCAL GET counter", b"17")
+        eventually(node, "CONSISTENCY LOCAL GET counter", b"17" if is_kept else b"16")
     wait_until_delivered(fallbacks)
 
 

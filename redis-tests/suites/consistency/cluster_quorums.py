@@ -7,7 +7,7 @@ from testbed.cluster import CALM, DEADLINE_S, local
 from testbed.harness import info, wait_for
 from testbed.marks import quick
 from testbed.monitoring.info_fields import counter
-from testbed.nodes.availability import KEPT, NEVER
+from testbed.nodes.availability import NEVER, NOT_TAKEN
 from testbed.nodes.lost_disks import lose_disk
 from testbed.resp import show
 
@@ -32,6 +32,7 @@ def lone_survivor(context, directives=()):
     expect(survivor, "CONSISTENCY STRONG W ALL SET before 1", b"OK")
     for node in cluster.others(survivor):
         node.kill()
+    wait_for(lambda: len(survivor.unconnected_peers()) == 2, "the links are down", DEADLINE_S)
     return cluster, survivor
 
 
@@ -101,9 +102,9 @@ def test_transactions_and_watch_through_every_node(context):
             expect(other, "CONSISTENCY EVENTUAL INCR " + key, 3)
             assert transaction(client, ["INCR " + key]).is_null
             reply = transaction(client, ["INCR " + key, "CLIENT SETNAME ran"], "EXEC CONSISTENCY EVENTUAL W 4")
-            assert reply.raw.startswith(b"-NOREPLICAS"), show(reply)
-            expect(client, "CLIENT GETNAME", b"ran")
-            expect(client, "GET " + key, b"4")
+            assert reply.raw.startswith(b"-EXECABORT Transaction discarded because of: NOREPLICAS"), show(reply)
+            expect(client, "CLIENT GETNAME", None)
+            expect(client, "GET " + key, b"3")
 
 
 def test_the_trailing_form_works_on_every_command_of_fixed_arity(context):
@@ -149,9 +150,13 @@ def test_options_are_honest_with_one_node_down(context):
     expect(follower, "CONSISTENCY STRONG W ALL INCR k", 2)
     expect(follower, "CONSISTENCY EVENTUAL R 4 GET k", "-NOREPLICAS 3 of 4")
     dead.pause()
-    expect(follower, "CONSISTENCY EVENTUAL W ALL TIMEOUT 300 SET slow v", "-NOREPLICAS")
+    with follower.connect() as client:
+        reply = transaction(client, ["SET slow v", "CLIENT SETNAME ran"], "EXEC CONSISTENCY EVENTUAL W ALL TIMEOUT 300")
+        assert reply.raw.startswith(b"-UNCERTAIN") and b"the write is kept" in reply.raw, show(reply)
+        expect(client, "CLIENT GETNAME", b"ran")
     expect(follower, "CONSISTENCY EVENTUAL R ALL TIMEOUT 300 GET slow", "-NOREPLICAS")
     dead.kill()
+    wait_for(lambda: leader.unconnected_peers() and follower.unconnected_peers(), "the links are down", DEADLINE_S)
     for node, level in itertools.product((leader, follower), ("STRONG", "EVENTUAL", "LOCAL")):
         expect(node, "CONSISTENCY %s W 2 SET %s v" % (level, level), b"OK")
         expect(node, "CONSISTENCY %s R 2 GET %s" % (level, level), b"v")
@@ -162,8 +167,8 @@ def test_options_are_honest_with_one_node_down(context):
 def test_a_lone_node_fails_quorums_at_once_and_serves_the_rest(context):
     cluster, node = lone_survivor(context)
     with node.connect() as client:
-        expect(client, "CONSISTENCY LOCAL W ALL TIMEOUT %d SET k v" % NEVER, KEPT % (1, 3))
-        expect(client, "CONSISTENCY EVENTUAL TIMEOUT %d SET k w" % NEVER, KEPT % (1, 2))
+        expect(client, "CONSISTENCY LOCAL W ALL TIMEOUT %d SET k v" % NEVER, NOT_TAKEN % (1, 3))
+        expect(client, "CONSISTENCY EVENTUAL TIMEOUT %d SET k w" % NEVER, NOT_TAKEN % (1, 2))
         expect(client, "CONSISTENCY EVENTUAL TIMEOUT %d GET k" % NEVER, "-NOREPLICAS 1 of 2 replicas can answer")
         assert counter(node, "quorum_failures") == 3
         expect(client, "CONFIG SET eventual-write-quorum 0", "-ERR")
@@ -211,9 +216,12 @@ def availability(context, size):
     for node in majority:
         expect(node, "CONSISTENCY EVENTUAL SADD members quorum:%s" % node, 1)
         expect(majority[0], "CONSISTENCY EVENTUAL SISMEMBER members quorum:%s" % node, 1)
+    kept = 0
     for node in minority:
         assert node.call("CONSISTENCY", "STRONG", "TIMEOUT", 200, "GET", "doomed:a").is_error
-        expect(node, "CONSISTENCY EVENTUAL TIMEOUT 200 SADD members quorum:%s" % node, "-NOREPLICAS")
+        reply = node.call("CONSISTENCY", "EVENTUAL", "TIMEOUT", 200, "SADD", "members", "quorum:%s" % node)
+        assert reply.raw.startswith((b"-NOREPLICAS", b"-UNCERTAIN")), show(reply)
+        kept += reply.raw.startswith(b"-UNCERTAIN")  # until the links are known to be down
         expect(node, "CONSISTENCY EVENTUAL TIMEOUT 200 SCARD members", "-NOREPLICAS")
     for node, level in itertools.product(cluster.nodes, ("EVENTUAL W 1 R 1", "LOCAL")):
         expect(node, "CONSISTENCY %s SADD members %s:%s" % (level, level[0], node), 1)
@@ -222,7 +230,7 @@ def availability(context, size):
     expect(majority[0], "CONSISTENCY EVENTUAL DEL doomed:b", 1)
     cluster.heal()
     for node in cluster.nodes:
-        eventually(node, "CONSISTENCY LOCAL SCARD members", 3 * size)
+        eventually(node, "CONSISTENCY LOCAL SCARD members", 2 * size + len(majority) + kept)
         eventually(node, "CONSISTENCY LOCAL EXISTS doomed:a doomed:b", 0)
     cluster.wait_until_serves()
 

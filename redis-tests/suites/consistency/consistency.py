@@ -141,20 +141,19 @@ def test_prefix_runs_every_kind_of_command(context):
 
 
 def test_more_writers_than_there_are(context):
-    """W above the number of replicas: the write is kept and the reply says that too few have it. One node has one."""
+    """W above the number of replicas: the write is refused. One node has one."""
     client = fresh(context)
     expect(client, "-NOREPLICAS 1 of 2 ", "CONSISTENCY", "EVENTUAL", "W", "2", "TIMEOUT", "100", "SET", "k", "v")
-    expect(client, "$v", "GET", "k")
-    expect(client, "-ERR value is not an integer", "CONSISTENCY", "STRONG", "W", "2", "INCR", "k")
+    expect(client, "-NOREPLICAS 1 of 2 ", "CONSISTENCY", "STRONG", "W", "2", "INCR", "k")
+    expect(client, ":0", "EXISTS", "k")
     expect(client, "-NOREPLICAS 1 of 2 ", "CONSISTENCY", "STRONG", "R", "2", "GET", "k")
 
 
 def test_transactions_heed_w_and_r(context):
     client = fresh(context)
-    for queue, wanted in (
-        ([["SET", "k", "1"], ["INCR", "k"]], "-NOREPLICAS 1 of 2 replicas acknowledged; the write is kept"),
-        ([["SET", "k", "2"], ["PING"]], "-NOREPLICAS 1 of 2 replicas acknowledged; the write is kept"),
-    ):
+    expect(client, "+OK", "SET", "k", "2")
+    wanted = "-EXECABORT Transaction discarded because of: NOREPLICAS 1 of 2 replicas can take the write"
+    for queue in ([["SET", "k", "5"], ["INCR", "k"]], [["SET", "k", "3"], ["PING"]]):
         expect(client, "+OK", "MULTI")
         for command in queue:
             expect(client, "+QUEUED", *command)

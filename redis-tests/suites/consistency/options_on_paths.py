@@ -104,7 +104,7 @@ def option_w(cluster, requests):
     cluster.isolate(cluster["n1"])
     for _ in ("the request", "its repetition"):
         expect_errors(requests, lambda each: each.write("STRONG", "W", "ALL", "TIMEOUT", 1000, "ID", each.source, 1),
-                      "NOREPLICAS")
+                      "replicas acknowledged", "replicas can take the write")
 
 
 def option_r(cluster, requests):

@@ -52,7 +52,8 @@ def test_partition_and_conflict(context):
     alone.expect(200, "GET /health")
     alone.expect(200, "PUT /kv/cache?timeout=100", "the pattern's level applies")
     assert alone.eventually(503, "PUT /kv/k?timeout=100", "v")["applied"] is False
-    assert alone.expect(504, "PUT /kv/k?consistency=eventual&timeout=100", "v")["applied"] is True
+    missed = alone.send("PUT /kv/k?consistency=eventual&timeout=100", "v")  # it runs until the links count as down
+    assert (missed.status, missed.body["applied"]) in ((503, False), (504, True)), missed
     assert alone.expect(503, "GET /kv/k?consistency=eventual&timeout=100")["code"] == "NOREPLICAS"
     wait_for(lambda: majority.expect(200, "GET /cluster/nodes")["nodes"][0]["state"] == "down", "n1 fails", DEADLINE_S)
     cluster.heal()

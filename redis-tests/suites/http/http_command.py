@@ -202,11 +202,18 @@ def test_errors_tell_whether_they_applied(context):
     assert failure(api, 400, "EVAL", script, 1, "n", "ERR x") == ("BAD_REQUEST", None)
     assert failure(api, 504, "EVAL", script, 1, "n", "TRYAGAIN x") == ("TRYAGAIN", None)
     assert result(api, "GET", "n") == "2"
-    cluster["n2"].kill()
+    cluster["n2"].pause()
     weak = {"consistency": "eventual", "timeout": 300}
     for count, atomic in enumerate((False, True), 1):
-        assert failure(api, 504, "INCR", "weak", w="all", atomic=atomic, **weak) == ("NOREPLICAS", True)
+        assert failure(api, 504, "INCR", "weak", w="all", atomic=atomic, **weak) == ("UNCERTAIN", True)
         assert result(api, "GET", "weak", consistency="local") == str(count)
+    cluster["n2"].kill()
+    wait_for(cluster["n1"].unconnected_peers, "the link is down", DEADLINE_S)
+    assert failure(api, 503, "INCR", "weak", w="all", **weak) == ("NOREPLICAS", False)
+    assert result(api, "GET", "weak", consistency="local") == "2"
+    assert failure(api, 503, "INCR", "weak", r="all", **weak) == ("NOREPLICAS", False)
+    cluster["n1"].call("CONFIG", "SET", "consistency", "weak eventual r=all")
+    assert result(api, "INCR", "weak", timeout=5000) == 3, "the R of a pattern does not apply to an increment"
     assert failure(api, 503, "GET", "weak", r="all", **weak) == ("NOREPLICAS", False)
     assert failure(api, 504, "MSET", "a", 1, "b", 1, "c", 1, w="all", **weak) == ("NOREPLICAS", None)
 

@@ -90,8 +90,17 @@ def test_a_quorum_write_blocks_no_worker(context):
 def test_a_missed_quorum_counts_the_slow_coordinator(context):
     cluster = SlowCluster(context, {"io-threads": 1})
     cluster.slow_down(100)
-    reply = cluster.leader.call("CONSISTENCY", "EVENTUAL", "W", 4, "SET", "key", "new")
-    assert reply.is_error and b" 0 of 4 replicas" not in reply.value and b" of 4 replicas" in reply.value, reply
+    with cluster.leader.connect(timeout=DEADLINE_S) as writer:
+        writer.call("SET", "key", "old")
+        assert writer.call("WAITAOF", 1, 2, 0).plain() == [1, 2]
+        cluster.slow_down(600_000)
+        writer.send("CONSISTENCY", "EVENTUAL", "W", "ALL", "TIMEOUT", 60_000, "SET", "key", "new")
+        wait_for(lambda: os.path.exists(cluster.leader.directory + "/shards/0/unsynced.new"), "a sync", DEADLINE_S)
+        cluster.followers[0].kill()
+        wait_for(cluster.leader.unconnected_peers, "the link is down", DEADLINE_S)
+        cluster.end_delays()
+        reply = writer.read()
+    assert reply.is_error and b" 0 of 3 replicas" not in reply.value and b" of 3 replicas ack" in reply.value, reply
 
 
 def test_an_election_waits_for_a_slow_vote(context):

@@ -255,10 +255,12 @@ def test_only_the_requests_that_ask_for_a_quorum_can_miss_it(context):
         in_runs(node, client, commands + [("CONSISTENCY", "STRONG", "TIMEOUT", 1000, "R", "ALL", "GET", "k0{b}")])
         away.terminate()
         wait_for(lambda: not any(reply.is_error for reply in client.pipeline(sets(8))), "all shards serve", DEADLINE_S)
-        before = counted(node, "runs")
+        keys = [command[1] for command in sets(40)]
+        assert client.call("DEL", *keys).value == 40
         replies = client.pipeline(commands)
-    assert [reply.value[:10] for reply in replies] == [b"NOREPLICAS", b"OK", b"OK", b"OK", b"OK"] * 8
-    assert counted(node, "runs") > before
+        assert [client.call("EXISTS", key).value for key in keys] == [0, 1, 1, 1, 1] * 8
+    assert all(b"replicas can take the write" in reply.value for reply in replies[::5]), replies
+    assert [reply.value for number, reply in enumerate(replies) if number % 5] == [b"OK"] * 32
 
 
 def test_a_run_that_returns_goes_on_without_further_input(context):

@@ -3,7 +3,8 @@
 from testbed.cluster import APPLIED, outcome, strong
 from testbed.harness import wait_for
 
-KEPT = "-NOREPLICAS %d of %d replicas acknowledged; the write is kept"
+KEPT = "-UNCERTAIN %d of %d replicas acknowledged; the write is kept"
+NOT_TAKEN = "-NOREPLICAS %d of %d replicas can take the write"
 NEVER = 3_600_000  # a TIMEOUT that the client does not outwait: the reply must come for another reason
 
 

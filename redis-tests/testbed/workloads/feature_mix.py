@@ -23,9 +23,9 @@ Command = tuple[Any, ...]
 def fate(reply: Reply | None) -> str:
     if reply is None:
         return UNKNOWN
-    if error_word(reply) == "NOREPLICAS":
-        return APPLIED if b"acknowledged" in reply.value else REFUSED
-    return REFUSED if error_word(reply) == "OOM" else str(outcome(reply))
+    if reply.is_error and b"the write is kept" in reply.value:
+        return APPLIED
+    return REFUSED if error_word(reply) in ("OOM", "NOREPLICAS") else str(outcome(reply))
 
 
 class Workload:

@@ -33,7 +33,8 @@ class MixedLoad(Load):
     def _write(self, connection: Connection, level: str) -> None:
         key = f"{level}:{next(self.numbers)}"
         reply = connection.call("CONSISTENCY", level, "TIMEOUT", 500, "INCR", key)
-        if error_word(reply) == "NOREPLICAS" or outcome(reply) == APPLIED:
+        is_kept = reply.is_error and b"the write is kept" in reply.value
+        if is_kept or (error_word(reply) != "NOREPLICAS" and outcome(reply) == APPLIED):
             self.acknowledged[level].append(key)
 
     def _use_register(self, connection: Connection, client: int, choose: random.Random) -> None:

@@ -48,6 +48,8 @@ Pipeline::Verdict PipelineDriver::admit(const RequestStep& step, absl::FunctionR
 // An EXEC is queued before its place is opened.
 void PipelineDriver::enqueue(std::unique_ptr<Task> task, const RequestStep& step) {
   if (session_.names_caller) task->caller = AccessControl::script_caller(session_);
+  if (task->consistency.read_use == ReadUse::kOptional)
+    task->freshness.before_write.queued_ms = boot_ns() / consensus::kMillisecond;
   state_.add(step, task->reply_to.place);
   Request& request = state_.enqueue(task->reply_to.place);
   request.may_join = PipelineRun::takes(*task, session_.host);

@@ -25,6 +25,14 @@ inline RequestStep shard_step(uint32_t flags, uint32_t target, const BasicConsis
           .timeout_ms = consistency.timeout_ms};
 }
 
+inline bool reads_before_writing(const Session& session, const CommandSpec& spec,
+                                 std::span<const std::string_view> words) {
+  if (!spec.is(kRunsTransaction)) return needs_current_data(spec, words);
+  return std::ranges::any_of(session.queue, [](const TransactionCommand& each) {
+    return needs_current_data(*each.spec, each.arguments.words());
+  });
+}
+
 // Commands that change or report the state of the server wait for all earlier ones. TIME and the like report none.
 inline RequestStep connection_step(const CommandSpec& spec, uint32_t flags, Level level) {
   const bool has_effect =

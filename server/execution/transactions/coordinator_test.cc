@@ -155,11 +155,11 @@ BOOST_AUTO_TEST_CASE(an_abort_is_ignored_once_the_decision_is_under_way) {
 BOOST_AUTO_TEST_CASE(every_writer_waits_for_a_write_quorum) {
   Attempt attempt("wwr", false, true);
   BOOST_TEST(attempt.run_until(Coordinator::Phase::kCommitting).ends_with("decide 0; commit 0, commit 1"));
-  attempt.coordinator.on_reply(1, BranchReply::decode("-NOREPLICAS 1 of 2 replicas acknowledged\r\n"));
+  attempt.coordinator.on_reply(1, BranchReply::decode("-UNCERTAIN 1 of 2 replicas acknowledged\r\n"));
   attempt.messages.pop_back();
   attempt.answer();
   BOOST_TEST((attempt.coordinator.ending() == Ending::kCommitted));
-  BOOST_TEST(attempt.coordinator.error() == "NOREPLICAS 1 of 2 replicas acknowledged");
+  BOOST_TEST(attempt.coordinator.error() == "UNCERTAIN 1 of 2 replicas acknowledged");
 }
 
 BOOST_AUTO_TEST_SUITE_END()

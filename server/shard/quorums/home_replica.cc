@@ -172,6 +172,7 @@ void HomeReplica::flush(int64_t now_ms) {
   now_ms_ = now_ms;
   follow_transfer();
   maintain_marker();
+  strong_lag_.forget_applied();
   report_unknown_logs();
   responder_.flush(now_ms);
   coordinator_.track_freshness(now_ms);
@@ -204,13 +205,23 @@ void HomeReplica::report_unknown_logs() {
   links_.send(*leader, "awaited", unknown);
 }
 
+// A replica that is cut off from the voters would learn nothing of their writes from a read.
+bool HomeReplica::knows_that_it_lags() {
+  return strong_lag_.is_worth_reading(recovering_ || (strong_lag_.misses_entries() && reaches_voters()));
+}
+
+void HomeReplica::note_write_in_its_place() {
+  if (links_.nodes.spans_data_centres()) resumption_ = Resumption();
+}
+
 void HomeReplica::follow_transfer() {
   constexpr int64_t kPatienceMs = 1000;
   if (!links_.nodes.spans_data_centres() || is_mutant(RebuildMutant::kCountsAtOnce)) return resumption_.reset();
   if (member_.recovery() == RecoveryState::kTransferring || member_.recovery() == RecoveryState::kGivingWay) {
     resumption_ = Resumption();
   } else if (resumption_ && !resumption_->ticket) {
-    resumption_ = Resumption{coordinator_.begin_read({}), now_ms_ + kPatienceMs};
+    if (state() != ReplicaState::kTransferring)
+      resumption_ = Resumption{coordinator_.begin_read({}), now_ms_ + kPatienceMs};
   } else if (resumption_ && coordinator_.includes_responsive_replicas(resumption_->ticket)) {
     resumption_.reset();
   }

@@ -11,6 +11,7 @@
 #include "quorum/quorums/retirement_poll.h"
 #include "server/shard/quorums/loss_marker.h"
 #include "server/shard/quorums/quorum_links.h"
+#include "server/shard/quorums/strong_lag.h"
 #include "server/shard/shard.h"
 
 namespace capstan {
@@ -25,6 +26,11 @@ class HomeReplica final : private QuorumHost {
   bool recovering() const { return recovering_ || resumption_.has_value(); }
   // A state transfer has just ended, and EVENTUAL commands wait for the writes that were acknowledged meanwhile.
   bool holds_back_commands() const { return resumption_ && now_ms_ < resumption_->patience_ends_ms; }
+  // Another data centre may have met LOCAL_QUORUM for a write that this node has forwarded while it did not serve.
+  void note_write_in_its_place();
+  StrongLag& strong_lag() { return strong_lag_; }
+  // Whether even an assignment should read a quorum first.
+  bool knows_that_it_lags();
   HintSender::Backlog backlog() const;
   RecordRun read(Dot first, uint64_t max_bytes);
   // A command waits for these records, which its session has seen on another node.
@@ -47,8 +53,8 @@ class HomeReplica final : private QuorumHost {
     ProbeReply reply;
   };
 
-  // Another data centre may meet LOCAL_QUORUM in place of a replica that is in a state transfer. So afterwards the
-  // replica asks the others what they have.
+  // Another data centre may meet LOCAL_QUORUM in place of a replica that is in a state transfer, or that replays its
+  // journal. So afterwards the replica asks the others what they have.
   struct Resumption {
     ReadTicket ticket;  // empty until the transfer ends
     int64_t patience_ends_ms = INT64_MAX;
@@ -82,6 +88,7 @@ class HomeReplica final : private QuorumHost {
   QuorumCoordinator coordinator_;
   QuorumResponder responder_;
   RetirementPoll retirement_;
+  StrongLag strong_lag_{member_};
   std::vector<bool> fetching_;  // by node: a fetch is unanswered
   LossMarker marker_;
   bool recovering_;  // from lost writes

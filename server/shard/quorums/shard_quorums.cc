@@ -59,6 +59,29 @@ void ShardQuorums::set_nodes(PreferenceList nodes) {
   home_ ? home_->nodes_changed(before) : fallback_->nodes_changed();
 }
 
+bool ShardQuorums::counts_hints(const Quorum& quorum, uint32_t needed, Level level) const {
+  const bool any_node_counts = quorum.kind != Quorum::Kind::kAll && !quorum.per_data_centre();
+  return settings_.sloppy && level != Level::kStrong && any_node_counts && needed <= links_.nodes.homes();
+}
+
+// Counts the home replicas for which `counts` is true, and then the nodes that could take a hint for a new write.
+QuorumTally ShardQuorums::tally_with_hints(const Quorum& quorum, Level level,
+                                           absl::FunctionRef<bool(NodeIndex)> counts) const {
+  QuorumTally tally = links_.nodes.tally(quorum, counts);
+  if (!tally.met() && counts_hints(quorum, tally.needed, level))
+    tally.count += (fallback_ ? 1 : 0) + hint_sender_.possible_acknowledgements(UINT64_MAX);
+  return tally;
+}
+
+QuorumTally ShardQuorums::possible_acknowledgements(const Quorum& quorum, Level level) {
+  return tally_with_hints(quorum, level, [this](NodeIndex node) { return home_ && coordinator().reachable(node); });
+}
+
+bool ShardQuorums::expects_acknowledgements(const Quorum& quorum, Level level) {
+  const auto responds = [this](NodeIndex node) { return home_ && coordinator().responsive(node); };
+  return tally_with_hints(quorum, level, responds).met();
+}
+
 QuorumRound ShardQuorums::begin_write() {
   ++report_.writes;
   return home_ ? coordinator().begin_write() : fallback_->next_round();
@@ -78,8 +101,7 @@ QuorumStatus ShardQuorums::check_write(QuorumRound round, const Quorum& quorum, 
     write.reachable_homes =
         nodes.tally(quorum, [&](NodeIndex node) { return acknowledged(node) || coordinator().reachable(node); }).count;
   }
-  const bool any_node_counts = quorum.kind != Quorum::Kind::kAll && !quorum.per_data_centre();
-  if (settings_.sloppy && level != Level::kStrong && any_node_counts && write.homes.needed <= nodes.homes()) {
+  if (counts_hints(quorum, write.homes.needed, level)) {
     const uint32_t own_hint = fallback_ ? 1 : 0;
     write.hints = own_hint + hint_sender_.acknowledgements(round);
     write.possible_hints = own_hint + hint_sender_.possible_acknowledgements(round);

@@ -31,6 +31,10 @@ class ShardQuorums {
   const PreferenceList& nodes() const { return links_.nodes; }
 
   // --- writes
+  // Returns how many nodes could acknowledge a write that began now.
+  QuorumTally possible_acknowledgements(const Quorum& quorum, Level level);
+  // Whether such a write could meet its quorum without the replicas that are silent.
+  bool expects_acknowledgements(const Quorum& quorum, Level level);
   // Returns the round that covers the writes evaluated so far.
   QuorumRound begin_write();
   // Hints count only at the weak levels, and not towards ALL or the quorums per data centre.
@@ -50,6 +54,12 @@ class ShardQuorums {
   ReadTicket begin_read(std::span<const QuorumCoordinator::Key> keys);
   bool holds_back_commands() const { return home_ && home_->holds_back_commands(); }
   QuorumCoordinator& coordinator() { return home_->coordinator(); }
+  StrongLag& strong_lag() { return home_->strong_lag(); }
+  bool knows_that_it_lags() { return home_->knows_that_it_lags(); }
+  // Another replica has served a write of this node's client at that W.
+  void note_forwarded_write(const Quorum& quorum) {
+    if (home_ && quorum.kind == Quorum::Kind::kLocalQuorum) home_->note_write_in_its_place();
+  }
   void note_awaited(const Clock& clock) {
     if (home_) home_->note_awaited(clock);
   }
@@ -81,6 +91,8 @@ class ShardQuorums {
   void start_role();
   void read_links();
   uint32_t hint_copies();
+  bool counts_hints(const Quorum& quorum, uint32_t needed, Level level) const;
+  QuorumTally tally_with_hints(const Quorum& quorum, Level level, absl::FunctionRef<bool(NodeIndex)> counts) const;
 
   const Services services_;
   const std::unique_ptr<HintStore> hints_;

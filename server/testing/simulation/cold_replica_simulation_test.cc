@@ -4,6 +4,7 @@
 #include <string>
 
 #include "base/clock.h"
+#include "base/mutant.h"
 #include "server/testing/simulation/machines/simulated_cluster.h"
 
 namespace capstan {
@@ -15,7 +16,8 @@ namespace {
 constexpr consensus::Time kSecond = 1000 * consensus::kMillisecond;
 
 struct World : SimulationObserver {
-  World() {
+  explicit World(SimulatedCluster::Options options = {.small_limits = false, .link_delays = 0})
+      : cluster(1, std::move(options), *this) {
     BOOST_REQUIRE(cluster.step_until([&] { return leader.member()->serves(); }));
     run_for(kSecond);
   }
@@ -57,7 +59,7 @@ struct World : SimulationObserver {
 
   lmdb_store::Completions completions{[] {}};
   lmdb_store::ReadPool pool{lmdb_store::WithoutThreads{}};
-  SimulatedCluster cluster{1, {.small_limits = false, .link_delays = 0}, *this};
+  SimulatedCluster cluster;
   SimulatedNode& leader = *cluster.homes()[0];
   SimulatedNode& follower = *cluster.homes()[1];
   unsigned keys = 0;
@@ -130,6 +132,43 @@ BOOST_FIXTURE_TEST_CASE(a_replay_that_is_killed_keeps_what_was_flushed, World) {
   cluster.start(follower);
   BOOST_TEST(follower.member()->applied() == reached);
   BOOST_TEST((catches_up() && follower.keyspace().slots().keys(0) == keys));
+}
+
+// The answer to the forwarded write overtakes its record, which waits behind a backlog.
+BOOST_AUTO_TEST_CASE(a_quorum_read_sees_the_writes_that_its_node_forwarded_during_a_replay) {
+  SimulatedCluster::Options options{.nodes = 2, .replicas = 2, .small_limits = false, .link_delays = 0};
+  options.link_bytes_per_ms = 1000;
+  options.zones = {"east", "west"};
+  options.cluster_lines = {"voter-dcs east"};
+  const Quorum local{Quorum::Kind::kLocalQuorum};
+  for (const RebuildMutant mutant : {RebuildMutant::kNone, RebuildMutant::kCountsAtOnce}) {
+    const ActiveMutant switched_on(mutant);
+    World world(options);
+    SimulatedCluster& cluster = world.cluster;
+    SimulatedNode& restarted = world.follower;
+    world.write(300);
+    world.run_for(kSecond);
+    cluster.crash(restarted);
+    cluster.start(restarted);
+    world.cool_follower();
+    world.run_for(kSecond / 2);
+    for (int i = 0; i < 150; ++i)
+      cluster.call(world.leader, {2, {{.level = Level::kLocal}}, {{"set", "backlog", std::string(10'000, 'b')}}});
+    BOOST_REQUIRE(restarted.member()->recovery() == RecoveryState::kReplaying);
+    BOOST_REQUIRE(cluster.call(restarted, {3, {{Level::kEventual, local}}, {{"set", "k", "v"}}}) == "+OK\r\n");
+    const auto reads_until = [&](const auto& condition) {
+      return cluster.step_until([&] {
+        world.read_batch();
+        return condition();
+      });
+    };
+    BOOST_REQUIRE(reads_until([&] { return is_whole(restarted.member()->recovery()); }));
+    std::string found;
+    cluster.enter(restarted).submit({4, {{Level::kEventual, {}, local}}, {{"exists", "k"}}},
+                                    [&found](const SimulatedReply& reply) { found = reply.bytes; });
+    BOOST_REQUIRE(reads_until([&] { return !found.empty(); }));
+    BOOST_TEST(found == (mutant == RebuildMutant::kNone ? ":1\r\n" : ":0\r\n"));
+  }
 }
 
 BOOST_FIXTURE_TEST_CASE(leadership_returns_only_after_the_preload, World) {

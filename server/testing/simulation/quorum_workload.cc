@@ -34,9 +34,9 @@ Consistency QuorumWorkload::random_consistency() {
                                  : kOne;
   };
   const int64_t timeout_ms = random_.chance(0.9) ? 50 : 1500;
-  if (random_.chance(0.7)) return {{Level::kEventual, quorum(), quorum(), false, false, timeout_ms}};
+  if (random_.chance(0.7)) return {{Level::kEventual, quorum(), quorum(), false, false, {}, timeout_ms}};
   Consistency consistency{
-      {random_.chance(strong_share_) ? Level::kStrong : Level::kLocal, kOne, kOne, false, false, timeout_ms}};
+      {random_.chance(strong_share_) ? Level::kStrong : Level::kLocal, kOne, kOne, false, false, {}, timeout_ms}};
   consistency.session = consistency.level == Level::kLocal && random_.chance(0.5);
   return consistency;
 }
@@ -66,8 +66,9 @@ void QuorumWorkload::send_write(Client& client, const Consistency& consistency) 
     client.busy = false;
     note_write(index, reply);
   };
-  cluster_.enter(*client.node)
-      .submit({client.id, consistency, {{"sadd", key_of(index), std::to_string(index)}}}, on_reply);
+  Consistency sent = consistency;
+  if (index % 4 != 0) sent.read = {};  // a write that names an R needs a read quorum, so it takes no hints
+  cluster_.enter(*client.node).submit({client.id, sent, {{"sadd", key_of(index), std::to_string(index)}}}, on_reply);
 }
 
 void QuorumWorkload::send_read(Client& client, const Consistency& consistency, size_t first_write) {
@@ -95,11 +96,8 @@ void QuorumWorkload::note_write(size_t index, const SimulatedReply& reply) {
   write.end = cluster_.now();
   write.node = reply.node;
   write.refused = reply.refused();
+  if (reply.bytes.find("the write is kept") != std::string::npos) write.copies = 1;
   if (write.refused || reply.uncertain()) return;
-  if (reply.bytes.starts_with("-NOREPLICAS")) {
-    write.copies = 1;  // "the write is kept"
-    return;
-  }
   if (reply.bytes != ":1\r\n") return fail("write " + write.describe() + " was answered " + reply.bytes);
   write.copies = write.consistency.write.needed(write.replicas);
   write.home_copies = write.consistency.write.needed(replicas_);  // a move preserves majorities and ALL
@@ -150,7 +148,7 @@ bool QuorumWorkload::must_see(const Request& read, const Write& write) const {
 // ---- checks
 
 void QuorumWorkload::check_read(const Request& read, size_t first_write, const SimulatedReply& reply) {
-  if (reply.refused() || reply.uncertain() || reply.bytes.starts_with("-NOREPLICAS")) return;
+  if (reply.refused() || reply.uncertain()) return;
   coverage_.quorum_reads += read.consistency.read.needed(replicas_) > 1;
   const std::vector<std::string> members = array_elements(reply.bytes);
   for (size_t index = first_write; index < std::min(first_write + kMembersPerKey, writes_.size()); ++index) {

@@ -179,7 +179,7 @@ BOOST_FIXTURE_TEST_CASE(the_wait_for_a_leader_and_for_a_quorum_share_the_timeout
   send({"incr", key(0)}, {{.write = {Quorum::Kind::kAll}, .timeout_ms = 8000}});
   cluster.mute(*cluster.homes(0)[2], 0, 600'000 * kMs);
   BOOST_TEST(await_replies() <= 8000 + kSlackMs);
-  BOOST_TEST(count("-NOREPLICAS") == 1U);
+  BOOST_TEST(count("-UNCERTAIN 2 of 3") == 1U);
 }
 
 BOOST_AUTO_TEST_CASE(a_blocking_command_and_a_pause_use_up_no_timeout) {
@@ -204,7 +204,7 @@ BOOST_FIXTURE_TEST_CASE(an_election_after_a_missed_quorum_fails_no_request, Worl
   cluster.mute(*cluster.homes(0)[2], 0, 700 * kMs);
   cluster.crash(*cluster.homes(0)[0]);
   await_replies();
-  BOOST_TEST(missed.bytes.starts_with("-NOREPLICAS"));
+  BOOST_TEST(missed.bytes.starts_with("-UNCERTAIN 2 of 3"));
   BOOST_TEST(later.bytes == ":2\r\n");
 }
 
@@ -245,7 +245,7 @@ BOOST_FIXTURE_TEST_CASE(a_computation_of_a_replica_extends_long_timeouts_by_its_
   const TimedReply& brief = await_all(3000);
   const TimedReply& patient = await_all(kLongTimeoutMs);
   compute_for(third.name, 7000);
-  BOOST_TEST((brief.bytes.starts_with("-NOREPLICAS") && patient.bytes.empty()), brief.bytes << patient.bytes);
+  BOOST_TEST((brief.bytes.starts_with("-UNCERTAIN 2 of 3") && patient.bytes.empty()), brief.bytes << patient.bytes);
   if (!kSanitized) compute_for(third.name, 62'000);
   BOOST_TEST(await_replies() <= 66'000);
   BOOST_TEST(count("-") == 4U);

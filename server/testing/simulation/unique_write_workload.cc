@@ -129,7 +129,7 @@ void UniqueWriteWorkload::note_reply(size_t index, const SimulatedNode& node, co
   const CommandWords& words = request.commands[0];
   Request& sent = requests_[index];
   if (reply.refused() || (words[0] == "del" && reply.bytes == ":0\r\n")) sent.fate = Request::Fate::kNoEffect;
-  if (sent.fate == Request::Fate::kNoEffect || reply.uncertain() || reply.bytes.starts_with("-NOREPLICAS")) return;
+  if (sent.fate == Request::Fate::kNoEffect || reply.uncertain()) return;
   if (reply.bytes.starts_with('-') && violation_.empty()) violation_ = sent.description + " is answered " + reply.bytes;
   sent.fate = Request::Fate::kDone;
   sent.end = cluster_.now();

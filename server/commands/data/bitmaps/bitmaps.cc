@@ -269,6 +269,8 @@ Outcome bitop(Call& call) {
   return Outcome::kDone;
 }
 
+bool clears_bit(std::span<const std::string_view> args) { return args[3] != "1"; }
+
 constexpr CommandDefaults kDefaults = {.keys = {1, 1, 1},
                                        .scope = Scope::kShard,
                                        .categories = "bitmap",
@@ -279,12 +281,14 @@ constexpr CommandSpec kCommands[] = {
     {.name = "setbit",
      .arity = 4,
      .flags = kWrite | kDenyOom,
+     .traits = kOnlyAdds,
      .run = setbit,
      .key_use = "RW ACCESS UPDATE",
      .since = "2.2.0",
      .complexity = "O(1)",
      .summary = "Sets or clears a bit of a string, which grows where needed, and replies what it was",
-     .syntax = "<key:key> <offset:integer> <value:integer>"},
+     .syntax = "<key:key> <offset:integer> <value:integer>",
+     .is_conditional = clears_bit},
     {.name = "getbit",
      .arity = 3,
      .flags = kReadonly | kFast,

@@ -142,6 +142,9 @@ Outcome xadd(Call& call) {
   return Outcome::kDone;
 }
 
+// An option tests or trims the stream, and a chosen ID is compared with the last one.
+bool xadd_is_conditional(std::span<const std::string_view> args) { return args[2] != "*"; }
+
 // --- XTRIM
 
 Outcome xtrim(Call& call) {
@@ -275,6 +278,7 @@ constexpr CommandSpec kCommands[] = {
     {.name = "xadd",
      .arity = -5,
      .flags = kWrite | kDenyOom | kFast,
+     .traits = kOnlyAdds,
      .run = xadd,
      .key_use = "RW UPDATE",
      .since = "5.0.0",
@@ -284,7 +288,8 @@ constexpr CommandSpec kCommands[] = {
                "[IDMPAUTO <producer:string>|IDMP <producer:string> <message:string>] "
                "[(MAXLEN|MINID) [=|~] <threshold:string> [LIMIT <count:integer>]] "
                "<id:string> (<field:string> <value:string>)…",
-     .tips = "nondeterministic_output"},
+     .tips = "nondeterministic_output",
+     .is_conditional = xadd_is_conditional},
     {.name = "xdel",
      .arity = -3,
      .flags = kWrite | kFast,

@@ -26,7 +26,7 @@ std::vector<std::string> split_replies(std::string_view bytes) {
 }
 
 bool SimulatedReply::refused() const {
-  const auto errors = {"-CLUSTERDOWN", "-TRYAGAIN", "-STALE", "-OVERLOADED", "-MISCONF"};
+  const auto errors = {"-CLUSTERDOWN", "-TRYAGAIN", "-STALE", "-OVERLOADED", "-MISCONF", "-NOREPLICAS"};
   return std::ranges::any_of(errors, [this](const char* error) { return bytes.starts_with(error); });
 }
 
