@@ -20,6 +20,7 @@
 #include "lmdb-store/journal/journal_format.h"
 #include "resp/output_buffer.h"
 #include "resp/parser.h"
+#include "server/client/connected_hosts.h"
 #include "server/client/gateway.h"
 #include "server/client/handshake_queue.h"
 #include "server/client/pipeline/pipeline_driver.h"
@@ -278,6 +279,7 @@ class Connection {
   const int descriptor_;
   cluster::Channel channel_;
   std::unique_ptr<HandshakeQueue::Entry> handshake_;  // until the TLS handshake has ended
+  std::unique_ptr<ConnectedHosts::Entry> sentinel_host_;
   Gateway* gateway_ = nullptr;
   event* read_event_;
   event* write_event_ = nullptr;

@@ -67,6 +67,8 @@ void Connection::open() {
   session.local_address = describe_address(storage, settings.unix_socket).text;
   session.unix_socket = peer.unix_socket;
   session.created_ms = session.last_interaction_ms = host_.turn().monotonic_now_ms();
+  if (session.listener == ListenerKind::kSentinel)
+    sentinel_host_ = std::make_unique<ConnectedHosts::Entry>(host_.shared().sentinel_hosts(), session.peer_host());
   if (!peer.unix_socket) {
     set_option(descriptor_, IPPROTO_TCP, TCP_NODELAY, 1);
     keep_alive(descriptor_, settings.tcp_keepalive_s);

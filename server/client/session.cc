@@ -6,6 +6,12 @@
 
 namespace capstan {
 
+bool Session::is_on_port_of_cluster_clients() const {
+  if (listener != ListenerKind::kPlain) return is_confined();
+  const Settings& settings = host.settings();
+  return settings.cluster && !unix_socket && (tls ? settings.tls_redirect_port : settings.redirect_port) == 0;
+}
+
 RequestOrigin Session::origin(uint64_t place, uint32_t part) const {
   return {.reply_to = {host.index(), part, id, place},
           .database = database,

@@ -102,6 +102,8 @@ class Session {
   ReplyAddress reply_address;
   // Requests keep to one shard, as in Redis Cluster.
   bool is_confined() const { return listener == ListenerKind::kRedirect; }
+  // Whether CLUSTER sends its clients to this port: the redirect port, or the plain port of a node without one.
+  bool is_on_port_of_cluster_clients() const;
   RequestOrigin origin(uint64_t place, uint32_t part = 0) const;
 
   std::unique_ptr<BlockedCommand> blocked;
@@ -123,7 +125,8 @@ class Session {
   std::string library_version;
   ClientLibrary library;
   bool asked_for_role = false;   // with INFO REPLICATION
-  bool asks_every_node = false;  // a cluster client on the plain port: see write_cluster_slots_as_one_shard()
+  bool uses_sentinel = false;    // its host did, when the connection last asked for the role
+  bool asks_every_node = false;  // a cluster client on the plain port: see Quirk::kMayReadByZone
   bool no_evict = false;
   bool no_touch = false;
   bool has_literal_arguments = false;  // CONSISTENCY LITERAL
@@ -131,6 +134,7 @@ class Session {
 
   // "127.0.0.1:40384", "[::1]:40384", "/path:0".
   std::string peer_address;
+  std::string_view peer_host() const { return std::string_view(peer_address).substr(0, peer_address.rfind(':')); }
   std::string local_address;
   bool unix_socket = false;
   int64_t created_ms = 0;

@@ -12,6 +12,7 @@
 #include "server/acl/denial_log.h"
 #include "server/client/audit_log.h"
 #include "server/client/client_mistakes.h"
+#include "server/client/connected_hosts.h"
 #include "server/client/pubsub/subscriber_census.h"
 #include "server/memory/client_buffers.h"
 #include "server/memory/memory_ledger.h"
@@ -44,6 +45,7 @@ class SharedClientState {
   acl::DenialLog& denials() { return denials_; }
   AuditLog& audit() { return audit_; }
   ClientMistakes& mistakes() { return mistakes_; }
+  ConnectedHosts& sentinel_hosts() { return sentinel_hosts_; }
 
   uint64_t next_client_id() { return next_client_id_.fetch_add(1, std::memory_order_relaxed); }
   // The simulator's ids are unique in the whole cluster.
@@ -93,6 +95,7 @@ class SharedClientState {
   acl::DenialLog denials_;
   AuditLog audit_;
   ClientMistakes mistakes_;
+  ConnectedHosts sentinel_hosts_;
   alignas(64) std::atomic<uint64_t> next_client_id_{1};
   std::array<std::atomic<uint64_t>, kCommandLogKinds> next_log_ids_{};
   std::atomic<uint32_t> clients_{0};

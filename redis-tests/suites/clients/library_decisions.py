@@ -146,13 +146,13 @@ def test_stack_exchange_finds_a_primary_on_a_cut_off_node_that_serves_its_level(
     assert is_primary_at("LOCAL") is False
 
 
-def test_stack_exchange_sees_one_primary_through_sentinel_with_reported_primary_leader(context):
+def test_stack_exchange_sees_one_primary_through_sentinel(context):
     """It connects to the master and the replicas that SENTINEL names, and believes their INFO."""
-    cluster = cluster_with_ports(context, {"reported-primary": "leader"})
+    cluster = cluster_with_ports(context, {"io-threads": 2})
     leader = settle(cluster)[0]
+    sentinel = cluster.others(leader)[0]
 
     def primaries():
-        sentinel = cluster.up()[0]
         ports = [call(sentinel, SENTINEL, "SENTINEL", "GET-MASTER-ADDR-BY-NAME", "capstan").plain()[1]]
         ports += [fields(row)["port"] for row in call(sentinel, SENTINEL, "SENTINEL", "REPLICAS", "capstan").plain()]
         found = []
@@ -162,10 +162,17 @@ def test_stack_exchange_sees_one_primary_through_sentinel_with_reported_primary_
                     found.append(node)
         return found
 
-    wait_for(lambda: primaries() == [leader], "the leader is the only primary", DEADLINE_S)
-    leader.kill()
-    successor = wait_for(lambda: agreed_leaders(cluster), "a new leader", DEADLINE_S)[0]
-    wait_for(lambda: primaries() == [successor], "its successor is the only primary", DEADLINE_S)
+    def all_are_primaries():
+        with contextlib.ExitStack() as stack:
+            return all(is_primary(stack.enter_context(introduced(node.connect()))) for node in cluster.up())
+
+    assert all_are_primaries()
+    with connect(sentinel, SENTINEL):  # the library stays connected to the one sentinel that it was given
+        wait_for(lambda: primaries() == [leader], "the leader is the only primary", DEADLINE_S)
+        leader.kill()
+        successor = wait_for(lambda: agreed_leaders(cluster), "a new leader", DEADLINE_S)[0]
+        wait_for(lambda: primaries() == [successor], "its successor is the only primary", DEADLINE_S)
+    wait_for(all_are_primaries, "a host that does not use Sentinel can write at any node", DEADLINE_S)
 
 
 # -- Redisson reads at every replica without the flag `fail` ----------------------------------------------------------

@@ -10,6 +10,7 @@
 #include "server/node/node.h"
 #include "server/node/repair_requests.h"
 #include "server/node/sentinel/leader_watch.h"
+#include "server/node/sentinel/sentinel_users.h"
 #include "server/node/sentinel/subscriber_counts.h"
 #include "server/node/worker/publication_relay.h"
 #include "server/node/worker/worker.h"
@@ -177,6 +178,7 @@ Result<> take_publication(In in) { return in.worker.publication_relay().receive(
 Result<> take_subscribers(In in) { return receive_subscribers_message(in.worker, in.sender(), in.words); }
 Result<> take_survey(In in) { return in.worker.node().observer().receive(in.sender(), in.words); }
 Result<> take_role(In in) { return in.worker.leader_watch().roles().receive(in.sender(), in.words); }
+Result<> take_sentinel_user(In in) { return receive_sentinel_user_message(in.worker, in.sender(), in.words); }
 Result<> take_gossip(In in) { return in.peers().gossip().receive(in.sender(), in.words); }
 Result<> take_load(In in) { return in.worker.node().layouts().loads().receive(in.sender(), in.words); }
 Result<> take_policies(In in) { return in.peers().compatibility().receive_policies(in.node, in.words); }
@@ -233,6 +235,7 @@ constexpr MessageType kTypes[] = {
     {kSurveyMessage, "1", kFirstWorker, take_survey},
     {kFailoverMessage, "1", kFirstWorker, take_failover},
     {kRoleMessage, "1", kFirstWorker, take_role},
+    {kSentinelUserMessage, "1", kFirstWorker, take_sentinel_user},
     {kGossipMessage, "1", kFirstWorker, take_gossip},
     {kLoadMessage, "1", kFirstWorker, take_load},
     {kPoliciesMessage, "1", kFirstWorker, take_policies},

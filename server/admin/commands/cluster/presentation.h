@@ -19,7 +19,7 @@ ReportedRole reported_role(const Session& session);
 ReportedRole role_for_level(ReportedRole role, const BasicConsistency& level, const Topology& topology,
                             const Settings& settings);
 
-// For INFO REPLICATION: as reported_role(), but asks the RoleArbiter if the client is looking for its primary.
+// For INFO REPLICATION: as reported_role(), but asks the other nodes if the role depends on what the client does there.
 // Calls `done` on the session's worker, perhaps before it returns; the session may be gone by then.
 void choose_reported_role(Session& session, std::function<void(ReportedRole)> done);
 
