@@ -105,7 +105,7 @@ class Cluster:
         self.leader = self.group.front
         leaders = servers.leaders_of(self.group)
         self.follower = min((member for member in self.group.members if member is not self.leader),
-                            key=lambda member: leaders.count(servers.announced_port(member)))
+                            key=lambda member: leaders.count(member.port))
         self.directives: dict[str, str] = {}
 
     def load(self) -> None:

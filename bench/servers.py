@@ -12,7 +12,7 @@ import sys
 import time
 
 from testbed import harness
-from testbed.cluster import as_arguments, bootstrap_lines
+from testbed.cluster import as_arguments, bootstrap_lines, fields
 from testbed.harness import free_port, wait_for
 from testbed.machines.memory_limit import MemoryLimit
 from testbed.network.proxies import Loopback
@@ -206,12 +206,8 @@ def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN, own_ar
         if (now := leaders_of(group)) != leaders:
             leaders, since = now, time.monotonic()
         time.sleep(0.1)
-    group.front = next(member for member in group.members if announced_port(member) == leaders[0])
+    group.front = next(member for member in group.members if member.port == leaders[0])
     return group
-
-
-def announced_port(server):
-    return int(server.command("CONFIG", "GET", "redirect-port")[1]) or server.port
 
 
 def serves(server):
@@ -223,7 +219,11 @@ def serves(server):
 
 def leaders_of(group):
     """The ports of the shards' leaders, in the order of their slots."""
-    return [first_of_range[2][1] for first_of_range in sorted(group.members[0].command("CLUSTER", "SLOTS"))]
+    member = group.members[0]
+    nodes = map(fields, member.command("CAPSTAN", "NODES"))
+    ports = {row["name"]: int(row["address"].rpartition(":")[2]) for row in nodes}
+    shards = sorted(map(fields, member.command("CAPSTAN", "SHARDS")), key=lambda row: int(row["slots"].split("-")[0]))
+    return [ports.get(row["leader"]) for row in shards]
 
 
 def load(server, keys, value_bytes, *, clients=50, pipeline=16):

@@ -442,12 +442,14 @@ class Cluster:
         return wait_for(lambda: leads() and node, "%s leads" % node, DEADLINE_S, 0.05)
 
     def leader_of(self, key):
-        """Who leads the key's shard, as the first node that is up has it."""
+        """Who leads the key's shard, as the first node that is up has it. Without a leader, it names a replica."""
         node = self.up()[0]
         slot = node.call("CLUSTER", "KEYSLOT", key).value
-        for first, last, (host, port, *_), *_ in node.call("CLUSTER", "SLOTS").plain():
-            if first <= slot <= last:
-                return next(each for each in self.nodes if (each.host.encode(), each.port) == (host, port))
+        for shard in map(fields, node.call("CAPSTAN", "SHARDS").plain()):
+            first, _, last = shard["slots"].partition("-")
+            if int(first) <= slot <= int(last or first):
+                running = (self[name] for name in shard["replicas"] if self[name].is_up())
+                return self[shard["leader"]] if shard["leader"] else next(running, node)
         raise AssertionError("no shard has slot %d" % slot)
 
     def wait_until_serves(self, *nodes, timeout=DEADLINE_S):

@@ -208,6 +208,37 @@ std::vector<Topology::Holder> Topology::holders(const ShardStatus& shard) const 
   return holders;
 }
 
+bool Topology::lacks_redirect_ports() const {
+  return shards_.size() > 1 && std::ranges::any_of(members_, [](const Member& member) {
+           return member.owns_slots() && member.address.redirect_port == 0;
+         });
+}
+
+Topology Topology::with_one_master() const {
+  std::vector<ShardStatus> shards;
+  for (const ShardStatus& shard : shards_) {
+    ShardStatus& copy = shards.emplace_back(shards_.front());
+    copy.id = shard.id;
+    for (const Member& member : members_) {
+      if (std::ranges::count(copy.replicas, member.node->name, &ReplicaStatus::node) == 0)
+        copy.replicas.push_back({.node = member.node->name, .active = true});
+    }
+  }
+  std::vector<bool> connected(nodes_->all.size());
+  std::vector<bool> dead(nodes_->all.size());
+  for (const Member& member : members_) {
+    const auto number = static_cast<size_t>(member.node - nodes_->all.data());
+    connected[number] = !member.failing;
+    dead[number] = member.has_failed;
+  }
+  Topology shown(nodes_, table_, std::move(shards), connected, dead);
+  for (size_t i = 0; i < members_.size(); ++i) {
+    shown.members_[i].address = members_[i].address;
+    shown.members_[i].address.redirect_port = 0;
+  }
+  return shown;
+}
+
 namespace {
 
 void add_followers(const Topology& topology, const ShardStatus& shard, std::vector<Replication::Follower>& followers) {
@@ -473,18 +504,6 @@ void write_cluster_slots(const Topology& topology, resp::Writer& writer) {
 
 void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& writer) {
   write_slot_ranges(topology, false, writer);
-}
-
-void write_cluster_slots_as_one_shard(const Topology& topology, resp::Writer& writer) {
-  std::vector<const Topology::Member*> owners;
-  for (const Topology::Member& member : topology.members()) {
-    if (!member.failing) owners.insert(&member == first_leader(topology) ? owners.begin() : owners.end(), &member);
-  }
-  writer.array(1);
-  writer.array(2 + owners.size());
-  writer.integer(0);
-  writer.integer(kSlots - 1);
-  for (const Topology::Member* const owner : owners) write_slot_owner(*owner, owner->address.port, writer);
 }
 
 void write_cluster_shards(const Topology& topology, resp::Writer& writer) {

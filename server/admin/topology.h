@@ -71,6 +71,12 @@ class Topology {
   // Replaces the listed address of members()[index] with the announced one.
   void set_address(size_t index, ClientAddress address) { members_[index].address = std::move(address); }
 
+  // Whether cluster clients would count keys several times, because a plain port answers for all shards.
+  bool lacks_redirect_ports() const;
+  // The same cluster as if the leader of the first shard led all shards, and all other nodes were its replicas. It has
+  // only plain ports, which serve every key. Precondition: clustered().
+  Topology with_one_master() const;
+
   bool clustered() const { return nodes_ != nullptr; }
   // In order of their names; none of a single node.
   const std::vector<Member>& members() const { return members_; }
@@ -135,9 +141,6 @@ std::string cluster_nodes_text(const Topology& topology);
 void write_cluster_slots(const Topology& topology, resp::Writer& writer);
 // Never lists a replica that has no redirect port, not even beside a sole master.
 void write_cluster_slots_without_seeds(const Topology& topology, resp::Writer& writer);
-// Shows one master for all slots, and the other nodes as its replicas, at their plain ports. A client that gives each
-// node one role can then read every key at any node.
-void write_cluster_slots_as_one_shard(const Topology& topology, resp::Writer& writer);
 void write_cluster_shards(const Topology& topology, resp::Writer& writer);
 
 // From 0 to 1.

@@ -233,7 +233,7 @@ Result<> Node::open_journals() {
 
 Result<> Node::open_listeners() {
   if (settings_->cluster && settings_->redirect_port == 0 && settings_->tls_redirect_port == 0) {
-    log_warning("redirect-port is not set: Redis Cluster clients get no MOVED and count keys once per master");
+    log_warning("redirect-port is not set: Redis Cluster clients get no MOVED and send all commands through one node");
   }
   // A single node leads all shards, so it has nothing to redirect.
   const ListenerKind redirect = settings_->cluster ? ListenerKind::kRedirect : ListenerKind::kPlain;

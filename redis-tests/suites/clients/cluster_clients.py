@@ -9,7 +9,6 @@ from redis.exceptions import RedisClusterException
 from testbed.clients.client_ports import REDIRECT, cluster_with_ports
 from testbed.clients.node_programs import run_node
 from testbed.clients.redis_py_cluster import redis_cluster
-from testbed.cluster import CALM
 from testbed.harness import wait_for
 from testbed.marks import quick
 from testbed.programs import run
@@ -95,7 +94,7 @@ def test_redis_benchmark(context):
 def test_redis_benchmark_cluster(context):
     """It wants at least two masters, so several shards with leaders on several nodes."""
     context.require_capstan()
-    cluster = context.cluster(directives={"shards": "4", **CALM})
+    cluster = cluster_with_ports(context, {"shards": "4"})
 
     def masters(node):
         """Those that lead a shard, as the node knows them: with slots at the end of their lines."""

@@ -67,10 +67,10 @@ def test_clients_of_clusters_are_told_of_all_shards(context):
 
         def names_all(node=node):
             ranges = node.call("CLUSTER", "SLOTS").plain()
-            held = all(len(holders) == 1 for _, _, *holders in ranges)
+            held = len(ranges) == SHARDS and len({master[1] for _, _, master, *_ in ranges}) == 1
             return held and sum(last - first + 1 for first, last, *_ in ranges) == 16384
 
-        wait_for(names_all, "%s names all leaders" % node, 30.0)
+        wait_for(names_all, "%s names a master for all slots" % node, 30.0)
         wait_for(lambda node=node: b"cluster_state:ok" in node.call("CLUSTER", "INFO").value, "%s sees it whole" % node)
 
 

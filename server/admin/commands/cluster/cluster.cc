@@ -30,21 +30,30 @@ Outcome cluster_info(Call& call) {
   });
 }
 
+// Clients add up DBSIZE and SCAN over all masters, so without redirect ports they may see only one.
+Outcome reply_with_map(Call& call, void (*write)(const Topology&, resp::Writer&), bool needs_one_master = false) {
+  if (!clustered(call)) return reply_disabled(call);
+  return reply_from_topology(call, [write, needs_one_master](const Topology& topology, resp::Writer& writer) {
+    if (needs_one_master || topology.lacks_redirect_ports()) return write(topology.with_one_master(), writer);
+    write(topology, writer);
+  });
+}
+
 Outcome nodes(Call& call) {
-  return reply_if_clustered(call, [](const Topology& topology, resp::Writer& writer) {
+  return reply_with_map(call, [](const Topology& topology, resp::Writer& writer) {
     writer.verbatim("txt", cluster_nodes_text(topology));
   });
 }
 
 Outcome slots(Call& call) {
-  if (call.session->library.has_zone_affinity() && !call.session->is_confined() &&
-      call.session->host.slot_table().size() > 1)
-    return reply_if_clustered(call, write_cluster_slots_as_one_shard);
-  const bool hides_seeds = call.session->library.has(Quirk::kAsksRandomSeeds);
-  return reply_if_clustered(call, hides_seeds ? write_cluster_slots_without_seeds : write_cluster_slots);
+  const Session& session = *call.session;
+  const bool hides_seeds = session.library.has(Quirk::kAsksRandomSeeds);
+  const bool reads_by_zone =
+      session.library.has_zone_affinity() && !session.is_confined() && session.host.slot_table().size() > 1;
+  return reply_with_map(call, hides_seeds ? write_cluster_slots_without_seeds : write_cluster_slots, reads_by_zone);
 }
 
-Outcome shards(Call& call) { return reply_if_clustered(call, write_cluster_shards); }
+Outcome shards(Call& call) { return reply_with_map(call, write_cluster_shards); }
 
 Outcome myid(Call& call) {
   if (!clustered(call)) return reply_disabled(call);
