@@ -19,15 +19,8 @@ struct LibraryRule {
 };
 
 constexpr std::array kLibraryRules{
-    // go-redis repeats a command, or its whole pipeline, after errors that other libraries pass on. Where that could
-    // repeat a write, it gets UNCERTAIN. Since 9.18 those errors include NOREPLICAS.
-    LibraryRule{LibrarySign::kLibraryStartsWith, "go-redis", Quirk::kRetriesRefusals},
-    // It resends a command that is unanswered after 3 s, so its commands time out after 2 s.
-    LibraryRule{LibrarySign::kLibraryStartsWith, "go-redis", Quirk::kResendsSoon},
-
     // StackExchange.Redis applies Redis Cluster's limits wherever it sees a cluster, and writes only to a primary. So
-    // on
-    // the plain port it sees a standalone primary.
+    // on the plain port it sees a standalone primary.
     LibraryRule{LibrarySign::kLibraryStartsWith, "SE.Redis", Quirk::kNeedsStandalone},
     // It reads a node's role only when it connects and once a minute, so a promoted node has to tell it.
     LibraryRule{LibrarySign::kLibraryStartsWith, "SE.Redis", Quirk::kRemembersRole},
@@ -47,12 +40,32 @@ constexpr std::array kLibraryRules{
     // start-up nodes, so CLUSTER SLOTS leaves out the replicas that cannot redirect it.
     LibraryRule{LibrarySign::kNameStartsWith, "ioredis-cluster(", Quirk::kAsksRandomSeeds},
 
+    // The cluster client of redis-rs sends READONLY to every node, in case a command is later routed to a replica.
+    // ioredis and Redisson do so for replicas. They send no name there, and are recognised by their handshakes.
+    LibraryRule{LibrarySign::kLibraryStartsWith, "redis-rs", Quirk::kSendsReadOnlyUnasked},
+
     // node-redis ignores an error for CLIENT SETINFO, and then sends the application's commands. Beyond maxclients its
     // connection is closed instead, so that it keeps them queued.
     LibraryRule{LibrarySign::kLibraryStartsWith, "node-redis", Quirk::kIgnoresNamingErrors},
 
     // An exporter runs beside each node, so CLIENT LIST must not cover the whole cluster.
     LibraryRule{LibrarySign::kNameIs, "redis_exporter", Quirk::kAsksEveryNode},
+};
+
+// A library that by default sends a command again when its read timeout has passed.
+struct ResendRule {
+  std::string_view library;  // the start of its name
+  uint16_t read_timeout_ms;
+  uint16_t since_major_version = 0;
+  bool only_as_cluster_client = false;
+};
+
+constexpr std::array kResendRules{
+    ResendRule{.library = "go-redis", .read_timeout_ms = 3000},
+    ResendRule{.library = "jedis", .read_timeout_ms = 2000, .only_as_cluster_client = true},
+    ResendRule{.library = "redis-py", .read_timeout_ms = 5000, .since_major_version = 8},
+    ResendRule{.library = "redis-rb", .read_timeout_ms = 1000},
+    ResendRule{.library = "valkey-py", .read_timeout_ms = 5000, .only_as_cluster_client = true},
 };
 
 bool matches_library_rule(const LibraryRule& rule, std::string_view text) {
@@ -68,13 +81,11 @@ uint32_t quirks_by(LibrarySign sign, std::string_view text) {
   return quirks;
 }
 
-// Major and minor. An unreadable version counts as the newest.
-std::pair<int, int> library_version_of(std::string_view text) {
-  std::pair version(INT32_MAX, INT32_MAX);
-  const char* const end = text.data() + text.size();
-  const char* const dot = std::from_chars(text.data(), end, version.first).ptr;
-  if (dot != end && *dot == '.') std::from_chars(dot + 1, end, version.second);
-  return version;
+// An unreadable version counts as the newest.
+int major_version_of(std::string_view text) {
+  int major = INT32_MAX;
+  std::from_chars(text.data(), text.data() + text.size(), major);
+  return major;
 }
 
 }  // namespace
@@ -83,11 +94,28 @@ bool ClientLibrary::has(std::string_view library_name, Quirk quirk) {
   return (quirks_by(LibrarySign::kLibraryStartsWith, library_name) & bit_of(quirk)) != 0;
 }
 
-void ClientLibrary::note_info(std::string_view attribute, std::string_view value) {
-  constexpr std::pair kFirstToRetryNoReplicas(9, 18);
-  if (same_word(attribute, "lib-ver")) retries_no_replicas_ = library_version_of(value) >= kFirstToRetryNoReplicas;
+void ClientLibrary::note_info_command(std::span<const std::string_view> words) {
+  sent_early_info_ |= quirks_ == 0;
+  if (is_ready_check(words)) quirks_ |= bit_of(Quirk::kSendsReadOnlyUnasked);
+}
+
+// Libraries send their name before their version.
+void ClientLibrary::note_info(std::string_view attribute, std::string_view value, bool on_port_of_cluster_clients) {
+  if (same_word(attribute, "lib-ver") && major_version_of(value) < resends_since_) timeout_ms_ = 0;
   if (!same_word(attribute, "lib-name")) return;
+  has_library_name_ = true;
   if (const uint32_t quirks = quirks_by(LibrarySign::kLibraryStartsWith, value); quirks != 0) quirks_ = quirks;
+  for (const ResendRule& rule : kResendRules) {
+    if (!value.starts_with(rule.library) || (rule.only_as_cluster_client && !on_port_of_cluster_clients)) continue;
+    // The last third is for forwarding, and for the way back to the client.
+    timeout_ms_ = static_cast<uint16_t>(rule.read_timeout_ms * 2 / 3);
+    resends_since_ = rule.since_major_version;
+  }
+}
+
+// Redisson sends no name, and ends its handshake with READONLY and PING.
+bool ClientLibrary::reveals_unasked_readonly(std::string_view command) {
+  return std::exchange(follows_unnamed_readonly_, false) && same_word(command, "ping");
 }
 
 // A name that contains a library's tells what the client is, also after the application has changed it.

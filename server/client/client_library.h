@@ -7,20 +7,18 @@
 #include <string_view>
 
 #include "server/config/settings.h"
-#include "server/process/error_table.h"
 
 namespace capstan {
 
 // The table gives the reason for each.
 enum class Quirk : uint8_t {
-  kRetriesRefusals,
-  kResendsSoon,
   kNeedsStandalone,
   kRemembersRole,
   kNeedsOnePrimary,
   kScansAtReplicas,
   kMayReadByZone,
   kAsksRandomSeeds,
+  kSendsReadOnlyUnasked,
   kIgnoresNamingErrors,
   kAsksEveryNode,
 };
@@ -32,17 +30,12 @@ class ClientLibrary {
   static bool has(std::string_view library_name, Quirk quirk);
   static constexpr uint32_t bit_of(Quirk quirk) { return uint32_t{1} << static_cast<unsigned>(quirk); }
 
-  RetryGuard retry_guard() const {
-    if (!has(Quirk::kRetriesRefusals)) return RetryGuard::kUnavailable;
-    return retries_no_replicas_ ? RetryGuard::kAll : RetryGuard::kRefusals;
-  }
   // The default timeout must end before the library resends a command, even if that is forwarded.
   void fit_timeout(BasicConsistency& consistency, const Settings& settings) const {
     constexpr int64_t kDefaultTimeoutMs = 5000;
-    constexpr int64_t kShortTimeoutMs = 2000;
     consistency.has_default_timeout = consistency.timeout_ms < 0;
-    if (has(Quirk::kResendsSoon) && consistency.timeout_ms < 0 && settings.strong_timeout_ms == kDefaultTimeoutMs)
-      consistency.timeout_ms = kShortTimeoutMs;
+    if (timeout_ms_ != 0 && consistency.timeout_ms < 0 && settings.strong_timeout_ms == kDefaultTimeoutMs)
+      consistency.timeout_ms = timeout_ms_;
   }
   bool has_zone_affinity() const { return has(Quirk::kMayReadByZone) && sent_early_info_; }
   // The ready check of ioredis has this spelling. It repeats while the reply has `loading:1`.
@@ -50,16 +43,22 @@ class ClientLibrary {
     return words.size() == 1 && words[0] == "info";
   }
 
-  void note_info_command() { sent_early_info_ |= quirks_ == 0; }
+  void note_info_command(std::span<const std::string_view> words);
   // The arguments of CLIENT SETINFO.
-  void note_info(std::string_view attribute, std::string_view value);
+  void note_info(std::string_view attribute, std::string_view value, bool on_port_of_cluster_clients);
+  void note_readonly() { follows_unnamed_readonly_ = !has_library_name_; }
+  // Call it for each command after READONLY. Returns true if the command shows that the library has sent it unasked.
+  bool reveals_unasked_readonly(std::string_view command);
   // The connection's new name, which may be empty.
   void note_client_name(std::string_view name);
 
  private:
   uint32_t quirks_ = 0;
   uint32_t quirks_of_name_ = 0;  // they end when the connection is renamed
-  bool retries_no_replicas_ = true;
+  uint16_t timeout_ms_ = 0;      // 0: the library does not resend after a timeout
+  uint16_t resends_since_ = 0;   // the first major version that does
+  bool has_library_name_ = false;
+  bool follows_unnamed_readonly_ = false;
   bool sent_early_info_ = false;
 };
 

@@ -212,7 +212,8 @@ CommandChecks::Next CommandChecks::check(Connection& connection, Request& reques
   } else if (!AccessControl::allows(session, spec, request.words)) {
     error = host_.access().refusal(connection.session, spec, request.words);
     // Libraries ignore this refusal, and still need their own replies.
-    if (spec.is(kNamesLibrary)) connection.session.library.note_info(request.words[2], request.words[3]);
+    if (spec.is(kNamesLibrary))
+      connection.session.library.note_info(request.words[2], request.words[3], session.is_on_port_of_cluster_clients());
   } else if (lost_among_messages(session, spec)) {
     error = "ERR Can't execute '" + command_full_name(spec) +
             "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context";

@@ -278,7 +278,7 @@ void Connection::end_reply_slowly() {
   if (reply.empty()) return;
   const bool wanted = (session.flags & (kReplyOff | kReplySkip)) == 0;
   RetryableErrors::Command retry = retryable_.begin_command();
-  retryable_.answer(retry, next_place(), reply.view(), retry_guard(), wanted && holds_immediate_errors());
+  retryable_.answer(retry, next_place(), reply.view(), wanted && holds_immediate_errors());
   if (retry.held) host_.clients().resume_later(*this);
   if (wanted && places_.empty() && !retry.held) {
     output_.append(reply.view());
@@ -295,7 +295,7 @@ void Connection::end_reply_slowly() {
 void Connection::end_error() {
   output_.free_spare_room(kAllowedSpareBytes);
   const std::string_view error = output_.view().substr(reply_begin_);
-  if (!holds_immediate_errors() || !classify_reply(error).is_retried(retry_guard())) return;
+  if (!holds_immediate_errors() || !classify_reply(error).is_retried()) return;
   host_.clients().reply_scratch().append(error);
   output_.truncate(reply_begin_);
   end_reply_slowly();
@@ -354,7 +354,7 @@ void Connection::deliver(uint64_t number, uint32_t part, std::string_view reply,
   Place& target = place(number);
   if (target.finishing) return take_transaction_reply(*this, number, part, reply);
   if (!target.gather) return fill(number, reply);
-  retryable_.answer_part(target.retry, number, reply, retry_guard());
+  retryable_.answer_part(target.retry, number, reply);
   if (!target.gather->add(part, reply, weight)) {
     if (target.gather->is_too_large()) return void(place_bytes_ -= std::exchange(target.gathered_bytes, 0));
     keep(number, reply);
@@ -380,7 +380,7 @@ void Connection::fill(uint64_t number, std::string_view reply) {
     session.set(kClosing);
     pipeline.refuse_queued(reply);
   }
-  retryable_.answer(target.retry, number, reply, retry_guard(), !target.discard);
+  retryable_.answer(target.retry, number, reply, !target.discard && holds_retryable_errors());
   target.ready = !target.retry.held;
   if (retryable_.any_held()) host_.clients().resume_later(*this);
   if (number != first_place_ || !target.ready) {
@@ -394,15 +394,8 @@ void Connection::fill(uint64_t number, std::string_view reply) {
   note_output_growth();
 }
 
-RetryGuard Connection::retry_guard() const {
-  if (gateway_ != nullptr) return RetryGuard::kNone;
-  return host_.settings().retry_safe_errors ? RetryGuard::kAll : session.library.retry_guard();
-}
-
 // An error inside MULTI aborts the transaction, which may then be repeated.
-bool Connection::holds_immediate_errors() const {
-  return retry_guard() >= RetryGuard::kRefusals && !session.has(kInMulti);
-}
+bool Connection::holds_immediate_errors() const { return holds_retryable_errors() && !session.has(kInMulti); }
 
 // A pipeline that is longer than a packet arrives in pieces, and its writes may be in a later one.
 bool Connection::waits_for_rest_of_pipeline() {
@@ -410,7 +403,7 @@ bool Connection::waits_for_rest_of_pipeline() {
   constexpr int64_t kWaitMs = 100;
   if (pipeline_timer_.is_pending()) return true;
   if (!input_.empty() && takes_commands()) return true;  // the rest of a request
-  if (request_bytes_ < kPacketBytes || retry_guard() < RetryGuard::kRefusals) return false;
+  if (request_bytes_ < kPacketBytes) return false;
   pipeline_timer_.start(kWaitMs, [this] {
     request_bytes_ = 0;
     host_.clients().resume_later(*this);

@@ -264,7 +264,7 @@ class Connection {
   void fill(uint64_t number, std::string_view reply);
   void move_ready_places();
   size_t sendable_bytes();
-  RetryGuard retry_guard() const;
+  bool holds_retryable_errors() const { return gateway_ == nullptr; }  // a gateway reports each command's own outcome
   bool holds_immediate_errors() const;
   bool waits_for_rest_of_pipeline();
   void release_retryable_errors();

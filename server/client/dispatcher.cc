@@ -436,6 +436,8 @@ bool Dispatcher::run_slowly(Connection& connection) {
       return false;
     }
     session.last_command = request.spec;
+    if (session.has(kLocalReads) && session.library.reveals_unasked_readonly(request.words[0]))
+      session.set(kLocalReads, false);
     if (next == Next::kGoOn && checks_.queue(connection, request) == Next::kGoOn) {
       if (CommandChecks::involves(session, *request.spec, kAfterOthers) && connection.outstanding() > 0) {
         session.set(kStalled);

@@ -1,6 +1,6 @@
 // Some clients repeat a command, or its whole pipeline, after an error that means "refused" in Redis. So a connection
 // holds such an error until the writes that had arrived behind it are answered, and turns it into UNCERTAIN unless they
-// were all refused too. For the clients that retry most, it does the same if the command itself took effect.
+// were all refused too. It does the same if the command itself took effect.
 //
 // Commands are identified by their place, the position of their reply in the connection's order.
 #pragma once
@@ -36,23 +36,23 @@ class RetryableErrors {
     const std::string cause(error.substr(error.find(' ')));
     if (is_kept_write(error)) return "-UNCERTAIN" + cause;
     if (command.part_applied) return "-UNCERTAIN this command may have taken effect in some of its shards:" + cause;
-    return "-UNCERTAIN a later write of this pipeline may take effect, although this command failed:" + cause;
+    return "-" + std::string(kUncertainPipelinePrefix) + std::string(error.substr(1));
   }
 
   void next_command_writes(bool writes) { next_command_writes_ = writes; }
   Command begin_command() { return {.pending_write = std::exchange(next_command_writes_, false)}; }
 
   // One shard's reply to a command that spans several.
-  void answer_part(Command& command, uint64_t place, std::string_view reply, RetryGuard guard) {
-    if (!command.pending_write || is_refusal(reply, guard)) return;
+  void answer_part(Command& command, uint64_t place, std::string_view reply) {
+    if (!command.pending_write || is_refusal(reply)) return;
     last_write_place_ = std::max(last_write_place_, place);
-    command.part_applied = guard >= RetryGuard::kRefusals;
+    command.part_applied = true;
   }
   // Sets command.held if the reply has to wait.
-  void answer(Command& command, uint64_t place, std::string_view reply, RetryGuard guard, bool may_hold) {
-    if (command.pending_write && !is_refusal(reply, guard)) last_write_place_ = std::max(last_write_place_, place);
+  void answer(Command& command, uint64_t place, std::string_view reply, bool may_hold) {
+    if (command.pending_write && !is_refusal(reply)) last_write_place_ = std::max(last_write_place_, place);
     command.pending_write = false;
-    command.held = may_hold && classify_reply(reply).is_retried(guard);
+    command.held = may_hold && classify_reply(reply).is_retried();
     if (command.held) ++held_;
   }
 
@@ -74,9 +74,7 @@ class RetryableErrors {
   static bool is_kept_write(std::string_view error) {
     return classify_reply(error).effect == ErrorClass::Effect::kApplied;
   }
-  static bool is_refusal(std::string_view reply, RetryGuard guard) {
-    return classify_reply(reply).is_retried(guard) && !is_kept_write(reply);
-  }
+  static bool is_refusal(std::string_view reply) { return classify_reply(reply).is_retried() && !is_kept_write(reply); }
 
   bool next_command_writes_ = false;
   uint64_t last_write_place_ = 0;  // of the latest write that may have taken effect

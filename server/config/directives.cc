@@ -443,7 +443,8 @@ constexpr Directive kDirectives[] = {
     choice("reported-primary", "auto", "auto self leader", [](S& s, V v) { s.reported_primary = primary_of(v); }),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated | kByPattern),
-    yes_no("retry-safe-errors", "no", [](S& s, V v) { s.retry_safe_errors = v == "yes"; }),
+    // It has no effect, but stays shared, because the map of an upgraded cluster may hold it.
+    yes_no("retry-safe-errors", "no", [](S&, V) {}),
     memory("script-memory-limit", "536870912", 4 << 20, 1 << 30,
            [](S& s, V v) { s.script_memory_limit = number_of<uint64_t>(v); }),
     {.name = "script-time-limit",

@@ -164,7 +164,6 @@ struct Settings {
   uint64_t proto_inline_max_bytes = 64 << 10;
   uint64_t query_buffer_limit = 1ull << 30;
   ReportedPrimary reported_primary = ReportedPrimary::kAuto;
-  bool retry_safe_errors = false;          // every client is assumed to retry as go-redis does
   std::string max_client_memory = "auto";  // or bytes, or a percentage of maxmemory
   ClientMemoryLimits client_memory;        // what that means on this machine
   OutputLimit output_limit_normal;

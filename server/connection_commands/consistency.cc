@@ -99,7 +99,11 @@ Outcome readonly(Call& call) {
   // its reads keep their level, as on the redirect port.
   Session& session = *call.session;
   session.asks_every_node |= session.library.has_zone_affinity() && !session.asked_for_role && !session.is_confined();
-  session.set(kLocalReads, !session.asks_every_node);
+  // The same goes for other cluster clients, which come to the plain port if the node has no redirect port.
+  const bool may_be_unasked = !session.is_confined() && session.is_on_port_of_cluster_clients();
+  const bool is_unasked = may_be_unasked && session.library.has(Quirk::kSendsReadOnlyUnasked);
+  session.set(kLocalReads, !session.asks_every_node && !is_unasked);
+  if (may_be_unasked && !is_unasked) session.library.note_readonly();
   call.reply().ok();
   return Outcome::kDone;
 }

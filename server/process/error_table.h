@@ -13,6 +13,9 @@ namespace capstan {
 // The refusal of min-replicas-to-write.
 inline constexpr std::string_view kNoReplicasError = "NOREPLICAS Not enough good replicas to write.";
 inline constexpr std::string_view kExecAbortPrefix = "EXECABORT Transaction discarded because of: ";
+// The command's own error follows.
+inline constexpr std::string_view kUncertainPipelinePrefix =
+    "UNCERTAIN a later write of this pipeline may take effect, although this command failed: ";
 
 // How much a connection assumes that its client retries by itself. Each value includes the previous one.
 enum class RetryGuard : uint8_t {
@@ -54,7 +57,7 @@ struct ErrorClass {
   Reason reason = Reason::kOther;
   std::string_view marker = {};  // further text that the error must contain
 
-  bool is_retried(RetryGuard guard) const { return retried_from != RetryGuard::kNone && guard >= retried_from; }
+  bool is_retried() const { return retried_from != RetryGuard::kNone; }
   bool is_temporary_refusal() const { return cause != Cause::kRequest && effect == Effect::kNone; }
   bool is_unavailability() const { return cause >= Cause::kReplicas; }
   bool is_lack_of_capacity() const { return reason == Reason::kOverload || reason == Reason::kFullDisk; }

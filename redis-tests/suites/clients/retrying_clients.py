@@ -5,6 +5,8 @@ the first reply is one of certain errors.
 """
 
 import contextlib
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 from testbed.clients.client_ports import REDIRECT, cluster_with_ports, connect, settle
 from testbed.cluster import DEADLINE_S, error_word, local, strong
@@ -14,7 +16,7 @@ from testbed.resp import encode
 
 STALL_TIMEOUT = 0
 
-REFUSALS = ("LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN")
+REFUSALS = ("LOADING", "READONLY", "MASTERDOWN", "CLUSTERDOWN", "TRYAGAIN", "NOREPLICAS")
 INCREMENT_SCRIPT = "return redis.call('INCR', KEYS[1])"
 
 shared = {}
@@ -25,12 +27,11 @@ def eventual(*command):
 
 
 class GoRedis(contextlib.AbstractContextManager):
-    def __init__(self, connection, version="9.22.0", named=True, login=()):
+    def __init__(self, connection, named=True):
         self.connection = connection
-        self.retried = REFUSALS if version == "9.17.3" else (*REFUSALS, "NOREPLICAS")
-        assert not connection.call("HELLO", 3, *login).is_error
+        assert not connection.call("HELLO", 3).is_error
         if named:
-            info = (("LIB-NAME", "go-redis(,go1.26.3)"), ("LIB-VER", version))
+            info = (("LIB-NAME", "go-redis(,go1.26.3)"), ("LIB-VER", "9.22.0"))
             connection.pipeline([("client", "setinfo", *pair) for pair in info])
 
     def __exit__(self, *_):
@@ -40,7 +41,7 @@ class GoRedis(contextlib.AbstractContextManager):
         """Returns the error code of the first command."""
         for _ in range(4):
             error = error_word(self.connection.pipeline(commands)[0])
-            if error not in self.retried:
+            if error not in REFUSALS:
                 break
         return error
 
@@ -49,7 +50,8 @@ def setup(context):
     """One node of three is left."""
     if context.is_redis:
         return
-    cluster = cluster_with_ports(context, {"io-threads": 2, "user": "app on >secret ~* +@read +@write +consistency"})
+    # The directive no longer has an effect, but a configuration may still name it.
+    cluster = cluster_with_ports(context, {"io-threads": 2, "retry-safe-errors": "no"})
     node = shared["node"] = cluster.others(settle(cluster)[0])[0]
     cluster.wait_converged()
     for other in cluster.others(node):
@@ -117,20 +119,17 @@ def test_the_redirect_port(context):
     assert count(node, "r") == 1
 
 
-def test_which_clients_are_protected(context):
+def test_a_client_without_a_name_is_protected(context):
     node = lone_node(context)
-    read = eventual("GET", "a")
-    with GoRedis(node.connect(), login=("AUTH", "app", "secret")) as without_setinfo:
-        assert without_setinfo.run(read, local("INCR", "acl")) == "UNCERTAIN"
-    with GoRedis(node.connect(), "9.17.3") as old:
-        assert old.run(read, local("INCR", "old")) == "NOREPLICAS"
-    with GoRedis(node.connect(), named=False) as unnamed:
-        assert error_word(unnamed.connection.pipeline([read, local("INCR", "other")])[0]) == "NOREPLICAS"
-        assert node.call("CONFIG", "SET", "retry-safe-errors", "yes").value == b"OK"
-        error = unnamed.run(read, local("INCR", "unnamed"))
-        node.call("CONFIG", "SET", "retry-safe-errors", "no")
-        assert error == "UNCERTAIN"
-    assert [count(node, key) for key in ("acl", "old", "other", "unnamed")] == [1] * 4
+    read = eventual("R", 9, "GET", "a")
+    for number, value in enumerate(("no", "yes"), 1):
+        assert node.call("CONFIG", "SET", "retry-safe-errors", value).value == b"OK"
+        with GoRedis(node.connect(), named=False) as unnamed:
+            assert unnamed.run(read, local("INCR", "unnamed")) == "UNCERTAIN"
+            assert count(node, "unnamed") == number
+    with node.connect() as client:
+        error = client.pipeline([read, local("INCR", "unnamed")])[0].value
+        assert b"although this command failed: NOREPLICAS " in error, error
 
 
 def test_a_write_that_reaches_some_of_its_shards(context):
@@ -163,3 +162,41 @@ def test_hung_replicas_are_reported_before_the_read_timeout(context):
     with GoRedis(node.connect(timeout=4.9)) as client:  # below strong-timeout, with room for a busy machine
         assert client.run(("CONSISTENCY", "EVENTUAL", "INCR", "n")) == "UNCERTAIN"
     assert node.call("CONSISTENCY", "LOCAL", "GET", "n").value == b"1"
+
+
+def test_each_library_is_answered_before_it_resends(context):
+    """The leader cannot commit. A library that has no rule gets the server's own timeout of 5 s."""
+    directives = {"election-timeout": 2000, "strong-timeout": 5000, "user": "app on >secret ~* +@write"}
+    cluster = cluster_with_ports(context, directives)
+    leader = settle(cluster)[0]
+    libraries = {  # the port, the name, the version, and the seconds after which it resends
+        "JedisCluster": (REDIRECT, "jedis", "7.5.0", 2),
+        "redis-rb": ("port", "redis-rb", "6.0.0", 1),
+        "go-redis": ("port", "go-redis(,go1.26.3)", "9.17.3", 3),
+        "redis-py 8": ("port", "redis-py(django-redis_v6.0.0)", "8.0.0", 5),
+        "ValkeyCluster": (REDIRECT, "valkey-py", "6.1.0", 5),
+        "redis-py 7": ("port", "redis-py", "7.4.0", None),
+        "Jedis": ("port", "jedis", "7.5.0", None),
+    }
+
+    def seconds_to_error(client):
+        started = time.monotonic()
+        assert error_word(client.call("INCR", "n")) == "UNCERTAIN"
+        return time.monotonic() - started
+
+    with contextlib.ExitStack() as stack, ThreadPoolExecutor(len(libraries)) as pool:
+        clients = []
+        for port, name, version, _ in libraries.values():
+            client = stack.enter_context(leader.connect() if port == "port" else connect(leader, port))
+            # This user may not run CLIENT SETINFO, and the libraries ignore that refusal.
+            client.pipeline([("AUTH", "app", "secret"), ("CLIENT", "SETINFO", "LIB-NAME", name),
+                             ("CLIENT", "SETINFO", "LIB-VER", version)])
+            clients.append(client)
+        for other in cluster.others(leader):
+            other.pause()
+        waited = dict(zip(libraries, pool.map(seconds_to_error, clients)))
+    for library, (*_, limit) in libraries.items():
+        if limit is None:
+            assert waited[library] > 4.9, waited
+        else:
+            assert 0.6 * limit < waited[library] < min(limit + 1, 4.9), waited  # with room for a busy machine

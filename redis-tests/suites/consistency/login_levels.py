@@ -1,11 +1,9 @@
 """The ACL rule `consistency=` gives a user's connections a default level."""
 
 import base64
-import collections
 import contextlib
 import os
 import pathlib
-import re
 
 import redis
 
@@ -13,7 +11,7 @@ from testbed.backup.backup_commands import back_up, restore
 from testbed.backup.key_files import key_file, new_key
 from testbed.clients.command_text import run, send
 from testbed.clients.http_client import Api, http_cluster
-from testbed.clients.levels import EVERYTHING, level_of, rule_of, set_level
+from testbed.clients.levels import EVERYTHING, level_of, rule_of, runs_at, set_level
 from testbed.clients.node_programs import NODE, install_node_packages
 from testbed.cluster import error_word
 from testbed.harness import wait_for
@@ -44,20 +42,6 @@ def login(node, user):
 
 def basic(user):
     return {"Authorization": "Basic " + base64.b64encode(f"{user}:secret".encode()).decode()}
-
-
-@contextlib.contextmanager
-def runs_at(node, level, operation, case=None):
-    """The node's metrics must count the operation at this level only."""
-    def counts():
-        text = node.call("CAPSTAN", "METRICS").value.decode()
-        return collections.Counter({re.search(r'level="(\w+)"', labels)[1]: int(count) for labels, count
-                                    in re.findall(r'_operations_total\{(.*"%s".*)\} (\d+)' % operation, text)})
-
-    before = counts()
-    yield
-    levels = list(counts() - before)
-    assert levels == [level], (node, case, levels)
 
 
 def expect_levels(*cases):

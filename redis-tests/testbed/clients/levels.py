@@ -1,5 +1,9 @@
 """Reads and sets the consistency level of a connection or a user."""
 
+import collections
+import contextlib
+import re
+
 from testbed.clients.command_text import run
 from testbed.cluster import DEADLINE_S, fields
 from testbed.harness import wait_for
@@ -33,3 +37,17 @@ def set_level(nodes, user, level):
         run(client, f"ACL SETUSER {user} {EVERYTHING} consistency={level}")
     rule = rule_of(nodes[0], user)
     wait_for(lambda: all(rule_of(node, user) == rule for node in nodes), "all nodes have the rule", DEADLINE_S)
+
+
+@contextlib.contextmanager
+def runs_at(node, level, operation, case=None):
+    """The node's metrics must count the operation at this level only."""
+    def counts():
+        text = node.call("CAPSTAN", "METRICS").value.decode()
+        return collections.Counter({re.search(r'level="(\w+)"', labels)[1]: int(count) for labels, count
+                                    in re.findall(r'_operations_total\{(.*"%s".*)\} (\d+)' % operation, text)})
+
+    before = counts()
+    yield
+    levels = list(counts() - before)
+    assert levels == [level], (node, case, levels)

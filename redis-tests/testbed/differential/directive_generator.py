@@ -45,7 +45,7 @@ SAMPLES = {
 REFUSING = {
     "client-output-buffer-limit", "maxmemory-clients", "maxmemory", "min-replicas-to-write", "disk-reserve",
     "timeout", "http-timeout", "http-max-body-size", "strong-timeout", "overload-timeout", "script-time-limit",
-    "election-timeout", "heartbeat", "stall-timeout", "retry-safe-errors", "client-query-buffer-limit", "backlog-limit",
+    "election-timeout", "heartbeat", "stall-timeout", "client-query-buffer-limit", "backlog-limit",
     "script-memory-limit",
 }
 

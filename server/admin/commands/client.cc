@@ -65,7 +65,7 @@ Outcome setinfo(Call& call) {
     return reply_error(call, "ERR " + lower(call.args[2]) + " cannot contain spaces, newlines or special characters.");
   }
   (library ? call.session->library_name : call.session->library_version) = call.args[3];
-  call.session->library.note_info(call.args[2], call.args[3]);
+  call.session->library.note_info(call.args[2], call.args[3], call.session->is_on_port_of_cluster_clients());
   return reply_ok(call);
 }
 

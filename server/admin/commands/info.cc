@@ -99,7 +99,7 @@ std::function<void(ReportedRole)> report_sender(const Session& session, const Re
 }
 
 Outcome info(Call& call) {
-  call.session->library.note_info_command();
+  call.session->library.note_info_command(call.args);
   const auto choose = call.session->listener == ListenerKind::kSentinel ? sentinel_sections : chosen_sections;
   // Beyond maxclients, a client that checks the server's readiness has to wait for a place.
   const bool must_wait = call.session->has(kInReserve) && ClientLibrary::is_ready_check(call.args);

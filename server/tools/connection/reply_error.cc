@@ -53,6 +53,7 @@ constexpr KindRow kKindRows[] = {
 }  // namespace
 
 ErrorKind kind_of_error(std::string_view message) {
+  if (message.starts_with(kUncertainPipelinePrefix)) message.remove_prefix(kUncertainPipelinePrefix.size());
   if (message.starts_with(kExecAbortPrefix)) message.remove_prefix(kExecAbortPrefix.size());
   for (const KindRow& row : kKindRows) {
     if (message.starts_with(row.start) && message.ends_with(row.end)) return row.kind;
