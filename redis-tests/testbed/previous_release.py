@@ -12,7 +12,9 @@ PREVIOUS = list(PROTOCOL_VERSIONS)[-1]
 # These folders of suites test the release's own scripts, manual, manifests and testbed.
 ABOUT_THE_TREE = ("deployment", "development", "start")
 # The tests that fail on purpose, with the reason why no program breaks. A new release empties this list.
-INTENDED_DIFFERENCES: dict[str, str] = {}
+INTENDED_DIFFERENCES: dict[str, str] = {
+    "cluster_mixed_histories/": "it expects TIME to show a wrong system clock, which a node no longer uses for TTLs",
+}
 
 
 def main() -> int:

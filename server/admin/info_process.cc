@@ -73,7 +73,7 @@ void write_memory_shares(InfoText& text, const InfoContext& context) {
 
 void write_server(InfoText& text, const InfoContext& context) {
   constexpr int64_t kDayMs = 24 * 3600 * 1000;
-  const int64_t uptime_ms = context.now_ms - context.node.started_ms();
+  const int64_t uptime_ms = context.node.uptime_ms();
   text.field("redis_version", kRedisVersion);
   text.field("capstan_version", kCapstanVersion);
   text.field("redis_git_sha1", "00000000");

@@ -77,7 +77,7 @@ Figures process_figures(Worker& caller, const MemoryUse& memory) {
   Node& node = caller.node();
   const SettingsSnapshot settings = node.settings();
   Figures figures;
-  figures["uptime_in_seconds"] = std::max<int64_t>(caller.now_ms() - node.started_ms(), 0) / 1000;
+  figures["uptime_in_seconds"] = node.uptime_ms() / 1000;
   figures["used_memory"] = memory.used_bytes;
   figures["used_memory_rss"] = memory.resident_bytes;
   figures["available_memory"] = settings->machine_memory;

@@ -4,6 +4,7 @@
 
 #include "base/identity_tag.h"
 #include "base/mutant.h"
+#include "base/wall_clock_control.h"
 #include "quorum/quorums/token.h"
 #include "server/commands/data/keys/siblings.h"
 #include "server/execution/consistency_rules.h"
@@ -155,6 +156,7 @@ bool Admission::admits_at_once(Shard& shard, const BasicConsistency& consistency
   if (consistency.read.is_set() || !shard.serves(consistency.level) || spec.is(kResolvesSiblings)) return false;
   if (consistency.level != Level::kStrong && (spec.flags & kBlocking) != 0) return false;
   if (consistency.level == Level::kStrong && shard.replica().leads_with_backlog()) return false;
+  if (wall_clock_is_unchecked) return false;
   if (consistency.level == Level::kLocal && sessions_.expects_commit(shard, client)) return false;
   if (awaits_resumption(consistency, shard)) return false;
   if (uses_quorums(consistency) && !has_quorums(shard)) return false;

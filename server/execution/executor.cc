@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/wall_clock_control.h"
 #include "server/config/memory_plan.h"
 #include "server/execution/call_batches.h"
 #include "server/execution/task_size.h"
@@ -229,6 +230,12 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.remote && forwarder_.has_broken_chain(task)) return TaskOutcome::kForward;
   if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
+  // A write may set a TTL or replace a key that seems expired, and a STRONG read may remove one. Like the rest of a
+  // node's start, this wait counts towards no timeout.
+  if (wall_clock_is_unchecked && (task.level() == Level::kStrong ? shards_.leads(task.shard) : task.writes())) {
+    timeouts_.note_progress(task, host_.turn.monotonic_now_ms());
+    return TaskOutcome::kWait;
+  }
   return std::nullopt;
 }
 

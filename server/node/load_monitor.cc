@@ -3,6 +3,7 @@
 #include <algorithm>
 #include <utility>
 
+#include "base/wall_clock_control.h"
 #include "server/execution/executor.h"
 #include "server/node/node.h"
 #include "server/node/worker/worker.h"
@@ -111,7 +112,7 @@ void LoadMonitor::take_samples(const std::vector<LoadSamples>& by_worker) {
   const int64_t now_ms = monotonic_ms();
   const auto elapsed_ms = static_cast<uint64_t>(std::max<int64_t>(now_ms - std::exchange(sampled_ms_, now_ms), 1));
   const auto per_second = [elapsed_ms](uint64_t count) { return (count * 1000 + elapsed_ms / 2) / elapsed_ms; };
-  NodeLoad own{lmdb_store::free_disk_bytes(settings.directory), wall_ms()};
+  NodeLoad own{lmdb_store::free_disk_bytes(settings.directory), system_wall_ms()};
   for (const LoadSamples& samples : by_worker) own.replicas.insert(samples.begin(), samples.end());
   const LoadSamples before = std::exchange(totals_, own.replicas);
   for (auto& [id, sample] : own.replicas) {
@@ -138,7 +139,7 @@ Result<> LoadMonitor::receive(const std::string& node, std::span<const std::stri
   WordReader in(words.subspan(2));
   auto load = in.value<NodeLoad>();
   if (!in.ok()) return Error{ErrorCode::kInvalid, "a malformed load message"};
-  const int64_t lead_ms = load.wall_time_ms - wall_ms();
+  const int64_t lead_ms = load.wall_time_ms - system_wall_ms();
   reports_[node] = {std::move(load), monotonic_ms(), lead_ms};
   changed_ = true;
   return {};

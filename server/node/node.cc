@@ -96,11 +96,11 @@ std::vector<std::string> node_names(const Settings& settings) {
 Node::Node(SettingsSnapshot settings, NodeEnvironment& environment)
     : environment_(environment),
       settings_(std::move(settings)),
-      started_ms_(wall_ms()),
+      started_ms_(monotonic_ms()),
       run_id_(random_hex(40)),
       client_state_(this, settings_->io_threads),
       peer_states_(node_names(*settings_)),
-      last_save_ms_(started_ms_) {}
+      last_save_ms_(wall_ms()) {}
 
 Node::~Node() {
   http_listeners_.clear();

@@ -11,6 +11,7 @@
 #include <thread>
 #include <vector>
 
+#include "base/clock.h"
 #include "base/result.h"
 #include "lmdb-store/backend/read_pool.h"
 #include "lmdb-store/journal/journal_recovery.h"
@@ -61,7 +62,7 @@ class Node {
   // From a command: all workers adopt them, then done runs on the calling worker.
   void publish(Worker& caller, const SettingsSnapshot& settings, const std::function<void(Worker&)>& done);
 
-  int64_t started_ms() const { return started_ms_; }
+  int64_t uptime_ms() const { return monotonic_ms() - started_ms_; }
   const std::string& run_id() const { return run_id_; }  // 40 hex digits, new at each start
 
   SharedClientState& client_state() { return client_state_; }
@@ -116,7 +117,7 @@ class Node {
   NodeEnvironment& environment_;
   mutable std::mutex settings_mutex_;
   SettingsSnapshot settings_;
-  int64_t started_ms_ = 0;
+  int64_t started_ms_ = 0;  // monotonic
   std::string run_id_;
   std::unique_ptr<DataDirectory> directory_;
   lmdb_store::JournalRecovery recovery_;

@@ -24,6 +24,8 @@ class NodeEnvironment {
   }
   // A simulated node may stand for an earlier release.
   virtual ProtocolVersion supported_protocol() const { return kNewestProtocol; }
+  // Simulated nodes share one process, so they can neither correct its clock nor watch it for freezes.
+  virtual bool is_real_machine() const { return true; }
   // These may change limits that have no directive.
   virtual void tune(lmdb_store::JournalOptions&) {}
   virtual void tune(Shard::Options&) {}

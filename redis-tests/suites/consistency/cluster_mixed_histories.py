@@ -128,10 +128,13 @@ def skew_clocks(context, cluster):
 
 
 def expect_skewed_clocks(cluster):
-    for node in cluster.nodes:
+    """A node far from an agreeing majority follows that instead: see the suite wrong_clocks."""
+    skews_ms = {node: int(node.environment.get("CLOCK_SKEW_MS", 0)) for node in cluster.nodes}
+    agreeing = [node for node in cluster.nodes if abs(skews_ms[node]) < 1000]
+    for node in agreeing if 2 * len(agreeing) > len(cluster.nodes) else cluster.nodes:
         before = time.time()
         seconds, microseconds = map(int, node.call("TIME").plain())
-        unskewed = seconds + microseconds / 1e6 - int(node.environment.get("CLOCK_SKEW_MS", 0)) / 1000
+        unskewed = seconds + microseconds / 1e6 - skews_ms[node] / 1000
         assert before - 0.1 <= unskewed <= time.time() + 0.1, (node, unskewed - before)
 
 

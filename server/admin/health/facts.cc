@@ -90,7 +90,7 @@ Facts node_facts(Worker& worker, std::vector<WorkerFacts> workers) {
               .replicas = std::move(replicas),
               .node = own_name(worker.settings()),
               .now_ms = wall_ms(),
-              .uptime_ms = wall_ms() - node.started_ms(),
+              .uptime_ms = node.uptime_ms(),
               .figures = figures,
               .slowest_sync_ms = lmdb_store::SyncTimer::slowest_ms(),
               .are_reads_queued = current_platform().disk()->pacer.are_reads_queued(monotonic_ns()),

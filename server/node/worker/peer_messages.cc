@@ -181,6 +181,7 @@ Result<> take_role(In in) { return in.worker.leader_watch().roles().receive(in.s
 Result<> take_sentinel_user(In in) { return receive_sentinel_user_message(in.worker, in.sender(), in.words); }
 Result<> take_gossip(In in) { return in.peers().gossip().receive(in.sender(), in.words); }
 Result<> take_load(In in) { return in.worker.node().layouts().loads().receive(in.sender(), in.words); }
+Result<> take_clock(In in) { return in.peers().clock_guard().receive(in.node, in.words); }
 Result<> take_policies(In in) { return in.peers().compatibility().receive_policies(in.node, in.words); }
 Result<> take_request_limit(In in) { return in.peers().compatibility().receive_request_limit(in.node, in.words); }
 
@@ -238,6 +239,7 @@ constexpr MessageType kTypes[] = {
     {kSentinelUserMessage, "1", kFirstWorker, take_sentinel_user},
     {kGossipMessage, "1", kFirstWorker, take_gossip},
     {kLoadMessage, "1", kFirstWorker, take_load},
+    {kClockMessage, "1", kFirstWorker, take_clock},
     {kPoliciesMessage, "1", kFirstWorker, take_policies},
     {kRequestLimitMessage, "1", kFirstWorker, take_request_limit},
 };

@@ -160,6 +160,7 @@ Result<> Peers::start() {
   if (Result<> started = gate_.start(*links_, founding_.own(), only_copy); !started) return started;
   if (was_removed(*node_.settings())) return {};
   if (Result<> started = links_->start(node_.worker(0).base()); !started) return started;
+  clock_guard_.start();
   advance_founding();
   return {};
 }
@@ -287,6 +288,8 @@ void Peers::refresh_compatibility() {
     if (name != nodes_.me) announce_to(name);
   }
   gossip_.refresh();
+  clock_guard_.start();
+  clock_guard_.tick();
   node_.worker(0).post_to_all(
       [version = compatibility_.version()](Worker& worker) { worker.lifecycle().set_protocol_version(version); });
 }
@@ -310,6 +313,7 @@ Result<> Peers::take_version(unsigned node, std::span<const std::string_view> wo
 void Peers::accept_peer(unsigned node) {
   links_->share(states_.names()[node]);
   states_.set_connected(node, true);
+  clock_guard_.peer_connected(node);
   announce_link(node_, node, true);
   node_.worker(0).publication_relay().link_changed(node);
   gossip_.greet(states_.names()[node]);

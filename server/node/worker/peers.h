@@ -20,6 +20,7 @@
 #include "cluster/net/links.h"
 #include "cluster/net/loop_monitor.h"
 #include "server/config/cluster_secret_files.h"
+#include "server/node/membership/clock_guard.h"
 #include "server/node/membership/gossip_service.h"
 #include "server/node/membership/peer_gate.h"
 #include "server/node/worker/peer_compatibility.h"
@@ -58,6 +59,7 @@ class Peers {
   void send(unsigned node, std::string_view messages, cluster::Link::Lane lane = cluster::Link::Lane::kOrdered);
   const cluster::PeerLinks& links() const { return *links_; }
   PeerGate& gate() { return gate_; }
+  ClockGuard& clock_guard() { return clock_guard_; }
   void set_tls(std::shared_ptr<const cluster::TlsContext> tls) { links_->set_tls(std::move(tls)); }
   void set_secret_files(ClusterSecretFiles files) { secret_files_ = std::move(files); }
   // Reads those files again. Only links().nodes() has the new secrets; the settings keep those of the start.
@@ -102,6 +104,7 @@ class Peers {
 
   Node& node_;
   PeerGate gate_{node_};
+  ClockGuard clock_guard_{node_};
   const cluster::Nodes configured_;
   cluster::Nodes nodes_;  // as of the cluster map
   PeerStates& states_;

@@ -159,6 +159,7 @@ void Worker::tick() {
     apply_member_state(*this);
     if (index() == 0) {
       node_.peers()->gate().tick();
+      node_.peers()->clock_guard().tick();
       node_.peers()->gossip().tick();
       node_.peers()->look_at_backlogs();
       publication_relay_->tick();

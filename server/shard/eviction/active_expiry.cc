@@ -2,6 +2,7 @@
 
 #include <algorithm>
 
+#include "base/wall_clock_control.h"
 #include "server/rdb/postponed_ttl.h"
 #include "server/shard/replica/replica_view.h"
 
@@ -27,7 +28,8 @@ bool ActiveExpiry::turn(int64_t now_ms, bool needs_room) {
   }
   const uint64_t new_ttls =
       shard_.keyspace->expiry().ttl_writes() - std::exchange(ttl_writes_, shard_.keyspace->expiry().ttl_writes());
-  const bool active = (enabled_ || needs_room) && !paused() && leads() && records_.has_room();
+  const bool active =
+      (enabled_ || needs_room) && !paused() && leads() && records_.has_room() && !wall_clock_is_unchecked;
   behind_ &= active;
   debt_ = behind_ ? debt_ + new_ttls : 0;
   caught_up_ = false;

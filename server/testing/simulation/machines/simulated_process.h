@@ -95,6 +95,7 @@ class SimulatedProcess final : private NodeEnvironment, private NodeObserver, pr
   std::unique_ptr<lmdb_store::ReadPool> make_read_pool(lmdb_store::DiskPacer& pacer, unsigned threads) override;
   std::unique_ptr<lmdb_store::FlushThread> make_flush_thread() override;
   ProtocolVersion supported_protocol() const override { return hooks_.protocol; }
+  bool is_real_machine() const override { return false; }
   void tune(lmdb_store::JournalOptions& options) override;
   void tune(Shard::Options& options) override { hooks_.tune(options); }
   void shard_opened(Shard& opened) override;
