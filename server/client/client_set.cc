@@ -68,6 +68,7 @@ Connection* ClientSet::admit(int descriptor, ClientPort port) {
 Connection* ClientSet::add(int descriptor, ClientPort port) {
   Connection* const connection = admit(descriptor, port);
   connection->open();
+  departures_.check_accepted(*connection);
   return connection;
 }
 
@@ -75,6 +76,7 @@ Connection* ClientSet::add_for(Gateway& gateway, int descriptor) {
   Connection* const connection = admit(descriptor);
   connection->attach(gateway);
   connection->open();
+  departures_.check_accepted(*connection);
   return connection;
 }
 
@@ -206,6 +208,7 @@ void ClientSet::release(SyncPoint synced) {
 }
 
 void ClientSet::tick(int64_t now_ms) {
+  departures_.tick();
   if (paused_until_ms_ != 0 && now_ms >= paused_until_ms_) pause(0, false);
   if ((host_.flags() & kSlotsClosed) != 0) resume_postponed();  // so that they can time out
   shares_.tick();

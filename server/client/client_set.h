@@ -12,6 +12,7 @@
 #include "server/client/client_reserve.h"
 #include "server/client/client_shares.h"
 #include "server/client/connection.h"
+#include "server/client/departure_watch.h"
 #include "server/client/dispatcher.h"
 #include "server/client/promotion_notices.h"
 
@@ -65,6 +66,7 @@ class ClientSet {
   ClientShares& shares() { return shares_; }
   ClientReserve& reserve() { return reserve_; }
   PromotionNotices& promotions() { return promotions_; }
+  DepartureWatch& departures() { return departures_; }
   HandshakeQueue& handshakes() { return handshakes_; }
   // Of all connections. The figure for small ones is up to a second old.
   uint64_t memory_bytes() const { return eviction_.counted_bytes() + uncounted_bytes_; }
@@ -94,6 +96,7 @@ class ClientSet {
   ClientShares shares_;
   ClientReserve reserve_;
   PromotionNotices promotions_;
+  DepartureWatch departures_{host_, *this};
   HandshakeQueue handshakes_;
   std::vector<event*> accept_events_;
   absl::flat_hash_map<int, ClientPort> ports_;  // by descriptor

@@ -67,6 +67,7 @@ void Connection::attach(Gateway& gateway) {
 void Connection::on_readable(evutil_socket_t, short, void* self) { static_cast<Connection*>(self)->receive(); }
 
 void Connection::receive() {
+  host_.clients().departures().notice_freeze();
   if (dead_ || (read_turn_.is_contended() && awaits_turn_to_read())) return;
   if (!input_.empty() || !takes_commands()) return receive_into_own(parser.needed());
   const std::span<char> room = host_.clients().receive_room();
@@ -98,9 +99,9 @@ void Connection::take_turn_to_read() {
 // Appends to the bytes that wait already: the rest of a command, in place however large it is, or what comes while no
 // command is taken.
 void Connection::receive_into_own(size_t wanted) {
-  const size_t read_ahead =
-      session.blocked ? std::min<size_t>(kBlockedReadAhead, host_.settings().query_buffer_limit / 2) : kReadAhead;
-  if (!takes_commands() && input_.size() >= read_ahead) {
+  const size_t most =
+      std::min<size_t>(session.blocked ? kBlockedReadAhead : read_ahead_, host_.settings().query_buffer_limit / 2);
+  if (!takes_commands() && input_.size() >= most) {
     has_unread_input_ = true;
     return want_reads(false);
   }
@@ -216,6 +217,23 @@ void Connection::notice_hangup() {
   if (has_hung_up_) give_up_waiting();
 }
 
+// It takes no memory that other clients' requests are waiting for.
+void Connection::read_ahead(size_t bytes) {
+  const size_t limit = read_turn_.is_contended() ? kReadAhead : std::max(bytes, kReadAhead);
+  if (std::exchange(read_ahead_, limit) < limit && !ended_ && !handshake_ && !read_turn_.is_waiting()) want_reads(true);
+}
+
+void Connection::abandon() {
+  session.set(kAbandoned);
+  has_hung_up_ = true;
+  if (outstanding() > 0) {
+    pipeline.refuse_queued(encode_error(kAbandonedError));
+    host_.executor().abandon_client(session.id);
+    host_.post_to_executors([client = session.id](Executor& each) { each.abandon_client(client); });
+  }
+  give_up_waiting();
+}
+
 // Returns how many bytes are done with. The commands of a transaction count as one request.
 size_t Connection::dispatch(std::string_view input) {
   constexpr size_t kLeastRequests = 16;
@@ -229,6 +247,7 @@ size_t Connection::dispatch(std::string_view input) {
 }
 
 void Connection::process(std::string_view bytes) {
+  host_.clients().departures().notice_freeze();
   if (dead_) return;
   note_arrival();
   const size_t done = dispatch(bytes);

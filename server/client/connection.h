@@ -116,7 +116,8 @@ class Connection {
   // Takes commands up again after something kept it from that.
   void resume();
   bool takes_commands() const {
-    constexpr uint32_t kWaits = kStalled | kPostponed | kAwaitsReadIndex | kAwaitsQueue | kAwaitsReader | kClosing;
+    constexpr uint32_t kWaits =
+        kStalled | kPostponed | kAwaitsReadIndex | kAwaitsQueue | kAwaitsReader | kAwaitsHangup | kClosing;
     return (session.flags & kWaits) == 0 && !too_much_outstanding();
   }
   size_t input_bytes() const { return input_.size(); }
@@ -189,6 +190,10 @@ class Connection {
   void close_now();
   // The client sends no more, though some of its input may still be unread.
   bool has_ended() const { return ended_ || has_hung_up_; }
+  // While no command is taken, reads up to so much input to find its end. 0 restores the usual amount.
+  void read_ahead(size_t bytes);
+  // The client has left while this node could not serve it. Its commands that have not started get an error.
+  void abandon();
   bool dead() const { return dead_; }
 
   // One line of CLIENT LIST, without the newline.
@@ -298,6 +303,7 @@ class Connection {
   resp::OutputBuffer output_;
   size_t reply_begin_ = 0;    // in output_, of the reply that is being written
   resp::OutputBuffer input_;  // an incomplete command, or what came while none was taken
+  size_t read_ahead_ = kReadAhead;
   int64_t arrived_ms_ = 0;
   bool has_unread_input_ = false;  // in the socket, since reading was stopped
 

@@ -420,6 +420,10 @@ std::unique_ptr<Task> Dispatcher::begin_task(Connection& connection, const Reque
 
 bool Dispatcher::run_slowly(Connection& connection) {
   Session& session = connection.session;
+  if (session.has(kAbandoned)) {
+    checks_.reject(connection, kAbandonedError);
+    return true;
+  }
   if ((host_.flags() & kShuttingDown) != 0 || host_.redirector().waits_for_version(arguments_[0])) {
     session.set(kPostponed);
     return false;

@@ -49,6 +49,8 @@ enum SessionFlag : uint32_t {
   kSubscribed = 1u << 12,       // Session::subscriber is set
   kUserOptions = 1u << 17,      // Session::user_level has options that need a Task
   kInReserve = 1u << 18,        // it came beyond maxclients (ClientReserve)
+  kAwaitsHangup = 1u << 24,     // no command is taken while DepartureWatch reads ahead after a freeze
+  kAbandoned = 1u << 25,        // its commands are refused: see Connection::abandon()
 };
 
 // Told whether a command still waited when it was to be ended.

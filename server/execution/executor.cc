@@ -27,9 +27,6 @@ size_t max_waiting_bytes(const Settings& settings) {
   return std::clamp<size_t>(4 * plan_memory(settings).clients, 32 << 20, 1 << 30);
 }
 
-// A client that sends a command and closes at once loses nothing to a leadership transfer shorter than this.
-constexpr int64_t kDepartedGraceMs = 100;
-
 bool is_strong_scan(const Task& task, const Shard& shard) {
   return task.as<OwnedArguments>() != nullptr && task.spec->is(kSpansKeyspace) && !task.writes() &&
          (task.level() == Level::kStrong || !shard.clustered());
@@ -225,7 +222,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     write_unblocked(task.blocking->unblock, task.protocol, out);
     return TaskOutcome::kDone;
   }
-  if ((task.client_departed && timeouts_.stalled_ms(task) >= kDepartedGraceMs && admission_.lacks_replica(task)) ||
+  if ((task.client_departed && leaves_with_client(task)) ||
       (timeouts_.has_failures(task.reply_to.client) && timeouts_.is_dropped(task))) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.remote && forwarder_.has_broken_chain(task)) return TaskOutcome::kForward;
@@ -351,11 +348,6 @@ bool Executor::fits_in_memory(const Task& task) {
   return cost <= limit.bytes;
 }
 
-// A blocking command that has waited for its turn must not take an element for a client that has gone meanwhile.
-bool Executor::has_left_while_waiting(const Task& task) {
-  return task.as<OwnedArguments>() != nullptr && may_block(*task.spec, task.words()) && reply_turns().has_waited(task);
-}
-
 // Returns nullopt if it is the task's turn. Here overload-timeout takes the place of a default timeout.
 std::optional<TaskOutcome> Executor::await_credit(Task& task, resp::OutputBuffer& out) {
   const int64_t now_ms = host_.turn.monotonic_now_ms();
@@ -435,15 +427,6 @@ TaskOutcome Executor::throttle(Task& task, resp::OutputBuffer& out) {
     return refuse_task(task, out, "OVERLOADED earlier replies are still on their way to the client's node");
   reply_window().wait(task);
   return TaskOutcome::kWait;
-}
-
-void Executor::client_departed(uint64_t client) {
-  grouper_.end();
-  forwarder_.client_departed(client);
-  for (const auto& shard : shards_) {
-    queues_.client_departed({client, shard->id()});
-    blocking_.unblock({client, shard->id()}, Unblock::kAbandoned);
-  }
 }
 
 void Executor::stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms) {

@@ -116,6 +116,8 @@ class Executor {
   // A local client has closed its connection, at least for sending. Its blocking command ends, and its commands no
   // longer wait for a leader: the client may have timed out and sent them again. Not to be called from a ReplySink.
   void client_departed(uint64_t client);
+  // The same for a client that DepartureWatch has found: its queued commands fail, unless they have begun.
+  void abandon_client(uint64_t client);
   // The client's tasks that wait for a leader or a replica fail now, unless they have a longer timeout.
   void stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms);
   // Large replies wait for the request at this place, so it gets its turn now, here or at the node that runs it.
@@ -219,6 +221,7 @@ class Executor {
   std::optional<cluster::TransferReport> report_on_transfer();
   std::optional<TaskOutcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
   bool fits_in_memory(const Task& task);
+  bool leaves_with_client(const Task& task) const;
   bool has_left_while_waiting(const Task& task);
   std::optional<TaskOutcome> await_credit(Task& task, resp::OutputBuffer& out);
   TaskOutcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);

@@ -112,7 +112,7 @@ void PipelineDriver::start_requests() {
 }
 
 Pipeline::Host::Readiness PipelineDriver::prepare(Request& request) {
-  if (session_.connection.dead()) return Readiness::kPostponed;
+  if (session_.connection.dead() || session_.has(kAwaitsHangup)) return Readiness::kPostponed;
   if (refuses_all_) return Readiness::kRefused;
   const SlotTable::Epoch epoch = session_.host.slot_table().epoch();
   if (std::exchange(request.table_epoch, epoch) != epoch && request.step.uses_shards()) route_again(request);

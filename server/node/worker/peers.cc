@@ -6,6 +6,7 @@
 #include "base/check.h"
 #include "base/clock.h"
 #include "base/identity_tag.h"
+#include "server/client/client_set.h"
 #include "server/client/row_room.h"
 #include "server/client/tracking/client_tracking.h"
 #include "server/execution/executor.h"
@@ -17,6 +18,7 @@
 #include "server/node/worker/publication_relay.h"
 #include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker.h"
+#include "server/process/freeze_detector.h"
 #include "server/process/log.h"
 
 namespace capstan {
@@ -153,9 +155,11 @@ Result<> Peers::start() {
   founds_ = !membership_->has_stored_map();
   if (!founds_) compatibility_.require(first_version(Capability::kClusterMap));
   compatibility_.refresh(*node_.settings());
+  if (node_.environment().is_real_machine()) freezes_ = std::make_unique<FreezeDetector>();
   for (unsigned i = 0; i < node_.workers(); ++i) {
     node_.worker(i).lifecycle().set_protocol_version(compatibility_.version());
     node_.worker(i).executor().timeouts().watch(computations_);
+    if (freezes_) node_.worker(i).clients().departures().watch(*freezes_);
   }
   if (Result<> started = gate_.start(*links_, founding_.own(), only_copy); !started) return started;
   if (was_removed(*node_.settings())) return {};

@@ -28,6 +28,7 @@
 
 namespace capstan {
 
+class FreezeDetector;
 class Membership;
 class Node;
 class Worker;
@@ -105,6 +106,7 @@ class Peers {
   Node& node_;
   PeerGate gate_{node_};
   ClockGuard clock_guard_{node_};
+  std::unique_ptr<FreezeDetector> freezes_;
   const cluster::Nodes configured_;
   cluster::Nodes nodes_;  // as of the cluster map
   PeerStates& states_;

@@ -93,6 +93,7 @@ void Worker::begin_turn(bool waits) {
   host_.receive_batches();
   if (completions_.drain() > 0) executor().shards().wake_all();
   lifecycle_->turn();
+  clients().departures().turn();
   clients().resume_connections();
   host_.row_room().resume();
   more_to_do_ = executor().run_ready();
