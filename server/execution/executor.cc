@@ -284,7 +284,7 @@ std::optional<TaskOutcome> Executor::read_at_follower(Task& task, Shard& shard, 
       follower_reads_.check(shard, task.freshness.read_index_ticket, task.reply_to.client);
   if (verdict.kind == Kind::kWait) return TaskOutcome::kWait;
   if (verdict.kind == Kind::kRun) {
-    if (!reply_turns().admits(task)) return TaskOutcome::kWait;
+    if (!reply_turns().admits(task, &shard)) return TaskOutcome::kWait;
     if (!reply_window().admits(task)) return throttle(task, out);
     const TaskOutcome outcome = runner_.read_at_follower(task, shard, verdict.now_ms, out);
     if (outcome != TaskOutcome::kForward) return outcome;
@@ -322,7 +322,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     write_unblocked(Unblock::kAbandoned, task.protocol, out);
     return TaskOutcome::kDone;
   }
-  if (!reply_turns().admits(task)) [[unlikely]]
+  if (!reply_turns().admits(task, &shard)) [[unlikely]]
     return TaskOutcome::kWait;
   // A transaction's branches wait at their own shards.
   if (parked_.holds(shard, task.level()) && task.writes() && (!task.spans || shard.serves(task.level()))) [[unlikely]] {

@@ -14,7 +14,7 @@ uint64_t ReplySizes::expected(uint64_t client, const CommandSpec* command) const
 // A figure rises at once, and falls to a quarter with each smaller reply.
 void ReplySizes::note(Command& command, uint64_t client, uint64_t bytes) {
   constexpr size_t kMaxClients = 16384;
-  if (command.by_client.size() == kMaxClients) command.by_client.clear();
+  if (command.by_client.size() >= kMaxClients) command.by_client.clear();
   const auto [own, is_new] = command.by_client.try_emplace(client, bytes);
   uint64_t& figure = is_new ? command.of_new_clients : own->second;
   figure = std::max(bytes, figure / 4);
@@ -28,6 +28,11 @@ void ReplySizes::note_large(uint64_t client, const CommandSpec* command, uint64_
 
 void ReplySizes::note_small(uint64_t client, const CommandSpec* command, uint64_t bytes) {
   if (const auto sizes = commands_.find(command); sizes != commands_.end()) note(sizes->second, client, bytes);
+}
+
+void ReplySizes::introduce(uint64_t client, const CommandSpec* command, uint64_t bytes) {
+  if (const auto sizes = commands_.find(command); sizes != commands_.end())
+    sizes->second.by_client.try_emplace(client, bytes);
 }
 
 void ReplySizes::forget_clients(const CommandSpec* command) {

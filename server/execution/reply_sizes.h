@@ -22,6 +22,8 @@ class ReplySizes {
   void note_large(uint64_t client, const CommandSpec* command, uint64_t bytes, int64_t now_ms);
   // Does nothing unless the command is followed.
   void note_small(uint64_t client, const CommandSpec* command, uint64_t bytes);
+  // Gives the client this figure if it has none. Its first reply then does not count as that of a new client.
+  void introduce(uint64_t client, const CommandSpec* command, uint64_t bytes);
   // What the command's clients have got so far says nothing about their next replies.
   void forget_clients(const CommandSpec* command);
   // Stops following the commands that have had no large reply since then.

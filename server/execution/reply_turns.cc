@@ -2,6 +2,8 @@
 
 #include <algorithm>
 
+#include "server/execution/reply_bound.h"
+
 namespace capstan {
 namespace {
 
@@ -44,14 +46,23 @@ bool ReplyTurns::has_waited(const Task& task) const {
   return destination != destinations_.end() && destination->second.turns.line().wanted_by(ClientShard(task)) != 0;
 }
 
-bool ReplyTurns::take_turn(Task& task) {
+uint64_t ReplyTurns::predict(const Task& task, Shard* shard) {
+  const uint64_t usual = sizes_.expected(task.reply_to.client, task.spec);
+  if (usual < ReplyWindow::kLargeReplyBytes || shard == nullptr) return usual;
+  const uint64_t bound = reply_bound(task, *shard);
+  if (bound >= usual) return usual;
+  sizes_.introduce(task.reply_to.client, task.spec, bound);
+  return bound;
+}
+
+bool ReplyTurns::take_turn(Task& task, Shard* shard) {
   const ClientShard key(task);
   const bool is_paused = paused_.contains(key.client);
   if ((!is_paused && !sizes_.follows(task.spec)) || !may_wait(task) || turns_.contains(turn_key(task))) return true;
   const unsigned node = node_of(task);
   Destination& destination = destinations_[node];
   const uint64_t listed_bytes = destination.turns.line().wanted_by(key);
-  const uint64_t predicted = sizes_.expected(key.client, task.spec);
+  const uint64_t predicted = predict(task, shard);
   const uint64_t expected = std::max(predicted, listed_bytes);
   if (!is_paused && expected < ReplyWindow::kLargeReplyBytes) return true;
   bool goes = is_running_out_of_time(task, is_paused || listed_bytes != 0);

@@ -14,6 +14,8 @@
 
 namespace capstan {
 
+class Shard;
+
 class ReplyTurns {
  public:
   ReplyTurns(TurnContext& turn, Timeouts& timeouts, const ReplyWindow& window)
@@ -28,8 +30,10 @@ class ReplyTurns {
   bool is_open() const { return waiting_ == 0 && reserved_ + unsent_bytes() < limit_; }
   size_t waiting_clients() const { return waiting_; }
   static bool may_wait(const Task& task);
-  // False: resume() will run the task's queue.
-  bool admits(Task& task) { return (sizes_.empty() && paused_.empty()) || take_turn(task); }
+  // False: resume() will run the task's queue. `shard`, if given, is the task's, and tells the size of its keys.
+  bool admits(Task& task, Shard* shard = nullptr) {
+    return (sizes_.empty() && paused_.empty()) || take_turn(task, shard);
+  }
   // The task is in the line, or is being run for its turn.
   bool has_waited(const Task& task) const;
   // Gives the task a turn at once.
@@ -85,7 +89,8 @@ class ReplyTurns {
     return {ClientShard(task), task.reply_to.place};
   }
   ShareState state_of(unsigned node, const Destination& destination) const;
-  bool take_turn(Task& task);
+  uint64_t predict(const Task& task, Shard* shard);
+  bool take_turn(Task& task, Shard* shard);
   bool is_running_out_of_time(Task& task, bool has_waited);
   void reserve(const Task& task, uint64_t bytes);
   void end_turn(const Task& task, size_t bytes);

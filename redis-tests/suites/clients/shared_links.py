@@ -1,8 +1,11 @@
 """Clients that share a link are all slow. They take turns, so a small node neither grows nor closes them."""
 
+import contextlib
 import functools
 
-from testbed.clients.shared_link import exchange_over_one_link
+from testbed.clients.shared_link import Exchange, exchange_over_one_link
+from testbed.cluster import DEADLINE_S
+from testbed.harness import info, wait_for
 from testbed.machines.small_nodes import MIB, SmallNodes
 from testbed.marks import quick_among
 from testbed.resp import encode
@@ -31,6 +34,26 @@ def all_are_served(kind, start, context):
         growth_mib = (node.peak_rss_bytes() - before) // MIB
         context.note(f"{growth_mib} MiB")
         assert growth_mib < 150, growth_mib
+
+
+def test_a_read_of_a_small_key_does_not_queue_among_the_readers(context):
+    """The oldest and the newest waiters are served first, so the read is sent in the middle of the crowd."""
+    def add_readers():
+        for _ in range(CLIENTS):
+            reader = Exchange(node, *EXCHANGES["readers"][:2])
+            sockets.enter_context(reader.socket)
+            reader.step(MIB)
+        wait_for(lambda: int(info(node, "clients")["clients_waiting_for_memory"]) > 0, "they queue", DEADLINE_S)
+
+    with SmallNodes(context) as small, contextlib.ExitStack() as sockets:
+        node = one_worker(small)
+        node.call("MSET", "value", VALUE, "small", "v")
+        add_readers()
+        with node.connect(timeout=DEADLINE_S) as client:
+            client.send_raw(encode("GET", "small") + encode("GET", "missing"))
+            add_readers()
+            assert [client.read().value, client.read().value] == [b"v", None]
+        assert int(info(node, "stats")["keyspace_hits"]) < CLIENTS
 
 
 def one_worker(small):
