@@ -102,6 +102,7 @@ def test_a_node_that_is_down_stops_a_restore_before_its_first_change(context):
         back_up(context, source, place)
         error = restore(context, place, leader, "--replace")["error"]
         assert address(down) + " does not answer" in error and "--allow-eviction" in error
+        assert "Start that node" in error and "Grant" not in error
         assert leader.call("GET", "own").value == b"kept"
         assert restore(context, place, leader, "--replace", "--allow-eviction")["ok"]
     assert_same(dump(leader), dump(source))

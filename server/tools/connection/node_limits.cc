@@ -38,6 +38,11 @@ void NodeLimits::Findings::add(const std::optional<EvictionLimit>& limit) {
   if (limit && limit->bytes != 0 && (!lowest || limit->bytes < lowest->bytes)) lowest = limit;
 }
 
+void NodeLimits::Findings::fail(std::string why, std::string remedy) {
+  problem = std::move(why);
+  advice = std::move(remedy);
+}
+
 NodeLimits::NodeLimits(const std::vector<ConnectionOptions>& nodes) {
   for (const ConnectionOptions& node : nodes) add(node);
 }
@@ -57,10 +62,11 @@ NodeLimits::Findings NodeLimits::survey(ServerConnection& entry) try {
     if (row.at("maxmemory") != 0) found.most_used_bytes = std::max<uint64_t>(found.most_used_bytes, row.at("used"));
   }
   if (const Json& missing = reply.at("missing"); !missing.empty())
-    found.problem = "node " + missing.front().get<std::string>() + " has not reported its limit";
+    found.fail("node " + missing.front().get<std::string>() + " has not reported its limit", "");
   return found;
 } catch (const ReplyError& error) {
-  return {.problem = std::string("CAPSTAN HEALTH EVICTION answers ") + error.what()};
+  return {.problem = std::string("CAPSTAN HEALTH EVICTION answers ") + error.what(),
+          .advice = error.is_denial() ? "Grant the user +capstan|health" : ""};
 }
 
 NodeLimits::Findings NodeLimits::visit(ServerConnection& entry) {
@@ -70,19 +76,20 @@ NodeLimits::Findings NodeLimits::visit(ServerConnection& entry) {
     if (others.usable) {
       for (const ConnectionOptions& node : others.announced) add(node);
     } else if (nodes_.size() <= others.announced.size()) {
-      found.problem = answered_->address() + " is not the address that its node announces in CAPSTAN NODES";
+      found.fail(answered_->address() + " is not the address that its node announces",
+                 "Use an address from CAPSTAN NODES");
     }
   } catch (const ReplyError& error) {
-    found.problem = std::string("CAPSTAN NODES answers ") + error.what();
+    found.fail(std::string("CAPSTAN NODES answers ") + error.what(), "Let the user run that command");
   }
   for (const ConnectionOptions& node : nodes_) {
     try {
       ServerConnection server(node);
       found.add(eviction_limit(server));
     } catch (const ConnectionError&) {
-      found.problem = node.address() + " does not answer";
+      found.fail(node.address() + " does not answer", "Start that node, or remove it from the cluster");
     } catch (const ReplyError& error) {
-      found.problem = node.address() + " answers " + error.what();
+      found.fail(node.address() + " answers " + error.what(), "Let the user run CONFIG GET and INFO there");
     }
   }
   return found;
@@ -96,6 +103,7 @@ NodeLimits::Findings NodeLimits::ask_through(const ConnectionOptions& node) {
   const Findings visited = visit(entry);
   found.add(visited.lowest);
   found.problem = visited.problem.empty() ? "" : found.problem + ", and " + visited.problem;
+  if (found.advice.empty()) found.advice = visited.advice;
   return found;
 }
 
@@ -119,7 +127,7 @@ std::optional<EvictionLimit> NodeLimits::read_lowest() {
 void NodeLimits::require_all_checked(bool allow_eviction) const {
   if (complete_) return;
   refuse_eviction("cannot check whether a node of the target would evict keys: " + printable(last_.problem),
-                  "Start or remove the nodes that are down, and grant the user +capstan|health", allow_eviction);
+                  last_.advice, allow_eviction);
 }
 
 }  // namespace capstan::tools

@@ -24,10 +24,12 @@ class NodeLimits {
  private:
   struct Findings {
     void add(const std::optional<EvictionLimit>& limit);
+    void fail(std::string why, std::string remedy);
 
     std::optional<EvictionLimit> lowest;
     uint64_t most_used_bytes = 0;
     std::string problem;  // why some node is not covered; empty if all are
+    std::string advice;
   };
 
   void add(ConnectionOptions node);
