@@ -66,6 +66,10 @@ json::Stored DocumentSource::read(const lmdb_store::ElementView& element, std::s
   return stored;
 }
 
+void DocumentSource::expect_allocation(size_t bytes) {
+  if (memory_ != nullptr) memory_->expect(bytes);
+}
+
 std::optional<json::Stored> DocumentSource::find(std::string_view id) {
   lmdb_store::ElementView found;
   if (elements_ == nullptr || !elements_->find(id, found)) return std::nullopt;

@@ -15,6 +15,7 @@ class DocumentSource : public json::ElementSource {
   DocumentSource(lmdb_store::ElementsReader* elements, const lmdb_store::LogDictionary& logs, const KeyRef& key)
       : key_(key), elements_(elements), logs_(logs) {}
 
+  void expect_allocation(size_t bytes) override;
   std::optional<json::Stored> find(std::string_view id) override;
   bool contains(std::string_view id) override;
   void for_each_top_level(absl::FunctionRef<void(const json::Stored&)> visit) override;

@@ -32,6 +32,8 @@ class ElementBuffer {
   // Nullopt after a change.
   std::optional<DocumentVersion> version() const { return generation_ == 1 ? source_.version() : std::nullopt; }
 
+  void expect_allocation(size_t bytes) { source_.expect_allocation(bytes); }
+
   // Returns nullptr if the element is missing.
   const Stored* find(std::string_view id);
   bool contains(std::string_view id);

@@ -36,6 +36,9 @@ class ElementSource {
   // Returns nullopt if it is unknown, or if the reads so far may have another result next time.
   virtual std::optional<DocumentVersion> version() const { return std::nullopt; }
 
+  // A reader is about to allocate so many bytes at once. It throws if the request has no room for them.
+  virtual void expect_allocation(size_t /*bytes*/) {}
+
   // The bytes stay valid as long as the source.
   virtual std::optional<Stored> find(std::string_view id) = 0;
   // It does not choose among siblings.

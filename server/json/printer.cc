@@ -8,6 +8,8 @@ namespace capstan::json {
 void Printer::raw(std::string_view bytes) {
   overflowed_ |= bytes.size() > max_bytes_ - text_.size();
   if (overflowed_ || bytes.empty()) return;
+  if (const size_t size = text_.size() + bytes.size(); size > text_.capacity() && on_growth_) [[unlikely]]
+    on_growth_(std::max(size, 2 * text_.capacity()));
   bytes.size() == 1 ? text_ += bytes[0] : text_ += bytes;
 }
 

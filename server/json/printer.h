@@ -1,6 +1,7 @@
 // Writes JSON text.
 #pragma once
 
+#include <functional>
 #include <string>
 #include <string_view>
 
@@ -29,6 +30,8 @@ class Printer {
   void member(std::string_view name);
   void close(std::string_view bracket);
   void raw(std::string_view bytes);
+  // `hook` gets the size of each allocation before the text moves there. It may throw, or be empty.
+  void on_growth(std::function<void(size_t)> hook) { on_growth_ = std::move(hook); }
 
   bool is_compact() const { return format_.is_compact(); }
   bool overflowed() const { return overflowed_; }
@@ -42,6 +45,7 @@ class Printer {
   size_t max_bytes_;
   Format format_;
   std::string text_;
+  std::function<void(size_t)> on_growth_;
   unsigned depth_ = 0;
   bool has_children_ = false;  // of the innermost open container
   bool overflowed_ = false;

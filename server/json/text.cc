@@ -1,5 +1,7 @@
 #include "server/json/text.h"
 
+#include <absl/cleanup/cleanup.h>
+
 #include "base/hash.h"
 #include "server/json/lru_cache.h"
 #include "server/json/parser.h"
@@ -56,6 +58,8 @@ void trim_caches() {
 
 void print(Document& document, Node& node, Printer& printer) {
   if (printer.overflowed()) return;
+  printer.on_growth([&document](size_t bytes) { document.elements().expect_allocation(bytes); });
+  const absl::Cleanup forget_document = [&printer] { printer.on_growth(nullptr); };
   if (document.has_complete_text(node)) return print_prefetched(document, node, printer);
   const std::optional<DocumentVersion> version =
       printer.is_compact() && node.has_edits ? document.elements().version() : std::nullopt;

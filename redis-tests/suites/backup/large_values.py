@@ -195,6 +195,19 @@ def test_a_large_document_and_a_large_filter_travel_in_parts(context):
         assert list(json.loads(source.call("JSON.GET", "document").value).items()) == list(document.items())
 
 
+def test_a_document_of_many_members_is_read_beside_a_full_cache(context):
+    """The cached rows have to make room for the text, which is copied as it grows."""
+    with SmallNodes(context, enforced=True) as nodes, tempfile.TemporaryDirectory() as folder:
+        node = nodes.single()
+        node.call("JSON.SET", "document", "$", "{}")
+        for part in range(70):
+            members = {f"{part}:{i}": {"id": i, "text": context.random.randbytes(200).hex()} for i in range(2450)}
+            run_all(node, [("JSON.MERGE", "document", "$", json.dumps(members))])
+        with node.connect(timeout=PATIENCE_S) as client:
+            assert b"too large" in client.call("JSON.GET", "document").value
+        assert succeed(context, "-p", node.port, "export", os.path.join(folder, "all.rdb"))["keys"] == 1
+
+
 def test_large_arrays_travel_in_parts(context):
     """The root array fits no reply, and the nested values fit no command."""
     with SmallNodes(context, NODE_MIB) as nodes:

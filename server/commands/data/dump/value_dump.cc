@@ -126,6 +126,7 @@ class ValueDumper {
   uint64_t dump_document() {
     constexpr size_t kFramingBytes = 32;
     const std::string text = evaluation_.document(key_).text();
+    evaluation_.memory().expect(text.size());
     // Otherwise the last byte would double the capacity, which counts towards the request's memory.
     bytes_.reserve(bytes_.size() + text.size() + kFramingBytes);
     out_.module_header(rdb::kJsonModule);
