@@ -22,7 +22,6 @@
 #include "server/http/trace_exporter.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
-#include "server/node/order_hint.h"
 #include "server/node/user_store.h"
 #include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker.h"
@@ -338,7 +337,6 @@ SettingsSnapshot Node::settings() const {
 }
 
 void Node::publish(Worker& caller, const SettingsSnapshot& settings, const std::function<void(Worker&)>& done) {
-  log_order_hint(*this->settings(), *settings);
   {
     const std::lock_guard lock(settings_mutex_);
     settings_ = settings;

@@ -25,7 +25,6 @@
 #include "server/config/tls_contexts.h"
 #include "server/node/import_hint.h"
 #include "server/node/node.h"
-#include "server/node/order_hint.h"
 #include "server/process/crash_report.h"
 #include "server/process/log.h"
 #include "server/process/machine_memory.h"
@@ -142,7 +141,6 @@ Result<Settings> read_settings(const std::vector<std::string_view>& words, Confi
   if (!errors.empty()) return Error{ErrorCode::kInvalid, errors};
   if (const Result<> valid = settings->tls_contexts->check_validity_periods(); !valid)
     warnings.push_back(valid.error().message);
-  if (const std::optional<std::string> hint = order_hint(*settings)) warnings.push_back(*hint);
   if (const std::optional<std::string> hint = sentinel_hint(*settings)) warnings.push_back(*hint);
   if (const std::optional<std::string> lack = memory_warning(*settings)) warnings.push_back(*lack);
   return settings;

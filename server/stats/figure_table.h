@@ -190,8 +190,8 @@ inline constexpr Figure kFigures[] = {
      .kind = Figure::kCounter,
      .format = Figure::kNanosecondsAsSeconds,
      .metric = "pipeline_order_wait_seconds_total",
-     .description = "Time in which connections had both STRONG and weak requests unanswered, or weak ones queued. The "
-                    "setting pipeline-order key avoids these waits."},
+     .description = "Time in which connections had both STRONG and weak requests unanswered, or weak ones queued. "
+                    "CONSISTENCY ORDER KEY avoids these waits."},
     {.name = "eventloop_turns", .section = Figure::kStats, .kind = Figure::kCounter},
 
     // ---- INFO replication

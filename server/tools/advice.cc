@@ -35,7 +35,7 @@ void add_order_advice(const Json& samples, Json& entries) {
                                      std::to_string(ms_per_second) + " ms per second in total to keep their order"},
                      {"remedy",
                       "Give each level a client of its own, with a login such as ACL SETUSER views on >secret ~* +@all "
-                      "consistency=local. If they must share a connection, set pipeline-order key; "
+                      "consistency=local. If they must share a connection, send CONSISTENCY ORDER KEY on it; "
                       "docs/reference/ordering.md#the-order-key says which order it gives up."}});
 }
 

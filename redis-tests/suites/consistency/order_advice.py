@@ -1,4 +1,4 @@
-"""How an operator learns of the order `key`: from INFO, the metrics, status, the log and the manual."""
+"""How an operator learns of the order `key`: from INFO, the metrics, status and the manual."""
 
 import contextlib
 import pathlib
@@ -11,12 +11,10 @@ from testbed.marks import quick
 from testbed.monitoring.admin_status import ANY_DISK
 from testbed.paths import ROOT
 from testbed.project.admin_tool import admin, report, until_ok
-from testbed.project.config_files import check
 from testbed.resp import encode
 
 STALL_TIMEOUT = 0
 
-HINT = "`pipeline-order key`"
 STRONG = [("SET", "a", 1), ("SET", "b", 1)] * 10
 MIXED = [("SET", "a", 1), local("INCR", "views")] * 10
 
@@ -60,42 +58,9 @@ def test_status_names_the_setting_and_does_not_fail(context):
     done = admin(context, first, "status", "--strict", "--wait", "60")
     assert done.returncode == 0 and "is healthy" in done.stdout
     assert re.search(r"Advice \(n2\): .* ms per second .*\n  Give each level a client", done.stdout), done.stdout
-    assert "pipeline-order differs" in done.stdout
+    assert "CONSISTENCY ORDER KEY" in done.stdout and "pipeline-order differs" in done.stdout
     assert first.call("ACL", "SETUSER", "viewer", "on", ">secret", "+@all", "-capstan|history").value == b"OK"
     assert "waited" not in str(until_ok(context, first, "--user", "viewer", "-a", "secret", "status")["advice"])
-
-
-def test_the_log_has_one_hint_for_each_change(context):
-    cluster = context.cluster(3, CALM, start=False)
-    first, second, third = cluster.nodes
-    first.directives["consistency"] = third.directives["consistency"] = "views:* local"
-    third.directives["pipeline-order"] = "key"
-    cluster.start().wait_for_leader()
-    assert [node.log().count(HINT) for node in cluster.nodes] == [1, 0, 0]
-    for pairs, hints in ((["consistency", "a:* strong"], 0),
-                         (["consistency", "eventual"], 0),
-                         (["consistency", "eventual ; a:* strong"], 1),
-                         (["consistency", "views:* local"], 1),
-                         (["consistency", "views:* local"], 0),
-                         (["maxclients", 500], 0),
-                         (["consistency", "likes:* eventual", "pipeline-order", "key"], 0),
-                         (["pipeline-order", "strong"], 1)):
-        before = second.log().count(HINT)
-        assert second.call("CONFIG", "SET", *pairs).raw == b"+OK\r\n"
-        assert second.log().count(HINT) - before == hints, pairs
-    cluster.retry("n1", "CAPSTAN", "CONFIG", "SET", "consistency", "cart:* eventual")
-    wait_for(lambda: all(b"cart:*" in node.call("CONFIG", "GET", "consistency").raw for node in cluster.nodes),
-             "all nodes have the pattern", DEADLINE_S)
-    assert [node.log().count(HINT) for node in cluster.nodes] == [2, 4, 0]
-
-
-def test_check_config_has_the_hint_for_a_cluster(context):
-    context.require_capstan()
-    node, pattern = f"{ROOT}/conf/three-nodes/n1.conf", ["--consistency", "views:*", "local"]
-    for words, hints in (([node, *pattern], 1), ([node], 0), (pattern, 0),
-                         ([node, *pattern, "--pipeline-order", "key"], 0)):
-        done = check(context, *words)
-        assert done.returncode == 0 and done.stderr.count(HINT) == hints, done
 
 
 def test_entry_pages_link_to_the_logins(context):
