@@ -1,8 +1,10 @@
 // Keyspace notifications: what a command did to a key, in Redis' words (notify-keyspace-events).
 #pragma once
 
+#include <algorithm>
 #include <cstdint>
 #include <optional>
+#include <span>
 #include <string>
 #include <string_view>
 
@@ -77,5 +79,10 @@ struct Event {
   std::string message;
   MessageId id = {};
 };
+
+// Whether any of the events comes from PUBLISH or SPUBLISH.
+inline bool has_messages(std::span<const Event> events) {
+  return std::ranges::any_of(events, [](const Event& event) { return event.event_class >= EventClass::kMessage; });
+}
 
 }  // namespace capstan

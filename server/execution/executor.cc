@@ -329,7 +329,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
     if (const std::optional<TaskOutcome> outcome = await_credit(task, out)) return outcome;
   }
   // A long read that has begun holds a lock on its key, so it goes on.
-  if (!reply_window().admits(task) && (!task.state || task.has_blocked())) [[unlikely]]
+  if ((!reply_window().admits(task) || receipts_.holds_back(task)) && (!task.state || task.has_blocked())) [[unlikely]]
     return throttle(task, out);
   if (task.spans) return TaskOutcome::kSpan;
   if (is_strong_scan(task, shard) && shard.participant().table().delays_scan(task.freshness.prepared_before))

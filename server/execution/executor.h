@@ -146,7 +146,10 @@ class Executor {
   // A message about quorums, writer logs, state transfers, repair or flow control. kInvalid: malformed.
   Result<> on_replica_message(unsigned node, ShardId shard, std::span<const std::string_view> words);
   // Precedes the messages of a new link, while on_peer_connected() may follow them.
-  void on_new_link(unsigned node) { forwarder_.on_new_link(node); }
+  void on_new_link(unsigned node) {
+    forwarder_.on_new_link(node);
+    lost_calls_.on_link_lost(node, queues_);
+  }
   void on_peer_connected(unsigned node);
   void on_peer_lost(unsigned node);
   // See ShardSet.
@@ -253,7 +256,7 @@ class Executor {
   Admission admission_;
   FollowerReads follower_reads_;
   ReadGrants read_grants_;
-  ReceiptWriter receipts_{host_};
+  ReceiptWriter receipts_{host_, pending_, replies_};
   TaskRunner runner_;
   BlockingQueue blocking_;
   const std::unique_ptr<TransactionManager> transactions_;

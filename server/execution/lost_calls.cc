@@ -93,6 +93,15 @@ void LostCalls::before_answer(const Task& task, std::string_view reply, CommandR
   if (completion.follows_commit) completion.gate.point.index = shards_.peek(task.shard).replica().last_proposed_index();
 }
 
+// A queued write may wait for replies that the link has lost. The calling node sends all its calls again, so these
+// copies become invalid, like those of an earlier term.
+void LostCalls::on_link_lost(unsigned node, ClientQueues& queues) {
+  for (const ClientShard& key : receipts_.on_link_lost(node)) {
+    if (is_mutant(ReceiptMutant::kKeepsCallsOfLostLink)) continue;
+    queues.for_each(key, [](Task& task) { task.ticket.term = 0; });
+  }
+}
+
 void LostCalls::tick() {
   constexpr int64_t kKeepIndexMs = 1000;
   const int64_t oldest_ms = host_.turn.monotonic_now_ms() - kKeepIndexMs;

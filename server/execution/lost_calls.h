@@ -34,6 +34,8 @@ class LostCalls {
   void before_answer(const Task& task, std::string_view reply, CommandResult& result);
   // About ten times a second.
   void tick();
+  // The link to the node has ended.
+  void on_link_lost(unsigned node, ClientQueues& queues);
   void on_peer_connected() { reported_.clear(); }
 
  private:

@@ -175,7 +175,7 @@ PendingReplies::Reply& PendingReplies::add(Shard& shard, const RequestOrigin& or
   reply.origin = origin;
   if (raft && origin.reply_to.client != 0) {
     StrongCommands& commands = held->strong_commands[origin.reply_to.client];
-    ++commands.all;
+    if (commands.all++ == 0) commands.last_complete = origin.reply_to.place - 1;
     reply.awaits_commit = !only_reads;
     commands.for_commit += only_reads ? 0 : 1;
   }
@@ -250,6 +250,7 @@ void PendingReplies::end_strong_command(const Shard& shard, const Reply& reply) 
   const auto count = counts.find(reply.origin.reply_to.client);
   if (count == counts.end()) return;
   count->second.for_commit -= reply.awaits_commit ? 1 : 0;
+  count->second.last_complete = reply.origin.reply_to.place + reply.following.size();
   if (--count->second.all == 0) counts.erase(count);
 }
 
@@ -410,6 +411,10 @@ bool PendingReplies::has_strong_command(const ClientShard& key) const {
 
 bool PendingReplies::awaits_commit(const ClientShard& key) const {
   return has_strong_command(key) && by_shard_[key.shard]->strong_commands[key.client].for_commit > 0;
+}
+
+uint64_t PendingReplies::last_answered_call(const ClientShard& key) const {
+  return has_strong_command(key) ? by_shard_[key.shard]->strong_commands[key.client].last_complete : UINT64_MAX;
 }
 
 void PendingReplies::for_each_task(ShardId id, absl::FunctionRef<void(const Task&)> visit) const {

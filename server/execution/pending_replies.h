@@ -45,6 +45,8 @@ class PendingReplies {
   bool has_strong_command(const ClientShard& key) const;
   // One of those waits for a commit.
   bool awaits_commit(const ClientShard& key) const;
+  // The place up to which the client's STRONG commands are complete; UINT64_MAX if all are.
+  uint64_t last_answered_call(const ClientShard& key) const;
   void for_each_task(ShardId id, absl::FunctionRef<void(const Task&)> visit) const;
   bool awaits_sync() const;
   bool holds_any(ShardId id) const { return id < by_shard_.size() && by_shard_[id] && !by_shard_[id]->empty(); }
@@ -90,6 +92,7 @@ class PendingReplies {
   struct StrongCommands {
     uint32_t all = 0;
     uint32_t for_commit = 0;
+    uint64_t last_complete = 0;  // a place
   };
   struct ShardReplies {
     std::deque<Reply> for_read_index;

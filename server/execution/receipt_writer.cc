@@ -7,6 +7,7 @@
 #include "base/shared_bytes.h"
 #include "server/config/memory_plan.h"
 #include "server/execution/forwarding.h"
+#include "server/execution/pending_replies.h"
 #include "server/shard/shard.h"
 #include "server/table/command_info.h"
 #include "server/table/key_positions.h"
@@ -18,11 +19,9 @@ namespace {
 constexpr size_t kMaxWriteReplyBytes = 64 << 10;
 constexpr size_t kMaxReadReplyBytes = 64;
 constexpr size_t kMaxLargeReplyBytes = (1 << 20) + (64 << 10);  // a value of 1 MiB, with its key and framing
-constexpr size_t kMaxUnloggedBytes = 256 << 10;
-// Limits on large replies without an effect.
-constexpr size_t kMaxCarriedBytes = 4 << 20;  // by one record
-constexpr size_t kMaxKeptBytes = 8 << 20;     // by the worker, and at most twice as much
-constexpr ptrdiff_t kKeptPastRecord = 32;     // replies of a connection; each of its writes visits them
+// Of a worker's large replies without an effect. It keeps at most twice as much.
+constexpr size_t kMaxKeptBytes = 8 << 20;
+constexpr int64_t kKeepMs = 10'000;
 
 Receipt receipt_of(const Task& task, std::string_view reply) {
   Receipt receipt{task.ticket.caller, task.ticket.number, reply};
@@ -40,8 +39,6 @@ void append_write(Receipt receipt, Encoder& out) {
   if (receipt.reply.size() <= kMaxLargeReplyBytes) receipt.encode(out);
 }
 
-using KeyHashes = absl::InlinedVector<uint64_t, 2>;
-
 void hash_keys(const CommandSpec& spec, std::span<const std::string_view> words, KeyHashes& hashes) {
   for_each_possible_key(spec, words, [&](size_t position) { hashes.push_back(hash64(words[position])); });
 }
@@ -55,8 +52,7 @@ void hash_changed_keys(const CommandSpec& spec, std::span<const std::string_view
 }
 
 bool publishes_messages(Evaluation& evaluation) {
-  const auto is_message = [](const Event& event) { return event.event_class >= EventClass::kMessage; };
-  return std::ranges::any_of(evaluation.events(), is_message) && !is_mutant(ReceiptMutant::kPublishesWithoutRecord);
+  return has_messages(evaluation.events()) && !is_mutant(ReceiptMutant::kPublishesWithoutRecord);
 }
 
 }  // namespace
@@ -73,11 +69,9 @@ class ReceiptWriter::WrittenKeys {
   WrittenKeys(const Task& task, int64_t now_ms, const Record* record = nullptr)
       : task_(task), now_ms_(now_ms), record_(record) {}
 
-  bool has_any(std::span<const uint64_t> keys) {
+  const ChangedKeyHashes& keys() {
     collect();
-    if (is_mutant(ReceiptMutant::kIgnoresWrittenKeys)) return false;
-    return has_all_keys_ ||
-           std::ranges::any_of(keys, [this](uint64_t key) { return std::ranges::binary_search(keys_, key); });
+    return keys_;
   }
   bool only_renews() {
     collect();
@@ -98,14 +92,15 @@ class ReceiptWriter::WrittenKeys {
     task_.for_each_command([this](const CommandSpec& spec, Database, std::span<const std::string_view> words) {
       if ((spec.flags & kWrite) == 0 || is_renewal(spec, words)) return;
       only_renews_ = false;
-      has_all_keys_ |= spec.is(kSpansKeyspace);
-      hash_changed_keys(spec, words, keys_);
+      keys_.has_all |= spec.is(kSpansKeyspace);
+      hash_changed_keys(spec, words, keys_.sorted);
     });
     if (record_ != nullptr && task_.invokes_script()) {
-      for (const KeyEffect& effect : record_->keys) keys_.push_back(hash64(effect.key));
-      has_all_keys_ |= !record_->clears.empty();
+      for (const KeyEffect& effect : record_->keys) keys_.sorted.push_back(hash64(effect.key));
+      keys_.has_all |= !record_->clears.empty();
     }
-    std::ranges::sort(keys_);
+    std::ranges::sort(keys_.sorted);
+    if (is_mutant(ReceiptMutant::kIgnoresWrittenKeys)) keys_ = {};
   }
 
   const Task& task_;
@@ -113,35 +108,69 @@ class ReceiptWriter::WrittenKeys {
   const Record* const record_;
   bool is_collected_ = false;
   bool only_renews_ = true;
-  bool has_all_keys_ = false;
-  KeyHashes keys_;
+  ChangedKeyHashes keys_;
 };
 
-bool ReceiptWriter::should_log(WrittenKeys& written, std::span<const uint64_t> read_keys, size_t bytes) {
-  return written.has_any(read_keys) || budget_.spend(bytes, !written.only_renews());
+// Returns nullptr if the calling node has all earlier replies of the connection.
+ReceiptWriter::Unlogged* ReceiptWriter::find_unlogged(const Task& task) {
+  if (unlogged_.empty() || !task.ticket.follows_calls) return nullptr;
+  const auto found = unlogged_.find(ClientShard(task));
+  return found != unlogged_.end() && found->second.term == task.ticket.term ? &found->second : nullptr;
 }
+
+// ---- delivery
+
+// A script may compute the names of the keys that it changes.
+bool ReceiptWriter::awaits_delivery(const Task& task) {
+  Unlogged* const unlogged = task.writes() ? find_unlogged(task) : nullptr;
+  if (unlogged == nullptr) return false;
+  follow_delivery(task, *unlogged);
+  if (!unlogged->replies.has_unprotected() || is_mutant(ReceiptMutant::kDestroysUnloggedReplies)) return false;
+  unlogged->keep_until_ms = host_.turn.monotonic_now_ms() + kKeepMs;
+  if (task.invokes_script()) return true;
+  return !unlogged->replies.can_protect(WrittenKeys(task, host_.turn.now_ms()).keys());
+}
+
+// Forgets the replies that have arrived, and asks about those that have left since.
+void ReceiptWriter::follow_delivery(const Task& task, Unlogged& unlogged) {
+  Probe& probe = unlogged.probe;
+  if (probe.total != 0 && replies_.window().has_arrived({unlogged.node, true}, probe.total)) {
+    unlogged.replies.note_delivered(probe.call);
+    probe.total = 0;
+  }
+  if (probe.total != 0 || !unlogged.replies.needs_confirmation() || !host_.peers.connected(unlogged.node)) return;
+  const uint64_t answered = std::min(pending_.last_answered_call(ClientShard(task)), task.reply_to.place - 1);
+  if (answered > probe.call) probe = {replies_.ask_for_acknowledgement(unlogged.node, task.shard), answered};
+}
+
+std::vector<ClientShard> ReceiptWriter::on_link_lost(unsigned node) {
+  std::vector<ClientShard> waiting;
+  for (auto& [key, each] : unlogged_) {
+    if (each.node != node) continue;
+    each.probe = {};
+    if (each.replies.has_unprotected()) waiting.push_back(key);
+  }
+  return waiting;
+}
+
+// ---- receipts
 
 void ReceiptWriter::append_unlogged(const Task& task, WrittenKeys& written, std::string& out) {
-  if (unlogged_.empty() || !task.ticket.follows_calls || is_mutant(ReceiptMutant::kOmitsEarlierReplies)) return;
-  const auto found = unlogged_.find(ClientShard(task));
-  if (found == unlogged_.end() || found->second.term != task.ticket.term) return;
-  Unlogged& unlogged = found->second;
-  out.append(unlogged.older).append(unlogged.newer);
-  const size_t limit = out.size() + kMaxCarriedBytes;
-  // The newest answers are the least likely to have arrived.
-  for (auto each = unlogged.large.rbegin(); each != unlogged.large.rend(); ++each) {
-    each->is_logged = out.size() < limit && should_log(written, each->keys, each->receipt.size());
-    if (each->is_logged) out += each->receipt;
-  }
+  Unlogged* const unlogged = find_unlogged(task);
+  if (unlogged == nullptr || is_mutant(ReceiptMutant::kOmitsEarlierReplies)) return;
+  unlogged->replies.append_to(
+      out, [&written]() -> const ChangedKeyHashes& { return written.keys(); },
+      [&](size_t bytes) { return budget_.spend(bytes, !written.only_renews()); });
 }
 
-// In a run, the limits apply to each command.
+// In a run, the limits apply to each command. A write cannot wait for a read of its own run, so such a read has no
+// limit but that of the run's replies.
 void ReceiptWriter::append_run(const Task& task, WrittenKeys& written, const Receipt& whole, Encoder& out) {
   const Run& run = *task.as<Run>();
   const auto is_worth_logging = [&](const TransactionCommand& read, size_t bytes) {
     KeyHashes keys;
     hash_keys(*read.spec, read.arguments.words(), keys);
-    return should_log(written, keys, bytes);
+    return written.keys().has_any(keys) || budget_.spend(bytes, !written.only_renews());
   };
   Receipt receipt = whole;
   size_t short_bytes = 0;
@@ -151,8 +180,10 @@ void ReceiptWriter::append_run(const Task& task, WrittenKeys& written, const Rec
       const std::string_view reply = whole.reply.substr(begin, whole.reply_ends[i] - begin);
       const bool is_read = i < run.lone_reads.size() && run.lone_reads[i] != 0;
       const bool is_short = reply.size() <= (is_read ? kMaxReadReplyBytes : kMaxWriteReplyBytes);
-      const bool fits = is_large && reply.size() <= kMaxLargeReplyBytes;
-      if (is_short || (fits && (!is_read || is_worth_logging(run.commands[i], reply.size())))) {
+      const auto is_logged = [&] {
+        return is_read ? is_worth_logging(run.commands[i], reply.size()) : reply.size() <= kMaxLargeReplyBytes;
+      };
+      if (is_short || (is_large && is_logged())) {
         replies += reply;
       } else {
         replies += is_read ? hashed_reply(reply) : std::string(kOmittedReply);
@@ -204,25 +235,20 @@ void ReceiptWriter::for_decision(const Task& task, const Remembered& result, con
   if (!task.is_run()) return append_write(std::move(receipt), encoder);
   append_run(task, written, receipt, encoder);
   // The connection's next run may start before this one replies, and must not log the same replies again.
-  if (const auto found = unlogged_.find(ClientShard(task)); found != unlogged_.end())
-    std::erase_if(found->second.large, [](const LargeReply& each) { return each.is_logged; });
+  if (Unlogged* const unlogged = find_unlogged(task)) unlogged->replies.forget_appended_large();
 }
 
-// A large reply that the record did not carry stays, because a later write may name its key.
 void ReceiptWriter::forget_logged(const Task& task) {
   const auto found = unlogged_.find(ClientShard(task));
   if (found == unlogged_.end()) return;
-  std::vector<LargeReply>& large = found->second.large;
-  std::erase_if(large, [](const LargeReply& each) { return each.is_logged; });
-  if (large.empty() || !task.ticket.follows_calls) return unlogged_.erase(found);
-  large.erase(large.begin(), large.end() - std::min(std::ssize(large), kKeptPastRecord));
-  found->second.older.clear();
-  found->second.newer.clear();
+  found->second.replies.forget_appended();
+  if (found->second.replies.empty() || !task.ticket.follows_calls) unlogged_.erase(found);
 }
 
 void ReceiptWriter::keep_large(const Task& task, std::string_view reply, Unlogged& unlogged) {
-  LargeReply kept{.number = task.ticket.number, .position = kept_bytes_};
+  UnloggedReplies::LargeReply kept{.call = task.reply_to.place, .number = task.ticket.number, .position = kept_bytes_};
   task.for_each_command([&kept](const CommandSpec& spec, Database, auto words) { hash_keys(spec, words, kept.keys); });
+  if (reply.size() > kMaxLargeReplyBytes) return unlogged.replies.add_dropped(kept.call, kept.keys);
   Receipt receipt = receipt_of(task, reply);
   receipt.is_large = true;
   Encoder out(kept.receipt);
@@ -232,20 +258,14 @@ void ReceiptWriter::keep_large(const Task& task, std::string_view reply, Unlogge
   const size_t limit =
       std::clamp<size_t>(plan_memory(settings).receipts / 2 / settings.io_threads, kMaxLargeReplyBytes, kMaxKeptBytes);
   const bool sweeps = kept.position / limit != kept_bytes_ / limit;
-  unlogged.large.push_back(std::move(kept));
+  unlogged.replies.add_large(std::move(kept));
   if (!sweeps) return;
-  for (auto& [key, each] : unlogged_) {
-    std::erase_if(each.large, [&](const LargeReply& old) { return old.position + limit < kept_bytes_; });
-    each.large.shrink_to_fit();
-  }
+  for (auto& [key, each] : unlogged_) each.replies.drop_before(kept_bytes_ - limit);
 }
 
 size_t ReceiptWriter::memory_bytes() const {
   size_t bytes = 0;
-  for (const auto& [key, each] : unlogged_) {
-    bytes += each.older.size() + each.newer.size();
-    for (const LargeReply& reply : each.large) bytes += sizeof reply + reply.receipt.size();
-  }
+  for (const auto& [key, each] : unlogged_) bytes += each.replies.memory_bytes();
   return bytes;
 }
 
@@ -258,19 +278,15 @@ void ReceiptWriter::note_reply(const Task& task, std::string_view reply, bool ha
   if (has_record && task.writes()) return forget_logged(task);
   Unlogged& unlogged = unlogged_[ClientShard(task)];
   if (std::exchange(unlogged.term, ticket.term) != ticket.term || !ticket.follows_calls) {
-    unlogged.older.clear();
-    unlogged.newer.clear();
-    unlogged.large.clear();
+    unlogged.replies.clear();
+    unlogged.probe = {};
   }
-  // After a broken link, reads run again. Their first replies must not replace the new ones.
-  while (!unlogged.large.empty() && unlogged.large.back().number >= ticket.number) unlogged.large.pop_back();
-  if (unlogged.newer.size() > kMaxUnloggedBytes) unlogged.older = std::exchange(unlogged.newer, {});
-  constexpr int64_t kKeepMs = 10'000;
+  unlogged.node = task.remote->node;
   unlogged.keep_until_ms = host_.turn.monotonic_now_ms() + kKeepMs;
-  Encoder out(unlogged.newer);
+  Encoder out(unlogged.replies.add_short(task.reply_to.place, ticket.number));
   if (reply.size() <= kMaxReadReplyBytes) return receipt_of(task, reply).encode(out);
   Receipt{ticket.caller, ticket.number, hashed_reply(reply)}.encode(out);
-  if (reply.size() <= kMaxLargeReplyBytes) keep_large(task, reply, unlogged);
+  keep_large(task, reply, unlogged);
 }
 
 void ReceiptWriter::forget_idle_callers() {

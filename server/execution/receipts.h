@@ -33,6 +33,8 @@ enum class ReceiptMutant : uint8_t {
   kRepeatsMessages,
   kIgnoresWrittenKeys,
   kTakesAnyTtlForRenewal,
+  kDestroysUnloggedReplies,
+  kKeepsCallsOfLostLink,
 };
 
 // A receipt has this in place of a write's large reply.

@@ -64,10 +64,16 @@ uint64_t ReplyWindow::sent(Destination to, uint64_t client, size_t bytes) {
 
 void ReplyWindow::acknowledged(Destination by, uint64_t total) {
   Transit& transit = in_transit_[{by.number, by.remote}];
+  if (total != UINT64_MAX) transit.arrived = std::max(transit.arrived, total);
+  released_ = true;
   for (; !transit.replies.empty() && transit.replies.front().total <= total; transit.replies.pop_front())
     release(transit.unacknowledged.bytes, transit.replies.front().client, transit.replies.front().bytes);
-  for (; !transit.entries.empty() && transit.entries.front().first < total; transit.entries.pop_front())
-    released_ = true;
+  while (!transit.entries.empty() && transit.entries.front().first < total) transit.entries.pop_front();
+}
+
+bool ReplyWindow::has_arrived(Destination at, uint64_t total) const {
+  const auto transit = in_transit_.find({at.number, at.remote});
+  return transit != in_transit_.end() && transit->second.arrived >= total;
 }
 
 bool ReplyWindow::exceeds_pace(const Task& task) const {

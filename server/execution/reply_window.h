@@ -80,6 +80,10 @@ class ReplyWindow {
   Hold hold(const ClientShard& key, Level level, size_t bytes);
   // Returns the total for the destination to acknowledge.
   uint64_t sent(Destination to, uint64_t client, size_t bytes);
+  // Returns a total that follows everything that was sent so far.
+  uint64_t next_total(Destination to) { return ++in_transit_[{to.number, to.remote}].sent; }
+  // Whether the destination has acknowledged that total, or a later one.
+  bool has_arrived(Destination at, uint64_t total) const;
   size_t in_transit(Destination to) const;
   size_t in_transit_to_workers() const;
   // UINT64_MAX acknowledges everything, as after a lost link.
@@ -113,6 +117,7 @@ class ReplyWindow {
   };
   struct Transit {
     uint64_t sent = 0;
+    uint64_t arrived = 0;
     std::deque<SentReply> replies;
     Count unacknowledged;
     std::deque<std::pair<uint64_t, PacedEntry>> entries;  // each with `sent` at its commit

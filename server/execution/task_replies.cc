@@ -89,6 +89,12 @@ void TaskReplies::note_commit(const Task& task, ReplyWindow::PacedEntry entry) {
     send_window_message(task.remote->node, task.shard, "sent", total);
 }
 
+uint64_t TaskReplies::ask_for_acknowledgement(unsigned node, ShardId shard) {
+  const uint64_t total = window_.next_total({node, true});
+  send_window_message(node, shard, "sent", total);
+  return total;
+}
+
 void TaskReplies::send_commit(unsigned node, Shard& shard) {
   if (!shard.replica().exists() || !supports(shard.protocol_version(), Capability::kCommitNotices)) return;
   const consensus::Group& group = shard.replica().raft();

@@ -48,6 +48,8 @@ class TaskReplies {
 
   // The Raft entry of another node's call has committed.
   void note_commit(const Task& task, ReplyWindow::PacedEntry entry);
+  // The node acknowledges the returned total once it has all answers that were sent before.
+  uint64_t ask_for_acknowledgement(unsigned node, ShardId shard);
   ReplyWindow& window() { return window_; }
   const ReplyWindow& window() const { return window_; }
   ReplyTurns& turns() { return turns_; }

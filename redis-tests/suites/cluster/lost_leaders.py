@@ -12,13 +12,14 @@ import sys
 
 from testbed.clients.exact_clients import ExactClient, expect_reply
 from testbed.clients.node_programs import NODE, install_node_packages
-from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, fields
+from testbed.cluster import DEADLINE_S, MAYBE_APPLIED, NOT_APPLIED, fields, local
 from testbed.harness import free_port, info, wait_for
 from testbed.load import Load
 from testbed.marks import quick_among
 from testbed.network.namespaces import Namespaces
 from testbed.nodes.links import cut_link, view, wait_until_linked
 from testbed.paths import APPLICATIONS
+from testbed.resp import encode
 
 STALL_TIMEOUT = 0
 
@@ -237,3 +238,23 @@ def test_transactions_publish_once(context):
 
 def test_pipelined_transactions_publish_once_on_four_shards(context):
     expect_each_message_once(context, shards=4, depth=8)
+
+
+def test_reads_survive_the_deletion_of_their_keys(context):
+    """The answers are stuck when the leader dies. The last list is too large for the log."""
+    cluster = context.cluster(3, {"follower-reads": "no"})
+    leader = cluster.settle()
+    follower, third = cluster.others(leader)
+    lists = {b"list:%d" % n: [b"%02d" % n * 1000] for n in range(100)} | {b"large": [b"x" * 600_000] * 2}
+    with follower.connect() as client:
+        client.pipeline([("RPUSH", key, *elements) for key, elements in lists.items()])
+        cluster.one_way(leader, follower)
+        commands = [("LRANGE", key, 0, -1) for key in lists] + [("DEL", key) for key in lists]
+        client.send_raw(b"".join(encode(*command) for command in commands))
+        wait_for(lambda: third.call(*local("EXISTS", "list:99")).value == 0, "the deletions commit", DEADLINE_S)
+        leader.kill()
+        cluster.heal()
+        replies = [client.read() for _ in commands]
+    errors = [reply for reply in replies if reply.is_error]
+    assert not errors, (len(errors), errors[0])
+    assert [reply.plain() for reply in replies] == [*lists.values()] + [1] * len(lists)

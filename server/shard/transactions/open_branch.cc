@@ -54,10 +54,7 @@ LockGrant lock_keys_of(const Call& call, ShardId shard, LockTable& table, LockOw
   return worst;
 }
 
-bool has_writes(const WriteSet& writes) {
-  const auto is_message = [](const Event& event) { return event.event_class >= EventClass::kMessage; };
-  return !writes.effects.empty() || std::ranges::any_of(writes.events, is_message);
-}
+bool has_writes(const WriteSet& writes) { return !writes.effects.empty() || has_messages(writes.events); }
 
 OpenBranch::OpenBranch(CommandParts& parts, Branch& branch)
     : parts_(parts), evaluation_(parts.evaluation), branch_(branch) {

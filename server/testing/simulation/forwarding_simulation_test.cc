@@ -253,17 +253,20 @@ BOOST_AUTO_TEST_CASE(a_large_read_is_repeated_only_if_its_reply_is_the_same) {
   const std::string value(kTooLarge, 'x');
   expect_rule(ReceiptMutant::kIgnoresHashes, bulk_reply(value) + kLostRead, [&value](World& w) {
     w.ask({"mset", w.a, value, w.c, value});
-    return w.across_crash({{"get", w.c}, {"get", w.a}, {"del", w.a}});
+    w.hold_answers();
+    w.send({{"get", w.c}, {"get", w.a}, {"incr", w.cluster.keys(0).key("d")}});
+    w.ask({"del", w.a});
+    return w.across_crash({});
   });
 }
 
 BOOST_AUTO_TEST_CASE(a_write_without_an_effect_gets_none_when_it_is_repeated_for_its_large_reply) {
   const std::string value(kTooLarge, 'x');
-  const std::string script = "redis.call('lpop', ARGV[1]) return redis.call('get', KEYS[1])";
   expect_rule(ReceiptMutant::kKeepsRepeatedEffects, ":1\r\n", [&](World& w) {
+    const std::string script = "redis.call('lpop', '" + w.c + "') return redis.call('get', KEYS[1])";
     w.ask({"script", "load", script});
     w.ask({"set", w.a, value});
-    BOOST_TEST(w.across_crash({{"eval", script, "1", w.a, w.c}, {"rpush", w.c, "x"}}) == bulk_reply(value) + ":1\r\n");
+    BOOST_TEST(w.across_crash({{"eval", script, "1", w.a}, {"rpush", w.c, "x"}}) == bulk_reply(value) + ":1\r\n");
     return w.ask({"llen", w.c});
   });
 }
@@ -398,7 +401,8 @@ BOOST_AUTO_TEST_CASE(a_read_gets_its_reply_although_the_data_has_changed) {
 
 BOOST_FIXTURE_TEST_CASE(a_run_recovers_its_large_reads_and_pops, World) {
   const std::string element(70'000, 'x');
-  ask({"rpush", a, element, element});
+  const std::string largest(kTooLarge, 'y');
+  ask({"rpush", a, element, largest});
   pause = 0;
   for (int i = 0; i < 4; ++i) send({{"incr", c}, {"incr", b}});
   send({{"lpop", a}, {"lindex", a, "0"}, {"incr", b}, {"del", a}});
@@ -411,7 +415,7 @@ BOOST_FIXTURE_TEST_CASE(a_run_recovers_its_large_reads_and_pops, World) {
   run_for(150 * kMs);
   BOOST_REQUIRE(ask({"exists", a}) == ":0\r\n");
   received.clear();
-  BOOST_TEST(across_crash({}).ends_with(bulk_reply(element) + bulk_reply(element) + ":5\r\n:1\r\n"));
+  BOOST_TEST(across_crash({}).ends_with(bulk_reply(element) + bulk_reply(largest) + ":5\r\n:1\r\n"));
 }
 
 BOOST_AUTO_TEST_CASE(beyond_the_budget_only_reads_of_written_keys_are_logged) {
@@ -420,6 +424,79 @@ BOOST_AUTO_TEST_CASE(beyond_the_budget_only_reads_of_written_keys_are_logged) {
     w.ask({"set", w.a, value});
     return w.across_crash({{"get", w.a}, {"incr", w.c}, {"del", w.a}});
   });
+}
+
+namespace {
+
+// Sends reads of that many values, and then the writes that destroy them. Returns the right replies.
+std::string read_and_destroy(World& w, size_t count, size_t size, const CommandWords& destroy_all = {}) {
+  std::vector<CommandWords> pipeline;
+  std::string replies;
+  CommandWords load{"mset"};
+  for (size_t i = 0; i < count; ++i) {
+    const std::string key = w.cluster.keys(0).key("k" + std::to_string(i));
+    const std::string value(size, static_cast<char>('a' + i % 26));
+    load.insert(load.end(), {key, value});
+    pipeline.push_back({"get", key});
+    replies += bulk_reply(value);
+  }
+  w.ask(load);
+  for (size_t i = 0; i < (destroy_all.empty() ? count : 1); ++i) {
+    pipeline.push_back(destroy_all.empty() ? CommandWords{"del", pipeline[i][1]} : destroy_all);
+    replies += ":1\r\n";
+  }
+  w.hold_answers();
+  w.send(pipeline);
+  return replies;
+}
+
+}  // namespace
+
+BOOST_AUTO_TEST_CASE(replies_that_later_writes_destroy_survive_whatever_their_number_and_size) {
+  for (const auto& [count, size] : {std::pair(300UL, 200UL), {100UL, 7000UL}, {600UL, 7900UL}, {2UL, kTooLarge}}) {
+    World w;
+    const std::string right = read_and_destroy(w, count, size);
+    BOOST_TEST((w.across_crash({}) == right), count << " values of " << size << " bytes");
+  }
+}
+
+BOOST_AUTO_TEST_CASE(a_write_waits_for_the_replies_that_its_record_cannot_carry) {
+  const auto outcome = [](bool is_right) { return is_right ? "right" : "wrong"; };
+  expect_rule(ReceiptMutant::kDestroysUnloggedReplies, "right", [&](World& w) {
+    const std::string script = "return redis.call('del', '" + w.cluster.keys(0).key("k0") + "')";
+    w.ask({"script", "load", script});
+    const std::string right = read_and_destroy(w, 1, kTooLarge, {"eval", script, "1", w.c});
+    return outcome(w.across_crash({}) == right);
+  });
+  expect_rule(ReceiptMutant::kKeepsCallsOfLostLink, "right", [&](World& w) {
+    const std::string right = read_and_destroy(w, 1, kTooLarge);
+    w.break_link();
+    return outcome(w.replies() == right);
+  });
+}
+
+BOOST_FIXTURE_TEST_CASE(a_write_that_has_waited_for_a_reply_runs_once_it_has_arrived, World) {
+  const std::string right = read_and_destroy(*this, 1, kTooLarge);
+  BOOST_TEST(ask({"exists", cluster.keys(0).key("k0")}) == ":1\r\n");
+  cluster.stall_one_way(leader, caller, 0);
+  run_for(20 * kMs);
+  BOOST_TEST((received == right));
+}
+
+// The connection always has calls unanswered, so only the acknowledgements tell the leader what has arrived.
+BOOST_AUTO_TEST_CASE(replies_that_have_long_arrived_are_not_logged) {
+  World w({.fixed_delay = 2 * kMs});
+  const auto key = [&w](int i) { return w.cluster.keys(0).key("k" + std::to_string(i)); };
+  constexpr int kKeys = 200;
+  CommandWords load{"mset"};
+  for (int i = 0; i < kKeys; ++i) load.insert(load.end(), {key(i), std::string(5000, 'x')});
+  w.ask(load);
+  w.pause = kMs;
+  for (int i = 0; i < kKeys; ++i) w.send({{"get", key(i)}, {"expire", key(i), "60"}});
+  const consensus::Index first = w.leader.member()->next_number();
+  for (int i = 0; i < kKeys / 2; ++i) w.send({{"del", key(i)}});
+  w.replies();
+  BOOST_TEST(w.logged_bytes(first) < 50'000U);
 }
 
 BOOST_AUTO_TEST_CASE(a_large_read_is_logged_only_before_a_write_that_can_change_its_value) {
