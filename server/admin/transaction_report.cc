@@ -25,7 +25,7 @@ std::vector<std::string> awaited_shard_names(const std::vector<ShardId>& shards)
 int64_t ms_since_timestamp(Hlc timestamp, int64_t now_ms) { return std::max<int64_t>(0, now_ms - timestamp.ms()); }
 
 TransactionEntry describe_attempt(const TransactionAttempt& attempt, int64_t monotonic_now_ms) {
-  constexpr std::string_view kPhaseNames[] = {"executing",  "preparing",  "deciding",
+  constexpr std::string_view kPhaseNames[] = {"executing",  "preparing",  "deciding", "committing",
                                               "publishing", "committing", "committed"};
   const Coordinator& coordinator = attempt.coordinator();
   const TransactionId& id = coordinator.header().id;
@@ -56,7 +56,7 @@ TransactionEntry describe_decision(const TransactionId& id, const DecisionRow& r
 }
 
 TransactionEntry describe_branch(const Branch& branch, ShardId shard, int64_t now_ms) {
-  constexpr std::string_view kStateNames[] = {"open", "in-doubt", "committed"};
+  constexpr std::string_view kStateNames[] = {"open", "in-doubt", "committed", "committed"};
   const char* const awaited = branch.state == Branch::State::kCommitted  ? "log"
                               : branch.state == Branch::State::kPrepared ? "decision"
                               : branch.waits_for_lock                    ? "lock"

@@ -206,6 +206,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
   // Time spent in or behind a sliced command that advances does not count towards the timeouts.
   if (result.outcome == TaskOutcome::kAgain && shard.records().evaluation().locks().any_held())
     timeouts_.note_progress(task, host_.turn.monotonic_now_ms());
+  if (releases_locks(task)) blocked_.retry_deferred();  // blocked clients come before the next command
   if (result.outcome == TaskOutcome::kWait) result.outcome = await_lock(task, std::move(reservations), out);
   return result;
 }

@@ -202,6 +202,10 @@ class Executor {
   uint64_t memory_bytes() const { return call_bytes_ + replies_.window().bytes(); }
 
  private:
+  static bool releases_locks(const Task& task) {
+    const BranchRequest* const request = task.branch_request();
+    return request != nullptr && request->kind == BranchRequest::Kind::kCommit && !request->keeps_locks;
+  }
   // Blocked clients take their elements before the next command runs, in records of their own.
   void serve_blocked() {
     if (!blocked_.any_ready()) [[likely]]

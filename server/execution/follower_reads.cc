@@ -64,7 +64,7 @@ FollowerReads::Verdict FollowerReads::check(Shard& shard, Ticket ticket, uint64_
 }
 
 // Entries beyond `last` were evaluated after the grant. A transaction across shards may have locked a key before them,
-// and the leader's time may have moved on.
+// a run may still keep the locks of its writes, and the leader's time may have moved on.
 FollowerReads::Verdict FollowerReads::verdict_at(Shard& shard, const ConfirmedRead& confirmed) const {
   constexpr int64_t kMaxTimeStepMs = 1000;
   const ReplicaView replica = shard.replica();
@@ -72,6 +72,7 @@ FollowerReads::Verdict FollowerReads::verdict_at(Shard& shard, const ConfirmedRe
   const bool is_behind = applied < confirmed.index && !is_mutant(FollowerReadMutant::kDoesNotWaitForIndex);
   if (is_behind || !replica.tracks_unsettled_keys()) return {};
   if (applied <= confirmed.last) return {Verdict::Kind::kRun, confirmed.time_ms};
+  if (replica.last_applied_transaction() > confirmed.last) return {};
   const int64_t newest_ms = replica.newest_applied_timestamp().ms();
   if (host_.turn.router().table().size() > 1 || newest_ms > confirmed.time_ms + kMaxTimeStepMs) return {};
   return {Verdict::Kind::kRun, std::max(confirmed.time_ms, newest_ms)};

@@ -61,10 +61,9 @@ std::optional<TaskOutcome> LostCalls::take_receipt(Task& task, const Receipt& re
   Remembered result{.aborted = receipt.aborted, .reply_ends = receipt.reply_ends, .reply = std::string(receipt.reply)};
   if (!receipt.shards.empty()) {
     task.spans = true;
-    task.spanning.edit().decided = std::make_unique<DecidedTransaction>(
-        DecidedTransaction{receipt.transaction, found.time, receipt.shards, std::move(result)});
+    task.spanning.edit().decided = std::make_unique<DecidedTransaction>(DecidedTransaction{
+        receipt.transaction, found.time, receipt.shards, std::move(result), take_events(found.events)});
     if (is_mutant(ReceiptMutant::kSkipsCommits)) task.spanning->decided->shards.clear();
-    host_.sink.publish_events(found.events);
     return TaskOutcome::kSpan;
   }
   if (Transaction* const transaction = task.as<Transaction>()) take_result(*transaction, result);

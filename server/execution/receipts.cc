@@ -20,6 +20,8 @@ void give_ids(std::span<Event> events, uint64_t stream, uint64_t number) {
   for (Event& event : events) event.id = {stream, std::exchange(position, position + 2)};
 }
 
+uint64_t stream_of(const TransactionId& transaction) { return mix64(transaction.process, transaction.number); }
+
 std::vector<Event> events_in(const Receipt& stored) {
   Decoder in(stored.reply);
   const uint64_t number = in.varint();
@@ -46,7 +48,11 @@ void log_events(std::span<Event> events, uint64_t stream, uint64_t number, std::
 }
 
 void log_events(std::span<Event> events, const TransactionId& transaction, std::string& receipts) {
-  log_events(events, mix64(transaction.process, transaction.number), 1, receipts);
+  log_events(events, stream_of(transaction), 1, receipts);
+}
+
+void give_ids(std::span<Event> events, const TransactionId& transaction) {
+  give_ids(events, stream_of(transaction), 1);
 }
 
 uint64_t hash_reply(std::string_view reply) { return std::max<uint64_t>(hash64(reply), 1); }

@@ -51,6 +51,8 @@ uint64_t hash_in(std::string_view reply);
 // `number` rises with each use of the stream, from 1 on.
 void log_events(std::span<Event> events, uint64_t stream, uint64_t number, std::string& receipts);
 void log_events(std::span<Event> events, const TransactionId& transaction, std::string& receipts);
+// Gives the logged events of a transaction their ids again.
+void give_ids(std::span<Event> events, const TransactionId& transaction);
 
 // Finds receipts in a leader's log. It reads each entry once, and is valid for one term.
 class ReceiptIndex {

@@ -148,6 +148,7 @@ struct DecidedTransaction {
   Hlc commit_time;
   std::vector<ShardId> shards;
   Remembered result;
+  std::string events;  // encoded; the former coordinator may not have published them
 };
 
 // The part of a task that runs, or may have to run, as a transaction with locks.

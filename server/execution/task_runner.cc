@@ -33,7 +33,7 @@ constexpr CommandSpec kEndWithError{
 bool is_repeated_commit(const BranchRequest& request, Shard& shard) {
   if (request.kind != BranchRequest::Kind::kCommit) return false;
   const Branch* const branch = shard.participant().table().find(request.header.id);
-  return branch == nullptr || branch->state == Branch::State::kCommitted;
+  return branch == nullptr || branch->state > Branch::State::kPrepared;
 }
 
 }  // namespace

@@ -380,6 +380,7 @@ void GroupMember::track_unsettled_keys(bool on) {
   if (group().leads() || led_term_ != 0 || std::exchange(tracks_unsettled_, on) == on) return;
   on ? settler_.begin_following() : settler_.end_following();
   newest_applied_ = services_.clock.last();
+  last_applied_transaction_ = applied();
 }
 
 void GroupMember::note_settled(Clock clock) {
@@ -467,6 +468,7 @@ bool GroupMember::apply(Index index, const Entry& entry) {
   if (tracks_unsettled_) {
     settler_.settled(record_.context, index);
     newest_applied_ = std::max(newest_applied_, record_.hlc);
+    if (record_.evaluated) last_applied_transaction_ = index;
   }
   if (record_.retires) {
     if (keyspace.meta().applied()[record_.retires->log] > record_.retires->number)

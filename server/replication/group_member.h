@@ -186,6 +186,8 @@ class GroupMember {
   void note_settled(Clock clock);
   // While it tracks them: no applied Raft entry is newer.
   Hlc newest_applied_timestamp() const { return newest_applied_; }
+  // While it tracks them: the index of the last applied entry that has committed a transaction.
+  consensus::Index last_applied_transaction() const { return last_applied_transaction_; }
 
   // --- writers' logs
   // Journals and applies a weak write. Its dot is writers().next(), and its context is the applied clock.
@@ -323,6 +325,7 @@ class GroupMember {
   consensus::Index last_transaction_ = 0;  // the last entry of this term that has the writes of a branch
   bool tracks_unsettled_ = false;
   Hlc newest_applied_;
+  consensus::Index last_applied_transaction_ = 0;
   cluster::MembershipPlanner planner_;
   cluster::LossyVoters lossy_voters_;
   std::vector<std::string> wrong_clocks_;

@@ -595,6 +595,22 @@ def test_a_run_reports_a_large_result_in_its_place(context):
         expect_same(ours.published(), reference.published(), "the pipeline")
 
 
+def test_a_pipeline_that_replaces_keys_across_shards_reports_in_its_order(context):
+    """The tags lie in different shards. Small keys are copied whole, and large ones in pieces."""
+    cluster = context.cluster(3, {**CALM, "shards": "4"}, network="loopback")
+    fill = [["SET", key, 1] for key in "cdabcda"]
+    moves = [(["HSET", "{a}next", "f"], ["RENAME", "{a}next", "{b}live"]),
+             (["HSET", "{a}next", "f"], ["COPY", "{a}next", "{b}live"]),
+             (["SADD", "{a}next"], ["SUNIONSTORE", "{b}live", "{a}next"]),
+             (["RPUSH", "{a}next"], ["SORT", "{a}next", "ALPHA", "STORE", "{b}live"])]
+    with Listener(cluster.nodes[0], "KA") as ours, Listener(shared["servers"][1], "KA") as reference:
+        for (create, move), size in itertools.product(moves, (10, 100_000)):
+            for listener in (ours, reference):
+                listener.events(["DEL", "{a}next"], [*create, "x" * size], ["SET", "{b}live", 1])
+                listener.client.pipeline([*fill, ["DEL", "{b}live"], move, ["SET", "c", 2]])
+            expect_same(ours.published(), reference.published(), f"{move} of {size} bytes")
+
+
 def test_a_restored_string_is_a_new_key(context):
     ours, reference = listeners("En")
     with ours, reference:

@@ -7,7 +7,7 @@ from testbed.backup.backup_tools import address, succeed
 from testbed.backup.change_feed import present, transactions
 from testbed.clients.checked_calls import values
 from testbed.clients.transactions import settled_cluster
-from testbed.cluster import CALM, DEADLINE_S, local
+from testbed.cluster import CALM, DEADLINE_S, error_word, local, strong
 from testbed.harness import info, wait_for
 from testbed.load import Load
 from testbed.marks import quick
@@ -83,27 +83,29 @@ def test_notifications_keep_their_order(context):
             each.call("CONFIG", "SET", "notify-keyspace-events", "")
 
 
-def test_no_write_shows_before_an_earlier_message(context):
-    """The subscriber's node is frozen, so the messages stay unconfirmed for a second."""
+def test_messages_follow_earlier_writes_and_precede_later_ones(context):
+    """One subscriber's node is frozen, so the messages stay unconfirmed for a second."""
     for shards in (1, 4):
         cluster = context.cluster(3, {**CALM, "shards": shards})
         leader = cluster.settle()
         for shard in range(shards):
             wait_for(lambda: leader.call("CAPSTAN", "TRANSFER", shard, leader.name).value == b"OK", "it leads",
                      DEADLINE_S)
-        frozen = cluster.others(leader)[0]
-        with frozen.connect() as subscriber, leader.connect() as client:
-            subscriber.call("SUBSCRIBE", "news")
+        frozen, awake = cluster.others(leader)
+        with frozen.connect() as slow, awake.connect() as quick_one, leader.connect() as client:
+            for subscriber in (slow, quick_one):
+                subscriber.call("SUBSCRIBE", "news")
             wait_for(lambda: values(client, sets(8, "warm")), "all shards serve")
             frozen.pause()
-            commands = [each for command in sets(20) for each in (command, ("PUBLISH", "news", "x"))]
+            commands = [each for command in sets(20) for each in (command, ("PUBLISH", "news", command[1]))]
             client.send_raw(b"".join(encode(*command) for command in commands))
-
-            def shown_while_publishing():
-                shown = leader.call(*local("EXISTS", *keys(20)[1:])).value
-                return [shown] if b"publishing" in leader.call("CAPSTAN", "TRANSACTIONS").raw else None
-
-            assert wait_for(shown_while_publishing, "the run waits for the subscriber") == [0]
+            heard = [quick_one.read().plain()[2] for _ in range(20)]
+            later = leader.call(*strong(20, "EXISTS", heard[-1]))
+            if b"publishing" in leader.call("CAPSTAN", "TRANSACTIONS").raw:
+                assert error_word(later) == "TRYAGAIN", later
+            with awake.connect() as reader:
+                found = values(reader, [("CONSISTENCY", "EVENTUAL", "EXISTS", key) for key in heard])
+            assert found == [1] * 20, found
             frozen.resume()
             assert not any(client.read().is_error for _ in commands)
             assert leader.call("EXISTS", *keys(20)).value == 20

@@ -40,13 +40,17 @@ BranchRequest& Coordinator::send(ShardId shard, BranchRequest::Kind kind) {
   CHECK(kind != kDecide || (phase_ == Phase::kDeciding && shard == decider_) || commits_separately(header_),
         "runs rule 2: one shard decides for all");
   CHECK(kind != kPrepare || shard != header_.id.home || !part.writes, "transactions rule 5: the home never prepares");
-  CHECK(kind != kAbort || phase_ <= Phase::kPreparing, "transactions rule 5: no abort follows a possible decision");
-  if (kind != kAbort) {
-    CHECK(!part.awaited, "transactions rule 2: a branch gets one request at a time");
-    part.awaited = true;
-    ++awaited_;
-  }
+  CHECK(!part.awaited, "transactions rule 2: a branch gets one request at a time");
+  part.awaited = true;
+  ++awaited_;
   return messages_.emplace_back(Message{shard, {.kind = kind, .header = header_}}).request;
+}
+
+// Sends a request whose reply is not needed. A branch that misses it asks the home shard.
+BranchRequest& Coordinator::notify(ShardId shard, BranchRequest::Kind kind) {
+  CHECK(kind != BranchRequest::Kind::kAbort || phase_ <= Phase::kPreparing,
+        "transactions rule 5: no abort follows a possible decision");
+  return messages_.emplace_back(Message{shard, {.kind = kind, .header = header_}, false}).request;
 }
 
 // ---- calls
@@ -61,11 +65,12 @@ BranchRequest& Coordinator::send_to_open_branch(ShardId shard) {
 }
 
 Coordinator::Ticket Coordinator::add_call(ShardId shard, BranchCall call) {
-  std::vector<BranchCall>& unsent = shards_[shard].unsent;
+  ShardPart& part = shards_[shard];
+  if (header_.returns_events) part.unsent_ranks.push_back({call.position, ++calls_});
   unsent_bytes_ += sizeof call + call.arguments.unshared_bytes();
   for (const GuestKey& guest : call.guests) unsent_bytes_ += guest.copy.size();
-  unsent.push_back(std::move(call));
-  return {shard, unsent.size() - 1};
+  part.unsent.push_back(std::move(call));
+  return {shard, part.unsent.size() - 1};
 }
 
 // A shard that is the only writer commits without preparing.
@@ -93,15 +98,13 @@ void Coordinator::send_calls(bool last, bool denies_oom) {
     request.denies_oom = denies_oom;
     part.state = ShardPart::State::kOpen;
     part.expected_results = part.unsent.size();
-    part.positions.clear();
-    if (header_.returns_events)
-      std::ranges::transform(part.unsent, std::back_inserter(part.positions), &BranchCall::position);
+    part.ranks = std::exchange(part.unsent_ranks, {});
     request.calls = std::exchange(part.unsent, {});
   }
 }
 
 void Coordinator::add_events(uint32_t position, std::string events) {
-  if (!events.empty()) events_.emplace_back(position, std::move(events));
+  if (!events.empty()) events_.emplace_back(EventRank{position, ++calls_}, std::move(events));
 }
 
 bool Coordinator::rerun_at(Hlc timestamp) {
@@ -146,14 +149,14 @@ void Coordinator::commit(bool home_writes) {
           "transactions rule 5: only the home decides for other writers");
     if (part.state != ShardPart::State::kOpen || shard == decider_) continue;
     const bool skips = !part.writes && is_mutant(TransactionMutant::kReadersDoNotConfirm);
-    send(shard, skips ? BranchRequest::Kind::kAbort : BranchRequest::Kind::kPrepare);
+    skips ? notify(shard, BranchRequest::Kind::kAbort) : send(shard, BranchRequest::Kind::kPrepare);
   }
   advance();
 }
 
 void Coordinator::repeat_commits(const TransactionId& id, Hlc time, std::span<const ShardId> shards) {
-  send(header_.id.home, BranchRequest::Kind::kAbort);
-  phase_ = Phase::kCommitting;
+  notify(header_.id.home, BranchRequest::Kind::kAbort);
+  phase_ = events_.empty() ? Phase::kCommitting : Phase::kApplying;
   decider_ = header_.id.home;
   for (const ShardId shard : shards) {
     shards_[shard].state = ShardPart::State::kPrepared;
@@ -170,32 +173,41 @@ void Coordinator::advance() {
   } else if (awaited_ == 0 && phase_ == Phase::kDeciding) {
     after_decision();
   }
+  if (awaited_ == 0 && phase_ == Phase::kApplying) phase_ = Phase::kPublishing;
   if (awaited_ == 0 && phase_ == Phase::kCommitting) phase_ = Phase::kDone;
 }
 
 void Coordinator::decide() {
   phase_ = Phase::kDeciding;
   for (const auto& [shard, part] : shards_) {
-    // With events the home is a participant too, so that none of the writes shows before they are published.
-    const bool holds_back = shard == header_.id.home && !events_.empty();
-    if (part.state == ShardPart::State::kPrepared || holds_back) prepared_.push_back(shard);
+    if (part.state == ShardPart::State::kPrepared) prepared_.push_back(shard);
   }
   BranchRequest& request = send(*decider_, BranchRequest::Kind::kDecide);
   request.participants = prepared_;
   request.commit_time = Hlc{time_.value + 1};
+  request.keeps_locks = shards_[*decider_].keeps_locks = !events_.empty();
 }
 
-void Coordinator::after_decision() { events_.empty() ? send_commits() : void(phase_ = Phase::kPublishing); }
+void Coordinator::after_decision() {
+  if (events_.empty()) return send_commits();
+  phase_ = Phase::kApplying;
+  if (is_mutant(TransactionMutant::kPublishesBeforeCommits)) return;
+  for (const ShardId shard : prepared_) {
+    BranchRequest& request = send(shard, BranchRequest::Kind::kCommit);
+    request.commit_time = time_;
+    request.keeps_locks = shards_[shard].keeps_locks = true;
+  }
+}
 
 std::vector<Event> Coordinator::events() {
-  std::ranges::stable_sort(events_, {}, [](const auto& each) { return each.first; });
+  std::ranges::sort(events_, {}, [](const auto& each) { return each.first; });
   std::vector<Event> all;
   for (const auto& each : events_) decode_events(each.second, all);
   return all;
 }
 
 void Coordinator::on_published() {
-  CHECK(phase_ == Phase::kPublishing, "runs rule 9: messages leave after the decision");
+  CHECK(phase_ == Phase::kPublishing, "runs rule 9: messages leave after the commits");
   send_commits();
   advance();
 }
@@ -204,8 +216,12 @@ void Coordinator::on_published() {
 void Coordinator::send_commits() {
   phase_ = Phase::kCommitting;
   for (const auto& [shard, part] : shards_) {
-    if (part.state == ShardPart::State::kPrepared || (has_write_quorum_ && (part.writes || !decider_)))
+    const bool awaits_quorum = has_write_quorum_ && (part.writes || !decider_);
+    if (!part.unconfirmed && (part.state == ShardPart::State::kPrepared || awaits_quorum)) {
       send(shard, BranchRequest::Kind::kCommit).commit_time = time_;
+    } else if (part.keeps_locks) {
+      notify(shard, BranchRequest::Kind::kCommit).commit_time = time_;
+    }
   }
 }
 
@@ -219,13 +235,12 @@ void Coordinator::end(Ending ending, std::string_view error) {
   awaited_ = 0;
 }
 
-// Nobody waits for the aborts. A branch that misses one asks the home shard.
 void Coordinator::abort(Ending ending, std::string_view error) {
   if (phase_ > Phase::kPreparing) return;
   met_bulk_write_ = error == kBulkWriteError;
   for (const auto& [shard, part] : shards_) {
     if (part.state == ShardPart::State::kOpen || part.state == ShardPart::State::kPrepared)
-      send(shard, BranchRequest::Kind::kAbort);
+      notify(shard, BranchRequest::Kind::kAbort);
   }
   end(ending, error);
 }
@@ -255,8 +270,10 @@ void Coordinator::on_reply(ShardId shard, BranchReply reply) {
 }
 
 void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
-  for (size_t i = 0; i < reply.results.size() && header_.returns_events; ++i)
-    add_events(part.positions[part.results.size() + i], std::move(reply.results[i].events));
+  for (size_t i = 0; i < reply.results.size() && header_.returns_events; ++i) {
+    std::string& events = reply.results[i].events;
+    if (!events.empty()) events_.emplace_back(part.ranks[part.results.size() + i], std::move(events));
+  }
   result_count_ += reply.results.size();
   for (const CallResult& result : reply.results) result_bytes_ += result.reply.size();
   if (part.results.empty()) part.results.swap(reply.results);
@@ -274,10 +291,10 @@ void Coordinator::on_answer(ShardPart& part, BranchReply reply) {
 
 void Coordinator::on_error(ShardPart& part, std::string_view error) {
   const ErrorClass& kind = classify_error(error);
-  if (phase_ == Phase::kCommitting && kind.effect == ErrorClass::Effect::kApplied) {
+  if (phase_ > Phase::kDeciding && kind.effect == ErrorClass::Effect::kApplied) {
     part.state = ShardPart::State::kEnded;
     if (error_.empty()) error_ = error;
-  } else if (phase_ == Phase::kCommitting) {
+  } else if (phase_ > Phase::kDeciding) {
     ending_ = Ending::kUncertain;
     error_ = kNotAppliedError;
     part.unconfirmed = true;

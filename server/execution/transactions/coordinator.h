@@ -15,8 +15,9 @@ inline constexpr std::string_view kNotAppliedError =
 
 class Coordinator {
  public:
-  // Only a run with events has the phase kPublishing. Its writes stay hidden until the subscribers have the events.
-  enum class Phase : uint8_t { kExecuting, kPreparing, kDeciding, kPublishing, kCommitting, kDone };
+  // Only a transaction with events has the phases kApplying and kPublishing. Its branches first commit, so that
+  // subscribers can read the writes at any level. They keep their locks until the subscribers have the events.
+  enum class Phase : uint8_t { kExecuting, kPreparing, kDeciding, kApplying, kPublishing, kCommitting, kDone };
   enum class Ending : uint8_t {
     kCommitted,
     kRetry,      // it had no effect, and a new attempt may succeed
@@ -26,6 +27,7 @@ class Coordinator {
   struct Message {
     ShardId shard;
     BranchRequest request;
+    bool is_awaited = true;
   };
   // The shard and the position of a call in its round.
   struct Ticket {
@@ -69,6 +71,7 @@ class Coordinator {
   // `home_writes`: see has_writes(). The home branch may have been changed without calls.
   void commit(bool home_writes);
   // Instead of all the above: sends the commits of another transaction, whose decision has committed.
+  // Events that were added are published afterwards.
   void repeat_commits(const TransactionId& id, Hlc time, std::span<const ShardId> shards);
 
   // --- from the phase kDeciding on
@@ -101,23 +104,32 @@ class Coordinator {
   std::vector<std::pair<ShardId, Dot>> positions() const;
 
  private:
+  // Orders events by their command, and then by their call.
+  struct EventRank {
+    uint32_t position = 0;
+    uint64_t call = 0;
+    auto operator<=>(const EventRank&) const = default;
+  };
   struct ShardPart {
     enum class State : uint8_t { kUnused, kOpen, kPrepared, kEnded } state = State::kUnused;
     bool awaited = false;
     bool writes = false;
     bool unconfirmed = false;
+    bool keeps_locks = false;
     bool needs_sealing = false;
     bool seals = false;  // these two are of the current round
     bool then_prepare = false;
     uint32_t requests = 0;
     size_t expected_results = 0;
     std::vector<BranchCall> unsent;
-    std::vector<uint32_t> positions;  // of the current round's calls
+    std::vector<EventRank> unsent_ranks;  // these two only with TransactionHeader::returns_events
+    std::vector<EventRank> ranks;         // of the current round's calls
     std::vector<CallResult> results;
     Dot position;
   };
 
   BranchRequest& send(ShardId shard, BranchRequest::Kind kind);
+  BranchRequest& notify(ShardId shard, BranchRequest::Kind kind);
   BranchRequest& send_to_open_branch(ShardId shard);
   bool needs_two_phases() const;
   void on_error(ShardPart& part, std::string_view error);
@@ -142,7 +154,8 @@ class Coordinator {
   bool met_bulk_write_ = false;
   TimeWindow window_;
   std::vector<Message> messages_;
-  std::vector<std::pair<uint32_t, std::string>> events_;  // encoded, with the position of their command
+  std::vector<std::pair<EventRank, std::string>> events_;  // encoded
+  uint64_t calls_ = 0;                                     // that may have events
   std::optional<ShardId> decider_;
   std::vector<ShardId> prepared_;  // at the decision
   Hlc time_;                       // of the latest prepare, and then of the commit

@@ -26,7 +26,7 @@ class Attempt {
     constexpr const char* kKinds[] = {"calls", "prepare", "decide", "commit", "abort"};
     std::string text;
     messages = coordinator.take_messages();
-    for (const auto& [shard, request] : messages) {
+    for (const auto& [shard, request, is_awaited] : messages) {
       text.append(text.empty() ? "" : ", ").append(kKinds[static_cast<size_t>(request.kind)]);
       text.append(request.then_prepare ? "+prepare " : " ").append(std::to_string(shard));
     }
@@ -35,7 +35,7 @@ class Attempt {
 
   // Answers those requests as healthy shards do, with the time 10 * (shard + 1), and commits after the calls.
   void answer() {
-    for (const auto& [shard, request] : messages) {
+    for (const auto& [shard, request, is_awaited] : messages) {
       const bool writes = uses_[shard] == 'w';
       const bool prepares = writes && (request.then_prepare || request.kind == BranchRequest::Kind::kPrepare);
       const Answer status = prepares ? Answer::kPrepared : request.calls.empty() ? Answer::kCommitted : Answer::kOpen;
@@ -150,6 +150,22 @@ BOOST_AUTO_TEST_CASE(an_abort_is_ignored_once_the_decision_is_under_way) {
   attempt.coordinator.abort(Ending::kRetry);
   attempt.answer();
   BOOST_TEST(attempt.sent() == "commit 1");
+}
+
+BOOST_AUTO_TEST_CASE(events_leave_between_the_commits_and_the_release_of_the_locks) {
+  for (const bool has_write_quorum : {false, true}) {
+    Attempt attempt("wwr", false, has_write_quorum);
+    attempt.coordinator.add_events(0, "events");
+    BOOST_TEST(attempt.run_until(Coordinator::Phase::kApplying).ends_with("decide 0; commit 1"));
+    BOOST_TEST(attempt.messages.at(0).request.keeps_locks);
+    attempt.answer();
+    BOOST_TEST((attempt.coordinator.phase() == Coordinator::Phase::kPublishing && attempt.sent().empty()));
+    attempt.coordinator.on_published();
+    BOOST_TEST(attempt.sent() == "commit 0, commit 1");
+    for (const Coordinator::Message& message : attempt.messages)
+      BOOST_TEST((!message.request.keeps_locks && message.is_awaited == has_write_quorum));
+    BOOST_TEST((attempt.coordinator.phase() == Coordinator::Phase::kDone) == !has_write_quorum);
+  }
 }
 
 BOOST_AUTO_TEST_CASE(every_writer_waits_for_a_write_quorum) {

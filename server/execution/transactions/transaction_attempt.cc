@@ -19,7 +19,7 @@ constexpr int64_t kBatchPatienceMs = 20;
 // Wait-die knows nothing of long reads and bulk writes, so no wait is unbounded.
 constexpr int64_t kLockPatienceMs = 500;
 constexpr int64_t kShortestTimeoutMs = 50;
-constexpr int64_t kAbortTimeoutMs = 1000;
+constexpr int64_t kNoticeTimeoutMs = 1000;  // of a request whose reply is not awaited
 
 // Whether a write command has changed keys or functions. Cached scripts, remembered replies, published messages and the
 // side effects of reads do not count.
@@ -64,6 +64,9 @@ TransactionAttempt::~TransactionAttempt() {
 void TransactionAttempt::run_program() {
   if (const DecidedTransaction* const decided = requests_[0]->task->spanning->decided.get()) {
     requests_[0]->result = decided->result;
+    coordinator_.add_events(0, decided->events);
+    logged_events_ = coordinator_.events();
+    give_ids(logged_events_, decided->id);
     return coordinator_.repeat_commits(decided->id, decided->commit_time, decided->shards);
   }
   while (is_executing()) {
@@ -84,12 +87,15 @@ void TransactionAttempt::run_program() {
 }
 
 // Shards change their state one by one. If one has refused a command, the others must not keep their writes.
-void TransactionAttempt::commit(const Branch& home, std::string_view refusal) {
+void TransactionAttempt::commit(Branch& home, std::string_view refusal) {
   const bool home_writes = home.writes && has_writes(*home.writes);
   if (!refusal.empty() && (changes_data(home) || coordinator_.has_writer_besides_home())) return fail(refusal);
   const auto had_no_effect = [](const auto& each) { return each->writes && each->task->ticket.expected_hash != 0; };
   if ((home_writes || coordinator_.has_writer_besides_home()) && std::ranges::any_of(requests_, had_no_effect))
     return fail(kOvertakenError);
+  // The home would publish its messages with the decision, before the other shards have committed.
+  if (home.writes && has_messages(home.writes->events) && coordinator_.has_writer_besides_home())
+    coordinator_.add_events(0, take_events(home.writes->events));
   coordinator_.seal(coordinator_.header().may_pause() && !home_.records().read_only() && home.needs_sealing());
   if (coordinator_.awaits_replies() && !pause()) return;
   for (const auto& request : requests_) {
@@ -251,7 +257,7 @@ void TransactionAttempt::publish() {
         services_.host.sink.publish_events(logged_events_.empty() ? coordinator_.events() : std::move(logged_events_));
   }
   const bool awaits = delivered_ && !*delivered_ && (now_ms < delivery_deadline_ms_ || !home_.clustered());
-  if (!awaits || is_mutant(TransactionMutant::kCommitsBeforeMessages)) coordinator_.on_published();
+  if (!awaits) coordinator_.on_published();
 }
 
 int64_t TransactionAttempt::delivery_due_ms() const {
@@ -260,7 +266,7 @@ int64_t TransactionAttempt::delivery_due_ms() const {
 
 void TransactionAttempt::trace_phase() {
   constexpr std::string_view kNames[] = {"transaction.execute", "transaction.prepare", "transaction.decide",
-                                         "transaction.publish", "transaction.commit"};
+                                         "transaction.commit",  "transaction.publish", "transaction.commit"};
   if (coordinator_.phase() != Coordinator::Phase::kDone)
     requests_[0]->task->trace->enter(kNames[static_cast<size_t>(coordinator_.phase())]);
 }
@@ -277,9 +283,9 @@ void TransactionAttempt::send(Coordinator::Message message) {
   const auto has_other_journal = [this](ShardId shard) { return services_.shards.find(shard) == nullptr; };
   request.durable = request.kind == BranchRequest::Kind::kDecide
                         ? std::ranges::any_of(request.participants, has_other_journal)
-                        : request.kind != BranchRequest::Kind::kAbort && has_other_journal(message.shard);
+                        : message.is_awaited && has_other_journal(message.shard);
   // No message may show a write that a power failure can still undo.
-  request.durable |= std::ranges::count(request.participants, home_.id()) != 0 &&
+  request.durable |= request.keeps_locks && request.kind == BranchRequest::Kind::kDecide &&
                      services_.host.turn.settings().append_fsync == Fsync::kAlways;
   if (request.kind == BranchRequest::Kind::kDecide && message.shard == home_.id()) {
     for (const auto& each : requests_) {
@@ -290,10 +296,12 @@ void TransactionAttempt::send(Coordinator::Message message) {
     if (!request.receipts.empty()) logged_events_ = coordinator_.events();
     log_events(logged_events_, request.header.id, request.receipts);
   }
-  const bool aborts = request.kind == BranchRequest::Kind::kAbort;
-  Consistency consistency = consistency_for(request, aborts ? kAbortTimeoutMs + distance_ms : time_left_ms);
+  if (!message.is_awaited)
+    return services_.client.send(message.shard, std::move(request), strong_within(kNoticeTimeoutMs + distance_ms),
+                                 nullptr);
+  Consistency consistency = consistency_for(request, time_left_ms);
   std::optional<Clock> seen = request.number == 1 ? earlier_writes(message.shard) : std::nullopt;
-  BranchClient::OnReply callback = aborts ? nullptr : services_.callback_for(coordinator_.header().id, message.shard);
+  BranchClient::OnReply callback = services_.callback_for(coordinator_.header().id, message.shard);
   services_.client.send(message.shard, std::move(request), std::move(consistency), std::move(callback),
                         std::move(seen));
 }
@@ -304,7 +312,7 @@ Consistency TransactionAttempt::consistency_for(const BranchRequest& request, in
   consistency.importer = asked.importer;
   const auto is_default = [](const auto& each) { return each->task->consistency.has_default_timeout; };
   consistency.has_default_timeout = (request.flags() & kWrite) != 0 && std::ranges::all_of(requests_, is_default);
-  if (request.kind == BranchRequest::Kind::kCommit) consistency.write = asked.write;
+  if (request.kind == BranchRequest::Kind::kCommit && !request.keeps_locks) consistency.write = asked.write;
   if (request.number == 1) {
     consistency.read = asked.read;
     consistency.after = asked.after;

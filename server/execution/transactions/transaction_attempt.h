@@ -70,7 +70,7 @@ class TransactionAttempt final : private ProgramHost {
   void run_program();
   bool prepare_rerun(TimeWindow window);
   bool lock_databases();
-  void commit(const Branch& home, std::string_view refusal);
+  void commit(Branch& home, std::string_view refusal);
   void note_progress();
   int64_t least_time_left_ms() const;
   bool is_executing() const { return coordinator_.phase() == Coordinator::Phase::kExecuting; }
@@ -86,11 +86,11 @@ class TransactionAttempt final : private ProgramHost {
   Shard& home_;
   Requests requests_;
   Coordinator coordinator_;
-  std::vector<Event> logged_events_;  // of a run with receipts
+  std::vector<Event> logged_events_;  // with the ids that they have in the log
   std::unique_ptr<OpenBranch> open_home_;
   scripting::FunctionCalls function_calls_;
   int64_t started_ms_;                     // monotonic; when the timestamp was taken
-  std::shared_ptr<const bool> delivered_;  // the run's events
+  std::shared_ptr<const bool> delivered_;  // the events
   int64_t delivery_deadline_ms_ = 0;
   bool denies_oom_ = false;
   bool has_yielded_ = false;

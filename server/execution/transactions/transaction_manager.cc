@@ -261,9 +261,8 @@ void TransactionManager::follow(uint64_t number) {
   const TransactionId& id = coordinator.header().id;
   coordinator.phase() == Coordinator::Phase::kPublishing ? void(publishing_.insert(number))
                                                          : void(publishing_.erase(number));
+  if (coordinator.phase() > Coordinator::Phase::kDeciding) queue_.note_decision(number);
   if (coordinator.phase() >= Coordinator::Phase::kCommitting && std::exchange(running.uses_keys, false)) {
-    auto& decisions = shards_[id.home].participant().table().decisions();
-    if (const auto decision = decisions.find(id); decision != decisions.end()) decision->second.awaits_messages = false;
     queue_.release(number, attempt.requests());
     if (coordinator.phase() == Coordinator::Phase::kCommitting && coordinator.has_decider())
       announce_decision(attempt.requests());

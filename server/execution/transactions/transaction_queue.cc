@@ -112,9 +112,13 @@ std::vector<TransactionQueue::Batch> TransactionQueue::take_startable(int64_t no
   return batches;
 }
 
+void TransactionQueue::note_decision(uint64_t batch) {
+  if (batch == awaited_batch_ && std::exchange(runs_wait_until_ms_, 0) != 0) look_again();
+}
+
 void TransactionQueue::release(uint64_t batch, const Requests& requests) {
   for (const auto& request : requests) release_keys(*request, batch);
-  if (batch == awaited_batch_) runs_wait_until_ms_ = 0;
+  note_decision(batch);
   look_again();
 }
 

@@ -42,6 +42,8 @@ class TransactionQueue {
   void add(std::unique_ptr<SpanningRequest> request);
   // Takes the requests that may start. Their keys are in use until release().
   std::vector<Batch> take_startable(int64_t now_ms, Capacity capacity);
+  // Runs on other keys no longer wait for the batch. release() includes this.
+  void note_decision(uint64_t batch);
   void release(uint64_t batch, const Requests& requests);
   Requests take_if(absl::FunctionRef<bool(const SpanningRequest&)> matches);
 

@@ -15,6 +15,11 @@ constexpr int64_t kOpenStatusTimeoutMs = 700;
 // These requests wait for a commit. A slow disk may need five seconds for a running sync, and as long for the next.
 constexpr int64_t kRecoveryTimeoutMs = 15'000;
 
+// Such a branch has nothing stored, so it ends when its coordinator is gone.
+bool lives_in_memory(const Branch& branch) {
+  return branch.state == Branch::State::kOpen || branch.state == Branch::State::kPublishing;
+}
+
 BranchRequest recovery_request(BranchRequest::Kind kind, const TransactionId& id, Hlc commit_time = {}) {
   return {.kind = kind, .header = {.id = id}, .commit_time = commit_time, .durable = true};
 }
@@ -36,7 +41,7 @@ void TransactionRecovery::check(int64_t now_ms) {
     std::vector<std::pair<TransactionId, bool>> silent;
     for (auto& [id, branch] : table->branches()) {
       const bool waits =
-          branch.state == Branch::State::kPrepared || (id.home != shard->id() && branch.state == Branch::State::kOpen);
+          branch.state == Branch::State::kPrepared || (id.home != shard->id() && lives_in_memory(branch));
       if (waits && now_ms - branch.heard_ms >= silence_ms && !std::exchange(branch.asks_home, true))
         silent.emplace_back(id, branch.state == Branch::State::kPrepared);
     }
@@ -73,8 +78,8 @@ void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, cons
        (host_.turn.settings().cluster && timeouts_.has_computed(host_.nodes().me, branch->heard_ms)));
   if (reply.status == Status::kOpen || may_compute) {
     branch->heard_ms = monotonic_ms();
-  } else if (branch->state == Branch::State::kOpen) {
-    participant->participant().table().erase(*branch);
+  } else if (lives_in_memory(*branch)) {
+    participant->participant().table().release(*branch);
   } else if (reply.status == Status::kCommitted || reply.status == Status::kAborted) {
     const auto kind = reply.status == Status::kCommitted ? BranchRequest::Kind::kCommit : BranchRequest::Kind::kAbort;
     client_.send(shard, recovery_request(kind, id, reply.time), strong_within(kRecoveryTimeoutMs), nullptr);
@@ -87,10 +92,9 @@ void TransactionRecovery::on_status(ShardId shard, const TransactionId& id, cons
 // then keep its locks, and tell the other participants to keep theirs.
 void TransactionRecovery::drop_abandoned_homes(ShardId shard, BranchTable& table, int64_t heard_before_ms) {
   for (auto at = table.branches().begin(); at != table.branches().end();) {
-    const auto& [id, branch] = *at++;
-    if (id.home == shard && branch.state == Branch::State::kOpen && branch.heard_ms <= heard_before_ms &&
-        !is_running_(id))
-      table.erase(branch);
+    auto& [id, branch] = *at++;
+    if (id.home == shard && lives_in_memory(branch) && branch.heard_ms <= heard_before_ms && !is_running_(id))
+      table.release(branch);
   }
 }
 

@@ -71,6 +71,7 @@ class ReplicaView {
   bool has_unsettled_writes() const { return !member_->unsettled().empty(); }
   bool tracks_unsettled_keys() const { return member_->tracks_unsettled_keys(); }
   Hlc newest_applied_timestamp() const { return member_->newest_applied_timestamp(); }
+  consensus::Index last_applied_transaction() const { return member_->last_applied_transaction(); }
   // On the leader: the number of other replicas that have synced the log up to `index`.
   uint32_t followers_with(consensus::Index index) const { return member_->others_with(index); }
 

@@ -17,6 +17,7 @@ constexpr uint8_t kCallFromScript = 1;
 constexpr uint8_t kCallExports = 2;
 constexpr uint8_t kRequestPrepares = 1;
 constexpr uint8_t kRequestSeals = 2;
+constexpr uint8_t kRequestKeepsLocks = 4;
 constexpr uint8_t kReplyWrites = 1;
 constexpr uint8_t kReplyHasWindow = 2;
 constexpr uint8_t kReplyUnfinished = 4;
@@ -155,7 +156,7 @@ void BranchRequest::encode(Encoder& out) const {
   out.varint(calls.size());
   for (const BranchCall& call : calls) encode_branch_call(call, out);
   out.u8(denies_oom ? 1 : 0);
-  out.u8((then_prepare ? kRequestPrepares : 0) | (seals ? kRequestSeals : 0));
+  out.u8((then_prepare ? kRequestPrepares : 0) | (seals ? kRequestSeals : 0) | (keeps_locks ? kRequestKeepsLocks : 0));
   out.u8(durable ? 1 : 0);
   out.u32(static_cast<uint32_t>(age_ms));
   out.u32(static_cast<uint32_t>(patience_ms));
@@ -176,6 +177,7 @@ BranchRequest BranchRequest::decode(Decoder& in) {
   const uint8_t ending = in.u8();
   request.then_prepare = (ending & kRequestPrepares) != 0;
   request.seals = (ending & kRequestSeals) != 0;
+  request.keeps_locks = (ending & kRequestKeepsLocks) != 0;
   request.durable = in.u8() != 0;
   request.age_ms = in.u32();
   request.patience_ms = in.u32();

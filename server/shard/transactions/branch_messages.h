@@ -86,10 +86,8 @@ struct BranchRequest {
   enum class Kind : uint8_t {
     kCalls,    // locks the calls' keys and evaluates them
     kPrepare,  // a writer stores its write set and its locks; a reader confirms them and ends
-    // Commits the branch in one record, with the decision if there are participants. A home that is among them only
-    // prepares the branch, and stores the decision.
-    kDecide,
-    kCommit,  // applies a prepared write set
+    kDecide,   // commits the branch in one record, with the decision if there are participants
+    kCommit,   // applies a prepared write set, or releases the locks that a committed branch has kept
     kAbort,
     kStatus,  // asks the home shard what has become of the transaction
   };
@@ -107,6 +105,8 @@ struct BranchRequest {
   // --- kDecide and kCommit
   Hlc commit_time;  // for kDecide the earliest possible one
   std::vector<ShardId> participants;
+  // The branch keeps its locks until a kCommit without this flag. Nodes before protocol version 9 ignore the flag.
+  bool keeps_locks = false;
   // On a single node the reply waits for the journal's sync.
   bool durable = false;
 

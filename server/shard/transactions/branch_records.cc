@@ -92,13 +92,14 @@ BranchRecords::Step BranchRecords::finish(const OpenRecord& record, BranchReply:
 }
 
 // Pending state does not show the weak writes that survive the record, so nobody may read it.
-BranchRecords::Step BranchRecords::end_committed(Branch& branch, const OpenRecord& record) {
+BranchRecords::Step BranchRecords::end_committed(Branch& branch, const OpenRecord& record, bool keeps_locks) {
   branch.function_calls.keep();
   const Record& built = evaluation_.effects().record();
-  if (record.proposed && !built.evaluated->seen.empty()) {
-    table_.erase_when_applied(branch, built.dot.number);
+  if (record.proposed && !built.evaluated->seen.empty()) branch.commit_index = built.dot.number;
+  if (keeps_locks && !is_mutant(TransactionMutant::kReleasesBeforeMessages)) {
+    table_.mark_publishing(branch);
   } else {
-    table_.erase(branch);
+    table_.release(branch);
   }
   return finish(record, ReplyStatus::kCommitted);
 }
@@ -143,14 +144,10 @@ BranchRecords::Step BranchRecords::prepare(Branch& branch, int64_t now_ms) {
 }
 
 BranchRecords::Step BranchRecords::decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants,
-                                          int64_t now_ms) {
+                                          bool keeps_locks, int64_t now_ms) {
   CHECK(branch.state == Branch::State::kOpen, "transactions rule 5: a prepared branch cannot decide");
-  std::vector<ShardId> others(participants.begin(), participants.end());
-  const bool awaits_messages = std::erase(others, shard_.id) != 0;
-  if (awaits_messages && branch.writes && has_writes(*branch.writes) && !records_.read_only())
-    return prepare_and_decide(branch, earliest, participants, now_ms);
   OpenRecord record = resume(branch, now_ms);
-  const DecisionRow row{std::max(earliest, own_time_), std::move(others)};
+  const DecisionRow row{std::max(earliest, own_time_), {participants.begin(), participants.end()}};
   const bool has_row = !row.participants.empty();
   if (has_row) put_decision(branch.id, row);
   record.ends_request = true;
@@ -159,25 +156,8 @@ BranchRecords::Step BranchRecords::decide(Branch& branch, Hlc earliest, std::spa
     table_.erase(branch);
     return proposed ? Step{} : failed_step(proposal_error_reply(proposed.error()));
   }
-  if (has_row) add_decision(branch.id, row, awaits_messages);
-  return end_committed(branch, record);
-}
-
-// Two records, which share a commit. If only the first one commits, the transaction is aborted.
-BranchRecords::Step BranchRecords::prepare_and_decide(Branch& branch, Hlc earliest,
-                                                      std::span<const ShardId> participants, int64_t now_ms) {
-  Step prepared = prepare(branch, now_ms);
-  if (prepared.reply.status != ReplyStatus::kPrepared) return prepared;
-  OpenRecord record = records_.begin(Level::kStrong, now_ms, true);
-  Record& built = evaluation_.effects().record();
-  const DecisionRow row{std::max(earliest, built.hlc), {participants.begin(), participants.end()}};
-  put_decision(branch.id, row);
-  built.evaluated.emplace(EarlierEvaluation{std::exchange(built.hlc, row.committed_at)});
-  record.ends_request = true;
-  const Result<> proposed = records_.propose(record);
-  if (!record.proposed) return proposed ? Step{} : failed_step(proposal_error_reply(proposed.error()));
-  add_decision(branch.id, row, true);
-  return finish(record, ReplyStatus::kPrepared);
+  if (has_row) add_decision(branch.id, row);
+  return end_committed(branch, record, keeps_locks);
 }
 
 void BranchRecords::put_decision(const TransactionId& id, const DecisionRow& row) {
@@ -186,21 +166,20 @@ void BranchRecords::put_decision(const TransactionId& id, const DecisionRow& row
 }
 
 // After its record was proposed.
-void BranchRecords::add_decision(const TransactionId& id, const DecisionRow& row, bool awaits_messages) {
+void BranchRecords::add_decision(const TransactionId& id, const DecisionRow& row) {
   table_.forgotten().clear();
-  table_.decisions().emplace(
-      id, Decision{row, evaluation_.effects().record().dot.number, monotonic_ms(), false, awaits_messages});
+  table_.decisions().emplace(id, Decision{row, evaluation_.effects().record().dot.number, monotonic_ms()});
 }
 
 // ---- prepared branches
 
-BranchRecords::Step BranchRecords::commit(Branch& branch, Hlc time, int64_t now_ms) {
+BranchRecords::Step BranchRecords::commit(Branch& branch, Hlc time, bool keeps_locks, int64_t now_ms) {
   CHECK(branch.state == Branch::State::kPrepared, "transactions rule 6: a repeated commit is applied once");
   if (!records_.has_room()) return failed_step(kDiskFullError);
   OpenRecord record = resume(branch, now_ms);
   remove_row({RowKind::kPrepared, branch.id});
   const Result<> proposed = propose_writes(branch, record, time == Hlc() ? own_time_ : time);
-  if (proposed) return end_committed(branch, record);
+  if (proposed) return end_committed(branch, record, keeps_locks);
   table_.restore(branch.id);
   return failed_step(proposal_error_reply(proposed.error()));
 }

@@ -24,12 +24,13 @@ class BranchRecords {
   BranchRecords(ShardState& shard, RecordCommitter& records, BranchTable& table)
       : shard_(shard), records_(records), table_(table) {}
 
-  // Precondition of all: the shard serves STRONG. They end the branch, unless it is prepared afterwards.
+  // Precondition of all: the shard serves STRONG. They end the branch, unless it is prepared afterwards or keeps its
+  // locks.
   // --- for an open branch
   Step prepare(Branch& branch, int64_t now_ms);
-  Step decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants, int64_t now_ms);
+  Step decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants, bool keeps_locks, int64_t now_ms);
   // --- for a prepared one. After a failure it is still prepared.
-  Step commit(Branch& branch, Hlc time, int64_t now_ms);
+  Step commit(Branch& branch, Hlc time, bool keeps_locks, int64_t now_ms);
   Step abort(Branch& branch, int64_t now_ms);
 
   // Removes the rows of forgotten decisions in a record of their own.
@@ -40,11 +41,10 @@ class BranchRecords {
  private:
   OpenRecord resume(Branch& branch, int64_t now_ms);
   Step confirm_reader(Branch& branch, int64_t now_ms);
-  Step prepare_and_decide(Branch& branch, Hlc earliest, std::span<const ShardId> participants, int64_t now_ms);
   void put_decision(const TransactionId& id, const DecisionRow& row);
-  void add_decision(const TransactionId& id, const DecisionRow& row, bool awaits_messages);
+  void add_decision(const TransactionId& id, const DecisionRow& row);
   Result<> propose_writes(const Branch& branch, OpenRecord& record, Hlc time);
-  Step end_committed(Branch& branch, const OpenRecord& record);
+  Step end_committed(Branch& branch, const OpenRecord& record, bool keeps_locks);
   Step finish(const OpenRecord& record, BranchReply::Status status);
   std::string encode_prepared(Branch& branch, const Dot& dot, Hlc time) const;
   void put_row(const TransactionRowName& name, std::string_view value);

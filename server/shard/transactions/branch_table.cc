@@ -184,9 +184,9 @@ void BranchTable::erase(const Branch& branch) {
   guard_.note_released();
 }
 
-void BranchTable::erase_when_applied(Branch& branch, uint64_t index) {
+void BranchTable::release(Branch& branch) {
+  if (shard_.keyspace->meta().applied()[shard_.log] >= branch.commit_index) return erase(branch);
   branch.state = Branch::State::kCommitted;
-  branch.commit_index = index;
   committed_.push_back(branch.id);
 }
 
@@ -212,13 +212,21 @@ void BranchTable::mark_prepared(Branch& branch) {
   branch.prepare_number = next_prepare_++;
 }
 
+void BranchTable::mark_publishing(Branch& branch) {
+  if (branch.state == Branch::State::kOpen) branch.prepare_number = next_prepare_++;
+  branch.state = Branch::State::kPublishing;
+  branch.heard_ms = monotonic_ms();
+}
+
 bool BranchTable::delays_scan(uint64_t& arrival) try {
   if (arrival == 0) arrival = next_prepare_;
   if (!guard_.active() || is_mutant(TransactionMutant::kScansIgnoreLocks)) return false;
   load_locks();
   const bool delays = std::ranges::any_of(branches_, [this, arrival](const auto& each) {
     CHECK(each.second.prepare_number < next_prepare_, "runs rule 5: a new scan follows every prepared branch");
-    return each.second.state == Branch::State::kPrepared && each.second.prepare_number < arrival;
+    const Branch::State state = each.second.state;
+    return (state == Branch::State::kPrepared || state == Branch::State::kPublishing) &&
+           each.second.prepare_number < arrival;
   });
   if (delays) guard_.expect_retry();
   return delays;

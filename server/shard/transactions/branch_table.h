@@ -46,7 +46,8 @@ struct Branch {
   enum class State : uint8_t {
     kOpen,  // it may vanish at any time
     kPrepared,
-    kCommitted,  // its keys stay locked until record `commit_index` is applied
+    kPublishing,  // it has committed, and its keys stay locked until the coordinator has delivered the messages
+    kCommitted,   // its keys stay locked until record `commit_index` is applied
   };
 
   Branch(const TransactionId& its_id, LockAge age) : id(its_id), locks(age) {}
@@ -102,7 +103,6 @@ struct Decision {
   uint64_t index = 0;    // of its record; 0: it was restored from its row
   int64_t since_ms = 0;  // monotonic
   bool being_sent = false;
-  bool awaits_messages = false;  // its coordinator is publishing, so nobody may commit yet
 };
 
 class BranchTable final : private LockOwners, private RecordObserver {
@@ -122,8 +122,8 @@ class BranchTable final : private LockOwners, private RecordObserver {
   Branch& open(const TransactionId& id, LockAge age, Hlc timestamp);
   // Releases the locks, and drops the writes.
   void erase(const Branch& branch);
-  // The same when the record with that index has been applied.
-  void erase_when_applied(Branch& branch, uint64_t index);
+  // The same, but not before record Branch::commit_index is applied.
+  void release(Branch& branch);
   // Replaces a prepared branch by what its applied row says. May throw lmdb_store::DamagedData.
   void restore(TransactionId id);
   std::map<TransactionId, Branch>& branches() { return branches_; }
@@ -139,8 +139,10 @@ class BranchTable final : private LockOwners, private RecordObserver {
   bool works_in_slices() const;
 
   void mark_prepared(Branch& branch);
+  void mark_publishing(Branch& branch);
   // Whether a STRONG scan has to wait for a branch that had prepared when the scan arrived. Other shards may show that
-  // transaction already. `arrival` is 0 at first, and the caller keeps it between attempts.
+  // transaction already, or its messages may be under way. `arrival` is 0 at first, and the caller keeps it between
+  // attempts.
   bool delays_scan(uint64_t& arrival);
 
   // --- decisions

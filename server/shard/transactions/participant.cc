@@ -117,7 +117,8 @@ Participant::Step Participant::dispatch(BranchRequest& request, const Environmen
   const int64_t now_ms = environment.call.now_ms;
   branch->heard_ms = environment.monotonic_ms;
   if (request.kind == RequestKind::kPrepare) return records_.prepare(*branch, now_ms);
-  return records_.decide(*branch, plausible_commit_time(request, environment), request.participants, now_ms);
+  return records_.decide(*branch, plausible_commit_time(request, environment), request.participants,
+                         request.keeps_locks, now_ms);
 } catch (const lmdb_store::DamagedData&) {
   return {BranchReply::failed(kCorruptError)};
 }
@@ -269,22 +270,28 @@ Participant::Step Participant::end_prepared(const BranchRequest& request, const 
   Branch* const branch = table_.find(id);
   if (branch != nullptr && branch->state == Branch::State::kPrepared) {
     const int64_t now_ms = environment.call.now_ms;
-    return commits ? records_.commit(*branch, plausible_commit_time(request, environment), now_ms)
+    return commits ? records_.commit(*branch, plausible_commit_time(request, environment), request.keeps_locks, now_ms)
                    : records_.abort(*branch, now_ms);
   }
-  if (branch != nullptr && branch->state == Branch::State::kOpen) table_.erase(*branch);
+  if (branch != nullptr && branch->state == Branch::State::kOpen) {
+    table_.erase(*branch);
+  } else if (branch != nullptr && branch->state == Branch::State::kPublishing && !request.keeps_locks) {
+    table_.release(*branch);
+  }
   if (!commits) return {};
   if (has_lost_row({TransactionRowName::Kind::kPrepared, id})) throw lmdb_store::DamagedData("a prepared row is lost");
   return records_.confirmed(BranchStatus::kCommitted);
 }
 
-// The home branch ends or prepares in the same step in which a decision is made. So without either, there will be none.
+// The home branch commits in the same step in which a decision is made. So without either, there will be none. While
+// the home keeps its locks for messages, the participants must keep theirs. Only release 0.8 and earlier prepared a
+// home.
 Participant::Step Participant::report_status(const TransactionId& id) {
   const auto decision = table_.decisions().find(id);
   const bool decided = decision != table_.decisions().end();
   const Branch* const home = table_.find(id);
-  const bool is_running =
-      decided ? decision->second.awaits_messages : home != nullptr && home->state != Branch::State::kPrepared;
+  const bool is_running = home != nullptr && (home->state == Branch::State::kPublishing ||
+                                              (!decided && home->state != Branch::State::kPrepared));
   if (is_running && !is_mutant(TransactionMutant::kPresumesRunningAborted)) return {{.status = BranchStatus::kOpen}};
   if (!decided && has_lost_row({TransactionRowName::Kind::kDecision, id}))
     throw lmdb_store::DamagedData("a decision may be lost");

@@ -1,7 +1,7 @@
-// A run with messages hides its writes until the subscribers have the messages, and its home may crash in any phase.
-// These are scripted situations of a simulated cluster.
+// A run with messages commits, publishes, and then releases its locks. Its home may crash in any phase.
 
 #include <boost/test/unit_test.hpp>
+#include <set>
 #include <string>
 #include <vector>
 
@@ -44,29 +44,24 @@ struct World : SimulationObserver {
   std::string key(size_t index) const {
     return cluster.keys(static_cast<ShardId>(index % cluster.shards())).key("key" + std::to_string(index));
   }
-  // Each write is followed by a message with its index. The home's prepare record fills a Raft message, so its decision
-  // travels in another one.
-  void send_pipeline() {
+  // Each write is followed by a message with its index.
+  std::vector<CommandWords> pairs() const {
+    std::vector<CommandWords> commands;
     for (size_t i = 0; i < kWrites; ++i) {
-      for (const CommandWords& words :
-           {CommandWords{"set", key(i), std::string(8000, 'v')}, CommandWords{"publish", "news", std::to_string(i)}})
-        cluster.enter(home).submit({.commands = {words}}, [](const SimulatedReply&) {});
+      commands.push_back({"set", key(i), "v"});
+      commands.push_back({"publish", "news", std::to_string(i)});
     }
+    return commands;
+  }
+  void send_pipeline(const SimulatedNode& node) {
+    for (const CommandWords& words : pairs())
+      cluster.enter(node).submit({.commands = {words}}, [](const SimulatedReply&) {});
   }
   bool has_reached(Phase phase) {
     bool found = false;
-    home.process->for_each_attempt([&](const TransactionAttempt& attempt) {
-      found |= attempt.coordinator().header().returns_events && attempt.coordinator().phase() >= phase;
-    });
+    home.process->for_each_attempt(
+        [&](const TransactionAttempt& attempt) { found |= attempt.coordinator().phase() >= phase; });
     return found;
-  }
-  bool has_prepared_home_without_decision() {
-    const SimulatedNode* const leader = cluster.any_leader(0);
-    if (leader == nullptr) return false;
-    BranchTable& table = leader->process->shard(0).participant().table();
-    return std::ranges::any_of(table.branches(), [&](const auto& each) {
-      return each.second.state == Branch::State::kPrepared && !table.decisions().contains(each.first);
-    });
   }
   // Checks that they are a prefix.
   size_t count_writes(const SimulatedNode& node, Level level) {
@@ -87,30 +82,88 @@ struct World : SimulationObserver {
   });
 };
 
-// The wait is long enough for the participants to ask the home.
-bool writes_wait_for_messages(uint32_t shards) {
-  World world(1, shards);
-  world.cluster.stall_one_way(world.home, world.far, 700 * consensus::kMillisecond);
-  world.send_pipeline();
-  world.run_for(500);
-  BOOST_REQUIRE(world.heard.empty());
-  const size_t shown = world.count_writes(world.home, Level::kLocal);
-  BOOST_REQUIRE(world.cluster.step_until([&] { return world.heard.size() == kWrites; }));
-  BOOST_TEST(world.count_writes(world.far, Level::kStrong) == kWrites);
-  return shown == 1;
+// Checks two properties at every step. A subscriber that has heard of a write finds it with an EVENTUAL read. And no
+// STRONG read finds a write before the distant subscriber has the earlier messages.
+class Watcher {
+ public:
+  Watcher(World& world, const SimulatedNode& near) : world_(world), near_(near) {
+    BOOST_REQUIRE(world.cluster.call(near, {.client = 4, .commands = {{"subscribe", "news"}}}).starts_with('*'));
+    world.cluster.enter(near).listen(4, [this](const SimulatedReply& message) {
+      if (!message.connection_lost) announced_.push_back(std::stoul(array_elements(message.bytes).at(2)));
+    });
+  }
+  // The callbacks of unanswered requests refer to this object.
+  ~Watcher() {
+    for (SimulatedNode& node : world_.cluster.nodes()) world_.cluster.crash(node);
+  }
+
+  void read_announced_writes() {
+    for (const size_t index : std::exchange(announced_, {})) {
+      const SimulatedRequest read{5, {{Level::kEventual}}, {{"exists", world_.key(index)}}};
+      world_.cluster.enter(near_).submit(read, [this](const SimulatedReply& reply) {
+        if (reply.bytes != ":1\r\n") violations.insert("a subscriber misses a write");
+        ++reads;
+      });
+    }
+  }
+  // Each node has several readers, so that one arrives at any moment.
+  void poll_later_writes(Random& random) {
+    const SimulatedNode& node = world_.cluster.any_node(random);
+    const uint64_t client = 10 + 8 * node.index + random.below(8);
+    const size_t index = 1 + random.below(kWrites - 1);
+    if (!polling_.insert(client).second) return;
+    world_.cluster.enter(node).submit({client, {}, {{"exists", world_.key(index)}}},
+                                      [=, this](const SimulatedReply& reply) {
+                                        if (reply.bytes == ":1\r\n" && world_.heard.size() < index)
+                                          violations.insert("a write passes a message");
+                                        polling_.erase(client);
+                                      });
+  }
+
+  std::set<std::string> violations;
+  size_t reads = 0;
+
+ private:
+  World& world_;
+  const SimulatedNode& near_;
+  std::vector<size_t> announced_;
+  std::set<uint64_t> polling_;
+};
+
+// The distant subscriber's link stalls, at times for so long that the participants ask the home.
+std::set<std::string> violations_with_slow_subscriber(uint64_t seed) {
+  Random random(seed);
+  World world(seed, seed % 4 == 3 ? 1 : 2);
+  Watcher watcher(world, world.home);
+  const auto watch_until = [&](absl::FunctionRef<bool()> is_done) {
+    BOOST_REQUIRE(world.cluster.step_until([&] {
+      watcher.read_announced_writes();
+      watcher.poll_later_writes(random);
+      return is_done();
+    }));
+  };
+  watch_until([&, end = world.cluster.now() + 10 * consensus::kMillisecond] { return world.cluster.now() >= end; });
+  const bool is_transaction = seed % 4 == 2;
+  if (is_transaction) {
+    world.cluster.enter(world.home).submit({.commands = world.pairs()}, [](const SimulatedReply&) {});
+  } else {
+    world.send_pipeline(world.home);
+  }
+  watch_until([&] { return world.has_reached(Phase::kPreparing) || watcher.reads == kWrites; });
+  const int64_t stall_ms = random.between(20, seed % 5 == 0 ? 700 : 60);
+  world.cluster.stall_one_way(world.home, world.far, stall_ms * consensus::kMillisecond);
+  watch_until([&] { return watcher.reads == kWrites && world.heard.size() == kWrites; });
+  return watcher.violations;
 }
 
-// Returns whether only the first of the home's two records has survived.
-bool crash_home(uint64_t seed, uint32_t shards, Phase phase) {
+void crash_home(uint64_t seed, uint32_t shards, Phase phase) {
   BOOST_TEST_INFO_SCOPE("seed " << seed << ", " << shards << " shards, phase " << static_cast<int>(phase));
   World world(seed, shards);
-  world.send_pipeline();
+  world.send_pipeline(world.home);
   BOOST_REQUIRE(world.cluster.step_until([&] { return world.has_reached(phase); }));
   for (uint64_t steps = seed % 3; steps > 0; --steps) world.cluster.step();
   world.cluster.crash(world.home);
-  bool lacks_decision = false;
   const auto is_clean = [&] {
-    lacks_decision |= world.has_prepared_home_without_decision();
     return world.cluster.any_leader(0) != nullptr && find_transaction_remains(world.cluster).empty();
   };
   BOOST_TEST(world.cluster.step_until(is_clean), find_transaction_remains(world.cluster));
@@ -120,27 +173,52 @@ bool crash_home(uint64_t seed, uint32_t shards, Phase phase) {
   world.cluster.start(world.home);
   BOOST_TEST(world.count_writes(world.home, Level::kStrong) == written);
   BOOST_TEST(world.cluster.step_until(is_clean), find_transaction_remains(world.cluster));
-  return lacks_decision;
 }
 
 }  // namespace
 
-BOOST_AUTO_TEST_CASE(later_writes_stay_hidden_until_the_subscribers_have_the_messages) {
-  for (const uint32_t shards : {1, 2}) {
-    BOOST_TEST(writes_wait_for_messages(shards));
-    const ActiveMutant switched_on(TransactionMutant::kCommitsBeforeMessages);
-    BOOST_TEST(!writes_wait_for_messages(shards), "the mutant is not caught");
+BOOST_AUTO_TEST_CASE(messages_follow_earlier_writes_and_precede_later_ones) {
+  for (uint64_t seed = 1; seed <= test_size({.sanitized = 4, .usual = 20, .deep = 400}); ++seed) {
+    for (const std::string& violation : violations_with_slow_subscriber(seed))
+      BOOST_ERROR("seed " << seed << ": " << violation);
   }
 }
 
+BOOST_AUTO_TEST_CASE(each_half_of_the_rule_is_needed) {
+  const std::pair<TransactionMutant, const char*> cases[] = {
+      {TransactionMutant::kPublishesBeforeCommits, "a subscriber misses a write"},
+      {TransactionMutant::kReleasesBeforeMessages, "a write passes a message"}};
+  for (const auto& [mutant, violation] : cases) {
+    const ActiveMutant switched_on(mutant);
+    uint64_t seed = 1;
+    while (seed <= 20 && !violations_with_slow_subscriber(seed).contains(violation)) ++seed;
+    BOOST_TEST(seed <= 20U, "no seed shows that " << violation);
+  }
+}
+
+// The first coordinator crashes before its commit request has reached the other shard.
+BOOST_AUTO_TEST_CASE(a_new_leader_publishes_after_it_has_repeated_the_commits) {
+  World world(1, 2);
+  Watcher watcher(world, world.far);
+  world.cluster.enter(world.far).submit({.commands = world.pairs()}, [](const SimulatedReply&) {});
+  BOOST_REQUIRE(world.cluster.step_until([&] { return world.has_reached(Phase::kDeciding); }));
+  world.cluster.stall_one_way(world.home, *world.cluster.homes(1)[0], 1000 * consensus::kMillisecond);
+  BOOST_REQUIRE(world.cluster.step_until([&] { return world.has_reached(Phase::kApplying); }));
+  world.cluster.crash(world.home);
+  BOOST_REQUIRE(world.heard.empty());
+  BOOST_TEST(world.cluster.step_until([&] {
+    watcher.read_announced_writes();
+    return watcher.reads == kWrites;
+  }));
+  BOOST_TEST(watcher.violations.empty());
+}
+
 BOOST_AUTO_TEST_CASE(a_home_that_crashes_leaves_a_prefix_and_no_locks) {
-  size_t lost_decisions = 0;
   for (uint64_t seed = 1; seed <= test_size({.sanitized = 1, .usual = 12, .deep = 200}); ++seed) {
     const uint32_t shards = 1 + seed % 2;
-    lost_decisions += crash_home(seed, shards, Phase::kDeciding) ? 1 : 0;
-    crash_home(seed, shards, seed % 4 < 2 ? Phase::kPublishing : Phase::kCommitting);
+    crash_home(seed, shards, Phase::kDeciding);
+    crash_home(seed, shards, seed % 4 < 2 ? Phase::kPublishing : Phase::kApplying);
   }
-  BOOST_TEST((kSanitized || lost_decisions > 0), "no crash fell between the prepare and the decision");
 }
 
 BOOST_AUTO_TEST_SUITE_END()
