@@ -6,6 +6,7 @@
 #include <set>
 
 #include "resp/reply_items.h"
+#include "server/shard/shard.h"
 #include "server/testing/simulation/connections/scenarios.h"
 #include "server/testing/simulation/simulation_checks.h"
 
@@ -61,12 +62,13 @@ class MixedPipeline {
     std::string verb() const { return consistency.level == Level::kLocal ? "lpush" : "rpush"; }
     const SimulatedReply& answer() const { return reply->value(); }
   };
-  // The first two members are known before the reads for the last two begin. nullopt: a read has failed.
+  // The first two members are known before the reads for the next two begin. nullopt: a read has failed.
   struct Sight {
     Positions shown;
     size_t pushes = 0;
     std::optional<Positions> at_strong = {};
     std::optional<Positions> on_any_node = {};
+    size_t pushes_after_strong = 0;
   };
 
   // ---- requests
@@ -201,6 +203,7 @@ class MixedPipeline {
     send_reads(strong_reader_, Level::kStrong, strong);
     for (Actor::Client* const reader : local_readers_) send_reads(*reader, Level::kLocal, local);
     sight.at_strong = await_positions(strong);
+    sight.pushes_after_strong = subscriber_.pushes.size();
     sight.on_any_node = await_positions(local);
     sights_.push_back(std::move(sight));
   }
@@ -305,13 +308,33 @@ class MixedPipeline {
       }
       for (const size_t write : sight.shown) {
         check_earlier_writes(sight, write, "a write follows the earlier writes");
-        for (size_t i = 0; is_calm && order_ != "key" && i < write; ++i) {
-          if (!requests_[i].has_publish_command()) continue;
-          expect(std::ranges::count(heard_then, std::optional(i)) > 0, "no write shows before an earlier PUBLISH",
-                 pair(i, write));
-        }
+        if (is_calm && !requests_[write].is_strong()) check_earlier_messages(heard_then, write);
+      }
+      // Only the locks of a run hide its writes, and a new leader does not have them.
+      if (!is_calm || !sight.at_strong || terms() != first_terms_) continue;
+      for (const size_t write : *sight.at_strong)
+        check_earlier_messages(std::span(heard).first(sight.pushes_after_strong), write);
+    }
+  }
+
+  void check_earlier_messages(std::span<const std::optional<size_t>> heard, size_t write) {
+    for (size_t i = 0; order_ != "key" && i < write; ++i) {
+      if (!requests_[i].has_publish_command()) continue;
+      expect(std::ranges::count(heard, std::optional(i)) > 0, "no write shows before an earlier PUBLISH",
+             pair(i, write));
+    }
+  }
+
+  // Of the shards' current leaders.
+  std::map<ShardId, consensus::Term> terms() const {
+    std::map<ShardId, consensus::Term> terms;
+    for (const SimulatedNode& node : actor_.cluster().nodes()) {
+      if (!node.process) continue;
+      for (const Shard* const shard : node.process->shards()) {
+        if (shard->clustered() && shard->replica().leads()) terms[shard->id()] = shard->replica().raft().term();
       }
     }
+    return terms;
   }
 
   // The request's own write counts too.
@@ -366,6 +389,7 @@ class MixedPipeline {
   Random& random_ = actor_.random();
   const std::string order_;
   const bool notifies_ = actor_.cluster().options().settings.notify_events != 0;
+  const std::map<ShardId, consensus::Term> first_terms_ = terms();
   const std::string prefix_ = actor_.name("mixed") + ':';
   const std::string channel_ = prefix_ + "news";
   Actor::Client& writer_ = connect();
