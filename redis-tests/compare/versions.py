@@ -76,7 +76,7 @@ def in_older_words(server: Server, value: Any) -> Any:
 def with_number_format(reply: Reply, number_format: bytes) -> Reply:
     if isinstance(reply.value, list):
         return Reply(reply.kind, [with_number_format(item, number_format) for item in reply.value])
-    if isinstance(reply.value, bytes) and re.fullmatch(rb"-?(\d+[.e][\de+-]+|\d{17,})", reply.value):
+    if isinstance(reply.value, bytes) and re.fullmatch(rb"-?(\d+\.\d+|\d+(\.\d+)?e[+-]\d+|\d{17,})", reply.value):
         return Reply(reply.kind, number_format % float(reply.value))
     return reply
 

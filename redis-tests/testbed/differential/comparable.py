@@ -7,7 +7,7 @@ docs/reference/compatibility.md lists. They are still drawn where replies are no
 from typing import Mapping
 
 from compare.normalise import equal, pairs, stream_7_0
-from compare.versions import shared_with_7_0
+from compare.versions import shared_with_7_0, with_number_format
 from testbed.differential.sequences import MEASURED
 from testbed.differential.stream_generator import same_reply
 from testbed.differential.table_generator import DATA_GROUPS, Command, Words
@@ -97,6 +97,8 @@ def same(words: Words, got: Reply, expected: Reply, is_from_redis: bool) -> bool
     if is_from_redis:
         got, expected = shared_with_7_0(words, got), shared_with_7_0(words, expected)
     name = str(words[0])
+    if is_from_redis and name.startswith("GEO"):  # a script turns the coordinates of RESP3 into ordinary doubles
+        got, expected = with_number_format(got, b"%.17g"), with_number_format(expected, b"%.17g")
     if got.is_error or expected.is_error:
         # If several keys of JSON.MSET fail, the order of their shards decides which error is reported.
         may_differ = name in ("JSON.MSET", "JSON.DEBUG")
