@@ -1,4 +1,4 @@
-// What each error reply means: its cause, whether the command took effect, and which clients retry it. Replies travel
+// What each error reply means: its cause, whether the command took effect, and whether clients retry it. Replies travel
 // between workers and nodes as RESP, so they are classified by their text. A test compares the table with
 // docs/reference/errors.md.
 #pragma once
@@ -17,14 +17,6 @@ inline constexpr std::string_view kExecAbortPrefix = "EXECABORT Transaction disc
 inline constexpr std::string_view kUncertainPipelinePrefix =
     "UNCERTAIN a later write of this pipeline may take effect, although this command failed: ";
 
-// How much a connection assumes that its client retries by itself. Each value includes the previous one.
-enum class RetryGuard : uint8_t {
-  kNone,
-  kUnavailable,  // errors that a shard answers later
-  kRefusals,     // also errors that are answered at once, and partly applied commands
-  kAll,
-};
-
 struct ErrorClass {
   enum class Cause : uint8_t {
     kRequest,      // the command or its data: a repetition fails in the same way
@@ -36,6 +28,7 @@ struct ErrorClass {
     kShardDown,    // the shard has no leader, or no reachable replica
     kInterrupted,  // by a change of leader or a lock: an immediate repetition may succeed
   };
+  enum class Retry : uint8_t { kNever, kByLibraries };  // whether client libraries repeat the request by themselves
   enum class Effect : uint8_t { kNone, kApplied, kUnknown };
   // Names the errors that some code treats differently from others with the same cause.
   enum class Reason : uint8_t {
@@ -52,12 +45,12 @@ struct ErrorClass {
   std::string_view first_words;  // the code, and more if the code has several meanings
   int http_status = 503;         // proxies and clients retry a 503, so it is only for errors without an effect
   Cause cause = Cause::kRequest;
-  RetryGuard retried_from = RetryGuard::kNone;  // kNone: no client retries the error by itself
+  Retry retry = Retry::kNever;
   Effect effect = Effect::kNone;
   Reason reason = Reason::kOther;
   std::string_view marker = {};  // further text that the error must contain
 
-  bool is_retried() const { return retried_from != RetryGuard::kNone; }
+  bool is_retried() const { return retry == Retry::kByLibraries; }
   bool is_temporary_refusal() const { return cause != Cause::kRequest && effect == Effect::kNone; }
   bool is_unavailability() const { return cause >= Cause::kReplicas; }
   bool is_lack_of_capacity() const { return reason == Reason::kOverload || reason == Reason::kFullDisk; }
