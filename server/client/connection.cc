@@ -422,8 +422,10 @@ bool Connection::waits_for_rest_of_pipeline() {
   constexpr int64_t kWaitMs = 100;
   if (pipeline_timer_.is_pending()) return true;
   if (!input_.empty() && takes_commands()) return true;  // the rest of a request
-  if (request_bytes_ < kPacketBytes) return false;
-  pipeline_timer_.start(kWaitMs, [this] {
+  const int64_t silent_ms = host_.turn().monotonic_now_ms() - session.last_interaction_ms;
+  const int64_t left_ms = has_unread_input_ ? kWaitMs : kWaitMs - silent_ms;
+  if (request_bytes_ < kPacketBytes || left_ms <= 0) return false;
+  pipeline_timer_.start(left_ms, [this] {
     request_bytes_ = 0;
     host_.clients().resume_later(*this);
   });
