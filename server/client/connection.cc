@@ -155,7 +155,7 @@ bool Connection::received(ssize_t result) {
     } else {
       close_for_tls(error == EPROTO ? channel_.failure("cannot receive") : channel_.unfinished());
     }
-    if (outstanding() > 0) host_.executor().client_departed(session.id);
+    if (outstanding() > 0) host_.executor().departed_clients().note_departure(session.id);
   } else {
     end_of_input();
   }
@@ -169,7 +169,7 @@ void Connection::end_of_input() {
   resume();
   give_up_waiting();
   // At once, before the commands that other clients have sent since.
-  if (outstanding() > 0) host_.executor().client_departed(session.id);
+  if (outstanding() > 0) host_.executor().departed_clients().note_departure(session.id);
 }
 
 // A client may close without reading. Its commands that wait behind earlier ones must still run.
@@ -198,7 +198,7 @@ void Connection::give_up_waiting() {
 void Connection::announce_departure() {
   if (outstanding() == 0) return;
   host_.spanning_waits().unblock(session.id, Unblock::kAbandoned);
-  host_.post_to_executors([client = session.id](Executor& each) { each.client_departed(client); });
+  host_.post_to_executors([client = session.id](Executor& each) { each.departed_clients().note_departure(client); });
 }
 
 void Connection::block(std::unique_ptr<BlockedCommand> command) {
@@ -228,8 +228,8 @@ void Connection::abandon() {
   has_hung_up_ = true;
   if (outstanding() > 0) {
     pipeline.refuse_queued(encode_error(kAbandonedError));
-    host_.executor().abandon_client(session.id);
-    host_.post_to_executors([client = session.id](Executor& each) { each.abandon_client(client); });
+    host_.executor().departed_clients().abandon(session.id);
+    host_.post_to_executors([client = session.id](Executor& each) { each.departed_clients().abandon(client); });
   }
   give_up_waiting();
 }

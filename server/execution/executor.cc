@@ -223,7 +223,7 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     write_unblocked(task.blocking->unblock, task.protocol, out);
     return TaskOutcome::kDone;
   }
-  if ((task.client_departed && leaves_with_client(task)) ||
+  if (departed_.leaves_with_client(task) ||
       (timeouts_.has_failures(task.reply_to.client) && timeouts_.is_dropped(task))) [[unlikely]]
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.remote && forwarder_.has_broken_chain(task)) return TaskOutcome::kForward;
@@ -319,7 +319,7 @@ void Executor::reroute(std::unique_ptr<Task> task) {
   }
   if (task.remote && !task.remote->batched && !fits_in_memory(task)) [[unlikely]]
     return refuse_task(task, out, host_.turn.settings().request_limit.error(request_size(task)));
-  if (task.client_departed && has_left_while_waiting(task)) [[unlikely]] {
+  if (departed_.has_left_while_waiting(task)) [[unlikely]] {
     write_unblocked(Unblock::kAbandoned, task.protocol, out);
     return TaskOutcome::kDone;
   }

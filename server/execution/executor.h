@@ -15,6 +15,7 @@
 #include "server/execution/admission.h"
 #include "server/execution/batch.h"
 #include "server/execution/blocking_queue.h"
+#include "server/execution/departed_clients.h"
 #include "server/execution/follower_reads.h"
 #include "server/execution/lost_calls.h"
 #include "server/execution/parked_writes.h"
@@ -53,6 +54,7 @@ class Executor {
   FollowerReads& follower_reads() { return follower_reads_; }
   TransactionManager& transactions() { return *transactions_; }
   ReplyWindow& reply_window() { return replies_.window(); }
+  DepartedClients& departed_clients() { return departed_; }
   ReplyTurns& reply_turns() { return replies_.turns(); }
   const ReceiptWriter& receipts() const { return receipts_; }
   // Keyspace notifications of these classes (event.h) are published; 0: none.
@@ -113,11 +115,6 @@ class Executor {
   // The two halves of submit(), for callers that handle kDone themselves.
   CommandResult try_now(Task& task, resp::OutputBuffer& out);
   void proceed(std::unique_ptr<Task> task, CommandResult&& result, std::string_view reply);
-  // A local client has closed its connection, at least for sending. Its blocking command ends, and its commands no
-  // longer wait for a leader: the client may have timed out and sent them again. Not to be called from a ReplySink.
-  void client_departed(uint64_t client);
-  // The same for a client that DepartureWatch has found: its queued commands fail, unless they have begun.
-  void abandon_client(uint64_t client);
   // The client's tasks that wait for a leader or a replica fail now, unless they have a longer timeout.
   void stop_waiting_for_replicas(uint64_t client, int64_t timeout_ms);
   // Large replies wait for the request at this place, so it gets its turn now, here or at the node that runs it.
@@ -228,8 +225,6 @@ class Executor {
   std::optional<cluster::TransferReport> report_on_transfer();
   std::optional<TaskOutcome> admit(Task& task, Shard& shard, resp::OutputBuffer& out);
   bool fits_in_memory(const Task& task);
-  bool leaves_with_client(const Task& task) const;
-  bool has_left_while_waiting(const Task& task);
   std::optional<TaskOutcome> await_credit(Task& task, resp::OutputBuffer& out);
   TaskOutcome await_lock(Task& task, std::unique_ptr<LockOwner> reservations, resp::OutputBuffer& out);
   bool lets_waiters_pass(Task& task, Shard& shard);
@@ -263,6 +258,7 @@ class Executor {
   ReceiptWriter receipts_{host_, pending_, replies_};
   TaskRunner runner_;
   BlockingQueue blocking_;
+  DepartedClients departed_{shards_, grouper_, queues_, timeouts_, replies_, forwarder_, admission_, blocking_};
   const std::unique_ptr<TransactionManager> transactions_;
   LostCalls lost_calls_{host_, shards_, timeouts_, pending_, blocked_, receipts_, *transactions_};
   const std::unique_ptr<TransferReporter> transfer_reporter_;

@@ -234,7 +234,7 @@ struct Task : RequestOrigin {
   bool pinned = false;           // it was meant for one node, and fails instead of running anywhere else
   bool forwarded = false;        // it was sent to another node before
   bool client_departed = false;  // the connection has closed, at least for sending
-  bool is_abandoned = false;     // see Executor::abandon_client()
+  bool is_abandoned = false;     // see DepartedClients::abandon()
 
   LazyPart<BlockingPart> blocking;
   LazyPart<SpanningPart> spanning;
