@@ -72,7 +72,7 @@ Outcome transfer(Call& call) {
   return Outcome::kLater;
 }
 
-constexpr std::initializer_list<std::string_view> kHelp = {
+const std::initializer_list<std::string_view> kHelp = {
     "ACTIVITY",
     "    Transactions, backups, imports and lag on all nodes.",
     "BIGKEYS <cursor> [COUNT <count>]",
