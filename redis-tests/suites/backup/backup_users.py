@@ -38,7 +38,8 @@ def test_a_rebuilt_cluster_admits_its_applications(context):
         assert all(map(is_encrypted, files(place, "*.users")))
         assert "users" not in restore(context, place, target["n1"], *key) and list(users(target["n1"])) == ["default"]
         target["n3"].kill()
-        text = output(context, "restore", "--from", place, "--to", address(target["n2"]), "--replace", "--users", *key)
+        text = output(context, "restore", "--from", place, "--to", address(target["n2"]), "--replace", "--users",
+                      "--allow-eviction", *key)
         assert "Created: \\x1b[2J\\xff\"', shop\n" in text and users(target["n1"]) == expected, text
         client = target["n1"].connect()
         assert client.call("AUTH", "shop", "two").value == b"OK" and client.call("GET", "cart:1").value == b"v"

@@ -138,6 +138,14 @@ def add_deadlines(node, database, key, fields):
             fields[field] = fields[field], at_ms
 
 
+def drop_seen_times(stream):
+    """The time of a poll that got nothing is only in the leader's memory."""
+    for group in stream[b"groups"]:
+        for consumer in group[group.index(b"consumers") + 1]:
+            at = consumer.index(b"seen-time")
+            del consumer[at:at + 2]
+
+
 def dump(node):
     """(database, key) -> type, expiry time and content."""
     found = {}
@@ -151,6 +159,8 @@ def dump(node):
                 value = dict(zip(value[::2], value[1::2]))
             if kind == b"hash":
                 add_deadlines(node, database, key, value)
+            if kind == b"stream":
+                drop_seen_times(value)
             found[database, key] = kind, expiry, sorted(value) if kind == b"set" else value
     return found
 
