@@ -228,9 +228,9 @@ CommandResult Executor::attempt(Task& task, resp::OutputBuffer& out) {
     return refuse_task(task, out, "CLUSTERDOWN the client closed its connection while the shard was unavailable");
   if (task.remote && forwarder_.has_broken_chain(task)) return TaskOutcome::kForward;
   if (task.pinned) return refuse_task(task, out, "CLUSTERDOWN the replica is unreachable or still catching up");
-  // A write may set a TTL or replace a key that seems expired, and a STRONG read may remove one. Like the rest of a
-  // node's start, this wait counts towards no timeout.
-  if (wall_clock_is_unchecked && (task.level() == Level::kStrong ? shards_.leads(task.shard) : task.writes())) {
+  // By a wrong clock, live keys may seem expired. A follower's STRONG commands use the leader's time. Like the rest of
+  // a node's start, this wait counts towards no timeout.
+  if (wall_clock_is_unchecked && (task.level() != Level::kStrong || shards_.leads(task.shard))) {
     timeouts_.note_progress(task, host_.turn.monotonic_now_ms());
     return TaskOutcome::kWait;
   }

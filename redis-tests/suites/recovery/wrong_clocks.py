@@ -52,6 +52,7 @@ def test_a_node_that_reboots_with_a_wrong_clock_changes_no_data(context):
     for hours, key in zip((8, -8), SESSIONS):
         wrong.environment = skewed_clock(context, hours * HOUR_MS)
         wrong.restart()
+        assert cluster.insist(wrong, *local("EXISTS", *SESSIONS)).value == len(SESSIONS), hours
         assert cluster.insist(wrong, *local("HSET", key, "cart", 1)).value == 1
         cluster.insist(wrong, *local("SET", "new", hours, "EX", HOUR_S))
         cluster.wait_converged()
