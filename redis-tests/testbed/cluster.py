@@ -26,7 +26,7 @@ KEYS_PER_READ = 500
 SECRET = "secret open-sesame"
 
 # What an error says about the command: docs/reference/errors.md.
-NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "OVERLOADED", "STALE")
+NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "NOREPLICAS", "OVERLOADED", "STALE")
 MAYBE_APPLIED = ("UNCERTAIN",)
 APPLIED, REFUSED, UNKNOWN = "applied", "refused", "unknown"
 

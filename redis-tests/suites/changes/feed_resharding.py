@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import pathlib
-import socket
 import subprocess
 import tempfile
 
@@ -473,26 +472,3 @@ def test_a_merge_overtakes_the_stalled_first_copy_of_a_standby(context):
         catch_up(tool, source, standby)
         assert "copying it again" in tool.log()
     assert_same(dump(standby), dump(source))
-
-
-def test_an_export_goes_on_through_splits_and_merges(context):
-    context.require_capstan()
-    source, target = context.server({"shards": 2}), context.server()
-    run_all(source, [("SET", "key:%d" % n, context.random.randbytes(4000)) for n in range(4000)])
-    with socket.socket() as reader, tempfile.TemporaryDirectory() as folder:
-        reader.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 1 << 16)
-        reader.settimeout(PATIENCE_S)
-        reader.connect((source.host, source.port))
-        reader.sendall(b"REPLCONF rdb-only 1\r\nSYNC\r\n")
-        stream = reader.makefile("rb")
-        assert stream.readline() == b"+OK\r\n"
-        end_mark, content = stream.readline()[len("$EOF:"):-2], bytearray()
-        reshard([source], lambda: content.extend(stream.read(2_000_000)))
-        while not content.endswith(end_mark):
-            part = stream.read1()
-            assert part, "the export has failed"
-            content += part
-        path = pathlib.Path(folder, "dump.rdb")
-        path.write_bytes(content[:-len(end_mark)])
-        assert succeed(context, "-p", target.port, "import", path)["keys"] == 4000
-    assert_same(dump(target), dump(source))

@@ -102,9 +102,9 @@ class RegisterLoad(Load):
             reply = client.call("CONSISTENCY", *level, "TIMEOUT", 500, *register.command(action, operand))
             error = error_word(reply)
         finally:
-            if error not in ("NOREPLICAS", *NOT_APPLIED):
+            if error not in NOT_APPLIED:
                 register.record(action, operand, begin, reply if is_strong and not error else None)
-        assert error in ("", "UNCERTAIN", "NOREPLICAS", *NOT_APPLIED), show(reply)
+        assert error in ("", "UNCERTAIN", *NOT_APPLIED), show(reply)
         with self.lock:
             self.acknowledged[level[0]] += not error
         if action == ADD and not error:

@@ -6,13 +6,14 @@ import pathlib
 import socket
 import subprocess
 
-from testbed.backup.backup_tools import address, attempt, run_all, succeed
+from testbed.backup.backup_tools import address, assert_same, attempt, dump, repeatedly, run_all, succeed
 from testbed.cluster import DEADLINE_S, local
 from testbed.harness import wait_for
 from testbed.load import Load
 from testbed.machines.small_nodes import MIB, SmallNodes
 from testbed.marks import quick
 from testbed.migration.import_tools import run_import
+from testbed.nodes.resharding import merge, split
 
 IO_THREADS = 2
 ACCOUNTS = [f"account:{number}" for number in range(40)]
@@ -59,6 +60,14 @@ def test_transactions_across_shards_stay_whole(context):
     assert target.call("KEYS", "token:*").plain() == [b"token:" + target.call("GET", "transfers").value]
     assert target.call("DBSIZE").value == len(FILLER) + len(ACCOUNTS) + 2
     assert cli.returncode != 0 and "capstan-admin export" in cli.stderr, cli
+
+
+def test_an_export_goes_on_through_splits_and_merges(context):
+    source, target = context.server({"shards": 2}), context.server()
+    run_all(source, [("SET", f"key:{number}", context.random.randbytes(4000)) for number in range(4000)])
+    with repeatedly(context, lambda _: merge(source, 0, split(source, 0))):
+        export_into(context, source, target)
+    assert_same(dump(target), dump(source))
 
 
 def test_a_cluster_exports_every_type_and_the_resolved_siblings(context):

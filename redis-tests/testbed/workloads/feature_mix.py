@@ -25,7 +25,7 @@ def fate(reply: Reply | None) -> str:
         return UNKNOWN
     if reply.is_error and b"the write is kept" in reply.value:
         return APPLIED
-    return REFUSED if error_word(reply) in ("OOM", "NOREPLICAS") else str(outcome(reply))
+    return REFUSED if error_word(reply) == "OOM" else str(outcome(reply))
 
 
 class Workload:

@@ -4,7 +4,7 @@ import itertools
 import random
 
 from testbed.checkers import linearizability
-from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, Cluster, error_word, outcome, strong, wait_until_right
+from testbed.cluster import APPLIED, DEADLINE_S, MOVE_DEADLINE_S, Cluster, outcome, strong, wait_until_right
 from testbed.load import Load
 from testbed.resp import Closed, Connection
 
@@ -34,7 +34,7 @@ class MixedLoad(Load):
         key = f"{level}:{next(self.numbers)}"
         reply = connection.call("CONSISTENCY", level, "TIMEOUT", 500, "INCR", key)
         is_kept = reply.is_error and b"the write is kept" in reply.value
-        if is_kept or (error_word(reply) != "NOREPLICAS" and outcome(reply) == APPLIED):
+        if is_kept or outcome(reply) == APPLIED:
             self.acknowledged[level].append(key)
 
     def _use_register(self, connection: Connection, client: int, choose: random.Random) -> None:

@@ -16,7 +16,7 @@ from testbed.load import Load
 from testbed.resp import Closed, Connection, Reply, encode
 
 LEVELS = ("STRONG", "EVENTUAL", "LOCAL")
-RETRYABLE = (*NOT_APPLIED, *MAYBE_APPLIED, "NOREPLICAS", "LOADING")
+RETRYABLE = (*NOT_APPLIED, *MAYBE_APPLIED, "LOADING")
 READS = ("GET", "HGET", "ZSCORE", "LRANGE", "XRANGE")  # sent without an ID
 KEYS = 200  # of each permanent kind
 TTL_S = 20
