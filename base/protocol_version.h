@@ -92,6 +92,7 @@ enum class Capability : ProtocolVersion {
   kOptionalReads = 9,    // a forwarded write says that it may go on without its read quorum
   kSentinelUsers = 9,    // nodes tell each other whether a client's host uses their sentinel port
   kClockChecks = 9,      // nodes compare their system clocks
+  kUserIds = 9,          // the names of STRONG ID belong to a user
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -59,6 +59,8 @@ std::string check_request_id(const Session& session, const CommandSpec& spec, Re
     id.bind_token(session.user->name(), session.host.settings().once_ttl_ms);
   } else if (is_queued) {
     return "ERR in MULTI, ID belongs to EXEC";
+  } else if (supports(session.host.turn().protocol_version(), Capability::kUserIds)) {
+    id.bind_name(session.user->name());
   }
   const std::optional<Consistency>& named = session.queue_named_level;
   if (named && named->id && named->id->client != id.client) return "ERR the transaction already has another token";

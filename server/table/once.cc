@@ -7,6 +7,8 @@ namespace capstan {
 namespace {
 
 constexpr uint8_t kVersion = 1;
+// It begins as a token of the empty user name, which no user has. The rest keeps it apart from binary shared names.
+constexpr std::string_view kUserIdPrefix("\0\0\xffID:", 6);
 
 }  // namespace
 
@@ -16,6 +18,23 @@ void RequestId::bind_token(std::string_view user, uint32_t its_ttl_ms) {
   Encoder(name).bytes(user);
   client.insert(0, name);
   ttl_ms = its_ttl_ms;
+}
+
+void RequestId::bind_name(std::string_view user) {
+  std::string name(kUserIdPrefix);
+  Encoder(name).bytes(user);
+  client.insert(0, name);
+}
+
+bool RequestId::is_shared() const { return !is_token() && !client.starts_with(kUserIdPrefix); }
+
+std::string_view RequestId::shared_name() const {
+  if (!client.starts_with(kUserIdPrefix)) return {};
+  Decoder in(std::string_view(client).substr(kUserIdPrefix.size()));
+  in.bytes();  // the user
+  const std::string_view name = in.rest();
+  // A client must not reach another user's entry by its stored name.
+  return name.starts_with(kUserIdPrefix) ? std::string_view() : name;
 }
 
 std::string RequestId::encode_claim(uint64_t hash) const {

@@ -5,6 +5,9 @@
 // Of a client a shard remembers the latest serial number. Its numbers rise, and it sends the next one to a shard when
 // the one before is answered, or given up for good: an older one is refused.
 //
+// A client's name belongs to its ACL user. Before Capability::kUserIds it was stored without the user. Such a shared
+// entry counts for each user who has no own entry of that name in the shard.
+//
 // CONSISTENCY STRONG ONCE <token> is an ID whose client is the user and the token. It has a fixed serial, and a TTL.
 //
 // Pure; any thread.
@@ -34,6 +37,12 @@ struct RequestId {
   std::string option() const { return is_token() ? "ONCE" : "ID"; }
   // Turns a token, as the client wrote it, into the name under which it is stored.
   void bind_token(std::string_view user, uint32_t its_ttl_ms);
+  // The same for the client's name of an ID.
+  void bind_name(std::string_view user);
+  // Whether this is an ID without a user, as nodes send it before Capability::kUserIds.
+  bool is_shared() const;
+  // The name of the shared entry that stands in for the user's own. It is empty if there can be none.
+  std::string_view shared_name() const;
   // The argument of kClaimId.
   std::string encode_claim(uint64_t hash) const;
   bool operator==(const RequestId&) const = default;

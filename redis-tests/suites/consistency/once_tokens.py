@@ -130,7 +130,7 @@ def test_ids_are_counted_and_old_ones_deleted(context):
     commands = [("CONSISTENCY", "STRONG", "ID", f"{i:036}", 1, "INCR", "n") for i in range(15_000)]
     replies(server, commands)
     assert statistic(server, "request_ids") == api.metric("request_ids") == len(commands)
-    assert 50 < statistic(server, "request_id_bytes") / len(commands) < 70
+    assert 65 < statistic(server, "request_id_bytes") / len(commands) < 85
     server.call("SAVE")
     assert server.call("CAPSTAN", "FORGETIDS", 3600).value == 0 and server.call("CAPSTAN", "FORGETIDS", -1).is_error
     assert sum(iter(lambda: server.call("CAPSTAN", "FORGETIDS", 0).value, 0)) == len(commands)

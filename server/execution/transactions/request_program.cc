@@ -108,7 +108,8 @@ bool RequestProgram::run_alone(SpanningRequest& request) {
 // The lock on the ID keeps a second copy of the request waiting until this one has ended.
 std::optional<bool> RequestProgram::is_new(SpanningRequest& request, const RequestIdentity& identity) {
   using Kind = RememberedReplies::Recall::Kind;
-  const std::string_view words[] = {kLockKeys.name, identity.id->client};
+  std::vector<std::string_view> words = {kLockKeys.name, identity.id->client};
+  if (!identity.id->shared_name().empty()) words.push_back(identity.id->shared_name());
   host_.add(home_.id(), {.spec = &kLockKeys, .database = kSessionDatabase, .arguments = OwnedArguments(words)});
   const std::vector<Coordinator::Ticket> claims = claim_id(request, identity);
   host_.deny_oom(false);

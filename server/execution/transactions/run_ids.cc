@@ -28,7 +28,11 @@ void add_id_call(CommandPlanner& planner, ShardId shard, const Task& task, const
 void claim_ids(const Task& task, CommandPlanner& planner) {
   const Router& router = planner.router();
   for (const Run::Identity& request : task.as<Run>()->identities) {
-    std::set<ShardId> shards{home_of(commands_of(task, request), router)};
+    const ShardId home = home_of(commands_of(task, request), router);
+    // A copy of the request from before the upgrade may still hold the shared name.
+    if (const std::string_view lock[] = {kLockKeys.name, request.id.shared_name()}; !lock[1].empty())
+      planner.rounds().add(home, {&kLockKeys, kSessionDatabase, task.protocol, false, OwnedArguments(lock)});
+    std::set<ShardId> shards{home};
     for (const TransactionCommand& command : commands_of(task, request)) {
       const Router::Words words = command.arguments.words();
       if (command.spec->scope != Scope::kConnection)

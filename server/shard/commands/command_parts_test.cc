@@ -11,6 +11,12 @@ BOOST_AUTO_TEST_SUITE(command_parts_test)
 
 namespace {
 
+RequestId id_of(std::string_view user, uint64_t serial, std::string name = "client") {
+  RequestId id{std::move(name), serial};
+  id.bind_name(user);
+  return id;
+}
+
 constexpr int64_t kNow = TestCall::kNow;
 
 struct Started {
@@ -94,7 +100,7 @@ BOOST_FIXTURE_TEST_CASE(runner_at_once_reads_cold_rows_after_the_import_check_to
   shard.run({"rdb.import", "start", "7", "loading", "1000", "alone", "online", "source", ""});
   flush();
   SingleNodeParts restarted(disk);
-  const RequestId id{"client", 1};
+  const RequestId id = id_of("app", 1);
   TestCall get({"get", "a"});
   get.call.once = &id;
   BOOST_TEST((CommandRunner(restarted.parts).run_at_once(get.call, Level::kStrong).outcome == TaskOutcome::kDone));
@@ -155,13 +161,34 @@ BOOST_FIXTURE_TEST_CASE(read_accounting_reports_misses_of_reads_only, Started) {
 }
 
 BOOST_FIXTURE_TEST_CASE(remembered_replies_answer_a_repetition_and_refuse_other_requests, Started) {
-  const RequestId first{"client", 1}, second{"client", 2};
+  const RequestId first = id_of("app", 1), second = id_of("app", 2);
   BOOST_TEST(shard.run({"incr", "a"}, &first) == ":1\r\n");
   BOOST_TEST(shard.run({"incr", "a"}, &first) == ":1\r\n");
   BOOST_TEST(shard.run({"incr", "b"}, &first) == "-ERR ID: the command of this serial was another one\r\n");
   BOOST_TEST(shard.run({"incr", "a"}, &second) == ":2\r\n");
   BOOST_TEST(shard.run({"incr", "a"}, &first).starts_with("-ERR ID: serial 1 is older"));
   BOOST_TEST(shard.state.stats.records == 2u);
+}
+
+BOOST_FIXTURE_TEST_CASE(remembered_replies_belong_to_a_user, Started) {
+  const RequestId mine = id_of("app", 7), yours = id_of("other", 7), forged = id_of("third", 7, mine.client);
+  BOOST_TEST(shard.run({"incr", "a"}, &mine) == ":1\r\n");
+  BOOST_TEST(shard.run({"incr", "a"}, &yours) == ":2\r\n");
+  BOOST_TEST(shard.run({"incr", "a"}, &forged) == ":3\r\n");
+  BOOST_TEST(shard.run({"incr", "a"}, &mine) == ":1\r\n");
+}
+
+BOOST_FIXTURE_TEST_CASE(remembered_replies_without_a_user_still_match_after_the_upgrade, Started) {
+  const RequestId shared{"client", 7}, late{"client", 8};
+  const RequestId older = id_of("app", 6), same = id_of("app", 7), next = id_of("app", 8);
+  parts.records.evaluation().set_protocol_version(first_version(Capability::kUserIds) - 1);
+  BOOST_TEST(shard.run({"incr", "a"}, &shared) == ":1\r\n");
+  parts.records.evaluation().set_protocol_version(first_version(Capability::kUserIds));
+  for (const RequestId* const id : {&shared, &same}) BOOST_TEST(shard.run({"incr", "a"}, id) == ":1\r\n");
+  BOOST_TEST(shard.run({"incr", "a"}, &older).starts_with("-ERR ID: serial 6 is older"));
+  BOOST_TEST(shard.run({"incr", "a"}, &next) == ":2\r\n");
+  BOOST_TEST(shard.run({"incr", "a"}, &late).starts_with("-TRYAGAIN"), "a copy from a node that lags does not run");
+  BOOST_TEST(shard.run({"incr", "a"}, &next) == ":2\r\n");
 }
 
 BOOST_FIXTURE_TEST_CASE(remembered_replies_merge_to_the_highest_serial_and_prefer_a_reply_to_a_claim, Started) {
@@ -184,7 +211,7 @@ BOOST_FIXTURE_TEST_CASE(remembered_replies_merge_to_the_highest_serial_and_prefe
 
 BOOST_FIXTURE_TEST_CASE(checks_are_inactive_in_normal_operation, Started) {
   TestCall set({"set", "a", "1"});
-  const RequestId id{"client", 1};
+  const RequestId id = id_of("app", 1);
   CheckedRequest request{set.call.spec->flags, Level::kStrong, true, &set.call};
   BOOST_TEST(!parts.checks.any_active<~0u>(request));
   request.identity.id = &id;
@@ -215,7 +242,7 @@ BOOST_FIXTURE_TEST_CASE(checks_refuse_single_and_nested_commands_during_an_impor
 }
 
 BOOST_FIXTURE_TEST_CASE(checks_answer_a_repetition_before_they_look_at_memory, Started) {
-  const RequestId before{"client", 1}, after{"client", 2};
+  const RequestId before = id_of("app", 1), after = id_of("app", 2);
   shard.run({"incr", "a"}, &before);
   exhaust_memory();
   BOOST_TEST(objection(kAtCommand, {"incr", "a"}, &before) == "repeat :1\r\n");

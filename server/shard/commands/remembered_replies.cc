@@ -27,9 +27,20 @@ bool has_refusal(const Remembered& result) {
   return begins_refusal(0) || std::ranges::any_of(result.reply_ends, begins_refusal);
 }
 
-RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& request) try {
-  const StringRead stored = evaluation_.strings().get(KeyRef(kSessionDatabase, request.id->client));
-  evaluation_.lookups().take();  // this is not a user's key
+RememberedReplies::Recall RememberedReplies::recall(const RequestIdentity& request) {
+  Recall found = look_up(request);
+  // Another node may already have sent a copy of the request with its user, and this one would not find that entry.
+  if (found.kind == Recall::Kind::kNew && request.id->is_shared() &&
+      supports(evaluation_.protocol_version(), Capability::kUserIds))
+    return {Recall::Kind::kRefused, "TRYAGAIN the cluster's protocol version has changed; repeat the request"};
+  return found;
+}
+
+RememberedReplies::Recall RememberedReplies::look_up(const RequestIdentity& request) try {
+  StringRead stored = evaluation_.strings().get(KeyRef(kSessionDatabase, request.id->client));
+  if (const std::string_view shared = request.id->shared_name(); stored.lookup == Lookup::kMissing && !shared.empty())
+    stored = evaluation_.strings().get(KeyRef(kSessionDatabase, shared));
+  evaluation_.lookups().take();  // these are not a user's keys
   if (stored.lookup == Lookup::kMissing) return {Recall::Kind::kNew};
   if (stored.lookup == Lookup::kNotResident) return {Recall::Kind::kNotResident};
   std::optional<Remembered> last = Remembered::decode(stored.value);

@@ -57,6 +57,7 @@ class RememberedReplies {
   void merge(std::string_view client, std::string_view encoded);
 
  private:
+  Recall look_up(const RequestIdentity& request);
   void store(std::string_view client, const Remembered& reply);
 
   Evaluation& evaluation_;

@@ -108,9 +108,11 @@ std::optional<Objection> LockedKey::object(const Context& on, const CheckedReque
   const Call& call = *request.call;
   const bool strong = request.level == Level::kStrong;
   if (request.has(kChangeFeed)) return std::nullopt;
+  const auto is_locked = [&](std::string_view name) {
+    return !name.empty() && on.lock_gate.blocks(KeyRef(kSessionDatabase, name), strong, LockMode::kExclusive);
+  };
   const bool id_is_locked =
-      call.once != nullptr && request.can_wait &&
-      on.lock_gate.blocks(KeyRef(kSessionDatabase, call.once->client), strong, LockMode::kExclusive);
+      call.once != nullptr && request.can_wait && (is_locked(call.once->client) || is_locked(call.once->shared_name()));
   return retry_if(id_is_locked || on.lock_gate.blocks(*call.spec, call, strong), Outcome::kWait);
 }
 
