@@ -54,6 +54,25 @@ std::string describe_users(const Users& users) {
   return text;
 }
 
+std::vector<std::string> differing_users(const Users& a, const Users& b) {
+  std::vector<std::string> names;
+  for (const auto& [name, user] : a) {
+    const auto other = b.find(name);
+    if (other == b.end() || other->second->describe() != user->describe()) names.push_back(name);
+  }
+  for (const auto& [name, user] : b) {
+    if (!a.contains(name)) names.push_back(name);
+  }
+  return names;
+}
+
+void copy_users(std::span<const std::string> names, const Users& from, Users& to) {
+  for (const std::string& name : names) {
+    to.erase(name);
+    if (const auto found = from.find(name); found != from.end()) to.insert(*found);
+  }
+}
+
 Author::Author(const Users& users, std::string_view user_name) : name(user_name) {
   if (const auto found = users.find(name); found != users.end()) definition = found->second->describe();
 }

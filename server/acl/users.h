@@ -14,6 +14,11 @@ Result<UserSnapshot> parse_user(std::string_view name, Words rules, bool all_cha
 Result<Users> parse_users(std::string_view text, const std::string& source, bool all_channels, const Users& known = {});
 std::string describe_users(const Users& users);
 
+// The names that only one of the sets has, or that have other rules in each.
+std::vector<std::string> differing_users(const Users& a, const Users& b);
+// Makes the named users of `to` equal to those of `from`, and deletes those that `from` lacks.
+void copy_users(std::span<const std::string> names, const Users& from, Users& to);
+
 // The user who asks for a change, as the client's node knew it.
 struct Author {
   Author(const Users& users, std::string_view user_name);

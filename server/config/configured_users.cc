@@ -12,17 +12,15 @@
 namespace capstan {
 namespace {
 
-// The description of the users that the main file with this content, its includes and the environment define.
-Result<std::string> users_defined_by(const Settings& settings, std::string_view content) {
+// The users that the main file with this content, its includes and the environment define.
+Result<acl::Users> users_defined_by(const Settings& settings, std::string_view content) {
   Configuration reloaded;
   if (const Result<> read = reloaded.read_text(settings.config_file, content); !read) return read.error();
   if (const Result<> read = reloaded.read_arguments({}, environ); !read) return read.error();
   Settings stored;
   for (const Directive* const directive : {find_directive("user"), find_directive("acl-pubsub-default")})
     directive->store(stored, reloaded.values()[directive_number(*directive)]);
-  const Result<acl::Users> users = read_configured_users(stored);
-  if (!users) return users.error();
-  return acl::describe_users(*users);
+  return read_configured_users(stored);
 }
 
 }  // namespace
@@ -45,23 +43,23 @@ Result<acl::Users> read_configured_users(const Settings& settings) {
   return users;
 }
 
-Result<bool> rewrite_user_lines(const Settings& settings, const acl::Users& configured, const acl::Users& users) {
+Result<acl::Users> rewrite_user_lines(const Settings& settings, const acl::Users& configured, const acl::Users& users) {
   const Result<std::string> old = read_text_file(settings.config_file);
   if (!old) return old.error();
-  const Result<std::string> before = users_defined_by(settings, *old);
-  const std::string wanted = acl::describe_users(users);
-  const bool no_other_source = before && *before == acl::describe_users(configured);
-  if (before && *before == wanted) return no_other_source;
+  const Result<acl::Users> before = users_defined_by(settings, *old);
+  if (before && acl::differing_users(*before, users).empty()) return configured;
   std::string content;
   for (const std::string_view line : config_lines(*old)) {
     const Result<std::vector<std::string>> words = config_words(line);
     if (!words || words->empty() || !same_word(words->front(), "user")) content.append(line).append("\n");
   }
   for (const auto& [name, user] : users) content.append(join_words(acl::split_rules(user->describe()))).append("\n");
-  const Result<std::string> after = users_defined_by(settings, content);
+  Result<acl::Users> after = users_defined_by(settings, content);
   if (!after) return after.error();
   if (const Result<> replaced = replace_config_file(settings.config_file, content); !replaced) return replaced.error();
-  return no_other_source && *after == wanted;
+  // The flags cannot be read again, but they account for the configured users that the other sources did not define.
+  acl::copy_users(acl::differing_users(before ? *before : acl::Users(), configured), configured, *after);
+  return after;
 }
 
 }  // namespace capstan

@@ -1,6 +1,7 @@
 #include "server/node/user_store.h"
 
-#include "base/hash.h"
+#include <absl/strings/str_join.h>
+
 #include "server/acl/older_nodes.h"
 #include "server/client/access_control.h"
 #include "server/client/client_set.h"
@@ -22,10 +23,6 @@ constexpr const char* kUsersManifestName = "shards/users";
 // Half of what a cluster map may have.
 constexpr size_t kMaxUsersBytes = 256 << 10;
 
-std::string with_checksum_line(const std::string& text) {
-  return "# checksum " + std::to_string(hash64(text)) + '\n' + text;
-}
-
 Result<> as_reply(const Result<>& result) {
   return result ? result : Error{result.error().code, "ERR " + result.error().message};
 }
@@ -37,6 +34,7 @@ std::string UserStore::directory() const { return node_.settings()->directory + 
 // A change made through a node with a laxer configuration must not open the default user on the others.
 acl::Users UserStore::current() const {
   acl::Users users = stored_.value_or(configured_);
+  lines_.apply(users);
   if (const auto own = configured_.find(acl::kDefaultUser); own != configured_.end()) users.insert(*own);
   return users;
 }
@@ -47,12 +45,12 @@ Result<> UserStore::open() {
   Result<acl::Users> configured = read_configured_users(*node_.settings());
   if (!configured) return configured.error();
   configured_ = std::move(*configured);
+  lines_.open(directory(), configured_);
   const Result<std::optional<std::string>> file = read_file(directory(), kUsersFile);
   if (!file) return file.error();
   if (!*file) return {};
   const std::string path = directory() + '/' + kUsersFile;
-  const std::string text = (*file)->substr((*file)->find('\n') + 1);
-  if (with_checksum_line(text) == **file) return take_stored(text, path);
+  if (const std::optional<std::string> text = without_checksum_line(**file)) return take_stored(*text, path);
   return Error{ErrorCode::kCorrupt, path +
                                         " fails its checksum. To start with the users of the configuration, delete "
                                         "it and manifest/shards+users.required"};
@@ -63,10 +61,16 @@ void UserStore::start() {
   const SettingsSnapshot settings = node_.settings();
   const acl::Users users = current();
   for (unsigned i = 0; i < node_.workers(); ++i) node_.worker(i).host().access().adopt_users(users);
-  if (!configured_.empty() && acl::describe_users(configured_) != acl::describe_users(users))
+  if (!lines_.is_recorded() && !configured_.empty() && !acl::differing_users(configured_, users).empty())
     log_warning(
-        "the stored ACL users differ from those of the configuration, and take precedence (see "
-        "docs/reference/security.md#files-and-stored-users)");
+        "the stored ACL users differ from those of the configuration, and take precedence until their lines change "
+        "(see docs/reference/security.md#files-and-stored-users)");
+  if (lines_.changed().empty()) {
+    record_lines();
+  } else {
+    log_info("these ACL users have changed in the configuration: " + absl::StrJoin(lines_.changed(), ", "));
+    if (node_.peers() == nullptr) store_changed_lines();
+  }
   const std::string& password = settings->require_pass;
   if (!password.empty() && !acl::effective_default_user(users, password).has_password(password))
     log_warning("requirepass has no effect, because the ACL user `default` is not `nopass`");
@@ -83,6 +87,7 @@ Result<> UserStore::take_stored(const std::string& text, const std::string& sour
   if (!users) return users.error();
   stored_ = std::move(*users);
   stored_text_ = text;
+  if (started_ && !lines_.is_recorded()) record_lines();
   return {};
 }
 
@@ -112,6 +117,34 @@ void UserStore::publish(bool disconnect_all) {
   for (unsigned i = 0; i < node_.workers(); ++i) node_.worker(0).post(i, take);
 }
 
+// ---- changed lines
+
+// A node that has no users at all needs no file yet.
+void UserStore::record_lines() {
+  if (lines_.is_recorded() || stored_ || !configured_.empty()) lines_.record();
+}
+
+// An outdated map may lack users that the cluster has stored while this node was down.
+void UserStore::tick() {
+  if (!lines_.changed().empty() && !is_storing_lines_ && node_.peers()->membership().agent().has_latest_map())
+    store_changed_lines();
+}
+
+// Every change stores current(), which already follows the lines.
+void UserStore::store_changed_lines() {
+  acl::Users wanted = stored_.value_or(configured_);
+  lines_.apply(wanted);
+  if (!stored_ || acl::differing_users(wanted, *stored_).empty()) return lines_.record();
+  is_storing_lines_ = true;
+  const Edit nothing_more = [](acl::Users&) { return Result<>(); };
+  change(acl::Author({}, ""), nothing_more, [this](const Result<>& stored) {
+    is_storing_lines_ = false;
+    if (!stored && std::exchange(lines_error_, stored.error().message) != stored.error().message)
+      log_warning("the configuration's changed ACL users are in effect on this node, but not stored yet: " +
+                  lines_error_);
+  });
+}
+
 // ---- changes
 
 Result<std::string> UserStore::edited_text(const Edit& edit) const {
@@ -125,7 +158,7 @@ Result<std::string> UserStore::edited_text(const Edit& edit) const {
 Result<> UserStore::change_locally(const Edit& edit) {
   const Result<std::string> text = edited_text(edit);
   if (!text) return text.error();
-  if (*text == acl::describe_users(current())) return {};
+  if (lines_.changed().empty() && *text == acl::describe_users(current())) return {};
   if (Result<> written = replace_file(directory(), kUsersFile, with_checksum_line(*text)); !written) return written;
   node_.directory().record(kUsersManifestName);
   if (Result<> taken = take_stored(*text, kUsersFile); !taken) return taken;
@@ -135,6 +168,10 @@ Result<> UserStore::change_locally(const Edit& edit) {
 
 void UserStore::change(const acl::Author& author, const Edit& edit, const Done& done) {
   const auto finish = [this, done](const Result<>& result) {
+    if (result && !lines_.changed().empty()) {
+      lines_.record();
+      publish(false);  // the lines no longer hide later changes of their users
+    }
     node_.worker(0).on_every_worker([](Worker&) {}, [done, result](Worker&) { done(result); });
   };
   if (node_.peers() == nullptr) return finish(as_reply(change_locally(edit)));
@@ -180,28 +217,33 @@ Result<> UserStore::configuration_is_current() {
 void UserStore::load_acl_file(const acl::Author& author, const Done& done) {
   Result<acl::Users> loaded = read_configured_users(*node_.settings());
   if (!loaded) return done(as_reply(loaded.error()));
+  const acl::Users lines = *loaded;
   if (configured_.contains(acl::kDefaultUser))
     loaded->emplace(acl::kDefaultUser, std::make_shared<acl::User>(acl::User::superuser(acl::kDefaultUser)));
   const auto replace = [replacement = *loaded](acl::Users& users) {
     users = replacement;
     return Result<>();
   };
-  change(author, replace, [this, done, text = acl::describe_users(*loaded)](const Result<>& changed) {
+  change(author, replace, [this, done, lines, text = acl::describe_users(*loaded)](const Result<>& changed) {
+    if (changed) lines_.set_configured(lines);
     done(changed && text == stored_text_ ? as_reply(configuration_is_current()) : changed);
   });
 }
 
 Result<> UserStore::save_acl_file() {
   const Result<> saved = replace_config_file(node_.settings()->acl_file, acl::describe_users(current()));
+  if (saved) lines_.set_configured(current());
   return as_reply(saved ? configuration_is_current() : saved);
 }
 
 Result<> UserStore::rewrite_configuration() {
   const SettingsSnapshot settings = node_.settings();
   if (!settings->acl_file.empty()) return {};
-  const Result<bool> complete = rewrite_user_lines(*settings, configured_, current());
-  if (!complete) return complete.error();
-  return *complete ? configuration_is_current() : Result<>();
+  const Result<acl::Users> next = rewrite_user_lines(*settings, lines_.configured(), current());
+  if (!next) return next.error();
+  const bool is_complete = acl::differing_users(*next, current()).empty();
+  lines_.set_configured(*next);
+  return is_complete ? configuration_is_current() : Result<>();
 }
 
 }  // namespace capstan

@@ -3,12 +3,16 @@
 // The configuration supplies the users until a command changes one. From then on the whole set is stored: in the
 // cluster map, or on a single node in the file shards/users. Either is on the node's own disk, so authentication needs
 // no other node.
+//
+// A user whose lines have changed since the last start follows them again: at once on this node, and in the cluster as
+// soon as its map can change.
 #pragma once
 
 #include <functional>
 #include <optional>
 
 #include "server/acl/users.h"
+#include "server/node/user_lines.h"
 
 namespace capstan {
 
@@ -34,6 +38,8 @@ class UserStore {
   void start();
   // An error means that the map must not be adopted.
   Result<> adopt(const cluster::ClusterMap& map);
+  // Call it now and then in a cluster. It stores the users whose lines have changed.
+  void tick();
   // For a single node that becomes a cluster. Returns false if it has stored no users.
   bool copy_into(cluster::ClusterMap& map) const;
 
@@ -52,16 +58,21 @@ class UserStore {
   Result<std::string> edited_text(const Edit& edit) const;
   Result<> change_locally(const Edit& edit);
   Result<> take_stored(const std::string& text, const std::string& source);
+  void store_changed_lines();
+  void record_lines();
   Result<> configuration_is_current();
   void publish(bool disconnect_all);
   std::string directory() const;
 
   Node& node_;
   acl::Users configured_;
+  UserLines lines_;
   std::optional<acl::Users> stored_;
   std::string stored_text_;
   bool started_ = false;
   bool has_map_ = false;
+  bool is_storing_lines_ = false;
+  std::string lines_error_;  // the last one that was logged
 };
 
 }  // namespace capstan

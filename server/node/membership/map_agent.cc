@@ -84,6 +84,12 @@ Result<> MapAgent::offer(ClusterMap offered) {
   return {};
 }
 
+bool MapAgent::has_latest_map() {
+  if (leads_with_latest_map()) return true;
+  const Peer* const leader = reporting_peer(shards_.leader_of(0));
+  return leader != nullptr && leader->progress.epoch <= map_->epoch;
+}
+
 void MapAgent::adopt_newest() {
   // Changes requested before this node knew the cluster were not checked against its ACL users.
   if (!map_ && newest_->epoch > cluster::kFirstEpoch) {

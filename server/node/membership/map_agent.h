@@ -44,6 +44,8 @@ class MapAgent {
 
   // nullptr until the first one has been adopted.
   const cluster::MapSnapshot& map() const { return map_; }
+  // Whether this node has the map that the leader of shard 0 has reported last.
+  bool has_latest_map();
   // Adopts a committed map if it is newer. kInvalid: it is another cluster's.
   Result<> offer(cluster::ClusterMap offered);
   // Success means that the change has committed, and that the connected nodes have had time to adopt it.
