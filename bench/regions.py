@@ -44,7 +44,7 @@ class Layout:
 
 
 def two_sites() -> Layout:
-    """Reads the example file, without its addresses, directory and password."""
+    """Reads the example file, without its addresses, directory and secrets."""
     layout = Layout([], {("east", "west"): 60}, [])
     for line in (servers.ROOT / "conf/two-sites.conf").read_text().splitlines():
         name, _, value = line.partition(" ")
@@ -52,7 +52,7 @@ def two_sites() -> Layout:
             layout.zones.append(value.split()[-1])
         elif name == "cluster":
             layout.lines.append(value)
-        elif name not in ("", "#", "port", "redirect-port", "dir", "requirepass"):
+        elif name not in ("", "#", "port", "redirect-port", "dir", "requirepass-file", "cluster-secret-file"):
             layout.directives[name] = value
     return layout
 

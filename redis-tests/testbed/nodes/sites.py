@@ -68,16 +68,15 @@ class Layout:
         path = folder / "capstan.conf"
         node.config_file, node.lines, node.replicas = str(path), [], None
         node.directives.pop("stall-timeout", None)
+        password = (folder / "password").read_text().strip()
         if example:
-            path.write_text(self._with_addresses(example))
+            path.write_text(self._with_addresses(example).replace("/etc/capstan", str(folder)))
             node.port, node.lines = 7001, ["me " + node.name]
-            password = re.search(r'requirepass "(.*)"', example)[1]
             (self.folder / "cluster/admin/admin.conf").write_text(f"host {node.host}\nport 7001\npass {password}\n")
         else:
             path.write_text(re.sub(r"(?m)^logfile .*", "", path.read_text()).replace("/etc/capstan", str(folder)))
             node.directives["port"] = 0
             node.port, node.tls = 6379, ssl.create_default_context(cafile=folder / "ca.crt")
-            password = (folder / "password").read_text().strip()
         log_in(node, password)
 
     def _with_addresses(self, text):
