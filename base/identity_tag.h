@@ -27,4 +27,12 @@ constexpr Generation generation_of(uint64_t identity) {
   return tag == kEvictionTag ? Generation::kEviction : Generation::kUntagged;
 }
 
+// From release 0.9 on, disks have this tag in place of their generation's. A cluster whose founders all have it is of
+// the generation kMinReplicas, and its default is `command-scope cluster`. Logs never have it, so nodes of 0.8 know
+// the generation of every log in their cluster.
+inline constexpr uint64_t kClusterScopeTag = 0x4ca9'5900'0000'0000;
+
+constexpr uint64_t with_disk_tag(uint64_t identity) { return (identity & ~kIdentityTagMask) | kClusterScopeTag; }
+constexpr bool has_disk_tag(uint64_t identity) { return (identity & kIdentityTagMask) == kClusterScopeTag; }
+
 }  // namespace capstan

@@ -16,6 +16,7 @@
 #include <vector>
 
 #include "base/clock.h"
+#include "base/command_line.h"
 #include "base/text_file.h"
 #include "bench/load/driver.h"
 
@@ -185,6 +186,7 @@ Options parse(int argc, char** argv) {
       std::exit(0);
     }
     set_option(options, name, optarg);
+    if (name == "pass") hide_from_process_list(optarg);
   }
   if (optind < argc) fail(std::string("unexpected argument: ") + argv[optind]);
   WorkloadOptions& workload = options.driver.workload;

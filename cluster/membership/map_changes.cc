@@ -148,6 +148,10 @@ ClusterMap first_map(const Document& document, const Nodes& configured, const Sh
   for (const Founder& founder : document.founders) {
     if (generation_of(founder.life) != generation) generation = Generation::kUntagged;
   }
+  if (!document.empty() && std::ranges::all_of(document.founders, has_disk_tag, &Founder::life)) {
+    generation = Generation::kMinReplicas;
+    map.settings[std::string(kDefaultScopeSetting)] = {"cluster"};
+  }
   for (const auto& [id, entry] : layout.shards) map.shards[id] = {};
   CHECK(update_targets(map).ok());
   for (auto& [id, shard] : map.shards) {

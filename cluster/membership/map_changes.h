@@ -13,6 +13,10 @@ namespace capstan::cluster {
 
 using IsUp = std::function<bool(std::string_view node)>;
 
+// The entry in ClusterMap::settings of a cluster whose default is `command-scope cluster`. Earlier releases founded
+// their clusters without it.
+inline constexpr std::string_view kDefaultScopeSetting = "default-command-scope";
+
 ClusterMap first_map(const Document& document, const Nodes& configured, const ShardLayout& layout);
 
 // A member may join again from its own address, after it has lost its directory.

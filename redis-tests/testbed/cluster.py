@@ -24,6 +24,8 @@ MOVE_DEADLINE_S = 180.0
 POLL_TIMEOUT_S = 2.0  # of a question to a node that may be in no state to answer
 KEYS_PER_READ = 500
 SECRET = "secret open-sesame"
+# Most tests configure single nodes, and have a private network. Unlike flags, variables also suit the released servers.
+TEST_DEFAULTS = {"CAPSTAN_COMMAND_SCOPE": "node", "CAPSTAN_CLUSTER_REQUIRE_SECRET": "no"}
 
 # What an error says about the command: docs/reference/errors.md.
 NOT_APPLIED = ("TRYAGAIN", "CLUSTERDOWN", "NOREPLICAS", "OVERLOADED", "STALE")
@@ -115,6 +117,8 @@ def as_arguments(lines):
 
 class Node(Server):
     """One process on a network. `lines` are its `cluster` directives; without any it is a single server."""
+
+    default_environment = TEST_DEFAULTS
 
     def __init__(self, program, name, network, directives):
         super().__init__(program, directives, wrap=network.wrap(name), start=False)

@@ -85,6 +85,7 @@ class Process:
 
     process = None
     environment = {}
+    default_environment = {}  # `environment` overrides it
     before_exec = None  # runs in the child
 
     def spawn(self):
@@ -97,7 +98,7 @@ class Process:
                 stderr=log,
                 cwd=self.root,
                 preexec_fn=self.before_exec,
-                env={**os.environ, **self.environment},
+                env={**os.environ, **self.default_environment, **self.environment},
             )
 
     def check_alive(self):

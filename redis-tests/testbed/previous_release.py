@@ -5,6 +5,7 @@ import os
 import subprocess
 import sys
 
+from testbed.cluster import TEST_DEFAULTS
 from testbed.paths import ROOT
 from testbed.releases.released_server import PROTOCOL_VERSIONS, has_commit, run
 
@@ -14,6 +15,8 @@ ABOUT_THE_TREE = ("deployment", "development", "start")
 # The tests that fail on purpose, with the reason why no program breaks. A new release empties this list.
 INTENDED_DIFFERENCES: dict[str, str] = {
     "cluster_mixed_histories/": "it expects TIME to show a wrong system clock, which a node no longer uses for TTLs",
+    "acl_storage/user_lines_and_config_rewrite": "it expects the warning that stored users override edited files",
+    "once_tokens/ids_are_counted": "it bounds the stored size of an ID, which now includes the name of its user",
 }
 
 
@@ -32,7 +35,8 @@ def main() -> int:
     for name, reason in INTENDED_DIFFERENCES.items():
         print("left out %s: %s" % (name, reason), flush=True)
         command.append("--skip=" + name)
-    environment = {**os.environ, "PYTHONPATH": os.path.join(tree, "redis-tests"), "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
+    environment = {**os.environ, **TEST_DEFAULTS, "PYTHONPATH": os.path.join(tree, "redis-tests"),
+                   "PYTEST_DISABLE_PLUGIN_AUTOLOAD": "1"}
     return subprocess.call(command + others, cwd=tree, env=environment)
 
 

@@ -241,6 +241,21 @@ void Configuration::take_flags(std::span<const std::string_view> words) {
   }
 }
 
+// A value may begin with "--", so only a known flag ends it.
+std::vector<std::string_view> secret_arguments(std::span<const std::string_view> words) {
+  std::vector<std::string_view> secrets;
+  bool is_secret = false;
+  for (std::string_view word : words) {
+    if (is_known_flag(word)) {
+      const std::string_view flag = word.substr(0, word.find_first_of(" \t"));
+      is_secret = may_hold_secret(flag.substr(2));
+      word.remove_prefix(std::min(flag.size() + 1, word.size()));
+    }
+    if (is_secret) secrets.push_back(word);
+  }
+  return secrets;
+}
+
 SentinelOptions Configuration::sentinel_options() const {
   const Directive& directive = *find_directive("sentinel");
   Settings stored;
@@ -279,6 +294,7 @@ Result<Settings> Configuration::settings(uint64_t machine_memory_bytes) const {
   if (!settings) return settings;
   settings->config_file = config_file_;
   settings->secrets_from_files = secrets_from_files_;
+  settings->is_command_scope_unset = !given_[directive_number(*find_directive("command-scope"))];
   accept_verbatim_secrets(*settings);
   return settings;
 }
@@ -347,6 +363,8 @@ Result<Settings> change_settings(const Settings& old, std::span<const std::strin
   for (const size_t number : old.secrets_from_files) {
     if (settings->values[number] == old.values[number]) settings->secrets_from_files.push_back(number);
   }
+  settings->is_command_scope_unset =
+      old.is_command_scope_unset && std::ranges::count(changed, find_directive("command-scope")) == 0;
   settings->padded_passwords = old.padded_passwords;
   settings->cluster = old.cluster;
   settings->tls_contexts = old.tls_contexts;

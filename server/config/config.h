@@ -68,6 +68,9 @@ class Configuration {
   std::vector<std::string> ignored_variables_;
 };
 
+// The parts of these command-line arguments that may hold a secret. The results view `words`.
+std::vector<std::string_view> secret_arguments(std::span<const std::string_view> words);
+
 // CONFIG SET: pairs of name and value, all or none. The error is ready to be replied ("ERR …").
 Result<Settings> change_settings(const Settings& old, std::span<const std::string_view> pairs);
 

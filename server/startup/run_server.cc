@@ -17,8 +17,10 @@
 #include <string_view>
 #include <vector>
 
+#include "base/command_line.h"
 #include "server/admin/health/node_monitor.h"
 #include "server/admin/manual/pages.h"
+#include "server/config/cluster_port.h"
 #include "server/config/config.h"
 #include "server/config/configured_users.h"
 #include "server/config/memory_plan.h"
@@ -134,6 +136,7 @@ Result<Settings> read_settings(const std::vector<std::string_view>& words, Confi
   Result<Settings> settings = configuration.settings(available_memory_bytes());
   if (passes(settings)) {
     passes(check_listeners(*settings));
+    passes(check_cluster_port(*settings));
     passes(load_tls(*settings));
     if (auto prepared = prepare_commands(configuration, *settings); passes(prepared)) warnings = std::move(*prepared);
     passes(read_configured_users(*settings));
@@ -290,7 +293,9 @@ int run_server(const std::vector<std::string_view>& words) {
     std::fputs(text.c_str(), stdout);
     return EXIT_SUCCESS;
   }
-  return serve(words);
+  const std::vector<std::string> copies(words.begin(), words.end());
+  for (const std::string_view secret : secret_arguments(words)) hide_from_process_list(secret);
+  return serve({copies.begin(), copies.end()});
 }
 
 }  // namespace capstan

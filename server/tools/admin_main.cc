@@ -4,7 +4,9 @@
 #include <csignal>
 #include <iostream>
 #include <map>
+#include <span>
 
+#include "base/command_line.h"
 #include "base/text_file.h"
 #include "server/process/version.h"
 #include "server/tools/option_file.h"
@@ -124,6 +126,20 @@ int report_usage(const CLI::App& app, const CLI::ParseError& error) {
   return kExitUsage;
 }
 
+// A password is a whole argument, or the end of one as in -aWORD and --pass=WORD.
+void hide_passwords(const CLI::App& app, std::span<char*> arguments) {
+  for (const CLI::Option* const option : app.parse_order()) {
+    if (!option->get_name().ends_with("-pass")) continue;
+    for (const std::string& password : option->results()) {
+      for (const std::string_view argument : arguments) {
+        if (argument == password || argument == "-a" + password || argument == option->get_name() + '=' + password)
+          hide_from_process_list(argument.substr(argument.size() - password.size()));
+      }
+    }
+  }
+  for (const CLI::App* const command : app.get_subcommands()) hide_passwords(*command, arguments);
+}
+
 int run(int argc, char** argv) {
   CLI::App app("Sets up and administers a Capstan cluster.", "capstan-admin");
   GlobalOptions options;
@@ -143,6 +159,7 @@ int run(int argc, char** argv) {
   } catch (const CLI::ParseError& error) {
     return report_usage(app, error);
   }
+  hide_passwords(app, {argv + 1, argv + argc});
   const auto& [action, prints_json_lines] = actions.at(app.get_subcommands().front());
   options.json &= !prints_json_lines;
   return run_action(action, options, app.got_subcommand("init") ? nullptr : &file);

@@ -197,15 +197,16 @@ def test_a_new_release_gets_and_keeps_the_cluster_scope(context):
             assert scopes(release) == {scope} and len(release.stops) == 3
 
 
-def test_a_release_of_an_older_chart_keeps_the_node_scope(context):
+def test_a_release_of_an_older_chart_keeps_its_scope(context):
     with Release(machine) as release:
         output("git", "-C", ROOT, "archive", "--prefix=old/", "-o", release.folder / "old.tar", FIFTH, "deploy")
         release.run("tar", "-xf", "old.tar")
         release.run("helm", "install", "capstan", "old/deploy/helm", "--values=-", "--wait", "--timeout=10m",
                     input=json.dumps(SMALL_NODES | NO_BACKUPS))
-        for values, scope in (({}, b"node"), ({"commandScope": "cluster"}, b"cluster")):
-            release.upgrade(values, "--wait", "--reuse-values")
-            eventually(lambda: scopes(release) == {scope}, "the nodes have the scope")
+        release.upgrade({}, "--wait", "--reuse-values")
+        assert not release.call(0, "CAPSTAN", "CONFIG", "GET", "command-scope"), "the chart has stored no scope"
+        release.upgrade({"commandScope": "node"}, "--wait", "--reuse-values")
+        eventually(lambda: scopes(release) == {b"node"}, "the nodes have the scope")
 
 
 def test_applied_manifests_grow_and_shrink(context):

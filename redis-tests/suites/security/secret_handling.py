@@ -2,14 +2,17 @@
 
 import os
 import pathlib
+import socket
 import subprocess
 
 from testbed.backup.backup_tools import address, succeed
 from testbed.backup.s3_commands import PLACE
 from testbed.backup.s3_stand_in import KEY, SECRET, s3_stand_in
+from testbed.harness import free_port
 from testbed.marks import quick
 from testbed.programs import DEPLOY, output, scratch_folder
 from testbed.project.config_files import check, unstarted
+from testbed.security.acl_users import accepts
 
 MISTYPED_COMMANDS = [
     ("CONFIG SET requirepas hunter2", "CONFIG SET requirepas ?"),
@@ -162,3 +165,39 @@ def test_mistyped_flags_show_no_secret(context):
             line = [program, *words, "--port", str(server.port), *flag]
             result = subprocess.run(line, capture_output=True, text=True, timeout=60)
             assert result.returncode != 0 and "--pasword" in result.stderr and "hunter2" not in result.stderr, result
+
+
+def process_list_entry(pid):
+    return pathlib.Path(f"/proc/{pid}/cmdline").read_bytes().replace(b"\0", b" ").decode()
+
+
+@quick
+def test_the_process_list_shows_no_secret_of_the_server(context):
+    context.require_capstan()
+    server = context.server({"requirepass": "--hunter2", "user": ["app", "on", ">hunter2"], "masterauth hunter2": [],
+                             "cluster": f"me a ; node a 127.0.0.1:1 cluster-port {free_port()} ; secret hunter2",
+                             "cluster-previous-secret": "hunter2", "maxclients": 77})
+    shown = process_list_entry(server.pid)
+    assert "hunter2" not in shown and "--requirepass ***" in shown and "--maxclients 77" in shown, shown
+    assert accepts(server, "default", "--hunter2") and accepts(server, "app", "hunter2")
+
+
+def test_the_process_list_shows_no_password_of_a_tool(context):
+    context.require_capstan()
+    with socket.create_server(("127.0.0.1", 0)) as silent:
+        silent.settimeout(60)
+        port = str(silent.getsockname()[1])
+        other = "127.0.0.1:" + port
+        for name, *words in (["admin", "-a", "hunter2", "status"], ["admin", "status", "-ahunter2"],
+                             ["admin", "--pass=hunter2", "compare", "--with", other, "--with-pass", "hunter22"],
+                             ["admin", "import", "--from", other, "--from-pass=hunter22", "--pass", "hunter2"],
+                             ["bench", "--clients", "1", "-a", "hunter2"],
+                             ["bench", "--clients", "1", "--pass=hunter2"]):
+            program = pathlib.Path(context.program).with_name("capstan-" + name)
+            with subprocess.Popen([program, "--port", port, *words], stderr=subprocess.DEVNULL) as tool:
+                try:
+                    with silent.accept()[0] as connection:
+                        sent, shown = connection.recv(1000), process_list_entry(tool.pid)
+                finally:
+                    tool.kill()
+            assert b"hunter2" in sent and "hunter2" not in shown and "--port " + port in shown, (sent, shown)

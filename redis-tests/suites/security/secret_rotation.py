@@ -80,12 +80,6 @@ def roll(cluster, program, directives):
         cluster.wait_until_serves()
 
 
-def test_a_running_cluster_gets_its_first_secret(context):
-    cluster = context.cluster()
-    for secrets in (NEW + " ; previous-secret none", NEW):
-        roll(cluster, context.program, {"cluster": secrets})
-
-
 def padded_file(cluster):
     path = pathlib.Path(cluster["n1"].root, "secret")
     path.write_bytes(b" old \r\n")

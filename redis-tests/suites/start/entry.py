@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import pathlib
 import re
 import shutil
 import socket
@@ -136,7 +137,8 @@ def test_older_data_get_no_logins_and_keep_their_scope(context):
     os.makedirs(here.path("data/n1"))
     shutil.copy(here.path("conf/three-nodes/n1.conf"), here.path("data/n1/capstan.conf"))
     assert "redis://" not in here.succeeds("up")
-    assert values(here, "command-scope") == {b"node"} and not any(logins(here, name) for name in NODES)
+    assert not any(logins(here, name) for name in NODES)
+    assert not any("command-scope" in pathlib.Path(here.path(f"data/{name}/capstan.conf")).read_text() for name in NODES)
     here.succeeds("up", "--order", "key")
     assert values(here, "pipeline-order") == {b"key"}
 

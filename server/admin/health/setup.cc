@@ -10,6 +10,7 @@
 #include "cluster/net/address.h"
 #include "server/admin/health/facts.h"
 #include "server/admin/health/problems.h"
+#include "server/config/cluster_port.h"
 #include "server/node/node.h"
 #include "server/process/platform.h"
 #include "server/process/version.h"
@@ -90,13 +91,6 @@ void find_zone_majority(const Facts& facts, Findings& findings) {
 
 // ---- access
 
-// A leading '-' marks an optional address.
-bool binds_only_loopback(const Settings& settings) {
-  return std::ranges::all_of(settings.bind, [](const std::string& host) {
-    return cluster::is_loopback_host(host.substr(host.starts_with('-') ? 1 : 0));
-  });
-}
-
 bool serves_other_machines(const Facts& facts) {
   return !binds_only_loopback(*facts.settings) && !(facts.settings->protected_mode && facts.is_default_user_open);
 }
@@ -121,12 +115,8 @@ void find_missing_password(const Facts& facts, Findings& findings) {
     report_setup(findings, "clients on other machines need no password");
 }
 
-// Without a secret, the default `bind` does not apply to the cluster port.
 void find_missing_secret(const Facts& facts, Findings& findings) {
-  const Settings& settings = *facts.settings;
-  if (!settings.cluster || !settings.cluster->secret.empty()) return;
-  const bool uses_bind = settings.bind != Settings().bind || !settings.announce_ip.empty();
-  if (has_nodes_off_loopback(settings) || (uses_bind && !binds_only_loopback(settings)))
+  if (is_cluster_port_open(*facts.settings))
     report_setup(findings, "other machines can join the cluster without a secret");
 }
 
@@ -166,8 +156,8 @@ constexpr Check kSetupChecks[] = {
      "Clients on other machines can log in as some user with neither a password nor a certificate.",
      "Give a password to each user that ACL LIST shows with nopass, or turn it off."},
     {"no-cluster-secret", Severity::kWarning, find_missing_secret,
-     "Other machines can reach the cluster port, and the cluster has no secret.",
-     "Give all nodes a cluster secret; docs/reference/security.md#rotating-the-cluster-secret shows how to do that "
+     "The node runs with `cluster-require-secret no`, and its cluster port listens beyond loopback without a secret.",
+     "Give all nodes a cluster secret; docs/reference/security.md#the-cluster-secret shows how to do that "
      "without downtime."},
     {"plain-client-port", Severity::kWarning, find_plain_clients, "Clients on other machines can connect without TLS.",
      "Move the clients to the TLS ports, and set the plain ports to 0."},

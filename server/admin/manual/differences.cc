@@ -151,7 +151,7 @@ constexpr Difference kCluster[] = {
     {"`CLIENT PAUSE WRITE` in a cluster", "No expired key is removed during the pause.",
      "A STRONG read still removes an expired key.", "Otherwise the next leader could show the key again."},
     {"`CLIENT LIST`, `KILL`, `UNBLOCK`, `PAUSE` and `UNPAUSE` in a cluster", "They cover all clients of the master.",
-     "They cover one node. With `command-scope cluster` they cover all nodes, except on the redirect port.",
+     "They cover all nodes. On the redirect port, or with `command-scope node`, they cover one.",
      "Every node has clients."},
     {"`CLIENT ID` in a cluster", "Each node counts from 1.",
      "IDs are unique in the cluster. `CLIENT TRACKING` refuses to redirect to a client of another node.",
@@ -165,7 +165,7 @@ constexpr Difference kCluster[] = {
 
 constexpr Difference kConfiguration[] = {
     {"`CONFIG SET` in a cluster", "It changes one server, until that restarts.",
-     "The same. With `command-scope cluster` it stores a shared setting for all nodes, except on the redirect port.",
+     "It stores a shared setting for all nodes. On the redirect port, or with `command-scope node`, it changes one.",
      "A load balancer may choose any node."},
     {"`CONFIG SET` of an immutable directive to its present value", "It is an error.", "It answers OK.",
      "Tools write back the values that `CONFIG GET` gave them."},

@@ -204,13 +204,4 @@ void apply_member_state(Worker& worker) {
   }
 }
 
-// Without a secret anybody who reaches the port is trusted, so the default `bind` does not widen it needlessly.
-cluster::ListenOptions peer_listen_options(const Settings& settings) {
-  const bool unprotected = !settings.cluster || settings.cluster->secret.empty() ||
-                           std::ranges::count(settings.cluster->older_secrets, "") > 0;
-  return {.bind = settings.bind,
-          .prefer_own_host = unprotected && settings.bind == Settings().bind && settings.announce_ip.empty(),
-          .port = settings.cluster_port};
-}
-
 }  // namespace capstan

@@ -59,9 +59,6 @@ class GossipService {
 // Gives a worker's Raft groups their round trips and lossy links, and its quorums the failed nodes. Call it every tick.
 void apply_member_state(Worker& worker);
 
-// Where the peer port listens.
-cluster::ListenOptions peer_listen_options(const Settings& settings);
-
 // Returns nullopt if the node has announced no other address for its peers.
 std::optional<cluster::Endpoint> announced_endpoint(const cluster::Node& listed, const Announcement& announced);
 

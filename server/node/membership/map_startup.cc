@@ -6,6 +6,7 @@
 #include <utility>
 
 #include "cluster/net/guest_call.h"
+#include "server/config/cluster_port.h"
 #include "server/config/directives.h"
 #include "server/config/tls_contexts.h"
 #include "server/execution/executor.h"
@@ -245,6 +246,8 @@ Result<SettingsSnapshot> complete_cluster_settings(SettingsSnapshot configured) 
                                            : ask_seeds(*settings, fetch_map_request(0));
   if (!known) return known.error();
   if (Result<> filled = fill_in(*settings, known->map, known->own_host); !filled) return filled.error();
+  // The configuration may not have had this node's address.
+  if (Result<> closed = check_cluster_port(*settings); !closed) return closed.error();
   return SettingsSnapshot(settings);
 }
 

@@ -53,6 +53,14 @@ void warn_of_overridden_lines(const cluster::Nodes& configured, const ClusterMap
   }
 }
 
+// A cluster that an earlier release has founded keeps that release's default.
+Settings with_default_scope(const Settings& settings, const ClusterMap& map) {
+  constexpr std::string_view kOldDefault[] = {"command-scope", "node"};
+  const bool has_old_default = settings.is_command_scope_unset && !map.settings.contains(kOldDefault[0]) &&
+                               !map.settings.contains(cluster::kDefaultScopeSetting);
+  return has_old_default ? change_settings(settings, kOldDefault).value() : settings;
+}
+
 Result<> adopt_on_worker(Worker& worker, const cluster::MapSnapshot& map, consensus::PeerId disk) {
   if (Result<> placed = worker.executor().adopt_map(map, disk); !placed) return placed;
   if (map->layout != worker.executor().gate().layout()) worker.lifecycle().adopt_layout({map, &map->layout});
@@ -150,7 +158,7 @@ void Membership::update_links() {
 
 // Only values that have changed are applied, so a node's own CONFIG SET lasts until then.
 SettingsSnapshot Membership::settings_with(const ClusterMap& map) const {
-  auto settings = std::make_shared<Settings>(*node_.settings());
+  auto settings = std::make_shared<Settings>(with_default_scope(*node_.settings(), map));
   settings->cluster = nodes_;
   for (const auto& [name, setting] : map.settings) {
     if (find_directive(name) == nullptr || (agent_.map() && setting.changed <= agent_.map()->epoch)) continue;
@@ -232,6 +240,7 @@ void Membership::tick() {
   std::erase_if(disconnect_at_ms_, [now_ms](const auto& entry) { return now_ms >= entry.second; });
   if (!agent_.map() || supports(node_.peers()->compatibility().version(), Capability::kClusterMap)) ask_for_newer_map();
   if (has_stored_map()) update_own_entry();
+  node_.users().tick();
 }
 
 // The unconnected peers. A node without any link also asks the other addresses in its configuration, because all the

@@ -87,7 +87,7 @@ Result<std::unique_ptr<Peers>> Peers::open(Node& node, const cluster::Nodes& nod
   if (!stored) return stored.error();
   Identity identity = stored->value_or(Identity());
   if (!*stored) {
-    identity.life = with_identity_tag(current_platform().random_word());
+    identity.life = with_disk_tag(current_platform().random_word());
     if (Result<> saved = store_identity(*node.settings(), identity); !saved) return saved.error();
   }
   const Result<ProtocolVersion> version = PeerCompatibility::load_version(directory);

@@ -122,6 +122,7 @@ Outcome get_cluster_settings(Call& call) {
   return show_map(call, [pattern = std::string(call.args[3])](const MapAgent& agent, resp::Writer& writer) {
     auto found = agent.map()->settings;
     found.erase(std::string(kUsersSetting));
+    found.erase(std::string(cluster::kDefaultScopeSetting));
     std::erase_if(found,
                   [&](const auto& each) { return !resp::glob_match(pattern, each.first, resp::LetterCase::kIgnored); });
     writer.map(found.size());

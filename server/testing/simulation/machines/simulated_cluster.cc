@@ -36,6 +36,7 @@ Settings from_directives(const Settings& node, std::vector<std::pair<std::string
   std::string cluster_lines;
   for (const std::string& line : node.cluster_lines) cluster_lines += (cluster_lines.empty() ? "" : " ; ") + line;
   directives.insert(directives.end(), {{"dir", node.directory},
+                                       {"command-scope", "node"},  // the workloads configure single nodes
                                        {"shards", std::to_string(node.shards)},
                                        {"io-threads", std::to_string(node.io_threads)},
                                        {"cluster", cluster_lines}});
