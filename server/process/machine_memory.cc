@@ -18,12 +18,20 @@ std::string file_text(const std::string& path) {
   return {std::istreambuf_iterator<char>(file), std::istreambuf_iterator<char>()};
 }
 
-void lower_to(std::optional<uint64_t>& limit, const std::string& path) {
-  const std::string text = file_text(path);
+void lower_to(std::optional<uint64_t>& limit, const std::string& text) {
   uint64_t bytes = 0;
   // "max", or no such file: no limit.
   if (std::from_chars(text.data(), text.data() + text.size(), bytes).ec != std::errc()) return;
   limit = limit ? std::min(*limit, bytes) : bytes;
+}
+
+// Version 1 reports the lowest limit of a group and its parents, also of those that a container cannot see.
+std::string inherited_limit(const std::string& statistics) {
+  std::istringstream words(statistics);
+  for (std::string name, value; words >> name >> value;) {
+    if (name == "hierarchical_memory_limit") return value;
+  }
+  return "";
 }
 
 // The directories of a group and of all above it, from the hierarchy's root.
@@ -63,9 +71,10 @@ uint64_t physical_memory_bytes() {
 std::optional<uint64_t> cgroup_limit_bytes(const std::string& root, std::string_view groups) {
   std::optional<uint64_t> limit;
   for (const std::string& directory : cgroup_directories(root, groups, "memory")) {
-    lower_to(limit, directory + "/memory.max");
-    lower_to(limit, directory + "/memory.high");
-    lower_to(limit, directory + "/memory.limit_in_bytes");
+    lower_to(limit, file_text(directory + "/memory.max"));
+    lower_to(limit, file_text(directory + "/memory.high"));
+    lower_to(limit, file_text(directory + "/memory.limit_in_bytes"));
+    lower_to(limit, inherited_limit(file_text(directory + "/memory.stat")));
   }
   return limit;
 }

@@ -62,6 +62,13 @@ BOOST_AUTO_TEST_CASE(version_1_has_a_hierarchy_for_memory) {
   BOOST_TEST((fake.limit("4:memory:/\n") == 9223372036854771712u));
 }
 
+BOOST_AUTO_TEST_CASE(version_1_reports_the_limit_of_a_hidden_parent) {
+  const FakeHierarchy fake;
+  fake.write("memory/memory.limit_in_bytes", "9223372036854771712\n");
+  fake.write("memory/memory.stat", "cache 4096\nhierarchical_memory_limit 536870912\nhierarchical_memsw_limit 1024\n");
+  BOOST_TEST((fake.limit("4:memory:/ecs/task/container\n") == 536870912));
+}
+
 BOOST_AUTO_TEST_CASE(text_that_is_none_is_no_limit) {
   const FakeHierarchy fake;
   for (const std::string_view groups : {"", "\n", "0", "0:", "x:y", "::"}) BOOST_TEST(!fake.limit(groups));
