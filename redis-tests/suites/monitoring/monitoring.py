@@ -119,6 +119,16 @@ def test_prometheus_scrapes_a_cluster(context):
         promtool("check", "metrics", input=Api(node).expect(200, "GET /metrics").decode())
 
 
+def test_nodes_up_counts_the_members_that_prometheus_does_not_know(context):
+    (query,) = (each for each in dashboard_queries() if "avg(up{" in each)
+    cluster = http_cluster(context)
+    with prometheus([cluster["n1"]]) as wait_for_data:
+        wait_for_data(f"({query}) == 1")
+        for node in cluster.others(cluster["n1"]):
+            node.kill()
+        wait_for_data(f"abs(({query}) - 1 / 3) < 0.01")
+
+
 def test_durations_include_the_wait_for_replicas(context):
     cluster = http_cluster(context, network="proxies")
     cluster.delay(50)
