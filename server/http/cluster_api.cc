@@ -1,6 +1,7 @@
 #include "server/http/cluster_api.h"
 
 #include <algorithm>
+#include <map>
 #include <set>
 
 #include "resp/number.h"
@@ -139,14 +140,36 @@ Exchange answer_at_once(const ApiResult& result) {
   return {.respond = [result](Json&) { return ApiResult(result).response(); }};
 }
 
-// Asks whether clients would be better off at another node. It runs no command unless this node is cut off, so it is
-// also answered during CLIENT PAUSE. Returns nothing if trial reads have to decide.
+// Takes the replies of CAPSTAN HEALTH, and of one or two rounds of trial reads.
+ApiResult readiness_of_any_shard(const Json& replies, size_t shards) {
+  std::map<size_t, std::string> codes;  // by the position of the shard in a round
+  for (size_t i = 1; i < replies.size(); ++i) {
+    if (!is_error(replies[i])) continue;
+    const std::string code = api_error(replies[i]).body.at("code");
+    if (code != "LOADING") codes[(i - 1) % shards] = code;
+  }
+  if (codes.size() < shards) return {200, {{"status", "ready"}}};
+  return api_error(503, codes.begin()->second, "a read (MEMORY USAGE) fails at this level in every shard");
+}
+
+size_t count_known_leaders(ClientHost& host) {
+  const auto has_leader = [&host](ShardId shard) { return host.has_leader(shard); };
+  return static_cast<size_t>(std::ranges::count_if(host.slot_table().ids(), has_leader));
+}
+
+// Whether a shard that fails here probably works at other nodes.
+bool is_cut_off(ClientHost& host) {
+  return !host.reaches_most_nodes() && count_known_leaders(host) < host.slot_table().size();
+}
+
+// Asks whether clients would be better off at another node. It runs no command, so it also answers during CLIENT PAUSE.
+// Returns nothing if trial reads have to decide.
 std::optional<ApiResult> readiness_of_node(ClientHost& host, Level level) {
   const ApiResult ready{200, {{"status", "ready"}}};
-  const auto has_leader = [&host](ShardId shard) { return host.has_leader(shard); };
-  if (host.reaches_most_nodes() || std::ranges::all_of(host.slot_table().ids(), has_leader)) return ready;
-  if (level == Level::kStrong) return api_error(503, "CLUSTERDOWN", "this node is cut off from the majority");
-  return (host.flags() & kPausedAll) != 0 ? std::optional(ready) : std::nullopt;
+  if (level != Level::kStrong) return (host.flags() & kPausedAll) != 0 ? std::optional(ready) : std::nullopt;
+  if (is_cut_off(host)) return api_error(503, "CLUSTERDOWN", "this node is cut off from the majority");
+  return count_known_leaders(host) > 0 ? ready
+                                       : api_error(503, "CLUSTERDOWN", "this node knows no leader of any shard");
 }
 
 }  // namespace
@@ -199,8 +222,11 @@ Exchange get_ready(ApiCall& call) {
     if (level == Level::kEventual && !quorum && settings.eventual_write_quorum != settings.eventual_read_quorum)
       add_trial_reads(exchange, router, *level, settings.eventual_write_quorum);
   }
-  exchange.respond = [probe, is_strict = strict == "true"](Json& replies) {
-    return readiness(replies, probe, is_strict).response();
+  const bool needs_one_shard = scope == "node" && !is_cut_off(call.session.host);
+  exchange.respond = [probe, is_strict = strict == "true", needs_one_shard,
+                      shards = call.session.host.router().table().size()](Json& replies) {
+    return (needs_one_shard ? readiness_of_any_shard(replies, shards) : readiness(replies, probe, is_strict))
+        .response();
   };
   return exchange;
 }

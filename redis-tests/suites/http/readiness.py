@@ -4,7 +4,7 @@ import time
 
 from testbed.clients.http_client import Api, http_cluster, http_server
 from testbed.cluster import local
-from testbed.harness import info
+from testbed.harness import free_port, info
 from testbed.marks import quick
 
 STALL_TIMEOUT = 0
@@ -93,3 +93,32 @@ def test_the_scope_node_passes_a_pause_and_a_shard_without_a_leader(context):
         api.eventually(200, NODE)
         for other in cluster.up():
             Api(other).eventually(200, NODE)
+
+
+def two_sites(context, east, west):
+    """Only the east votes, and EVENTUAL waits for its own site."""
+    quorums = {"eventual-read-quorum": "LOCAL_QUORUM", "eventual-write-quorum": "LOCAL_QUORUM"}
+    cluster = context.cluster(east + west, quorums, start=False, replicas=0, zones=["east"] * east + ["west"] * west,
+                              lines=[f"replicas east {east} west {west}", "voter-dcs east"])
+    for node in cluster.nodes:
+        node.directives["http-port"] = free_port()
+    return cluster.start()
+
+
+def test_the_scope_node_fails_without_a_local_quorum(context):
+    cluster = two_sites(context, 3, 2)
+    east, west, eventual = Api(cluster["n1"]), Api(cluster["n4"]), NODE + "&consistency=eventual"
+    west.eventually(200, eventual)
+    cluster["n5"].kill()
+    assert west.eventually(503, eventual)["code"] == "NOREPLICAS"
+    for api, line in ((west, NODE), (west, NODE + "&consistency=local"), (west, eventual + "&r=1"), (east, eventual)):
+        api.eventually(200, line)
+
+
+def test_the_scope_node_fails_in_a_larger_site_without_voters(context):
+    cluster = two_sites(context, 1, 2)
+    west = Api(cluster["n2"])
+    west.eventually(200, NODE)
+    cluster["n1"].kill()
+    assert west.eventually(503, NODE)["code"] == "CLUSTERDOWN"
+    west.eventually(200, NODE + "&consistency=eventual")
