@@ -202,6 +202,11 @@ Json Client::decode_within_limit(std::string_view reply) {
       return std::move(*result);
     }
   }
+  if (exchange_.writes.contains(replies_.size())) {
+    deferred_bytes_ += reply.size();
+    count_memory();
+    return defer_result(reply, exchange_.form);
+  }
   return error_reply("ERR the command was executed, but the replies exceed " + std::to_string(limit) +
                      " bytes; read the data in parts");
 }
@@ -234,6 +239,8 @@ void Client::respond(Response response) {
     if (response.status >= 500) span->fail(std::to_string(response.status));
   }
   hangup_watch_.reset();
+  replies_ = nullptr;
+  deferred_bytes_ = 0;
   if (connection_ != nullptr) reset_session();
   transport_.send(std::move(response));
   request_ = {};

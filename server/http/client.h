@@ -23,8 +23,8 @@ class Client final : public Gateway {
   void on_replies(std::string_view bytes) override;
   void on_closed() override;
   TraceContext trace() const override { return span_ ? span_->context() : TraceContext(); }
-  size_t max_reply_bytes() const override { return exchange_.max_reply_bytes; }
-  size_t memory_bytes() const override { return transport_.response_bytes(); }
+  size_t max_reply_bytes() const override { return exchange_.writes.empty() ? exchange_.max_reply_bytes : SIZE_MAX; }
+  size_t memory_bytes() const override { return transport_.response_bytes() + deferred_bytes_; }
   bool is_stalled() const override { return transport_.is_stalled(); }
 
  private:
@@ -60,6 +60,7 @@ class Client final : public Gateway {
   resp::ReplyParser reply_parser_;
   resp::OutputBuffer reply_bytes_;
   size_t decoded_bytes_ = 0;
+  size_t deferred_bytes_ = 0;  // of the results of writes that exceed the limit
   Json replies_;
   std::optional<HangupWatch> hangup_watch_;
   std::unique_ptr<Span> span_;

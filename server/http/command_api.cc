@@ -4,6 +4,7 @@
 
 #include "server/client/client_host.h"
 #include "server/http/data_api.h"
+#include "server/http/idempotency.h"
 #include "server/http/posted_command.h"
 
 namespace capstan::http {
@@ -20,7 +21,8 @@ struct CommandPlan {
   bool atomic = false;
   RequestLevel level;
   size_t max_reply_bytes = 0;
-  std::map<size_t, Json> unsent;  // the errors of the commands whose shard did not answer the claim of the key
+  std::optional<ApiResult> unmet;  // the answer to conditions that have failed, unless the key is known
+  std::map<size_t, Json> unsent;   // the errors of the commands whose shard did not answer the claim of the key
 };
 
 // Adds the item's position to a refusal.
@@ -95,8 +97,12 @@ ApiResult command_results(const CommandPlan& plan, Json& replies) {
 ApiResult transaction_results(const CommandPlan& plan, Json& replies) {
   const auto error = std::find_if(replies.begin(), replies.end(), is_error);
   if (error != replies.end()) return command_error(*error);
-  if (replies.back().is_null()) return api_error(503, "TRYAGAIN", "a key changed while the conditions were checked");
-  return command_results(plan, replies.back());
+  if (!replies.back().is_null()) return command_results(plan, replies.back());
+  if (plan.unmet) return *plan.unmet;
+  if (plan.level.key.empty()) return api_error(503, "TRYAGAIN", "a key changed while the conditions were checked");
+  return api_error(409, "ABORTED",
+                   "a key changed while the conditions were checked, or they failed at an earlier attempt; "
+                   "repeat the request with a new Idempotency-Key");
 }
 
 // With conditions, the replies end with theirs and MULTI's.
@@ -110,15 +116,33 @@ std::optional<ApiResult> preparation_failure(const CommandPlan& plan, const Json
   return std::nullopt;
 }
 
+// Whether the transaction is open, and no condition has failed for a reason that may pass.
+bool has_checked_conditions(const CommandPlan& plan, const Json& replies) {
+  const size_t multi = replies.size() - 1;
+  for (size_t i = 0; i < replies.size(); ++i) {
+    if (!is_error(replies[i])) continue;
+    const bool is_condition = i < multi && i >= multi - plan.conditions.size();
+    const ErrorClass& error = classify_error(error_text(replies[i]));
+    if (!is_condition || error.is_unavailability() || error.is_temporary_refusal()) return false;
+  }
+  return true;
+}
+
+// Makes EXEC abort, as if the watched keys had changed. If its token is known, it gives the first result instead.
+void spoil_watches(Session& session) {
+  for (WatchedKey& key : session.watched.take()) {
+    key.digest = ~key.digest;
+    session.watched.add(key);
+  }
+}
+
 Exchange portable_exchange(const CommandPlan& plan) {
   return {.form = ReplyForm::kResult, .max_reply_bytes = plan.max_reply_bytes};
 }
 
 KeyCoverage key_coverage(const CommandPlan& plan) {
   const auto any = [&](auto test) { return std::ranges::any_of(plan.commands, test); };
-  // A repetition would check the conditions against the effects of the first attempt.
-  if (plan.level.key.empty() || !plan.conditions.empty() || !any(&PostedCommand::takes_token))
-    return KeyCoverage::kNone;
+  if (plan.level.key.empty() || !any(&PostedCommand::takes_token)) return KeyCoverage::kNone;
   if (!plan.atomic) return any(std::not_fn(&PostedCommand::takes_token)) ? KeyCoverage::kPart : KeyCoverage::kWhole;
   const auto needs_shard = [](const PostedCommand& each) { return each.spec().scope != Scope::kConnection; };
   const auto writes = [&](const PostedCommand& each) { return needs_shard(each) && (each.spec().flags & kWrite) != 0; };
@@ -129,13 +153,28 @@ KeyCoverage key_coverage(const CommandPlan& plan) {
   return any(runs_again) ? KeyCoverage::kPart : KeyCoverage::kWhole;
 }
 
+// For a request with a key. The caller would repeat it in the belief that it runs only once.
+void refuse_unprotected_writes(const CommandPlan& plan) {
+  if (plan.atomic && (!plan.level.key.empty() || std::ranges::any_of(plan.commands, &PostedCommand::has_own_id)))
+    return;
+  for (const PostedCommand& command : plan.commands) {
+    if (!command.repeats_effect() || command.has_own_id() || (!plan.level.key.empty() && command.takes_token()))
+      continue;
+    throw Refusal("a retry would run " + in_quotes(command_full_name(command.spec())) +
+                  " again, because Idempotency-Key works only at STRONG; use that level, or remove the header");
+  }
+}
+
 Exchange execution_of(const std::shared_ptr<CommandPlan>& plan) {
   Exchange execution = portable_exchange(*plan);
   for (size_t i = 0; i < plan->commands.size(); ++i) {
     std::string token = !plan->atomic && plan->commands[i].takes_token() ? plan->level.key : "";
     // Each command needs a token of its own. No header has a line break.
     if (!token.empty() && !plan->single) token += '\n' + std::to_string(i);
-    if (!plan->unsent.contains(i)) plan->commands[i].add_to(execution, plan->level, token);
+    if (plan->unsent.contains(i)) continue;
+    if (plan->commands[i].may_write())
+      execution.writes.insert(plan->atomic ? plan->commands.size() : execution.command_count);
+    plan->commands[i].add_to(execution, plan->level, token);
   }
   const bool reads = !plan->conditions.empty() || std::ranges::any_of(plan->commands, &PostedCommand::reads);
   if (plan->atomic) execution.add({"EXEC"}, plan->level.for_request(reads).prefix(plan->level.key));
@@ -145,6 +184,14 @@ Exchange execution_of(const std::shared_ptr<CommandPlan>& plan) {
     return (plan->atomic ? transaction_results(*plan, replies) : command_results(*plan, replies)).response();
   };
   return execution;
+}
+
+// A request with a key runs at STRONG, whatever the level of its login or its keys.
+RequestLevel level_of_conditions(RequestLevel level) {
+  if (level.key.empty() || level.consistency.level == Level::kStrong) return level;
+  level.consistency.level = Level::kStrong;
+  level.is_given = true;
+  return level;
 }
 
 // An unavailable shard fails only its own commands, and they do not wait for it a second time.
@@ -179,18 +226,24 @@ Exchange post_command(ApiCall& call) {
   level = take_request_level(call, with_keys_of(plan->conditions, with_keys_of(plan->commands)));
   call.coverage = key_coverage(*plan);
   if (call.coverage == KeyCoverage::kNone) level.key.clear();
+  if (!usable_idempotency_key(call).empty()) refuse_unprotected_writes(*plan);
   Exchange execution = execution_of(plan);
   if (!level.key.empty() && !plan->atomic && !plan->single) execution = after_claiming_key(plan, std::move(execution));
 
   Exchange preparation = portable_exchange(*plan);
   if (const std::string db = call.parameters.take("db").value_or("0"); db != "0") preparation.add({"SELECT", db});
-  if (!plan->conditions.empty()) preparation.add(with_keys_of(plan->conditions, {"WATCH"}), level.prefix());
-  for (const PostedCommand& condition : plan->conditions) condition.add_to(preparation, level);
+  const RequestLevel checks = level_of_conditions(level);
+  if (!plan->conditions.empty()) preparation.add(with_keys_of(plan->conditions, {"WATCH"}), checks.prefix());
+  for (const PostedCommand& condition : plan->conditions) condition.add_to(preparation, checks);
   if (plan->atomic) preparation.add({"MULTI"});
   if (preparation.command_count == 0) return execution;
-  preparation.proceed = [plan, next = std::move(execution)](const Json& replies) mutable {
-    std::optional<ApiResult> failure = preparation_failure(*plan, replies);
-    return failure ? Exchange::answering(std::move(*failure).response()) : std::move(next);
+  preparation.proceed = [plan, &session = call.session, next = std::move(execution)](const Json& replies) mutable {
+    plan->unmet = preparation_failure(*plan, replies);
+    if (!plan->unmet) return std::move(next);
+    if (plan->level.key.empty() || !has_checked_conditions(*plan, replies))
+      return Exchange::answering(std::move(*plan->unmet).response());
+    spoil_watches(session);  // the conditions may have failed on the effects of the first attempt
+    return std::move(next);
   };
   return preparation;
 }

@@ -1,4 +1,5 @@
-// The header Idempotency-Key. A request uses the key as its ONCE token if it can, and otherwise runs without it.
+// The header Idempotency-Key. A request uses the key as its ONCE token if it can. Otherwise it runs without it, unless
+// a retry would repeat a write.
 //
 // Each command of a pipeline has a token of its own, which says nothing about the other commands. So a pipeline first
 // claims the key itself in its shards, with a digest of all commands. A shard that knows the key from any other request

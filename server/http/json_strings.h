@@ -13,6 +13,9 @@
 
 namespace capstan::http {
 
+// Long strings are encoded in slices. This is a multiple of three, so that base64 pads only the end of a string.
+inline constexpr size_t kSliceBytes = 48 << 10;
+
 // is_text() and escaped_size() look at eight bytes at a time, because most text is plain ASCII.
 inline constexpr uint64_t kEachByte = 0x0101010101010101;
 inline constexpr uint64_t kHighBits = 0x80 * kEachByte;

@@ -288,7 +288,7 @@ paths:
           schema: {type: string, example: local_quorum}
         - name: scope
           in: query
-          description: With node, fail only if this node is cut off. That suits a load balancer. The default is cluster.
+          description: With node, fail only if this node is cut off, or the level works in no shard. That suits a load balancer. The default is cluster.
           schema: {type: string, enum: [cluster, node], example: cluster}
         - name: strict
           in: query
@@ -334,6 +334,7 @@ components:
       description: >-
         The request runs at STRONG. Within `once-ttl`, a repetition by the same user gets the first result.
         Otherwise the response has the header `Capstan-Idempotency`, with the value `ignored` or `partial`.
+        At a weak level, a write that a retry would repeat gets 400.
       schema: {type: string}
     timeout:
       name: timeout
@@ -377,9 +378,9 @@ components:
         | 403 | No permission, protected mode, or a foreign Host or Origin | `NOPERM`, `DENIED`, `FORBIDDEN_HOST`, `FORBIDDEN_ORIGIN` | false |
         | 404 | No such key, also for DELETE, or no such path | `NOT_FOUND`, `NO_SUCH_PATH` | false |
         | 405 | A wrong method | `METHOD_NOT_ALLOWED` | false |
-        | 409 | The key has siblings, or another type | `CONFLICT`, `WRONGTYPE` | false |
+        | 409 | The key has siblings or another type, or a request with `if` needs a new Idempotency-Key | `CONFLICT`, `WRONGTYPE`, `ABORTED` | false |
         | 412 | A failed condition | `MISMATCH` | false |
-        | 413 | Too large | `TOO_LARGE` | false, unless a batch or a command ran and its results were too large |
+        | 413 | Too large | `TOO_LARGE` | false, unless a command that writes no data ran and its result was too large |
         | 503 | Unavailable, and safe to retry | `CLUSTERDOWN`, `TRYAGAIN`, `STALE`, `OVERLOADED`, `MISCONF`, `OOM`, `BUSY`, `CORRUPT`, `LOADING`, `READONLY`, `NOREPLICAS` | false |
         | 504 | The write missed its quorum, but is kept and spreads | `UNCERTAIN` | true |
         | 504 | The outcome is unknown | `UNCERTAIN`, or any code for a partly applied batch | null |

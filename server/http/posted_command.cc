@@ -21,6 +21,12 @@ constexpr std::string_view kStatefulCommands[] = {
     "client|capa", "client|no-evict", "client|no-touch", "client|reply", "client|setname", "client|tracking", "monitor",
     "readonly",    "readwrite",       "replconf",        "sync"};
 
+// A second run of these writes leaves the data as the first one did. That does not hold for ZADD with INCR.
+constexpr std::string_view kIdempotentWrites[] = {
+    "bf.add",   "bf.madd",   "del",    "expire", "expireat", "geoadd",   "hdel",    "hmset",     "hset",  "hsetnx",
+    "json.set", "kv.delete", "kv.put", "mset",   "msetnx",   "persist",  "pexpire", "pexpireat", "pfadd", "psetex",
+    "sadd",     "set",       "setbit", "setex",  "setnx",    "setrange", "srem",    "unlink",    "zadd",  "zrem"};
+
 std::string take_argument(Json& argument) {
   if (argument.is_string()) return std::move(argument.get_ref<std::string&>());
   if (argument.is_number_integer()) return argument.dump();
@@ -119,6 +125,13 @@ uint64_t PostedCommand::digest(uint64_t before) const {
   const std::vector<std::string_view> all(words_.begin(), words_.end());
   const WordViews words = WordViews(all).first(name_at_ == 0 && options_at_ != 0 ? options_at_ - 2 : all.size());
   return hash_command(words.subspan(name_at_ + (spec_->is(kInvokesScript) ? 2 : 0)), before);
+}
+
+bool PostedCommand::repeats_effect() const {
+  if (!may_write() || spec_->scope == Scope::kConnection) return false;
+  const auto is_incr = [](const std::string& word) { return same_word(word, "incr"); };
+  if (spec_->name == "zadd" && std::ranges::any_of(std::span(words_).subspan(name_at_ + 2), is_incr)) return true;
+  return std::ranges::count(kIdempotentWrites, command_full_name(*spec_)) == 0;
 }
 
 bool PostedCommand::only_reads_keys() const {

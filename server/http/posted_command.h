@@ -19,6 +19,9 @@ class PostedCommand {
   const std::set<ShardId>& shards() const { return shards_; }
   bool only_reads_keys() const;
   bool reads() const { return (spec_->flags & (kReadonly | kScripting)) != 0; }
+  bool may_write() const { return (spec_->flags & kWrite) != 0; }
+  // Whether a second run can change the data again.
+  bool repeats_effect() const;
   bool has_own_id() const { return own_level_.id.has_value(); }
   bool is_permitted() const { return permitted_; }
   bool takes_token() const;

@@ -12,6 +12,7 @@ namespace capstan::http {
 using Json = nlohmann::json;
 
 inline constexpr char kBase64Tag[] = "$base64";
+inline constexpr char kIntegerTag[] = "$integer";
 
 enum class ReplyForm : uint8_t {
   kInternal,     // as decode_reply() returns it
@@ -25,6 +26,8 @@ Json decode_reply(std::string_view bytes);
 // For the replies of arbitrary commands, whose trees could take thirty times their size. Returns nullopt if the text
 // would exceed `max_bytes`. Precondition: the form is not kInternal.
 std::optional<Json> decode_result(std::string_view bytes, ReplyForm form, size_t max_bytes);
+// The same for a reply of any size. Each result keeps its RESP bytes until ResponseBody encodes it.
+Json defer_result(std::string_view bytes, ReplyForm form);
 // Compares a result of decode_result() with an ordinary value.
 bool result_equals(const Json& result, const Json& expected);
 
@@ -37,9 +40,13 @@ std::string_view error_text(const Json& reply);
 // These two values stand for finished JSON, and for a string in base64, until ResponseBody writes them.
 Json json_text(std::string text);
 Json base64_string(std::string bytes);
-// Both return nullptr for any other value.
+// These return nullptr for any other value.
 std::string* find_json_text(Json& value);
 std::string* find_base64_string(Json& value);
+std::string* find_deferred_result(Json& value);
+
+// For values with an error message, which may quote bytes that are not UTF-8.
+std::string dump_with_replacements(const Json& value);
 
 // The length of the value as JSON, without building that text. Precondition: it contains no base64_string().
 size_t serialized_size(const Json& value);

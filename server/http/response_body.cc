@@ -10,13 +10,6 @@ namespace {
 
 constexpr size_t kShortStringBytes = 256;
 constexpr size_t kPieceBytes = 256 << 10;
-// A multiple of three, so that base64 pads only the end of a string.
-constexpr size_t kSliceBytes = 48 << 10;
-
-// An error message may quote bytes that are not UTF-8.
-std::string dump_with_replacements(const Json& value) {
-  return value.dump(-1, ' ', false, Json::error_handler_t::replace);
-}
 
 }  // namespace
 
@@ -32,6 +25,7 @@ void ResponseBody::add(Encoding encoding, std::string bytes) {
   if (bytes.empty()) return;
   size_ += encoding == Encoding::kEscaped  ? escaped_size(bytes)
            : encoding == Encoding::kBase64 ? base64_size(bytes)
+           : encoding == Encoding::kResult ? ResultEncoder::text_size(bytes)
                                            : bytes.size();
   memory_bytes_ += bytes.size();
   parts_.push_back({encoding, std::move(bytes)});
@@ -39,6 +33,10 @@ void ResponseBody::add(Encoding encoding, std::string bytes) {
 
 void ResponseBody::add_json(Json& value, std::string& text) {
   if (std::string* const json = find_json_text(value)) return add_string(Encoding::kNone, std::move(*json), text);
+  if (std::string* const reply = find_deferred_result(value)) {
+    add(Encoding::kNone, std::exchange(text, {}));
+    return add(Encoding::kResult, std::move(*reply));
+  }
   if (std::string* const bytes = find_base64_string(value))
     return add_string(Encoding::kBase64, std::move(*bytes), text);
   if (auto* const bytes = value.get_ptr<std::string*>(); bytes != nullptr && is_text(*bytes))
@@ -75,16 +73,27 @@ void ResponseBody::append_encoded(Encoding encoding, std::string_view bytes, std
   out += bytes;
 }
 
+bool ResponseBody::append_some(const Part& part, std::string& piece) {
+  if (part.encoding == Encoding::kResult) {
+    if (!encoder_) encoder_.emplace(part.bytes);
+    encoder_->write(piece, kPieceBytes);
+    return encoder_->is_done();
+  }
+  const size_t slice_bytes = part.encoding == Encoding::kNone ? kPieceBytes : kSliceBytes;
+  const std::string_view slice = std::string_view(part.bytes).substr(taken_bytes_, slice_bytes);
+  append_encoded(part.encoding, slice, piece);
+  taken_bytes_ += slice.size();
+  return taken_bytes_ == part.bytes.size();
+}
+
 std::string ResponseBody::take_piece() {
   std::string piece;
   while (has_piece() && piece.size() < kPieceBytes) {
     Part& part = parts_[next_part_];
-    const size_t slice_bytes = part.encoding == Encoding::kNone ? kPieceBytes : kSliceBytes;
-    const std::string_view slice = std::string_view(part.bytes).substr(taken_bytes_, slice_bytes);
-    append_encoded(part.encoding, slice, piece);
-    taken_bytes_ += slice.size();
-    if (taken_bytes_ < part.bytes.size()) continue;
-    memory_bytes_ -= std::exchange(taken_bytes_, 0);
+    if (!append_some(part, piece)) continue;
+    taken_bytes_ = 0;
+    encoder_.reset();
+    memory_bytes_ -= part.bytes.size();
     std::string().swap(part.bytes);
     ++next_part_;
   }

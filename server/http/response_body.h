@@ -3,8 +3,11 @@
 #pragma once
 
 #include <nlohmann/json_fwd.hpp>
+#include <optional>
 #include <string>
 #include <vector>
+
+#include "server/http/result_encoder.h"
 
 namespace capstan::http {
 
@@ -12,7 +15,7 @@ class ResponseBody {
  public:
   ResponseBody() = default;
   explicit ResponseBody(std::string bytes) { add(Encoding::kNone, std::move(bytes)); }
-  // One line of JSON. The value may contain json_text() and base64_string() of reply_json.h.
+  // One line of JSON. The value may contain json_text(), base64_string() and defer_result() of reply_json.h.
   static ResponseBody of_json(nlohmann::json value);
 
   // Of the whole encoded body.
@@ -23,7 +26,7 @@ class ResponseBody {
   std::string take_piece();
 
  private:
-  enum class Encoding : uint8_t { kNone, kEscaped, kBase64 };
+  enum class Encoding : uint8_t { kNone, kEscaped, kBase64, kResult };
   struct Part {
     Encoding encoding;
     std::string bytes;
@@ -34,10 +37,13 @@ class ResponseBody {
   void add_json(nlohmann::json& value, std::string& text);
   void add_string(Encoding encoding, std::string bytes, std::string& text);
   static void append_encoded(Encoding encoding, std::string_view bytes, std::string& out);
+  // Returns true if the part is finished.
+  bool append_some(const Part& part, std::string& piece);
 
   std::vector<Part> parts_;
   size_t next_part_ = 0;
-  size_t taken_bytes_ = 0;  // of that part
+  size_t taken_bytes_ = 0;                // of that part
+  std::optional<ResultEncoder> encoder_;  // of that part
   uint64_t size_ = 0;
   size_t memory_bytes_ = 0;
 };

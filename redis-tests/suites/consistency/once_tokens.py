@@ -156,17 +156,16 @@ def test_a_request_that_cannot_use_its_key_runs_and_says_so(context):
     count, publish, strong = ["INCR", "n"], ["PUBLISH", "c", "m"], ["CONSISTENCY", "STRONG"]
     weak = ["CONSISTENCY", "LOCAL", *count]
     cases = [  # the body, the header, and the counter after two attempts
-        ({"command": count, "consistency": "local"}, "ignored", 2),
-        ({"commands": [count], "consistency": "eventual"}, "ignored", 2),
-        ({"command": count, "if": [{"command": ["EXISTS", "x"], "result": 0}]}, "ignored", 2),
-        ({"command": weak}, "ignored", 2),
+        ({"command": ["SET", "n", 7], "consistency": "local"}, "ignored", 7),
+        ({"commands": [["GET", "n"], ["DEL", "x"], ["ZADD", "incr", 1, "m"]], "consistency": "eventual"}, "ignored", 0),
+        ({"command": count, "if": [{"command": ["EXISTS", "x"], "result": 0}]}, None, 1),
         ({"command": ["SET", "n", 7, "CONSISTENCY", "LOCAL"]}, "ignored", 7),
         ({"command": publish}, "ignored", 0),
         ({"command": [*strong, "ID", "me", 1, *count]}, "ignored", 1),
         ({"command": [*strong, "TIMEOUT", 9000, *count]}, None, 1),
         ({"commands": [["SET", "n", 7, *strong], count]}, None, 8),
         ({"commands": [count, ["DBSIZE"], ["SCAN", 0], ["SCRIPT", "LOAD", "return"], ["EVAL", "return", 0]]}, None, 1),
-        ({"commands": [publish, count, ["PING"], weak], "db": 0}, "partial", 3),
+        ({"commands": [publish, count, ["PING"]], "db": 0}, "partial", 1),
         ({"commands": [count, publish, weak], "atomic": True}, None, 2),
         ({"commands": [count, ["PING"]], "atomic": True, "timeout": 9000}, "partial", 1),
         ({"commands": [["GET", "n"], publish], "atomic": True}, "ignored", 0),
@@ -182,6 +181,37 @@ def test_a_request_that_cannot_use_its_key_runs_and_says_so(context):
         for headers, header in (({"Idempotency-Key": "k"}, "ignored"), ({}, None)):
             response = api.send(line + "?consistency=local", body, headers)
             assert (response.status, response.headers["Capstan-Idempotency"]) == (200, header)
+
+
+def test_a_write_that_a_retry_would_repeat_is_refused(context):
+    server, api = http_server(context)
+    count, put = ["INCR", "n"], ["SET", "k", "v"]
+    script = ["EVAL", "return redis.call('incr', KEYS[1])", 1, "n"]
+    for body in ({"command": count, "consistency": "local"}, {"command": script, "consistency": "eventual"},
+                 {"commands": [put, ["ZADD", "z", "INCR", 1, "m"]], "consistency": "local", "atomic": True},
+                 {"commands": [put, ["CONSISTENCY", "LOCAL", "RPUSH", "list", "x"]]}):
+        response = post(api, "key", body)
+        assert response.status == 400 and "a retry would run" in response.body["error"], (body, response.body)
+    assert server.call("DBSIZE").value == 0
+
+
+def test_a_key_covers_conditions(context):
+    cluster = http_cluster(context, 3, {"shards": 4, "consistency": "weak* local"})
+    apis = [Api(node) for node in cluster.nodes]
+    for key, other in (("{a}1", "{a}2"), ("b", "c"), ("weak", "weaker")):
+        # After the first attempt, one condition has another result and the other one fails with WRONGTYPE.
+        for condition, result in ((["EXISTS", key], 0), (["HGET", key, "f"], None)):
+            cluster["n1"].call("CONSISTENCY", "STRONG", "DEL", key, other)
+            body = {"if": [{"command": condition, "result": result}], "commands": [["INCR", key], ["INCR", other]]}
+            first, *repeated = (post(api, condition, body) for api in apis)
+            assert [each["result"] for each in first.body["results"]] == [1, 1], first.body
+            assert all(each.body == first.body and not each.headers["Capstan-Idempotency"] for each in repeated)
+        unmet = {"if": [{"command": ["GET", key], "result": "2"}], "command": ["INCR", other]}
+        assert [post(api, key, unmet).status for api in apis] == [412] * 3
+        cluster["n1"].call("CONSISTENCY", "STRONG", "INCR", key)
+        late = post(apis[0], key, unmet)
+        assert (late.status, late.body["code"], late.body["applied"]) == (409, "ABORTED", False), late.body
+        assert post(apis[0], key + " again", unmet).body == {"result": 2}
 
 
 def test_a_known_key_refuses_another_body(context):

@@ -221,15 +221,28 @@ def test_errors_tell_whether_they_applied(context):
 def test_replies_are_bounded(context):
     server, api = http_server(context)
     server.call("SET", "large", "x" * (5 << 20))
-    results = post(api, 200, commands=[["GET", "large"], ["GETDEL", "large"], ["EXISTS", "large"]])["results"]
-    assert [each["status"] for each in results] == [200, 413, 200]
-    assert results[1]["applied"] is True and results[2]["result"] == 0
+    results = post(api, 200, commands=[["GET", "large"], ["GET", "large"],
+                                       ["GETDEL", "large"], ["EXISTS", "large"]])["results"]
+    assert [each["status"] for each in results] == [200, 413, 200, 200]
+    assert len(results[2]["result"]) == 5 << 20 and results[3]["result"] == 0
     nested = "local t = 1 for i = 1, ARGV[1] do t = {t} end return t"
-    assert json.dumps(result(api, "EVAL", nested, 0, 64)) == "[" * 64 + "1" + "]" * 64
-    assert failure(api, 413, "EVAL", nested, 0, 65) == ("TOO_LARGE", True)
+    assert json.dumps(result(api, "EVAL", nested, 0, 100)) == "[" * 100 + "1" + "]" * 100
     server.call("SET", "large", "x" * (2 << 20))
     server.call("CONFIG", "SET", "client-output-buffer-limit", "normal 1mb 0 0")
     assert failure(api, 504, "GETDEL", "large") == ("UNCERTAIN", None)
+
+
+def test_the_result_of_a_write_is_never_dropped(context):
+    cluster = http_cluster(context, 3, {"shards": 2})
+    jobs = [b'%04d\n"\0' % number + b"x" * 9000 for number in range(999)] + [b"\xff" * 100_000]
+    expected = [job.decode() for job in jobs[:-1]] + [{"$base64": base64.b64encode(jobs[-1]).decode()}]
+    pop, script = ["LPOP", "jobs", 1000], ["EVAL", "return redis.call('lpop', KEYS[1], 1000)", 1, "jobs"]
+    bodies = ({"command": pop}, {"commands": [["PING"], script]},
+              {"commands": [["MSET", "a", 1, "b", 1], pop], "atomic": True})
+    for node, body in zip(cluster.nodes, bodies):
+        assert node.call("RPUSH", "jobs", *jobs).value == 1000
+        response = post(Api(node), 200, **body)
+        assert response.get("results", [response])[-1]["result"] == expected, body
 
 
 def test_the_limit_counts_json(context):
@@ -247,14 +260,12 @@ def test_large_replies_are_not_built(context):
     for key in "ab":
         server.call("SET", key, "x" * (3 << 20))
     before = server.peak_rss_bytes()
-    for commands in ([["GET", "a"]] * 200 + [["INCR", "{a}n"]], [["GET", "a"], ["GET", "b"]] * 100):
-        assert post(api, 413, commands=commands, atomic=True)["applied"] is True
+    reads = [["GET", "a"], ["GET", "b"]] * 100
+    post(api, 413, commands=reads, atomic=True)
+    for commands in (reads, [["GET", "a"]] * 200 + [["INCR", "{a}n"]]):
         assert [each["status"] for each in post(api, 200, commands=commands)["results"][:200]].count(200) == 2
     assert server.peak_rss_bytes() - before < 256 << 20
-    assert result(api, "GET", "{a}n") == "2"
-    # The limit changes no effect across shards.
-    post(api, 413, commands=[["GET", "a"]] * 4 + [["MSETNX", "{a}x", 1, "{b}x", 1]], atomic=True)
-    assert result(api, "EXISTS", "{a}x", "{b}x") == 2
+    assert result(api, "GET", "{a}n") == "1"
 
 
 def test_blocking_commands(context):

@@ -79,6 +79,18 @@ def test_a_batch_is_served_or_has_no_effect(context):
         assert node.call("GET", "mark").value == b"served"
 
 
+def test_a_large_write_returns_its_result_or_has_no_effect(context):
+    with small_api(context) as (node, api):
+        node.call("SETBIT", "bitmap", 24 * MIB * 8 - 1, 1)
+        reads = [["GET", "bitmap"]] * 20
+        error = api.expect(400, "POST /command", {"commands": [["INCR", "n"], *reads], "atomic": True})
+        assert error["applied"] is False and node.call("EXISTS", "n").value == 0
+        scripts = [["EVAL", "return string.rep('x', 5e6)", 0]] * 100
+        assert api.expect(504, "POST /command", {"commands": scripts})["code"] == "UNCERTAIN"
+        taken = api.expect(200, "POST /command", {"command": ["GETDEL", "bitmap"]})["result"]
+        assert taken == "\0" * (24 * MIB - 1) + "\1"
+
+
 def test_results_with_many_small_elements(context):
     script = "local t, each = {}, {{{{{{{{}}}}}}}} for i = 1, 240000 do t[i] = each end return t"
     expected = [[[[[[[[[]]]]]]]]] * 240_000
