@@ -161,6 +161,15 @@ class Server(Process):
         return "?"
 
 
+class SoleFounder(Server):
+    """The only node of a new cluster."""
+
+    def start(self) -> None:
+        self.directory.mkdir(parents=True, exist_ok=True)
+        (self.directory / "new-cluster").touch()
+        super().start()
+
+
 def redis(peer, durability, *arguments, **options):
     return Server("redis", peer.binary, REDIS_DURABILITY[durability] + list(arguments), **options)
 
@@ -198,7 +207,8 @@ def capstan_cluster(nodes=3, *arguments, label="capstan", binary=CAPSTAN, own_ar
     have moved to where they belong, which they do some five seconds after the nodes have met."""
     network = Loopback(f"n{number}" for number in range(1, nodes + 1))
     flags = {name: as_arguments(bootstrap_lines(network, name, network.names)) + own_arguments() for name in network.names}
-    group = Group(label, [Server(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))
+    kind = SoleFounder if nodes == 1 else Server
+    group = Group(label, [kind(f"{label} {name}", binary, [*flags[name], *arguments], port=network.port(name))
                           for name in network.names])
     wait_for(lambda: all(serves(member) for member in group.members), "every node takes STRONG writes", 60)
     leaders, since = None, time.monotonic()

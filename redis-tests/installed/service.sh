@@ -7,6 +7,7 @@ wait_for_reply() { until [[ $(redis-cli "${@:2}") == "$1" ]]; do sleep 1; done; 
 
 [[ $(main_pid) == 0 ]]
 printf '%s\n' 'journal-segment-size 4mb' 'cluster me n1' 'cluster node n1 localhost:6379' >>/etc/capstan/capstan.conf
+touch /var/lib/capstan/new-cluster
 systemctl enable --now capstan
 [[ $(stat -c %U "/proc/$(main_pid)") == capstan ]]
 grep -P '^Seccomp:\t2' "/proc/$(main_pid)/status"

@@ -12,6 +12,7 @@ Whatever waits here waits for a condition, with a deadline.
 
 import itertools
 import os
+import pathlib
 import signal
 
 from testbed.harness import Server, Skip, free_port, info, wait_for
@@ -131,6 +132,7 @@ class Node(Server):
         self.lines = []
         self.replicas = None  # the server's default
         self.is_paused = False
+        self.creates_cluster = False  # its next start may create a cluster of one node
 
     def __repr__(self):
         return self.name
@@ -141,6 +143,13 @@ class Node(Server):
     def command_line(self):
         replicas = ["replicas %s" % self.replicas] if self.replicas else []
         return super().command_line() + as_arguments(self.lines + replicas)
+
+    def spawn(self):
+        if self.creates_cluster:
+            os.makedirs(self.directory, exist_ok=True)
+            pathlib.Path(self.directory, "new-cluster").touch()
+            self.creates_cluster = False
+        super().spawn()
 
     def is_up(self):
         return self.is_running() and not self.is_paused
@@ -223,6 +232,7 @@ class Cluster:
                 node.port, node.peer_port = self.network.port(name), self.network.peer_port(name, name)
                 node.lines = [*bootstrap_lines(self.network, name, names[:nodes], zones), *lines]
                 node.replicas = nodes if replicas is None else replicas
+                node.creates_cluster = nodes == 1
             if start:
                 self.start()
         except BaseException:

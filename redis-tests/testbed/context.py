@@ -96,6 +96,7 @@ class Context:
             self._resources.append(first)  # its directory is deleted after n1 has ended
             node = cluster["n1"]
             node.directory, node.directives, node.config_file = first.directory, first.directives, first.config_file
+            node.creates_cluster = False  # a single node's data is enough
         if start:
             cluster.launch().wait_for_moves()
             cluster.wait_until_connected()

@@ -22,6 +22,7 @@
 #include "server/http/trace_exporter.h"
 #include "server/node/layout_keeper.h"
 #include "server/node/membership/map_startup.h"
+#include "server/node/membership/sole_founder.h"
 #include "server/node/user_store.h"
 #include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker.h"
@@ -129,6 +130,7 @@ Result<cluster::ShardLayout> Node::open_directory() {
   auto directory = DataDirectory::open(settings_->directory, {clustered, truncates && !clustered});
   if (!directory) return directory.error();
   directory_ = std::move(*directory);
+  if (const Result<> permitted = check_sole_founder(*settings_); !permitted) return permitted.error();
   Result<cluster::ShardLayout> layout = load_layout(*settings_);
   if (!layout) return layout;
   const Result<> checked = layout->is_initial() ? directory_->expect_initial_shards(settings_->shards)
@@ -167,7 +169,7 @@ Result<> Node::start() {
   directory_->record_stores();
   if (Result<> started = peers_ ? peers_->start() : Result<>(); !started) return started;
   users_->start();
-  return {};
+  return remove_new_cluster_file(*settings_);
 }
 
 Result<> Node::open_shards() {

@@ -25,7 +25,6 @@
 #include "server/config/configured_users.h"
 #include "server/config/memory_plan.h"
 #include "server/config/tls_contexts.h"
-#include "server/node/import_hint.h"
 #include "server/node/node.h"
 #include "server/process/crash_report.h"
 #include "server/process/log.h"
@@ -33,6 +32,7 @@
 #include "server/process/memory_use.h"
 #include "server/process/rejoin.h"
 #include "server/process/version.h"
+#include "server/startup/redis_files.h"
 #include "server/startup/sentinel_hint.h"
 #include "server/table/command.h"
 
@@ -196,6 +196,7 @@ class PidFile {
 
 // An exception during the start, as for an unreadable directory, is an error and no crash.
 Result<std::unique_ptr<Node>> open_node(const SettingsSnapshot& settings, NodeEnvironment& environment) try {
+  if (const Result<> checked = check_redis_files(*settings); !checked) return checked.error();
   return Node::open(settings, environment);
 } catch (const std::exception& failure) {
   return Error{ErrorCode::kInvalid, failure.what()};
@@ -222,7 +223,6 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
     return fail(node.error().message);
   }
   if (Peers* const peers = node.value()->peers()) peers->set_secret_files(secret_files);
-  log_import_hints(*settings);
   const PidFile pid_file(settings->pid_file);
   if (settings->supervised) notify_supervisor();
   health::NodeMonitor monitor(*node.value());

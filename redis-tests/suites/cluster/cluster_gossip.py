@@ -75,7 +75,9 @@ def test_where_the_peer_port_listens(context):
     ]:
         port = free_port()
         lines = "me n1 ; node n1 127.0.0.2:7001 cluster-port %d%s" % (port, secret)
-        with context.server({"cluster": lines, **bind}) as server:
+        with context.server({"cluster": lines, **bind}, start=False) as server:
+            pathlib.Path(server.directory, "new-cluster").touch()
+            server.start()
             assert [accepts(host, port) for host in hosts] == expected, (secret, bind)
             assert server.call("CONFIG", "SET", "cluster-announce-ip", "a b\r\n").is_error
 

@@ -1,10 +1,12 @@
 """The cluster map: nodes join and leave, replicas move, and settings change on all nodes."""
 
+import os
 import shutil
 
 from testbed.cluster import DEADLINE_S, MOVE_DEADLINE_S, fields, local
 from testbed.harness import free_port, wait_for
 from testbed.marks import quick
+from testbed.nodes.lost_disks import lose_disk, votes
 from testbed.nodes.settings import PATIENT
 from testbed.nodes.starts import fails_to_start
 from testbed.project.admin_tool import until_ok
@@ -99,6 +101,23 @@ def test_a_single_node_that_lost_its_journal_tail_becomes_a_cluster(context):
     cluster["n2"].crash()
     assert cluster.retry("n2", "GET", "counter") == "4"
     assert sorted(cluster.retry("n2", "SMEMBERS", "set")) == ["b", "c"]
+
+
+def test_the_first_node_of_a_grown_cluster_creates_no_second_one(context):
+    cluster = context.elastic_cluster(1, PATIENT, shards=1)
+    first = cluster["n1"]
+    assert not os.path.exists(first.directory + "/new-cluster")
+    for name in ("n2", "n3"):
+        cluster.join(name, "n1")
+    cluster.wait_for_moves()
+    cluster.retry("n1", "SET", "lock", "mine")
+    lose_disk(first)
+    for _ in range(2):  # a supervisor repeats the start
+        fails_to_start(first, "add `cluster join HOST:PORT`")
+    first.lines.append("join " + cluster["n2"].address())
+    first.start()
+    assert cluster.retry("n1", "GET", "lock") == "mine"
+    wait_for(lambda: votes(first), "n1 votes again", DEADLINE_S)
 
 
 def test_move_rebalance_and_the_number_of_replicas(context):

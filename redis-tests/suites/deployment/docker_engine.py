@@ -144,9 +144,9 @@ def test_a_new_folder_as_data(context):
             docker("exec", name, "capstan-admin", "self-test")
 
 
-def test_a_volume_of_redis_is_pointed_out(context):
-    with container(IMAGE, "sh", "-c", "touch dump.rdb && exec redis-server") as name:
-        wait_for_log(name, "the files of Redis in /data are not loaded. Use capstan-admin import")
+def test_a_volume_of_redis_is_refused(context):
+    refused = machine.attempt("docker", "run", "--rm", IMAGE, "sh", "-c", "touch dump.rdb && exec redis-server")
+    assert refused.returncode == 1 and "capstan-admin -p 6379 import" in refused.stdout, refused
 
 
 def compose_checkout():

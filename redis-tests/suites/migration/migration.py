@@ -14,6 +14,7 @@ from testbed.marks import quick
 from testbed.migration.import_tools import (DEADLINE_S, SOURCE, address, following, other_servers, rdb_file, rdb_key,
                                             rdb_string, with_trailer)
 from testbed.migration.rdb_files import rdb_path, save
+from testbed.nodes.starts import fails_to_start
 from testbed.project.admin_tool import admin, report, succeeds, until_ok
 from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, fill, run_all, value_of
 
@@ -124,14 +125,22 @@ def test_unsupported_content_is_named(context):
     assert list(contents(server)) == [(0, b"near")]
 
 
-def test_log_names_the_import_command(context):
-    server = context.server()
-    assert "is not loaded" not in server.log()
-    shutil.copy(shared["file"], rdb_path(server))
-    os.mkdir(os.path.join(server.directory, "appendonlydir"))
+def test_a_first_start_beside_the_files_of_redis_is_refused(context):
+    server = context.server(start=False)
+    dump, log = rdb_path(server), os.path.join(server.directory, "appendonlydir")
+    shutil.copy(shared["file"], dump)
+    os.mkdir(log)
+    fails_to_start(server, f"capstan-admin -p {server.port} import --from HOST:PORT")
+    os.rmdir(log)
+    fails_to_start(server, f"capstan-admin -p {server.port} import {dump}.old")
+    assert os.listdir(server.directory) == ["dump.rdb"]
+    dump.rename(f"{dump}.old")
+    keys = succeeds(context, server.start(), "import", f"{dump}.old")["imported"]
+    assert keys > 0
+    shutil.copy(shared["file"], dump)
+    before = server.log().count("does not load")
     server.restart()
-    hints = (f"import {rdb_path(server)}", "import --from")
-    wait_for(lambda: all(hint in server.log() for hint in hints), "the hints are logged", DEADLINE_S)
+    assert len(contents(server)) == keys and server.log().count("does not load") == before + 1
 
 
 def test_follow_until_cut_over(context):
