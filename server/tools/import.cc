@@ -57,7 +57,7 @@ class Import {
         live ? arguments.source_address : std::filesystem::absolute(arguments.file).lexically_normal().string();
     mark_.online = arguments.online;
     if (live) mark_.snapshot = download_path(mark_.source, options.server.address());
-    if (arguments.merge && target_.mark_problem().empty()) hold_ = ExpiryHold(mark_.source);
+    if (arguments.merge) hold_ = ExpiryHold(mark_.source);
   }
 
   Report run() {
@@ -69,7 +69,7 @@ class Import {
     RdbFile file = arguments_.source_address.empty() ? verify_file() : download();
     if (!survey_.unsupported.kinds.empty() && !arguments_.skip_unsupported)
       return report(false, "Nothing was imported. Use --skip-unsupported to import the rest.\n");
-    check_target(file);
+    check_target();
     if (arguments_.dry_run) return report(true, "");
     if (!mark_.snapshot.empty()) file.publish(mark_.snapshot);
     start();
@@ -109,10 +109,6 @@ class Import {
   // A supervisor may repeat the import when the applications have long moved to the target.
   void require_unused_target() {
     if (arguments_.force || arguments_.source_address.empty() || !(arguments_.replace || arguments_.merge)) return;
-    if (target_.may_not_mark() && arguments_.replace && arguments_.follow && target_.has_keys()) {
-      throw std::runtime_error("cannot check whether clients have written to the target since a cut-over (" +
-                               target_.mark_problem() + "). To delete its keys, add --force");
-    }
     for (const std::string& source : target_.changed_since_cut_over()) {
       if (arguments_.merge ? source != mark_.source : !target_.has_keys()) continue;
       throw std::runtime_error("the target has changed since the cut-over from " + source +
@@ -171,9 +167,8 @@ class Import {
     return file;
   }
 
-  void check_target(RdbFile& file) {
+  void check_target() {
     target_.reconnect();  // the server may have closed a connection that was idle during the download
-    target_.require_permission_for_marks();
     std::vector<Command> commands = loader_commands(survey_);
     if (arguments_.replace) commands.insert(commands.end(), {{"FLUSHALL"}, {"FUNCTION", "FLUSH"}});
     if (arguments_.merge && arguments_.follow) commands.push_back({"DEL", "k"});
@@ -183,13 +178,11 @@ class Import {
                                        {"HPEXPIRETIME", "k", "FIELDS", "1", "f"},
                                        {"HPEXPIREAT", "k", "1", "FIELDS", "1", "f"}});
     }
-    // The examples name the key `k`, which a user with key patterns may not write.
-    const std::optional<std::string> denied = target_.check_permissions(commands, false);
+    const std::optional<std::string> denied = target_.check_permissions(commands);
     if (denied && !denied->empty()) throw std::runtime_error("the target would refuse the import: " + *denied);
     if (!denied && target_.has_keys())
       throw std::runtime_error(
           "the target's user needs MULTI, so that the import can check its permissions before it overwrites keys");
-    if (!target_.mark_problem().empty()) check_key_permissions(file);
     for (const UnfinishedImport& earlier : target_.unfinished()) {
       if (earlier.source == arguments_.source_address) check_same_source(earlier);
     }
@@ -211,26 +204,6 @@ class Import {
     return std::any_of(target_.unfinished().begin(), target_.unfinished().end(), [this](const auto& earlier) {
       return earlier.source == mark_.source || earlier.snapshot == mark_.source;
     });
-  }
-
-  // A user who may mark the target may write all keys. PEXPIREAT without a valid time changes nothing.
-  void check_key_permissions(RdbFile& file) {
-    struct Prober final : rdb::FileVisitor {
-      explicit Prober(RespSocket& socket) : pipeline(socket) {}
-      void on_key(const rdb::Key& key) override {
-        if (!is_unsupported_key(key, TargetLimits())) pipeline.add({"PEXPIREAT", key.name, "never"});
-      }
-      void on_unsupported(std::string_view) override {}
-      WritePipeline pipeline;
-    } prober(target_.control().socket());
-    prober.pipeline.on_reply(
-        [](const resp::Reply& reply, uint64_t) { return ReplyError(reply.text).is(ErrorKind::kInvalid); });
-    const auto keep_alive = [this](double) {
-      if (source_) source_->keep_alive();
-    };
-    rdb::Input in(file.reader(keep_alive), target_.limits().string_bytes);
-    rdb::read_file(in, prober);
-    prober.pipeline.drain();
   }
 
   // A supervisor may repeat the import after the source has restarted without its data. The import would then delete
@@ -255,10 +228,6 @@ class Import {
   // --- loading and following
 
   void start() {
-    if (!target_.mark_problem().empty()) {
-      std::cerr << "Warning: the target cannot keep clients away from incomplete data: "
-                << printable(target_.mark_problem()) << '\n';
-    }
     for (const UnfinishedImport& earlier : target_.unfinished()) {
       if (arguments_.merge && earlier.source == mark_.source) hold_.assume_held();
     }
@@ -313,7 +282,7 @@ class Import {
   // False: it needs a new snapshot.
   bool follow() try {
     constexpr int64_t kReportIntervalMs = 1000;
-    if (!backup::cut_over_requested) backup::catch_stop_signals<backup::cut_over_requested>(arguments_.fence);
+    if (!backup::cut_over_requested) backup::catch_cut_over_signal();
     std::cerr << following_message(arguments_.fence);
     ProgressBar bar(!options_.json);
     for (int64_t next_report_ms = 0; !backup::cut_over_requested; follower_->step()) {

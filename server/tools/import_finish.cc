@@ -25,7 +25,6 @@ bool check_finished_size(ImportTarget& target, TargetMemory& memory) try {
 
 Report finish_imports(const GlobalOptions& options, bool force, bool allow_eviction) {
   ImportTarget target(options.server);
-  target.require_permission_for_marks();
   if (!force) require_whole_data(target);
   const size_t imports = target.unfinished().size();
   TargetMemory memory(target, allow_eviction);
@@ -34,7 +33,7 @@ Report finish_imports(const GlobalOptions& options, bool force, bool allow_evict
   for (const UnfinishedImport& found : target.unfinished()) text += "Accepted: " + printable(found.describe()) + ".\n";
   target.adopt();
   if (!force) require_whole_data(target);  // an import may have been running until now
-  ExpiryHold unmarked;                     // the one range that an import without marks uses
+  ExpiryHold unmarked;                     // releases up to 0.8 could import without a mark, in this range
   unmarked.assume_held();
   const uint64_t restored =
       imports > 0 || force ? ExpiryHold::release_all(target.pipeline()) : unmarked.release(target.pipeline());

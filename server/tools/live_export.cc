@@ -333,7 +333,7 @@ class LiveExport {
     if (position_.phase != ExportPhase::kFollowing) return;
     changed_.reset();
     if (!arguments_.follow || std::exchange(is_following_, true)) return;
-    backup::catch_stop_signals<backup::cut_over_requested, backup::SecondSignal::kEither>(arguments_.fence);
+    backup::catch_cut_over_signal();
     std::cerr << following_message(arguments_.fence);
   }
 

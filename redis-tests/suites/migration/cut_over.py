@@ -282,6 +282,20 @@ def test_sigterm_fences_nothing(context):
     assert fallback.call("GET", "later").value == b"1"
 
 
+def test_sigterm_does_not_cut_over(context):
+    capstan, fallback, redis = context.server(), context.reference_server(), context.reference_server(SOURCE)
+    target = context.server()
+    for tool in (exporting(context, capstan, fallback), following(context, target, redis)):
+        with tool as running:
+            running.process.terminate()
+            assert running.process.wait(DEADLINE_S) == -signal.SIGTERM
+    assert target.call("SET", "early", 1).value.startswith(b"READONLY")
+    assert capstan.call("SET", "later", 1).value == b"OK"
+    with exporting(context, capstan, fallback) as exporter:
+        exporter.cut_over()
+    assert fallback.call("GET", "later").value == b"1"
+
+
 def test_fences_are_checked_first(context):
     capstan, redis = context.server(), context.reference_server(SOURCE)
     run(capstan, "SET own 1; ACL SETUSER narrow on nopass ~* +@all -capstan|demote")

@@ -109,7 +109,7 @@ class Import:
             with writing(self.ledger, self.source.nodes) as writer:
                 wait_for(lambda: "Following" in tool.log() or tool.process.poll(), "the import follows", PATIENCE_S)
                 writer.wait_for_progress()
-            tool.process.send_signal(signal.SIGTERM)
+            tool.process.send_signal(signal.SIGINT)
             return outcome(tool)["ok"]
 
     def run(self):

@@ -13,7 +13,7 @@ from testbed.migration.interrupted_imports import OWN, interrupt_loading, target
 from testbed.migration.rdb_files import downloads, written
 from testbed.project.admin_tool import report
 from testbed.releases.released_server import SECOND, needs_release, released_server
-from testbed.workloads.sample_data import FAR_MS, LIBRARY, assert_holds, contents, run_all
+from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all
 
 STALL_TIMEOUT = 0
 
@@ -51,7 +51,7 @@ def test_checks_come_before_deleting(context):
         ([key, rdb_key("long", "x" * (2 << 20))], [], "proto-max-bulk-len, in the key long"),
         ([key, b"\4\4wide\1" + large + large], [], "client-query-buffer-limit"),
         ([key, b"\2\1s\1\1m"], ["--user", "narrow", "-a", "any"], "sadd"),
-        ([rdb_key("a", 1), rdb_key("b", 1)], ["--user", "prefixed", "-a", "any"], "b failed: NOPERM"),
+        ([rdb_key("a", 1), rdb_key("b", 1)], ["--user", "prefixed", "-a", "any"], "Grant the user ~*"),
     ]:
         for dry_run in ([], ["--dry-run"]):
             fields = run_import(context, server, written(server, rdb_file(*parts)), "--replace", *options, *dry_run)
@@ -64,12 +64,10 @@ def test_checks_come_before_deleting(context):
     assert run_import(context, server, taken, "--merge", "--skip-unsupported")["imported"] == 1
     assert server.call("FCALL", "answer", 0).value == 42
     assert run_import(context, server, taken, "--replace")["ok"]
-    allowed = written(server, rdb_file(rdb_key("a", 1)))
-    assert run_import(context, server, allowed, "--replace", "--user", "prefixed", "-a", "any")["imported"] == 1
 
 
 @needs_release(SECOND)
-def test_a_cluster_in_an_upgrade_is_not_marked(context):
+def test_a_cluster_in_an_upgrade_is_refused(context):
     program = released_server(SECOND)
     cluster = context.cluster(directives=CALM, start=False)
     for node in cluster.nodes:
@@ -80,28 +78,24 @@ def test_a_cluster_in_an_upgrade_is_not_marked(context):
     node.program = context.program
     node.start()
     cluster.wait_until_serves()
-    with Importer(context, node, written(node, rdb_file(rdb_key("own", 1))), "--replace") as importer:
-        assert importer.report()["ok"] and "Warning" in importer.log(), importer.log()
-    assert run_import(context, node, "--finish")["ok"] and contents(node) == OWN
-    check_lua_code(context, node, has_alias=False)
+    error = run_import(context, node, written(node, rdb_file(rdb_key("k", 1))), timeout=SHORT_S)["error"]
+    assert "Upgrade all its nodes" in error and node.call("EXISTS", "k").value == 0, error
 
 
-def check_lua_code(context, target, *options, has_alias, entry=None):
-    """Precondition: the target holds OWN."""
+def test_lua_code_is_checked(context):
+    target = target_with_data(context)
+
     def load(*parts):
-        path = written(target, rdb_file(*parts, rdb_key("new", 1)))
-        return run_import(context, entry or target, path, "--replace", *options, timeout=SHORT_S)
+        return run_import(context, target, written(target, rdb_file(*parts, rdb_key("new", 1))), "--replace")
 
     good = library("good", "redis.register_function('answer', function() return 7 end) return -- the end")
-    valkey = library("valkey", "server.register_function('other', function() end)")
-    bad = [library("bad", "not lua"), library("bad", "redis.register_function('f')"),
-           b"\xfa" + rdb_string("lua") + rdb_string("not lua")]
     functions = target.call("FUNCTION", "LIST").plain()
-    for code in bad + [valkey] * (not has_alias):
+    for code in (library("bad", "not lua"), library("bad", "redis.register_function('f')"),
+                 b"\xfa" + rdb_string("lua") + rdb_string("not lua")):
         fields = load(good, code)
         assert not fields["ok"] and [row["count"] for row in fields["unsupported"]] == [1], fields
         assert contents(target) == OWN and target.call("FUNCTION", "LIST").plain() == functions
-    assert load(good, valkey * has_alias, b"\xfa" + rdb_string("lua") + rdb_string("return 1"))["ok"]
+    assert load(good, b"\xfa" + rdb_string("lua") + rdb_string("return 1"))["ok"]
     assert target.call("FCALL", "answer", 0).value == 7 and target.call("KEYS", "*").plain() == [b"new"]
 
 
@@ -112,20 +106,11 @@ class EarlierRelease(TargetRelay):
         return super().answer(server, command)
 
 
-def test_lua_code_is_checked_on_a_target_without_marks(context):
+def test_a_release_without_marks_is_refused(context):
     server = target_with_data(context)
     with EarlierRelease(server) as relay:
-        check_lua_code(context, server, has_alias=False, entry=relay)
-    server = target_with_data(context)
-    server.call("ACL", "SETUSER", "old", "on", "nopass", "~*", "+@all", "-@admin", "+config|get")
-    check_lua_code(context, server, "--user", "old", "-a", "any", has_alias=True)
-
-
-@needs_release(SECOND)
-def test_lua_code_is_checked_on_the_last_release(context):
-    server = context.server(program=released_server(SECOND))
-    run_all(server, [["SET", "own", 1], ["FUNCTION", "LOAD", LIBRARY]])
-    check_lua_code(context, server, has_alias=False)
+        error = run_import(context, relay, written(server, rdb_file(rdb_key("k", 1))), "--replace")["error"]
+    assert "Upgrade all its nodes" in error and contents(server) == OWN, error
 
 
 def test_valkey_functions(context):
@@ -420,11 +405,14 @@ def test_a_second_import_stops_the_first(context):
     assert contents(server) == OWN and report(context, server, "status")["ok"]
 
 
-def test_a_user_who_may_not_mark(context):
+def test_a_user_who_may_not_mark_is_refused(context):
     server, source = target_with_data(context), source_with_ttls(context)
     server.call("ACL", "SETUSER", "old", "on", "nopass", "~*", "+@all", "-@admin", "+config|get")
-    with following(context, server, source, "--merge", "--user", "old", "-a", "any") as importer:
-        assert "Warning" in importer.log()
+    options = "--merge", "--user", "old", "-a", "any"
+    error = run_import(context, server, "--from", address(source), "--follow", *options)["error"]
+    assert "cannot mark the target" in error and contents(server) == OWN, error
+    server.call("ACL", "SETUSER", "old", *error.split("Grant the user ")[1].split())
+    with following(context, server, source, *options) as importer:
         importer.cut_over()
     assert_holds(server, {**contents(source), **OWN})
 

@@ -7,12 +7,11 @@ import signal
 from testbed.backup.backup_tools import attempt
 from testbed.harness import wait_for
 from testbed.marks import quick
-from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, TargetRelay, address, following,
+from testbed.migration.import_tools import (DEADLINE_S, SOURCE, FakeSource, address, following,
                                             other_servers, rdb_file, rdb_string, run_import)
 from testbed.migration.rdb_files import rdb_path, save, written
 from testbed.monitoring.info_fields import memory_used
 from testbed.project.admin_tool import succeeds
-from testbed.releases.released_server import SECOND, needs_release, released_server
 from testbed.workloads.sample_data import FAR_MS, assert_holds, contents, run_all, value_of
 from testbed.workloads.write_commands import parsed, run_accepted
 
@@ -91,16 +90,6 @@ def test_only_the_source_expires_fields(context):
     })
 
 
-def test_a_user_who_may_not_mark_holds_fields_too(context):
-    target = context.server()
-    target.call("ACL", "SETUSER", "old", "on", "nopass", "~*", "+@all", "-@admin", "+config|get")
-    with FakeSource(valkey_file(h={"f": 5})) as source:
-        with following(context, target, source, "--user", "old", "-a", "any") as importer:
-            source.send(f"HPEXPIREAT h {FAR_MS} FIELDS 1 f")
-            assert importer.cut_over()["copied"] == [] and "Warning" in importer.log()
-    assert value_of(target, "h") == {b"f": (b"v", FAR_MS)}
-
-
 def test_conditions_select_the_same_fields(context):
     target = shared["target"]
     snapshot = valkey_file(h={"early": FAR_MS - 5, "late": FAR_MS + 5, "none": -1, "fields": -1})
@@ -162,36 +151,6 @@ def test_the_estimate_of_memory_includes_deadlines(context):
         target.call("CONFIG", "SET", "maxmemory", advised)
         assert run_import(context, target, path)["ok"], (keys, fields)
         wait_for(lambda: advised / 2 < memory_used(target) <= advised, f"{advised} is close for {keys, fields}")
-
-
-def check_target_without_newer_state(context, target, entry):
-    snapshot = rdb_file(as_key("h", TABLE))
-    fields = run_import(context, entry, written(target, snapshot), "--replace")
-    assert not fields["ok"] and fields["unsupported"][0]["unsupported"] == "TTLs of hash fields", fields
-    with FakeSource(snapshot) as source, following(context, entry, source, "--skip-unsupported") as importer:
-        source.send(f"""HSETEX g PXAT {FAR_MS} FIELDS 1 f v; HPERSIST g FIELDS 1 f; XADD s IDMP p i 1-1 f v;
-            XADD s IDMP p i * f v; XCFGSET s IDMP-DURATION 50; HPEXPIREAT g {FAR_MS} FIELDS 1 f""")
-        rows = {row["unsupported"]: row["first-keys"] for row in importer.cut_over()["unsupported"]}
-    assert rows == {"TTLs of hash fields": ["h", "g"], "idempotency records of XADD IDMP": ["s"]}
-    assert run_import(context, entry, "--finish")["ok"] and target.call("XLEN", "s").value == 1
-    assert value_of(target, "g") == {b"f": b"v"} and value_of(target, "h") == {b"a": b"one", b"b": b"2", b"c": b"3"}
-
-
-class NodeInAnUpgrade(TargetRelay):
-    def answer(self, server, command):
-        is_asked = command == [b"INFO", b"cluster"]
-        return b"$28\r\ncluster_protocol_version:2\r\n\r\n" if is_asked else super().answer(server, command)
-
-
-def test_a_cluster_in_an_upgrade_reports_the_loss(context):
-    with NodeInAnUpgrade(shared["target"]) as relay:
-        check_target_without_newer_state(context, shared["target"], relay)
-
-
-@needs_release(SECOND)
-def test_the_last_release_reports_the_loss(context):
-    target = context.server(program=released_server(SECOND))
-    check_target_without_newer_state(context, target, target)
 
 
 def test_an_export_without_field_ttls_loads_in_redis_7_0(context):

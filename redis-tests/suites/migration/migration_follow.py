@@ -211,7 +211,7 @@ def test_a_transaction_over_several_databases_is_one_of_the_target(context):
 
 
 class ClientWriter(TargetRelay):
-    """Sets the key `a` once the import follows, as a client of an unmarked target could."""
+    """Sets the key `a` once the import follows, so that the target differs from the source."""
 
     def __init__(self, node):
         super().__init__(node)

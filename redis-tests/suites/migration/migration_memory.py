@@ -205,12 +205,3 @@ def test_the_result_is_measured(context):
     server.call("CONFIG", "SET", "maxmemory", re.search(r"raise maxmemory to (\d+)", error)[1])
     assert run_import(context, server, "--finish")["ok"]
     assert server.call("DBSIZE").value == 30 and evicted_keys(server) == 0
-
-
-def test_a_user_who_cannot_suspend_eviction(context):
-    server = target_with_data(context, **CACHE)
-    server.call("ACL", "SETUSER", "old", "on", "nopass", "~*", "+@all", "-@admin", "+config|get")
-    arguments = strings(server, ["k"]), "--replace", "--allow-eviction", "--user", "old", "-a", "any"
-    remedy = re.search(r"CONFIG SET \S+ \S+", run_import(context, server, *arguments)["error"])[0]
-    assert contents(server) == OWN and server.call(*remedy.split()).value == b"OK"
-    assert run_import(context, server, *arguments)["ok"]

@@ -1,5 +1,5 @@
-// Turns SIGINT and SIGTERM into a request to stop or to cut over. A stop throws an exception, so that destructors
-// remove partial files and subscriptions.
+// Turns signals into a request to stop or to cut over. A stop throws an exception, so that destructors remove partial
+// files and subscriptions.
 #pragma once
 
 #include <atomic>
@@ -17,20 +17,19 @@ struct Interrupted : std::runtime_error {
 inline std::atomic<bool> stop_requested = false;
 inline std::atomic<bool> cut_over_requested = false;
 
-// Which second signal ends the process at once: only a repeat of the first, or either of the two.
-enum class SecondSignal { kSame, kEither };
-
-// `fences`: the request fences the source. A reboot must not do that, so SIGTERM then ends the process.
-template <std::atomic<bool>& requested = stop_requested, SecondSignal second = SecondSignal::kSame>
-void catch_stop_signals(bool fences = false) {
-  const auto handler = +[](int received) {
-    requested = true;
-    for (const int number : {SIGINT, SIGTERM})
-      if (number == received || second == SecondSignal::kEither) std::signal(number, SIG_DFL);
-  };
-  std::signal(SIGINT, handler);
-  std::signal(SIGTERM, fences ? SIG_DFL : handler);
+// A repeat of the signal ends the process at once.
+template <std::atomic<bool>& requested>
+void note_signal(int received) {
+  requested = true;
+  std::signal(received, SIG_DFL);
 }
+
+inline void catch_stop_signals() {
+  for (const int number : {SIGINT, SIGTERM}) std::signal(number, note_signal<stop_requested>);
+}
+
+// SIGTERM only ends the process, because a reboot sends it while the source may still take writes.
+inline void catch_cut_over_signal() { std::signal(SIGINT, note_signal<cut_over_requested>); }
 
 inline void throw_if_interrupted() {
   if (stop_requested) throw Interrupted();

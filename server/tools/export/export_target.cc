@@ -72,7 +72,7 @@ Json ExportTarget::call(const std::vector<std::string>& write) {
 
 std::string ExportTarget::check_library(std::string_view source) {
   if (!features_.functions) return "FUNCTION is not available";
-  return probe_library([this](const auto& command) { call(command); }, source, false);
+  return probe_library([this](const auto& command) { call(command); }, source);
 }
 
 std::vector<std::string> ExportTarget::conflicted_keys() {

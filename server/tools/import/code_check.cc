@@ -13,15 +13,14 @@ std::string code_error(const CommandCaller& call, const std::vector<std::string>
 
 }  // namespace
 
-// For a target without RDB.CHECK. The library is extended so that it fails after it has registered its functions, and
-// FUNCTION LOAD therefore stores nothing. Line numbers stay the same.
-std::string probe_library(const CommandCaller& call, std::string_view source, bool has_earlier_release) {
+// For the target of an export, which has no RDB.CHECK. The library is extended so that it fails after it has registered
+// its functions, and FUNCTION LOAD therefore stores nothing. Line numbers stay the same.
+std::string probe_library(const CommandCaller& call, std::string_view source) {
   constexpr std::string_view kUndefinedName = "capstan_import_check_passed";
   const size_t newline = source.find('\n');
   std::string probe(source.substr(0, newline));
   if (newline != std::string_view::npos) {
-    // Only one shard's error comes back, and another's leader may lack Valkey's name for the API.
-    probe.append(has_earlier_release ? "\nlocal server = 0; " : "\n").append("(function(...) ");
+    probe.append("\n(function(...) ");
     probe.append(source.substr(newline + 1)).append("\nend)() return ").append(kUndefinedName);
   }
   const std::string error = code_error(call, {"FUNCTION", "LOAD", "REPLACE", probe});
@@ -31,12 +30,8 @@ std::string probe_library(const CommandCaller& call, std::string_view source, bo
 std::string check_target_code(ImportTarget& target, RdbSurvey::Code code, std::string_view source, bool replaces_all) {
   const bool is_script = code == RdbSurvey::Code::kScript;
   const CommandCaller call = [&target](const auto& command) { target.control().call(command); };
-  if (target.mark_problem().empty()) {
-    const char* const library_kind = replaces_all ? "ALONE" : "MERGE";
-    return code_error(call, {"RDB.CHECK", is_script ? "SCRIPT" : library_kind, std::string(source)});
-  }
-  return is_script ? code_error(call, {"SCRIPT", "LOAD", std::string(source)})
-                   : probe_library(call, source, target.has_earlier_release());
+  const char* const library_kind = replaces_all ? "ALONE" : "MERGE";
+  return code_error(call, {"RDB.CHECK", is_script ? "SCRIPT" : library_kind, std::string(source)});
 }
 
 }  // namespace capstan::tools

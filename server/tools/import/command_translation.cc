@@ -5,7 +5,6 @@
 #include "base/clock.h"
 #include "base/number_text.h"
 #include "server/process/text.h"
-#include "server/rdb/reader.h"
 
 namespace capstan::tools {
 namespace {
@@ -46,8 +45,7 @@ bool is_one_of(std::string_view word, Names... names) {
 
 class Translator {
  public:
-  Translator(Command command, ExpiryHold& hold, const TargetLimits& target, bool is_marked)
-      : words_(std::move(command)), hold_(hold), target_(target), is_marked_(is_marked) {}
+  Translator(Command command, ExpiryHold& hold) : words_(std::move(command)), hold_(hold) {}
 
   Translation run() && {
     const std::string name = lower(words_[0]);
@@ -73,20 +71,12 @@ class Translator {
   bool translate_hash(const std::string& name) {
     if (name == "hsetex") return set_fields();
     if (name == "hgetdel") return fields_index() < words_.size() && emit_with({"HDEL", words_[1]}, fields_index() + 2);
-    if (name == "hpersist") return !target_.is_upgraded;
     const ExpiryForm* const form = name.starts_with('h') ? find_form(&ExpiryForm::command, name.substr(1)) : nullptr;
     return form != nullptr && expire_fields(*form);
   }
 
   bool translate_stream(const std::string& name) {
-    if (name == "xadd" || name == "xtrim") return trim_stream(name == "xadd");
-    if (target_.is_upgraded) return false;
-    if (name == "xdelex") {
-      const size_t ids = same_word(words_[2], "keepref") ? 3 : 2;
-      return ids + 2 + count_at(ids + 1) == words_.size() && same_word(words_[ids], "ids") &&
-             emit_with({"XDEL", words_[1]}, ids + 2);
-    }
-    return name == "xidmprecord" ? lose(rdb::kIdempotencyRecords) : name == "xcfgset";
+    return is_one_of(name, "xadd", "xtrim") && trim_stream(name == "xadd");
   }
 
   bool translate_other(const std::string& name) {
@@ -151,22 +141,17 @@ class Translator {
     for (auto word = options->begin(); word != options->end(); ++word) {
       if (const ExpiryForm* const form = find_form(&ExpiryForm::option, *word); form && word + 1 != options->end()) {
         ++word;
-        if (target_.is_upgraded) {
-          head.insert(head.end(), {"PXAT", held_field(*word, *form)});
-        } else {
-          lose(rdb::kFieldTtls);
-        }
+        head.insert(head.end(), {"PXAT", held_field(*word, *form)});
       } else if (!is_one_of(*word, "fnx", "fxx", "nx", "xx")) {
         head.push_back(*word);
       }
     }
-    if (head.size() > 2 && target_.is_upgraded) return emit_with(std::move(head), fields_index());
+    if (head.size() > 2) return emit_with(std::move(head), fields_index());
     return emit_with({"HSET", words_[1]}, fields_index() + 2);
   }
 
   // Valkey also names the fields that failed the condition, so the target has to evaluate it again.
   bool expire_fields(const ExpiryForm& form) {
-    if (!target_.is_upgraded) return lose(rdb::kFieldTtls);
     const std::optional<Command> conditions = options_around_fields(3, 1);
     if (!conditions) return false;
     Command head = {"HPEXPIREAT", words_[1], held_field(words_[2], form)};
@@ -190,24 +175,20 @@ class Translator {
   // The source has made an approximate threshold exact, but leaves LIMIT, which only `~` may have.
   bool trim_stream(bool adds) {
     Command head = {words_[0], words_[1]};
-    bool trims = false;
-    bool changes_groups = false;
     bool skips_pending = false;
     bool limits_length = false;
     bool is_idempotent = false;
     size_t i = 2;
     for (size_t count = 1; i < words_.size(); i += std::exchange(count, 1)) {
-      bool passes = target_.is_upgraded;
+      bool passes = true;
       if (is_one_of(words_[i], "maxlen", "minid") && i + 2 < words_.size() + (adds ? 0 : 1)) {
         count = i + 2 < words_.size() && is_one_of(words_[i + 1], "=", "~") ? 3 : 2;
         if (words_[i + 1] == "~") result_.copy_reason = kMissingOption;
-        trims = passes = true;
         limits_length = same_word(words_[i], "maxlen");
       } else if (is_one_of(words_[i], "idmp", "idmpauto")) {
         count = same_word(words_[i], "idmp") ? 3 : 2;
         is_idempotent = true;
       } else if (is_one_of(words_[i], "delref", "acked")) {
-        changes_groups = true;
         skips_pending |= same_word(words_[i], "acked");
       } else if (is_one_of(words_[i], "limit", "keepref", "nomkstream")) {
         count = same_word(words_[i], "limit") ? 2 : 1;
@@ -218,12 +199,8 @@ class Translator {
       if (passes) head.insert(head.end(), at(i), at(i + count));
     }
     if (limits_length && skips_pending) result_.copy_reason = kResultMayDiffer;  // Redis may stop at a block's end
-    // Redis also sends a duplicate, with `*` for its ID. Only a marked target is sure to add no entry for it.
-    const bool is_duplicate = is_idempotent && i < words_.size() && words_[i] == "*";
-    if (is_duplicate && !(target_.is_upgraded && is_marked_)) return true;
-    if (is_duplicate) result_.copy_reason = {};  // it trims nothing
-    if (is_idempotent && !target_.is_upgraded) lose(rdb::kIdempotencyRecords);
-    if (trims && changes_groups && !target_.is_upgraded) result_.copy_reason = kMissingOption;
+    // Redis also sends a duplicate, with `*` for its ID. A marked target neither adds an entry for it nor trims.
+    if (is_idempotent && i < words_.size() && words_[i] == "*") result_.copy_reason = {};
     return emit_with(std::move(head), i);
   }
 
@@ -260,22 +237,13 @@ class Translator {
     return emit(std::move(head));
   }
 
-  bool lose(std::string_view what) {
-    result_.unsupported = what;
-    return true;
-  }
-
   Command words_;
   ExpiryHold& hold_;
-  const TargetLimits& target_;
-  const bool is_marked_;
   Translation result_;
 };
 
 }  // namespace
 
-Translation translate(Command command, ExpiryHold& hold, const TargetLimits& target, bool is_marked) {
-  return Translator(std::move(command), hold, target, is_marked).run();
-}
+Translation translate(Command command, ExpiryHold& hold) { return Translator(std::move(command), hold).run(); }
 
 }  // namespace capstan::tools

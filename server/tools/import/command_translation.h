@@ -6,7 +6,6 @@
 #pragma once
 
 #include "server/tools/import/expiry_hold.h"
-#include "server/tools/import/rdb_survey.h"
 
 namespace capstan::tools {
 
@@ -19,11 +18,9 @@ struct Translation {
   std::vector<Command> commands;
   // If not empty, no commands have the same effect, so the keys that it wrote must be copied from the source.
   std::string_view copy_reason;
-  // A part of the effect that is lost; empty: none.
-  std::string_view unsupported;
 };
 
-// `is_marked`: the target knows that the commands are an import's. A malformed command passes unchanged.
-Translation translate(Command command, ExpiryHold& hold, const TargetLimits& target, bool is_marked);
+// A malformed command passes unchanged.
+Translation translate(Command command, ExpiryHold& hold);
 
 }  // namespace capstan::tools

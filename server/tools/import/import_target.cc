@@ -6,7 +6,6 @@
 
 #include "base/clock.h"
 #include "base/number_text.h"
-#include "base/protocol_version.h"
 #include "server/backup/format/status_reply.h"
 #include "server/process/request_cost.h"
 #include "server/tools/connection/printable.h"
@@ -38,14 +37,11 @@ uint64_t max_request_bytes(ServerConnection& server) try {
   return UINT64_MAX;
 }
 
-// A user who may not ask is assumed to have a current target. A write that it then refuses ends the import.
-bool is_upgraded(ServerConnection& server) try {
-  if (server.call({"COMMAND", "INFO", "hsetex"}).at(0).is_null()) return false;
-  const std::string version = server.info("cluster")["cluster_protocol_version"];  // a single node has none
-  return version.empty() || supports(std::stoul(version), Capability::kNewCommands);
-} catch (const ReplyError& error) {
-  if (!is_unavailable(error)) throw;
-  return true;
+// Without the mark, nothing would keep clients away from incomplete data.
+[[noreturn]] void refuse_unmarked(const ReplyError& cause) {
+  throw std::runtime_error(std::string("cannot mark the target as incomplete (") + cause.what() + "). " +
+                           (cause.is_denial() ? "Grant the user ~* +rdb.import +rdb.imports +rdb.check +rdb.usage"
+                                              : "Upgrade all its nodes first"));
 }
 
 }  // namespace
@@ -71,7 +67,7 @@ ImportTarget::ImportTarget(const ConnectionOptions& options)
   limits_.command_bytes = std::min({read_directive(control(), "client-query-buffer-limit"),
                                     std::max(kMaxRecordBytes, limits_.string_bytes), max_request_bytes(control())});
   read_unfinished();
-  limits_.is_upgraded = is_upgraded(control());
+  require_permission_for_marks();
 }
 
 void ImportTarget::connect(std::optional<ServerConnection>& connection) const {
@@ -84,19 +80,22 @@ void ImportTarget::connect(std::optional<ServerConnection>& connection) const {
 // A cluster that has just started needs a moment to agree on its protocol version.
 void ImportTarget::read_unfinished() {
   const int64_t deadline_ms = monotonic_ms() + int64_t{options_.timeout_s} * 1000;
-  while (mark_problem_.empty()) {
+  for (;; std::this_thread::sleep_for(std::chrono::milliseconds(100))) {
     try {
       unfinished_ = unfinished_imports(control(), "STRONG");
-      mark_problem_ = check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}, {"RDB.USAGE"}}, true)
-                          .value_or("");
       return;
     } catch (const ReplyError& error) {
       const bool upgrading = error.is(ErrorKind::kUpgrading);
       if (!upgrading && !is_unavailable(error)) throw;
-      if (!upgrading || monotonic_ms() >= deadline_ms) mark_problem_ = error.what();
+      if (!upgrading || monotonic_ms() >= deadline_ms) refuse_unmarked(error);
     }
-    std::this_thread::sleep_for(std::chrono::milliseconds(100));
   }
+}
+
+void ImportTarget::require_permission_for_marks() {
+  const std::string problem =
+      check_permissions({{"RDB.IMPORT", "END", id_}, {"RDB.CHECK", "SCRIPT", ""}, {"RDB.USAGE"}}).value_or("");
+  if (!problem.empty()) refuse_unmarked(ReplyError(problem));
 }
 
 // The directive gives the table only until the first split or merge, but every release and user can read it.
@@ -112,19 +111,6 @@ SlotTable ImportTarget::slot_table() {
   return SlotTable::even(static_cast<uint32_t>(shards));
 }
 
-// PEXPIREAT without a valid time changes nothing, but shows whether there is a mark.
-void ImportTarget::require_permission_for_marks() {
-  if (!may_not_mark()) return;
-  RespSocket& socket = control().socket();
-  socket.send_command({"PEXPIREAT", "", "never"});
-  const ReplyError error(socket.read_reply().text);
-  const bool refused = error.is(ErrorKind::kLoading, ErrorKind::kReadOnly);
-  if (!refused && !error.is(ErrorKind::kInvalid, ErrorKind::kKeyDenied))
-    throw ReplyError(std::string("cannot check for an unfinished import: ") + error.what(), error.kind);
-  if (refused || !unfinished().empty())
-    throw std::runtime_error("the target has an unfinished import that this user cannot end: " + mark_problem());
-}
-
 bool ImportTarget::has_keys() try { return ServerConnection(options_).count_keys() > 0; } catch (const ReplyError&) {
   return true;
 }
@@ -132,7 +118,6 @@ bool ImportTarget::has_keys() try { return ServerConnection(options_).count_keys
 // An earlier release takes no argument, and has noted no cut-over.
 std::vector<std::string> ImportTarget::changed_since_cut_over() try {
   std::vector<std::string> sources;
-  if (!mark_problem_.empty()) return sources;
   for (const Json& source : control().call({"RDB.IMPORTS", "CHANGED"})) {
     if (source.is_string()) sources.push_back(source);
   }
@@ -143,8 +128,7 @@ std::vector<std::string> ImportTarget::changed_since_cut_over() try {
 }
 
 // A transaction checks each command's name and permissions when it is queued.
-std::optional<std::string> ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands,
-                                                           bool with_keys) {
+std::optional<std::string> ImportTarget::check_permissions(const std::vector<std::vector<std::string>>& commands) {
   if (!control().try_call({"MULTI"})) return std::nullopt;
   std::string problem;
   for (const std::vector<std::string>& command : commands) {
@@ -152,8 +136,7 @@ std::optional<std::string> ImportTarget::check_permissions(const std::vector<std
       control().call(command);
     } catch (const ReplyError& error) {
       if (error.is_transient()) throw;
-      const bool counts = with_keys || !error.is(ErrorKind::kKeyDenied);
-      if (problem.empty() && counts && is_unavailable(error)) problem = error.what();
+      if (problem.empty() && is_unavailable(error)) problem = error.what();
     }
   }
   connect(control_);  // DISCARD may be denied
@@ -162,7 +145,7 @@ std::optional<std::string> ImportTarget::check_permissions(const std::vector<std
 
 void ImportTarget::change_mark(const std::string& action, std::vector<std::string> arguments) {
   arguments.insert(arguments.begin(), {"RDB.IMPORT", action, id_});
-  if (mark_problem_.empty()) control().call(arguments);
+  control().call(arguments);
 }
 
 void ImportTarget::start(const UnfinishedImport& mark, bool alone) {
@@ -170,20 +153,19 @@ void ImportTarget::start(const UnfinishedImport& mark, bool alone) {
   state_ = mark.state;
   change_mark("START", {std::string(rdb::name_of(state_)), lease_ms_, alone ? "ALONE" : "MERGE",
                         mark.online ? "ONLINE" : "OFFLINE", mark.source, mark.snapshot});
-  if (mark_problem_.empty()) heartbeat_ = std::jthread([this](const std::stop_token& stop) { renew_lease(stop); });
+  heartbeat_ = std::jthread([this](const std::stop_token& stop) { renew_lease(stop); });
 }
 
 void ImportTarget::adopt() {
   reconnect();
   change_mark("ADOPT", {});
-  if (mark_problem_.empty()) unfinished_ = unfinished_imports(control(), "STRONG");
+  unfinished_ = unfinished_imports(control(), "STRONG");
 }
 
 void ImportTarget::reconnect() {
   connect(control_);
   connect(writer_);
-  if (mark_problem_.empty())
-    writer_->call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900), "IMPORT", id_});
+  writer_->call({"CONSISTENCY", "STRONG", "TIMEOUT", std::to_string(options_.timeout_s * 900), "IMPORT", id_});
   // Lets the shards work in parallel. Earlier releases refuse the command, and do so anyway.
   writer_->socket().send_command({"CONSISTENCY", "ORDER", "SHARD"});
   writer_->socket().read_reply();
@@ -234,7 +216,7 @@ void ImportTarget::finish() {
       control().try_call({"WAITAOF", "1", "0", std::to_string(options_.timeout_s * 900)});
   if (!synced) print_warning("without WAITAOF, a power failure within the next second may undo the end of the import");
   if (synced && synced->at(0) != 1) throw std::runtime_error("the target has not synced its journal in time");
-  if (mark_problem_.empty()) unfinished_ = unfinished_imports(control(), "STRONG");
+  unfinished_ = unfinished_imports(control(), "STRONG");
 }
 
 }  // namespace capstan::tools

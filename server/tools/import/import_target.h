@@ -19,6 +19,7 @@ std::vector<UnfinishedImport> unfinished_imports(ServerConnection& server, const
 
 class ImportTarget {
  public:
+  // Throws if the target cannot be marked: it is of an earlier release, or the user may not.
   explicit ImportTarget(const ConnectionOptions& options);
 
   const ConnectionOptions& options() const { return options_; }
@@ -27,24 +28,18 @@ class ImportTarget {
   SlotTable slot_table();
   // As of the construction, adopt() or finish().
   const std::vector<UnfinishedImport>& unfinished() const { return unfinished_; }
-  // Why the target cannot be marked: it is of an earlier release, or the user may not. Empty if it can.
-  const std::string& mark_problem() const { return mark_problem_; }
-  bool may_not_mark() const { return ReplyError(mark_problem_).is_denial(); }
-  bool has_earlier_release() const { return !mark_problem_.empty() && !may_not_mark(); }
   // For questions. It is independent of the pipeline.
   ServerConnection& control() { return *control_; }
   // Precondition: start() or adopt().
   WritePipeline& pipeline() { return *pipeline_; }
 
-  // Throws if the target has a mark, and the user may not take it over.
-  void require_permission_for_marks();
   // True if it cannot tell, because an import keeps clients away or the user may not run DBSIZE.
   bool has_keys();
   // The sources of the imports after whose cut-over the target's data has changed.
   std::vector<std::string> changed_since_cut_over();
   // Returns the error that one of the commands would get, or an empty string. It does not change the target. Returns
   // nullopt if the user may not run MULTI, which this check needs.
-  std::optional<std::string> check_permissions(const std::vector<std::vector<std::string>>& commands, bool with_keys);
+  std::optional<std::string> check_permissions(const std::vector<std::vector<std::string>>& commands);
 
   // Marks the target, and takes over from an earlier attempt; with `alone`, from all other imports.
   void start(const UnfinishedImport& mark, bool alone);
@@ -65,6 +60,7 @@ class ImportTarget {
  private:
   void connect(std::optional<ServerConnection>& connection) const;
   void read_unfinished();
+  void require_permission_for_marks();
   void renew_lease(const std::stop_token& stop) const;
   void change_mark(const std::string& action, std::vector<std::string> arguments);
 
@@ -73,7 +69,6 @@ class ImportTarget {
   const std::string id_;
   TargetLimits limits_;
   std::vector<UnfinishedImport> unfinished_;
-  std::string mark_problem_;
   rdb::ImportState state_ = rdb::ImportState::kLoading;
   int64_t kept_alive_ms_ = 0;
   std::optional<ServerConnection> control_;

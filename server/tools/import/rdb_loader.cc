@@ -20,7 +20,6 @@ class RdbLoader final : public rdb::FileVisitor {
   const LoadCounts& counts() const { return counts_; }
 
  private:
-  bool takes_newer_state() const { return !skips_ && options_.limits.is_upgraded; }
   bool has_expired(std::optional<int64_t> expire_at_ms) const {
     return options_.hold == nullptr && expire_at_ms && *expire_at_ms <= start_ms_;
   }
@@ -28,7 +27,7 @@ class RdbLoader final : public rdb::FileVisitor {
   void on_key(const rdb::Key& key) override {
     const bool expired = has_expired(key.expire_at_ms);
     counts_.expired += expired;
-    skips_ = expired || is_unsupported_key(key, options_.limits);
+    skips_ = expired || is_unsupported_key(key);
     if (skips_) return;
     ++counts_.keys;
     if (options_.loaded_keys != nullptr) options_.loaded_keys->add_loaded(key.database, key.name);
@@ -65,7 +64,7 @@ class RdbLoader final : public rdb::FileVisitor {
     const bool expired = has_expired(expire_at_ms);
     (expired ? has_expired_fields_ : has_entries_) = true;
     if (expired) return;
-    if (!expire_at_ms || !takes_newer_state()) return add_element("HSET", {field, value});
+    if (!expire_at_ms) return add_element("HSET", {field, value});
     const int64_t deadline = options_.hold ? options_.hold->hold_field(*expire_at_ms) : *expire_at_ms;
     target_.add({"HSETEX", key_, "PXAT", std::to_string(deadline), "FIELDS", "1", field, value});
   }
@@ -120,30 +119,29 @@ class RdbLoader final : public rdb::FileVisitor {
       if (consumer.pending.empty()) target_.add(head);
       for (const rdb::Delivery& delivery : consumer.pending)
         target_.extend(head, {id_text(delivery.id), std::to_string(delivery.time_ms), std::to_string(delivery.count)});
-      if (consumer.active_ms != consumer.seen_ms && takes_newer_state())
+      if (consumer.active_ms != consumer.seen_ms)
         target_.add(
             {"RDB.CONSUMER", key_, group.name, consumer.name, seen, "ACTIVE", std::to_string(consumer.active_ms)});
     }
-    if (!takes_newer_state()) return;
     for (const rdb::Delivery& delivery : group.released)
       target_.extend({"RDB.STREAM", key_, "RELEASED", group.name},
                      {std::to_string(delivery.count), id_text(delivery.id)});
   }
 
   void on_idempotency_limits(const rdb::IdempotencyState& limits) override {
-    if (!takes_newer_state() || limits.has_default_limits()) return;
+    if (skips_ || limits.has_default_limits()) return;
     target_.add({"XCFGSET", key_, "IDMP-DURATION", std::to_string(limits.duration_s), "IDMP-MAXSIZE",
                  std::to_string(limits.max_size)});
   }
 
   void on_stream_producer(const rdb::Producer& producer) override {
-    if (!takes_newer_state()) return;
+    if (skips_) return;
     for (const rdb::IdempotencyRecord& record : producer.records)
       target_.extend({"RDB.STREAM", key_, "PRODUCER", producer.name}, {record.message, id_text(record.entry)});
   }
 
   void on_idempotency_state(const rdb::IdempotencyState& state) override {
-    if (takes_newer_state() && state.added != 0)
+    if (!skips_ && state.added != 0)
       target_.add({"RDB.STREAM", key_, "COUNTERS", std::to_string(state.added), std::to_string(state.duplicates)});
   }
 

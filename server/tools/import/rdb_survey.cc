@@ -61,8 +61,8 @@ bool TargetLimits::divides_document(std::string_view key, std::string_view text)
   return text.size() > kMaxWholeValueBytes && !admit_payload(key, text.size());
 }
 
-bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits) {
-  const bool is_known_module = limits.is_upgraded && rdb::shape_of(key.type, key.module) != rdb::Shape::kOther;
+bool is_unsupported_key(const rdb::Key& key) {
+  const bool is_known_module = rdb::shape_of(key.type, key.module) != rdb::Shape::kOther;
   return key.database >= kUserDatabases || key.in_transit || (key.type == rdb::Type::kModule && !is_known_module) ||
          key.type == rdb::Type::kArray || rdb::is_path_hash(key.type, key.version);
 }
@@ -74,7 +74,7 @@ void RdbSurvey::on_key(const rdb::Key& key) {
   if (key.database >= kUserDatabases) on_unsupported(rdb::kHighDatabases);
   if (key.in_transit) on_unsupported("keys of an unfinished slot migration");
   has_restored_elements_ = false;
-  if (is_unsupported_key(key, limits_)) return;
+  if (is_unsupported_key(key)) return;
   shapes.insert(rdb::shape_of(key.type, key.module));
   if (repeated_keys_) add_key_name(key);
   if (key.type == rdb::Type::kModule) restored_ = rdb::ElementCheck(limits_.string_bytes);
@@ -104,12 +104,11 @@ void RdbSurvey::on_file_end() {
 
 void RdbSurvey::on_key_end() {
   check_size({});
-  const bool is_restored = key_->type == rdb::Type::kModule && !is_unsupported_key(*key_, limits_);
+  const bool is_restored = key_->type == rdb::Type::kModule && !is_unsupported_key(*key_);
   rdb::require(!is_restored || has_restored_elements_, "the value is empty");
   if (filter_) filter_->finish();
   filter_.reset();
-  for (const std::string_view what : std::exchange(lost_, {})) on_unsupported(what);
-  is_unsupported_key(*key_, limits_) ? memory.discard_key() : memory.end_key(*key_);
+  is_unsupported_key(*key_) ? memory.discard_key() : memory.end_key(*key_);
   key_ = nullptr;
 }
 
@@ -122,7 +121,7 @@ void RdbSurvey::on_string(std::string_view value) {
 void RdbSurvey::on_hash_field(std::string_view field, std::string_view value, std::optional<int64_t> expire_at_ms) {
   add_element({{field, value}}, 0);
   if (!expire_at_ms) return;
-  need_upgraded_target(has_field_ttls, rdb::kFieldTtls);
+  has_field_ttls = true;
   memory.add_deadline(field.size());
 }
 
@@ -146,7 +145,7 @@ void RdbSurvey::on_stream_group(const rdb::Group& group) {
     for (size_t i = 0; i < 1 + 3 * consumer.pending.size(); ++i) memory.add_element(bytes, bytes);
   }
   for (size_t i = 0; i < 3 * group.released.size(); ++i) memory.add_element(kRecordBytes, kRecordBytes);
-  if (!group.released.empty()) need_upgraded_target(has_new_stream_state, "pending entries released by XNACK");
+  if (!group.released.empty()) has_new_stream_state = true;
 }
 
 // A record is three elements, and a producer one more.
@@ -158,12 +157,11 @@ void RdbSurvey::on_stream_producer(const rdb::Producer& producer) {
     const size_t bytes = producer_bytes + record.message.size();
     for (int i = 0; i < 3; ++i) memory.add_element(bytes, bytes);
   }
-  need_upgraded_target(has_new_stream_state, rdb::kIdempotencyRecords);
+  has_new_stream_state = true;
 }
 
 void RdbSurvey::on_json(std::string_view text) {
-  if (!limits_.is_upgraded) lost_.insert("the module type ReJSON-RL");
-  if (is_unsupported_key(*key_, limits_)) return;
+  if (is_unsupported_key(*key_)) return;
   const bool is_divided = limits_.divides_document(key_->name, text);
   require_fit(is_divided || limits_.admit_payload(key_->name, text.size()), key_->name, kValueTooLarge);
   if (is_divided) send_document_in_parts(key_->name, text, limits_.document_part_bytes(), command_check());
@@ -175,8 +173,7 @@ void RdbSurvey::on_json(std::string_view text) {
 }
 
 void RdbSurvey::on_filter_element(std::string_view id, std::string_view value) {
-  if (!limits_.is_upgraded) lost_.insert("Bloom filters");
-  if (is_unsupported_key(*key_, limits_)) return;
+  if (is_unsupported_key(*key_)) return;
   rdb::require(is_valid_id(ElementKind::kBloom, id), "invalid part of a Bloom filter");
   if (!filter_) filter_.emplace(key_->name, command_check());
   filter_->add(id, value);
@@ -194,7 +191,7 @@ void RdbSurvey::add_restored_element(std::string_view id, std::string_view value
 
 SendCommand RdbSurvey::command_check() {
   return [this](const std::vector<std::string_view>& words) {
-    if (is_unsupported_key(*key_, limits_)) return;
+    if (is_unsupported_key(*key_)) return;
     require_fit(limits_.admit(words), key_->name, kValueTooLarge);
     sent_commands.emplace(*words.begin());
   };
@@ -210,14 +207,9 @@ void RdbSurvey::add_element(std::span<const std::string_view> element, size_t mo
   memory.add_element(more_bytes, longest);
 }
 
-void RdbSurvey::need_upgraded_target(bool& needed, std::string_view what) {
-  needed = limits_.is_upgraded;
-  if (!needed) lost_.insert(what);
-}
-
 void RdbSurvey::check_size(std::span<const std::string_view> element) const {
   constexpr uint64_t kOtherElementsBytes = 32 << 10;  // that WritePipeline::extend() may put before it
-  require_fit(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_, limits_),
+  require_fit(fits(limits_, element, 3, key_->name.size() + kOtherElementsBytes) || is_unsupported_key(*key_),
               key_->name, "an element exceeds the target's client-query-buffer-limit, or its memory for one request");
 }
 

@@ -30,9 +30,6 @@ class Findings {
 struct TargetLimits {
   uint64_t string_bytes = UINT64_MAX;
   uint64_t command_bytes = UINT64_MAX;
-  // All nodes have Capability::kNewCommands. Otherwise the target cannot swap databases, nor store field TTLs, the
-  // state of XNACK and IDMP, or the active times of consumers.
-  bool is_upgraded = true;
 
   bool admit(std::span<const std::string_view> command) const;
   // Whether one RESTORE can take a payload with so many bytes of content.
@@ -44,7 +41,7 @@ struct TargetLimits {
 };
 
 // Whether the loader leaves the key out.
-bool is_unsupported_key(const rdb::Key& key, const TargetLimits& limits);
+bool is_unsupported_key(const rdb::Key& key);
 
 class RdbSurvey final : public rdb::FileVisitor {
  public:
@@ -90,7 +87,7 @@ class RdbSurvey final : public rdb::FileVisitor {
   void on_stream_group(const rdb::Group& group) override;
   void on_stream_producer(const rdb::Producer& producer) override;
   void on_idempotency_state(const rdb::IdempotencyState& state) override {
-    has_new_stream_state |= limits_.is_upgraded && state != rdb::IdempotencyState();
+    has_new_stream_state |= state != rdb::IdempotencyState();
   }
   void on_json(std::string_view text) override;
   void on_filter_element(std::string_view id, std::string_view value) override;
@@ -100,8 +97,6 @@ class RdbSurvey final : public rdb::FileVisitor {
   void add_key_name(const rdb::Key& key);
   void require_unique_keys() const;
   void add_element(std::span<const std::string_view> element, size_t more_bytes);
-  // Sets `needed`, or notes that the target cannot store `what`.
-  void need_upgraded_target(bool& needed, std::string_view what);
   SendCommand command_check();
   void add_restored_element(std::string_view id, std::string_view value, bool is_in_payload);
   void check_size(std::span<const std::string_view> element) const;
@@ -115,7 +110,6 @@ class RdbSurvey final : public rdb::FileVisitor {
   const rdb::Key* key_ = nullptr;
   bool has_restored_elements_ = false;  // of the current key
   std::optional<FilterSender> filter_;
-  std::set<std::string_view> lost_;  // the kinds of content that the current key loses
 };
 
 }  // namespace capstan::tools

@@ -40,18 +40,12 @@ bool is_refusal(const resp::Reply& reply) {
 }
 
 // A foreign Bloom filter is not imported, so its additions alone would make one with false negatives.
-bool has_type_of(const std::string& name, const TargetLimits& limits) {
-  return name.starts_with("json.") ? limits.is_upgraded : !name.starts_with("bf.");
-}
+bool has_type_of(const std::string& name) { return !name.starts_with("bf."); }
 
 }  // namespace
 
 SourceFollower::SourceFollower(ImportTarget& target, ExpiryHold& hold, const FollowOptions& options)
-    : target_(target),
-      hold_(hold),
-      options_(options),
-      finder_(target.control()),
-      is_marked_(target.mark_problem().empty()) {}
+    : target_(target), hold_(hold), options_(options), finder_(target.control()) {}
 
 void SourceFollower::begin(RedisSource& source, uint64_t database) {
   table_ = target_.slot_table();
@@ -169,13 +163,11 @@ void SourceFollower::take(Words command) {
 // --- planning, which changes nothing on the target
 
 void SourceFollower::plan(Command command) {
-  const std::string key = command.size() > 1 ? command[1] : "";
   if (is_named(command[0], {"eval", "evalsha"})) source_keys_.mark_incomplete();
   // Valkey's COPY leaves out fields that have expired and are not yet deleted, and the stream does not say which.
   const bool may_omit_fields = options_.is_from_valkey && hold_.holds_fields() && same_word(command[0], "copy");
-  Translation translation = translate(std::move(command), hold_, target_.limits(), is_marked_);
+  Translation translation = translate(std::move(command), hold_);
   if (may_omit_fields) translation.copy_reason = kHeldFieldTtls;
-  if (!translation.unsupported.empty()) report(translation.unsupported, key);
   for (Command& part : translation.commands) {
     Write write{database_, std::move(part)};
     write.keys = finder_.find(write.command, database_, *source_);
@@ -223,7 +215,7 @@ bool SourceFollower::can_swap(const Command& command) const {
   const auto is_low = [](const std::string& word) {
     return parse_integer(word).value_or(kUserDatabases) < kUserDatabases;
   };
-  return swaps(command) && target_.limits().is_upgraded && std::all_of(command.begin() + 1, command.end(), is_low);
+  return swaps(command) && std::all_of(command.begin() + 1, command.end(), is_low);
 }
 
 void SourceFollower::plan_keyed(Write write, std::string_view copy_reason) {
@@ -234,7 +226,7 @@ void SourceFollower::plan_keyed(Write write, std::string_view copy_reason) {
   if (high != keys.written.end()) report(rdb::kHighDatabases, high->name);
   if (std::erase_if(keys.written, is_high) > 0 || write.database >= kUserDatabases) {
     write.copy_reason = "other database";
-  } else if (!finder_.target_has(name) || !has_type_of(name, target_.limits())) {
+  } else if (!finder_.target_has(name) || !has_type_of(name)) {
     if (is_known_unsupported(write)) return;
     write.copy_reason = "missing command";
   } else if (name.starts_with("json.") && !is_replayable_json(write.command, options_.is_from_valkey)) {
@@ -325,7 +317,7 @@ void SourceFollower::apply_planned() {
       send({{std::move(write)}});
     } else {
       Group& group = groups_[table_.shard_of(slot_of(write.keys.written[0].name))];
-      group.atomic = is_marked_;
+      group.atomic = true;
       group.writes.push_back(std::move(write));
     }
   }

@@ -104,7 +104,6 @@ class SourceFollower {
   ExpiryHold& hold_;
   const FollowOptions options_;
   KeyFinder finder_;
-  const bool is_marked_;
 
   SlotTable table_;
   RedisSource* source_ = nullptr;

@@ -13,14 +13,7 @@ uint64_t TargetMemory::Usage::fullest_node(uint64_t Need::*kind, const MemoryEst
   return cluster->fullest_node([&](ShardId shard) { return added(shard) + kept(shard); });
 }
 
-// Without a mark, the target could evict a collection between two of its pieces, and then serve the rest.
 TargetMemory::Usage TargetMemory::read_usage() {
-  if (!target_.mark_problem().empty()) {
-    if (!limit_) return {};
-    throw std::runtime_error(
-        "the target evicts keys, and the import cannot suspend that (" + target_.mark_problem() +
-        "). Run CONFIG SET maxmemory-policy noeviction on every node until the import has ended. " + kPersistAdvice);
-  }
   constexpr int kAttempts = 10;
   for (int attempt = 1;; ++attempt) {
     if (std::optional<Usage> usage = read_shards()) return std::move(*usage);
