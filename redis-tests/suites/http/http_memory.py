@@ -98,7 +98,9 @@ def test_results_with_many_small_elements(context):
         def request(number):
             return begin(api, "POST /command", json.dumps({"command": ["EVAL", script, 1, number]})).read()
 
-        assert set(together(4, request)) == {json.dumps({"result": expected}, separators=(",", ":")).encode() + b"\n"}
+        bodies = set(together(4, request))
+        text = json.dumps({"result": expected}, separators=(",", ":")).encode() + b"\n"
+        assert bodies == {text}, [body[:200] for body in bodies]
 
 
 def test_large_bodies_on_all_workers(context):

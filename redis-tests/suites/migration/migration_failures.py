@@ -205,7 +205,9 @@ def test_the_mark_survives_a_failover(context):
     leader.kill()
     wait_for(lambda: error_of(second, "GET", "k") == b"LOADING", "the next leader refuses", DEADLINE_S)
     assert error_of(first, "CONSISTENCY", "LOCAL", "GET", "k") == b"LOADING"
-    assert run_import(context, first, written(first, rdb_file(rdb_key("own", 1))), "--replace")["ok"]
+    again = written(first, rdb_file(rdb_key("own", 1))), "--replace"
+    assert "cannot check" in run_import(context, first, *again)["error"], "the eviction limit of the dead node"
+    assert run_import(context, first, *again, "--allow-eviction")["ok"]
     assert contents(second) == OWN
 
 
