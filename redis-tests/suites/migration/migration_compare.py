@@ -240,7 +240,7 @@ def test_while_an_export_follows(context):
         found = compare(context, here, there, recheck=60)
         assert found["ok"], found
         assert compare(context, here, there)["postponed-ttls"] == 5
-        assert exporter.stop()["ok"]
+        assert exporter.cut_over()["ok"]
     found = compare(context, here, there, "--strict")
     assert found["ok"] and found["postponed-ttls"] == 0, found
 

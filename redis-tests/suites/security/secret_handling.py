@@ -176,7 +176,9 @@ def test_the_process_list_shows_no_secret_of_the_server(context):
     context.require_capstan()
     server = context.server({"requirepass": "--hunter2", "user": ["app", "on", ">hunter2"], "masterauth hunter2": [],
                              "cluster": f"me a ; node a 127.0.0.1:1 cluster-port {free_port()} ; secret hunter2",
-                             "cluster-previous-secret": "hunter2", "maxclients": 77})
+                             "cluster-previous-secret": "hunter2", "maxclients": 77}, start=False)
+    pathlib.Path(server.directory, "new-cluster").touch()
+    server.start()
     shown = process_list_entry(server.pid)
     assert "hunter2" not in shown and "--requirepass ***" in shown and "--maxclients 77" in shown, shown
     assert accepts(server, "default", "--hunter2") and accepts(server, "app", "hunter2")

@@ -87,7 +87,7 @@ def test_import_follows_a_tls_redis(context):
     with Tool(context, *flags(target), "import", "--from", address(source), "--follow", *login) as tool:
         tool.wait_for(lambda: "Following" in tool.log(), "the snapshot is loaded")
         source.call("SET", "after", value)
-        assert tool.stop()["ok"]
+        assert tool.cut_over()["ok"]
     assert target.call("MGET", "before", "after").plain() == [value, value]
 
 

@@ -4,6 +4,7 @@ import datetime
 import json
 import os
 import random
+import signal
 import subprocess
 import tempfile
 import time
@@ -60,6 +61,10 @@ class Tool:
 
     def stop(self):
         self.process.terminate()
+        return self.report()
+
+    def cut_over(self):
+        self.process.send_signal(signal.SIGINT)
         return self.report()
 
     def wait_for(self, condition, what):
