@@ -93,6 +93,7 @@ enum class Capability : ProtocolVersion {
   kSentinelUsers = 9,    // nodes tell each other whether a client's host uses their sentinel port
   kClockChecks = 9,      // nodes compare their system clocks
   kUserIds = 9,          // the names of STRONG ID belong to a user
+  kLastResorts = 9,      // a node announces that it should lead only if no other can
 };
 
 constexpr ProtocolVersion first_version(Capability capability) { return static_cast<ProtocolVersion>(capability); }

@@ -322,6 +322,8 @@ Error Channel::unfinished() const {
 
 bool Channel::heard() const { return tls_ == nullptr ? heard_ : tls_->heard; }
 
+const ssl_st* Channel::tls_connection() const { return tls_ == nullptr ? nullptr : tls_->ssl.get(); }
+
 std::string Channel::binding() const {
   if (tls_ == nullptr) return {};
   constexpr std::string_view kLabel = "EXPORTER-Channel-Binding";

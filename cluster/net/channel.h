@@ -75,6 +75,8 @@ class Channel {
   // Bytes that both ends of this very connection know, and nobody else: the "tls-exporter" of RFC 9266. Empty if it is
   // plain. Precondition: not handshaking().
   std::string binding() const;
+  // For peer_names(); nullptr if it is plain.
+  const ssl_st* tls_connection() const;
 
  private:
   struct Tls;

@@ -4,6 +4,7 @@ namespace capstan::acl {
 
 std::string_view Denial::kind() const {
   if (reason == Reason::kAuthentication) return "auth";
+  if (reason == Reason::kCertificate) return "tls-cert";
   return reason == Reason::kCommand ? "command" : reason == Reason::kChannel ? "channel" : "key";
 }
 

@@ -11,14 +11,14 @@ enum class Context : uint8_t { kTopLevel, kMulti, kScript };
 
 struct Denial {
   // If several selectors refuse a command, the latest of these reasons is reported.
-  enum class Reason : uint8_t { kCommand, kKey, kAllKeys, kSortBy, kSortGet, kChannel, kAuthentication };
+  enum class Reason : uint8_t { kCommand, kKey, kAllKeys, kSortBy, kSortGet, kChannel, kAuthentication, kCertificate };
 
   Reason reason;
   const CommandSpec* spec;
   std::string_view argument = {};  // the key, pattern or channel; a view of the command's word
   size_t position = 0;             // of that word
 
-  // For ACL LOG: "command", "key", "channel" or "auth", and its name.
+  // For ACL LOG: "command", "key", "channel", "auth" or "tls-cert", and its name.
   std::string_view kind() const;
   std::string object() const;
 

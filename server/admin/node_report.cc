@@ -147,9 +147,11 @@ Topology topology_of(Worker& worker, std::vector<ShardStatus> shards, bool tls_p
       shard.load = sample->load;
   }
   Topology topology(nodes ? &*nodes : nullptr, worker.slot_table(), std::move(shards), connected, dead);
+  const auto directory = worker.node().members().snapshot();
   for (size_t i = 0; i < topology.members().size(); ++i) {
-    if (auto address = client_address(worker, topology.members()[i].node->name, tls_ports))
-      topology.set_address(i, std::move(*address));
+    const std::string& name = topology.members()[i].node->name;
+    if (auto address = client_address(worker, name, tls_ports)) topology.set_address(i, std::move(*address));
+    topology.set_leads_last(i, directory->find(name).announcement.leads_last);
   }
   return topology;
 }

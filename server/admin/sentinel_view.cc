@@ -77,7 +77,7 @@ void SentinelView::add_holders(const Topology& topology, const ShardStatus& shar
     Instance instance = instance_of(*holder.member);
     voters_ += holder.voter ? 1 : 0;
     reachable_voters_ += holder.voter && !instance.down ? 1 : 0;
-    instance.promotable = holder.voter && !instance.down && !holder.rebuilding;
+    instance.promotable = holder.voter && !instance.down && !holder.rebuilding && !holder.member->leads_last;
     instance.offset = holder.offset;
     if (instance.node != master_.node) replicas_.push_back(std::move(instance));
   }

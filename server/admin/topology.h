@@ -48,6 +48,7 @@ class Topology {
     consensus::Term epoch = 0;
     bool failing = false;
     bool has_failed = false;
+    bool leads_last = false;
     bool owns_slots() const { return !leads.empty() || !led.empty() || !stands_in.empty(); }
     bool replicates() const { return leads.empty() && !follows.empty(); }
   };
@@ -70,6 +71,7 @@ class Topology {
 
   // Replaces the listed address of members()[index] with the announced one.
   void set_address(size_t index, ClientAddress address) { members_[index].address = std::move(address); }
+  void set_leads_last(size_t index, bool leads_last) { members_[index].leads_last = leads_last; }
 
   // Whether cluster clients would count keys several times, because a plain port answers for all shards.
   bool lacks_redirect_ports() const;

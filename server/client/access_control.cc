@@ -106,6 +106,20 @@ void AccessControl::reset(Session& session) {
   session.connection.require_authentication(!session.user->enabled() || !session.user->nopass());
 }
 
+// A certificate that names no user leaves the default one, as in Redis. One that names a disabled user does not,
+// because disabling a user must not give it the default user's permissions.
+void AccessControl::log_in_by_certificate(Session& session, const ssl_st* tls) {
+  const std::vector<std::string> names = cluster::peer_names(tls, host_.settings().tls_user_field);
+  for (const std::string& name : names) {
+    UserSnapshot user = find(session, name);
+    if (!user) continue;
+    session.connection.require_authentication(!user->enabled());
+    if (user->enabled()) return assign_user(session, std::move(user));
+  }
+  if (names.empty()) return;
+  log({acl::Denial::Reason::kCertificate, nullptr}, acl::Context::kTopLevel, names[0], session.connection.describe());
+}
+
 bool AccessControl::authenticate(Call& call, std::string_view name, std::string_view password) {
   Session& session = *call.session;
   UserSnapshot user = find(session, name);

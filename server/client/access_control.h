@@ -10,6 +10,8 @@
 
 #include "server/client/session.h"
 
+struct ssl_st;  // OpenSSL's SSL
+
 namespace capstan {
 
 namespace acl {
@@ -36,6 +38,8 @@ class AccessControl {
   const acl::User& default_user(const Session& session) const;
   // Gives the session the default user, and requires AUTH unless that is enabled and has no password.
   void reset(Session& session);
+  // After reset(): applies tls-auth-clients-user. `tls` is nullptr for a plain connection.
+  void log_in_by_certificate(Session& session, const ssl_st* tls);
   // For AUTH and HELLO. Returns false after replying the error.
   bool authenticate(Call& call, std::string_view name, std::string_view password);
   // Lifts all checks until reset(), for commands that the server itself chooses.

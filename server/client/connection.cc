@@ -7,6 +7,7 @@
 #include <cerrno>
 #include <utility>
 
+#include "server/client/access_control.h"
 #include "server/client/client_host.h"
 #include "server/client/client_set.h"
 #include "server/client/finishing_transaction.h"
@@ -139,7 +140,10 @@ bool Connection::received(ssize_t result) {
   const int error = result < 0 ? errno : 0;
   // Receiving drives the TLS handshake, which has output of its own and holds back ours.
   if (session.tls && (channel_.unsent() > 0 || !output_.empty())) host_.clients().list_output(*this);
-  if (handshake_ && !channel_.handshaking()) handshake_.reset();
+  if (handshake_ && !channel_.handshaking()) {
+    handshake_.reset();
+    host_.access().log_in_by_certificate(session, tls_connection());
+  }
   if (result > 0) [[likely]] {
     host_.figures()["total_net_input_bytes"] += static_cast<uint64_t>(result);
     request_bytes_ += static_cast<size_t>(result);

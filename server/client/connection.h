@@ -68,6 +68,8 @@ class Connection {
   const Gateway* gateway() const { return gateway_; }
   // Whether AUTH has to come first.
   void require_authentication(bool required);
+  // nullptr for a plain connection, and behind a gateway.
+  const ssl_st* tls_connection() const { return channel_.tls_connection(); }
 
   // --- replies
   // Where a reply goes that is written now: the output, or a new place at the end. end_reply() when it is written.

@@ -81,8 +81,9 @@ std::vector<std::string_view> redacted(const CommandSpec& spec, std::span<const 
   std::vector<std::string_view> shown(words.begin(), words.end());
   if (shown.empty() || ((spec.flags & (kAllSecret | kSomeSecret)) == 0 && spec.subcommands.empty())) return shown;
   const auto name = std::ranges::find_if(shown, [&](auto word) { return same_word(word, spec.name); });
-  // A renamed command is not found: then everything behind the first word counts.
-  const ShownArguments arguments((name == shown.end() ? shown.begin() : name) + 1, shown.end());
+  // A renamed command is not found. Its name is the first word, or the second one for a subcommand.
+  const auto new_name = shown.begin() + (spec.container != nullptr && shown.size() > 1 ? 1 : 0);
+  const ShownArguments arguments((name == shown.end() ? new_name : name) + 1, shown.end());
   if (!spec.subcommands.empty()) {
     redact_from(arguments, 1);  // the subcommand is unknown
     return shown;

@@ -46,6 +46,14 @@ constexpr Directive also_named(Directive directive, std::string_view alias) {
   directive.alias = alias;
   return directive;
 }
+constexpr Directive default_only(Directive directive, std::string_view advice) {
+  directive.advice = advice;
+  return directive;
+}
+constexpr Directive default_or(std::string_view harmless, Directive directive, std::string_view advice) {
+  directive.harmless = harmless;
+  return default_only(directive, advice);
+}
 
 // What a store function makes of its value, which parse_value() has checked.
 template <typename T>

@@ -24,9 +24,9 @@ constexpr unsigned kMaxDefaultIoThreads = 8;
 
 const std::vector<Directive>& table() {
   static const std::vector<Directive> sorted = [] {
-    std::vector<Directive> all(own_directives().begin(), own_directives().end());
-    all.insert(all.end(), tls_directives().begin(), tls_directives().end());
-    all.insert(all.end(), directives_of_redis().begin(), directives_of_redis().end());
+    std::vector<Directive> all;
+    for (const auto rows : {own_directives(), tls_directives(), ignored_directives(), refusing_directives()})
+      all.insert(all.end(), rows.begin(), rows.end());
     std::sort(all.begin(), all.end(), [](const auto& a, const auto& b) { return a.name < b.name; });
     return all;
   }();
@@ -99,6 +99,22 @@ Result<std::string> parse_word(const Directive& directive, std::string_view word
       break;
   }
   CHECK(false, directive.name);
+}
+
+bool is_harmless(const Directive& directive, const std::string& value) {
+  if (value == directive.initial) return true;
+  const std::vector<std::string> harmless = split_words(directive.harmless).value();
+  const std::optional<std::vector<std::string>> words = split_words(lower(value));
+  return words && std::ranges::all_of(*words, [&](const auto& word) { return std::ranges::count(harmless, word) > 0; });
+}
+
+Result<std::string> parse_words(const Directive& directive, Words words, const std::string& old, bool adding) {
+  if (directive.kind == ValueKind::kOwn) {
+    const bool replaces = directive.has(kRepeated) && !adding;
+    return directive.parse(words, replaces ? std::string() : old);
+  }
+  if (words.size() != 1) return wrong("wrong number of arguments");
+  return parse_word(directive, words[0]);
 }
 
 // More workers than half of the cores compete with clients on the same machine for the rest.
@@ -202,12 +218,10 @@ Result<std::string> parse_value(const Directive& directive, Words words, const s
     views = views_of(inner);
     words = views;
   }
-  if (directive.kind == ValueKind::kOwn) {
-    const bool replaces = directive.has(kRepeated) && !adding;
-    return directive.parse(words, replaces ? std::string() : old);
-  }
-  if (words.size() != 1) return wrong("wrong number of arguments");
-  return parse_word(directive, words[0]);
+  Result<std::string> value = parse_words(directive, words, old, adding);
+  if (value && directive.refuses_values() && !is_harmless(directive, *value))
+    return wrong("not supported. " + std::string(directive.advice));
+  return value;
 }
 
 Result<Settings> make_settings(DirectiveValues values, uint64_t machine_memory_bytes) {

@@ -329,6 +329,8 @@ constexpr Directive kDirectives[] = {
          kFixed),
     with(yes_no("cluster-require-secret", "yes", [](S& s, V v) { s.cluster_requires_secret = v == "yes"; }), kFixed),
     choice("command-scope", "cluster", "node cluster", [](S& s, V v) { s.commands_cover_cluster = v == "cluster"; }),
+    also_named(yes_no("cluster-replica-no-failover", "no", [](S& s, V v) { s.leads_last |= v == "yes"; }),
+               "cluster-slave-no-failover"),
     integer("commandlog-large-reply-max-len", "128", 0, kMaxLong,
             [](S& s, V v) { s.large_reply_log.max_entries = number_of<uint64_t>(v); }),
     integer("commandlog-large-request-max-len", "128", 0, kMaxLong,
@@ -369,6 +371,7 @@ constexpr Directive kDirectives[] = {
     integer("health-min-free-disk", "10", 0, 100,
             [](S& s, V v) { s.health.min_free_disk_percent = number_of<uint64_t>(v); }),
     with(integer("heartbeat", "20", 1, 10'000, [](S& s, V v) { s.heartbeat_ms = number_of<int64_t>(v); }), kFixed),
+    yes_no("hide-user-data-from-log", "no", [](S& s, V v) { s.hides_keys_in_log = v == "yes"; }),
     memory("hint-limit", "1073741824", 0, kMaxLong, [](S& s, V v) { s.hint_limit = number_of<uint64_t>(v); }),
     integer("hot-key-sampling", "100", 0, 1'000'000, [](S& s, V v) { s.hot_key_sampling = number_of<uint32_t>(v); }),
     with(own("http-allowed-hosts", "", parse_host_patterns, [](S& s, V v) { s.http_allowed_hosts = split(v); }),
@@ -441,6 +444,8 @@ constexpr Directive kDirectives[] = {
     with(integer("redirect-port", "0", 0, 65535, [](S& s, V v) { s.redirect_port = number_of<uint16_t>(v); }), kFixed),
     with(own("rename-command", "", parse_renaming, store_renamings), kFixed | kHidden | kRepeated),
     integer("renewal-timeout", "86400000", 0, kMaxInt, [](S& s, V v) { s.renewal_timeout_ms = number_of<int64_t>(v); }),
+    also_named(integer("replica-priority", "100", 0, kMaxInt, [](S& s, V v) { s.leads_last |= v == "0"; }),
+               "slave-priority"),
     choice("reported-primary", "auto", "auto self leader", [](S& s, V v) { s.reported_primary = primary_of(v); }),
     with(text("requirepass", "", [](S& s, V v) { s.require_pass = v; }), kSecret),
     with(own("resolve", "", parse_resolutions, store_resolutions), kListed | kRepeated | kByPattern),
@@ -475,6 +480,11 @@ constexpr Directive kDirectives[] = {
     with(choice("supervised", "no", "upstart systemd auto no",
                 [](S& s, V v) { s.supervised = v == "systemd" || v == "auto"; }),
          kFixed),
+    with(yes_no("syslog-enabled", "no", [](S& s, V v) { s.syslog.enabled = v == "yes"; }), kFixed),
+    with(choice("syslog-facility", "local0", "user local0 local1 local2 local3 local4 local5 local6 local7",
+                [](S& s, V v) { s.syslog.facility = v; }),
+         kFixed),
+    with(text("syslog-ident", "redis", [](S& s, V v) { s.syslog.ident = v; }), kFixed),
     with(integer("tcp-backlog", "511", 0, kMaxInt, [](S& s, V v) { s.tcp_backlog = number_of<int>(v); }), kFixed),
     integer("tcp-keepalive", "300", 0, kMaxInt, [](S& s, V v) { s.tcp_keepalive_s = number_of<int>(v); }),
     integer("timeout", "0", 0, kMaxInt, [](S& s, V v) { s.timeout_s = number_of<int64_t>(v); }),
@@ -485,6 +495,7 @@ constexpr Directive kDirectives[] = {
     integer("tracking-table-max-keys", "1000000", 0, kMaxLong,
             [](S& s, V v) { s.tracking_table_max_keys = number_of<uint64_t>(v); }),
     with(text("unixsocket", "", [](S& s, V v) { s.unix_socket = v; }), kFixed),
+    with(text("unixsocketgroup", "", [](S& s, V v) { s.unix_socket_group = v; }), kFixed),
     with({.name = "unixsocketperm",
           .kind = ValueKind::kOctal,
           .initial = "0",
@@ -499,9 +510,11 @@ constexpr Directive kDirectives[] = {
 
 bool Directive::is_shared() const {
   // These describe one machine, its addresses or its log.
-  constexpr std::string_view kOwn[] = {"availability-zone",  "cache-memory",       "dirty-memory", "disk-reserve",
-                                       "http-allowed-hosts", "jemalloc-bg-thread", "loglevel",     "maxclients",
-                                       "maxmemory-clients",  "protected-mode",     "scrub-rate"};
+  constexpr std::string_view kOwn[] = {
+      "availability-zone",  "cache-memory",           "dirty-memory", "disk-reserve",
+      "http-allowed-hosts", "jemalloc-bg-thread",     "loglevel",     "maxclients",
+      "maxmemory-clients",  "protected-mode",         "scrub-rate",   "cluster-replica-no-failover",
+      "replica-priority",   "hide-user-data-from-log"};
   return !means_nothing() && (flags & (kAtStartOnly | kProtected | kFixedValue | kHidden | kSecret)) == 0 &&
          !name.starts_with("tls-") && !name.starts_with("cluster-announce-") && std::ranges::count(kOwn, name) == 0;
 }

@@ -62,9 +62,13 @@ struct Directive {
   StoreValue store = nullptr;
   // What CONFIG GET answers instead of the value; nullptr: the value.
   ShowValue show = nullptr;
+  // If `advice` is set, only the default and values made of the words in `harmless` are accepted.
+  std::string_view harmless = {};
+  std::string_view advice = {};
 
   bool has(DirectiveFlag flag) const { return (flags & flag) != 0; }
   bool means_nothing() const { return store == nullptr; }
+  bool refuses_values() const { return !advice.empty(); }
   // All nodes should have the same value, so the cluster map can hold it.
   bool is_shared() const;
 };
@@ -94,8 +98,10 @@ std::string override_rules(const std::string& value, const std::string& added);
 // The lines with which a file would give the directive this value.
 std::vector<std::string> directive_lines(const Directive& directive, const std::string& value);
 
-// The rows of Redis' directives that have no meaning here (directives_of_redis.cc).
-std::span<const Directive> directives_of_redis();
+// The rows of Redis' directives that have no meaning here (directives_of_redis.cc): those that take any value, and
+// those that refuse some.
+std::span<const Directive> ignored_directives();
+std::span<const Directive> refusing_directives();
 // The rows of those that have one (directives.cc).
 std::span<const Directive> own_directives();
 

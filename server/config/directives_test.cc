@@ -87,7 +87,11 @@ BOOST_AUTO_TEST_CASE(harmless_lines_of_redis_are_accepted) {
   BOOST_TEST(parse("shutdown-on-sigterm", {"now", "x"}).starts_with("error"));
   BOOST_TEST(parse("replicaof", {"NO", "one"}) == "");
   BOOST_TEST(parse("slaveof", {"no one"}) == "");
-  BOOST_TEST(parse("replicaof", {"no", "6379"}) == "error: not supported");
+  BOOST_TEST(parse("replicaof", {"no", "6379"}).starts_with("error: not supported. Form a cluster"));
+  BOOST_TEST(parse("appendonly", {"YES"}) == "yes");
+  BOOST_TEST(parse("cluster-enabled", {"NO"}) == "no");
+  BOOST_TEST(parse("save", {R"("")"}, "60 1") == "");
+  BOOST_TEST(parse("locale-collate", {"C.UTF-8"}) == "C.UTF-8");
 }
 
 BOOST_AUTO_TEST_CASE(memory_has_units) {

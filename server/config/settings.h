@@ -13,6 +13,7 @@
 #include <vector>
 
 #include "cluster/map/nodes.h"
+#include "cluster/net/peer_certificate.h"
 #include "cluster/net/tls_context.h"
 #include "lmdb-store/journal/journal_recovery.h"
 #include "server/config/eviction_options.h"
@@ -73,8 +74,9 @@ struct Settings {
   int tcp_backlog = 511;
   std::string unix_socket;  // empty: none
   mode_t unix_socket_mode = 0;
-  uint16_t redirect_port = 0;  // 0: none
-  uint16_t sentinel_port = 0;  // 0: none
+  std::string unix_socket_group;  // empty: that of the process
+  uint16_t redirect_port = 0;     // 0: none
+  uint16_t sentinel_port = 0;     // 0: none
   uint16_t announce_redirect_port = 0;
   uint16_t tls_port = 0;
   uint16_t tls_redirect_port = 0;
@@ -96,6 +98,7 @@ struct Settings {
   lmdb_store::JournalDamage journal_damage = lmdb_store::JournalDamage::kStop;
   unsigned read_threads = 8;
   LogFormat log_format = LogFormat::kText;
+  SyslogOptions syslog;
   bool daemonize = false;
   bool supervised = false;                                            // by systemd: it is told when the server is ready
   std::string pid_file;                                               // empty: none
@@ -138,6 +141,7 @@ struct Settings {
   MinReplicasOptions min_replicas;
   uint64_t tracking_table_max_keys = 1'000'000;  // 0: no limit
   LogLevel log_level = LogLevel::kNotice;
+  bool hides_keys_in_log = false;  // hide-user-data-from-log
   uint32_t max_clients = 10000;
   bool commands_cover_cluster = false;  // command-scope
   int64_t timeout_s = 0;                // of idle clients; 0: never
@@ -150,9 +154,12 @@ struct Settings {
   uint16_t announce_tls_port = 0;
   uint16_t announce_tls_redirect_port = 0;
   std::string availability_zone;
+  bool leads_last = false;  // replica-priority 0, or cluster-replica-no-failover
   cluster::TlsOptions tls;
   std::shared_ptr<const TlsContexts> tls_contexts;  // set by load_tls() before the node starts
   bool tls_replication = false;
+  cluster::CertificateField tls_user_field = cluster::CertificateField::kNone;  // tls-auth-clients-user
+  int64_t tls_reload_interval_ms = 0;                                           // 0: only on request
   int64_t tls_handshake_timeout_ms = 10'000;
   bool protected_mode = true;
   std::string require_pass;

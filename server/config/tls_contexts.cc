@@ -2,6 +2,8 @@
 
 #include <sys/stat.h>
 
+#include "cluster/net/tls_file_versions.h"
+
 namespace capstan {
 namespace {
 
@@ -39,13 +41,14 @@ Result<> load_tls(Settings& settings) {
     if (!wanted) return TlsContexts::Context();
     return cluster::TlsContext::open(settings.tls, role);
   };
+  const std::string versions = cluster::tls_file_versions(settings.tls);
   const auto clients = open_if(settings.has_tls_port(), cluster::TlsRole::kServer);
   if (!clients) return clients.error();
   const auto peers = open_if(settings.tls_cluster && settings.cluster, cluster::TlsRole::kPeer);
   if (!peers) return peers.error();
   const auto migrate = open_if(settings.tls_cluster || settings.tls_replication, cluster::TlsRole::kClient);
   if (!migrate && settings.has_tls_port()) return migrate.error();
-  settings.tls_contexts = std::make_shared<const TlsContexts>(TlsContexts{*clients, *peers, migrate});
+  settings.tls_contexts = std::make_shared<const TlsContexts>(TlsContexts{*clients, *peers, migrate, versions});
   return {};
 }
 

@@ -16,6 +16,7 @@ struct TlsContexts {
   Context peers;
   // Release b7cfa69 ignored most of its directives, so without a TLS port an error here fails only the command.
   Result<Context> migrate = Context();
+  std::string file_versions = {};  // before the files were read
 
   // Fails if a certificate has expired or is not valid yet.
   Result<> check_validity_periods() const;

@@ -5,6 +5,7 @@
 namespace capstan {
 namespace {
 
+using cluster::CertificateField;
 using cluster::ClientCertificate;
 using cluster::TlsOptions;
 
@@ -24,10 +25,19 @@ void store_client_certificate(Settings& settings, std::string_view value) {
                                                     : ClientCertificate::kOptional;
 }
 
+void store_user_field(Settings& settings, std::string_view value) {
+  settings.tls_user_field = value == "CN"    ? CertificateField::kCommonName
+                            : value == "URI" ? CertificateField::kUri
+                                             : CertificateField::kNone;
+}
+
 constexpr Directive kTlsDirectives[] = {
     port_directive<&Settings::announce_tls_port>("cluster-announce-tls-port"),
     port_directive<&Settings::announce_tls_redirect_port>("cluster-announce-tls-redirect-port"),
     choice("tls-auth-clients", "yes", "no yes optional", store_client_certificate),
+    choice("tls-auth-clients-user", "off", "CN URI off", store_user_field),
+    integer("tls-auto-reload-interval", "0", 0, kMaxInt,
+            [](Settings& s, std::string_view v) { s.tls_reload_interval_ms = number_of<int64_t>(v) * 1000; }),
     tls_text<&TlsOptions::ca_cert_dir>("tls-ca-cert-dir"),
     tls_text<&TlsOptions::ca_cert_file>("tls-ca-cert-file"),
     tls_text<&TlsOptions::cert_file>("tls-cert-file"),
@@ -80,6 +90,8 @@ Result<> complete_tls_settings(Settings& settings) {
     if (tls.client_certificate != ClientCertificate::kIgnored)
       return needs("tls-ca-cert-file or tls-ca-cert-dir, or else tls-auth-clients no");
   }
+  if (settings.tls_user_field != CertificateField::kNone && tls.client_certificate == ClientCertificate::kIgnored)
+    return Error{ErrorCode::kInvalid, "tls-auth-clients-user needs tls-auth-clients yes or optional"};
   if (settings.tls_sentinel_port != 0 && settings.tls_port == 0)
     return Error{ErrorCode::kInvalid, "tls-sentinel-port needs tls-port"};
   return {};

@@ -156,6 +156,7 @@ Outcome reset(Call& call) {
   session.host.monitors().remove(session.connection);
   session.host.pubsub().unsubscribe_all(session.connection);
   session.host.access().reset(session);
+  session.host.access().log_in_by_certificate(session, session.connection.tls_connection());
   call.reply().simple("RESET");
   return Outcome::kDone;
 }

@@ -83,6 +83,8 @@ void Client::serve(evhttp_request* request) try {
   host_.access().reset(session);
   if (!route_->needs_password) AccessControl::trust(session);
   const bool has_credentials = route_->needs_password && !request_.header("authorization").empty();
+  if (route_->needs_password && !has_credentials)
+    host_.access().log_in_by_certificate(session, transport_.tls_connection());
   if (!has_credentials && !session.has(kStranger)) return run(endpoint_exchange());
   Exchange login;
   login.add(auth_command(request_.header("authorization")));

@@ -1,6 +1,7 @@
 #include "server/http/transport.h"
 
 #include <event2/bufferevent.h>
+#include <event2/bufferevent_ssl.h>
 #include <event2/keyvalq_struct.h>
 #include <sys/socket.h>
 
@@ -85,6 +86,8 @@ Transport::~Transport() {
 }
 
 int Transport::descriptor() const { return bufferevent_getfd(stream_); }
+
+const ssl_st* Transport::tls_connection() const { return bufferevent_openssl_get_ssl(stream_); }
 
 void Transport::restrict_to_one_request() { last_request_ = true; }
 

@@ -22,6 +22,8 @@ class Transport {
   ~Transport();
 
   int descriptor() const;
+  // nullptr without TLS.
+  const ssl_st* tls_connection() const;
   // The client may send one small request, and the connection closes after the response.
   void restrict_to_one_request();
   // Throws a Refusal if the request's length is ambiguous. In either case send() must follow.

@@ -16,7 +16,6 @@
 #include "server/client/client_set.h"
 #include "server/config/config.h"
 #include "server/config/descriptor_limit.h"
-#include "server/config/tls_contexts.h"
 #include "server/execution/executor.h"
 #include "server/http/listener.h"
 #include "server/http/trace_exporter.h"
@@ -27,6 +26,7 @@
 #include "server/node/worker/shard_lifecycle.h"
 #include "server/node/worker/worker.h"
 #include "server/process/log.h"
+#include "server/process/socket_group.h"
 #include "server/shard/eviction/memory_budget.h"
 
 namespace capstan {
@@ -71,11 +71,7 @@ void on_hangup(evutil_socket_t, short, void* argument) {
   auto* const node = static_cast<Node*>(argument);
   if (node->shutting_down()) return;
   if (node->peers() != nullptr) node->peers()->reload_secrets();
-  const auto settings = std::make_shared<Settings>(*node->settings());
-  if (!(settings->has_tls_port() || settings->tls_cluster || settings->tls_replication)) return;
-  if (const Result<> loaded = reload_tls(*settings); !loaded)
-    return log_warning("keeping the old TLS certificates: " + loaded.error().message);
-  node->publish(node->worker(0), settings, [](Worker&) { log_info("reloaded the TLS certificates"); });
+  node->tls_reloader().reload();
 }
 
 std::string ports_text(const Settings& settings) {
@@ -307,8 +303,14 @@ Result<> Node::listen_unix() {
   const int descriptor =
       open_socket(reinterpret_cast<const sockaddr*>(&address), sizeof address, settings_->tcp_backlog, true);
   if (descriptor < 0) return system_error(errno, "cannot listen on " + path);
-  if (settings_->unix_socket_mode != 0) chmod(path.c_str(), settings_->unix_socket_mode);
   workers_[0]->clients().listen_on(descriptor, {});
+  const Result<gid_t> group = find_socket_group(settings_->unix_socket_group);
+  if (!group) return group.error();
+  if (!settings_->unix_socket_group.empty() && chown(path.c_str(), static_cast<uid_t>(-1), *group) != 0) {
+    return system_error(errno, "unixsocketgroup " + settings_->unix_socket_group +
+                                   ": the server's user must be a member of this group");
+  }
+  if (settings_->unix_socket_mode != 0) chmod(path.c_str(), settings_->unix_socket_mode);
   return {};
 }
 

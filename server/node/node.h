@@ -20,6 +20,7 @@
 #include "server/config/settings.h"
 #include "server/node/node_environment.h"
 #include "server/node/node_observer.h"
+#include "server/node/tls_reloader.h"
 #include "server/node/worker/peers.h"
 #include "server/process/data_directory.h"
 
@@ -69,6 +70,7 @@ class Node {
   PeerStates& peer_states() { return peer_states_; }
   MemberDirectory& members() { return members_; }
   UserStore& users() { return *users_; }
+  TlsReloader& tls_reloader() { return tls_reloader_; }
   // While the node runs.
   NodeObserver& observer() { return *observer_; }
 
@@ -132,6 +134,7 @@ class Node {
   std::unique_ptr<UserStore> users_;
   std::unique_ptr<LayoutKeeper> layouts_;
   std::unique_ptr<Peers> peers_;
+  TlsReloader tls_reloader_{*this};
   NodeObserver* observer_ = nullptr;
   std::atomic<bool> saving_{false};
   std::atomic<bool> rewriting_{false};

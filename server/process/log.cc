@@ -1,10 +1,13 @@
 #include "server/process/log.h"
 
+#include <absl/strings/escaping.h>
 #include <fcntl.h>
 #include <spdlog/pattern_formatter.h>
 #include <spdlog/sinks/base_sink.h>
 #include <spdlog/sinks/stdout_sinks.h>
+#include <spdlog/sinks/syslog_sink.h>
 #include <spdlog/spdlog.h>
+#include <syslog.h>
 #include <unistd.h>
 
 #include <algorithm>
@@ -15,6 +18,8 @@
 
 namespace capstan {
 namespace {
+
+std::atomic<bool> log_hides_keys = false;
 
 void write_log_line(int descriptor, const spdlog::memory_buf_t& line) {
   [[maybe_unused]] const ssize_t written = ::write(descriptor, line.data(), line.size());  // the disk may be full
@@ -75,16 +80,26 @@ std::unique_ptr<spdlog::formatter> make_formatter(LogFormat format, const std::s
   return formatter;
 }
 
+// Syslog adds the time, the process and the level itself, so a text line is only the message.
+spdlog::sink_ptr make_syslog_sink(const SyslogOptions& options, LogFormat format) {
+  constexpr int kLocalFacilities[] = {LOG_LOCAL0, LOG_LOCAL1, LOG_LOCAL2, LOG_LOCAL3,
+                                      LOG_LOCAL4, LOG_LOCAL5, LOG_LOCAL6, LOG_LOCAL7};
+  const int facility = options.facility == "user" ? LOG_USER : kLocalFacilities[options.facility.back() - '0'];
+  return std::make_shared<spdlog::sinks::syslog_sink_mt>(options.ident, LOG_PID, facility, format == LogFormat::kJson);
+}
+
 // All that log_crash() needs, allocated beforehand.
 struct CrashLog {
   std::shared_ptr<ReopeningSink> file;  // nullptr: standard output
   std::unique_ptr<spdlog::formatter> formatter;
   spdlog::memory_buf_t line;
+  bool to_syslog = false;
 };
 CrashLog* crash_log = nullptr;  // never destroyed, because the process may crash while it exits
 
-void prepare_crash_log(std::shared_ptr<ReopeningSink> file, LogFormat format) {
+void prepare_crash_log(std::shared_ptr<ReopeningSink> file, LogFormat format, bool has_syslog) {
   if (crash_log == nullptr) crash_log = new CrashLog;
+  crash_log->to_syslog = has_syslog && !file;
   crash_log->file = std::move(file);
   crash_log->formatter = make_formatter(format, R"("%v")");
   crash_log->line.reserve(2 * kMaxCrashLineBytes);
@@ -99,7 +114,7 @@ char plain_character(char character) {
 
 }  // namespace
 
-Result<> open_log(const std::string& path, LogFormat format) {
+Result<> open_log(const std::string& path, LogFormat format, const SyslogOptions& syslog) {
   spdlog::sink_ptr sink = std::make_shared<spdlog::sinks::stdout_sink_mt>();
   const auto file = path.empty() ? nullptr : std::make_shared<ReopeningSink>(path);
   if (file) {
@@ -108,8 +123,9 @@ Result<> open_log(const std::string& path, LogFormat format) {
     sink = file;
   }
   spdlog::set_default_logger(std::make_shared<spdlog::logger>("capstan", std::move(sink)));
+  if (syslog.enabled) spdlog::default_logger()->sinks().push_back(make_syslog_sink(syslog, format));
   spdlog::set_formatter(make_formatter(format, "%*"));
-  prepare_crash_log(file, format);
+  prepare_crash_log(file, format, syslog.enabled);
   spdlog::flush_on(spdlog::level::debug);
   return {};
 }
@@ -129,6 +145,13 @@ void set_log_level(LogLevel level) {
   }
 }
 
+void set_log_hides_keys(bool hides) { log_hides_keys = hides; }
+
+std::string key_for_log(std::string_view key) {
+  constexpr size_t kMaxKeyBytes = 200;
+  return log_hides_keys ? "(redacted)" : '"' + absl::CHexEscape(std::string(key.substr(0, kMaxKeyBytes))) + '"';
+}
+
 void log_verbose(std::string_view message) { spdlog::debug("{}", message); }
 void log_info(std::string_view message) { spdlog::info("{}", message); }
 void log_warning(std::string_view message) { spdlog::warn("{}", message); }
@@ -136,7 +159,8 @@ void log_warning(std::string_view message) { spdlog::warn("{}", message); }
 void log_audit(std::string_view message) {
   if (!spdlog::should_log(spdlog::level::warn)) return;
   const std::string line = "audit: " + std::string(message);
-  spdlog::default_logger()->sinks().front()->log(spdlog::details::log_msg("", spdlog::level::info, line));
+  for (const spdlog::sink_ptr& sink : spdlog::default_logger()->sinks())
+    sink->log(spdlog::details::log_msg("", spdlog::level::info, line));
 }
 
 void log_crash(std::string_view message) {
@@ -148,6 +172,7 @@ void log_crash(std::string_view message) {
   crash_log->formatter->format({"", spdlog::level::critical, {plain.data(), message.size()}}, line);
   if (crash_log->file) crash_log->file->write_without_lock(line);
   write_log_line(crash_log->file ? STDERR_FILENO : STDOUT_FILENO, line);
+  if (crash_log->to_syslog) ::syslog(LOG_CRIT, "%.*s", static_cast<int>(message.size()), plain.data());
 }
 
 }  // namespace capstan

@@ -624,7 +624,7 @@ Result<> GroupMember::receive_writers(std::string_view node, std::span<const std
 // A new leader's first record settles all that it has applied, and commits only when a majority holds that.
 bool GroupMember::ready_to_lead(consensus::PeerId peer) const {
   if (peer == group().self() && services_.keyspace.damage().needs_salvage()) return false;  // it would hand over again
-  if (has_wrong_clock(node_of(peer))) return false;
+  if (peer != group().self() && is_last_resort(node_of(peer))) return false;
   const bool lags =
       replica_.lag().is_long() || (replica_.applied() < group().commit() && !credit().allows(Flow::kReplication));
   if (peer == group().self() ? lags : replica_.is_warming_up(peer)) return false;
@@ -723,10 +723,16 @@ void GroupMember::avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, 
               std::string(node_of(successor)));
 }
 
+void GroupMember::set_last_resorts(const std::vector<std::string>& nodes) {
+  last_resorts_ = nodes;
+  replica_.set_last_resort(is_last_resort(node_of(group().self())));
+}
+
 Result<> GroupMember::transfer(std::string_view node, Time now, consensus::Group::Handover handover) {
   if (!serves()) return Error{ErrorCode::kInvalid, "this node does not lead the shard"};
-  if (handover == consensus::Group::Handover::kOptional && has_wrong_clock(node))
-    return Error{ErrorCode::kInvalid, "that node's clock is wrong"};
+  if (handover == consensus::Group::Handover::kOptional && is_last_resort(node))
+    return Error{ErrorCode::kInvalid,
+                 "that node leads only if no other can: it has replica-priority 0, or its clock is wrong"};
   if (writers_.exchange().has_backlog(node))
     return Error{ErrorCode::kInvalid, "that node's backlog of writes is still spreading"};
   for (const Member& member : group().configuration().voters()) {

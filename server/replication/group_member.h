@@ -219,8 +219,8 @@ class GroupMember {
   // Hands over if this leader's links lose packets and another voter's do not. Call it several times a second.
   void avoid_lossy_links(cluster::LossyVoters::QualityOf quality_of, consensus::Time now);
   // These nodes lead only if no other can.
-  void set_wrong_clocks(const std::vector<std::string>& nodes) { wrong_clocks_ = nodes; }
-  bool has_wrong_clock(std::string_view node) const { return std::ranges::count(wrong_clocks_, node) > 0; }
+  void set_last_resorts(const std::vector<std::string>& nodes);
+  bool is_last_resort(std::string_view node) const { return std::ranges::count(last_resorts_, node) > 0; }
   Result<> transfer(std::string_view node, consensus::Time now,
                     consensus::Group::Handover handover = consensus::Group::Handover::kOptional);
   // It is a voter, and the change that made it one is over: before, who left counts, too, and may be lost for good.
@@ -328,7 +328,7 @@ class GroupMember {
   consensus::Index last_applied_transaction_ = 0;
   cluster::MembershipPlanner planner_;
   cluster::LossyVoters lossy_voters_;
-  std::vector<std::string> wrong_clocks_;
+  std::vector<std::string> last_resorts_;
   Replica replica_;
   std::unique_ptr<LogHistory> history_;
   std::unique_ptr<CatchUp> catch_up_;

@@ -31,8 +31,10 @@
 #include "server/process/machine_memory.h"
 #include "server/process/memory_use.h"
 #include "server/process/rejoin.h"
+#include "server/process/socket_group.h"
 #include "server/process/version.h"
 #include "server/startup/redis_files.h"
+#include "server/startup/renamed_commands.h"
 #include "server/startup/sentinel_hint.h"
 #include "server/table/command.h"
 
@@ -84,14 +86,9 @@ int fail(const std::string& message) {
 
 // Renames commands, and returns the warnings about the configuration.
 Result<std::vector<std::string>> prepare_commands(const Configuration& configuration, const Settings& settings) {
-  std::vector<std::string> warnings;
-  for (const auto& [name, new_name] : settings.renamed_commands) {
-    if (find_command(name) == nullptr) {
-      warnings.push_back("rename-command " + name + " has no effect: Capstan has no such command");
-    } else if (!rename_command(name, new_name)) {
-      return Error{ErrorCode::kInvalid, "rename-command " + name + ": the new name is taken"};
-    }
-  }
+  Result<std::vector<std::string>> renamed = rename_commands(settings);
+  if (!renamed) return renamed;
+  std::vector<std::string> warnings = std::move(*renamed);
   const auto warn_of = [&warnings](const std::string& heading, const auto& names) {
     std::string list;
     for (const auto& name : names) list.append(list.empty() ? "" : ", ").append(name);
@@ -137,6 +134,7 @@ Result<Settings> read_settings(const std::vector<std::string_view>& words, Confi
   if (passes(settings)) {
     passes(check_listeners(*settings));
     passes(check_cluster_port(*settings));
+    if (!settings->unix_socket.empty()) passes(find_socket_group(settings->unix_socket_group));
     passes(load_tls(*settings));
     if (auto prepared = prepare_commands(configuration, *settings); passes(prepared)) warnings = std::move(*prepared);
     passes(read_configured_users(*settings));
@@ -219,7 +217,7 @@ int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settin
   const Result<std::unique_ptr<Node>> node = open_node(settings, environment);
   if (!node) {
     // Whoever reads only the log, and whoever sees only the terminal, shall know.
-    if (!settings->log_file.empty()) log_warning(node.error().message);
+    if (!settings->log_file.empty() || settings->syslog.enabled) log_warning(node.error().message);
     return fail(node.error().message);
   }
   if (Peers* const peers = node.value()->peers()) peers->set_secret_files(secret_files);
@@ -264,9 +262,10 @@ int serve(std::vector<std::string_view> words) {
   if (only_checks) return report_valid(warnings);
   // The log file may lie in it.
   if (const Result<> made = create_durable_directory(settings->directory); !made) return fail(made.error().message);
-  const Result<> logging = open_log(settings->log_file, settings->log_format);
+  const Result<> logging = open_log(settings->log_file, settings->log_format, settings->syslog);
   if (!logging) return fail(logging.error().message);
   set_log_level(settings->log_level);
+  set_log_hides_keys(settings->hides_keys_in_log);
   install_crash_report(name_for_crash_report);
   enable_rejoin(settings->directory, words);
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");

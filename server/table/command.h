@@ -285,7 +285,7 @@ const CommandSpec* find_by_full_name(std::string_view name);
 // By name in any case; nullptr if unknown.
 const CommandSpec* find_command(std::string_view name);
 // rename-command: from now on the command has this name instead, or none if it is empty. Before the server runs.
-// False: there is no such command, or the name is taken.
+// CAPSTAN CONFIG and CAPSTAN SLOWLOG follow CONFIG and SLOWLOG. False: there is no such command, or the name is taken.
 bool rename_command(std::string_view name, std::string_view new_name);
 const CommandSpec* find_subcommand(const CommandSpec& container, std::string_view name);
 

@@ -19,6 +19,9 @@ namespace {
 
 constexpr size_t kMaxNameBytes = 64;
 
+// CAPSTAN has these commands as subcommands that cover all nodes, so rename-command applies to both forms.
+constexpr std::string_view kClusterWideForms[] = {"config", "slowlog"};
+
 constexpr CommandFamily (*kFamilies[])() = {
     string_commands,
     substring_commands,
@@ -111,6 +114,7 @@ class CommandTable {
     for (size_t i = 0; i < top.size(); ++i) adopt_subcommands(i, top[i].second);
     for (CommandSpec& row : rows_) {
       row.number = own_functions_.size();
+      client_names_.push_back(row.name);
       own_functions_.push_back(row.run);
       if (is_new_kind(row.elements) && (row.flags & kWrite) != 0) row.run = run_if_kind_is_supported;
       const bool movable =
@@ -128,11 +132,22 @@ class CommandTable {
     const CommandSpec* const spec = find(name);
     if (spec == nullptr) return false;
     by_name_.erase(by_name_.find(lower(name)));
+    const std::string_view kept_name = new_names_.emplace_back(lower(new_name));
+    if (std::ranges::count(kClusterWideForms, spec->name) > 0) {
+      const CommandSpec& cluster_wide = command_by_full_name("capstan|" + std::string(spec->name));
+      const CommandSpec* const holder = find_subcommand(*cluster_wide.container, kept_name);
+      if (holder != nullptr && holder != &cluster_wide) return false;
+      client_names_[cluster_wide.number.value()] = kept_name;
+    }
     if (new_name.empty()) {
       std::erase(sorted_, spec);
       return true;
     }
-    return by_name_.emplace(new_names_.emplace_back(lower(new_name)), spec).second;
+    return by_name_.emplace(kept_name, spec).second;
+  }
+
+  bool is_called(const CommandSpec& subcommand, std::string_view name) const {
+    return !name.empty() && same_word(client_names_[subcommand.number.value()], name);
   }
 
   std::span<const CommandSpec* const> sorted() const { return sorted_; }
@@ -167,6 +182,7 @@ class CommandTable {
   std::vector<const CommandSpec*> sorted_;
   absl::flat_hash_map<std::string_view, const CommandSpec*> by_name_;
   std::deque<std::string> new_names_;
+  std::vector<std::string_view> client_names_;  // of subcommands, by number; empty for a disabled one
 };
 
 CommandTable& table() {
@@ -215,7 +231,7 @@ bool rename_command(std::string_view name, std::string_view new_name) { return t
 
 const CommandSpec* find_subcommand(const CommandSpec& container, std::string_view name) {
   const auto found = std::find_if(container.subcommands.begin(), container.subcommands.end(),
-                                  [name](const CommandSpec& spec) { return same_word(spec.name, name); });
+                                  [name](const CommandSpec& spec) { return table().is_called(spec, name); });
   return found == container.subcommands.end() ? nullptr : &*found;
 }
 

@@ -235,6 +235,9 @@ def test_the_log_names_a_key_whose_siblings_stop_an_export(context):
     run_all(server, [("RESOLVE", "cart\n1", "CONTEXT", token, value) for value in "ab"])
     assert error_word(server.call("RDB.SCAN", 0)) == "CONFLICT"
     assert 'cannot export the key "cart\\n1"' in server.log()
+    run_all(server, [("CONFIG", "SET", "hide-user-data-from-log", "yes")])
+    assert error_word(server.call("RDB.SCAN", 0)) == "CONFLICT"
+    assert "cannot export the key (redacted)" in server.log() and server.log().count("cart") == 1
 
 
 def test_malformed_feed_commands(context):

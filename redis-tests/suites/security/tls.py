@@ -183,6 +183,21 @@ def test_reload(context):
         assert certificate_names(server) == {"third"} and early.call("PING").value == b"PONG"
 
 
+def test_changed_files_are_reloaded_without_a_signal(context):
+    server, ours = start(context, {"tls-auto-reload-interval": 1}), shared["ours"]
+    certificate, key = (os.path.join(server.directory, name) for name in ("live.crt", "live.key"))
+    for file, path in zip(ours.issue("second"), (certificate, key)):
+        shutil.copy(file, path)
+    renewed = ours.issue("third")
+    configure(server, "tls-cert-file", certificate, "tls-key-file", key)
+    shutil.copy(renewed[0], certificate)
+    wait_for(lambda: "not the key of" in server.log(), "half a renewal is refused", DEADLINE_S)
+    assert certificate_names(server) == {"second"}
+    shutil.copy(renewed[1], key)
+    wait_for(lambda: "reloaded the TLS certificates" in server.log(), "the renewal is loaded", DEADLINE_S)
+    assert certificate_names(server) == {"third"}
+
+
 def test_bad_directives(context):
     server = start(context, {"tls-replication": "yes"})
     arguments = server.command_line()[1:]

@@ -53,10 +53,11 @@ class Authority:
         )
         assert done.returncode == 0, "openssl %s: %s" % (" ".join(words), done.stderr.decode())
 
-    def issue(self, name, days=2, usage="serverAuth,clientAuth"):
+    def issue(self, name, days=2, usage="serverAuth,clientAuth", uris=()):
         """The paths of a certificate that it signs, and of the key. With negative days, it has expired."""
         if not os.path.exists(self.path(name + ".crt")):
-            subject = ["-subj", "/CN=" + name, "-addext", "subjectAltName=IP:127.0.0.1"]
+            alternatives = ",".join(["IP:127.0.0.1", *("URI:" + uri for uri in uris)])
+            subject = ["-subj", "/CN=" + name, "-addext", "subjectAltName=" + alternatives]
             subject += ["-addext", "extendedKeyUsage=" + usage]
             self.openssl("req", *NEW_KEY, *subject, "-keyout", name + ".key", "-out", name + ".csr")
             dates = ["-startdate", days_from_now(min(0, days - 1)), "-enddate", days_from_now(days)]

@@ -96,6 +96,7 @@ void set_on_node(Node& node, const std::shared_ptr<const ConfigChange>& change, 
       log_warning("CONFIG SET " + std::string(directive.name) + " has no effect in Capstan");
   }
   set_log_level(settings->log_level);
+  set_log_hides_keys(settings->hides_keys_in_log);
   set_background_purge(settings->background_purge);
   node.publish(node.worker(0), std::make_shared<const Settings>(std::move(*settings)), [&node, change, send](Worker&) {
     const std::optional<std::string_view> password = given_value(change->pairs.words(), "requirepass");

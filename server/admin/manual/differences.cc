@@ -177,7 +177,8 @@ constexpr Difference kConfiguration[] = {
      "`CONFIG SET` takes one value, while a file has a line for each rule."},
     {"`cluster-enabled`, `replicaof`, `loadmodule`", "They turn these features on.",
      "They are errors at the start, unless they turn the feature off.",
-     "Ignoring them would start a server without its cluster, master or module."},
+     "Ignoring them would start a server without its cluster, master or module. "
+     "[Some other values](docs/reference/directives.md#directives-without-effect) are refused too."},
     {"`io-threads`", "These threads only read and write sockets.", "These threads are workers that also run commands.",
      "Each worker serves a share of the shards. The default is half of the cores, and at most 8."},
     {"`tls-cluster`", "Nodes use the TLS versions that `tls-protocols` names.",

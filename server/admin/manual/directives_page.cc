@@ -146,6 +146,17 @@ void write_directives_without_effect(Markdown& page) {
       "These directives of Redis and Valkey have no effect. The server accepts them, warns about them at its start, "
       "and shows them in CONFIG GET: " +
       names_of_directives(false) + '.');
+  page.paragraph(
+      "Ignoring some values could do harm. So the following directives take only the values shown, at the start and in "
+      "CONFIG SET:");
+  page.table({"Directive", "Accepted", "Instead"});
+  for (const Directive& directive : refusing_directives()) {
+    std::vector<std::string> values = absl::StrSplit(std::string(directive.harmless), ' ', absl::SkipEmpty());
+    if (std::ranges::count(values, directive.initial) == 0)
+      values.emplace(values.begin(), directive.initial.empty() ? R"("")" : directive.initial);
+    page.row({code(directive.name), directive.has(kHidden) ? "none" : code(absl::StrJoin(values, "`, `")),
+              directive.advice});
+  }
 }
 
 }  // namespace

@@ -23,6 +23,7 @@ std::string Announcement::encode() const {
   if (!lossy_peers) return bytes;
   out.varint(lossy_peers->size());
   for (const std::string& name : *lossy_peers) out.bytes(name);
+  out.varint(leads_last ? 1 : 0);
   return bytes;
 }
 
@@ -39,6 +40,7 @@ Announcement Announcement::decode(std::string_view bytes) {
     std::set<std::string>& names = decoded.lossy_peers.emplace();
     for (uint64_t left = in.varint(); left > 0 && in.ok(); --left) names.emplace(in.bytes());
   }
+  decoded.leads_last = in.remaining() > 0 && in.varint() != 0;
   const auto valid = [](const std::string& text) { return text.empty() || cluster::is_host(text); };
   return in.ok() && valid(decoded.host) && valid(decoded.cluster_host) ? decoded : Announcement();
 }

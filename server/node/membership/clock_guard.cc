@@ -39,7 +39,6 @@ void ClockGuard::tick() {
   constexpr int64_t kIntervalMs = 1000;
   if (!vote_) return;
   update();
-  steer_leaders();
   if (boot_ms() < next_round_ms_) return;
   next_round_ms_ = boot_ms() + (vote_->state() == cluster::ClockVote::State::kChecking ? 0 : kIntervalMs);
   for (unsigned node = 0; node < node_.peers()->nodes().all.size(); ++node) ask(node);
@@ -64,16 +63,14 @@ Result<> ClockGuard::receive(unsigned node, std::span<const std::string_view> wo
   const bool tells = in.next() == "tell";
   const auto asked_ms = in.number<uint64_t>();
   const uint64_t system_ms = tells ? in.number<uint64_t>() : 0;
-  const bool is_wrong = tells && in.number<unsigned>() != 0;
   if (!in.ok() || std::max(asked_ms, system_ms) > kLatestMs)
     return Error{ErrorCode::kInvalid, "a malformed clock message"};
   if (!tells) {
     resp::OutputBuffer out;
     const auto own_ms = static_cast<uint64_t>(std::clamp<int64_t>(system_wall_ms(), 0, kLatestMs));
-    send_fields(&out, kClockMessage, "1", "tell", asked_ms, own_ms, is_wrong_);
+    send_fields(&out, kClockMessage, "1", "tell", asked_ms, own_ms);
     node_.peers()->send(node, out.view(), cluster::Link::Lane::kUrgent);
   } else if (vote_) {
-    is_wrong ? void(wrong_peers_.insert(node)) : void(wrong_peers_.erase(node));
     vote_->add_sample(node, static_cast<int64_t>(system_ms), static_cast<int64_t>(asked_ms), boot_ms());
     if (vote_->state() == cluster::ClockVote::State::kChecking) update();
   }
@@ -102,20 +99,6 @@ void ClockGuard::update() {
   const int64_t lead_ms = own_origin_ms - vote_->origin_ms();
   log_warning("cluster: the system clock is " + std::to_string(std::abs(lead_ms)) + " ms " +
               (lead_ms > 0 ? "ahead of" : "behind") + " those of most nodes; using their time until it is corrected");
-}
-
-void ClockGuard::steer_leaders() {
-  const cluster::Nodes& nodes = node_.peers()->nodes();
-  std::erase_if(wrong_peers_, [&nodes](unsigned node) { return nodes.all[node].removed; });
-  std::vector<std::string> wrong;
-  if (is_wrong_) wrong.push_back(nodes.me);
-  for (const unsigned node : wrong_peers_) wrong.push_back(nodes.all[node].name);
-  if (!std::exchange(is_steering_, !wrong.empty()) && wrong.empty()) return;
-  node_.worker(0).post_to_all([wrong](Worker& worker) {
-    for (const auto& shard : worker.executor().shards()) {
-      if (shard->replica().exists()) shard->control().avoid_wrong_clocks(wrong, boot_ns());
-    }
-  });
 }
 
 }  // namespace capstan

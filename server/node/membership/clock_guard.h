@@ -2,19 +2,15 @@
 // asks the other nodes for their system clocks:
 //
 //   clock 1 ask <the sender's steady time>
-//   clock 1 tell <that time again> <system time> <whether the sender's clock is wrong>
+//   clock 1 tell <that time again> <system time>
 //
-// It applies the verdict of cluster::ClockVote to wall_ms(), and keeps leaderships away from nodes with a wrong clock.
-// Belongs to worker 0.
+// It applies the verdict of cluster::ClockVote to wall_ms(). Belongs to worker 0.
 #pragma once
 
 #include <cstdint>
 #include <optional>
-#include <set>
 #include <span>
-#include <string>
 #include <string_view>
-#include <vector>
 
 #include "base/result.h"
 #include "cluster/membership/clock_vote.h"
@@ -35,18 +31,16 @@ class ClockGuard {
   void tick();
   void peer_connected(unsigned node);
   Result<> receive(unsigned node, std::span<const std::string_view> words);
+  bool clock_is_wrong() const { return is_wrong_; }
 
  private:
   void ask(unsigned node);
   void update();
-  void steer_leaders();
 
   Node& node_;
   std::optional<cluster::ClockVote> vote_;
   int64_t next_round_ms_ = 0;
   bool is_wrong_ = false;
-  std::set<unsigned> wrong_peers_;
-  bool is_steering_ = false;  // the shards were last told of some wrong clock
 };
 
 }  // namespace capstan

@@ -18,8 +18,9 @@ namespace {
 
 constexpr std::string_view kGossipVersion = "1";
 
-std::string own_metadata(const Settings& settings, const cluster::PeerLinks& links) {
+std::string own_metadata(const Settings& settings, const cluster::PeerLinks& links, bool leads_last) {
   Announcement own = own_announcement(settings);
+  own.leads_last = leads_last;
   std::set<std::string>& lossy = own.lossy_peers.emplace();
   for (const cluster::Node& peer : links.nodes().all) {
     if (links.is_lossy(peer.name)) lossy.insert(peer.name);
@@ -54,7 +55,7 @@ GossipService::GossipService(Node& node, cluster::PeerLinks& links, uint64_t see
       swim_(
           links.nodes().me, [this](const std::string& to, const cluster::SwimMessage& message) { send(to, message); },
           seed) {
-  swim_.set_metadata(own_metadata(*node.settings(), links));
+  swim_.set_metadata(own_metadata(*node.settings(), links, false));
   publish();
 }
 
@@ -71,9 +72,13 @@ void GossipService::tick() {
 
 void GossipService::refresh() {
   follow_peers();
-  const bool was_enabled =
-      std::exchange(enabled_, supports(node_.peers()->compatibility().version(), Capability::kGossip));
-  const bool changed = swim_.set_metadata(own_metadata(node_.worker(0).settings(), links_));
+  const Settings& settings = node_.worker(0).settings();
+  const ProtocolVersion version = node_.peers()->compatibility().version();
+  const bool was_enabled = std::exchange(enabled_, supports(version, Capability::kGossip));
+  // An older leader would keep handing the shard back to this node.
+  const bool leads_last = supports(version, Capability::kLastResorts) &&
+                          (settings.leads_last || node_.peers()->clock_guard().clock_is_wrong());
+  const bool changed = swim_.set_metadata(own_metadata(settings, links_, leads_last));
   if (!changed && enabled_ == was_enabled) return;
   for (const cluster::Node& peer : links_.nodes().all) greet(peer.name);
   publish();
@@ -192,8 +197,10 @@ void GossipService::apply_changes(const cluster::Node& peer, const MemberView& b
 void apply_member_state(Worker& worker) {
   const auto directory = worker.node().members().snapshot();
   std::vector<std::string_view> dead;
+  std::vector<std::string> last_resorts;
   for (const auto& [name, member] : directory->members) {
     if (member.health == cluster::Health::kDead) dead.push_back(name);
+    if (member.announcement.leads_last) last_resorts.push_back(name);
   }
   for (const auto& shard : worker.executor().shards()) {
     if (shard->quorums() != nullptr) shard->quorums()->mark_failed(dead);
@@ -201,6 +208,7 @@ void apply_member_state(Worker& worker) {
         [&](const std::string& node) { return directory->find(node).round_trip_us * 1000; });
     shard->driver().avoid_lossy_links(
         [&](const std::string& a, const std::string& b) { return link_quality(*directory, a, b); }, boot_ns());
+    if (shard->replica().exists()) shard->control().avoid_last_resorts(last_resorts, boot_ns());
   }
 }
 

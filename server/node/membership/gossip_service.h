@@ -56,7 +56,8 @@ class GossipService {
   uint64_t guest_turn_ = 0;
 };
 
-// Gives a worker's Raft groups their round trips and lossy links, and its quorums the failed nodes. Call it every tick.
+// Gives a worker's Raft groups their round trips, lossy links and the nodes that lead last, and its quorums the failed
+// nodes. Call it every tick.
 void apply_member_state(Worker& worker);
 
 // Returns nullopt if the node has announced no other address for its peers.

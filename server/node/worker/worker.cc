@@ -175,6 +175,7 @@ void Worker::tick() {
   if (index() == 0) {
     node_.layouts().watch_shards(now);
     node_.observer().tick();
+    node_.tls_reloader().tick(now);
     if (settings().machine_memory != 0) purge_memory_near(settings().machine_memory);
     host_.shared().audit().tick(now);
   }

@@ -142,6 +142,10 @@ void Replica::receive(const consensus::Message& message, Time now) {
   lost_peers_.erase(message.from);
   if (message.low_disk) low_disks_.insert(message.from);
   if (message.free_disk != 0) free_disks_[message.from] = message.free_disk;
+  if (is_last_resort_ && message.kind == consensus::MessageKind::kTimeoutNow) {
+    asked_to_lead_at_ = now;
+    consider_leading(now);
+  }
   group_.receive(message, now);
 }
 
@@ -171,7 +175,8 @@ void Replica::consider_leading(Time now) {
   const Time head_start = 500 * consensus::kMillisecond + 4 * group_.round_trip();
   const bool is_unfit =
       group_.leads() ? journal.space().in_reserve : journal.disk_is_poor() || !ready_to_lead(group_.self());
-  const bool defers = is_unfit && now - led_at_ < head_start;
+  const bool stands_back = is_last_resort_ && !group_.leads() && asked_to_lead_at_ < now - head_start;
+  const bool defers = (is_unfit || stands_back) && now - led_at_ < head_start;
   const auto keeps_up = [this](consensus::PeerId peer) {
     return peer != group_.self() && !warming_peers_.contains(peer) && !lost_peers_.contains(peer);
   };

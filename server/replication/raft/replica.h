@@ -85,6 +85,9 @@ class Replica final : private consensus::Host {
   // At the leader: what the follower has said last.
   bool is_warming_up(consensus::PeerId peer) const { return warming_peers_.contains(peer); }
   void peer_lost(consensus::PeerId peer, consensus::Time now);
+  // A last resort leaves the first rounds of an election to the others. It accepts a handover, because a leader asks it
+  // only for want of another successor.
+  void set_last_resort(bool is_last_resort) { is_last_resort_ = is_last_resort; }
 
   void receive(const consensus::Message& message, consensus::Time now);
   // Appends a record to log R. nullopt: this is not the leader, it hands over, or the journal has no room.
@@ -192,6 +195,8 @@ class Replica final : private consensus::Host {
   consensus::Mark unsaved_mark_ = 0;  // of a hard state that is not in the vote file either
   uint64_t awaited_room_ = 0;         // for an entry that was refused
   consensus::Time led_at_;            // when a leader was known, last
+  bool is_last_resort_ = false;
+  consensus::Time asked_to_lead_at_ = INT64_MIN;
   consensus::Group group_;
   ApplyLag lag_{applied_, group_.rebuilding() ? 0 : group_.commit()};
   bool has_more_to_apply_ = false;

@@ -32,9 +32,9 @@ void ReplicaControl::request_repair(const RepairMessage& request, std::function<
   member_.anti_entropy().request(request, std::move(answers), now);
 }
 
-void ReplicaControl::avoid_wrong_clocks(const std::vector<std::string>& nodes, Time now) {
-  member_.set_wrong_clocks(nodes);
-  if (!member_.serves() || !member_.has_wrong_clock(member_.leader())) return;
+void ReplicaControl::avoid_last_resorts(const std::vector<std::string>& nodes, Time now) {
+  member_.set_last_resorts(nodes);
+  if (!member_.serves() || !member_.is_last_resort(member_.leader())) return;
   std::vector<std::string> voters;
   for (const consensus::Member& voter : member_.group().configuration().voters()) voters.push_back(voter.node);
   for (const std::string& voter : voters) member_.prefer_leader(voter, now);

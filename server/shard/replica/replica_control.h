@@ -22,8 +22,8 @@ class ReplicaControl {
   Result<> transfer_leadership(std::string_view node, Time now);
   // Starts a transfer if this replica leads and that node is ready to.
   void prefer_leader(std::string_view node, Time now) { member_.prefer_leader(node, now); }
-  // Names the nodes with a wrong clock, and hands over if this is one of them and leads. Call it periodically.
-  void avoid_wrong_clocks(const std::vector<std::string>& nodes, Time now);
+  // Names the nodes that lead only if no other can, and hands over if one of them leads here. Call it periodically.
+  void avoid_last_resorts(const std::vector<std::string>& nodes, Time now);
   // Hands over if it leads, and never campaigns again.
   void retire() { member_.retire(); }
   // The last step of a shutdown. Expiry then need not wait for this node (RenewalGuard).

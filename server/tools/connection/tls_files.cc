@@ -1,26 +1,14 @@
 #include "server/tools/connection/tls_files.h"
 
-#include <absl/strings/str_cat.h>
-#include <sys/stat.h>
-
 #include "base/text_file.h"
+#include "cluster/net/tls_file_versions.h"
 #include "server/tools/connection/printable.h"
 
 namespace capstan::tools {
 
-std::string TlsFiles::file_versions() const {
-  std::string versions;
-  for (const std::string& path : {options_.ca_cert_file, options_.ca_cert_dir, options_.cert_file, options_.key_file}) {
-    struct stat file {};
-    if (stat(path.c_str(), &file) == 0 && S_ISFIFO(file.st_mode)) return "";  // a pipe can be read only once
-    absl::StrAppend(&versions, file.st_ino, " ", file.st_size, " ", file.st_ctime, ".", file.st_ctim.tv_nsec, " ");
-  }
-  return versions;
-}
-
 std::shared_ptr<const cluster::TlsContext> TlsFiles::context() {
   const std::lock_guard lock(mutex_);
-  const std::string versions = file_versions();
+  const std::string versions = cluster::tls_file_versions(options_);
   if (context_ && versions == loaded_versions_) return context_;
   // A running tool must not stop to ask for a password.
   const Result<std::string> key = context_ ? read_text_file(options_.key_file) : std::string();

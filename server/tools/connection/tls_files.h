@@ -21,8 +21,6 @@ class TlsFiles {
   std::string note() const;
 
  private:
-  std::string file_versions() const;
-
   const cluster::TlsOptions options_;
   std::mutex mutex_;
   std::shared_ptr<const cluster::TlsContext> context_;

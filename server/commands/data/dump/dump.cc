@@ -1,6 +1,4 @@
 // DUMP and RESTORE, and the RDB.* commands that SYNC, MIGRATE and capstan-admin import run on shards.
-#include <absl/strings/escaping.h>
-
 #include "lmdb-store/keyspace/read_ahead.h"
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/scan_options.h"
@@ -240,9 +238,8 @@ Lookup export_value(Evaluation& evaluation, const KeyRef& key, uint64_t& cursor,
   if ((cursor & kTextCursor) != 0) dump_piece = dump_document_text;
   const Lookup lookup = dump_piece(evaluation, key, cursor, max_bytes, out);
   if (!refused && evaluation.conflicts().refused()) {
-    log_warning("cannot export the key \"" + absl::CHexEscape(std::string(key.name.substr(0, 200))) +
-                "\" of database " + std::to_string(evaluation.numbers().current().selected(key.database)) +
-                ": resolve its siblings first");
+    log_warning("cannot export the key " + key_for_log(key.name) + " of database " +
+                std::to_string(evaluation.numbers().current().selected(key.database)) + ": resolve its siblings first");
   }
   return lookup;
 }
