@@ -117,7 +117,7 @@ def test_scripts_have_every_command_that_redis_gives_them(context):
                 if reply.is_error and reply.value.startswith(NOT_FROM_SCRIPT):
                     refused.append(name)
             assert not refused, refused
-            for words in (["CONSISTENCY", "LOCAL"], ["CAPSTAN", "NODES"], ["SENTINEL", "MASTERS"], ["WAITSETTLED", 0]):
+            for words in (["CONSISTENCY", "RESET"], ["CAPSTAN", "NODES"], ["SENTINEL", "MASTERS"], ["WAITSETTLED", 0]):
                 assert client.call("EVAL", "return redis.pcall(unpack(ARGV))", 0, *words).value == NOT_FROM_SCRIPT
 
 
