@@ -1,6 +1,7 @@
 // Places: how they are added and what is known of each. Searches are in geo_search.cc.
 #include "server/commands/data/geo/geo.h"
 
+#include <algorithm>
 #include <array>
 #include <charconv>
 #include <string>
@@ -139,9 +140,10 @@ std::optional<double> unit_argument(Call& call, size_t index) {
   return std::nullopt;
 }
 
+// A score that is no geohash gives the same place as in Redis on x86-64.
 uint64_t geohash_of(double score) {
   constexpr double kEnd = 0x1p64;
-  if (score < 0) return ~uint64_t{0};
+  if (score < 0) return static_cast<uint64_t>(static_cast<int64_t>(std::max(score, -0x1p63)));
   return score < kEnd ? static_cast<uint64_t>(score) : 0;
 }
 
