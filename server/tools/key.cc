@@ -10,6 +10,12 @@ struct KeyArguments {
   int database = 0;
 };
 
+// Shortens the text to at most `size` bytes, without splitting a UTF-8 character. Precondition: 3 < size < text.size().
+std::string first_characters(const std::string& text, size_t size) {
+  for (int i = 0; i < 3 && (text[size] & 0xc0) == 0x80; ++i) --size;
+  return text.substr(0, size);
+}
+
 // One row for each sibling on each replica, with long values shortened.
 Json sibling_rows(const Json& replicas) {
   constexpr size_t kShownBytes = 80;
@@ -19,7 +25,7 @@ Json sibling_rows(const Json& replicas) {
       Json& row = rows.emplace_back(sibling);
       row["node"] = replica.at("node");
       const auto* const value = sibling.at("value").get_ptr<const std::string*>();
-      if (value != nullptr && value->size() > kShownBytes) row["value"] = value->substr(0, kShownBytes) + "...";
+      if (value != nullptr && value->size() > kShownBytes) row["value"] = first_characters(*value, kShownBytes) + "...";
       // SIBLINGS lists an object's root without its members.
       if (replica.at("type") == "ReJSON-RL" && sibling.at("value") == "{}") row["value"] = "(an object)";
     }

@@ -51,9 +51,9 @@ std::string table(const Json& rows, const std::vector<std::string>& columns) {
   for (const std::string& column : columns) {
     const size_t start = next_column;
     for (size_t i = 0; i < lines.size(); ++i) {
-      lines[i].resize(start, ' ');
+      lines[i].append(start - display_width(lines[i]), ' ');
       lines[i] += i == 0 ? column : cell_text(rows[i - 1].value(column, Json()));
-      next_column = std::max(next_column, lines[i].size() + 2);
+      next_column = std::max(next_column, display_width(lines[i]) + 2);
     }
   }
   std::string text;

@@ -48,6 +48,8 @@ def test_key_on_every_replica(context):
     replicas = until_ok(context, first, "key", "k")["replicas"]
     assert [replica["siblings"][0]["value"] for replica in replicas] == [{"hex": "1bff"}] * 3
     assert "\\x1b\\xff" in admin(context, first, "key", "k").stdout
+    cluster.insist(first, "SET", "month", "März 三月 \x9b\u202e".encode())
+    assert r"März 三月 \xc2\x9b\xe2\x80\xae" in admin(context, first, "key", "month").stdout
     cluster.insist(first, "JSON.SET", "j", "$", '{"a":1}')
     assert "(an object)" in admin(context, first, "key", "j").stdout
     assert until_ok(context, first, "key", "-n", "1", "k")["replicas"][0]["type"] == "none"

@@ -1,5 +1,6 @@
 """Slow commands, hot keys, large keys and the history of the whole cluster."""
 
+import re
 import tempfile
 
 from testbed.backup.backup_commands import archive
@@ -44,6 +45,16 @@ def test_every_use_of_a_key_counts_once(context):
     found = report(context, first, "hot-keys", "--count", "1")
     assert found["missing"] == ["n4"]
     assert [(key["shard"], key["reads-per-minute"]) for key in found["entries"]] == [(2, 12)]
+
+
+def test_columns_line_up_after_wide_characters(context):
+    context.require_capstan()
+    server = context.server({})
+    for key in ("März", "三月", "Mars"):  # four columns each
+        server.call("GET", key.encode())
+    lines = admin(context, server, "hot-keys").stdout.replace("März", "Mars").replace("三月", "Mars").split("\n")
+    rows = [line for line in lines if "Mars" in line]
+    assert len(rows) == 3 and len({tuple(word.start() for word in re.finditer(r"\S+", row)) for row in rows}) == 1, rows
 
 
 def test_a_hot_key_is_found_among_many(context):
