@@ -443,7 +443,7 @@ components:
       items:
         oneOf:
           - {type: string}
-          - {type: integer, format: int64}
+          - {type: number}
           - {type: object, required: [$base64], properties: {$base64: {type: string, format: byte}}}
     Result:
       description: >

@@ -4,6 +4,7 @@
 #include <absl/time/time.h>
 
 #include <algorithm>
+#include <cmath>
 #include <set>
 
 #include "server/process/text.h"
@@ -56,6 +57,14 @@ Json parse_json_object(std::string_view text) {
   }
 }
 
+std::string number_text(const Json& number) {
+  if (number.is_number_integer()) return number.dump();
+  const auto value = number.get<double>();
+  // From 2^53 on, a double may be a rounded integer.
+  if (std::abs(value) >= 0x1p53) throw Refusal("send the number " + number.dump() + " as a string, to keep its digits");
+  return value == std::trunc(value) ? std::to_string(static_cast<int64_t>(value)) : number.dump();
+}
+
 void Parameters::add(const std::string& name, Json value) {
   if (!values_.emplace(name, std::move(value)).second) throw Refusal(in_quotes(name) + " is given twice");
 }
@@ -97,7 +106,7 @@ Json Parameters::take_json(std::string_view name) {
 std::optional<std::string> Parameters::take(std::string_view name) {
   const Json value = take_json(name);
   if (value.is_null()) return std::nullopt;
-  if (value.is_number()) return value.dump();
+  if (value.is_number()) return number_text(value);
   if (!value.is_string()) throw Refusal(in_quotes(name) + " must be a string or a number");
   return value.get<std::string>();
 }

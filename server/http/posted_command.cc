@@ -29,10 +29,9 @@ constexpr std::string_view kIdempotentWrites[] = {
 
 std::string take_argument(Json& argument) {
   if (argument.is_string()) return std::move(argument.get_ref<std::string&>());
-  if (argument.is_number_integer()) return argument.dump();
-  if (argument.is_number()) throw Refusal("send a number that is not a 64-bit integer as a string, to keep its digits");
+  if (argument.is_number()) return number_text(argument);
   if (argument.size() != 1 || !argument.contains(kBase64Tag) || !argument[kBase64Tag].is_string())
-    throw Refusal(R"(an argument must be a string, an integer or {"$base64": "..."})");
+    throw Refusal(R"(an argument must be a string, a number or {"$base64": "..."})");
   std::string bytes;
   if (!absl::Base64Unescape(argument[kBase64Tag].get<std::string>(), &bytes))
     throw Refusal("an argument is not valid base64");
@@ -57,13 +56,19 @@ const CommandSpec& resolve_command(WordViews words) {
   return *subcommand;
 }
 
+bool is_one_of(std::string_view word, std::initializer_list<std::string_view> names) {
+  return std::ranges::any_of(names, [word](std::string_view name) { return same_word(word, name); });
+}
+
 // Returns the alternative to a command that changes the connection; nullptr for any other command.
 const char* stateless_alternative(const CommandSpec& spec, WordViews words) {
   if (spec.is(kSelectsDatabase)) return "the parameter 'db'";
   if (spec.group == "transactions") return "'commands' with 'atomic' or 'if'";
   if (spec.is(kLevelPrefix)) {
-    const bool only_reports = words.size() == 2 && (same_word(words[1], "get") || same_word(words[1], "token"));
-    return only_reports ? nullptr : "the parameter 'consistency', or one prefix before a command";
+    if (words.size() == 1 || (words.size() == 2 && is_one_of(words[1], {"get", "help", "token"}))) return nullptr;
+    if (!parse_level(words[1]) && !is_one_of(words[1], {"literal", "order", "reset"}))
+      throw Refusal("unknown consistency level " + in_quotes(words[1]) + "; use STRONG, EVENTUAL or LOCAL");
+    return "the parameter 'consistency', or one prefix before a command";
   }
   const bool stateful = (spec.flags & kNoAuth) != 0 ||
                         spec.is(kSubscribes | kUnsubscribes | kNamesLibrary | kChoosesCaching) ||

@@ -79,12 +79,22 @@ def test_only_utf8_becomes_a_string(context):
         assert echoed["result"] == (text if text.encode() == sample else binary(sample))
 
 
+def test_numbers_as_arguments(context):
+    _, api = http_server(context)
+    for number, text in ((1.5, "1.5"), (60.0, "60"), (-0.1, "-0.1"), (1e15, "1000000000000000"), (1e-7, "1e-07"),
+                         (0.1 + 0.2, "0.30000000000000004")):
+        assert result(api, "ECHO", number) == text
+    commands = [["ZADD", "z", 1.5, "m"], ["EXPIRE", "z", 60.0], ["ZSCORE", "z", "m"]]
+    assert [each["result"] for each in post(api, 200, commands=commands, db=1.0)["results"]] == [1, 1, 1.5]
+
+
 def test_bad_requests_change_nothing(context):
     server, api = http_server(context)
     write = ["SET", "k", "v"]
     commands = ([], "GET k", ["GET"], ["NOPE"], ["POST"], ["CLIENT", "NOPE"],
                 ["CONSISTENCY", "LOCAL", "W", "x", "PING"],
-                *(["GET", bad] for bad in (None, True, 1.5, 2 ** 64, [], ["k"], {}, {"$base64": "!"}, {"$base64": 1})))
+                *(["GET", bad] for bad in (None, True, 1e300, 2 ** 64, [], ["k"], {})),
+                *(["GET", {"$base64": bad}] for bad in ("!", 1)))
     for command in commands:
         assert post(api, 400, commands=[write, command])["error"].startswith("commands[1]: ")
     for options in ({"db": 16}, {"db": "x"}, {"ttl": 1}, {"atomic": 1}, {"commands": [write]}, {"consistency": "weak"},
