@@ -2,6 +2,7 @@
 
 #include "quorum/model/blind_increment.h"
 #include "quorum/model/element_value.h"
+#include "quorum/model/json_elements.h"
 #include "quorum/model/outlived.h"
 #include "server/json/text.h"
 
@@ -39,7 +40,9 @@ void ConflictResolver::add_fix(const KeyRef& key, ElementKind kind, std::string_
 Sibling ConflictResolver::choose(const KeyRef& key, ElementKind kind, std::string_view id, const Versions& versions,
                                  bool keep_equal) {
   Resolution resolution = apply_rule(key, versions, kind, id);
-  refused_ |= resolution.refused;
+  if (resolution.refused && !std::exchange(refused_, true) && has_id(kind)) {
+    if (kind != ElementKind::kJson || id != kJsonRootId) refused_element_ = id;
+  }
   if (strong_ && !(resolution.all_equal && keep_equal)) {
     add_fix(key, kind, id, fix_winner(versions, resolution.chosen, by_dot_));
   }
@@ -160,6 +163,7 @@ void ConflictResolver::restore_fixes(Fixes fixes) {
 
 void ConflictResolver::reset() {
   refused_ = false;
+  refused_element_.reset();
   fixes_.clear();
 }
 

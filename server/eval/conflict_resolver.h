@@ -43,8 +43,9 @@ class ConflictResolver {
     ignores_values_ = false;
     expiring_key_ = 0;
   }
-  // The command walks over a hash, but uses only the names.
+  // The command walks over a hash or a sorted set, but uses only the names, in any order.
   void ignore_values(bool ignored = true) { ignores_values_ = ignored; }
+  bool ignores_values() const { return ignores_values_; }
 
   Policy policy(const KeyRef& key) const { return rule_of(key).policy; }
 
@@ -81,6 +82,8 @@ class ConflictResolver {
   // The command met a conflict under the policy manual, or whose script failed. It answers CONFLICT, and its writes are
   // ignored.
   bool refused() const { return refused_; }
+  // The field or member of the first such conflict. Nullopt if that is in a string, a JSON root or the key's type.
+  const std::optional<std::string>& refused_element() const { return refused_element_; }
   Fixes take_fixes() { return std::exchange(fixes_, {}); }
   // Takes back the fixes from an earlier part of a long read.
   void restore_fixes(Fixes fixes);
@@ -99,6 +102,7 @@ class ConflictResolver {
   bool by_dot_ = false;
   bool ignores_values_ = false;
   bool refused_ = false;
+  std::optional<std::string> refused_element_;
   uint64_t expiring_key_ = 0;  // the hash of the key that read_expired_field() got last
   Fixes fixes_;
   uint64_t conflicts_read_ = 0;

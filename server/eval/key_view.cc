@@ -233,6 +233,7 @@ ElementsReader& KeyView::ordered_elements(const KeyRef& key) {
   ElementsReader& stored = elements();
   if (key_.is_decoded ? key_.kind != ElementKind::kScore : !key_.collection_form.may_have_contested_scores())
     return stored;
+  if (conflicts_.ignores_values()) return stored;
   if (!std::exchange(has_reordered_, true) || !reordered_)
     conflicts_.read_order(key, stored, keyspace_.logs(), reordered_.emplace(ElementKind::kScore));
   if (reordered_->plain()) return stored;

@@ -3,6 +3,7 @@
 
 #include "server/eval/version_editor.h"
 #include "server/table/command.h"
+#include "server/table/conflict_error.h"
 #include "server/table/expired_removal.h"
 #include "server/table/reply_limit.h"
 #include "server/table/request_guard.h"
@@ -30,9 +31,9 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
     guard.finish(outcome);
     if (!conflicts.has_outcome()) [[likely]]
       return outcome;
-    const bool refused = conflicts.refused();
-    if (refused || outcome == Outcome::kDone) call.eval().version_editor().finish_command();
-    if (!refused) return outcome;
+    if (conflicts.refused()) return reply_conflict(spec, call, reply_start);
+    if (outcome == Outcome::kDone) call.eval().version_editor().finish_command();
+    return outcome;
   } catch (const CommandCutShort&) {
     return guard.end_command();
   } catch (lmdb_store::ColdData& cold) {
@@ -47,10 +48,6 @@ inline Outcome run_data_command(const CommandSpec& spec, Call& call) {
     call.reply().out().truncate(reply_start);
     return reply_error(call, kCorruptError);
   }
-  RequestGuard::stop_watching();
-  call.reply().out().truncate(reply_start);
-  return reply_error(
-      call, "CONFLICT concurrent values: list them with SIBLINGS key [FIELD field], then write one with RESOLVE");
 }
 
 }  // namespace capstan

@@ -36,7 +36,7 @@ class Scenario:
     def send(self, client, text):
         commands = [[w for word in part.split() for w in self.words.get(word, [word])] for part in text.split(" ; ")]
         reply = client.pipeline(commands if len(commands) == 1 else [["MULTI"], *commands, ["EXEC"]])[-1]
-        if commands[0][0] != "SIBLINGS" or reply.is_error:
+        if commands[0][0] != "SIBLINGS" or "FIELDS" in commands[0] or reply.is_error:
             return reply, reply.plain()
         token, siblings = reply.plain()
         self.words["$context"] = [token]

@@ -1,4 +1,5 @@
-// SCAN with SIBLINGS: finds the keys for which the command SIBLINGS lists several values, with or without FIELD.
+// Searches for the keys, fields and members of which the command SIBLINGS lists several values.
+// Both searches work in slices (slicing.h), and decide no conflict.
 #pragma once
 
 #include "server/commands/data/common/scan_options.h"
@@ -6,7 +7,9 @@
 
 namespace capstan {
 
-// Works in slices (slicing.h), and decides no conflict. Precondition: the cursor is a scan position.
+// SCAN with SIBLINGS. Precondition: the cursor is a scan position.
 Outcome scan_for_siblings(Call& call, uint64_t cursor, const ScanOptions& options);
+// SIBLINGS with FIELDS. It replies at most `count` names.
+Outcome list_conflicting_elements(Call& call, uint64_t count);
 
 }  // namespace capstan

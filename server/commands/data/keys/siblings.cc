@@ -8,6 +8,7 @@
 #include "server/commands/data/common/arguments.h"
 #include "server/commands/data/common/version_text.h"
 #include "server/commands/data/keys/sibling_context.h"
+#include "server/commands/data/keys/sibling_scan.h"
 #include "server/commands/data/sorted_sets/sorted_set.h"
 #include "server/commands/data/streams/stream_layout.h"
 #include "server/eval/state_elements.h"
@@ -43,6 +44,12 @@ std::string_view target_id(ElementKind kind, FieldName field) {
 // Whether it is the element with that id, or an edit within it.
 bool belongs_to(const ElementState& element, std::string_view id) {
   return id == (is_json_edit(element.kind, element.id) ? json::element_of_edit(element.id) : element.id);
+}
+
+// Whether SIBLINGS shows the element for that kind and id: as one of its values, or as a part of another type.
+bool is_listed(const ElementState& element, ElementKind kind, std::string_view id, int64_t now_ms) {
+  if (element.kind != kind) return element.kind != ElementKind::kTtl;
+  return belongs_to(element, id) && !has_passed(deadline_of(element.versions), now_ms);
 }
 
 // --- SIBLINGS
@@ -133,17 +140,14 @@ void write_siblings(Call& call, const KeyState& state, ElementKind kind, FieldNa
   SiblingContext context{kind, {}, table_epoch_of(call)};
   std::vector<Sibling> siblings;
   std::map<ElementKind, std::vector<const ElementState*>> other_types;
-  const auto is_listed = [&](const ElementState& element) {
-    if (element.kind != kind) return element.kind != ElementKind::kTtl;
-    return belongs_to(element, id) && !has_passed(deadline_of(element.versions), call.eval().now_ms());
-  };
+  const int64_t now_ms = call.eval().now_ms();
   std::optional<KeyState> applied;
   for (const ElementState& element : state.elements()) {
-    if (is_listed(element)) context.add(element.versions);
+    if (is_listed(element, kind, id, now_ms)) context.add(element.versions);
     if (!applied && is_json_edit(element.kind, element.id)) applied = with_edits_applied(call, state);
   }
   for (const ElementState& element : (applied ? *applied : state).elements()) {
-    if (!is_listed(element)) continue;
+    if (!is_listed(element, kind, id, now_ms)) continue;
     if (element.kind == kind) {
       siblings = siblings_of(element.versions, kind);
     } else {
@@ -162,14 +166,29 @@ void write_siblings(Call& call, const KeyState& state, ElementKind kind, FieldNa
   for (auto& [other, elements] : other_types) write_other_type(reply, other, elements);
 }
 
+// key FIELDS [COUNT n]
+Outcome list_fields_with_siblings(Call& call) {
+  if (call.args.size() == 3) return list_conflicting_elements(call, UINT64_MAX);
+  if (call.args.size() != 5 || !same_word(call.args[3], "count")) return reply_syntax_error(call);
+  const std::optional<int64_t> count = resp::parse_integer(call.args[4]);
+  if (!count || *count < 1) return reply_error(call, "ERR COUNT must be a positive integer");
+  return list_conflicting_elements(call, static_cast<uint64_t>(*count));
+}
+
 Outcome list_siblings(Call& call) {
+  if (call.args.size() > 2 && same_word(call.args[2], "fields")) return list_fields_with_siblings(call);
   FieldName field;
   if (!parse_sibling_target(call.args, 0, field)) return reply_syntax_error(call);
   KeyState state;
   ElementKind visible = field ? ElementKind::kField : ElementKind::kString;
   const Lookup lookup = call.eval().version_editor().read(call.key(1), field, state, visible);
-  if (!is_usable(lookup)) return refuse(call, lookup);
-  const std::optional<ElementKind> kind = listed_kind(state, visible, field);
+  if (lookup == Lookup::kNotResident) return Outcome::kFetch;
+  const std::optional<ElementKind> kind = is_usable(lookup) ? listed_kind(state, visible, field) : std::nullopt;
+  if (!kind && !field && holds_numbers(visible)) {
+    return reply_error(call,
+                       "WRONGTYPE the siblings of this key belong to its fields or members: list those in conflict "
+                       "with SIBLINGS key FIELDS");
+  }
   if (!kind) return reply_wrong_type(call);
   write_siblings(call, state, *kind, field);
   return Outcome::kDone;
@@ -180,11 +199,16 @@ Outcome list_siblings(Call& call) {
 struct ResolveRequest {
   FieldName field;
   SiblingContext context;
+  std::string_view value;
+  bool if_unchanged = false;
 
   std::string_view id() const { return target_id(context.kind, field); }
 };
 
 Result<ResolveRequest> parse_resolve(std::span<const std::string_view> args) {
+  // Without the option, the number of arguments is odd.
+  const bool if_unchanged = args.size() % 2 == 0 && same_word(args.back(), "ifunchanged");
+  if (if_unchanged) args = args.first(args.size() - 1);
   FieldName field;
   if (!parse_sibling_target(args, 3, field) || !same_word(args[args.size() - 3], "context")) {
     return Error{ErrorCode::kInvalid, "ERR syntax error"};
@@ -194,7 +218,19 @@ Result<ResolveRequest> parse_resolve(std::span<const std::string_view> args) {
     return Error{ErrorCode::kInvalid,
                  "ERR invalid context: pass the one that SIBLINGS returned for this key and field"};
   }
-  return ResolveRequest{field, std::move(*context)};
+  return ResolveRequest{field, std::move(*context), args.back(), if_unchanged};
+}
+
+// Whether the value was written or deleted after SIBLINGS. A STRONG read that has discarded losers is no such change.
+bool has_changed(const KeyState& state, const ResolveRequest& request, int64_t now_ms) {
+  bool exists = false;
+  for (const ElementState& element : state.elements()) {
+    if (!is_listed(element, request.context.kind, request.id(), now_ms)) continue;
+    exists = true;
+    if (!std::ranges::all_of(element.versions, [&](const Version& each) { return request.context.covers(each); }))
+      return true;
+  }
+  return !exists && request.context.clock != Clock();
 }
 
 // Only versions that this replica holds are named, so the record never refers to a dot outside its context.
@@ -231,9 +267,9 @@ Outcome resolve_siblings(Call& call) {
   const Result<ResolveRequest> request = parse_resolve(call.args);
   if (!request) return reply_error(call, request.error().message);
   const ElementKind kind = request->context.kind;
-  std::string_view value = call.args.back();
+  std::string_view value = request->value;
   if (kind == ElementKind::kScore) {
-    const std::optional<double> score = score_argument(call, call.args.size() - 1);
+    const std::optional<double> score = score_argument(call, call.args.size() - (request->if_unchanged ? 2 : 1));
     if (!score) return Outcome::kDone;
     value = keep_score(call, *score);
   } else if (kind == ElementKind::kJson) {
@@ -251,6 +287,8 @@ Outcome resolve_siblings(Call& call) {
   const Lookup lookup = editor.read(call.key(1), request->field, state, visible);
   if (!is_usable(lookup)) return refuse(call, lookup);
   if (visible != kind && !state.has_type_conflict()) return reply_wrong_type(call);
+  if (request->if_unchanged && has_changed(state, *request, call.eval().now_ms()))
+    return reply_error(call, "MISMATCH the value was written or deleted after SIBLINGS: list its siblings again");
   // A record has one mutation per element, so it cannot amend one sibling and add another.
   const ElementEffect* const earlier = call.eval().effects().find(call.database, call.args[1], kind, request->id());
   if (earlier != nullptr && earlier->amends()) {
@@ -275,8 +313,9 @@ constexpr CommandSpec kCommands[] = {
      .run = list_siblings,
      .key_use = "RO ACCESS",
      .since = "capstan",
-     .summary = "Lists the concurrent values of a string, hash field or score, with a context for RESOLVE",
-     .syntax = "<key:key> [FIELD <field:string>]"},
+     .complexity = "O(N) for N siblings, or with FIELDS for N elements",
+     .summary = "Lists the concurrent values of a string, hash field or score, or the fields that have some",
+     .syntax = "<key:key> [FIELD <field:string>|FIELDS [COUNT <count:integer>]]"},
     {.name = "resolve",
      .arity = -5,
      .flags = kWrite | kDenyOom | kTrailingLevel,
@@ -285,7 +324,7 @@ constexpr CommandSpec kCommands[] = {
      .key_use = "RW UPDATE",
      .since = "capstan",
      .summary = "Replaces the values that SIBLINGS listed with one value",
-     .syntax = "<key:key> [FIELD <field:string>] CONTEXT <context:string> <value:string>"},
+     .syntax = "<key:key> [FIELD <field:string>] CONTEXT <context:string> <value:string> [IFUNCHANGED]"},
 };
 
 }  // namespace
