@@ -41,8 +41,9 @@ constexpr Route kRoutes[] = {
     {"GET", "/ready", get_ready, false},
     {"GET", "/metrics", get_metrics},
     {"GET", "/openapi.yaml", get_asset},
-    {"GET", "/", get_asset},
-    {"GET", "/console/{file}", get_asset},
+    // The console's files have no data, and include its login page.
+    {"GET", "/", get_asset, false},
+    {"GET", "/console/{file}", get_asset, false},
 };
 
 // Ignoring one of these would store something that the client did not intend.

@@ -119,8 +119,13 @@ void Transport::send(Response response) {
   evhttp_add_header(headers, "Cache-Control", "no-store");
   evhttp_add_header(headers, "X-Content-Type-Options", "nosniff");
   evhttp_add_header(headers, "Cross-Origin-Resource-Policy", "same-origin");
-  if (response.status == 401)
-    evhttp_add_header(headers, "WWW-Authenticate", R"(Basic realm="Capstan", charset="UTF-8")");
+  if (response.status == 401) {
+    // For Basic, a browser would open its own login dialog over the console's page.
+    const bool from_page =
+        evhttp_find_header(evhttp_request_get_input_headers(request_), "X-Requested-With") != nullptr;
+    evhttp_add_header(headers, "WWW-Authenticate",
+                      from_page ? R"(Bearer realm="Capstan")" : R"(Basic realm="Capstan", charset="UTF-8")");
+  }
   if (response.header.name != nullptr) evhttp_add_header(headers, response.header.name, response.header.value.c_str());
   if (last_request_) evhttp_add_header(headers, "Connection", "close");
   if (evhttp_request_get_command(request_) != EVHTTP_REQ_HEAD) body_ = std::move(response.body);

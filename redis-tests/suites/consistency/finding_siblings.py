@@ -1,4 +1,4 @@
-"""SCAN with SIBLINGS, the nodes of writers, and the zone that a node reports."""
+"""SCAN with SIBLINGS, SIBLINGS with FIELDS, the nodes of writers, and the zone that a node reports."""
 
 from testbed.clients.browser import open_console
 from testbed.clients.http_client import Api
@@ -77,6 +77,12 @@ def test_scan_finds_every_kind_of_conflict(context):
     with second.connect() as client:
         reply = client.pipeline([["MULTI"], ["SCAN", 0, "COUNT", 100000, "SIBLINGS"], ["EXEC"]])[-1]
         assert sorted(key.decode() for key in reply.plain()[0][1]) == sorted(CONFLICTS)
+    names = {"hash": ["f"], "zset": ["m"], "edit": ["a"], "root": [], "types": [], "large:json": ["m999"],
+             "large:zset": ["77"], "large:hash2": ["2"], "large:fields": [], "large:edits": [], "missing": []}
+    for key, expected in names.items():
+        for level in ("STRONG", "LOCAL"):
+            listed = cluster.insist(second, "CONSISTENCY", level, "SIBLINGS", key, "FIELDS").plain()
+            assert listed == [name.encode() for name in expected], (key, level, listed)
     assert first.call("HSCAN", "hash", 0, "SIBLINGS").raw == b"-ERR syntax error\r\n"
     cluster.insist(first, "GET", "string")
     second.call("SAVE")
@@ -128,7 +134,7 @@ def test_console_shows_zones_advice_and_conflicts(context):
         console.wait_until("#key-list a", lambda names: names == ["k"], "has only the conflict")
         console.check_layout("sibling-filter")
         for name in writers:
-            console.wait_for("#replicas", "%s (%s)" % (name, ZONES[name]))
+            console.wait_for("#siblings", "%s (%s)" % (name, ZONES[name]))
 
 
 def expect_zone(node, zone):

@@ -53,6 +53,8 @@ def test_follows_a_node_failure_and_a_split(context):
         console.wait_for("#summary", "2 of 3 nodes up")
         console.wait_for_all("#nodes .badge", ["up", "down", "up"])
         console.wait_for("#problems", "node-down")
+        console.wait_until("#problems .notice", lambda banners: banners and "All levels still work" in banners[0],
+                           "says first which levels work")
         assert console.texts("#health .good") == []
         cluster.insist(cluster["n1"], "CAPSTAN", "SPLIT", 0, "AT", 2000)
         console.wait_for("#moves", "Split of shard 0 into shard 3")
@@ -68,6 +70,7 @@ def test_follows_a_node_failure_and_a_split(context):
             cluster[name].kill()
         console.wait_until("#problems .notice", lambda banners: banners and "LOCAL still works" in banners[0],
                            "says first which levels work")
+        assert "All levels" not in console.texts("#problems")[0]
         cluster["n1"].kill()
         console.wait_for("#health", "No answer")
         console.wait_for("#nodes", "does not answer")
@@ -109,13 +112,14 @@ def test_during_and_after_a_cut_between_sites(context):
         console.visit(west[0], "keys", key="cart")
         console.wait_until("#conflicts code", lambda names: sorted(names) == [r"\xff", "fruit"], "has both fields")
         console.click(r"\xff", "#conflicts")
+        console.wait_for("#element-siblings h3", r"\xff")
+        assert sorted(console.texts("#elements td:nth-child(2)")) == ["Ada", "in conflict", "in conflict"]
         console.check_layout("field-conflicts")
         console.click("Keep", ".sibling", "apple")
         console.submit("Keep")
         console.wait_for_all("#conflicts code", ["fruit"])
         console.click("large", "#key-list")
-        console.wait_for("#key-state", "only 1000 fields checked")
-        assert console.texts("#key-state .good") == []
+        console.wait_for("#key-state .good", "4 replicas agree")
         east[1].kill()
         console.click("Cluster")
         console.wait_for("#problems b", "Node n2 has failed")
@@ -155,7 +159,6 @@ def test_shows_and_resolves_siblings(context):
             console.click(name, "#key-list")
             if read[0] == "HGET":
                 console.wait_for("#replicas", "hash")
-                console.enter("Field or member", "f" + ENTER)
             console.click("Keep", ".sibling", MARKUP)
             console.submit("Keep")
             assert cluster.insist(cluster["n2"], *read).value == MARKUP.encode()
@@ -169,7 +172,7 @@ def test_shows_siblings_of_every_type(context):
         wait_for(lambda: not cluster["n3"].call(*local("JSON.SET", "j", "$", "{}")).is_error, "JSON works", DEADLINE_S)
         cluster.wait_converged()
         cluster.isolate(cluster["n3"])
-        for node, lines in (("n1", 'ZADD z 0 m; JSON.SET j a [1.0]; ZADD mixed 1.5 m'),
+        for node, lines in (("n1", 'ZADD z 0 m; JSON.SET j a 1.0; ZADD mixed 1.5 m'),
                             ("n3", 'ZADD z -inf m; JSON.SET j a {}; JSON.SET mixed $ [7]')):
             for line in lines.split(";"):
                 assert not cluster[node].call(*local(*line.split())).is_error
@@ -181,18 +184,17 @@ def test_shows_siblings_of_every_type(context):
             assert not node.call("CONFIG", "SET", "resolve", "[jz] manual").is_error
         wait_for(lambda: cluster["n1"].call("JSON.GET", "j").raw.startswith(b"-CONFLICT"), "siblings", DEADLINE_S)
         console.visit(cluster["n1"], "keys", key="j")
-        console.wait_for("#content", '(members: "a")')
-        for key, name, values, read in (("z", "m", ["-inf", "0"], "ZSCORE"), ("j", "a", ["[1.0]", "{}"], "JSON.GET")):
+        console.wait_for("#content", '(concurrent values) in "a"')
+        for key, name, values, read in (("z", "m", ["-inf", "0"], "ZSCORE"), ("j", "a", ["1.0", "{}"], "JSON.GET")):
             console.visit(cluster["n1"], "keys", key=key)
-            console.wait_for("#key-state", "conflict in 1 member" if key == "j" else "not checked: CONFLICT")
-            console.enter("Field or member", name + ENTER)
-            console.wait_until("#element-siblings code", lambda texts: sorted(texts) == values, "has both")
+            console.wait_for("#key-state", "conflict in 1 member")
+            console.wait_until("#element-siblings pre", lambda texts: sorted(texts) == values, "has both")
             console.click("Keep", "#element-siblings .sibling", values[0])
             console.submit("Keep")
             assert cluster.insist(cluster["n2"], read, key, name).value == values[0].encode()
         console.visit(cluster["n1"], "keys", key="mixed")
         for text in ("zset m 1.5", "ReJSON-RL $ [7]"):
-            console.wait_for("#replicas .sibling", text)
+            console.wait_for("#siblings .sibling", text)
 
 
 def test_runs_commands(context):
@@ -221,6 +223,38 @@ def test_runs_commands(context):
         assert console.field("Command").get_property("value") == "ZRANGEBYSCORE k 0 1 WITHSCORES "
         console.wait_for("#hints", "ZRANGEBYSCORE key min max [WITHSCORES] [LIMIT offset count]")
         console.check_layout("commands")
+
+
+def test_errors_of_the_prompt_do_not_speak_of_http(context):
+    with open_console(context) as console:
+        server, _ = http_server(context)
+        console.visit(server, "commands")
+        for line, advice in (("CONSISTENCY LOCL GET k", "level 'LOCL'; use STRONG, EVENTUAL or LOCAL"),
+                             ("CONSISTENCY LOCL", "level 'LOCL'"), ("SELECT x", "one database number"),
+                             ("CONSISTENCY EVENTUAL W 2", "put options before a command"), ("AUTH p", "Log in"),
+                             ("WATCH k", "WATCH needs a connection of its own; use a Redis client"),
+                             ("CLIENT SETNAME x", "CLIENT SETNAME needs"), ("CONSISTENCY LOCAL MULTI", "alone")):
+            reply = console.run(line)
+            assert reply.startswith("(error) ERR ") and advice in reply and "parameter" not in reply, reply
+        assert "Runs the command at that level" in console.run("CONSISTENCY HELP")
+        replies = [console.run(line) for line in ("MULTI", "SET k v", "GTE k", "EXEC")]
+        assert replies[-1] == "(error) ERR the transaction was discarded because of GTE k: unknown command 'GTE'"
+        console.check_layout("prompt-errors")
+
+
+def test_a_transaction_keeps_its_database(context):
+    with open_console(context) as console:
+        server, _ = http_server(context)
+        console.visit(server, "commands", db=2)
+        assert [console.run(line) for line in ("MULTI", "SET k v")] == ["OK", "QUEUED"]
+        console.enter("Database", "5")
+        assert console.run("EXEC") == '1) "OK"' and console.texts(".entry small")[-1].startswith("db 2")
+        assert [console.run(line) for line in ("MULTI", "SET lost v")] == ["OK", "QUEUED"]
+        console.enter("Database", "6")
+        assert "began in database 5" in console.run("SET other v")
+        assert "SELECT cannot follow MULTI" in console.run("SELECT 5")
+        assert "discarded" in console.run("EXEC")
+        assert list(info(server, "keyspace")) == ["db2"]
 
 
 def test_asks_before_dangerous_commands(context):

@@ -11,6 +11,7 @@ from testbed.clients.http_client import http_cluster, http_server
 from testbed.cluster import CALM, DEADLINE_S
 from testbed.harness import free_port, wait_for
 from testbed.marks import quick
+from testbed.monitoring.surveys import survey
 from testbed.paths import ROOT
 from testbed.releases.protocol_versions import wait_until_upgraded
 from testbed.releases.released_server import SECOND, needs_release, released_server
@@ -211,7 +212,7 @@ def test_json_tree_pages(context):
         console.wait_for_all(".tree .pager", [])
         expand(console, "long")
         console.wait_for(".tree .pager", "1 to 1 of 2")
-        assert console.texts("#replicas .sibling > span") == ["An object"]
+        assert console.texts("#replicas .preview > span") == ["An object"]
         for root in ("null", '""', "0"):
             admin.call("JSON.SET", "j", "$", root)
             console.click("Refresh", "#key")
@@ -244,6 +245,56 @@ def test_creates_renames_and_deletes(context):
         console.wait_for("#content", "does not exist")
         console.wait_for_all("#key-list a", ["events", "hash", "set", "string", "zset"])
         assert server.call("DBSIZE").value == 0
+
+
+def test_a_ttl_changes_only_on_purpose(context):
+    with open_console(context) as console:
+        server = server_with_samples(context)
+        server.call("HEXPIRE", "hash", 3600, "FIELDS", 1, "f")
+        reads = [["PEXPIRETIME", "hash"], ["HPEXPIRETIME", "hash", "FIELDS", 1, "f"]]
+        before = [server.call(*read).plain() for read in reads]
+        console.visit(server, "keys")
+        open_key(console, "hash")
+        edit(console, "Set TTL")
+        console.wait_for("#toast", "Nothing was changed")
+        edit(console, "TTL", row="one")
+        assert [server.call(*read).plain() for read in reads] == before
+        for key, ttl in (("string", ""), ("list", "1h")):
+            open_key(console, key)
+            console.click("Set TTL")
+            server.call("PEXPIRE", key, 1)
+            wait_for(lambda: server.call("EXISTS", key).value == 0, "the key expires", DEADLINE_S)
+            console.submit("Save", {"TTL": ttl}, "no longer exists")
+
+
+def test_an_open_key_does_not_become_hot(context):
+    with open_console(context) as console:
+        server = server_with_samples(context)
+        console.visit(server, "keys")
+        open_key(console, "hash")
+        console.wait_for("#key-state", "1 replica answers")
+        console.wait_for("#elements", "one")
+        server.call("CONFIG", "RESETSTAT")
+        two_polls = re.compile(rb"cmdstat_capstan\|key:calls=[2-9]")
+        wait_for(lambda: two_polls.search(server.call("INFO", "commandstats").value), "two polls", DEADLINE_S)
+        assert survey(server, "HOTKEYS")["entries"] == []
+
+
+def test_the_filter_finds_full_names_and_brackets(context):
+    with open_console(context) as console:
+        server, _ = http_server(context)
+        for key in ("user:7", "user:70", "user:8", "my arr[0]", "arr0", "cart:7"):
+            server.call("SET", key, 1)
+        console.visit(server, "keys", prefix="user:")
+        for text, names in (("user:7", ["7", "70"]), ("user:?", ["7", "8"]), ("cart:7", ["Search all keys"])):
+            console.enter("Filter keys", text + ENTER)
+            console.wait_for_all("#key-list a", names)
+        console.click("Search all keys")
+        console.wait_for_all("#key-list a", ["cart:7"])
+        for text, names in (("arr[", ["my arr[0]"]), ("*:[89]", ["user:8"]), ("arr[0]", ["my arr[0]"]),
+                            ("arr?", ["arr0"]), ("*arr[*", ["my arr[0]"])):
+            console.enter("Filter keys", text + ENTER)
+            console.wait_for_all("#key-list a", names)
 
 
 def test_keeps_concurrent_changes(context):
@@ -374,7 +425,8 @@ def test_a_read_only_user_changes_nothing(context):
                 open_key(console, key)
                 console.wait_for("#content", "one")
                 edit(console, "Remove" if key == "stream" else "Edit", error="No permission")
-            for control in ("Set TTL", "Rename", "Delete"):
+            edit(console, "Set TTL", {"TTL": "1h"}, error="No permission")
+            for control in ("Rename", "Delete"):
                 edit(console, control, error="No permission")
             console.click("New key")
             console.submit("Create", {"Key": "new"}, "No permission")

@@ -180,14 +180,19 @@ def test_a_batch_across_shards_returns_usable_versions(context):
 def test_password(context):
     server, api = http_server(context, {"requirepass": "s:cret"})
     for line in ("GET /kv/k", "PUT /kv/k", "POST /batch", "GET /replicas/k", "GET /metrics",
-                 "GET /cluster/status", "GET /"):
+                 "GET /cluster/status", "GET /openapi.yaml"):
         for credentials in ("", "Bearer wrong", "Basic !", "Basic " + base64.b64encode(b"other:s:cret").decode()):
             response = api.send(line, headers={"Authorization": credentials})
             assert response.status == 401 and response.headers["WWW-Authenticate"].startswith("Basic")
+    challenge = api.send("GET /kv/k", headers={"X-Requested-With": "console"}).headers["WWW-Authenticate"]
+    assert challenge.startswith("Bearer")
+    api.expect(403, "GET /console/console.js", headers={"Sec-Fetch-Site": "cross-site"})
+    api.expect(404, "GET /console/../openapi.yaml")
     for pair in (b"default:s:cret", b":s:cret"):
         api.expect(200, "PUT /kv/k", "v" * 100000, {"Authorization": "Basic " + base64.b64encode(pair).decode()})
     anonymous = b"GET /kv/k HTTP/1.1\r\n\r\n"
-    for allowed in (b"/kv/k HTTP/1.1\r\nAuthorization: Bearer s:cret", b"/ready HTTP/1.1", b"/health HTTP/1.1"):
+    for allowed in (b"/kv/k HTTP/1.1\r\nAuthorization: Bearer s:cret", b"/ready HTTP/1.1", b"/health HTTP/1.1",
+                    b"/ HTTP/1.1"):
         assert statuses(exchange(api, b"GET " + allowed + b"\r\n\r\n" + anonymous)) == [200, 401]
     with server.connect() as client:
         client.pipeline([["AUTH", "s:cret"], ["CONFIG", "SET", "requirepass", "new"]])

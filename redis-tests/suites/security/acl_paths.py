@@ -172,8 +172,9 @@ def test_every_http_route(context):
     api.expect(403, "POST /batch", batch, basic("single"))
     api.expect(404, "GET /kv/own:1", None, basic("app"))
     api.expect(200, "PUT /kv/own:1", "v", basic("app"))
-    api.expect(401, "GET /")
-    api.expect(200, "GET /", None, basic("nothing"))
+    api.expect(200, "GET /")
+    api.expect(401, "GET /openapi.yaml")
+    api.expect(200, "GET /openapi.yaml", None, basic("nothing"))
     api.expect(200, "GET /ready")
     with login(server, "app") as client:
         ok(client, "ACL SETUSER default on nopass")

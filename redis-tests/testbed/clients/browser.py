@@ -57,10 +57,14 @@ class Console:
                                      {"features": [{"name": "prefers-color-scheme", "value": scheme}]})
 
     def visit(self, server: Any, view: str, login: str = "", **parameters: Any) -> None:
-        """Loads the page anew, as from a bookmark."""
-        url = Api(server).url.replace("//", "//%s@" % login if login else "//")
+        """Loads the page anew, as from a bookmark. `login` is USER:PASSWORD for the login page."""
         self.browser.get("about:blank")
-        self.browser.get("%s/#/%s?%s" % (url, view, urlencode(parameters)))
+        self.browser.get("%s/#/%s?%s" % (Api(server).url, view, urlencode(parameters)))
+        if login:
+            user, password = login.split(":", 1)
+            self.enter("User", user)
+            self.enter("Password", password + ENTER)
+            self.wait_for_all("#login", [])
 
     def texts(self, selector: str) -> list[str]:
         script = "return [...document.querySelectorAll(arguments[0])].map((found) => found.textContent)"
@@ -150,5 +154,7 @@ def open_console(context: Any) -> Iterator[Console]:
     finally:
         with contextlib.ExitStack() as stack:
             stack.callback(console.browser.quit)
-            errors = [entry for entry in console.browser.get_log("browser") if entry["source"] != "network"]
+            log = console.browser.get_log("browser")
+        print("the browser's last messages:", *(entry["message"] for entry in log[-10:]), sep="\n")
+        errors = [entry for entry in log if entry["source"] != "network"]
         assert not errors, errors

@@ -1,14 +1,16 @@
-// The frame of the console: navigation, the health verdict, the theme and keyboard shortcuts.
+// The frame of the console: navigation, the health verdict, the user, the theme and keyboard shortcuts.
 import { watchHealth } from "./cluster/health.js";
 import { clusterView } from "./cluster/view.js";
 import { commandsView } from "./commands/view.js";
-import { call, getJson } from "./common/api.js";
+import { call, checkLogin, getJson, getText, isLoginError } from "./common/api.js";
+import { currentLogin, renewLogin, setLoginPage } from "./common/credentials.js";
 import { openDialog } from "./common/dialog.js";
-import { button, element, select, table } from "./common/dom.js";
+import { button, element, errorState, fill, select, table } from "./common/dom.js";
 import { currentRoute } from "./common/route.js";
 import { remember, remembered } from "./common/storage.js";
 import { diagnosisView } from "./diagnosis/view.js";
 import { keysView } from "./keys/view.js";
+import { logOut, showLoginPage } from "./login.js";
 
 // open(signal) returns { node, show(parameters) }. The signal aborts when the user leaves the view.
 const VIEWS = [
@@ -30,12 +32,15 @@ const SHORTCUTS = [
 
 const main = document.querySelector("main");
 const tabs = VIEWS.map(({ name, title }) => element("a", { href: `#/${name}` }, title));
+const account = element("span#account");
 let shown = null;
+
+const openEditor = () => document.querySelector("dialog:not(#login)");
 
 function navigate() {
   const { name, parameters } = currentRoute();
   const view = VIEWS.find((each) => each.name === name) ?? VIEWS[0];
-  document.querySelector("dialog")?.close();
+  openEditor()?.close();
   if (shown?.view !== view) {
     shown?.lifetime.abort();
     const lifetime = new AbortController();
@@ -49,6 +54,14 @@ function navigate() {
   shown.show(parameters);
 }
 
+// A link would not carry the login, and the browser would ask for the password and remember it.
+function fileButton(title, path) {
+  return button(title, async () => {
+    const content = await getText(path).then((text) => element("pre", { tabindex: 0 }, text), errorState);
+    openDialog({ title: path, content });
+  });
+}
+
 function showHelp() {
   openDialog({
     title: "Keyboard",
@@ -57,7 +70,7 @@ function showHelp() {
         ["Key", "Action"],
         SHORTCUTS.map(([key, action]) => [element("kbd", key), action]),
       ),
-      element("p.bar", element("a", { href: "/metrics" }, "Metrics"), element("a", { href: "/openapi.yaml" }, "API")),
+      element("p.bar", fileButton("Metrics", "/metrics"), fileButton("API", "/openapi.yaml")),
     ],
   });
 }
@@ -92,16 +105,35 @@ function themeSelector() {
 
 // The user may lack the permission for either part.
 async function showIdentity() {
+  fill(account, currentLogin() ? button("Log out", logOut) : button("Log in", () => renewLogin(false)));
   const [user, status] = await Promise.allSettled([call(["ACL", "WHOAMI"]), getJson("/cluster/status")]);
-  document.getElementById("identity").textContent = [user.value, status.value?.local_node_id]
+  document.getElementById("identity").textContent = [user.value ?? currentLogin()?.user, status.value?.local_node_id]
     .filter(Boolean)
     .join(" @ ");
 }
 
+// Loads the view again, except below an editor, which refreshes its view when it closes.
+function onLogin() {
+  showIdentity();
+  if (openEditor()) return;
+  shown.lifetime.abort();
+  shown = null;
+  navigate();
+}
+
+async function start() {
+  setLoginPage(showLoginPage, () => shown && onLogin());
+  // The views report any other failure.
+  await checkLogin(null).catch((error) => isLoginError(error) && renewLogin(true));
+  addEventListener("hashchange", navigate);
+  addEventListener("keydown", onShortcut);
+  watchHealth(document.getElementById("health"));
+  showIdentity();
+  navigate();
+}
+
 document.getElementById("views").append(...tabs);
-document.getElementById("tools").append(themeSelector(), button("?", showHelp, { "aria-label": "Keyboard shortcuts" }));
-addEventListener("hashchange", navigate);
-addEventListener("keydown", onShortcut);
-watchHealth(document.getElementById("health"));
-showIdentity();
-navigate();
+document
+  .getElementById("tools")
+  .append(account, themeSelector(), button("?", showHelp, { "aria-label": "Keyboard shortcuts" }));
+start();

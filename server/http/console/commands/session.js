@@ -6,6 +6,7 @@ import { currentRoute, go } from "../common/route.js";
 import { joinWords, splitWords } from "../common/words.js";
 import { isLevel, upperCase } from "./catalog.js";
 import { dangerOf } from "./dangers.js";
+import { promptError } from "./errors.js";
 import { replyText } from "./reply_text.js";
 
 // A command's own prefix takes precedence over the selector.
@@ -22,64 +23,69 @@ async function confirmed(words) {
   return openDialog({ title: "Run this command?", content, action: "Run", danger: true });
 }
 
-export class Session {
-  queue = null; // after MULTI
-  #queueFailed = false;
+async function timed(commands, request) {
+  const start = performance.now();
+  const result = await request().catch((error) => Promise.reject(promptError(error, commands)));
+  return { milliseconds: performance.now() - start, text: replyText(result) };
+}
 
-  // Returns { text }, with `milliseconds` if the server was asked.
+const selection = () => ({ db: "0", ...currentRoute().parameters });
+
+export class Session {
+  transaction = null; // after MULTI: its `db`, its `commands` with their levels, and whether it has `failed`
+
+  // The database in which the line would run.
+  databaseOf(line) {
+    return this.transaction && /^EXEC$/i.test(line) ? this.transaction.db : selection().db;
+  }
+
+  // Returns { text }, with `milliseconds` if the server was asked. As in Redis, an error in MULTI fails EXEC.
   async run(line, signal) {
-    const words = this.#split(line);
+    try {
+      return await this.#run(splitWords(line), signal);
+    } catch (error) {
+      if (this.transaction) this.transaction.failed = true;
+      throw error;
+    }
+  }
+
+  async #run(words, signal) {
     const name = upperCase(words).join(" ");
     if (name === "EXEC") return this.#exec(signal);
     if (await this.#changeState(name)) return { text: "OK" };
     if (!(await confirmed(words))) return { text: "(not run)" };
-    if (!this.queue) return this.#send([words], signal, ([command], options) => call(command, options));
-    this.queue.push(words);
+    const { db, level } = selection();
+    const command = withLevel(words, level);
+    if (!this.transaction) return timed([command], () => call(command, { db, signal }));
+    if (db !== this.transaction.db)
+      throw new Error(`MULTI began in database ${this.transaction.db}, so it cannot use database ${db}`);
+    this.transaction.commands.push(command);
     return { text: "QUEUED" };
-  }
-
-  #split(line) {
-    try {
-      return splitWords(line);
-    } catch (error) {
-      this.#queueFailed = true;
-      throw error;
-    }
   }
 
   async #changeState(name) {
     const [, db] = name.match(/^SELECT (\d+)$/) ?? [];
     const [, level] = name.match(/^CONSISTENCY (STRONG|EVENTUAL|LOCAL|RESET)$/) ?? [];
-    if (name === "DISCARD") this.#takeQueue(name);
-    else if (this.queue) return false;
-    else if (name === "MULTI") [this.queue, this.#queueFailed] = [[], false];
+    if (name === "DISCARD") this.#takeTransaction(name);
+    else if (!db && !level && name !== "MULTI") return false;
+    else if (this.transaction) throw new Error(`${name.split(" ")[0]} cannot follow MULTI in the console`);
     else if (db) await call(["PING"], { db }).then(() => go({ db }));
     else if (level) go({ level: isLevel(level) ? level.toLowerCase() : undefined });
-    else return false;
+    else this.transaction = { db: selection().db, commands: [], failed: false };
     return true;
   }
 
-  #takeQueue(name) {
-    const { queue } = this;
-    if (!queue) throw new Error(`${name} without MULTI`);
-    this.queue = null;
-    return queue;
+  #takeTransaction(name) {
+    const { transaction } = this;
+    if (!transaction) throw new Error(`${name} without MULTI`);
+    this.transaction = null;
+    return transaction;
   }
 
   #exec(signal) {
-    const commands = this.#takeQueue("EXEC");
-    if (this.#queueFailed) throw new Error("the transaction was discarded because of an earlier error");
+    const { db, commands, failed } = this.#takeTransaction("EXEC");
+    if (failed) throw new Error("the transaction was discarded because of an earlier error");
     if (commands.length === 0) return { text: replyText([]) };
-    return this.#send(commands, signal, (all, options) => callEach(all, { ...options, atomic: true }));
-  }
-
-  async #send(commands, signal, request) {
-    const { db, level } = currentRoute().parameters;
-    const start = performance.now();
-    const result = await request(
-      commands.map((words) => withLevel(words, level)),
-      { db, signal },
-    );
-    return { milliseconds: performance.now() - start, text: replyText(result) };
+    return timed(commands, () => callEach(commands, { db, signal, atomic: true }));
   }
 }

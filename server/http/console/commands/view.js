@@ -40,12 +40,12 @@ function showInParts(node, text) {
 }
 
 function showLatest() {
-  sign.textContent = session.queue ? `MULTI (${session.queue.length}) >` : ">";
+  sign.textContent = session.transaction ? `MULTI (${session.transaction.commands.length}) >` : ">";
   transcript.scrollTop = transcript.scrollHeight;
 }
 
 function addEntry(line) {
-  const { db = 0, level } = currentRoute().parameters;
+  const [db, { level }] = [session.databaseOf(line), currentRoute().parameters];
   const note = element("small", `db ${db}`, level && !/^CONSISTENCY /i.test(line) && ` · ${level.toUpperCase()}`);
   const waiting = element(
     "p",

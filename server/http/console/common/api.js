@@ -1,4 +1,5 @@
-// Requests to the node that serves the page. The browser adds the login.
+// Requests to the node that serves the page.
+import { currentLogin, renewLogin, whenLoggedIn } from "./credentials.js";
 
 const TIMEOUT_MS = 15000;
 
@@ -10,10 +11,12 @@ export class ApiError extends Error {
 }
 
 // Without a signal, the request has a time limit. The page's own URL may hold credentials, which fetch refuses.
-export async function getText(path, { signal = AbortSignal.timeout(TIMEOUT_MS), ...options } = {}) {
+// X-Requested-With keeps the node from asking the browser for its own login dialog.
+async function send(path, login, { signal = AbortSignal.timeout(TIMEOUT_MS), headers, ...options } = {}) {
+  const allHeaders = { ...headers, "X-Requested-With": "console", ...(login && { Authorization: login.header }) };
   let response, text;
   try {
-    response = await fetch(location.origin + path, { ...options, signal });
+    response = await fetch(location.origin + path, { ...options, headers: allHeaders, signal });
     text = await response.text();
   } catch {
     throw new ApiError({ code: "UNREACHABLE", error: "this node does not answer", applied: null });
@@ -22,6 +25,23 @@ export async function getText(path, { signal = AbortSignal.timeout(TIMEOUT_MS), 
   if (response.headers.get("Content-Type") === "application/json") throw new ApiError(JSON.parse(text));
   throw new ApiError({ code: "UNREACHABLE", error: `a proxy answered with status ${response.status}`, applied: null });
 }
+
+export const isLoginError = (error) => ["NOAUTH", "WRONGPASS"].includes(error.code);
+
+// A refused login opens the login page. The request is not repeated, because the user may log in much later.
+export async function getText(path, options) {
+  const login = currentLogin();
+  try {
+    return await send(path, login, options);
+  } catch (error) {
+    if (!isLoginError(error)) throw error;
+    if (login === currentLogin()) renewLogin(true);
+    throw new ApiError({ code: "NOAUTH", error: "this request needed a new login, so it did not run", applied: false });
+  }
+}
+
+// Resolves if the node accepts the login, which may be null. The request needs no permission, and runs no command.
+export const checkLogin = (login) => send("/openapi.yaml", login);
 
 export const getJson = async (path, options) => JSON.parse(await getText(path, options));
 
@@ -52,12 +72,14 @@ export async function callAll(commands, options) {
   return results;
 }
 
-// Runs `step` now, and again `intervalMs` after each run, until the signal aborts. A hidden tab makes no requests.
+// Runs `step` now, and again `intervalMs` after each run, until the signal aborts. A hidden tab makes no requests,
+// and neither does one that shows the login page.
 export async function poll(intervalMs, signal, step) {
   while (!signal?.aborted) {
     await step();
     await new Promise((resolve) => setTimeout(resolve, intervalMs));
     if (document.hidden)
       await new Promise((resolve) => document.addEventListener("visibilitychange", resolve, { once: true }));
+    await whenLoggedIn();
   }
 }

@@ -63,12 +63,14 @@ export function fromHex(text) {
   return fromOctets(digits.replace(/../g, octetOf));
 }
 
-// The glob for a filter behind a literal prefix. A filter without * ? or [ matches anywhere.
+// The glob for a filter behind a literal prefix. A filter without * or ? matches anywhere, and its brackets are
+// ordinary characters, as in arr[0]. So is a bracket that is never closed.
 export function globOf(filter, prefix = "") {
   const literal = (octets) => octets.replace(/[\\*?[\]]/g, "\\$&");
-  const glob = toOctets(filter).replace(/\\(?:x([0-9a-fA-F]{2})|([^]))/g, (_, digits, letter) =>
-    literal(digits ? octetOf(digits) : (UNESCAPES[letter] ?? letter)),
-  );
-  const isPattern = /[*?[]/.test(filter.replace(/\\./g, ""));
+  const isPattern = /[*?]/.test(filter.replace(/\\./g, ""));
+  const glob = toOctets(filter).replace(/\\(?:x([0-9a-fA-F]{2})|([^]?))|\[/g, (token, digits, letter, at, all) => {
+    if (token === "[") return isPattern && all.includes("]", at) ? token : literal(token);
+    return literal(digits ? octetOf(digits) : (UNESCAPES[letter] ?? (letter || token)));
+  });
   return fromOctets(literal(toOctets(prefix)) + (isPattern ? glob : `*${glob}${glob && "*"}`));
 }

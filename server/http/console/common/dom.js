@@ -116,7 +116,7 @@ export function bytesNode(value, limit = 200) {
 export function errorState(error, ...advice) {
   if (error.code === "NOPERM")
     return element("p.notice.plain", element("b", "No permission. "), sentence(error.message));
-  const code = !["BAD_REQUEST", "UNREACHABLE"].includes(error.code) && error.code;
+  const code = !["BAD_REQUEST", "NOAUTH", "UNREACHABLE"].includes(error.code) && error.code;
   return element("p.notice.bad", code && element("b", code, " "), sentence(error.message), " ", advice);
 }
 

@@ -1,6 +1,17 @@
 // Shows and edits the elements of any collection in types.js, page by page.
 import { openDialog } from "../common/dialog.js";
-import { button, element, emptyState, errorState, form, pager, table, textInput } from "../common/dom.js";
+import {
+  badge,
+  button,
+  bytesNode,
+  element,
+  emptyState,
+  errorState,
+  form,
+  pager,
+  table,
+  textInput,
+} from "../common/dom.js";
 import { ttlField } from "./fields.js";
 
 const PAGE_ELEMENTS = 50;
@@ -19,6 +30,13 @@ function rowActions(page, type, row) {
     type.expire && button("TTL", expire),
     button("Remove", remove),
   );
+}
+
+function rowCells(page, type, row) {
+  if (!("conflict" in row)) return [...type.cells(row), rowActions(page, type, row)];
+  const resolve = button("Show siblings", () => page.showSiblingsOf(row.conflict));
+  const blanks = type.columns.slice(2).map(() => "");
+  return [bytesNode(row.conflict), badge("warn", "in conflict"), ...blanks, element("span.actions", resolve)];
 }
 
 // The key must still exist, or an expired one would return without its TTL.
@@ -62,7 +80,7 @@ export function collectionView(page, type) {
       rows.length > 0
         ? table(
             [...type.columns, ">"],
-            rows.map((row) => [...type.cells(row), rowActions(page, type, row)]),
+            rows.map((row) => rowCells(page, type, row)),
           )
         : emptyState(next === undefined ? `No ${type.unit[0]} found.` : "No match so far. Next searches further.");
     const [hasPrevious, hasNext] = [cursors.length > 0, next !== undefined];

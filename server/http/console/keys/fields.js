@@ -1,4 +1,5 @@
 // The inputs of the editors. A field is { node, read }, and read() throws for input that is not valid.
+// It may have isUntouched(), which says that there is nothing to save.
 import { escaped, fromHex, isPlainText, toHex, unescaped } from "../common/bytes.js";
 import { element, errorState, fill, select, textInput } from "../common/dom.js";
 import { parseDuration } from "../common/format.js";
@@ -62,8 +63,11 @@ export function choiceField(label, options, choose) {
   return { node: fieldNode(label, selector), read: () => selector.value };
 }
 
-// It starts with the current TTL, so that saving without a change does not remove it.
+// It starts with the TTL that was left when the page was loaded. Writing that again would extend the TTL.
 export function ttlField(milliseconds = -1) {
   const value = milliseconds < 0 ? "" : `${Math.ceil((milliseconds.$integer ?? milliseconds) / 1000)}s`;
-  return lineField("TTL", value, parseDuration, "None, or 90s, 15min, 2h, 7d");
+  const field = lineField("TTL", value, parseDuration, "None, or 90s, 15min, 2h, 7d");
+  let isTouched = false;
+  for (const event of ["input", "change"]) field.node.addEventListener(event, () => (isTouched = true));
+  return { ...field, isUntouched: () => !isTouched };
 }

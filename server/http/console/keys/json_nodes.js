@@ -67,7 +67,7 @@ async function describeEach(tree, all, pathOf) {
   const results = await Promise.allSettled(all.map((node) => describe(tree, [node], pathOf)));
   const names = all.filter((_, i) => results[i].reason).map(({ step }) => JSON.stringify(step));
   const error = results.find(({ reason }) => reason)?.reason;
-  if (error) error.message += ` (members: ${names.join(", ")})`;
+  if (error) error.members = names;
   return { nodes: all.filter((_, i) => !results[i].reason), error };
 }
 

@@ -143,6 +143,10 @@ export class KeyList {
   #emptyState() {
     const { complete, prefix, filter, type, siblings } = this.scan;
     if (!complete) return !this.#problem.hasChildNodes() && emptyState("No key matches so far.");
+    if (prefix && filter) {
+      const everywhere = element("a", { href: linkWith({ prefix: undefined }) }, "Search all keys");
+      return emptyState("No key in this folder matches. ", everywhere);
+    }
     return emptyState(prefix || filter || type || siblings ? "No key matches." : `Database ${this.store.db} is empty.`);
   }
 }

@@ -7,12 +7,13 @@ import { plural, size, timeToLive } from "../common/format.js";
 import { go } from "../common/route.js";
 import { collectionView } from "./collection_view.js";
 import { nameField, ttlField } from "./fields.js";
-import { replicaPanel } from "./replicas.js";
+import { ReplicaPanel } from "./replicas.js";
 import { typeBadge, TYPES } from "./types.js";
 
-// No check could rule siblings out: they can arrive at any time, and no command lists those of a whole collection.
+// No check could rule siblings out: they can arrive at any time.
 const EDIT_DISCARDS =
   "This can discard siblings (concurrent values) of the data that it reads or changes, even if it is refused.";
+const GONE = "The key no longer exists. It may have expired.";
 const RENAME_DISCARDS =
   "Renaming discards all siblings (concurrent values), also of fields and members. Only the values shown stay.";
 
@@ -25,11 +26,11 @@ export class KeyPage {
   // onChange(key, exists) follows each edit.
   constructor(store, key, signal, onChange) {
     Object.assign(this, { store, key, onChange });
-    this.replicas = replicaPanel(this, signal);
+    this.replicas = new ReplicaPanel(this, signal);
     const heading = element(
       "div.bar",
       element("h2#key-name.grow", bytesNode(key, 1000)),
-      button("Refresh", () => this.refresh()),
+      button("Refresh", () => Promise.all([this.refresh(), this.replicas.refresh()])),
       button("Close", () => go({ key: undefined })),
     );
     this.node = [element("section.stack", heading, this.#facts, this.#content), this.replicas.node];
@@ -52,28 +53,52 @@ export class KeyPage {
   }
 
   errorState(error) {
-    return errorState(error, error.code === "CONFLICT" && "The siblings are under Replicas.");
+    if (error.code !== "CONFLICT") return errorState(error);
+    const where = error.members ? ` in ${error.members.join(", ")}` : "";
+    const text = `This key has siblings (concurrent values)${where}. Keep or merge them under Replicas.`;
+    return element("p.notice.warn", text);
   }
 
   // makeEdit gets the values of the fields. Like confirm(), this resolves to whether the edit was applied.
-  edit(title, fields, makeEdit, warning) {
-    const submit = () => this.store.apply(makeEdit(...fields.map((field) => field.read())));
-    return this.#change({ title, content: fields.map((field) => field.node), action: "Save", submit }, warning);
+  async edit(title, fields, makeEdit, warning = EDIT_DISCARDS) {
+    const isUntouched = () => fields.every((field) => field.isUntouched?.());
+    const submit = () => isUntouched() || this.store.apply(makeEdit(...fields.map((field) => field.read())));
+    const content = [...fields.map((field) => field.node), this.#note(warning)];
+    const saved = await this.#change({ title, content, action: "Save", submit });
+    if (saved) toast(isUntouched() ? "Nothing was changed" : "Saved");
+    return saved && !isUntouched();
   }
 
-  confirm(title, content, action, edit) {
-    return this.#change({ title, content, action, danger: true, submit: () => this.store.apply(edit) });
+  async confirm(title, content, action, edit) {
+    const submit = () => this.store.apply(edit);
+    const parts = [content, this.#note(EDIT_DISCARDS)];
+    const applied = await this.#change({ title, content: parts, action, danger: true, submit });
+    if (applied) toast("Done");
+    return applied;
   }
 
-  async #change(dialog, warning = EDIT_DISCARDS) {
-    const note = this.replicas.showsSiblings()
+  // An edit that replaces the siblings on purpose, and so needs no warning about them.
+  async resolve(title, content, action, makeEdit) {
+    const submit = () => this.store.apply(makeEdit());
+    if (await this.#change({ title, content, action, danger: action === "Keep", submit })) toast("Resolved");
+  }
+
+  showSiblingsOf(name) {
+    this.replicas.elements.show(name);
+    this.replicas.node.scrollIntoView({ block: "nearest" });
+  }
+
+  #note(warning) {
+    return this.replicas.showsSiblings
       ? element("div#discards.notice.warn", element("b", "This key has siblings. "), warning)
       : element("small#discards", warning);
-    const applied = await openDialog({ ...dialog, content: [dialog.content, note].flat() });
+  }
+
+  async #change(dialog) {
+    const applied = await openDialog(dialog);
     const name = await this.refresh();
     this.replicas.refresh();
     if (name) this.onChange(this.key, name !== "none");
-    if (applied) toast(dialog.danger ? "Done" : "Saved");
     return applied;
   }
 
@@ -116,9 +141,16 @@ export class KeyPage {
   }
 
   #expire(ttl) {
-    this.edit("TTL of the key", [ttlField(ttl)], (milliseconds) =>
-      milliseconds ? { run: [["PEXPIRE", this.key, milliseconds]], refused: 0 } : { run: [["PERSIST", this.key]] },
-    );
+    // PERSIST replies 0 also for a key without a TTL.
+    const persist = [
+      ["EXISTS", this.key],
+      ["PERSIST", this.key],
+    ];
+    this.edit("TTL of the key", [ttlField(ttl)], (milliseconds) => ({
+      run: milliseconds ? [["PEXPIRE", this.key, milliseconds]] : persist,
+      refused: 0,
+      conflict: GONE,
+    }));
   }
 
   async #rename() {

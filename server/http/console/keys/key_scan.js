@@ -19,6 +19,8 @@ export class KeyScan {
 
   constructor(store, { prefix = "", filter = "", type, siblings }) {
     Object.assign(this, { store, prefix, filter, type, siblings, prefixOctets: toOctets(unescaped(prefix)) });
+    // Within a folder, the filter may repeat the folder's name.
+    this.relativeFilter = filter.startsWith(prefix) ? filter.slice(prefix.length) : filter;
   }
 
   get found() {
@@ -37,8 +39,8 @@ export class KeyScan {
 
   // A key that the filter names in full is found at once, however large the database is.
   async findExact() {
-    if (!this.filter || this.siblings || /[*?\\]/.test(this.filter)) return;
-    const key = unescaped(this.prefix + this.filter);
+    if (!this.filter || this.siblings || this.filter.includes("\\")) return;
+    const key = unescaped(this.prefix + this.relativeFilter);
     const [type] = await this.store.readEach([["TYPE", key]]);
     if (typeof type !== "string" || type === "none" || type !== (this.type ?? type)) return;
     this.#exact = this.#nameOf(key);
@@ -46,7 +48,8 @@ export class KeyScan {
   }
 
   async step() {
-    const options = ["MATCH", globOf(this.filter, unescaped(this.prefix)), ...(this.type ? ["TYPE", this.type] : [])];
+    const glob = globOf(this.relativeFilter, unescaped(this.prefix));
+    const options = ["MATCH", glob, ...(this.type ? ["TYPE", this.type] : [])];
     if (this.siblings) options.push("SIBLINGS");
     try {
       const [cursor, keys] = await this.store.read(["SCAN", this.#cursor, "COUNT", this.#limit, ...options]);

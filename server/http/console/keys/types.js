@@ -10,6 +10,8 @@
 //   columns, cells(row)
 //   remove(key, row)
 //   change(key, row, ...values), expire(key, row, milliseconds), filter (a label), extra(store, key)  are optional
+// A row with `conflict` stands for the field or member of that name, whose siblings keep it from being read.
+import { failed } from "../common/api.js";
 import { globOf, sameBytes } from "../common/bytes.js";
 import { bytesNode, element, table } from "../common/dom.js";
 import { count, dateTime, timeToLive } from "../common/format.js";
@@ -24,11 +26,11 @@ const MAX_SCAN_STEPS = 100;
 const pairs = (items) => items.flatMap((item, i) => (i % 2 ? [] : [[item, items[i + 1]]]));
 
 // Skips steps without a match, but not without end.
-async function scan(store, command, { cursor = "0", limit, filter }) {
+async function scan(store, command, { cursor = "0", limit, filter }, ...flags) {
   const options = filter ? ["MATCH", globOf(filter), "COUNT", limit * 10] : ["COUNT", limit];
   let items = [];
   for (let step = 0; step < MAX_SCAN_STEPS && items.length < limit && (step === 0 || cursor !== "0"); step++) {
-    const [next, found] = await store.read([...command, cursor, ...options]);
+    const [next, found] = await store.read([...command, cursor, ...options, ...flags]);
     [cursor, items] = [next, items.concat(found)];
   }
   return { items, next: cursor === "0" ? undefined : cursor };
@@ -39,6 +41,21 @@ async function range(store, command, { cursor = 0, limit }, ...options) {
   const items = await store.read([...command, cursor, cursor + limit, ...options]);
   return { items: items.slice(0, limit), next: items.length > limit ? cursor + limit : undefined };
 }
+
+// Under the policy manual, one element with siblings fails a read of its whole page. This reads the page's names, and
+// then each value alone. Returns the rows of makeRow(name, value) or of conflicts, and the next cursor.
+async function scanAroundConflicts(store, key, position, [scanCommand, namesOnly, readCommand], makeRow) {
+  const { items, next } = await scan(store, [scanCommand, key], position, namesOnly);
+  const values = items.length > 0 ? await store.readEach(items.map((name) => [readCommand, key, name])) : [];
+  const rows = values.flatMap((value, i) => {
+    if (value?.code === "CONFLICT") return { conflict: items[i] };
+    if (failed(value)) throw value;
+    return value === null ? [] : makeRow(items[i], value);
+  });
+  return { rows, next };
+}
+
+const onConflict = (load) => (error) => (error.code === "CONFLICT" ? load() : Promise.reject(error));
 
 const string = {
   length: "STRLEN",
@@ -55,10 +72,16 @@ const hash = {
   columns: ["Field", "Value", ">TTL"],
   cells: (row) => [bytesNode(row.field), bytesNode(row.value), timeToLive(row.ttl)],
   async load(store, key, position) {
-    const { items, next } = await scan(store, ["HSCAN", key], position);
-    const fields = pairs(items).map(([field]) => field);
+    const makeRow = (field, value) => ({ field, value });
+    const { rows, next } = await scan(store, ["HSCAN", key], position).then(
+      ({ items, next }) => ({ rows: pairs(items).map((pair) => makeRow(...pair)), next }),
+      onConflict(() => scanAroundConflicts(store, key, position, ["HSCAN", "NOVALUES", "HGET"], makeRow)),
+    );
+    const readable = rows.filter((row) => !("conflict" in row));
+    const fields = readable.map(({ field }) => field);
     const [ttls] = fields.length > 0 ? await store.readEach([["HPTTL", key, "FIELDS", fields.length, ...fields]]) : [];
-    return { rows: pairs(items).map(([field, value], i) => ({ field, value, ttl: ttls[i] })), next };
+    readable.forEach((row, i) => (row.ttl = ttls[i]));
+    return { rows, next };
   },
   fields: (row) => [nameField("Field", row?.field, Boolean(row)), bytesField("Value", row?.value)],
   add: (key, field, value) => ({ run: [["HSETNX", key, field, value]], refused: 0 }),
@@ -133,17 +156,16 @@ const zset = {
   filter: "Filter members",
   columns: ["Member", ">Score"],
   cells: (row) => [bytesNode(row.member), scoreText(row.score)],
-  async load(store, key, position) {
-    const { items, next } = await (position.filter
-      ? scan(store, ["ZSCAN", key], position)
-      : range(store, ["ZRANGE", key], position, "WITHSCORES"));
-    return {
-      rows: (position.filter ? pairs(items) : items).map(([member, score]) => ({
-        member,
-        score: scoreResult(scoreText(score)),
-      })),
-      next,
-    };
+  // The cursor of a range is a number, and that of a scan is a string. A set in conflict has no order.
+  load(store, key, position) {
+    const makeRow = (member, score) => ({ member, score: scoreResult(scoreText(score)) });
+    const isScan = position.filter || typeof position.cursor === "string";
+    const scanned = isScan ? position : { ...position, cursor: undefined };
+    const page = isScan ? scan(store, ["ZSCAN", key], position) : range(store, ["ZRANGE", key], position, "WITHSCORES");
+    return page.then(
+      ({ items, next }) => ({ rows: (isScan ? pairs(items) : items).map((pair) => makeRow(...pair)), next }),
+      onConflict(() => scanAroundConflicts(store, key, scanned, ["ZSCAN", "NOSCORES", "ZSCORE"], makeRow)),
+    );
   },
   fields: (row) => [
     nameField("Member", row?.member, Boolean(row)),
