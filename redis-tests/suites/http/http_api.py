@@ -148,7 +148,7 @@ def test_batch(context):
     assert done["results"][5]["version"] == api.expect(200, "GET /kv/k5")["version"]
     assert api.metric("operations_total", operation="exec") == api.metric("transaction_weak_requests_total") == 1
     assert api.expect(200, "POST /batch", {"operations": []}) == {"atomic": True, "results": []}
-    assert api.expect(504, "POST /batch?w=2", {"operations": puts[:9]})["applied"] is True
+    assert api.expect(503, "POST /batch?w=2", {"operations": puts[:9]})["applied"] is False
     assert api.expect(503, "POST /batch?r=2", {"operations": rest})["applied"] is False
 
 
