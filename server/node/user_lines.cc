@@ -41,9 +41,18 @@ void UserLines::open(std::string directory, acl::Users configured) {
   if (!before || !*before) return;
   recorded_ = acl::describe_users(**before);
   changed_ = acl::differing_users(**before, configured_);
+  const auto line = (*before)->find(acl::kDefaultUser);
+  if (line != (*before)->end() && !configured_.contains(acl::kDefaultUser)) removed_default_ = line->second->describe();
 }
 
-void UserLines::apply(acl::Users& users) const { acl::copy_users(changed_, configured_, users); }
+// Deleting the default user opens it. So if a command has changed that user, it outlasts its line.
+void UserLines::apply(acl::Users& users) const {
+  std::vector<std::string> names = changed_;
+  const auto stored = users.find(acl::kDefaultUser);
+  if (removed_default_ && stored != users.end() && stored->second->describe() != *removed_default_)
+    std::erase(names, acl::kDefaultUser);
+  acl::copy_users(names, configured_, users);
+}
 
 void UserLines::record() {
   changed_.clear();

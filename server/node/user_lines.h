@@ -37,6 +37,7 @@ class UserLines {
   acl::Users configured_;
   std::optional<std::string> recorded_;
   std::vector<std::string> changed_;
+  std::optional<std::string> removed_default_;  // the rules of the default user's line, if that was removed
 };
 
 }  // namespace capstan

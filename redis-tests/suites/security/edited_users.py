@@ -53,6 +53,18 @@ def test_the_first_line_and_the_last(context):
     assert names(write_users(server).crash()) == "default made"
 
 
+def test_the_default_user_keeps_a_later_password_without_its_line(context):
+    context.require_capstan()
+    server = write_users(context.server(start=False), default="first", app="a").start()
+    with server.connect() as client:
+        client.call("AUTH", "first")
+        assert client.call("ACL", "SETUSER", "default", "resetpass", ">second").value == b"OK"
+    write_users(server, app="a")
+    for _ in range(2):
+        assert server.crash().call("DBSIZE").value.startswith(b"NOAUTH")
+        assert accepts(server, "default", "second") and not accepts(server, "default", "first")
+
+
 def test_the_servers_own_rewrite_is_no_edit(context):
     context.require_capstan()
     server = write_users(context.server({"user": "flag on >a"}, start=False), "config", app="a").start()
