@@ -25,6 +25,7 @@
 #include "server/config/configured_users.h"
 #include "server/config/memory_plan.h"
 #include "server/config/tls_contexts.h"
+#include "server/node/membership/sole_founder.h"
 #include "server/node/node.h"
 #include "server/process/crash_report.h"
 #include "server/process/log.h"
@@ -194,7 +195,6 @@ class PidFile {
 
 // An exception during the start, as for an unreadable directory, is an error and no crash.
 Result<std::unique_ptr<Node>> open_node(const SettingsSnapshot& settings, NodeEnvironment& environment) try {
-  if (const Result<> checked = check_redis_files(*settings); !checked) return checked.error();
   return Node::open(settings, environment);
 } catch (const std::exception& failure) {
   return Error{ErrorCode::kInvalid, failure.what()};
@@ -210,16 +210,24 @@ CommandName name_for_crash_report(const CommandSpec& spec) {
   return {"", spec.name};
 }
 
+// Whoever reads only the log, and whoever sees only the terminal, shall know.
+int log_and_fail(const Settings& settings, const Error& error) {
+  if (!settings.log_file.empty() || settings.syslog.enabled) log_warning(error.message);
+  return fail(error.message);
+}
+
+// These refusals have to reach the terminal, which a daemon leaves before it opens its directory.
+Result<> check_first_start(const Settings& settings) {
+  const Result<> checked = check_redis_files(settings);
+  return checked && settings.daemonize ? check_sole_founder(settings) : checked;
+}
+
 int run(const std::vector<std::string>& warnings, const SettingsSnapshot& settings,
         const ClusterSecretFiles& secret_files) {
   for (const std::string& warning : warnings) log_warning(warning);
   NodeEnvironment environment;
   const Result<std::unique_ptr<Node>> node = open_node(settings, environment);
-  if (!node) {
-    // Whoever reads only the log, and whoever sees only the terminal, shall know.
-    if (!settings->log_file.empty() || settings->syslog.enabled) log_warning(node.error().message);
-    return fail(node.error().message);
-  }
+  if (!node) return log_and_fail(*settings, node.error());
   if (Peers* const peers = node.value()->peers()) peers->set_secret_files(secret_files);
   const PidFile pid_file(settings->pid_file);
   if (settings->supervised) notify_supervisor();
@@ -266,6 +274,7 @@ int serve(std::vector<std::string_view> words) {
   if (!logging) return fail(logging.error().message);
   set_log_level(settings->log_level);
   set_log_hides_keys(settings->hides_keys_in_log);
+  if (const Result<> checked = check_first_start(*settings); !checked) return log_and_fail(*settings, checked.error());
   install_crash_report(name_for_crash_report);
   enable_rejoin(settings->directory, words);
   if (settings->daemonize && !restarted_to_rejoin() && daemon(1, 0) != 0) return fail("cannot go to the background");

@@ -112,7 +112,8 @@ def test_the_first_node_of_a_grown_cluster_creates_no_second_one(context):
     cluster.wait_for_moves()
     cluster.retry("n1", "SET", "lock", "mine")
     lose_disk(first)
-    for _ in range(2):  # a supervisor repeats the start
+    for daemonize in ("yes", "no", "no"):  # a supervisor repeats the start
+        first.directives["daemonize"] = daemonize
         fails_to_start(first, "add `cluster join HOST:PORT`")
     first.lines.append("join " + cluster["n2"].address())
     first.start()

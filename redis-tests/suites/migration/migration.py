@@ -132,7 +132,9 @@ def test_a_first_start_beside_the_files_of_redis_is_refused(context):
     os.mkdir(log)
     fails_to_start(server, f"capstan-admin -p {server.port} import --from HOST:PORT")
     os.rmdir(log)
+    server.directives["daemonize"] = "yes"
     fails_to_start(server, f"capstan-admin -p {server.port} import {dump}.old")
+    del server.directives["daemonize"]
     assert os.listdir(server.directory) == ["dump.rdb"]
     dump.rename(f"{dump}.old")
     keys = succeeds(context, server.start(), "import", f"{dump}.old")["imported"]
