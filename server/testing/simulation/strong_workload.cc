@@ -113,8 +113,13 @@ void StrongWorkload::split_command_answered(const Request& request, const Simula
   }
   if (successes.size() + errors.size() != request.operations.size()) fail(request, "is not split into all its shards");
   if (!violation_.empty()) return;
-  const bool is_right = errors.empty() ? reply.bytes == request.plan.joined_reply(successes)
-                                       : std::find(errors.begin(), errors.end(), reply.bytes) != errors.end();
+  // A refusal would say that no part of a write has taken effect.
+  const auto is_reported = [&](const std::string& error) {
+    return reply.bytes == error ||
+           (!successes.empty() && reply.uncertain() && reply.bytes.ends_with(error.substr(error.find(' '))));
+  };
+  const bool is_right =
+      errors.empty() ? reply.bytes == request.plan.joined_reply(successes) : std::ranges::any_of(errors, is_reported);
   if (!is_right) return fail(request, "is gathered wrongly into " + reply.bytes);
   statistics_.gathered += errors.empty();
   statistics_.partly_failed += !errors.empty() && !successes.empty();

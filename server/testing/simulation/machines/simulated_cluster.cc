@@ -36,6 +36,7 @@ Settings from_directives(const Settings& node, std::vector<std::pair<std::string
   std::string cluster_lines;
   for (const std::string& line : node.cluster_lines) cluster_lines += (cluster_lines.empty() ? "" : " ; ") + line;
   directives.insert(directives.end(), {{"dir", node.directory},
+                                       {"cluster-require-secret", "no"},
                                        {"command-scope", "node"},  // the workloads configure single nodes
                                        {"shards", std::to_string(node.shards)},
                                        {"io-threads", std::to_string(node.io_threads)},
@@ -196,6 +197,7 @@ Settings SimulatedCluster::settings_of(const SimulatedNode& node) const {
   if (options_.replicas != 0) add_cluster(settings, node);
   if (!options_.directives.empty()) settings = from_directives(settings, options_.directives);
   settings.bind.clear();
+  settings.cluster_requires_secret = false;
   settings.scrub_rate = 0;                                                           // a throttled scrub sleeps
   if (settings.announce_hostname.empty()) settings.announce_hostname = "localhost";  // so that leaders wait for no DNS
   settings.tls_contexts = std::make_shared<TlsContexts>();
