@@ -88,11 +88,11 @@ void DepartureWatch::end_holding() {
 // The oldest request may be in a log already, and commit when the leader is back. The later ones wait behind it.
 bool DepartureWatch::has_waited_for_leader(Connection& connection) const {
   constexpr int64_t kLongWaitMs = 500;
-  if (connection.outstanding() == 0) return false;
-  const RequestStep& step = connection.pipeline.step_at(connection.first_place());
-  if (!step.is_strong() || connection.waited_ns(connection.first_place()) < kLongWaitMs * 1'000'000) return false;
+  const RequestStep* const step = connection.pipeline.oldest_step();
+  if (step == nullptr || !step->is_strong() || connection.outstanding() == 0) return false;
+  if (connection.waited_ns(step->place) < kLongWaitMs * 1'000'000) return false;
   return std::ranges::any_of(leaderless_since_ms_, [&](const auto& each) {
-    return (step.target == each.first || step.target == RequestStep::kSeveralShards) &&
+    return (step->target == each.first || step->target == RequestStep::kSeveralShards) &&
            host_.turn().monotonic_now_ms() - each.second >= kLongWaitMs;
   });
 }

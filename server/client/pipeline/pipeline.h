@@ -86,6 +86,8 @@ class Pipeline {
 
   // Precondition: the request is unanswered.
   const RequestStep& step(uint64_t place) const { return requests_[place - base_].step; }
+  // Returns nullptr if all requests are answered. The connection may still hold their errors.
+  const RequestStep* oldest_step() const { return oldest_ < end_place() ? &step(oldest_) : nullptr; }
   // The connection takes no input while it has so many requests.
   size_t max_requests() const { return 4 * run_size_.max_commands(); }
   bool has_queue() const { return queued_ > 0; }

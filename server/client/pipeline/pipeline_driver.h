@@ -36,6 +36,7 @@ class PipelineDriver final : private Pipeline::Host {
   bool note_sending(uint64_t place);
   void note_decision(uint64_t place);
   const RequestStep& step_at(uint64_t place) const { return state_.step(place); }
+  const RequestStep* oldest_step() const { return state_.oldest_step(); }
   size_t max_requests() const { return state_.max_requests(); }
   bool has_work() const { return state_.has_work(); }
   void advance() {
