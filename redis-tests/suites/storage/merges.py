@@ -300,7 +300,7 @@ def test_every_repair_after_damaged_branch_pages_ends(context):
             node.call("BGSAVE")
             maintain(node, "SCRUB")
             assert lmdb_field(node, "salvages") > salvages
-            wait_for(lambda: lmdb_field(node, "damaged_shards") == 0, "the repair ends", 20)
+            wait_for(lambda: lmdb_field(node, "damaged_shards") == 0, "the repair ends", 2 * DEADLINE_S)
             wait_for(lambda: not node.is_catching_up(), "the replica serves", DEADLINE_S)
             expect(node, version)
 
