@@ -28,7 +28,7 @@ std::vector<char*> environment_without_directives() {
 }  // namespace
 
 std::string PrivateServer::find_program() {
-  const std::string program = std::filesystem::read_symlink("/proc/self/exe").replace_filename("capstan-server");
+  std::string program = std::filesystem::read_symlink("/proc/self/exe").replace_filename("capstan-server");
   if (access(program.c_str(), X_OK) != 0) throw std::system_error(errno, std::generic_category(), program);
   return program;
 }
