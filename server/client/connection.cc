@@ -550,10 +550,11 @@ void Connection::send() {
   if (pipeline.note_sending(first_place_)) batch_.release();
   size_t left = sendable_bytes();
   if (gateway_ != nullptr || socket_lost_) [[unlikely]] {
-    if (gateway_ != nullptr) gateway_->on_replies(output_.view().substr(0, left));
-    if (left > 0) note_progress();
-    output_.consume(left);
-    sent_ += std::exchange(left, 0);
+    const size_t taken = gateway_ != nullptr ? gateway_->take_replies(output_.view().substr(0, left)) : left;
+    is_gateway_full_ = taken < std::exchange(left, 0);
+    if (taken > 0) note_progress();
+    output_.consume(taken);
+    sent_ += taken;
   }
   bool may_have_room = false;
   if (left > 0 || (channel_.unsent() > 0 && !socket_lost_)) {
@@ -637,9 +638,10 @@ void Connection::count_in_shares(bool counts) {
   read_turn_.count(counts_requests ? buffered : 0, counts_requests ? submitted_bytes() : 0);
   const bool counts_replies = counts && output_bytes() > 0 && (session.flags & (kSubscribed | kMonitoring)) == 0;
   const size_t unsent = counts_replies ? output_.capacity() + place_bytes_ : 0;
-  const bool is_held_up = !writing_ && place_bytes_ > 0 && (holds_large_reply() || session.has(kAwaitsReader));
+  const bool waits_for_reader = writing_ || is_gateway_full_;
+  const bool is_held_up = !waits_for_reader && place_bytes_ > 0 && (holds_large_reply() || session.has(kAwaitsReader));
   counted_replies_ = counts ? output_bytes() : 0;
-  backlog_.count(unsent, writing_ || !(is_held_up || holding()), has_unread_input_);
+  backlog_.count(unsent, waits_for_reader || !(is_held_up || holding()), has_unread_input_);
   if (unsent != 0 && is_held_up && !places_[head_].ready && !places_[head_].retry.held)
     backlog_.request_first_turn(first_place_);
 }

@@ -301,6 +301,7 @@ class Connection {
   bool awaits_client_close_ = false;
   bool socket_lost_ = false;  // the commands that have arrived still run, and their replies are dropped
   bool writing_ = false;
+  bool is_gateway_full_ = false;  // it has left replies in the output
   bool dead_ = false;
   resp::OutputBuffer output_;
   size_t reply_begin_ = 0;    // in output_, of the reply that is being written

@@ -15,8 +15,9 @@ class Gateway {
   // A reply of this size passes beyond max_reply_bytes(), so that a refusal is not reported as an execution.
   static constexpr size_t kShortReplyBytes = 1024;
 
-  // The next bytes of the replies. It must not run commands from here.
-  virtual void on_replies(std::string_view bytes) = 0;
+  // Returns how many bytes it has taken. The connection offers the rest again when it is listed for output. It must not
+  // run commands from here.
+  virtual size_t take_replies(std::string_view bytes) = 0;
   // The connection is dead, and makes no further call.
   virtual void on_closed() = 0;
   // The parent of the spans of the commands that run now.

@@ -20,9 +20,11 @@ void ReplyBacklog::count(size_t unsent_bytes, bool waits_for_client, bool has_un
 // A pause lasts until half of either figure is left, so that it does not begin and end with every reply.
 bool ReplyBacklog::holds_too_much(size_t unsent_bytes, bool has_unread_input) const {
   constexpr uint64_t kLeastBytes = 64 << 10;
+  constexpr uint64_t kMaxBytesBeforeGateway = 16 << 20;
+  const uint64_t divisor = session_.has(kAwaitsReader) ? 2 : 1;
+  if (session_.connection.gateway() != nullptr && unsent_bytes > kMaxBytesBeforeGateway / divisor) return true;
   const ClientBuffers& replies = session_.host.clients().shares().replies;
   const ShareState share = replies.state_for(session_.id);
-  const uint64_t divisor = session_.has(kAwaitsReader) ? 2 : 1;
   if (share.used < share.limit / divisor || unsent_bytes <= std::max(share.fair_part(), kLeastBytes) / divisor)
     return false;
   return replies.counted_bytes(session_.id) != 0 || (!has_unread_input && replies.is_crowded_besides(unsent_bytes));

@@ -4,7 +4,8 @@
 // as it has replies to read.
 //
 // A slow client is not paused, because it may be sending a whole pipeline before it reads. A crowded node makes that
-// exception only for a stalled client whose requests back up in the socket. Belongs to the connection.
+// exception only for a stalled client whose requests back up in the socket. A gateway has received its whole request,
+// so its connection is paused however slow the client is. Belongs to the connection.
 #pragma once
 
 #include <cstddef>

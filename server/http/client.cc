@@ -17,6 +17,7 @@ namespace {
 constexpr uint64_t kCopiesOfBody = 5;
 // The stored values, the connection's reply and the response.
 constexpr uint64_t kCopiesOfRead = 3;
+constexpr size_t kPartBytes = 1 << 20;
 constexpr timeval kMemoryPollTime{0, 2000};
 
 // Basic carries a user and a password, Bearer the default user's password.
@@ -42,7 +43,8 @@ Response refusal_response(const Refusal& refusal) {
 
 Client::Client(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes)
     : host_(host),
-      transport_(host, connection, buffered_bytes, [this] { count_memory(); }),
+      transport_(
+          host, connection, buffered_bytes, [this] { count_memory(); }, [this] { ask_for_replies(); }),
       proceed_event_(event_new(host.base(), -1, 0, on_proceed, this), event_free) {
   connection_ = host.clients().add_for(*this, transport_.descriptor());
   if (connection_->session.has(kClosing)) {
@@ -61,6 +63,7 @@ Client::~Client() {
 
 void Client::on_closed() {
   connection_ = nullptr;
+  if (transport_.expects_part()) return transport_.close_soon();
   // Browsers and proxies repeat a request whose connection closes without a response.
   if (exchange_.must_respond) return event_active(proceed_event_.get(), 0, 0);
   if (!refusal_ && !sends_last_response_) transport_.close_soon();
@@ -145,6 +148,7 @@ void Client::run(Exchange exchange) {
   exchange_ = std::move(exchange);
   if (exchange_.header.name != nullptr) header_ = exchange_.header;
   if (!exchange_.claim.shards.empty()) return claim_key();
+  reply_count_ = 0;
   decoded_bytes_ = 0;
   if (span_) host_.set_flag(kTraceNext, true);
   if (exchange_.may_block) {
@@ -167,20 +171,21 @@ void Client::claim_key() {
   calls.when_answered([this] { finish_exchange(); });
 }
 
-void Client::on_replies(std::string_view bytes) {
-  if (reply_bytes_.empty()) return reply_bytes_.append(bytes.substr(take_replies(bytes)));
-  reply_bytes_.append(bytes);
-  reply_bytes_.consume(take_replies(reply_bytes_.view()));
-}
-
+// The results of writes have no limit. So once they exceed that of the reads, the response leaves in parts, and the
+// further commands wait for the client to read it.
 size_t Client::take_replies(std::string_view bytes) {
   size_t taken = 0;
   resp::Reply reply;
-  while (taken < bytes.size() && reply_parser_.next(bytes.substr(taken), reply) == resp::ReplyParser::Outcome::kReply) {
+  while (taken < bytes.size() && !transport_.is_sending_part() &&
+         reply_parser_.next(bytes.substr(taken), reply) == resp::ReplyParser::Outcome::kReply) {
     taken += reply.bytes.size();
     if (reply.is_push()) continue;
     replies_.push_back(decode_within_limit(reply.bytes));
-    if (replies_.size() == exchange_.command_count) finish_exchange();
+    if (++reply_count_ == exchange_.command_count) {
+      finish_exchange();
+    } else if (exchange_.respond_in_parts && deferred_bytes_ >= kPartBytes) {
+      send_part(false);
+    }
   }
   return taken;
 }
@@ -204,7 +209,7 @@ Json Client::decode_within_limit(std::string_view reply) {
       return std::move(*result);
     }
   }
-  if (exchange_.writes.contains(replies_.size())) {
+  if (exchange_.writes.contains(reply_count_)) {
     deferred_bytes_ += reply.size();
     count_memory();
     return defer_result(reply, exchange_.form);
@@ -225,8 +230,22 @@ void Client::count_memory() {
   if (connection_ != nullptr) host_.clients().eviction().count(*connection_);
 }
 
+void Client::ask_for_replies() {
+  if (connection_ != nullptr) host_.clients().list_output(*connection_);
+}
+
+void Client::send_part(bool is_last) {
+  Json replies = std::exchange(replies_, nullptr);
+  Response response{.body = exchange_.respond_in_parts(replies, is_last), .is_complete = is_last};
+  deferred_bytes_ = 0;
+  if (!transport_.expects_part()) return respond(std::move(response));
+  if (is_last) end_request(response.status);
+  transport_.send_part(std::move(response.body), is_last);
+}
+
 void Client::finish_exchange() try {
-  if (exchange_.proceed) return event_active(proceed_event_.get(), 0, 0);  // on_replies() must not run commands
+  if (exchange_.proceed) return event_active(proceed_event_.get(), 0, 0);  // take_replies() must not run commands
+  if (exchange_.respond_in_parts) return send_part(true);
   Json replies = std::exchange(replies_, nullptr);
   respond(exchange_.respond(replies));
 } catch (const Json::exception& failure) {
@@ -236,15 +255,19 @@ void Client::finish_exchange() try {
 
 void Client::respond(Response response) {
   if (header_.name != nullptr) response.header = std::exchange(header_, {});
+  if (response.is_complete) end_request(response.status);
+  transport_.send(std::move(response));
+}
+
+void Client::end_request(int status) {
   if (const std::unique_ptr<Span> span = std::move(span_)) {
-    span->set("http.response.status_code", std::to_string(response.status));
-    if (response.status >= 500) span->fail(std::to_string(response.status));
+    span->set("http.response.status_code", std::to_string(status));
+    if (status >= 500) span->fail(std::to_string(status));
   }
   hangup_watch_.reset();
   replies_ = nullptr;
   deferred_bytes_ = 0;
   if (connection_ != nullptr) reset_session();
-  transport_.send(std::move(response));
   request_ = {};
   exchange_ = {};
 }

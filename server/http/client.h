@@ -20,7 +20,7 @@ class Client final : public Gateway {
   void serve(evhttp_request* request);
   void check_timeout() { transport_.check_timeout(); }
 
-  void on_replies(std::string_view bytes) override;
+  size_t take_replies(std::string_view bytes) override;
   void on_closed() override;
   TraceContext trace() const override { return span_ ? span_->context() : TraceContext(); }
   size_t max_reply_bytes() const override { return exchange_.writes.empty() ? exchange_.max_reply_bytes : SIZE_MAX; }
@@ -35,13 +35,14 @@ class Client final : public Gateway {
   void begin_trace();
   void run(Exchange exchange);
   void claim_key();
-  // Returns the number of bytes that were complete replies.
-  size_t take_replies(std::string_view bytes);
   Json decode_within_limit(std::string_view reply);
   bool has_room_for_response(size_t bytes) const;
   void count_memory();
+  void ask_for_replies();
+  void send_part(bool is_last);
   void finish_exchange();
   void respond(Response response);
+  void end_request(int status);
   void reset_session();
 
   ClientHost& host_;
@@ -58,10 +59,10 @@ class Client final : public Gateway {
   Header header_;
   std::optional<ShardCalls> claims_;
   resp::ReplyParser reply_parser_;
-  resp::OutputBuffer reply_bytes_;
+  size_t reply_count_ = 0;  // of the exchange
   size_t decoded_bytes_ = 0;
   size_t deferred_bytes_ = 0;  // of the results of writes that exceed the limit
-  Json replies_;
+  Json replies_;               // without those that have been sent
   std::optional<HangupWatch> hangup_watch_;
   std::unique_ptr<Span> span_;
 };

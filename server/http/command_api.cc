@@ -81,15 +81,23 @@ ApiResult preparation_error(const Json& reply) {
   return failure;
 }
 
+// Returns the results from the command `next` on, as far as the replies reach, and advances `next`.
+Json take_results(const CommandPlan& plan, Json& replies, size_t& next) {
+  Json results = Json::array();
+  for (size_t used = 0; used < replies.size() || plan.unsent.contains(next); ++next) {
+    ApiResult result = plan.unsent.contains(next) ? preparation_error(plan.unsent.at(next))
+                                                  : plan.commands.at(next).take_result(replies[used++]);
+    result.body["status"] = result.status;
+    results.push_back(std::move(result.body));
+  }
+  return results;
+}
+
 ApiResult command_results(const CommandPlan& plan, Json& replies) {
   if (plan.single) return plan.commands[0].take_result(replies.at(0));
+  size_t next = 0;
   ApiResult whole;
-  for (size_t i = 0, sent = 0; i < plan.commands.size(); ++i) {
-    ApiResult result = plan.unsent.contains(i) ? preparation_error(plan.unsent.at(i))
-                                               : plan.commands[i].take_result(replies.at(sent++));
-    result.body["status"] = result.status;
-    whole.body["results"].push_back(std::move(result.body));
-  }
+  whole.body["results"] = take_results(plan, replies, next);
   return whole;
 }
 
@@ -180,6 +188,13 @@ Exchange execution_of(const std::shared_ptr<CommandPlan>& plan) {
   if (plan->atomic) execution.add({"EXEC"}, plan->level.for_request(reads).prefix(plan->level.key));
   if (plan->atomic) execution.form = ReplyForm::kTransaction;
   execution.must_respond = true;
+  if (!plan->atomic && !plan->single) {
+    execution.respond_in_parts = [plan, next = size_t{0}](Json& replies, bool is_last) mutable {
+      std::string before = next == 0 ? R"({"results":[)" : ",";
+      return ResponseBody::of_items(std::move(before), take_results(*plan, replies, next), is_last ? "]}\n" : "");
+    };
+    return execution;
+  }
   execution.respond = [plan](Json& replies) {
     return (plan->atomic ? transaction_results(*plan, replies) : command_results(*plan, replies)).response();
   };

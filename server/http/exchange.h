@@ -36,6 +36,9 @@ struct Exchange {
   Header header;   // for the response, if this is an endpoint's first exchange
   // Gets an array with the reply of each command, and may move from it.
   absl::AnyInvocable<Response(Json& replies)> respond;
+  // In place of `respond`, for a response with status 200 that can begin before the last reply. Gets the replies since
+  // its last call, and returns the next part of the body.
+  absl::AnyInvocable<ResponseBody(Json& replies, bool is_last)> respond_in_parts;
   // In place of `respond`: returns the request's next exchange, or throws a Refusal.
   absl::AnyInvocable<Exchange(const Json& replies)> proceed;
   ReplyForm form = ReplyForm::kInternal;

@@ -35,7 +35,8 @@ struct Response {
   int status = 200;
   ResponseBody body;
   const char* content_type = "application/json";
-  Header header;  // besides the usual ones
+  Header header;            // besides the usual ones
+  bool is_complete = true;  // otherwise `body` is only the first part
 };
 
 // Thrown for a request that is refused before any of its commands has run. It does not leave this folder.

@@ -21,6 +21,17 @@ ResponseBody ResponseBody::of_json(Json value) {
   return body;
 }
 
+ResponseBody ResponseBody::of_items(std::string before, Json items, std::string_view after) {
+  ResponseBody body;
+  std::string text = std::move(before);
+  for (Json& item : items) {
+    if (&item != &items.front()) text += ',';
+    body.add_json(item, text);
+  }
+  body.add(Encoding::kNone, std::move(text += after));
+  return body;
+}
+
 void ResponseBody::add(Encoding encoding, std::string bytes) {
   if (bytes.empty()) return;
   size_ += encoding == Encoding::kEscaped  ? escaped_size(bytes)

@@ -17,6 +17,8 @@ class ResponseBody {
   explicit ResponseBody(std::string bytes) { add(Encoding::kNone, std::move(bytes)); }
   // One line of JSON. The value may contain json_text(), base64_string() and defer_result() of reply_json.h.
   static ResponseBody of_json(nlohmann::json value);
+  // The items of a JSON array with commas between them, after `before` and followed by `after`.
+  static ResponseBody of_items(std::string before, nlohmann::json items, std::string_view after);
 
   // Of the whole encoded body.
   uint64_t size() const { return size_; }

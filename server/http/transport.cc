@@ -46,13 +46,14 @@ bool has_clear_length(const Request& request) {
 }  // namespace
 
 Transport::Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes,
-                     std::function<void()> on_resize)
+                     std::function<void()> on_resize, std::function<void()> on_part_sent)
     : host_(host),
       connection_(connection),
       stream_(evhttp_connection_get_bufferevent(connection)),
       deferred_(event_new(host.base(), -1, 0, on_deferred, this), event_free),
       all_buffered_bytes_(buffered_bytes),
-      on_resize_(std::move(on_resize)) {
+      on_resize_(std::move(on_resize)),
+      on_part_sent_(std::move(on_part_sent)) {
   evhttp_connection_set_max_headers_size(connection_, kMaxHeaderBytes);
   bufferevent_set_max_single_write(stream_, kMaxWriteBytes);
   evbuffer_add_cb(bufferevent_get_input(stream_), on_input, this);
@@ -115,7 +116,13 @@ void Transport::free_body() {
 void Transport::send(Response response) {
   evkeyvalq* const headers = evhttp_request_get_output_headers(request_);
   evhttp_add_header(headers, "Content-Type", response.content_type);
-  evhttp_add_header(headers, "Content-Length", std::to_string(response.body.size()).c_str());
+  if (response.is_complete) {
+    evhttp_add_header(headers, "Content-Length", std::to_string(response.body.size()).c_str());
+  } else {
+    // HTTP/1.0 has no chunks, so only the end of the connection can end the body.
+    evhttp_remove_header(evhttp_request_get_input_headers(request_), "Connection");
+    last_request_ = true;
+  }
   evhttp_add_header(headers, "Cache-Control", "no-store");
   evhttp_add_header(headers, "X-Content-Type-Options", "nosniff");
   evhttp_add_header(headers, "Cross-Origin-Resource-Policy", "same-origin");
@@ -128,10 +135,16 @@ void Transport::send(Response response) {
   }
   if (response.header.name != nullptr) evhttp_add_header(headers, response.header.name, response.header.value.c_str());
   if (last_request_) evhttp_add_header(headers, "Connection", "close");
-  if (evhttp_request_get_command(request_) != EVHTTP_REQ_HEAD) body_ = std::move(response.body);
+  if (evhttp_request_get_command(request_) == EVHTTP_REQ_HEAD) response.body = {};
   evhttp_send_reply_start(request_, response.status, nullptr);
-  send_piece();
+  send_part(std::move(response.body), response.is_complete);
   set_buffered(0);
+}
+
+void Transport::send_part(ResponseBody part, bool is_last) {
+  body_ = std::move(part);
+  expects_part_ = is_sending_part_ = !is_last;
+  send_piece();
   restart_timeout();
 }
 
@@ -141,7 +154,7 @@ void Transport::send_piece() {
   evbuffer* const buffer = evhttp_request_get_output_buffer(request_);
   evbuffer_add(buffer, piece.data(), piece.size());
   evhttp_send_reply_chunk_with_cb(request_, buffer, on_piece_sent, this);
-  if (!body_.has_piece()) {
+  if (!body_.has_piece() && !expects_part_) {
     evhttp_send_reply_end(request_);
     request_ = nullptr;
     body_ = {};
@@ -150,7 +163,12 @@ void Transport::send_piece() {
   bufferevent_disable(stream_, EV_READ);
 }
 
-void Transport::on_piece_sent(evhttp_connection*, void* self) { static_cast<Transport*>(self)->send_piece(); }
+void Transport::on_piece_sent(evhttp_connection*, void* self) {
+  auto& transport = *static_cast<Transport*>(self);
+  if (transport.body_.has_piece()) return transport.send_piece();
+  transport.is_sending_part_ = false;
+  transport.on_part_sent_();
+}
 
 void Transport::count_response() {
   const size_t bytes = evbuffer_get_length(bufferevent_get_output(stream_)) + body_.memory_bytes();
@@ -261,7 +279,7 @@ void Transport::check_timeout() {
   const Settings& settings = host_.settings();
   const int64_t timeout_ms =
       in_tls_handshake(stream_) ? settings.tls_handshake_timeout_ms : settings.http_timeout_s * 1000;
-  const bool waits_for_client = (request_ == nullptr && !awaits_turn_) || body_.has_piece();
+  const bool waits_for_client = (request_ == nullptr && !awaits_turn_) || body_.has_piece() || is_sending_part_;
   if (waits_for_client && host_.turn().monotonic_now_ms() - waiting_since_ms_ > timeout_ms) close_soon();
 }
 

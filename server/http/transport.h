@@ -16,8 +16,10 @@ namespace capstan::http {
 
 class Transport {
  public:
-  // `buffered_bytes` is shared by the worker's transports. `on_resize` is called when response_bytes() has changed.
-  Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes, std::function<void()> on_resize);
+  // `buffered_bytes` is shared by the worker's transports. `on_resize` is called when response_bytes() has changed,
+  // and `on_part_sent` when is_sending_part() has become false.
+  Transport(ClientHost& host, evhttp_connection* connection, uint64_t& buffered_bytes, std::function<void()> on_resize,
+            std::function<void()> on_part_sent);
   Transport(const Transport&) = delete;
   ~Transport();
 
@@ -31,6 +33,11 @@ class Transport {
   // Invalidates the view of the request's body.
   void free_body();
   void send(Response response);
+  // Whether an incomplete response has begun.
+  bool expects_part() const { return expects_part_; }
+  bool is_sending_part() const { return is_sending_part_; }
+  // Precondition: expects_part() && !is_sending_part(). The part is not empty.
+  void send_part(ResponseBody part, bool is_last);
   // The memory of a large response that the client has not read yet.
   size_t response_bytes() const { return response_bytes_; }
   // Whether the client has for seconds read nothing of that response.
@@ -65,11 +72,14 @@ class Transport {
   uint64_t& all_buffered_bytes_;
   uint64_t buffered_bytes_ = 0;
   const std::function<void()> on_resize_;
+  const std::function<void()> on_part_sent_;
   evhttp_request* request_ = nullptr;  // from receive() until evhttp has the last piece of the response
   ResponseBody body_;                  // the pieces that evhttp does not have yet
   size_t response_bytes_ = 0;
   int64_t last_output_ms_ = 0;
   int64_t waiting_since_ms_ = 0;
+  bool expects_part_ = false;
+  bool is_sending_part_ = false;  // one that is not the last
   bool last_request_ = false;
   bool discards_input_ = false;
   bool closing_ = false;

@@ -85,10 +85,36 @@ def test_a_large_write_returns_its_result_or_has_no_effect(context):
         reads = [["GET", "bitmap"]] * 20
         error = api.expect(400, "POST /command", {"commands": [["INCR", "n"], *reads], "atomic": True})
         assert error["applied"] is False and node.call("EXISTS", "n").value == 0
-        scripts = [["EVAL", "return string.rep('x', 5e6)", 0]] * 100
-        assert api.expect(504, "POST /command", {"commands": scripts})["code"] == "UNCERTAIN"
         taken = api.expect(200, "POST /command", {"command": ["GETDEL", "bitmap"]})["result"]
         assert taken == "\0" * (24 * MIB - 1) + "\1"
+
+
+def expect_every_result_of_a_pipeline(node, api):
+    """The results are larger than the node's memory. The client waits before it reads."""
+    count, size = 56, 5_000_000
+    script = "return string.rep('x', %d) .. redis.call('INCR', KEYS[1])" % size
+    commands = [["EVAL", script, 1, "n%d" % (number % 4)] for number in range(count)]
+    response = begin(api, "POST /command", json.dumps({"commands": commands}))
+    wait_for(lambda: memory_figure(node, "clients_memory_used") > size, "results wait for the client")
+    results = json.load(response)["results"]
+    assert [(each["status"], each["result"][size:]) for each in results] == [
+        (200, str(number // 4 + 1)) for number in range(count)]
+    assert info(node, "stats")["evicted_clients"] == "0"
+
+
+def test_a_pipeline_returns_the_result_of_every_write(context):
+    for workers in (1, 4):
+        with small_api(context, workers) as (node, api):
+            expect_every_result_of_a_pipeline(node, api)
+
+
+def test_a_pipeline_through_a_follower_returns_the_result_of_every_write(context):
+    with SmallNodes(context, enforced=True) as small:
+        follower = small.cluster()[1]
+        follower.directives.update({"http-port": free_port(), "http-timeout": TIMEOUT_S})
+        api = Api(follower.crash())
+        api.eventually(200, "GET /ready")
+        expect_every_result_of_a_pipeline(follower, api)
 
 
 def test_results_with_many_small_elements(context):
