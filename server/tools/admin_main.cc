@@ -9,6 +9,7 @@
 #include "base/command_line.h"
 #include "base/text_file.h"
 #include "server/process/version.h"
+#include "server/tools/connection/reply_error.h"
 #include "server/tools/option_file.h"
 #include "server/tools/subcommand.h"
 
@@ -112,6 +113,8 @@ int run_action(const Action& action, GlobalOptions& options, OptionFile* file) {
     report = {false, {{"error", error.what()}}, ""};
     std::cerr << "capstan-admin: " << printable(error.what()) << '\n';
     if (file != nullptr && dynamic_cast<const ConnectionError*>(&error) != nullptr) std::cerr << file->hint();
+    if (is_reply_error(error, ErrorKind::kDenied) || is_reply_error(error, ErrorKind::kKeyDenied))
+      std::cerr << "Give the user that permission with ACL SETUSER, or log in as another user.\n";
   }
   report.fields["ok"] = report.ok;
   std::cout << (options.json ? json_text(report.fields) + "\n" : report.text) << std::flush;
