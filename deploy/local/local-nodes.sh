@@ -143,8 +143,6 @@ write_configuration() {  # folder
   configuration "${1##*/}" >"$1/capstan.conf"
   ((${#nodes[@]} > 1)) || touch "$1/new-cluster"
   [[ ! -e $port_file ]] || move_ports "$1"
-  [[ ! -e $logins_file ]] || grep -q '^command-scope ' "$1/capstan.conf" ||
-    printf '%s\n' '' '# CONFIG SET and CLIENT LIST, KILL and PAUSE cover all nodes.' 'command-scope cluster' >>"$1/capstan.conf"
 }
 
 # Gives a node that is down what it needs before it can start.
