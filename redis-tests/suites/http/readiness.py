@@ -3,8 +3,8 @@
 import time
 
 from testbed.clients.http_client import Api, http_cluster, http_server
-from testbed.cluster import local
-from testbed.harness import free_port, info
+from testbed.cluster import DEADLINE_S, local
+from testbed.harness import free_port, info, wait_for
 from testbed.marks import quick
 
 STALL_TIMEOUT = 0
@@ -102,7 +102,9 @@ def two_sites(context, east, west):
                               lines=[f"replicas east {east} west {west}", "voter-dcs east"])
     for node in cluster.nodes:
         node.directives["http-port"] = free_port()
-    return cluster.start()
+    cluster.start()
+    wait_for(lambda: len(cluster.wait_for_moves()[0]["voters"]) == east, "the west has given up its votes", DEADLINE_S)
+    return cluster
 
 
 def test_the_scope_node_fails_without_a_local_quorum(context):

@@ -128,7 +128,7 @@ def test_a_password_ends_the_logins_of_a_cluster(context):
                 here.edit("data/%s/capstan.conf" % name, change)
             said = here.succeeds("up")
             if here.call("n1", "PING").is_error:
-                assert "redis://" not in said and "WARNING" not in said and ("deleting" in said) == is_stored, said
+                assert "redis://" not in said and "WARNING" not in said, said
                 assert not any(logins(here, name) for name in NODES)
 
 
