@@ -171,8 +171,8 @@ void Client::claim_key() {
   calls.when_answered([this] { finish_exchange(); });
 }
 
-// The results of writes have no limit. So once they exceed that of the reads, the response leaves in parts, and the
-// further commands wait for the client to read it.
+// The results of writes have no limit. So a response with many of them leaves in parts, and the further commands wait
+// for the client to read it.
 size_t Client::take_replies(std::string_view bytes) {
   size_t taken = 0;
   resp::Reply reply;
@@ -196,6 +196,7 @@ Json Client::decode_within_limit(std::string_view reply) {
   host_.row_room().expect(kCopiesOfRead * reply.size());
   const size_t limit = exchange_.max_reply_bytes;
   if (limit == SIZE_MAX) return decode_reply(reply);
+  if (exchange_.writes.contains(reply_count_)) return result_of_write(reply);
   const size_t room = std::max(limit - std::min(limit, decoded_bytes_), kShortReplyBytes);
   const bool fits = reply != kReplyOverLimit && reply.size() <= room;
   if (exchange_.form == ReplyForm::kInternal) {
@@ -209,13 +210,16 @@ Json Client::decode_within_limit(std::string_view reply) {
       return std::move(*result);
     }
   }
-  if (exchange_.writes.contains(reply_count_)) {
-    deferred_bytes_ += reply.size();
-    count_memory();
-    return defer_result(reply, exchange_.form);
-  }
   return error_reply("ERR the command was executed, but the replies exceed " + std::to_string(limit) +
                      " bytes; read the data in parts");
+}
+
+// Its JSON can be six times as long, so a long result stays in RESP until it is sent.
+Json Client::result_of_write(std::string_view reply) {
+  if (reply.size() <= kShortReplyBytes) return decode_result(reply, exchange_.form, SIZE_MAX).value();
+  deferred_bytes_ += reply.size();
+  count_memory();
+  return defer_result(reply, exchange_.form);
 }
 
 // Otherwise ClientEviction would close a client in the middle of its response.

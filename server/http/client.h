@@ -36,6 +36,7 @@ class Client final : public Gateway {
   void run(Exchange exchange);
   void claim_key();
   Json decode_within_limit(std::string_view reply);
+  Json result_of_write(std::string_view reply);
   bool has_room_for_response(size_t bytes) const;
   void count_memory();
   void ask_for_replies();
@@ -61,7 +62,7 @@ class Client final : public Gateway {
   resp::ReplyParser reply_parser_;
   size_t reply_count_ = 0;  // of the exchange
   size_t decoded_bytes_ = 0;
-  size_t deferred_bytes_ = 0;  // of the results of writes that exceed the limit
+  size_t deferred_bytes_ = 0;  // of the long results of writes in replies_
   Json replies_;               // without those that have been sent
   std::optional<HangupWatch> hangup_watch_;
   std::unique_ptr<Span> span_;

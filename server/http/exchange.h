@@ -43,7 +43,7 @@ struct Exchange {
   absl::AnyInvocable<Exchange(const Json& replies)> proceed;
   ReplyForm form = ReplyForm::kInternal;
   size_t max_reply_bytes = SIZE_MAX;  // of all replies together; an error replaces each that does not fit
-  // The indexes of the replies of commands that may write. These are kept even beyond max_reply_bytes.
+  // The indexes of the replies of commands that may write. These do not count towards max_reply_bytes.
   std::set<size_t> writes;
   bool may_block = false;
   bool waits_for_memory = false;  // it has no commands, and proceeds after a pause

@@ -2,6 +2,7 @@
 
 #include <event2/bufferevent.h>
 #include <event2/bufferevent_ssl.h>
+#include <event2/http_struct.h>
 #include <event2/keyvalq_struct.h>
 #include <sys/socket.h>
 
@@ -118,10 +119,9 @@ void Transport::send(Response response) {
   evhttp_add_header(headers, "Content-Type", response.content_type);
   if (response.is_complete) {
     evhttp_add_header(headers, "Content-Length", std::to_string(response.body.size()).c_str());
-  } else {
+  } else if (request_->minor == 0) {
     // HTTP/1.0 has no chunks, so only the end of the connection can end the body.
     evhttp_remove_header(evhttp_request_get_input_headers(request_), "Connection");
-    last_request_ = true;
   }
   evhttp_add_header(headers, "Cache-Control", "no-store");
   evhttp_add_header(headers, "X-Content-Type-Options", "nosniff");
@@ -145,7 +145,6 @@ void Transport::send_part(ResponseBody part, bool is_last) {
   body_ = std::move(part);
   expects_part_ = is_sending_part_ = !is_last;
   send_piece();
-  restart_timeout();
 }
 
 // The output is never empty at the end, so evhttp finishes the request in a later callback.
@@ -161,6 +160,7 @@ void Transport::send_piece() {
   }
   // evhttp would read on without a bound, and would drop the response of a client that has shut down its sending side.
   bufferevent_disable(stream_, EV_READ);
+  restart_timeout();
 }
 
 void Transport::on_piece_sent(evhttp_connection*, void* self) {

@@ -1,5 +1,6 @@
-// One evhttp connection, with the limits that evhttp lacks: deadlines for whole requests and responses, a bound on
-// buffered input, and JSON in place of its HTML error pages. It is destroyed from evhttp's close callback.
+// One evhttp connection, with the limits that evhttp lacks: deadlines for a whole request and for each piece of a
+// response, a bound on buffered input, and JSON in place of its HTML error pages. It is destroyed from evhttp's close
+// callback.
 #pragma once
 
 #include <event2/buffer.h>

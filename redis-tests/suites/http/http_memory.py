@@ -7,6 +7,7 @@ import contextlib
 import http.client
 import json
 import os
+import time
 
 from testbed.clients.http_client import RAW, Api, http_server
 from testbed.harness import free_port, info, wait_for
@@ -115,6 +116,46 @@ def test_a_pipeline_through_a_follower_returns_the_result_of_every_write(context
         api = Api(follower.crash())
         api.eventually(200, "GET /ready")
         expect_every_result_of_a_pipeline(follower, api)
+
+
+def fill_list(node, count, size):
+    values = [str(number).ljust(size, ".") for number in range(count)]
+    assert node.call("RPUSH", "list", *values).value == count
+    return values
+
+
+def test_the_results_of_writes_leave_the_limit_to_reads(context):
+    node, api = http_server(context)
+    values = fill_list(node, 3, 5 * MIB)
+    commands = [["LPOP", "list"], ["LINDEX", "list", 0], ["LINDEX", "list", 1], ["LPOP", "list"]]
+    results = api.expect(200, "POST /command", {"commands": commands})["results"]
+    assert [each.get("result", each["status"]) for each in results] == [values[0], values[1], 413, values[1]]
+
+
+def test_a_response_in_parts_with_both_versions_of_http(context):
+    node, api = http_server(context)
+    body = json.dumps({"commands": [["LPOP", "list"]] * 3})
+    for version, count in (("1.1", 2), ("1.0", 1)):
+        values = fill_list(node, 3 * count, MIB)
+        head = f"POST /command HTTP/{version}\r\nHost: localhost\r\nConnection: keep-alive\r\n"
+        with api.connect() as connection:
+            for first in range(0, len(values), 3):
+                connection.sendall(f"{head}Content-Length: {len(body)}\r\n\r\n{body}".encode())
+                response = http.client.HTTPResponse(connection)
+                response.begin()
+                assert response.length is None and response.chunked == (version == "1.1")
+                assert [each["result"] for each in json.load(response)["results"]] == values[first:first + 3]
+
+
+def test_a_slow_reader_may_take_longer_than_the_timeout(context):
+    node, api = http_server(context, {"http-timeout": 2})
+    value, = fill_list(node, 1, 40 * MIB)
+    response = begin(api, "POST /command", json.dumps({"command": ["LPOP", "list"]}))
+    pieces = []
+    while piece := response.read(MIB):
+        pieces.append(piece)
+        time.sleep(0.1)  # the link's speed
+    assert json.loads(b"".join(pieces))["result"] == value
 
 
 def test_results_with_many_small_elements(context):
