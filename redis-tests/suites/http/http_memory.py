@@ -7,12 +7,13 @@ import contextlib
 import http.client
 import json
 import os
-import time
 
 from testbed.clients.http_client import RAW, Api, http_server
+from testbed.clients.shared_link import wait_until_crossed
 from testbed.harness import free_port, info, wait_for
 from testbed.machines.small_nodes import MIB, SmallNodes, memory_figure
 from testbed.marks import quick
+from testbed.network.proxies import ThinLink
 
 SMALL_SEGMENTS = False
 TIMEOUT_S = 180
@@ -151,10 +152,10 @@ def test_a_slow_reader_may_take_longer_than_the_timeout(context):
     node, api = http_server(context, {"http-timeout": 2})
     value, = fill_list(node, 1, 40 * MIB)
     response = begin(api, "POST /command", json.dumps({"command": ["LPOP", "list"]}))
-    pieces = []
+    link, pieces = ThinLink(80), []
     while piece := response.read(MIB):
         pieces.append(piece)
-        time.sleep(0.1)  # the link's speed
+        wait_until_crossed(link, len(piece))
     assert json.loads(b"".join(pieces))["result"] == value
 
 
