@@ -37,6 +37,8 @@ inline constexpr uint64_t scan_position(uint64_t sort_key) { return (sort_key & 
 constexpr uint64_t first_sort_key_at(Database database, uint64_t position) {
   return uint64_t{database} << 56 | position << 1;
 }
+// The position at which KeyScanner::scan() enters a slot.
+constexpr uint64_t slot_position(unsigned slot) { return uint64_t{slot} << (kSortHashBits - 1); }
 
 // How the LMDB keys of all rows with this word begin.
 std::string word_prefix(uint64_t word);

@@ -7,6 +7,7 @@
 #include "lmdb-store/collections/inline_elements.h"
 #include "lmdb-store/keyspace/read_ahead.h"
 #include "lmdb-store/keyspace/stored_string.h"
+#include "lmdb-store/rows/row_key.h"
 #include "quorum/model/bit_patch.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/json_elements.h"
@@ -331,8 +332,8 @@ lmdb_store::WantedRows ChangeCapture::plan_snapshot(const SnapshotPosition& at, 
   for (Database database = at.database; database < kDatabases && slots.first < slots.end; ++database) {
     if (!is_backed_up(database) || keyspace_.slots().keys(database) == 0) continue;
     const uint64_t from = database == at.database ? at.scan + (at.inside_key ? 1 : 0) : 0;
-    ranges.push_back({first_sort_key_at(database, std::max(from, slot_position(slots.first))),
-                      first_sort_key_at(database, slot_position(slots.end)) - 1});
+    ranges.push_back({first_sort_key_at(database, std::max(from, lmdb_store::slot_position(slots.first))),
+                      first_sort_key_at(database, lmdb_store::slot_position(slots.end)) - 1});
   }
   lmdb_store::WantedRows wanted =
       read_ahead_ranges(keyspace_, ranges, {.bytes = bytes, .elements = lmdb_store::StepLimits::kWholeValues});
@@ -362,11 +363,11 @@ uint64_t ChangeCapture::add_snapshot(SnapshotPosition& at, Database end, SlotRan
   while (at.database < end && out.size() < bytes) {
     const SlotRange wanted = holds_code(at.database) ? SlotRange() : slots;
     if (!is_backed_up(at.database) || wanted.first >= wanted.end || keyspace_.slots().keys(at.database) == 0 ||
-        at.scan >= slot_position(wanted.end)) {
+        at.scan >= lmdb_store::slot_position(wanted.end)) {
       at = {static_cast<Database>(at.database + 1)};
       continue;
     }
-    at.scan = std::max(at.scan, slot_position(wanted.first));
+    at.scan = std::max(at.scan, lmdb_store::slot_position(wanted.first));
     const uint64_t added = add_some_keys(at, wanted, bytes, out);
     if (at.database < kUserDatabases) keys += added;
   }
@@ -392,7 +393,7 @@ uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, siz
   for (const auto& [position, name, key] : keys) {
     if (position != at.scan) {
       at = {at.database, position};
-      if (out.size() >= bytes || position >= slot_position(slots.end)) return added;
+      if (out.size() >= bytes || position >= lmdb_store::slot_position(slots.end)) return added;
     }
     if (at.inside_key && name < at.key) continue;
     keyspace_.rows().borrow(at.database, name, key->payload,
@@ -400,7 +401,7 @@ uint64_t ChangeCapture::add_some_keys(SnapshotPosition& at, SlotRange slots, siz
     if (at.inside_key) return added;
     ++added;
   }
-  at = {at.database, next == 0 ? slot_position(kSlots) : next};
+  at = {at.database, next == 0 ? lmdb_store::slot_position(kSlots) : next};
   return added;
 }
 

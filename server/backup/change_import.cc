@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "lmdb-store/keyspace/read_ahead.h"
+#include "lmdb-store/rows/row_key.h"
 #include "quorum/model/element_value.h"
 #include "quorum/model/resolve.h"
 #include "quorum/model/splice_list.h"
@@ -127,7 +128,7 @@ lmdb_store::WantedRows plan_import(std::string_view changes, const lmdb_store::K
 
 lmdb_store::WantedRows plan_erasure(Database database, SlotRange slots, uint64_t position,
                                     lmdb_store::Keyspace& keyspace) {
-  return read_ahead_scan(keyspace, database, std::max(position, slot_position(slots.first)),
+  return read_ahead_scan(keyspace, database, std::max(position, lmdb_store::slot_position(slots.first)),
                          {.keys = kErasedKeysPerRecord});
 }
 
@@ -148,8 +149,8 @@ void import_changes(std::string_view changes, lmdb_store::Keyspace& keyspace, Ef
 
 uint64_t erase_some_keys(Database database, SlotRange slots, uint64_t position, lmdb_store::Keyspace& keyspace,
                          Effects& effects) {
-  position = std::max(position, slot_position(slots.first));
-  if (position >= slot_position(slots.end)) return 0;
+  position = std::max(position, lmdb_store::slot_position(slots.first));
+  if (position >= lmdb_store::slot_position(slots.end)) return 0;
   std::vector<lmdb_store::ScannedKey> keys;
   uint64_t next = 0;
   keyspace.scanner().scan(database, position, kErasedKeysPerRecord, lmdb_store::kEverything, keys, next);

@@ -8,14 +8,10 @@
 #include <string_view>
 #include <vector>
 
+#include "server/backup/format/bulk_fields.h"
 #include "server/eval/evaluation.h"
 
 namespace capstan {
-
-// A staging key has one of these two fields, and one for each chunk.
-inline constexpr std::string_view kBulkOwnerField = "owner";
-inline constexpr std::string_view kBulkIntentField = "intent";
-inline std::string bulk_chunk_field(uint64_t number) { return std::to_string(number); }
 
 // Exists in kFeedDatabase while a standby may know neither kChange nor the deadlines of fields
 // (server/backup/released_link.h).

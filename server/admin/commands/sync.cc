@@ -10,6 +10,7 @@
 
 #include <map>
 
+#include "lmdb-store/rows/row_key.h"
 #include "server/admin/commands/key_spool.h"
 #include "server/admin/commands/shard_job.h"
 #include "server/client/client_host.h"
@@ -22,7 +23,6 @@
 #include "server/rdb/changed_error.h"
 #include "server/rdb/checksum.h"
 #include "server/rdb/output.h"
-#include "server/replication/transfer/rebuild_wire.h"
 #include "server/table/gather.h"
 
 namespace capstan {
@@ -169,7 +169,7 @@ class RdbExport final : public ShardJob {
     const SlotRange scanned = table_.slots_of(scanned_shard());
     scan_cursor_ = parts.at(0).text;
     database_done_ = scan_cursor_ == "0" && scanned.end == kSlots;
-    if (scan_cursor_ == "0" && !database_done_) scan_cursor_ = std::to_string(slot_position(scanned.end));
+    if (scan_cursor_ == "0" && !database_done_) scan_cursor_ = std::to_string(lmdb_store::slot_position(scanned.end));
     const std::vector<resp::Reply> items = resp::array_items(parts.at(1));
     for (size_t i = 1; i < items.size(); ++i) large_keys_.emplace_back(items[i].text);
     if (items.at(0).text.empty() && large_keys_.empty()) return;

@@ -4,6 +4,7 @@
 #include <utility>
 
 #include "lmdb-store/keyspace/read_ahead.h"
+#include "lmdb-store/rows/row_key.h"
 #include "server/process/log.h"
 #include "server/replication/message_limits.h"
 #include "server/replication/peer_message.h"
@@ -24,9 +25,11 @@ constexpr int64_t kMemoryMs = 120'000;
 uint64_t done_before(const lmdb_store::SlotStatistics& slots, std::string_view from) {
   Cursor at;
   CHECK(Cursor::decode(from, at));
-  const auto slot = static_cast<Slot>(at.position / slot_position(1));
+  const auto slot = static_cast<Slot>(at.position / lmdb_store::slot_position(1));
   uint64_t before = slots.keys(at.database, 0, slot), all = 1;
-  before += slots.at(at.database, slot).keys * (at.position % slot_position(1) / (slot_position(1) >> 10)) >> 10;
+  before += slots.at(at.database, slot).keys *
+                (at.position % lmdb_store::slot_position(1) / (lmdb_store::slot_position(1) >> 10)) >>
+            10;
   for (Database database = 0; database < kDatabases; ++database) {
     all += slots.keys(database);
     if (database < at.database) before += slots.keys(database);
@@ -235,7 +238,8 @@ void RebuildSource::write_head(const Helped& helped, const Walk& walk, const Clo
 bool RebuildSource::read_keys(Walk& walk, std::string& out) {
   const uint64_t from = walk.reached();
   while (walk.database < kDatabases && out.size() < piece_bytes_) {
-    walk.only != nullptr ? write_bucket(walk, out) : write_keys(walk, kKeysAtOnce, slot_position(kSlots), out);
+    walk.only != nullptr ? write_bucket(walk, out)
+                         : write_keys(walk, kKeysAtOnce, lmdb_store::slot_position(kSlots), out);
   }
   if (walk.only != nullptr || walk.database == kDatabases) write_lost(walk, out);
   if (walk.audit.end_piece(keyspace_, from, walk.reached(), walk.only)) return true;
@@ -271,11 +275,12 @@ void RebuildSource::write_bucket(Walk& walk, std::string& out) {
   const auto content = [this](MerkleBucket each) {
     return keyspace_.slots().at(bucket_database(each), bucket_slot(each));
   };
-  const MerkleBucket current = merkle_bucket(walk.database, static_cast<Slot>(walk.position / slot_position(1)));
+  const MerkleBucket current =
+      merkle_bucket(walk.database, static_cast<Slot>(walk.position / lmdb_store::slot_position(1)));
   auto bucket = std::lower_bound(walk.only->begin(), walk.only->end(), current);
   while (bucket != walk.only->end() && content(*bucket).empty()) ++bucket;
   if (bucket != walk.only->end() && *bucket != current) {
-    static_cast<Cursor&>(walk) = {bucket_database(*bucket), slot_position(bucket_slot(*bucket))};
+    static_cast<Cursor&>(walk) = {bucket_database(*bucket), lmdb_store::slot_position(bucket_slot(*bucket))};
   }
   if (bucket == walk.only->end() || walk.sort_key() >= walk.end) {
     walk.database = kDatabases;
@@ -314,7 +319,8 @@ void RebuildSource::write_keys(Walk& walk, size_t count, uint64_t end, std::stri
 void RebuildSource::write_key(Walk& walk, std::string_view key, std::string& out) {
   keyspace_.applier().finish(walk.database, key);
   const std::optional<Walk::Part> before = std::exchange(walk.part, std::nullopt);
-  const MerkleBucket bucket = merkle_bucket(walk.database, static_cast<Slot>(walk.position / slot_position(1)));
+  const MerkleBucket bucket =
+      merkle_bucket(walk.database, static_cast<Slot>(walk.position / lmdb_store::slot_position(1)));
   if (keyspace_.lost().contains_key(walk.database, key)) {
     if (!before) walk.audit.add(bucket, keyspace_.reader().row_digest(walk.database, key));
     return;

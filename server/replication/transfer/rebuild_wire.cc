@@ -2,6 +2,7 @@
 
 #include "base/hash.h"
 #include "base/slot.h"
+#include "lmdb-store/rows/row_key.h"
 #include "server/replication/peer_message.h"
 
 namespace capstan::rebuild_wire {
@@ -38,7 +39,7 @@ bool Cursor::decode(std::string_view bytes, Cursor& out) {
     part.key = in.bytes();
     part.element = in.bytes();
   }
-  return in.done() && out.database < kDatabases && out.position < slot_position(kSlots);
+  return in.done() && out.database < kDatabases && out.position < lmdb_store::slot_position(kSlots);
 }
 
 std::optional<Piece> Piece::decode(std::string_view bytes) {

@@ -42,9 +42,6 @@ namespace capstan {
 inline constexpr std::string_view kRebuildMessage = "rebuild";
 inline constexpr std::string_view kRebuildVersion = "3";
 
-// The position at which KeyScanner::scan() enters a slot.
-constexpr uint64_t slot_position(unsigned slot) { return uint64_t{slot} << (lmdb_store::kSortHashBits - 1); }
-
 namespace rebuild_wire {
 
 inline constexpr std::string_view kAsk = "ask";

@@ -4,13 +4,13 @@
 #include <set>
 
 #include "lmdb-store/keyspace/read_ahead.h"
+#include "lmdb-store/rows/row_key.h"
 #include "server/backup/change_import.h"
 #include "server/backup/format/database_marks.h"
 #include "server/backup/format/part_marks.h"
 #include "server/backup/format/transfer_marks.h"
 #include "server/backup/load_marks.h"
 #include "server/process/error_table.h"
-#include "server/replication/transfer/rebuild_wire.h"
 #include "server/shard/old_data.h"
 
 namespace capstan {
@@ -118,7 +118,7 @@ lmdb_store::WantedRows plan_transfer_step(const TransferRequest& request, lmdb_s
   const KeyPosition at = first_position_with_keys(request, keyspace);
   if (request.step == Step::kErase) return backup::plan_erasure(at.database, request.slots, at.scan, keyspace);
   if (request.step != Step::kMeasure) return {};
-  return read_ahead_scan(keyspace, at.database, std::max(at.scan, slot_position(request.owned.first)),
+  return read_ahead_scan(keyspace, at.database, std::max(at.scan, lmdb_store::slot_position(request.owned.first)),
                          {.keys = kMeasuredKeysPerStep, .elements = 256});
 }
 
@@ -128,7 +128,7 @@ void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& key
   KeyPosition at = first_position_with_keys(request, keyspace);
   if (at.database >= kUserDatabases) return;
   std::vector<lmdb_store::ScannedKey> keys;
-  keyspace.scanner().scan(at.database, std::max(at.scan, slot_position(slots.first)), kMeasuredKeysPerStep,
+  keyspace.scanner().scan(at.database, std::max(at.scan, lmdb_store::slot_position(slots.first)), kMeasuredKeysPerStep,
                           lmdb_store::kEverything, keys, at.scan);
   for (const lmdb_store::ScannedKey& key : keys) {
     const Slot slot = slot_of(key.name);
@@ -136,7 +136,7 @@ void measure_some_keys(const TransferRequest& request, lmdb_store::Keyspace& key
     reply.sizes.back().second += key.value_bytes != 0 ? kBytesPerRow + key.name.size() + key.value_bytes
                                                       : estimated_key_bytes(keyspace, at.database, key.name);
   }
-  if (at.scan == 0 || at.scan >= slot_position(slots.end)) at = {++at.database};
+  if (at.scan == 0 || at.scan >= lmdb_store::slot_position(slots.end)) at = {++at.database};
   reply.position = at.encoded();
 }
 

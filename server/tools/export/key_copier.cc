@@ -3,8 +3,7 @@
 #include "base/clock.h"
 #include "base/hash.h"
 #include "lmdb-store/rows/row_key.h"
-#include "server/eval/bulk_format.h"
-#include "server/replication/transfer/rebuild_wire.h"
+#include "server/backup/format/bulk_fields.h"
 
 namespace capstan::tools {
 
@@ -51,11 +50,11 @@ KeyCopier::KeyCopier(ExportPosition& position, ChangedKeys* changed)
 
 ShardId KeyCopier::shard() const {
   if (at_.database == kFunctionDatabase) return 0;
-  return position_.table.shard_of(static_cast<Slot>(at_.scan / slot_position(1) % kSlots));
+  return position_.table.shard_of(static_cast<Slot>(at_.scan / lmdb_store::slot_position(1) % kSlots));
 }
 
 double KeyCopier::fraction_of_database() const {
-  return static_cast<double>(at_.scan) / static_cast<double>(slot_position(kSlots));
+  return static_cast<double>(at_.scan) / static_cast<double>(lmdb_store::slot_position(kSlots));
 }
 
 void KeyCopier::add_change(Change change, ChangeBatch& batch) {
@@ -103,10 +102,10 @@ uint64_t KeyCopier::add_piece(backup::Frame frame, ChangeBatch& batch) {
 // At the end of its slots, a shard goes on with its next database. The copy goes on with the next shard instead.
 void KeyCopier::advance(const std::optional<backup::SnapshotPosition>& next) {
   const unsigned end = at_.database == kFunctionDatabase ? kSlots : position_.table.slots_of(shard()).end;
-  if (next && next->database == at_.database && next->scan < slot_position(end)) {
+  if (next && next->database == at_.database && next->scan < lmdb_store::slot_position(end)) {
     at_ = *next;
   } else if (end < kSlots) {
-    at_ = {at_.database, slot_position(end)};
+    at_ = {at_.database, lmdb_store::slot_position(end)};
   } else {
     at_ = {database_after(at_.database)};
   }
